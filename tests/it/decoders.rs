@@ -365,6 +365,16 @@ const FUZZED: &[Fuzzed] = &[
         "crates/frontend/src/http/watch.rs",
         &["subscription"],
     ),
+    fuzzed(
+        "crates/frontend/src/consul/names.rs",
+        "crates/frontend/src/consul/names.rs",
+        &["decode"],
+    ),
+    fuzzed(
+        "crates/frontend/src/consul/fields.rs",
+        "crates/frontend/src/consul/fields.rs",
+        &["Fields::parse"],
+    ),
     fuzzed("crates/trace/src/lib.rs", "crates/trace/src/lib.rs", &["TraceContext"]),
     fuzzed("crates/server/src/config.rs", CONFIGURATION, &["Config::load"]),
     fuzzed(

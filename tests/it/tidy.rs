@@ -33,6 +33,7 @@ const SYNONYMS: &[(&str, &str)] = &[
 /// Where the terms of other systems are allowed, and the file that lists them.
 const FOREIGN: &[&str] = &[
     "crates/frontend/src/consul",
+    "tests/it/consul",
     "crates/frontend/src/eureka",
     "crates/frontend/src/xds",
     "crates/frontend/src/dns",

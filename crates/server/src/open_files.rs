@@ -53,10 +53,11 @@ impl OpenFiles {
         to_usize(left.max(self.max / 8 * 3))
     }
 
-    /// The limit of connections to the Consul API, in addition to those of other clients. Each client that waits for a
-    /// change needs one.
-    pub(crate) fn consul_connections_max(self) -> usize {
-        to_usize(self.max / 8)
+    /// The limit of connections to the Consul API: the files that `others`, the configured number of other clients, leave.
+    /// With a low limit of open files, an eighth of it.
+    pub(crate) fn consul_connections_max(self, others: usize, with_tls: bool) -> usize {
+        let left = self.client_connections_max(with_tls).saturating_sub(others);
+        left.max(to_usize(self.max / 8))
     }
 
     /// The limit of peer connections: an eighth of a low limit of open files.

@@ -167,12 +167,18 @@ async fn serve_until_signalled(
     }
 }
 
+fn has_tls(config: &Config) -> bool {
+    let tls = config.tls();
+    tls.client().files().is_some() || tls.peer().files().is_some()
+}
+
 fn bind_consul(config: &Config, runtimes: &Runtimes) -> Result<Option<Box<dyn Listener>>, BindError> {
     let Some(consul) = config.consul() else {
         return Ok(None);
     };
     let listener = BoundTcpListener::bind(consul.listen(), "--listen-consul", &runtimes.main)?;
-    let connections_max = OpenFiles::raise().consul_connections_max();
+    let configured = config.limits().client_connections_max();
+    let connections_max = OpenFiles::raise().consul_connections_max(configured, has_tls(config));
     Ok(Some(Box::new(listener.with_connections_max(connections_max))))
 }
 
@@ -180,9 +186,7 @@ fn bind_consul(config: &Config, runtimes: &Runtimes) -> Result<Option<Box<dyn Li
 fn bind_listeners(config: &Config, runtimes: &Runtimes) -> Result<(BoundTcpListener, BoundTcpListener), BindError> {
     let files = OpenFiles::raise();
     let configured = config.limits().client_connections_max();
-    let tls = config.tls();
-    let with_tls = tls.client().files().is_some() || tls.peer().files().is_some();
-    let allowed = files.client_connections_max(with_tls);
+    let allowed = files.client_connections_max(has_tls(config));
     if allowed < configured {
         tracing::info!(
             open_files_max = files.max(),

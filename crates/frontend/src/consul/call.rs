@@ -40,6 +40,9 @@ use crate::{
 /// The header with the token of the client.
 const TOKEN: HeaderName = HeaderName::from_static("x-consul-token");
 
+/// The name of the compression.
+const GZIP: &[u8] = b"gzip";
+
 /// The addresses of clients on the host of the member.
 const LOCALHOST: [IpAddr; 2] = [IpAddr::V4(Ipv4Addr::LOCALHOST), IpAddr::V6(Ipv6Addr::LOCALHOST)];
 
@@ -84,14 +87,14 @@ impl Call {
             // Each member has an agent for the programs beside it.
             _ => shared.host.clone(),
         };
-        let encodings = head.headers.get(ACCEPT_ENCODING).and_then(|value| value.to_str().ok());
+        let encodings = head.headers.get(ACCEPT_ENCODING).map_or(&[][..], HeaderValue::as_bytes);
         let caller = || identify(&shared.registry, &head.extensions, &headers, head.uri.path()).key();
         let body = shared.bodies.read(body, caller).await?;
         Ok(Self {
             parameters,
             argument,
             agent,
-            accepts_gzip: encodings.is_some_and(|encodings| encodings.contains("gzip")),
+            accepts_gzip: encodings.windows(GZIP.len()).any(|name| name == GZIP),
             path: head.uri.path().to_owned(),
             extensions: head.extensions,
             headers,
@@ -244,24 +247,28 @@ impl Call {
 /// The headers of calls to the registry.
 fn headers(shared: &Shared, parameters: &Parameters, received: &HeaderMap) -> HeaderMap {
     let mut headers = selected(received, TRACE_CONTEXT);
-    let given = received.get(TOKEN).and_then(|value| value.to_str().ok());
-    let given = given
-        .or_else(|| parameters.get("token"))
-        .map(str::trim)
-        .filter(|token| !token.is_empty());
-    let default = shared.token.borrow().clone();
-    let is_bearer = |value: &&HeaderValue| value.as_bytes().to_ascii_lowercase().starts_with(b"bearer ");
-    let value = match given.or(default.as_deref()) {
-        // Some clients send other credentials with each request.
-        _ if given.is_none() && received.get(AUTHORIZATION).as_ref().is_some_and(is_bearer) => {
-            received.get(AUTHORIZATION).cloned()
-        }
-        Some(token) => HeaderValue::try_from(format!("Bearer {token}")).ok(),
-        None => None,
-    };
-    if let Some(mut value) = value {
+    if let Some(mut value) = authorization(shared, parameters, received) {
         value.set_sensitive(true);
         headers.insert(AUTHORIZATION, value);
     }
     headers
+}
+
+/// The token of the client; that of the member if it sends none.
+fn authorization(shared: &Shared, parameters: &Parameters, received: &HeaderMap) -> Option<HeaderValue> {
+    let in_header = received.get(TOKEN).map(HeaderValue::as_bytes);
+    let given = in_header.or_else(|| parameters.get("token").map(str::as_bytes));
+    let given = given.map(<[u8]>::trim_ascii).filter(|token| !token.is_empty());
+    // Some clients always send other credentials in this header.
+    let is_bearer = |value: &&HeaderValue| value.as_bytes().to_ascii_lowercase().starts_with(b"bearer ");
+    if given.is_none()
+        && let Some(value) = received.get(AUTHORIZATION).filter(is_bearer)
+    {
+        return Some(value.clone());
+    }
+    let default = shared.token.borrow().clone();
+    let token = given.or_else(|| default.as_deref().map(str::as_bytes))?;
+    let value = HeaderValue::from_bytes(&[b"Bearer ", token].concat());
+    // Characters that no token has.
+    Some(value.unwrap_or_else(|_| HeaderValue::from_static("Bearer malformed")))
 }

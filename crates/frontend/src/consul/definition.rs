@@ -319,7 +319,7 @@ fn take_duration(fields: &mut Fields, name: &str) -> Result<Option<Duration>, Re
         return Ok(None);
     };
     let duration = duration::from_json(&value);
-    let duration = duration.ok_or_else(|| Refusal::decode_failed(format!("time: invalid duration {value}")))?;
+    let duration = duration.ok_or_else(|| Refusal::malformed(format!("time: invalid duration {value}")))?;
     Ok(Some(duration).filter(|duration| !duration.is_zero()))
 }
 

@@ -86,7 +86,6 @@ mod tests {
     #[test]
     fn damaged_durations_do_not_panic() {
         let valid = any::<u32>().prop_map(|seconds| format!("{seconds}s").into_bytes());
-        Fuzz::new("consul::duration::parse", valid)
-            .decodes(|bytes| std::str::from_utf8(bytes).is_ok_and(|text| parse(text).is_some()));
+        Fuzz::new("parse", valid).decodes(|bytes| std::str::from_utf8(bytes).is_ok_and(|text| parse(text).is_some()));
     }
 }

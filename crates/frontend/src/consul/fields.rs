@@ -21,11 +21,11 @@ impl Fields {
         // Editors on Windows begin files with a byte-order mark.
         let text = body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(body);
         if text.trim_ascii().is_empty() {
-            return Err(Refusal::decode_failed("EOF"));
+            return Err(Refusal::malformed("EOF"));
         }
         let value: Json = serde_json::from_slice(text).map_err(|error| {
             let is_cut = error.classify() == Category::Eof;
-            Refusal::decode_failed(if is_cut {
+            Refusal::malformed(if is_cut {
                 "unexpected EOF".to_owned()
             } else {
                 error.to_string()
@@ -133,7 +133,7 @@ impl Fields {
     pub(super) fn finish(self) -> Result<(), Refusal> {
         match self.0.keys().next() {
             None => Ok(()),
-            Some(name) => Err(Refusal::decode_failed(format!("json: unknown field {name:?}"))),
+            Some(name) => Err(Refusal::malformed(format!("json: unknown field {name:?}"))),
         }
     }
 }
@@ -187,7 +187,7 @@ fn mismatch(found: &Json, name: &str, expected: GoType) -> Refusal {
     } else {
         format!("struct field .{name} of type {expected}")
     };
-    Refusal::decode_failed(format!("json: cannot unmarshal {found} into Go {target}"))
+    Refusal::malformed(format!("json: cannot unmarshal {found} into Go {target}"))
 }
 
 #[cfg(test)]

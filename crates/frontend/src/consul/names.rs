@@ -55,7 +55,7 @@ mod tests {
     #[test]
     fn damaged_names_do_not_panic() {
         let valid = any::<String>().prop_map(|text| encode(&text, false).into_bytes());
-        Fuzz::new("consul::names::decode", valid).decodes(|bytes| {
+        Fuzz::new("decode", valid).decodes(|bytes| {
             std::str::from_utf8(bytes).is_ok_and(|name| !decode(name).is_empty() || name.is_empty() || name == ENCODED)
         });
     }

@@ -36,7 +36,7 @@ impl Refusal {
     }
 
     /// The body is malformed.
-    pub(super) fn decode_failed(problem: impl Display) -> Self {
+    pub(super) fn malformed(problem: impl Display) -> Self {
         Self::bad_request(format!("Request decode failed: {problem}"))
     }
 
