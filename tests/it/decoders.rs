@@ -366,13 +366,13 @@ const FUZZED: &[Fuzzed] = &[
         &["subscription"],
     ),
     fuzzed(
-        "crates/frontend/src/consul/names.rs",
-        "crates/frontend/src/consul/names.rs",
+        "crates/frontend/src/consul/mapping/names.rs",
+        "crates/frontend/src/consul/mapping/names.rs",
         &["decode"],
     ),
     fuzzed(
-        "crates/frontend/src/consul/fields.rs",
-        "crates/frontend/src/consul/fields.rs",
+        "crates/frontend/src/consul/request/fields.rs",
+        "crates/frontend/src/consul/request/fields.rs",
         &["Fields::parse"],
     ),
     fuzzed("crates/trace/src/lib.rs", "crates/trace/src/lib.rs", &["TraceContext"]),

@@ -170,7 +170,7 @@ async fn ready_again(member: &Member) -> f64 {
 }
 
 /// The present resident memory of each member, in KiB.
-fn resident(cluster: &Cluster) -> Vec<u64> {
+pub(crate) fn resident(cluster: &Cluster) -> Vec<u64> {
     cluster
         .members()
         .iter()

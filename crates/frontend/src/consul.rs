@@ -4,28 +4,18 @@
 //! connects from, whichever member it uses. Reads show the catalog of the registry in the shapes of Consul, and can wait
 //! for changes.
 
-mod agent;
-mod attributes;
 mod call;
-mod catalog;
-mod definition;
-mod duration;
-mod edit;
-mod entities;
-mod fields;
-mod filter;
-mod health;
+mod expiry;
 mod index;
-mod members;
-mod names;
-mod parameters;
+mod json;
+mod lookup;
+mod mapping;
+mod read;
 mod refusal;
-mod registrations;
 mod reply;
+mod request;
 mod routes;
-mod status;
-mod view;
-mod writes;
+mod write;
 
 use std::sync::{Arc, Mutex};
 
@@ -38,8 +28,10 @@ use tonic::service::Routes;
 
 use crate::{bodies::Bodies, rpc::Services};
 use index::Index;
+use read::{CACHE_LEN_MAX, ResponseCache};
+use write::Locks;
 
-pub(crate) use attributes::CHECK_PROTOCOL;
+pub(crate) use mapping::attributes::CHECK_PROTOCOL;
 
 /// The parts of the front end that come from the node.
 #[derive(Debug)]
@@ -52,7 +44,7 @@ pub struct Parts {
     pub token: watch::Receiver<Option<Arc<str>>>,
     /// The host at which clients reach the member. It is the node of clients on the same host.
     pub host: String,
-    /// Identifies leases.
+    /// Generates the incarnations of registrations.
     pub random: StdRng,
     /// When it is cancelled, clients that wait for changes get a response at once.
     pub stopping: CancellationToken,
@@ -65,6 +57,8 @@ struct Shared {
     registry: Registry,
     bodies: Bodies,
     index: Index,
+    responses: ResponseCache,
+    locks: Locks,
     token: watch::Receiver<Option<Arc<str>>>,
     host: String,
     random: Mutex<StdRng>,
@@ -76,6 +70,8 @@ pub fn routes(parts: Parts) -> Result<Routes, Error> {
     let shared = Arc::new(Shared {
         services: Services::new(parts.services.into_axum_router()),
         index: Index::new(&parts.registry)?,
+        responses: ResponseCache::new(CACHE_LEN_MAX),
+        locks: Locks::new(),
         bodies: Bodies::new(),
         registry: parts.registry,
         token: parts.token,
@@ -83,13 +79,14 @@ pub fn routes(parts: Parts) -> Result<Routes, Error> {
         random: Mutex::new(parts.random),
         stopping: parts.stopping,
     });
-    let following = Arc::clone(&shared);
-    shared
-        .registry
-        .tasks()
-        .spawn("consul-index", TaskPolicy::Essential, async move {
-            following.index.follow().await;
-        });
+    let tasks = shared.registry.tasks();
+    let (following, expiring) = (Arc::clone(&shared), Arc::clone(&shared));
+    tasks.spawn("consul-index", TaskPolicy::Essential, async move {
+        following.index.follow().await;
+    });
+    tasks.spawn("consul-expiry", TaskPolicy::Essential, async move {
+        expiry::run(&expiring).await;
+    });
     let router = Router::new().fallback(move |request: Request| routes::respond(Arc::clone(&shared), request));
     Ok(router.into())
 }

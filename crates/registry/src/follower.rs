@@ -18,7 +18,7 @@ pub struct CatalogFollower {
     session: WatchSession,
 }
 
-/// What has changed.
+/// A change of the catalog.
 #[derive(Debug)]
 pub enum CatalogChange {
     /// The changes of consecutive revisions.

@@ -6,6 +6,7 @@ use http::StatusCode;
 use quorate_model::{TokenId, TokenText};
 use quorate_proto::registry as reg;
 use quorate_tests::{READY_WITHIN, ensure, eventually};
+use serde_json::json;
 use tempfile::TempDir;
 
 use super::setup::{SERVICE, create_token, enforce, registration, set_role};
@@ -37,7 +38,7 @@ async fn consul_clients_have_the_permissions_of_their_tokens_or_of_the_file() {
         "i1"
     );
     let hidden = reader.get(&format!("/v1/catalog/service/{SERVICE}")).await.ok();
-    assert_eq!(hidden, serde_json::json!([]));
+    assert_eq!(hidden, json!([]));
     let refused = reader
         .send("PUT", "/v1/agent/service/register", r#"{"Name":"web"}"#)
         .await;
@@ -57,4 +58,55 @@ async fn consul_clients_have_the_permissions_of_their_tokens_or_of_the_file() {
         },
     )
     .await;
+}
+
+#[tokio::test]
+async fn reader_sees_the_nodes_of_its_services_only_and_changes_nothing() {
+    let cluster = consul::start(1, "").await;
+    let admin = enforce(&cluster).await;
+    set_role(&admin, "reader", &["read default/web"]).await;
+    let client = async |role: &str| {
+        let token = create_token(&admin, &[role], 0).await.secret;
+        consul::api(&cluster, 1).with("x-consul-token", &token)
+    };
+    let (writer, reader) = (client("admin").await, client("reader").await);
+    for name in ["web", "secret"] {
+        let external = json!({ "Node": name, "Address": "10.0.0.1", "Service": { "Service": name } });
+        consul::put_ok(&writer, "/v1/catalog/register", external).await;
+    }
+    assert_eq!(
+        reader.get("/v1/catalog/service/web").await.ok()[0]["Address"],
+        "10.0.0.1"
+    );
+    for path in [
+        "catalog/services",
+        "catalog/nodes",
+        "catalog/node/secret",
+        "health/service/secret",
+    ] {
+        // The first response is in the cache when the second one is requested.
+        for (client, is_visible) in [(&writer, true), (&reader, false)] {
+            let found = client.get(&format!("/v1/{path}")).await.ok().to_string();
+            assert_eq!(found.contains("secret"), is_visible, "{path}: {found}");
+        }
+    }
+    let web = json!({ "Name": "web", "Check": { "TTL": "1h", "Status": "passing" } }).to_string();
+    consul::put_ok(&writer, "/v1/agent/service/register", &web).await;
+    for (path, body) in [
+        ("agent/service/register", &*web),
+        ("agent/service/deregister/web", ""),
+        ("agent/service/maintenance/web?enable=true", ""),
+        ("agent/check/pass/service:web", ""),
+        ("agent/check/deregister/service:web", ""),
+        ("agent/check/register", r#"{"Name":"disk","TTL":"1h"}"#),
+        ("agent/maintenance?enable=true", ""),
+        ("catalog/register", r#"{"Node":"web","Address":"10.0.0.2"}"#),
+        ("catalog/deregister", r#"{"Node":"web"}"#),
+    ] {
+        assert_eq!(
+            consul::put(&reader, &format!("/v1/{path}"), body).await.0,
+            403,
+            "{path}"
+        );
+    }
 }

@@ -1,61 +1,143 @@
-//! Requests that wait for changes.
-
-use std::time::Duration;
+//! Blocking queries, and the consistency of reads.
 
 use futures::future::join_all;
-use quorate_tests::READY_WITHIN;
+use quorate_tests::{READY_WITHIN, ensure, eventually};
 use serde_json::json;
-use tokio::time::timeout;
+use tokio::{io::AsyncWriteExt as _, net::TcpStream};
 
-use super::{api, register, start};
+use super::{address, api, passing, put_ok, register, start};
+use crate::json_api::client::{HttpApi, Reply};
 
-/// Requests that wait at the same time.
-const WAITING: usize = 200;
+const WEB: &str = "/v1/health/service/web";
+
+fn index(reply: &Reply) -> u64 {
+    reply.headers["x-consul-index"].to_str().unwrap().parse().unwrap()
+}
+
+async fn statistic(api: &HttpApi, name: &str) -> usize {
+    let agent = api.get("/v1/agent/self").await.ok();
+    agent["Stats"]["blocking_queries"][name]
+        .as_str()
+        .unwrap()
+        .parse()
+        .unwrap()
+}
+
+async fn wait_for_queries(api: &HttpApi, expected: usize) {
+    eventually(READY_WITHIN, &format!("{expected} queries wait"), async || {
+        let waiting = statistic(api, "waiting").await;
+        ensure(waiting == expected, waiting.to_string())
+    })
+    .await;
+}
+
+/// Sends a blocking query for each path, runs `change` while they wait, and returns their responses.
+async fn while_waiting(api: &HttpApi, paths: &[&str], change: impl Future<Output = ()>) -> Vec<Reply> {
+    let queries = paths.iter().map(async |path| {
+        let known = index(&api.get(path).await);
+        api.get(&format!("{path}?index={known}")).await
+    });
+    let change = async {
+        wait_for_queries(api, paths.len()).await;
+        change.await;
+    };
+    tokio::join!(join_all(queries), change).0
+}
 
 #[tokio::test]
-async fn requests_wait_for_changes_of_their_service_only() {
+async fn queries_are_woken_only_by_changes_of_their_topics() {
     let cluster = start(1, "").await;
     let api = api(&cluster, 1);
-    let port = |service: &str, port: u16| json!({ "name": service, "port": port });
-    register(&api, port("web", 1)).await;
-    let path = "/v1/health/service/web";
-    let reply = api.get(path).await;
-    let index = reply.headers["x-consul-index"].to_str().unwrap().to_owned();
-    let waiting_path = format!("{path}?index={index}&wait=60s");
-    let mut waiting = Box::pin(join_all((0..WAITING).map(|_| api.get(&waiting_path))));
-    for number in 2..50 {
-        register(&api, port("other", number)).await;
-        // The same registration again is no change.
-        register(&api, port("web", 1)).await;
-    }
-    assert!(timeout(Duration::from_millis(200), &mut waiting).await.is_err());
-
-    register(&api, port("web", 2)).await;
-    let replies = timeout(READY_WITHIN, waiting).await.unwrap();
-    for reply in replies {
-        let later = reply.headers["x-consul-index"].to_str().unwrap();
-        assert!(later.parse::<u64>().unwrap() > index.parse().unwrap());
-        assert_eq!(reply.json()[0]["Service"]["Port"], 2);
+    let (host, other) = (api.with_source([127, 0, 0, 71]), api.with_source([127, 0, 0, 72]));
+    let web = json!({ "name": "web", "check": { "ttl": "1h", "status": "passing" } });
+    register(&host, web.clone()).await;
+    register(&other, json!({ "name": "other" })).await;
+    let before = index(&api.get(WEB).await);
+    let health = [WEB, "/v1/health/checks/web", "/v1/health/node/127.0.0.71"];
+    let paths = [&health[..], &["/v1/catalog/service/web", "/v1/catalog/nodes"]]
+        .concat()
+        .repeat(20);
+    let change = async {
+        for port in 1..10 {
+            register(&other, json!({ "name": "other", "port": port })).await;
+            register(&host, web.clone()).await;
+            put_ok(&host, &format!("/v1/agent/check/pass/service:web?note={port}"), "").await;
+        }
+        assert_eq!(statistic(&api, "wakeups").await, 0);
+        put_ok(&host, "/v1/agent/check/fail/service:web", "").await;
+        assert_eq!(statistic(&api, "wakeups").await, 60);
+        wait_for_queries(&api, 40).await;
+        put_ok(&host, "/v1/agent/service/deregister/web", "").await;
+    };
+    for (path, reply) in paths.iter().zip(while_waiting(&api, &paths, change).await) {
+        assert!(index(&reply) > before, "{path}");
+        assert!(
+            health.contains(path) || !reply.ok().to_string().contains("127.0.0.71"),
+            "{path}"
+        );
     }
 }
 
 #[tokio::test]
-async fn request_returns_the_same_index_after_its_time() {
+async fn query_for_a_missing_service_returns_when_it_is_registered_in_any_case() {
+    let cluster = start(1, "").await;
+    let api = api(&cluster, 1);
+    let replies = while_waiting(&api, &[WEB], register(&api, json!({ "name": "Web" }))).await;
+    assert_eq!(replies[0].json()[0]["Service"]["Service"], "Web");
+}
+
+#[tokio::test]
+async fn query_returns_the_same_index_after_its_time() {
     let cluster = start(1, "").await;
     let api = api(&cluster, 1);
     register(&api, json!({ "name": "web" })).await;
-    for path in [
-        "/v1/health/service/web",
-        "/v1/catalog/services",
-        "/v1/health/state/any",
-        "/v1/catalog/nodes",
-    ] {
-        let index = |reply: &crate::json_api::client::Reply| reply.headers["x-consul-index"].clone();
+    for path in [WEB, "/v1/catalog/services", "/v1/health/state/any", "/v1/event/list"] {
         let first = index(&api.get(path).await);
-        let waiting = format!("{path}?index={}&wait=100ms", first.to_str().unwrap());
-        assert_eq!(index(&api.get(&waiting).await), first, "{path}");
-        // Of another cluster, or of a member that is ahead.
-        let future = api.get(&format!("{path}?index=999999999&wait=100ms")).await;
-        assert_eq!(index(&future), first, "{path}");
+        // The second one is from another cluster.
+        for known in [first, 999_999_999] {
+            let reply = api.get(&format!("{path}?index={known}&wait=100ms")).await;
+            assert_eq!(index(&reply), first, "{path}");
+        }
     }
+}
+
+#[tokio::test]
+async fn clients_that_disconnect_free_their_queries_and_connections() {
+    let cluster = start(1, "client_connections_max = 100\n").await;
+    let api = api(&cluster, 1);
+    let request = format!("GET {WEB}?index=999999 HTTP/1.1\r\nHost: x\r\n\r\n");
+    for _ in 0..5 {
+        let mut connections = Vec::new();
+        for _ in 0..30 {
+            let mut connection = TcpStream::connect(address(&cluster, 1)).await.unwrap();
+            connection.write_all(request.as_bytes()).await.unwrap();
+            connections.push(connection);
+        }
+        wait_for_queries(&api, 30).await;
+        drop(connections);
+        wait_for_queries(&api, 0).await;
+    }
+}
+
+#[tokio::test]
+async fn member_without_a_quorum_ends_its_queries_and_serves_only_stale_reads() {
+    let cluster = start(2, "").await;
+    let follower = api(&cluster, 2).with_source([127, 0, 0, 71]);
+    register(&follower, json!({ "name": "web" })).await;
+    let replies = while_waiting(&follower, &[WEB], async { cluster.member(1).kill() }).await;
+    assert_eq!(
+        (replies[0].status.as_u16(), &*replies[0].body),
+        (500, &b"No cluster leader"[..])
+    );
+    assert_eq!(
+        follower.get(&format!("{WEB}?stale")).await.ok()[0]["Service"]["ID"],
+        "web"
+    );
+    assert_eq!(follower.get("/v1/agent/services").await.ok()["web"]["ID"], "web");
+
+    // The index is built again from the stored state.
+    cluster.member(1).start();
+    cluster.member(1).wait_ready().await;
+    put_ok(&api(&cluster, 1), "/v1/agent/service/deregister/web", "").await;
+    assert!(passing(&follower, "web").await.is_empty());
 }

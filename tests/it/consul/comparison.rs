@@ -1,24 +1,21 @@
 //! Compares the responses with those of Consul 1.8.7.
 
-use std::{env, path::PathBuf, process::Stdio, time::Duration};
+use std::{process::Stdio, time::Duration};
 
 use http::StatusCode;
-use quorate_tests::{READY_WITHIN, ensure, eventually, skip};
+use quorate_tests::{READY_WITHIN, ensure, eventually, report_figure, skip};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio::{process::Command, time::sleep};
 
-use super::{api, start};
+use super::{api, find_consul, start};
 use crate::json_api::client::{HttpApi, Reply};
 
 /// The requests, one in each line.
 const REQUESTS: &str = include_str!("requests.txt");
 
-/// A binary of Consul, if it is not in the path for commands.
-const BINARY: &str = "QUORATE_CONSUL";
-
 /// How long Consul may take to add a change of an agent to its catalog.
-const SYNC_MAX: Duration = Duration::from_secs(3);
+const SYNC_MAX: Duration = Duration::from_secs(10);
 
 /// The requests with other responses, by their beginnings, and the reason.
 const DIFFERENCES: &[(&str, &str)] = &[
@@ -94,16 +91,18 @@ struct Comparable {
     body: Value,
 }
 
-fn find_consul() -> Option<PathBuf> {
-    if let Some(path) = env::var_os(BINARY) {
-        return Some(path.into());
-    }
-    let paths = env::var_os("PATH")?;
-    let mut binaries = env::split_paths(&paths).map(|directory| directory.join("consul"));
-    binaries.find(|binary| binary.is_file())
+/// The method, the path and the body of each request.
+pub(super) fn requests() -> impl Iterator<Item = [&'static str; 3]> {
+    let lines = REQUESTS
+        .lines()
+        .filter(|line| !line.is_empty() && !line.starts_with('#'));
+    lines.map(|line| {
+        let mut parts = line.splitn(3, ' ');
+        std::array::from_fn(|_| parts.next().unwrap_or_default())
+    })
 }
 
-/// Removes what differs between two servers of the same kind.
+/// Removes the values that differ between two servers of the same kind.
 fn normalize(value: &mut Value) {
     match value {
         Value::Array(values) => values.iter_mut().for_each(normalize),
@@ -137,22 +136,29 @@ impl From<Reply> for Comparable {
         let header = |name: &&str| Some(reply.headers.get(*name)?.to_str().unwrap().to_owned());
         Self {
             status: reply.status,
-            headers: ["content-type", "allow", "x-consul-reason"]
+            headers: ["content-type", "allow", "x-consul-reason", "x-cache"]
                 .iter()
                 .map(header)
                 .collect(),
-            has_index: reply.status == StatusCode::OK && reply.headers.contains_key("x-consul-index"),
+            has_index: reply.status != StatusCode::BAD_REQUEST && reply.headers.contains_key("x-consul-index"),
             body,
         }
     }
 }
 
-async fn send(api: &HttpApi, line: &str) -> Comparable {
-    let mut parts = line.splitn(3, ' ');
-    let (method, path) = (parts.next().unwrap(), parts.next().unwrap());
-    api.send(method, path, parts.next().unwrap_or_default().to_owned())
-        .await
-        .into()
+async fn send(api: &HttpApi, [method, path, body]: &[String; 3]) -> Comparable {
+    let mut response = Comparable::from(api.send(method, path, body.clone()).await);
+    if let Some(services) = response
+        .body
+        .as_object_mut()
+        .filter(|_| path.starts_with("/v1/catalog/services"))
+    {
+        // Consul returns these tags in random order.
+        for tags in services.values_mut() {
+            tags.as_array_mut().unwrap().sort_by_key(ToString::to_string);
+        }
+    }
+    response
 }
 
 #[tokio::test]
@@ -171,6 +177,7 @@ async fn responses_are_those_of_consul() {
             format!("-client={node}"),
             format!("-node={node}"),
         ])
+        .args(["-hcl", "disable_update_check = true"])
         .current_dir(&directory)
         .stdin(Stdio::null())
         .stdout(Stdio::null())
@@ -181,37 +188,39 @@ async fn responses_are_those_of_consul() {
     consul.wait_listening(READY_WITHIN).await;
     eventually(READY_WITHIN, "Consul has a catalog", async || {
         let found = consul.get("/v1/health/service/consul").await;
-        ensure(found.body.len() > 10, "it is empty")
+        ensure(String::from_utf8_lossy(&found.body).contains("lan_ipv4"), "it is empty")
     })
     .await;
 
-    let (mut compared, mut problems, mut seen) = (0, Vec::new(), vec![false; DIFFERENCES.len()]);
-    let lines = REQUESTS
-        .lines()
-        .filter(|line| !line.is_empty() && !line.starts_with('#'));
-    for line in lines {
-        let line = line.replace("NODE", &node.to_string());
-        let own = send(&ours, &line).await;
-        let mut expected = send(&consul, &line).await;
-        compared += 1;
-        let is_meant = |(beginning, _): &(&str, &str)| format!("{line} ").starts_with(beginning);
-        if let Some(index) = DIFFERENCES.iter().position(is_meant) {
-            seen[index] |= own != expected;
+    let (mut problems, mut seen) = (Vec::new(), vec![0; DIFFERENCES.len()]);
+    for request in requests() {
+        let request = request.map(|part| part.replace("NODE", &node.to_string()));
+        let line = request.join(" ");
+        let own = send(&ours, &request).await;
+        let mut expected = send(&consul, &request).await;
+        if let Some(index) = DIFFERENCES
+            .iter()
+            .position(|(beginning, _)| line.starts_with(beginning))
+        {
+            seen[index] += usize::from(own != expected);
             continue;
         }
         let mut waited = Duration::ZERO;
         while own != expected && line.starts_with("GET") && waited < SYNC_MAX {
             sleep(SYNC_MAX / 30).await;
             waited += SYNC_MAX / 30;
-            expected = send(&consul, &line).await;
+            expected = send(&consul, &request).await;
         }
         if own != expected {
             problems.push(format!("{line}\n  Consul  {expected:?}\n  Quorate {own:?}"));
         }
     }
     assert!(problems.is_empty(), "{}", problems.join("\n"));
-    let outdated = DIFFERENCES.iter().zip(seen).filter(|(_, seen)| !seen);
+    let outdated = DIFFERENCES.iter().zip(&seen).filter(|(_, seen)| **seen == 0);
     let outdated: Vec<_> = outdated.map(|((line, _), _)| line).collect();
     assert!(outdated.is_empty(), "these responses are the same: {outdated:?}");
-    println!("COUNT: {compared} responses compared with Consul");
+    let (all, explained) = (requests().count(), seen.iter().sum::<usize>());
+    report_figure(format!(
+        "{all} calls compared with Consul, {explained} explained differences"
+    ));
 }

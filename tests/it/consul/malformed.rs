@@ -1,57 +1,75 @@
 //! Malformed requests.
 
 use quorate_tests::seed;
-use rand::{Rng as _, RngExt as _, SeedableRng as _, rngs::SmallRng};
-use serde_json::json;
+use rand::{RngExt as _, SeedableRng as _, rngs::SmallRng, seq::IndexedRandom as _};
+use serde_json::{Value, json};
 use tokio::{
-    io::AsyncWriteExt as _,
+    io::{AsyncReadExt as _, AsyncWriteExt as _},
     net::TcpStream,
-    time::{Duration, timeout},
 };
 
-use super::{address, api, passing, register, start};
+use super::{address, api, comparison::requests, passing, register, start};
+use crate::scale::resident;
 
-const REQUESTS: usize = 3_000;
+/// How often each request of the comparison is damaged.
+const ROUNDS: usize = 5;
 
-/// Valid requests, which are damaged.
-const VALID: [&str; 4] = [
-    "GET /v1/health/service/web?filter=Service.Port%3D%3D80%20and%20not%20(%22a%22%20in%20Service.Tags)&index=1&wait=1ms \
-     HTTP/1.1\r\nHost: x\r\n\r\n",
-    "PUT /v1/agent/service/register HTTP/1.1\r\nHost: x\r\nContent-Length: 70\r\n\r\n\
-     {\"Name\":\"x\",\"Port\":80,\"Tags\":[\"a\"],\"Meta\":{\"a\":\"b\"},\"Check\":{\"TTL\":\"9s\"}}",
-    "PUT /v1/catalog/register HTTP/1.1\r\nHost: x\r\nContent-Length: 58\r\n\r\n\
-     {\"Node\":\"n\",\"Address\":\"10.0.0.1\",\"Check\":{\"Name\":\"c\"}}    ",
-    "PUT /v1/agent/check/pass/service%3Aweb?note=x HTTP/1.1\r\nHost: x\r\nX-Consul-Token: t\r\n\r\n",
-];
+/// The growth of a member in KiB. Its storage and the code that runs for the first time take a part of it.
+const GROWTH_MAX: u64 = 128 << 10;
+
+fn damage_bytes(bytes: &mut Vec<u8>, random: &mut SmallRng) {
+    for _ in 0..random.random_range(1..4) {
+        let place = random.random_range(0..bytes.len());
+        match random.random_range(0..5) {
+            0 => bytes.truncate(place.max(1)),
+            1 => drop(bytes.splice(place..place, vec![random.random(); 100_000])),
+            _ => bytes[place] = random.random(),
+        }
+    }
+}
+
+/// Replaces some values, so that the body is still JSON and reaches the handlers.
+fn damage_values(value: &mut Value, random: &mut SmallRng) {
+    let odd = json!([null, -1, 1e300, "", "\0", "x--_", ":", "é".repeat(300), "9999999h", [], [null], {}, { "": {} }]);
+    if random.random_ratio(1, 6) {
+        value.clone_from(odd.as_array().unwrap().choose(random).unwrap());
+    } else if let Value::Object(fields) = value {
+        fields.values_mut().for_each(|value| damage_values(value, random));
+    } else if let Value::Array(values) = value {
+        for value in values {
+            damage_values(value, random);
+        }
+    }
+}
 
 #[tokio::test]
 async fn malformed_requests_do_not_affect_others() {
     let cluster = start(1, "").await;
-    let (api, target) = (api(&cluster, 1), address(&cluster, 1));
-    register(&api, json!({ "name": "web", "port": 80 })).await;
+    let api = api(&cluster, 1);
+    register(&api.with_source([127, 0, 0, 71]), json!({ "name": "bystander" })).await;
+    let before = resident(&cluster)[0];
     let mut random = SmallRng::seed_from_u64(seed());
-    for number in 0..REQUESTS {
-        let mut request = VALID[number % VALID.len()].as_bytes().to_vec();
-        for _ in 0..random.random_range(1..6) {
-            let place = random.random_range(0..request.len());
-            match random.random_range(0..3) {
-                0 => request[place] = random.random(),
-                1 => request.truncate(place.max(1)),
-                _ => {
-                    let mut bytes = [0; 8];
-                    random.fill_bytes(&mut bytes);
-                    request.splice(place..place, bytes);
-                }
-            }
-        }
-        let mut connection = TcpStream::connect(target).await.unwrap();
-        connection.write_all(&request).await.unwrap();
-        if number % 100 == 0 {
-            // Some responses are read, and all other connections are closed at once.
-            let _response = timeout(Duration::from_millis(50), connection.readable()).await;
-            assert!(passing(&api, "web").await.contains(&"web".to_owned()));
+    // Members would probe the damaged addresses of checks.
+    let requests = || requests().filter(|[_, _, body]| !body.contains("Interval"));
+    for [method, path, body] in (0..ROUNDS).flat_map(|_| requests()) {
+        let len = body.len();
+        let mut bytes =
+            format!("{method} {path} HTTP/1.1\r\nHost: x\r\nContent-Length: {len}\r\n\r\n{body}").into_bytes();
+        damage_bytes(&mut bytes, &mut random);
+        let mut connection = TcpStream::connect(address(&cluster, 1)).await.unwrap();
+        // The member may reset the connection at any time.
+        let _sent = (connection.write_all(&bytes).await, connection.shutdown().await);
+        let _closed = connection.read_to_end(&mut Vec::new()).await;
+        if let Ok(mut body) = serde_json::from_str(body) {
+            damage_values(&mut body, &mut random);
+            let reply = api.send(method, path, body.to_string()).await;
+            assert!(reply.status.is_success() || !reply.body.is_empty(), "{path} {body}");
         }
     }
+    api.get("/v1/health/state/any").await.ok();
+    assert_eq!(passing(&api, "bystander").await, ["bystander"]);
     let log = cluster.member(1).log();
     assert!(!log.contains("panic"), "{log}");
+    let after = resident(&cluster)[0];
+    assert!(after < before + GROWTH_MAX, "from {before} to {after} KiB");
 }

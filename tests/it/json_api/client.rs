@@ -9,7 +9,10 @@ use hyper::{body::Incoming, client::conn::http1};
 use hyper_util::rt::TokioIo;
 use quorate_tests::{Member, eventually};
 use serde_json::Value;
-use tokio::{net::TcpStream, time::timeout};
+use tokio::{
+    net::{TcpSocket, TcpStream},
+    time::timeout,
+};
 
 /// The time for a response, also on a busy machine.
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -18,6 +21,7 @@ const PATIENCE: Duration = Duration::from_secs(60);
 #[derive(Debug, Clone)]
 pub(crate) struct HttpApi {
     address: SocketAddr,
+    source: Option<SocketAddr>,
     headers: Vec<(&'static str, String)>,
 }
 
@@ -53,6 +57,7 @@ impl HttpApi {
     pub(crate) fn at(address: SocketAddr) -> Self {
         Self {
             address,
+            source: None,
             headers: Vec::new(),
         }
     }
@@ -62,6 +67,14 @@ impl HttpApi {
         let mut api = self.clone();
         api.headers.push((name, value.to_owned()));
         api
+    }
+
+    /// The same for a client at another loopback address.
+    pub(crate) fn with_source(&self, ip: [u8; 4]) -> Self {
+        Self {
+            source: Some((ip, 0).into()),
+            ..self.clone()
+        }
     }
 
     pub(crate) fn with_token(&self, token: &str) -> Self {
@@ -107,7 +120,15 @@ impl HttpApi {
 
     /// Sends a request on a connection of its own.
     async fn open(&self, method: &str, path: &str, body: impl Into<Bytes>) -> http::Response<Incoming> {
-        let stream = TcpStream::connect(self.address).await.expect("the member is up");
+        let stream = match self.source {
+            None => TcpStream::connect(self.address).await,
+            Some(source) => {
+                let socket = TcpSocket::new_v4().expect("a file descriptor is free");
+                socket.bind(source).expect("the address is on loopback");
+                socket.connect(self.address).await
+            }
+        };
+        let stream = stream.expect("the member is up");
         let (mut sender, connection) = http1::handshake(TokioIo::new(stream))
             .await
             .expect("a new connection works");

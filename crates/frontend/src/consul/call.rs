@@ -6,29 +6,32 @@ use std::{
     time::Duration,
 };
 
-use axum::{body::Body, response::Response};
+use axum::body::Body;
 use http::{
     Extensions, HeaderMap, HeaderName, HeaderValue, Method,
     header::{ACCEPT_ENCODING, AUTHORIZATION},
     request::Parts,
 };
 use prost::Message;
-use quorate_model::Revision;
+use quorate_model::{Incarnation, Revision};
 use quorate_proto::registry::{ListServicesRequest, ListServicesResponse, ResponseHeader};
 use quorate_registry::CallerRegistry;
 use rand::Rng as _;
-use serde_json::Value as Json;
-use tokio::time::sleep;
+use serde::Serialize;
 
 use super::{
-    Shared,
-    attributes::SERVICES,
-    fields::Fields,
-    index::Topic,
-    parameters::{Parameters, ReadOptions},
+    Shared, json,
+    mapping::{
+        attributes::NODES,
+        members::{self, Member},
+        ttl,
+        view::View,
+    },
     refusal::Refusal,
-    reply::Reply,
-    view::{self, View},
+    request::{
+        fields::Fields,
+        parameters::{Parameters, ReadMode},
+    },
 };
 use crate::{
     bodies::ReadBody,
@@ -40,9 +43,6 @@ use crate::{
 /// The header with the token of the client.
 const TOKEN: HeaderName = HeaderName::from_static("x-consul-token");
 
-/// The name of the compression.
-const GZIP: &[u8] = b"gzip";
-
 /// The addresses of clients on the host of the member.
 const LOCALHOST: [IpAddr; 2] = [IpAddr::V4(Ipv4Addr::LOCALHOST), IpAddr::V6(Ipv6Addr::LOCALHOST)];
 
@@ -51,14 +51,14 @@ const APPLY_MAX: Duration = Duration::from_secs(3);
 
 /// A request.
 #[derive(Debug)]
-pub(super) struct Call {
+pub(crate) struct Call {
     pub(super) shared: Arc<Shared>,
-    pub(super) parameters: Parameters,
+    pub(crate) parameters: Parameters,
     /// The rest of the path, such as the name of a service.
-    pub(super) argument: String,
+    pub(crate) argument: String,
     /// The node of the client: the address that it connects from.
-    pub(super) agent: String,
-    pub(super) accepts_gzip: bool,
+    pub(crate) agent: String,
+    pub(crate) accepts_gzip: bool,
     path: String,
     extensions: Extensions,
     headers: HeaderMap,
@@ -67,9 +67,11 @@ pub(super) struct Call {
 
 /// The permission to read, with the state of the member at that time.
 #[derive(Debug)]
-pub(super) struct Opened {
-    pub(super) header: ResponseHeader,
-    pub(super) limits: TranslationLimits,
+pub(crate) struct Read {
+    /// The index contains this state.
+    pub(crate) view: View,
+    pub(crate) header: ResponseHeader,
+    pub(crate) limits: TranslationLimits,
 }
 
 // === impl Call ===
@@ -79,7 +81,7 @@ impl Call {
         if head.method != Method::GET {
             refuse_foreign_page(&head, &shared.registry)?;
         }
-        let parameters = Parameters::parse(head.uri.query());
+        let parameters = Parameters::parse(head.uri.query())?;
         let headers = headers(&shared, &parameters, &head.headers);
         let address = head.extensions.get().and_then(ClientConnection::address);
         let agent = match address.map(|address| address.ip().to_canonical()) {
@@ -87,14 +89,17 @@ impl Call {
             // Each member has an agent for the programs beside it.
             _ => shared.host.clone(),
         };
-        let encodings = head.headers.get(ACCEPT_ENCODING).map_or(&[][..], HeaderValue::as_bytes);
         let caller = || identify(&shared.registry, &head.extensions, &headers, head.uri.path()).key();
-        let body = shared.bodies.read(body, caller).await?;
+        let body = match head.method {
+            // A blocking query would retain its body for minutes.
+            Method::GET => ReadBody::default(),
+            _ => shared.bodies.read(body, caller).await?,
+        };
         Ok(Self {
             parameters,
             argument,
             agent,
-            accepts_gzip: encodings.windows(GZIP.len()).any(|name| name == GZIP),
+            accepts_gzip: head.headers.get_all(ACCEPT_ENCODING).iter().any(accepts_gzip),
             path: head.uri.path().to_owned(),
             extensions: head.extensions,
             headers,
@@ -104,29 +109,29 @@ impl Call {
     }
 
     /// The argument. An error that names it if it is missing.
-    pub(super) fn required(&self, missing: &str) -> Result<&str, Refusal> {
+    pub(crate) fn required(&self, missing: &str) -> Result<&str, Refusal> {
         let argument = Some(self.argument.as_str()).filter(|argument| !argument.is_empty());
         argument.ok_or_else(|| Refusal::bad_request(missing))
     }
 
     /// The fields of the body.
-    pub(super) fn fields(&self) -> Result<Fields, Refusal> {
+    pub(crate) fn fields(&self) -> Result<Fields, Refusal> {
         Fields::parse(&self.body.bytes)
     }
 
     /// The registry with the permissions of the client.
-    pub(super) fn registry(&self) -> CallerRegistry {
+    pub(crate) fn registry(&self) -> CallerRegistry {
         let caller = identify(&self.shared.registry, &self.extensions, &self.headers, &self.path);
         self.shared.registry.on_behalf_of(caller)
     }
 
     /// Calls a method of the registry, such as `Registry/Register`.
-    pub(super) async fn ask<Q, R>(&self, method: &str, request: &Q) -> Result<R, Refusal>
+    pub(crate) async fn ask<Q, R>(&self, method: &str, request: &Q) -> Result<R, Refusal>
     where
         Q: Message,
         R: Message + Default,
     {
-        let response = self.shared.services.ask(method, &self.origin(), request).await;
+        let response = Box::pin(self.shared.services.ask(method, &self.origin(), request)).await;
         Ok(response?.into_inner())
     }
 
@@ -135,113 +140,84 @@ impl Call {
         Origin::new(Protocol::Consul, self.headers.clone(), connection)
     }
 
-    /// Begins a read: applies the limits of the client, and waits for the barrier of the consistency.
-    pub(super) async fn open(&self, options: ReadOptions) -> Result<Opened, Refusal> {
+    /// Begins a read. A call of the registry applies the limits and the token of the client, and waits for the barrier.
+    pub(crate) async fn read(&self, mode: ReadMode) -> Result<Read, Refusal> {
         let request = ListServicesRequest {
-            namespace: SERVICES.to_string(),
-            consistency: Some(options.consistency()),
+            // It has one service, so that the cost does not depend on the catalog.
+            namespace: NODES.to_string(),
+            consistency: Some(mode.into()),
             page_size: 1,
             ..ListServicesRequest::default()
         };
         let (services, origin) = (&self.shared.services, self.origin());
-        let response = services.ask("Registry/ListServices", &origin, &request).await?;
+        // Boxed, so that a waiting query does not retain the memory of this call.
+        let response = Box::pin(services.ask("Registry/ListServices", &origin, &request)).await?;
         let limits = TranslationLimits::of(response.extensions());
-        let response: ListServicesResponse = response.into_inner();
-        let header = response.header.unwrap_or_default();
-        Ok(Opened { header, limits })
+        let ListServicesResponse { header, .. } = response.into_inner();
+        let view = self.view()?;
+        self.shared.index.catch_up(view.0.revision()).await;
+        Ok(Read {
+            view,
+            header: header.unwrap_or_default(),
+            limits,
+        })
     }
 
     /// The current state of this member.
-    pub(super) fn view(&self) -> Result<View, Refusal> {
+    pub(crate) fn view(&self) -> Result<View, Refusal> {
         let catalog = self.registry().catalog();
         Ok(View(catalog.map_err(|error| status(&error))?))
     }
 
-    /// The same for a request that uses the index, which contains the state then.
-    pub(super) async fn current_view(&self) -> Result<View, Refusal> {
-        self.open(Parameters::default().read_options()?).await?;
-        let view = self.view()?;
-        self.shared.index.catch_up(view.0.revision()).await;
-        Ok(view)
-    }
-
-    /// The current state for a write, which has to find everything that was registered before. The index contains it.
-    pub(super) async fn view_for_write(&self) -> Result<View, Refusal> {
-        let options = ReadOptions {
-            is_consistent: true,
-            ..Parameters::default().read_options()?
-        };
-        self.open(options).await?;
-        let view = self.view()?;
-        self.shared.index.catch_up(view.0.revision()).await;
-        Ok(view)
-    }
-
-    /// Responds with what `render` returns for the current state. If the client knows an index already, waits until the
-    /// topic has changed since.
-    pub(super) async fn read(
-        &self,
-        topic: impl Fn(&View) -> Topic,
-        render: impl FnOnce(&View) -> Result<Json, Refusal>,
-    ) -> Result<Response, Refusal> {
-        let options = self.parameters.read_options()?;
-        let index = &self.shared.index;
-        let mut opened = self.open(options).await?;
-        let mut view = self.view()?;
-        let mut topic_now = topic(&view);
-        index.catch_up(view.0.revision()).await;
-        if options.after > Revision::ZERO && index.last_change(&topic_now) <= options.after {
-            drop((opened, view));
-            tokio::select! {
-                () = index.wait_for_change(&topic_now, options.after) => {}
-                () = sleep(options.wait) => {}
-                () = self.shared.stopping.cancelled() => {}
-            }
-            opened = self.open(options).await?;
-            view = self.view()?;
-            topic_now = topic(&view);
-            index.catch_up(view.0.revision()).await;
-        }
-        let revision = view.0.revision();
-        // The view may be older than the change that the index contains already.
-        let last = index.last_change(&topic_now).min(revision);
-        // Never backwards: another member may have returned a later index for the same state.
-        let last = if options.after <= revision {
-            last.max(options.after)
-        } else {
-            last
-        };
-        let body = opened.limits.run(|| render(&view))?;
-        let reply = Reply::json(body).with_index(view::index(last), &opened.header, options);
-        reply.send(self, &opened.limits)
-    }
-
-    /// Responds to a read that does not wait.
-    pub(super) async fn respond(
-        &self,
-        render: impl FnOnce(&View) -> Result<Reply, Refusal>,
-    ) -> Result<Response, Refusal> {
+    /// Begins a write, which has to see the earlier writes through all members.
+    pub(crate) async fn view_for_write(&self) -> Result<View, Refusal> {
         self.parameters.check_datacenter()?;
-        let opened = self.open(Parameters::default().read_options()?).await?;
-        let view = self.view()?;
-        self.shared.index.catch_up(view.0.revision()).await;
-        let reply = opened.limits.run(|| render(&view))?;
-        reply.send(self, &opened.limits)
+        Ok(self.read(ReadMode::Consistent).await?.view)
+    }
+
+    pub(crate) fn members(&self) -> Vec<Member> {
+        members::members(&self.registry())
+    }
+
+    /// The node that comes first in lists.
+    pub(crate) fn near(&self) -> Option<&str> {
+        let near = self.parameters.get("near")?;
+        Some(if near == "_agent" { &self.agent } else { near })
+    }
+
+    /// The JSON of a response.
+    pub(crate) fn encode(&self, value: &impl Serialize) -> Result<Vec<u8>, Refusal> {
+        json::encode(value, self.parameters.has("pretty"))
+    }
+
+    /// The parts of a query that determine the body of its response.
+    pub(crate) fn cache_key(&self) -> String {
+        format!(
+            "{:?}",
+            (&self.path, self.parameters.selection(), self.near(), self.accepts_gzip)
+        )
     }
 
     /// Waits until this member has applied a write, so that clients read what they have written.
-    pub(super) async fn apply(&self, header: Option<&ResponseHeader>) {
+    pub(crate) async fn wait_applied(&self, header: Option<ResponseHeader>) {
         if let Some(header) = header {
             let revision = Revision::new(header.revision);
             self.shared.registry.wait_applied(revision, APPLY_MAX).await;
         }
     }
 
-    /// A random number other than 0.
-    pub(super) fn random(&self) -> u64 {
+    pub(crate) fn new_incarnation(&self) -> Incarnation {
         let mut random = self.shared.random.lock().unwrap_or_else(PoisonError::into_inner);
-        random.next_u64().max(1)
+        ttl::incarnation(random.next_u64())
     }
+}
+
+/// Whether a value of `Accept-Encoding` contains gzip with a weight other than 0.
+fn accepts_gzip(value: &HeaderValue) -> bool {
+    String::from_utf8_lossy(value.as_bytes()).split(',').any(|encoding| {
+        let (name, weight) = encoding.split_once(';').unwrap_or((encoding, "q=1"));
+        name.trim().eq_ignore_ascii_case("gzip") && weight.contains(|digit| matches!(digit, '1'..='9'))
+    })
 }
 
 /// The headers of calls to the registry.
@@ -257,8 +233,11 @@ fn headers(shared: &Shared, parameters: &Parameters, received: &HeaderMap) -> He
 /// The token of the client; that of the member if it sends none.
 fn authorization(shared: &Shared, parameters: &Parameters, received: &HeaderMap) -> Option<HeaderValue> {
     let in_header = received.get(TOKEN).map(HeaderValue::as_bytes);
-    let given = in_header.or_else(|| parameters.get("token").map(str::as_bytes));
-    let given = given.map(<[u8]>::trim_ascii).filter(|token| !token.is_empty());
+    // Clients without a token may send an empty one.
+    let given = [parameters.get("token").map(str::as_bytes), in_header]
+        .into_iter()
+        .flatten();
+    let given = given.map(<[u8]>::trim_ascii).find(|token| !token.is_empty());
     // Some clients always send other credentials in this header.
     let is_bearer = |value: &&HeaderValue| value.as_bytes().to_ascii_lowercase().starts_with(b"bearer ");
     if given.is_none()

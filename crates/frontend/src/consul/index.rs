@@ -1,169 +1,113 @@
-//! Index of the catalog: the services of each node, and when each service has changed last.
+//! Index of the catalog: services and checks by their ids and nodes, and the last change of each topic.
 //!
-//! Clients identify services by their ids on a node, and wait for changes of single services. The index follows the
-//! changes of this member's state. Whoever reads it first applies those that are still missing.
+//! It follows the changes of this member's state through one session of the watch hub.
+
+mod deadlines;
+mod table;
+mod topics;
 
 use std::{
-    collections::{BTreeMap, BTreeSet, HashMap},
     sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::Duration,
 };
 
-use quorate_model::{InstanceKey, ResolvedInstance, Revision, ServiceName};
+use quorate_model::{Clock, ResolvedInstance, Revision};
 use quorate_registry::{CatalogChange, CatalogFollower, Error, ReadableCatalog, Registry};
-use tokio::sync::Notify;
 
-use super::{
-    attributes::{NODES, SERVICES, ServiceId},
-    names,
+use super::mapping::{
+    attributes::{Attributes, NODES, SERVICES, ServiceId},
+    checks, names,
 };
+use deadlines::Deadlines;
+use topics::Topics;
 
-/// Services with a change of their own. When there are more, all services count as changed once.
-const SERVICES_MAX: usize = 100_000;
+pub(super) use deadlines::Action;
+pub(super) use table::Table;
+pub(super) use topics::Topic;
 
-/// What a client waits for.
-#[derive(Debug, Clone, PartialEq, Eq, Hash)]
-pub(super) enum Topic {
-    /// The registrations of a service, without their health.
-    Service(ServiceName),
-    /// The same with their health.
-    Health(ServiceName),
-    /// The registrations of all services.
-    Services,
-    /// Everything.
-    All,
-}
-
-/// The revisions of the last changes.
-#[derive(Debug, Clone, Copy, Default)]
-struct LastChange {
-    registration: Revision,
-    any: Revision,
-}
-
-/// The index. Clients wait at it.
+/// The index of a member.
 #[derive(Debug)]
-pub(super) struct Index {
+pub(crate) struct Index {
     follower: CatalogFollower,
+    clock: Arc<dyn Clock>,
+    /// Never locked across an await.
     entries: Mutex<Entries>,
 }
 
+/// The content of the index, regardless of permissions.
 #[derive(Debug, Default)]
-struct Entries {
-    /// The instances of each node, by their ids there. Usually there is one for each id.
-    nodes: BTreeMap<String, BTreeMap<String, Vec<InstanceKey>>>,
-    /// Everything may have changed at this revision.
-    base: Revision,
-    all: LastChange,
-    services: HashMap<ServiceName, LastChange>,
-    waiting: HashMap<Option<ServiceName>, Arc<Notify>>,
+pub(crate) struct Entries {
+    /// Services by node and id.
+    pub(crate) nodes: Table,
+    /// Services by id and node.
+    pub(crate) services: Table,
+    /// Services by the id of a check and node.
+    pub(crate) checks: Table,
+    pub(crate) topics: Topics,
+    pub(crate) deadlines: Deadlines,
+    /// The revision of the state from which the tables were built.
+    built_at: Revision,
 }
 
-/// A client that waits for the changes of a service, or of all.
-struct Waiting<'a> {
+/// Releases the topic of a blocking query, also if its client disconnects.
+struct Subscription<'a> {
     index: &'a Index,
-    service: Option<ServiceName>,
-    notify: Option<Arc<Notify>>,
-}
-
-// === impl Topic ===
-
-impl Topic {
-    fn service(&self) -> Option<&ServiceName> {
-        match self {
-            Self::Service(name) | Self::Health(name) => Some(name),
-            Self::Services | Self::All => None,
-        }
-    }
+    topic: &'a Topic,
 }
 
 // === impl Index ===
 
 impl Index {
-    pub(super) fn new(registry: &Registry) -> Result<Self, Error> {
+    pub(crate) fn new(registry: &Registry) -> Result<Self, Error> {
         Ok(Self {
             follower: registry.follow("consul", [SERVICES.clone(), NODES.clone()])?,
+            clock: Arc::clone(registry.clock()),
             entries: Mutex::default(),
         })
     }
 
-    /// Applies changes as they arrive, and wakes the clients that wait for them. Never returns.
-    pub(super) async fn follow(&self) {
+    /// Applies changes as they arrive. Never returns.
+    pub(crate) async fn follow(&self) {
         loop {
+            drop(self.entries());
             self.follower.wait().await;
-            drop(self.current());
         }
     }
 
     /// Waits until the index contains a revision that this member has applied.
-    pub(super) async fn catch_up(&self, revision: Revision) {
+    pub(crate) async fn catch_up(&self, revision: Revision) {
         self.follower.wait_processed(revision).await;
     }
 
-    /// The revision of the topic's last change.
-    pub(super) fn last_change(&self, topic: &Topic) -> Revision {
-        self.current().last_change(topic)
-    }
-
     /// Waits until the topic has changed after a revision.
-    pub(super) async fn wait_for_change(&self, topic: &Topic, after: Revision) {
-        let waiting = Waiting::new(self, topic.service().cloned());
-        let notify = waiting.notify.as_ref().expect("it is present until it is dropped");
-        loop {
-            let notified = notify.notified();
-            tokio::pin!(notified);
-            // Before the comparison, so that no change is missed.
-            notified.as_mut().enable();
-            if self.last_change(topic) > after {
-                return;
-            }
-            notified.await;
-        }
+    pub(crate) async fn wait_for_change(&self, topic: &Topic, after: Revision) {
+        // Declared first, so that it is dropped after the receiver.
+        let _subscription = Subscription { index: self, topic };
+        let mut changes = self.entries().topics.subscribe(topic);
+        let is_open = changes.wait_for(|last| *last > after).await.is_ok();
+        debug_assert!(is_open, "a channel with receivers is not released");
     }
 
-    /// The names of all nodes with services.
-    pub(super) fn nodes(&self) -> Vec<String> {
-        self.current().nodes.keys().cloned().collect()
-    }
-
-    /// The instances on a node, by their ids.
-    pub(super) fn instances_on(&self, node: &str) -> Vec<InstanceKey> {
-        let entries = self.current();
-        let instances = entries.nodes.get(node).into_iter().flatten();
-        instances.flat_map(|(_, keys)| keys).cloned().collect()
-    }
-
-    /// The instances with an id on a node.
-    pub(super) fn find_on(&self, ServiceId { node, id }: &ServiceId) -> Vec<InstanceKey> {
-        let entries = self.current();
-        let found = entries.nodes.get(node).and_then(|instances| instances.get(id));
-        found.cloned().unwrap_or_default()
-    }
-
-    /// The same; if there are none, those with the id on other nodes.
-    pub(super) fn find(&self, id: &ServiceId) -> Vec<InstanceKey> {
-        let found = self.find_on(id);
-        if !found.is_empty() {
-            return found;
-        }
-        let entries = self.current();
-        let elsewhere = entries.nodes.values().filter_map(|instances| instances.get(&id.id));
-        elsewhere.flatten().cloned().collect()
-    }
-
-    /// The entries with all changes that the follower has received.
-    fn current(&self) -> MutexGuard<'_, Entries> {
+    /// Locks the entries, and applies the changes that have arrived.
+    pub(crate) fn entries(&self) -> MutexGuard<'_, Entries> {
         let mut entries = self.entries.lock().unwrap_or_else(PoisonError::into_inner);
+        let (mut replaced, mut batches) = (None, Vec::new());
         while let Some(change) = self.follower.pull() {
             match change {
-                CatalogChange::Replaced(catalog) => entries.replace(&catalog),
-                CatalogChange::Batches(batches) => {
-                    for batch in &batches {
-                        let changes = batch.items.iter().filter_map(|item| item.instance());
-                        changes.for_each(|change| {
-                            entries.apply(change.before.as_ref(), change.after.as_ref(), batch.revision);
-                        });
-                    }
-                }
+                CatalogChange::Replaced(catalog) => replaced = Some(catalog),
+                CatalogChange::Batches(pulled) => batches.extend(pulled),
+            }
+        }
+        let now = self.clock.now();
+        if let Some(catalog) = replaced {
+            entries.rebuild(&catalog, now);
+        }
+        batches.retain(|batch| batch.revision > entries.built_at);
+        // Nodes and services arrive separately, and a node affects the services that it has at that revision.
+        batches.sort_by_key(|batch| batch.revision);
+        for batch in &batches {
+            for change in batch.items.iter().filter_map(|item| item.instance()) {
+                entries.apply(change.before.as_ref(), change.after.as_ref(), batch.revision, now);
             }
         }
         entries
@@ -173,220 +117,96 @@ impl Index {
 // === impl Entries ===
 
 impl Entries {
-    fn replace(&mut self, catalog: &ReadableCatalog) {
-        self.nodes.clear();
-        for service in catalog.services(&SERVICES) {
-            for instance in catalog.instances(service) {
-                self.insert(&instance);
-            }
+    fn rebuild(&mut self, catalog: &ReadableCatalog, now: Duration) {
+        *self = Self {
+            topics: std::mem::take(&mut self.topics),
+            built_at: catalog.revision(),
+            ..Self::default()
+        };
+        self.topics.record_all(self.built_at);
+        let services = catalog.services(&SERVICES).chain(catalog.services(&NODES));
+        for instance in services.flat_map(|service| catalog.instances(service)) {
+            self.set_rows(&instance, true);
+            self.deadlines.update(&instance, now);
         }
-        self.forget_changes(catalog.revision());
-        self.waiting.values().for_each(|waiting| waiting.notify_waiters());
     }
 
-    fn apply(&mut self, before: Option<&ResolvedInstance>, after: Option<&ResolvedInstance>, revision: Revision) {
-        let Some(key) = after.or(before).map(|instance| instance.key().clone()) else {
+    fn apply(
+        &mut self,
+        before: Option<&ResolvedInstance>,
+        after: Option<&ResolvedInstance>,
+        revision: Revision,
+        now: Duration,
+    ) {
+        let is_registration = before
+            .zip(after)
+            .is_none_or(|(before, after)| before.spec() != after.spec() || before.weight() != after.weight());
+        // An instance of another API moves to another node if its address changes.
+        let instances = before.into_iter().chain(after);
+        let nodes = instances.map(|instance| {
+            let node = ServiceId::of(instance).node;
+            (instance.key(), self.has_services(&node), node)
+        });
+        let nodes: Vec<_> = nodes.collect();
+        if let Some(before) = before.filter(|_| is_registration) {
+            self.set_rows(before, false);
+        }
+        if let Some(after) = after {
+            self.set_rows(after, true);
+            self.deadlines.update(after, now);
+        } else if let Some(before) = before {
+            self.deadlines.remove(before.key());
+        }
+        let mut changed = vec![Topic::All];
+        changed.extend(is_registration.then_some(Topic::Registrations));
+        for (key, had_services, node) in nodes {
+            let is_record = key.namespace == *NODES;
+            let affected = if is_record {
+                self.nodes.get(&node, None).collect()
+            } else {
+                vec![key]
+            };
+            for name in affected.iter().map(|key| names::decode(key.service.as_str())) {
+                changed.push(Topic::health(&name));
+                changed.extend(is_registration.then(|| Topic::service(&name)));
+            }
+            if (is_record && is_registration) || had_services != self.has_services(&node) {
+                changed.push(Topic::Nodes);
+            }
+            changed.push(Topic::Node(node));
+        }
+        for topic in changed {
+            self.topics.record(topic, revision);
+        }
+    }
+
+    pub(crate) fn has_services(&self, node: &str) -> bool {
+        self.nodes.get(node, None).next().is_some()
+    }
+
+    /// Inserts or removes the rows of a service.
+    fn set_rows(&mut self, instance: &ResolvedInstance, is_present: bool) {
+        let key = instance.key();
+        if key.namespace != *SERVICES {
             return;
-        };
-        let is_registration = match (before, after) {
-            (Some(before), Some(after)) => {
-                before.spec() != after.spec() || before.standing.weight != after.standing.weight
-            }
-            _ => true,
-        };
-        let changed = LastChange {
-            registration: if is_registration { revision } else { Revision::ZERO },
-            any: revision,
-        };
-        self.all.advance(changed);
-        if key.namespace == *NODES {
-            // The checks of a node belong to all services on it.
-            let instances = self.nodes.get(&names::decode(key.id.as_str())).into_iter().flatten();
-            let services: BTreeSet<ServiceName> = instances
-                .flat_map(|(_, keys)| keys)
-                .map(|key| key.service.clone())
-                .collect();
-            for service in services {
-                self.note(service, changed);
-            }
-        } else {
-            if is_registration {
-                if let Some(before) = before {
-                    self.remove(before);
-                }
-                if let Some(after) = after {
-                    self.insert(after);
-                }
-            }
-            self.note(key.service, changed);
         }
-        self.wake(None);
-    }
-
-    /// Records the change of a service, and wakes the clients that wait for it.
-    fn note(&mut self, service: ServiceName, changed: LastChange) {
-        self.services.entry(service.clone()).or_default().advance(changed);
-        if self.services.len() > SERVICES_MAX {
-            self.forget_changes(changed.any);
-        }
-        self.wake(Some(&service));
-    }
-
-    /// Wakes the clients that wait for a service, or those that wait for all.
-    fn wake(&self, service: Option<&ServiceName>) {
-        if let Some(waiting) = self.waiting.get(&service.cloned()) {
-            waiting.notify_waiters();
-        }
-    }
-
-    /// Counts everything as changed at `revision`.
-    fn forget_changes(&mut self, revision: Revision) {
-        self.services.clear();
-        self.base = self.base.max(revision);
-    }
-
-    fn last_change(&self, topic: &Topic) -> Revision {
-        let of_service = |name| self.services.get(name).copied().unwrap_or_default();
-        let changed = match topic {
-            Topic::Service(name) => of_service(name).registration,
-            Topic::Health(name) => of_service(name).any,
-            Topic::Services => self.all.registration,
-            Topic::All => self.all.any,
-        };
-        changed.max(self.base)
-    }
-
-    fn insert(&mut self, instance: &ResolvedInstance) {
         let ServiceId { node, id } = ServiceId::of(instance);
-        let keys = self.nodes.entry(node).or_default().entry(id).or_default();
-        if !keys.contains(instance.key()) {
-            keys.push(instance.key().clone());
-        }
-    }
-
-    fn remove(&mut self, instance: &ResolvedInstance) {
-        let ServiceId { node, id } = ServiceId::of(instance);
-        let Some(instances) = self.nodes.get_mut(&node) else {
-            return;
-        };
-        if let Some(keys) = instances.get_mut(&id) {
-            keys.retain(|key| key != instance.key());
-            if keys.is_empty() {
-                instances.remove(&id);
+        let (node, id): (Arc<str>, Arc<str>) = (node.into(), id.into());
+        self.nodes.set(&node, &id, key, is_present);
+        self.services.set(&id, &node, key, is_present);
+        if let Some(attributes) = Attributes::of(instance) {
+            for check in instance.spec().checks().as_slice() {
+                let check = checks::id(&id, check.name.as_str(), &attributes);
+                self.checks.set(&check.into(), &node, key, is_present);
             }
         }
-        if instances.is_empty() {
-            self.nodes.remove(&node);
-        }
     }
 }
 
-// === impl LastChange ===
+// === impl Subscription ===
 
-impl LastChange {
-    fn advance(&mut self, other: Self) {
-        self.registration = self.registration.max(other.registration);
-        self.any = self.any.max(other.any);
-    }
-}
-
-// === impl Waiting ===
-
-impl<'a> Waiting<'a> {
-    fn new(index: &'a Index, service: Option<ServiceName>) -> Self {
-        let mut entries = index.current();
-        let notify = Arc::clone(entries.waiting.entry(service.clone()).or_default());
-        drop(entries);
-        Self {
-            index,
-            service,
-            notify: Some(notify),
-        }
-    }
-}
-
-impl Drop for Waiting<'_> {
+impl Drop for Subscription<'_> {
     fn drop(&mut self) {
-        self.notify = None;
-        let mut entries = self.index.entries.lock().unwrap_or_else(PoisonError::into_inner);
-        let is_last = |notify: &Arc<Notify>| Arc::strong_count(notify) == 1;
-        if entries.waiting.get(&self.service).is_some_and(is_last) {
-            entries.waiting.remove(&self.service);
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use quorate_model::{
-        Availability, Endpoint, Endpoints, Generation, Instance, InstanceParts, InstanceSpec, NamespaceName, SpecParts,
-    };
-
-    use super::*;
-
-    fn instance(service: &str, port: &str) -> ResolvedInstance {
-        let endpoint = Endpoint {
-            address: "10.0.0.1".parse().unwrap(),
-            port: port.parse().unwrap(),
-            protocol: None,
-        };
-        ResolvedInstance::without_overrides(Instance::new(InstanceParts {
-            key: InstanceKey {
-                namespace: NamespaceName::default(),
-                service: service.parse().unwrap(),
-                id: "i1".parse().unwrap(),
-            },
-            spec: InstanceSpec::new(SpecParts::new(Endpoints::from(endpoint))).unwrap(),
-            availability: Availability::Enabled,
-            create_revision: Revision::new(1),
-            modify_revision: Revision::new(1),
-            generation: Generation::new(1),
-            registered_at_ms: 0,
-            lease: None,
-            lapse: None,
-            drains_until: None,
-            checks: Box::default(),
-        }))
-    }
-
-    #[test]
-    fn changes_of_other_services_wake_no_client() {
-        let mut entries = Entries::default();
-        let web: ServiceName = "web".parse().unwrap();
-        let notify = Arc::clone(entries.waiting.entry(Some(web.clone())).or_default());
-        let mut notified = std::pin::pin!(notify.notified());
-        assert!(!notified.as_mut().enable());
-        for revision in 2..100 {
-            entries.apply(None, Some(&instance("api", "80")), Revision::new(revision));
-        }
-        assert!(!notified.as_mut().enable());
-        assert_eq!(entries.last_change(&Topic::Health(web.clone())), Revision::ZERO);
-        entries.apply(None, Some(&instance("web", "80")), Revision::new(100));
-        assert!(notified.as_mut().enable());
-        assert_eq!(entries.last_change(&Topic::Health(web)), Revision::new(100));
-    }
-
-    #[test]
-    fn changes_of_the_health_are_no_changes_of_the_registration() {
-        let mut entries = Entries::default();
-        let (web, other) = (instance("web", "80"), instance("web", "81"));
-        entries.apply(None, Some(&web), Revision::new(2));
-        entries.apply(Some(&web), Some(&web), Revision::new(3));
-        let changes = |entries: &Entries| {
-            let name = web.key().service.clone();
-            [
-                Topic::Service(name.clone()),
-                Topic::Health(name),
-                Topic::Services,
-                Topic::All,
-            ]
-            .map(|topic| entries.last_change(&topic).get())
-        };
-        assert_eq!(changes(&entries), [2, 3, 2, 3]);
-        entries.apply(Some(&web), Some(&other), Revision::new(4));
-        assert_eq!(changes(&entries), [4; 4]);
-        entries.apply(Some(&other), None, Revision::new(5));
-        assert_eq!(changes(&entries), [5; 4]);
-        assert!(entries.nodes.is_empty());
+        self.index.entries().topics.release(self.topic);
     }
 }

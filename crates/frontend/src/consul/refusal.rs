@@ -15,7 +15,7 @@ const TEXT: HeaderValue = HeaderValue::from_static("text/plain; charset=utf-8");
 
 /// The response to a failed request.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Refusal {
+pub(crate) struct Refusal {
     code: StatusCode,
     text: String,
 }
@@ -23,7 +23,7 @@ pub(super) struct Refusal {
 // === impl Refusal ===
 
 impl Refusal {
-    pub(super) fn new(code: StatusCode, text: impl Into<String>) -> Self {
+    pub(crate) fn new(code: StatusCode, text: impl Into<String>) -> Self {
         Self {
             code,
             text: text.into(),
@@ -31,27 +31,38 @@ impl Refusal {
     }
 
     /// The request is malformed.
-    pub(super) fn bad_request(text: impl Into<String>) -> Self {
+    pub(crate) fn bad_request(text: impl Into<String>) -> Self {
         Self::new(StatusCode::BAD_REQUEST, text)
     }
 
     /// The body is malformed.
-    pub(super) fn malformed(problem: impl Display) -> Self {
+    pub(crate) fn malformed(problem: impl Display) -> Self {
         Self::bad_request(format!("Request decode failed: {problem}"))
     }
 
     /// Consul reports most invalid values in this way.
-    pub(super) fn internal(text: impl Into<String>) -> Self {
+    pub(crate) fn internal(text: impl Into<String>) -> Self {
         Self::new(StatusCode::INTERNAL_SERVER_ERROR, text)
     }
 
-    pub(super) fn not_found(text: impl Into<String>) -> Self {
+    pub(crate) fn not_found(text: impl Into<String>) -> Self {
         Self::new(StatusCode::NOT_FOUND, text)
     }
 
+    /// There is no service or check with an id.
+    pub(crate) fn unknown_id(kind: &str, id: &str) -> Self {
+        Self::not_found(format!(
+            "Unknown {kind} ID {id:?}. Ensure that the {kind} ID is passed, not the {kind} name."
+        ))
+    }
+
+    pub(crate) fn code(&self) -> StatusCode {
+        self.code
+    }
+
     /// A part of Consul that Quorate does not have.
-    pub(super) fn unsupported(what: &str) -> Self {
-        let text = format!("Quorate does not support {what}: see docs/consul.md");
+    pub(crate) fn unsupported(feature: &str) -> Self {
+        let text = format!("Quorate does not support {feature}: see docs/consul.md");
         Self::new(StatusCode::NOT_IMPLEMENTED, text)
     }
 }
@@ -59,7 +70,7 @@ impl Refusal {
 impl From<Status> for Refusal {
     fn from(status: Status) -> Self {
         let (reason, message) = (Reason::of(&status), status.message());
-        if reason == Reason::NoLeader {
+        if matches!(reason, Reason::NoLeader | Reason::NoQuorum) {
             return Self::internal("No cluster leader");
         }
         // Clients recognize these words.

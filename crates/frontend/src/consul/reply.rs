@@ -1,36 +1,45 @@
-//! Responses with JSON, compressed if the client accepts that.
+//! The headers and the compression of successful responses.
 
 use std::io::Write as _;
 
-use axum::response::Response;
-use bytes::Bytes;
+use axum::{
+    body::Body,
+    response::{AppendHeaders, IntoResponse as _, IntoResponseParts, Response},
+};
 use flate2::{Compression, write::GzEncoder};
 use http::{
-    HeaderName, HeaderValue, StatusCode,
+    HeaderValue, StatusCode,
     header::{CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE},
 };
+use quorate_model::Revision;
 use quorate_proto::registry::ResponseHeader;
-use serde::Serialize as _;
-use serde_json::{Serializer, Value as Json, ser::PrettyFormatter};
+use serde::Serialize;
 
-use super::{call::Call, parameters::ReadOptions, refusal::Refusal};
+use super::{
+    call::Call,
+    refusal::Refusal,
+    request::parameters::{ReadMode, ReadOptions},
+};
 use crate::grpc::TranslationLimits;
 
-/// Shorter responses are not compressed: a compressor costs more than the packet that it saves.
-const COMPRESSED_LEN_MIN: usize = 1_024;
+const INDEX: &str = "x-consul-index";
+const KNOWN_LEADER: &str = "x-consul-knownleader";
+const LAST_CONTACT: &str = "x-consul-lastcontact";
 
-/// A response, before it is encoded.
+/// Some clients parse these headers before they look at the status.
+pub(super) const FAILED_QUERY_HEADERS: [(&str, &str); 3] = [(INDEX, "1"), (KNOWN_LEADER, "false"), (LAST_CONTACT, "0")];
+
+/// The response to a read without an index.
 #[derive(Debug)]
-pub(super) struct Reply {
+pub(crate) struct Reply {
     code: StatusCode,
-    headers: Vec<(&'static str, String)>,
+    header: Option<(&'static str, HeaderValue)>,
     body: ReplyBody,
 }
 
 #[derive(Debug)]
 enum ReplyBody {
-    Empty,
-    Json(Json),
+    Json(Vec<u8>),
     Text(String),
 }
 
@@ -40,104 +49,81 @@ impl Reply {
     fn new(body: ReplyBody) -> Self {
         Self {
             code: StatusCode::OK,
-            headers: Vec::new(),
+            header: None,
             body,
         }
     }
 
-    pub(super) fn empty() -> Self {
-        Self::new(ReplyBody::Empty)
+    pub(crate) fn json(call: &Call, body: &impl Serialize) -> Result<Self, Refusal> {
+        Ok(Self::new(ReplyBody::Json(call.encode(body)?)))
     }
 
-    pub(super) fn json(body: Json) -> Self {
-        Self::new(ReplyBody::Json(body))
+    pub(crate) fn text(text: &str) -> Self {
+        Self::new(ReplyBody::Text(text.to_owned()))
     }
 
-    pub(super) fn text(text: impl Into<String>) -> Self {
-        Self::new(ReplyBody::Text(text.into()))
-    }
-
-    pub(super) fn with_code(self, code: StatusCode) -> Self {
+    pub(crate) fn with_code(self, code: StatusCode) -> Self {
         Self { code, ..self }
     }
 
-    pub(super) fn with_header(mut self, name: &'static str, value: impl Into<String>) -> Self {
-        self.headers.push((name, value.into()));
-        self
+    /// Sets a header, unless a name from the client makes its value invalid.
+    pub(crate) fn with_header(self, name: &'static str, value: &str) -> Self {
+        let header = HeaderValue::try_from(value).ok().map(|value| (name, value));
+        Self { header, ..self }
     }
 
-    /// Adds the headers by which clients wait for changes.
-    pub(super) fn with_index(self, index: u64, header: &ResponseHeader, options: ReadOptions) -> Self {
-        let is_leader = header.leader_id == header.member_id;
-        let consistency = match options {
-            ReadOptions {
-                is_consistent: true, ..
-            } => "consistent",
-            _ if is_leader && !options.is_stale => "leader",
-            _ => "stale",
-        };
-        let age = if is_leader { 0 } else { header.staleness_ms.unwrap_or(0) };
-        self.with_header("x-consul-index", index.to_string())
-            .with_header("x-consul-knownleader", (header.leader_id != 0).to_string())
-            .with_header("x-consul-lastcontact", age.to_string())
-            .with_header("x-consul-effective-consistency", consistency)
-    }
-
-    /// Encodes the response, within the limits of the client.
-    pub(super) fn send(self, call: &Call, limits: &TranslationLimits) -> Result<Response, Refusal> {
-        let is_pretty = call.parameters.has("pretty");
-        let (bytes, is_compressed) = limits.run(|| {
-            let bytes = match &self.body {
-                ReplyBody::Empty => Vec::new(),
-                ReplyBody::Json(body) => encode(body, is_pretty),
-                ReplyBody::Text(text) => text.clone().into_bytes(),
-            };
-            if call.accepts_gzip && bytes.len() >= COMPRESSED_LEN_MIN {
-                (compress(&bytes), true)
-            } else {
-                (bytes, false)
+    /// Creates the response, within the limits of the client.
+    pub(crate) fn send(self, call: &Call, limits: &TranslationLimits) -> Result<Response, Refusal> {
+        let response = match self.body {
+            ReplyBody::Json(json) => {
+                let body = compress(call, json);
+                json_response(call, body.len(), limits.body(body.into())?)
             }
-        });
-        let len = bytes.len();
-        let mut response = Response::new(limits.body(Bytes::from(bytes))?);
-        *response.status_mut() = self.code;
-        let headers = response.headers_mut();
-        let kind = match self.body {
-            ReplyBody::Empty => None,
-            ReplyBody::Json(_) => Some("application/json"),
-            ReplyBody::Text(_) => Some("text/plain"),
+            ReplyBody::Text(text) => ([(CONTENT_TYPE, "text/plain")], text).into_response(),
         };
-        headers.extend(kind.map(|kind| (CONTENT_TYPE, HeaderValue::from_static(kind))));
-        headers.insert(CONTENT_LENGTH, len.into());
-        if is_compressed {
-            headers.insert(CONTENT_ENCODING, HeaderValue::from_static("gzip"));
-        }
-        for (name, value) in self.headers {
-            // Values may contain names that clients have chosen.
-            let value = HeaderValue::try_from(value).unwrap_or_else(|_| HeaderValue::from_static("invalid"));
-            headers.insert(HeaderName::from_static(name), value);
-        }
-        Ok(response)
+        Ok((self.code, AppendHeaders(self.header), response).into_response())
     }
 }
 
-fn encode(body: &Json, is_pretty: bool) -> Vec<u8> {
-    let mut bytes = Vec::new();
-    let encoded = if is_pretty {
-        let formatter = PrettyFormatter::with_indent(b"    ");
-        body.serialize(&mut Serializer::with_formatter(&mut bytes, formatter))
-    } else {
-        serde_json::to_writer(&mut bytes, body)
+/// The headers by which clients wait for changes.
+pub(super) fn query_headers(index: Revision, header: &ResponseHeader, options: ReadOptions) -> impl IntoResponseParts {
+    let (consistency, age_ms) = match options.mode {
+        ReadMode::Default => ("leader", 0),
+        ReadMode::Consistent => ("consistent", 0),
+        ReadMode::Stale | ReadMode::Bounded(_) => ("stale", header.staleness_ms.unwrap_or(0)),
     };
-    encoded.expect("the keys are texts, and memory accepts all writes");
-    if is_pretty {
-        bytes.push(b'\n');
-    }
-    bytes
+    let headers = [
+        // Clients treat 0 as an error.
+        (INDEX, index.get().max(1).to_string()),
+        (KNOWN_LEADER, (header.leader_id != 0).to_string()),
+        (LAST_CONTACT, age_ms.to_string()),
+        ("x-consul-effective-consistency", consistency.to_owned()),
+    ];
+    (headers, options.is_cached.then_some([("x-cache", "MISS")]))
 }
 
-fn compress(bytes: &[u8]) -> Vec<u8> {
-    let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
-    let written = encoder.write_all(bytes).and_then(|()| encoder.finish());
-    written.expect("memory accepts all writes")
+/// A response with a body from [`compress`].
+pub(super) fn json_response(call: &Call, len: usize, body: Body) -> Response {
+    let encoding = call.accepts_gzip.then_some([(CONTENT_ENCODING, "gzip")]);
+    (
+        [(CONTENT_TYPE, "application/json")],
+        [(CONTENT_LENGTH, len)],
+        encoding,
+        body,
+    )
+        .into_response()
+}
+
+/// Compresses a body if the client accepts that.
+pub(super) fn compress(call: &Call, mut body: Vec<u8>) -> Vec<u8> {
+    if call.accepts_gzip {
+        let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
+        body = encoder
+            .write_all(&body)
+            .and_then(|()| encoder.finish())
+            .expect("memory accepts all writes");
+    }
+    // Limits count the length.
+    body.shrink_to_fit();
+    body
 }

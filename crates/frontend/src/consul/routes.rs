@@ -5,18 +5,24 @@ use std::sync::Arc;
 use axum::{
     body::Body,
     extract::Request,
-    response::{IntoResponse as _, Response},
+    response::{IntoResponse, Response},
 };
-use futures::future::BoxFuture;
+use futures::{FutureExt as _, future::BoxFuture};
 use http::{
     HeaderValue, Method, StatusCode, Uri,
-    header::{ALLOW, VARY},
+    header::{ALLOW, VARY, X_CONTENT_TYPE_OPTIONS},
 };
 
-use super::{Shared, agent, call::Call, catalog, health, refusal::Refusal, registrations, status};
+use super::{
+    Shared,
+    call::Call,
+    read::{agent, catalog, health, status},
+    refusal::Refusal,
+    write::{checks, external, maintenance, services},
+};
 
 /// Responds to a request.
-type Handler = fn(Call) -> BoxFuture<'static, Result<Response, Refusal>>;
+type Handler = fn(Call) -> BoxFuture<'static, Response>;
 
 /// A route. If the path ends with a slash, the rest is the argument of the handler.
 struct Route {
@@ -30,7 +36,7 @@ macro_rules! routes {
         &[$(Route {
             path: $path,
             method: Method::$method,
-            handler: |call| Box::pin($handler(call)),
+            handler: |call| Box::pin($handler(call).map(IntoResponse::into_response)),
         },)*]
     };
 }
@@ -45,31 +51,31 @@ const ROUTES: &[Route] = routes![
     GET "/v1/agent/health/service/name/" agent::health_by_name,
     GET "/v1/agent/monitor" agent::monitor,
     PUT "/v1/agent/reload" agent::reload,
-    PUT "/v1/agent/maintenance" registrations::maintain_node,
-    PUT "/v1/agent/service/register" registrations::register,
-    PUT "/v1/agent/service/deregister/" registrations::deregister,
-    PUT "/v1/agent/service/maintenance/" registrations::maintain_service,
-    PUT "/v1/agent/check/register" registrations::register_check,
-    PUT "/v1/agent/check/deregister/" registrations::deregister_check,
-    PUT "/v1/agent/check/pass/" registrations::pass,
-    PUT "/v1/agent/check/warn/" registrations::warn,
-    PUT "/v1/agent/check/fail/" registrations::fail,
-    PUT "/v1/agent/check/update/" registrations::update_check,
-    PUT "/v1/catalog/register" registrations::register_external,
-    PUT "/v1/catalog/deregister" registrations::deregister_external,
+    PUT "/v1/agent/maintenance" maintenance::node,
+    PUT "/v1/agent/service/register" services::register,
+    PUT "/v1/agent/service/deregister/" services::deregister,
+    PUT "/v1/agent/service/maintenance/" maintenance::service,
+    PUT "/v1/agent/check/register" checks::register,
+    PUT "/v1/agent/check/deregister/" checks::deregister,
+    PUT "/v1/agent/check/pass/" checks::pass,
+    PUT "/v1/agent/check/warn/" checks::warn,
+    PUT "/v1/agent/check/fail/" checks::fail,
+    PUT "/v1/agent/check/update/" checks::update,
+    PUT "/v1/catalog/register" external::register,
+    PUT "/v1/catalog/deregister" external::deregister,
     GET "/v1/catalog/datacenters" catalog::datacenters,
     GET "/v1/catalog/nodes" catalog::list_nodes,
     GET "/v1/catalog/services" catalog::services,
     GET "/v1/catalog/service/" catalog::service,
-    GET "/v1/catalog/connect/" health::none,
+    GET "/v1/catalog/connect/" health::mesh_service,
     GET "/v1/catalog/node/" catalog::node,
     GET "/v1/catalog/node-services/" catalog::node_service_list,
     GET "/v1/health/node/" health::node,
     GET "/v1/health/checks/" health::checks,
     GET "/v1/health/state/" health::state,
     GET "/v1/health/service/" health::service,
-    GET "/v1/health/connect/" health::none,
-    GET "/v1/health/ingress/" health::none,
+    GET "/v1/health/connect/" health::mesh_service,
+    GET "/v1/health/ingress/" health::mesh_service,
     GET "/v1/status/leader" status::leader,
     GET "/v1/status/peers" status::peers,
     GET "/v1/operator/raft/configuration" status::raft_configuration,
@@ -80,7 +86,7 @@ const ROUTES: &[Route] = routes![
 
 /// Parts of Consul that Quorate does not have, by the beginnings of their paths.
 const UNSUPPORTED: [(&str, &str); 18] = [
-    ("/v1/kv/", "key-value pairs"),
+    ("/v1/kv", "key-value pairs"),
     ("/v1/txn", "transactions"),
     ("/v1/session/", "sessions and locks"),
     ("/v1/query", "prepared queries"),
@@ -102,7 +108,7 @@ const UNSUPPORTED: [(&str, &str); 18] = [
     ),
     ("/v1/agent/host", "facts about the host"),
     ("/v1/operator/", "this operation (use the `quorate` command)"),
-    ("/v1/coordinate/", "network coordinates"),
+    ("/v1/coordinate/update", "network coordinates"),
     ("/v1/internal/", "Consul's web interface"),
 ];
 
@@ -114,6 +120,8 @@ pub(super) async fn respond(shared: Arc<Shared>, request: Request<Body>) -> Resp
     let mut response = route(shared, request).await;
     let headers = response.headers_mut();
     headers.insert(VARY, HeaderValue::from_static("Accept-Encoding"));
+    // Errors repeat texts of the request.
+    headers.insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
     response
 }
 
@@ -137,8 +145,10 @@ async fn route(shared: Arc<Shared>, request: Request<Body>) -> Response {
         let refusal = Refusal::new(StatusCode::METHOD_NOT_ALLOWED, text);
         return (allowed, refusal).into_response();
     }
-    let responded = async { (route.handler)(Call::new(shared, argument.to_owned(), head, body).await?).await };
-    responded.await.unwrap_or_else(Refusal::into_response)
+    match Call::new(shared, argument.to_owned(), head, body).await {
+        Ok(call) => (route.handler)(call).await,
+        Err(refusal) => refusal.into_response(),
+    }
 }
 
 /// The path without percent encoding. Ids may contain any character, also slashes.
@@ -156,7 +166,7 @@ fn unknown(path: &str) -> Response {
         return Refusal::new(StatusCode::UNAUTHORIZED, "ACL support disabled").into_response();
     }
     match UNSUPPORTED.iter().find(|(prefix, _)| path.starts_with(prefix)) {
-        Some((_, what)) => Refusal::unsupported(what).into_response(),
+        Some((_, feature)) => Refusal::unsupported(feature).into_response(),
         None => StatusCode::NOT_FOUND.into_response(),
     }
 }
@@ -177,15 +187,6 @@ mod tests {
     use quorate_fuzz::Fuzz;
 
     use super::*;
-
-    #[test]
-    fn longest_path_decides() {
-        let path = "/v1/agent/service/register";
-        let matching = ROUTES.iter().filter(|route| route.argument(path).is_some());
-        let paths: Vec<&str> = matching.map(|route| route.path).collect();
-        assert_eq!(paths, ["/v1/agent/service/", "/v1/agent/service/register"]);
-        assert_eq!(ROUTES[0].argument("/v1/agent/self/x"), None);
-    }
 
     #[test]
     fn damaged_paths_do_not_panic() {

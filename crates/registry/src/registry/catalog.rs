@@ -1,12 +1,12 @@
 //! The catalog as a caller sees it, for front ends that show it in other shapes than the contract.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use quorate_model::{
-    Filter, Include, InstanceKey, NamespaceName, Permission, ReadableServices, ResolvedInstance, Revision, ServiceKey,
-    ServiceName,
+    Consistency, Filter, Incarnation, Include, InstanceKey, LeaseId, NamespaceName, Owner, Permission,
+    ReadableServices, ResolvedInstance, Revision, ServiceKey, ServiceName,
 };
-use quorate_state::State;
+use quorate_state::{LeaseRecord, State};
 
 use super::{CallerRegistry, Registry};
 use crate::{CatalogFollower, Error, selection::select_instances};
@@ -34,6 +34,18 @@ impl Registry {
 // === impl CallerRegistry ===
 
 impl CallerRegistry {
+    /// Refuses a caller without `permission` in a state of this consistency. For requests that take several writes.
+    pub async fn authorize(
+        &self,
+        permission: Permission,
+        consistency: Consistency,
+        time_left: Duration,
+    ) -> Result<(), Error> {
+        self.authorize_read(permission, consistency, &self.deadline(time_left))
+            .await
+            .map(drop)
+    }
+
     /// The current state of this member.
     pub fn catalog(&self) -> Result<ReadableCatalog, Error> {
         let grants = self.judge_current(Permission::Token)?;
@@ -73,16 +85,52 @@ impl ReadableCatalog {
 
     /// An instance, if it exists.
     pub fn instance(&self, key: &InstanceKey) -> Option<ResolvedInstance> {
-        let service = key.service_key();
-        let instance = self.state.instance(key).filter(|_| self.readable.contains(&service))?;
-        let standing = self.state.effective_states(&service).effective_state(&instance);
+        self.referenced_instance(key)
+            .filter(|_| self.readable.contains(&key.service_key()))
+    }
+
+    /// The same regardless of permissions, for an instance that contains attributes of readable ones.
+    pub fn referenced_instance(&self, key: &InstanceKey) -> Option<ResolvedInstance> {
+        let instance = self.state.instance(key)?;
+        let standing = self
+            .state
+            .effective_states(&key.service_key())
+            .effective_state(&instance);
         Some(ResolvedInstance { instance, standing })
     }
 
-    /// The first service with this name in any letter case.
-    pub fn find_in_any_case(&self, namespace: &NamespaceName, name: &ServiceName) -> Option<ServiceKey> {
-        let services = self.state.services_in_any_case(namespace, name);
-        let mut keys = services.map(|service| service.key());
-        keys.find(|key| self.readable.contains(key)).cloned()
+    /// The services with this name in any letter case.
+    pub fn services_in_any_case<'a>(
+        &'a self,
+        namespace: &'a NamespaceName,
+        name: &'a ServiceName,
+    ) -> impl Iterator<Item = &'a ServiceKey> {
+        let keys = self
+            .state
+            .services_in_any_case(namespace, name)
+            .map(|service| service.key());
+        keys.filter(|key| self.readable.contains(key))
+    }
+
+    /// The services that the caller may read.
+    pub fn readable(&self) -> &ReadableServices {
+        &self.readable
+    }
+
+    /// Whether a raised guard applies to an instance.
+    pub fn is_guarded(&self, key: &InstanceKey) -> bool {
+        self.state
+            .instance(key)
+            .is_some_and(|instance| self.state.is_guarded(&instance))
+    }
+
+    /// A lease, regardless of permissions: not for responses.
+    pub fn lease(&self, id: LeaseId) -> Option<&LeaseRecord> {
+        self.state.lease(id)
+    }
+
+    /// The same by its holder.
+    pub fn lease_of_holder(&self, owner: Option<&Owner>, incarnation: Incarnation) -> Option<&LeaseRecord> {
+        self.state.lease_of_holder(owner, incarnation)
     }
 }

@@ -3,14 +3,17 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use quorate_model::{
-    FeatureLevel, Filter, GuardScope, Instance, InstanceKey, JoinNonce, LeaseId, LogIndex, LogTime, MemberId,
-    NamespaceName, Override, OverrideTarget, Revision, ServiceKey, ServiceName, ServiceSettings, StateHash, ZoneName,
+    FeatureLevel, Filter, GuardScope, Incarnation, Instance, InstanceKey, JoinNonce, LeaseId, LogIndex, LogTime,
+    MemberId, NamespaceName, Override, OverrideTarget, Owner, Revision, ServiceKey, ServiceName, ServiceSettings,
+    StateHash, ZoneName,
 };
 
 use super::{Cluster, State};
 use crate::{
-    Access, Command, EffectiveStates, LeaseRecord, Probers, RaisedGuard, Rejection, Service, format::object_hash,
-    guards::scopes_of_service, leases::OutcomeKey,
+    Access, Command, EffectiveStates, LeaseRecord, Probers, RaisedGuard, Rejection, Service,
+    format::object_hash,
+    guards::{scopes_of, scopes_of_service},
+    leases::OutcomeKey,
 };
 
 impl State {
@@ -140,6 +143,11 @@ impl State {
         self.leases.get(id)
     }
 
+    /// The lease that was granted to an incarnation of an owner.
+    pub fn lease_of_holder(&self, owner: Option<&Owner>, incarnation: Incarnation) -> Option<&LeaseRecord> {
+        self.leases.find_by_holder(owner, incarnation)
+    }
+
     /// The leases with ids after `after`, in order.
     pub fn leases_after(&self, after: Option<LeaseId>) -> impl Iterator<Item = &LeaseRecord> {
         self.leases.iter_after(after)
@@ -197,6 +205,11 @@ impl State {
             .iter()
             .filter_map(|scope| self.guards.find_raised(scope))
             .collect()
+    }
+
+    /// Whether an instance is in the scope of a raised guard.
+    pub fn is_guarded(&self, instance: &Instance) -> bool {
+        scopes_of(instance).any(|scope| self.guards.find_raised(&scope).is_some())
     }
 
     /// The log time at which the next change is due, see [`Command::PassTime`].

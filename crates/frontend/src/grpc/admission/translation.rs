@@ -60,6 +60,23 @@ impl TranslationLimits {
         held.expect("only responses that are no streams are refused")
     }
 
+    /// Content for many responses, which counts once towards the limit of unread responses.
+    pub(crate) fn share(&self, content: Vec<u8>) -> Result<Bytes, Status> {
+        self.shared.unread.share(content)
+    }
+
+    /// A body with content from [`Self::share`].
+    pub(crate) fn shared_body(&self, content: Bytes) -> Result<axum::body::Body, Status> {
+        if content.len() <= PIECE_LEN_MIN {
+            return Ok(content.into());
+        }
+        let unread = self
+            .shared
+            .unread
+            .hold(self.account.caller, Bytes::new(), content, false)?;
+        Ok(axum::body::Body::new(PieceBody(unread)))
+    }
+
     fn held(&self, content: Bytes, is_stream: bool) -> Result<axum::body::Body, Status> {
         if content.len() <= PIECE_LEN_MIN {
             return Ok(content.into());

@@ -1,14 +1,19 @@
 //! Reads JSON objects as Consul does: names in any letter case, `null` for absent fields, and no unknown fields.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::Duration};
 
+use http::StatusCode;
 use serde_json::{Map, Value as Json, error::Category};
 
-use super::refusal::Refusal;
+use super::duration;
+use crate::consul::refusal::Refusal;
+
+/// The longest body. An instance has at most 16 KiB, and parsed JSON can need 100 times the memory of its text.
+const BODY_LEN_MAX: usize = 256 << 10;
 
 /// The fields of an object that have not been read yet.
 #[derive(Debug, Default)]
-pub(super) struct Fields(Map<String, Json>);
+pub(crate) struct Fields(Map<String, Json>);
 
 /// A type of Go, for errors.
 type GoType = &'static str;
@@ -17,7 +22,14 @@ type GoType = &'static str;
 
 impl Fields {
     /// Parses the body of a request.
-    pub(super) fn parse(body: &[u8]) -> Result<Self, Refusal> {
+    pub(crate) fn parse(body: &[u8]) -> Result<Self, Refusal> {
+        if body.len() > BODY_LEN_MAX {
+            let text = format!("The body is longer than {} KiB", BODY_LEN_MAX >> 10);
+            return Err(Refusal::new(StatusCode::PAYLOAD_TOO_LARGE, text));
+        }
+        if body.starts_with(b"\xff\xfe") || body.starts_with(b"\xfe\xff") {
+            return Err(Refusal::malformed("the body is UTF-16: save it as UTF-8"));
+        }
         // Editors on Windows begin files with a byte-order mark.
         let text = body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(body);
         if text.trim_ascii().is_empty() {
@@ -45,22 +57,45 @@ impl Fields {
     }
 
     /// Removes a field. `null` counts as absent.
-    pub(super) fn take(&mut self, name: &str) -> Option<Json> {
+    pub(crate) fn take(&mut self, name: &str) -> Option<Json> {
         let keys = self.0.keys().filter(|key| is_same(key, name));
         let keys: Vec<String> = keys.cloned().collect();
         let values: Vec<Json> = keys.iter().filter_map(|key| self.0.remove(key)).collect();
         values.into_iter().rfind(|value| !value.is_null())
     }
 
+    /// Removes fields that have no effect.
+    pub(crate) fn ignore(&mut self, names: &[&str]) {
+        self.0.retain(|key, _| !names.iter().any(|name| is_same(key, name)));
+    }
+
+    /// Removes the fields of a feature that Quorate does not have. Refuses all values but their defaults.
+    pub(crate) fn refuse(&mut self, names: &[&str], feature: &str) -> Result<(), Refusal> {
+        let used = names
+            .iter()
+            .find(|name| self.take(name).is_some_and(|value| !is_default(&value)));
+        used.map_or(Ok(()), |name| Err(Refusal::unsupported(&format!("{feature} ({name})"))))
+    }
+
+    /// A duration. Zero counts as absent.
+    pub(crate) fn duration(&mut self, name: &str) -> Result<Option<Duration>, Refusal> {
+        let Some(value) = self.take(name).filter(|value| *value != "") else {
+            return Ok(None);
+        };
+        let duration = duration::from_json(&value);
+        let duration = duration.ok_or_else(|| Refusal::malformed(format!("time: invalid duration {value}")))?;
+        Ok(Some(duration).filter(|duration| !duration.is_zero()))
+    }
+
     /// A text, which is empty if the field is absent.
-    pub(super) fn text(&mut self, name: &str) -> Result<String, Refusal> {
+    pub(crate) fn text(&mut self, name: &str) -> Result<String, Refusal> {
         match self.take(name) {
             None => Ok(String::new()),
             Some(value) => text(value, name),
         }
     }
 
-    pub(super) fn boolean(&mut self, name: &str) -> Result<bool, Refusal> {
+    pub(crate) fn boolean(&mut self, name: &str) -> Result<bool, Refusal> {
         match self.take(name) {
             None => Ok(false),
             Some(Json::Bool(value)) => Ok(value),
@@ -68,39 +103,39 @@ impl Fields {
         }
     }
 
-    pub(super) fn integer(&mut self, name: &str) -> Result<i64, Refusal> {
+    pub(crate) fn integer(&mut self, name: &str) -> Result<i64, Refusal> {
         match self.take(name) {
             None => Ok(0),
             Some(value) => value.as_i64().ok_or_else(|| mismatch(&value, name, "int")),
         }
     }
 
-    pub(super) fn texts(&mut self, name: &str) -> Result<Vec<String>, Refusal> {
+    pub(crate) fn texts(&mut self, name: &str) -> Result<Vec<String>, Refusal> {
         let value = self.take(name);
         value.map_or_else(|| Ok(Vec::new()), |value| texts(value, name))
     }
 
     /// A map from texts to texts.
-    pub(super) fn map(&mut self, name: &str) -> Result<BTreeMap<String, String>, Refusal> {
+    pub(crate) fn map(&mut self, name: &str) -> Result<BTreeMap<String, String>, Refusal> {
         let Self(entries) = self.object(name)?;
         let entries = entries.into_iter();
         entries.map(|(key, value)| Ok((key, text(value, name)?))).collect()
     }
 
     /// A map from texts to lists of texts.
-    pub(super) fn multimap(&mut self, name: &str) -> Result<BTreeMap<String, Vec<String>>, Refusal> {
+    pub(crate) fn multimap(&mut self, name: &str) -> Result<BTreeMap<String, Vec<String>>, Refusal> {
         let Self(entries) = self.object(name)?;
         let entries = entries.into_iter();
         entries.map(|(key, value)| Ok((key, texts(value, name)?))).collect()
     }
 
     /// A nested object, which is empty if the field is absent.
-    pub(super) fn object(&mut self, name: &str) -> Result<Self, Refusal> {
+    pub(crate) fn object(&mut self, name: &str) -> Result<Self, Refusal> {
         Self::of(self.take(name).unwrap_or_default(), name, "struct")
     }
 
     /// A list of objects.
-    pub(super) fn objects(&mut self, name: &str) -> Result<Vec<Self>, Refusal> {
+    pub(crate) fn objects(&mut self, name: &str) -> Result<Vec<Self>, Refusal> {
         match self.take(name) {
             None => Ok(Vec::new()),
             Some(Json::Array(values)) => {
@@ -112,7 +147,7 @@ impl Fields {
     }
 
     /// The entries of a map from texts to objects.
-    pub(super) fn entries(self, name: &str) -> Result<Vec<(String, Self)>, Refusal> {
+    pub(crate) fn entries(self, name: &str) -> Result<Vec<(String, Self)>, Refusal> {
         let Self(entries) = self;
         let entries = entries.into_iter();
         entries
@@ -120,17 +155,17 @@ impl Fields {
             .collect()
     }
 
-    pub(super) fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
     /// Whether all values are the defaults of their types, also in nested objects.
-    pub(super) fn is_default(&self) -> bool {
+    pub(crate) fn is_default(&self) -> bool {
         self.0.values().all(is_default)
     }
 
     /// Rejects fields that have not been read.
-    pub(super) fn finish(self) -> Result<(), Refusal> {
+    pub(crate) fn finish(self) -> Result<(), Refusal> {
         match self.0.keys().next() {
             None => Ok(()),
             Some(name) => Err(Refusal::malformed(format!("json: unknown field {name:?}"))),
@@ -152,7 +187,8 @@ fn is_default(value: &Json) -> bool {
 fn text(value: Json, name: &str) -> Result<String, Refusal> {
     match value {
         Json::String(text) => Ok(text),
-        other @ (Json::Null | Json::Bool(_) | Json::Number(_) | Json::Array(_) | Json::Object(_)) => {
+        Json::Null => Ok(String::new()),
+        other @ (Json::Bool(_) | Json::Number(_) | Json::Array(_) | Json::Object(_)) => {
             Err(mismatch(&other, name, "string"))
         }
     }

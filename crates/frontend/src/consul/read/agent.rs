@@ -1,73 +1,56 @@
 //! `/v1/agent`: the services and checks of the node that the client runs on.
 
-use std::{
-    hash::{DefaultHasher, Hash as _, Hasher as _},
-    sync::{Arc, LazyLock},
-};
+use std::sync::Arc;
 
 use axum::response::Response;
 use http::StatusCode;
-use quorate_model::{ResolvedInstance, Revision};
-use serde_json::{Map, Value as Json, json};
+use serde_json::{Value as Json, json};
 use tokio::time::{Instant, sleep_until};
+use xxhash_rust::xxh3::xxh3_64;
 
 use super::{
-    attributes::ServiceId,
-    call::Call,
-    catalog::services_on,
-    entities::{Check, DATACENTER, MAINTENANCE, Service, Status},
-    health::worst,
+    catalog::{by_id, services_on},
+    health::sorted_checks,
+    read_newest, respond,
+};
+use crate::consul::{
+    call::{Call, Read},
     index::Topic,
-    members::{self, VERSION},
+    lookup,
+    mapping::{
+        attributes::ServiceId,
+        checks::AGENT_HEALTH,
+        entities::{DATACENTER, MAINTENANCE, Service, Status},
+        members::{self, VERSION},
+        shapes,
+        view::{View, node_id, registration},
+    },
     refusal::Refusal,
     reply::Reply,
-    view::{View, node_id, registration},
 };
-
-/// The shapes of the objects, for filters.
-static SERVICE: LazyLock<Json> = LazyLock::new(|| Service::shape().agent_json());
-static CHECK: LazyLock<Json> = LazyLock::new(|| Check::shape().to_json("", Some(&Service::shape())));
 
 /// The name of the header with the reason of a status.
 const REASON: &str = "x-consul-reason";
 
 /// The service with an id: on the node of the client, or on any other if only one has it.
-pub(super) fn find(call: &Call, view: &View, id: &str) -> Result<Option<Service>, Refusal> {
-    let instance = find_instance(call, view, id)?;
+fn find(call: &Call, view: &View, id: &str) -> Result<Option<Service>, Refusal> {
+    let instance = lookup::service(call, view, id)?;
     Ok(instance.map(|instance| {
         let ServiceId { node, .. } = ServiceId::of(&instance);
         registration(&instance, &Arc::new(view.node(&node)))
     }))
 }
 
-/// The same as an instance.
-pub(super) fn find_instance(call: &Call, view: &View, id: &str) -> Result<Option<ResolvedInstance>, Refusal> {
-    let keys = call.shared.index.find(&ServiceId {
-        node: call.agent.clone(),
-        id: id.to_owned(),
-    });
-    let mut instances = keys.iter().filter_map(|key| view.0.instance(key));
-    let found = instances.next();
-    if instances.next().is_some() {
-        let text = format!(
-            "several nodes have a service with the ID {id:?}, and {} is not one of them: send the request from the host \
-             of the service",
-            call.agent
-        );
-        return Err(Refusal::new(StatusCode::CONFLICT, text));
-    }
-    Ok(found)
-}
-
 /// Facts about the agent and the member.
-pub(super) async fn own(call: Call) -> Result<Response, Refusal> {
+pub(crate) async fn own(call: Call) -> Result<Response, Refusal> {
     let render = |_: &View| {
-        let members = members::members(&call.registry());
-        let own = members.iter().find(|member| member.host == call.shared.host);
-        let leader = members.iter().find(|member| member.is_leader);
-        let leader_address = leader.map(|member| member.peer_address.clone()).unwrap_or_default();
+        let members = call.members();
+        let own = members.iter().find(|member| member.is_local);
+        let entries = call.shared.index.entries();
+        let (waiting, wakeups) = (entries.topics.waiting(), entries.topics.wakeups());
+        drop(entries);
         let is_leader = own.is_some_and(|own| own.is_leader);
-        Ok(Reply::json(json!({
+        let agent = json!({
             "Config": {
                 "Datacenter": DATACENTER,
                 "NodeName": call.agent,
@@ -81,23 +64,25 @@ pub(super) async fn own(call: Call) -> Result<Response, Refusal> {
             "Member": own.map(members::Member::to_json),
             "Meta": { "consul-network-segment": "" },
             "Stats": {
+                "blocking_queries": { "waiting": waiting.to_string(), "wakeups": wakeups.to_string() },
                 "build": { "version": VERSION, "server": concat!("quorate ", env!("CARGO_PKG_VERSION")) },
                 "consul": {
                     "known_datacenters": "1",
                     "leader": is_leader.to_string(),
-                    "leader_addr": leader_address,
+                    "leader_addr": members::leader_address(&members),
                     "server": "true",
                 },
             },
             "xDS": { "SupportedProxies": {} },
-        })))
+        });
+        Reply::json(&call, &agent)
     };
-    call.respond(render).await
+    respond(&call, render).await
 }
 
-pub(super) async fn members(call: Call) -> Result<Response, Refusal> {
+pub(crate) async fn members(call: Call) -> Result<Response, Refusal> {
     let render = |_: &View| {
-        let members = members::members(&call.registry());
+        let members = call.members();
         let mut members: Vec<Json> = members.iter().map(members::Member::to_json).collect();
         if call.parameters.boolean("wan")? {
             for member in &mut members {
@@ -105,42 +90,34 @@ pub(super) async fn members(call: Call) -> Result<Response, Refusal> {
                 member["Name"] = format!("{name}.{DATACENTER}").into();
             }
         }
-        Ok(Reply::json(members.into()))
+        Reply::json(&call, &members)
     };
-    call.respond(render).await
+    respond(&call, render).await
 }
 
 /// The services on the node of the client, by their ids.
-pub(super) async fn services(call: Call) -> Result<Response, Refusal> {
-    let filter = call.parameters.filter(&SERVICE)?;
+pub(crate) async fn services(call: Call) -> Result<Response, Refusal> {
     let render = |view: &View| {
-        let services = services_on(&call, view, &call.agent).into_iter();
-        let services = services.map(|service| (service.id.clone(), service.agent_json()));
-        let services = services.filter(|(_, value)| filter.as_ref().is_none_or(|filter| filter.matches(value)));
-        Ok(Reply::json(services.collect()))
+        let filter = call.parameters.filter(&shapes::AGENT_SERVICE)?;
+        let services = services_on(&call, view, &call.agent).map(|service| service.agent_json());
+        Reply::json(&call, &by_id(filter.select(services), "ID", "Service"))
     };
-    call.respond(render).await
+    respond(&call, render).await
 }
 
 /// The checks of the node of the client and of its services, by their ids.
-pub(super) async fn checks(call: Call) -> Result<Response, Refusal> {
-    let filter = call.parameters.filter(&CHECK)?;
+pub(crate) async fn checks(call: Call) -> Result<Response, Refusal> {
     let render = |view: &View| {
-        let services = services_on(&call, view, &call.agent);
-        let node = view.node(&call.agent);
+        let filter = call.parameters.filter(&shapes::CHECK)?;
+        let (node, services) = (view.node(&call.agent), services_on(&call, view, &call.agent));
         // An agent does not list its own state.
-        let of_node = node.checks_json().filter(|check| check["CheckID"] != "serfHealth");
-        let checks = of_node.chain(services.iter().flat_map(Service::checks_json));
-        let checks = checks.filter(|value| filter.as_ref().is_none_or(|filter| filter.matches(value)));
-        let by_id: Map<String, Json> = checks
-            .map(|check| {
-                let id = check["CheckID"].as_str().unwrap_or_default().to_owned();
-                (id, local(check))
-            })
-            .collect();
-        Ok(Reply::json(by_id.into()))
+        let checks = sorted_checks(Some(&node), services, |check| check.id != AGENT_HEALTH);
+        Reply::json(
+            &call,
+            &by_id(filter.select(checks).map(local), "CheckID", "ServiceName"),
+        )
     };
-    call.respond(render).await
+    respond(&call, render).await
 }
 
 /// A check as an agent knows it, which has no indexes.
@@ -150,26 +127,24 @@ fn local(mut check: Json) -> Json {
 }
 
 /// A service on the node of the client. Waits until it differs from the one with the given hash.
-pub(super) async fn service(call: Call) -> Result<Response, Refusal> {
+pub(crate) async fn service(call: Call) -> Result<Response, Refusal> {
     let id = call.required("Missing service ID")?;
     let options = call.parameters.read_options()?;
     let until = Instant::now() + options.wait;
     let known = call.parameters.get("hash").unwrap_or_default();
     loop {
-        let opened = call.open(options).await?;
-        let view = call.view()?;
-        call.shared.index.catch_up(view.0.revision()).await;
+        let Read { view, limits, .. } = read_newest(&call).await?;
         let found = find(&call, &view, id)?.ok_or_else(|| Refusal::not_found(format!("unknown service ID: {id}")))?;
         let mut value = found.agent_json();
-        let hash = content_hash(&value);
+        let hash = format!("{:x}", xxh3_64(value.to_string().as_bytes()));
         let is_over = Instant::now() >= until || call.shared.stopping.is_cancelled();
         if hash != known || is_over {
             value["ContentHash"] = hash.clone().into();
-            let reply = Reply::json(value).with_header("x-consul-contenthash", hash);
-            return reply.send(&call, &opened.limits);
+            let reply = Reply::json(&call, &value)?.with_header("x-consul-contenthash", &hash);
+            return reply.send(&call, &limits);
         }
-        let (topic, revision): (Topic, Revision) = (super::health::topic(&view, &found.name, false), view.0.revision());
-        drop((opened, view));
+        let (topic, revision) = (Topic::service(&found.name), view.0.revision());
+        drop(view);
         tokio::select! {
             () = call.shared.index.wait_for_change(&topic, revision) => {}
             () = sleep_until(until) => {}
@@ -178,61 +153,54 @@ pub(super) async fn service(call: Call) -> Result<Response, Refusal> {
     }
 }
 
-fn content_hash(value: &Json) -> String {
-    let mut hasher = DefaultHasher::new();
-    value.to_string().hash(&mut hasher);
-    format!("{:x}", hasher.finish())
-}
-
 /// The health of the service with an id.
-pub(super) async fn health_by_id(call: Call) -> Result<Response, Refusal> {
+pub(crate) async fn health_by_id(call: Call) -> Result<Response, Refusal> {
     let id = call.required("Missing serviceID")?;
     let render = |view: &View| {
         let Some(service) = find(&call, view, id)? else {
             let none = json!({ "AggregatedStatus": "critical", "Service": null, "Checks": null });
-            return Ok(health_reply(
+            return health_reply(
                 &call,
-                none,
+                &none,
                 StatusCode::NOT_FOUND,
                 &format!("ServiceId {id} not found"),
-            ));
+            );
         };
         let status = service.status();
-        Ok(health_reply(
-            &call,
-            health_json(&service),
-            code(status),
-            status.as_str(),
-        ))
+        health_reply(&call, &health_json(&service), code(status), status.as_str())
     };
-    call.respond(render).await
+    respond(&call, render).await
 }
 
 /// The health of all services with a name on the node of the client.
-pub(super) async fn health_by_name(call: Call) -> Result<Response, Refusal> {
+pub(crate) async fn health_by_name(call: Call) -> Result<Response, Refusal> {
     let name = call.required("Missing service Name")?;
     let render = |view: &View| {
-        let mut services = services_on(&call, view, &call.agent);
-        services.retain(|service| service.name == name);
-        if services.is_empty() {
-            let reason = format!("ServiceName {name} Not Found");
-            return Ok(health_reply(&call, json!([]), StatusCode::NOT_FOUND, &reason));
-        }
-        let status = worst(&services);
+        let services: Vec<_> = services_on(&call, view, &call.agent)
+            .filter(|service| service.name == name)
+            .collect();
         let body = services.iter().map(health_json).collect();
-        Ok(health_reply(&call, body, code(status), status.as_str()))
+        match services.iter().map(Service::status).max() {
+            Some(worst) => health_reply(&call, &body, code(worst), worst.as_str()),
+            None => health_reply(
+                &call,
+                &body,
+                StatusCode::NOT_FOUND,
+                &format!("ServiceName {name} Not Found"),
+            ),
+        }
     };
-    call.respond(render).await
+    respond(&call, render).await
 }
 
-fn health_reply(call: &Call, body: Json, code: StatusCode, reason: &str) -> Reply {
+fn health_reply(call: &Call, body: &Json, code: StatusCode, reason: &str) -> Result<Reply, Refusal> {
     let is_text = call.parameters.get("format") == Some("text");
     let reply = if is_text {
         Reply::text(reason)
     } else {
-        Reply::json(body)
+        Reply::json(call, body)?
     };
-    reply.with_code(code).with_header(REASON, reason)
+    Ok(reply.with_code(code).with_header(REASON, reason))
 }
 
 /// The status code by which load balancers decide.
@@ -245,7 +213,7 @@ fn code(status: Status) -> StatusCode {
 }
 
 fn health_json(service: &Service) -> Json {
-    let of_node = service.node.checks.iter().filter(|check| check.id != "serfHealth");
+    let of_node = service.node.checks.iter().filter(|check| check.id != AGENT_HEALTH);
     let own = service
         .checks
         .iter()
@@ -280,12 +248,12 @@ fn detailed(check: Json) -> Json {
 }
 
 /// There is nothing to load: changed files are used without a request.
-pub(super) async fn reload(call: Call) -> Result<Response, Refusal> {
-    call.respond(|_| Ok(Reply::empty())).await
+pub(crate) async fn reload(call: Call) -> Result<(), Refusal> {
+    read_newest(&call).await.map(drop)
 }
 
 /// Refuses to stream logs, like Consul does with an unknown level.
-pub(super) async fn monitor(call: Call) -> Result<Response, Refusal> {
+pub(crate) async fn monitor(call: Call) -> Result<Response, Refusal> {
     let level = call.parameters.get("loglevel").unwrap_or("info");
     if !["trace", "debug", "info", "warn", "err", "error"].contains(&&*level.to_ascii_lowercase()) {
         return Err(Refusal::bad_request(format!("Bad request: Unknown log level: {level}")));

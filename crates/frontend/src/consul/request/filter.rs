@@ -5,23 +5,29 @@ mod parse;
 use regex::Regex;
 use serde_json::Value as Json;
 
-pub(super) use parse::boolean;
+pub(crate) use parse::boolean;
 
 /// A filter expression.
 #[derive(Debug, Clone)]
-pub(super) enum Filter {
-    Or(Box<Self>, Box<Self>),
-    And(Box<Self>, Box<Self>),
+pub(crate) enum Filter {
+    Or(Vec<Self>),
+    And(Vec<Self>),
     Not(Box<Self>),
-    Matches(Selector, Condition),
+    Comparison(Comparison),
 }
 
-/// The names that lead to a value, such as `Service` and `Port`.
 #[derive(Debug, Clone)]
-pub(super) struct Selector(Vec<String>);
+pub(crate) struct Comparison {
+    /// The names that lead to the value, such as `Service` and `Port`.
+    path: Vec<String>,
+    /// The value if the object omits the field; `null` for collections and their entries.
+    default: Json,
+    condition: Condition,
+    is_negated: bool,
+}
 
 #[derive(Debug, Clone)]
-pub(super) enum Condition {
+enum Condition {
     /// The value is equal to this text.
     Equals(String),
     /// The value contains this text: as an element, as a key or as a part.
@@ -33,23 +39,39 @@ pub(super) enum Condition {
 // === impl Filter ===
 
 impl Filter {
-    /// Whether an object matches.
-    pub(super) fn matches(&self, object: &Json) -> bool {
+    /// Matches every object.
+    pub(crate) const EMPTY: Self = Self::And(Vec::new());
+
+    pub(crate) fn is_empty(&self) -> bool {
+        matches!(self, Self::And(all) if all.is_empty())
+    }
+
+    pub(crate) fn matches(&self, object: &Json) -> bool {
         match self {
-            Self::Or(one, other) => one.matches(object) || other.matches(object),
-            Self::And(one, other) => one.matches(object) && other.matches(object),
+            Self::Or(filters) => filters.iter().any(|filter| filter.matches(object)),
+            Self::And(filters) => filters.iter().all(|filter| filter.matches(object)),
             Self::Not(negated) => !negated.matches(object),
-            Self::Matches(selector, condition) => has_match(object, &selector.0, condition),
+            Self::Comparison(comparison) => comparison.holds(object, &comparison.path),
         }
+    }
+
+    /// The objects that match.
+    pub(crate) fn select(&self, objects: impl Iterator<Item = Json>) -> impl Iterator<Item = Json> {
+        objects.filter(|object| self.matches(object))
     }
 }
 
-/// Whether the value at `path` meets the condition. Of a list of objects, one of them has to.
-fn has_match(value: &Json, path: &[String], condition: &Condition) -> bool {
-    match (value, path) {
-        (_, []) => condition.holds(value),
-        (Json::Array(elements), _) => elements.iter().any(|element| has_match(element, path, condition)),
-        (_, [name, rest @ ..]) => has_match(value.get(name).unwrap_or(&Json::Null), rest, condition),
+// === impl Comparison ===
+
+impl Comparison {
+    /// Compares the value at `path`. Of a list of objects, one has to match, also with a negated operator.
+    fn holds(&self, value: &Json, path: &[String]) -> bool {
+        match (value, path) {
+            (Json::Null, _) => self.condition.holds(&self.default) != self.is_negated,
+            (_, []) => self.condition.holds(value) != self.is_negated,
+            (Json::Array(elements), _) => elements.iter().any(|element| self.holds(element, path)),
+            (_, [name, rest @ ..]) => self.holds(&value[name], rest),
+        }
     }
 }
 
@@ -82,8 +104,7 @@ fn equals(value: &Json, text: &str) -> bool {
         Json::String(value) => value == text,
         Json::Number(number) => text.parse().ok() == number.as_i64(),
         Json::Bool(value) => boolean(text) == Some(*value),
-        Json::Null => text.is_empty(),
-        Json::Array(_) | Json::Object(_) => false,
+        Json::Null | Json::Array(_) | Json::Object(_) => false,
     }
 }
 
@@ -131,6 +152,10 @@ mod tests {
             (r#"Meta["a-b"] == x"#, true),
             ("version in Meta", true),
             ("Meta.other == x", false),
+            (r#"Meta.other == """#, false),
+            ("Meta.other != x", true),
+            ("Checks.Status != passing", true),
+            (r#"ID matches "^\\w+-\\d$""#, true),
             ("Checks.Status == critical", true),
             ("not Checks.Status == warning", true),
             (r#"ID matches "^web-[0-9]$""#, true),
@@ -143,6 +168,7 @@ mod tests {
     #[test]
     fn invalid_expressions_are_refused_with_the_reason() {
         let deep = "(".repeat(10_000);
+        let (long, patterns) = (["Port == 1"; 300].join(" or "), ["ID matches a"; 9].join(" or "));
         for (expression, problem) in [
             ("Nope == 1", r#"Selector "Nope" is not valid"#),
             ("Port == x", r#"Failed to coerce value "x" for selector "Port""#),
@@ -153,6 +179,10 @@ mod tests {
             (r#"ID == "x"#, "closing"),
             ("", "expected"),
             (&deep, "parentheses"),
+            (&long, "comparisons"),
+            (&patterns, "regular expressions"),
+            ("Tags == a", r#"Invalid match operator "Equal" for selector "Tags""#),
+            ("ID not a", "expected an operator"),
         ] {
             let error = Filter::parse(expression, &shape()).unwrap_err();
             assert!(error.contains(problem), "{expression:.20}: {error}");

@@ -3,13 +3,19 @@
 use regex::RegexBuilder;
 use serde_json::Value as Json;
 
-use super::{Condition, Filter, Selector};
+use super::{Comparison, Condition, Filter};
 
 /// The deepest nesting. Each level needs space on the stack.
 const DEPTH_MAX: usize = 32;
 
 /// The memory for a regular expression, in bytes. It is compiled for each request.
 const PATTERN_LEN_MAX: usize = 1 << 20;
+
+/// Regular expressions in a filter, which limits their memory.
+const PATTERNS_MAX: usize = 8;
+
+/// Comparisons in a filter. Each is evaluated for every object.
+const COMPARISONS_MAX: usize = 256;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Token {
@@ -25,10 +31,12 @@ struct Parser<'a> {
     tokens: Vec<Token>,
     shape: &'a Json,
     depth: usize,
+    comparisons: usize,
+    patterns: usize,
 }
 
 /// The value of a boolean in Go.
-pub(in super::super) fn boolean(text: &str) -> Option<bool> {
+pub(crate) fn boolean(text: &str) -> Option<bool> {
     match text {
         "1" | "t" | "T" | "true" | "True" | "TRUE" => Some(true),
         "0" | "f" | "F" | "false" | "False" | "FALSE" => Some(false),
@@ -40,13 +48,15 @@ pub(in super::super) fn boolean(text: &str) -> Option<bool> {
 
 impl Filter {
     /// Parses an expression about objects of this shape. The key of maps is empty there.
-    pub(in super::super) fn parse(expression: &str, shape: &Json) -> Result<Self, String> {
+    pub(crate) fn parse(expression: &str, shape: &Json) -> Result<Self, String> {
         let mut tokens = tokens(expression)?;
         tokens.reverse();
         let mut parser = Parser {
             tokens,
             shape,
             depth: 0,
+            comparisons: 0,
+            patterns: 0,
         };
         let filter = parser.any_of()?;
         match parser.tokens.pop() {
@@ -65,7 +75,15 @@ fn tokens(expression: &str) -> Result<Vec<Token>, String> {
         let len = if let Some(symbol) = symbol {
             tokens.push(Token::Symbol(symbol));
             symbol.len()
-        } else if matches!(first, '"' | '`') {
+        } else if first == '"' {
+            // The usual escape sequences of Go are those of JSON.
+            let mut texts = serde_json::Deserializer::from_str(rest).into_iter();
+            let text = texts.next().and_then(Result::ok);
+            tokens.push(Token::Text(
+                text.ok_or("a text has an invalid escape sequence or no closing quotation mark")?,
+            ));
+            texts.byte_offset()
+        } else if first == '`' {
             let text = &rest[1..];
             let len = text.find(first).ok_or("a closing quotation mark is missing")?;
             tokens.push(Token::Text(text[..len].to_owned()));
@@ -88,19 +106,19 @@ fn tokens(expression: &str) -> Result<Vec<Token>, String> {
 
 impl Parser<'_> {
     fn any_of(&mut self) -> Result<Filter, String> {
-        let mut filter = self.all_of()?;
+        let mut filters = vec![self.all_of()?];
         while self.takes_word("or") {
-            filter = Filter::Or(filter.into(), self.all_of()?.into());
+            filters.push(self.all_of()?);
         }
-        Ok(filter)
+        Ok(Filter::Or(filters))
     }
 
     fn all_of(&mut self) -> Result<Filter, String> {
-        let mut filter = self.single()?;
+        let mut filters = vec![self.single()?];
         while self.takes_word("and") {
-            filter = Filter::And(filter.into(), self.single()?.into());
+            filters.push(self.single()?);
         }
-        Ok(filter)
+        Ok(Filter::And(filters))
     }
 
     fn single(&mut self) -> Result<Filter, String> {
@@ -124,46 +142,59 @@ impl Parser<'_> {
     }
 
     fn comparison(&mut self) -> Result<Filter, String> {
+        self.comparisons += 1;
+        if self.comparisons > COMPARISONS_MAX {
+            return Err(format!("a filter has at most {COMPARISONS_MAX} comparisons"));
+        }
         let subject = self.tokens.pop().ok_or("expected a selector or a value")?;
         let keys = self.keys()?;
-        let mut is_negated = self.takes_word("not");
-        let (selector, condition) = if self.takes_word("in") {
+        let has_not = self.takes_word("not");
+        let (path, (condition, is_negated)) = if self.takes_word("in") {
             let selector = self.tokens.pop().ok_or("expected a selector")?;
-            let keys = self.keys()?;
             (
-                self.selector(selector, keys)?,
-                Condition::Contains(subject.into_text()?),
+                path(selector, self.keys()?)?,
+                (Condition::Contains(subject.into_text()?), has_not),
             )
         } else {
-            let selector = self.selector(subject, keys)?;
-            if self.takes_word("contains") {
-                (selector, Condition::Contains(self.value()?))
-            } else if self.takes_word("matches") {
+            (path(subject, keys)?, self.condition(has_not)?)
+        };
+        let selector = path.join(".");
+        let (sample, default) =
+            sample(self.shape, &path).ok_or_else(|| format!("Selector {selector:?} is not valid"))?;
+        check_type(&selector, sample, &condition, is_negated)?;
+        Ok(Filter::Comparison(Comparison {
+            path,
+            default,
+            condition,
+            is_negated,
+        }))
+    }
+
+    /// The operator and the value after a selector, and whether the operator is negated.
+    fn condition(&mut self, has_not: bool) -> Result<(Condition, bool), String> {
+        match self.tokens.pop() {
+            Some(Token::Word(word)) if word == "contains" => Ok((Condition::Contains(self.value()?), has_not)),
+            Some(Token::Word(word)) if word == "matches" => {
+                self.patterns += 1;
+                if self.patterns > PATTERNS_MAX {
+                    return Err(format!("a filter has at most {PATTERNS_MAX} regular expressions"));
+                }
                 let pattern = RegexBuilder::new(&self.value()?).size_limit(PATTERN_LEN_MAX).build();
                 let pattern = pattern.map_err(|error| format!("invalid regular expression: {error}"))?;
-                (selector, Condition::Matches(pattern))
-            } else if self.takes_word("is") {
-                is_negated |= self.takes_word("not");
+                Ok((Condition::Matches(pattern), has_not))
+            }
+            Some(Token::Word(word)) if word == "is" && !has_not => {
+                let is_negated = self.takes_word("not");
                 if !self.takes_word("empty") {
                     return Err("expected `empty` after `is`".to_owned());
                 }
-                (selector, Condition::IsEmpty)
-            } else {
-                is_negated |= self.takes(&Token::Symbol("!="));
-                if !is_negated && !self.takes(&Token::Symbol("==")) {
-                    return Err("expected an operator: == != in contains matches is".to_owned());
-                }
-                let value = self.value()?;
-                self.check_type(&selector, &value)?;
-                (selector, Condition::Equals(value))
+                Ok((Condition::IsEmpty, is_negated))
             }
-        };
-        let comparison = Filter::Matches(selector, condition);
-        Ok(if is_negated {
-            Filter::Not(comparison.into())
-        } else {
-            comparison
-        })
+            Some(Token::Symbol(symbol @ ("==" | "!="))) if !has_not => {
+                Ok((Condition::Equals(self.value()?), symbol == "!="))
+            }
+            Some(_) | None => Err("expected an operator: == != in contains matches is".to_owned()),
+        }
     }
 
     /// The parts of a selector in brackets, with the words that follow them.
@@ -184,40 +215,6 @@ impl Parser<'_> {
         Ok(keys)
     }
 
-    fn selector(&self, first: Token, keys: Vec<String>) -> Result<Selector, String> {
-        let Token::Word(word) = first else {
-            return Err(format!("expected a selector instead of {first}"));
-        };
-        let names: Vec<String> = word.split('.').map(str::to_owned).chain(keys).collect();
-        let selector = Selector(names);
-        if self.sample(&selector).is_none() {
-            return Err(format!("Selector {:?} is not valid", selector.0.join(".")));
-        }
-        Ok(selector)
-    }
-
-    /// A value with the type of the selected ones.
-    fn sample(&self, selector: &Selector) -> Option<&Json> {
-        selector.0.iter().try_fold(self.shape, |value, name| {
-            let value = value.as_array().map_or(Some(value), |elements| elements.first())?;
-            let fields = value.as_object()?;
-            fields.get(name).filter(|_| !name.is_empty()).or_else(|| fields.get(""))
-        })
-    }
-
-    fn check_type(&self, selector: &Selector, value: &str) -> Result<(), String> {
-        let function = match self.sample(selector) {
-            Some(Json::Number(_)) if value.parse::<i64>().is_err() => "ParseInt",
-            Some(Json::Bool(_)) if boolean(value).is_none() => "ParseBool",
-            _ => return Ok(()),
-        };
-        let selector = selector.0.join(".");
-        Err(format!(
-            "Failed to coerce value {value:?} for selector {selector:?}: strconv.{function}: parsing {value:?}: invalid \
-             syntax"
-        ))
-    }
-
     fn value(&mut self) -> Result<String, String> {
         let token = self.tokens.pop().ok_or("expected a value at the end")?;
         token.into_text()
@@ -229,6 +226,47 @@ impl Parser<'_> {
 
     fn takes(&mut self, token: &Token) -> bool {
         self.tokens.pop_if(|next| next == token).is_some()
+    }
+}
+
+/// The names in a selector.
+fn path(first: Token, keys: Vec<String>) -> Result<Vec<String>, String> {
+    let Token::Word(word) = first else {
+        return Err(format!("expected a selector instead of {first}"));
+    };
+    Ok(word.split('.').map(str::to_owned).chain(keys).collect())
+}
+
+/// A value with the type of the selected ones, and [`Comparison::default`].
+fn sample<'a>(shape: &'a Json, path: &[String]) -> Option<(&'a Json, Json)> {
+    let (mut value, mut is_in_map) = (shape, false);
+    for name in path {
+        let object = value.get(0).unwrap_or(value);
+        is_in_map |= object.get("").is_some();
+        value = object.get("").or_else(|| object.get(name))?;
+    }
+    let has_default = !is_in_map && !value.is_array() && !value.is_object();
+    Some((value, if has_default { value.clone() } else { Json::Null }))
+}
+
+/// Refuses a condition that does not apply to values like `sample`.
+fn check_type(selector: &str, sample: &Json, condition: &Condition, is_negated: bool) -> Result<(), String> {
+    let not = if is_negated { "Not " } else { "" };
+    let operator = |name: String| Err(format!("Invalid match operator {name:?} for selector {selector:?}"));
+    let coercion = |value: &str, function: &str| {
+        let cause = format!("strconv.{function}: parsing {value:?}: invalid syntax");
+        Err(format!(
+            "Failed to coerce value {value:?} for selector {selector:?}: {cause}"
+        ))
+    };
+    match (condition, sample) {
+        (Condition::Equals(value), Json::Number(_)) if value.parse::<i64>().is_err() => coercion(value, "ParseInt"),
+        (Condition::Equals(value), Json::Bool(_)) if boolean(value).is_none() => coercion(value, "ParseBool"),
+        (Condition::Equals(_), Json::Array(_) | Json::Object(_)) => operator(format!("{not}Equal")),
+        (Condition::Contains(_), Json::Number(_) | Json::Bool(_)) => operator(format!("{not}In")),
+        (Condition::IsEmpty, Json::Number(_) | Json::Bool(_)) => operator(format!("Is {not}Empty")),
+        (Condition::Matches(_), _) if !sample.is_string() => operator(format!("{not}Matches")),
+        _ => Ok(()),
     }
 }
 

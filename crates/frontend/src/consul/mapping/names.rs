@@ -7,7 +7,7 @@
 const ENCODED: &str = "x--";
 
 /// Encodes a text. The result contains only `A-Z a-z 0-9 . _ -`, and colons if `may_have_colons`.
-pub(super) fn encode(text: &str, may_have_colons: bool) -> String {
+pub(crate) fn encode(text: &str, may_have_colons: bool) -> String {
     let is_allowed = |byte: u8| {
         byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_' | b'-') || (byte == b':' && may_have_colons)
     };
@@ -23,7 +23,7 @@ pub(super) fn encode(text: &str, may_have_colons: bool) -> String {
 }
 
 /// The text that was encoded as `name`.
-pub(super) fn decode(name: &str) -> String {
+pub(crate) fn decode(name: &str) -> String {
     let decoded = name.strip_prefix(ENCODED).and_then(|encoded| {
         let mut parts = encoded.split('_');
         let mut bytes = parts.next()?.as_bytes().to_vec();

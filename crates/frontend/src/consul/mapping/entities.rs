@@ -2,19 +2,21 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
+use quorate_model::Instance;
 use serde_json::{Value as Json, json};
 
 use super::attributes::{TaggedAddress, Weights};
 
 /// The only datacenter.
-pub(super) const DATACENTER: &str = "dc1";
+pub(crate) const DATACENTER: &str = "dc1";
 
 /// The type of checks that show that a service or a node gets no traffic.
-pub(super) const MAINTENANCE: &str = "maintenance";
+pub(crate) const MAINTENANCE: &str = "maintenance";
 
 /// The health of a check or a service.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Status {
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Status {
+    #[default]
     Passing,
     Warning,
     Critical,
@@ -22,49 +24,49 @@ pub(super) enum Status {
 }
 
 /// Revisions of an object.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct Indexes {
-    pub(super) create: u64,
-    pub(super) modify: u64,
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Indexes {
+    pub(crate) create: u64,
+    pub(crate) modify: u64,
 }
 
-#[derive(Debug, Clone)]
-pub(super) struct Node {
-    pub(super) name: String,
-    pub(super) address: String,
-    /// Empty for external nodes.
-    pub(super) id: String,
-    pub(super) tagged_addresses: Option<BTreeMap<String, String>>,
-    pub(super) meta: Option<BTreeMap<String, String>>,
-    pub(super) checks: Vec<Check>,
-    pub(super) indexes: Indexes,
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Node {
+    pub(crate) name: String,
+    pub(crate) address: String,
+    /// May be empty for external nodes.
+    pub(crate) id: String,
+    pub(crate) tagged_addresses: Option<BTreeMap<String, String>>,
+    pub(crate) meta: Option<BTreeMap<String, String>>,
+    pub(crate) checks: Vec<Check>,
+    pub(crate) indexes: Indexes,
 }
 
-#[derive(Debug, Clone)]
-pub(super) struct Service {
-    pub(super) node: Arc<Node>,
-    pub(super) id: String,
-    pub(super) name: String,
-    pub(super) tags: Vec<String>,
-    pub(super) meta: BTreeMap<String, String>,
-    pub(super) address: String,
-    pub(super) port: u16,
-    pub(super) tagged_addresses: BTreeMap<String, TaggedAddress>,
-    pub(super) weights: Weights,
-    pub(super) enable_tag_override: bool,
-    pub(super) checks: Vec<Check>,
-    pub(super) indexes: Indexes,
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Service {
+    pub(crate) node: Arc<Node>,
+    pub(crate) id: String,
+    pub(crate) name: String,
+    pub(crate) tags: Vec<String>,
+    pub(crate) meta: BTreeMap<String, String>,
+    pub(crate) address: String,
+    pub(crate) port: u16,
+    pub(crate) tagged_addresses: BTreeMap<String, TaggedAddress>,
+    pub(crate) weights: Weights,
+    pub(crate) enable_tag_override: bool,
+    pub(crate) checks: Vec<Check>,
+    pub(crate) indexes: Indexes,
 }
 
-#[derive(Debug, Clone)]
-pub(super) struct Check {
-    pub(super) id: String,
-    pub(super) name: String,
-    pub(super) status: Status,
-    pub(super) notes: String,
-    pub(super) output: String,
-    pub(super) kind: &'static str,
-    pub(super) indexes: Indexes,
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Check {
+    pub(crate) id: String,
+    pub(crate) name: String,
+    pub(crate) status: Status,
+    pub(crate) notes: String,
+    pub(crate) output: String,
+    pub(crate) kind: &'static str,
+    pub(crate) indexes: Indexes,
 }
 
 /// Removes fields whose value is `null`, because Consul leaves them out.
@@ -83,7 +85,7 @@ fn null_if_empty<V: serde::Serialize>(map: &BTreeMap<String, V>) -> Json {
 // === impl Status ===
 
 impl Status {
-    pub(super) const fn as_str(self) -> &'static str {
+    pub(crate) const fn as_str(self) -> &'static str {
         match self {
             Self::Passing => "passing",
             Self::Warning => "warning",
@@ -93,10 +95,25 @@ impl Status {
     }
 }
 
+// === impl Indexes ===
+
+impl Indexes {
+    pub(crate) fn of(instance: &Instance) -> Self {
+        Self {
+            create: instance.create_revision().get(),
+            modify: instance.modify_revision().get(),
+        }
+    }
+}
+
 // === impl Node ===
 
 impl Node {
-    pub(super) fn to_json(&self) -> Json {
+    pub(crate) fn is_in_maintenance(&self) -> bool {
+        self.checks.iter().any(|check| check.kind == MAINTENANCE)
+    }
+
+    pub(crate) fn to_json(&self) -> Json {
         json!({
             "ID": self.id,
             "Node": self.name,
@@ -109,7 +126,7 @@ impl Node {
         })
     }
 
-    pub(super) fn checks_json(&self) -> impl Iterator<Item = Json> {
+    pub(crate) fn checks_json(&self) -> impl Iterator<Item = Json> {
         self.checks.iter().map(|check| check.to_json(&self.name, None))
     }
 }
@@ -117,46 +134,17 @@ impl Node {
 // === impl Service ===
 
 impl Service {
-    /// A service with a value in each field, for the types of filters. The key of maps is empty.
-    pub(super) fn shape() -> Self {
-        let empty = || BTreeMap::from([(String::new(), String::new())]);
-        let indexes = Indexes { create: 0, modify: 0 };
-        let node = Node {
-            name: String::new(),
-            address: String::new(),
-            id: String::new(),
-            tagged_addresses: Some(empty()),
-            meta: Some(empty()),
-            checks: vec![Check::shape()],
-            indexes,
-        };
-        Self {
-            node: node.into(),
-            id: String::new(),
-            name: String::new(),
-            tags: vec![String::new()],
-            meta: empty(),
-            address: String::new(),
-            port: 0,
-            tagged_addresses: BTreeMap::from([(String::new(), TaggedAddress::default())]),
-            weights: Weights { passing: 1, warning: 1 },
-            enable_tag_override: false,
-            checks: vec![Check::shape()],
-            indexes,
-        }
-    }
-
     /// All checks that determine the health: those of the node, then its own.
-    pub(super) fn all_checks(&self) -> impl Iterator<Item = &Check> {
+    pub(crate) fn all_checks(&self) -> impl Iterator<Item = &Check> {
         self.node.checks.iter().chain(&self.checks)
     }
 
-    pub(super) fn is_passing(&self) -> bool {
+    pub(crate) fn is_passing(&self) -> bool {
         self.all_checks().all(|check| check.status == Status::Passing)
     }
 
     /// The status of the worst check.
-    pub(super) fn status(&self) -> Status {
+    pub(crate) fn status(&self) -> Status {
         let statuses = self.all_checks().map(|check| {
             if check.kind == MAINTENANCE {
                 Status::Maintenance
@@ -168,7 +156,7 @@ impl Service {
     }
 
     /// The shape in lists of healthy services.
-    pub(super) fn health_json(&self) -> Json {
+    pub(crate) fn health_json(&self) -> Json {
         let own = self.checks_json();
         json!({
             "Node": self.node.to_json(),
@@ -177,14 +165,14 @@ impl Service {
         })
     }
 
-    pub(super) fn checks_json(&self) -> impl Iterator<Item = Json> {
+    pub(crate) fn checks_json(&self) -> impl Iterator<Item = Json> {
         self.checks
             .iter()
             .map(|check| check.to_json(&self.node.name, Some(self)))
     }
 
     /// The shape within a node.
-    pub(super) fn node_json(&self) -> Json {
+    pub(crate) fn node_json(&self) -> Json {
         let mut value = without_null(json!({
             "ID": self.id,
             "Service": self.name,
@@ -204,7 +192,7 @@ impl Service {
     }
 
     /// The shape in lists of the catalog.
-    pub(super) fn catalog_json(&self) -> Json {
+    pub(crate) fn catalog_json(&self) -> Json {
         let Node {
             id,
             name,
@@ -238,7 +226,7 @@ impl Service {
     }
 
     /// The shape in lists of an agent.
-    pub(super) fn agent_json(&self) -> Json {
+    pub(crate) fn agent_json(&self) -> Json {
         without_null(json!({
             "ID": self.id,
             "Service": self.name,
@@ -260,20 +248,7 @@ fn proxy() -> Json {
 // === impl Check ===
 
 impl Check {
-    /// A check with a value in each field, for the types of filters.
-    pub(super) fn shape() -> Self {
-        Self {
-            id: String::new(),
-            name: String::new(),
-            status: Status::Passing,
-            notes: String::new(),
-            output: String::new(),
-            kind: "",
-            indexes: Indexes { create: 0, modify: 0 },
-        }
-    }
-
-    pub(super) fn to_json(&self, node: &str, service: Option<&Service>) -> Json {
+    pub(crate) fn to_json(&self, node: &str, service: Option<&Service>) -> Json {
         let (service_id, service_name, tags) = match service {
             Some(service) => (&*service.id, &*service.name, &*service.tags),
             None => ("", "", [].as_slice()),

@@ -7,15 +7,15 @@ use serde_json::{Value as Json, json};
 
 use super::{
     attributes::Weights,
-    entities::{Indexes, Service, Status},
+    entities::{DATACENTER, Indexes, Service, Status},
     view::{View, node_id},
 };
 
 /// The version of Consul whose API this is. Clients compare it.
-pub(super) const VERSION: &str = "1.8.7";
+pub(crate) const VERSION: &str = "1.8.7";
 
 /// The service of the members.
-pub(super) const SERVICE: &str = "consul";
+pub(crate) const SERVICE: &str = "consul";
 
 /// The states of members: alive and failed.
 const ALIVE: u8 = 1;
@@ -23,20 +23,23 @@ const FAILED: u8 = 4;
 
 /// A member.
 #[derive(Debug)]
-pub(super) struct Member {
-    pub(super) id: u64,
+#[expect(clippy::struct_excessive_bools, reason = "they are independent")]
+pub(crate) struct Member {
+    pub(crate) id: u64,
     /// The host at which clients reach it.
-    pub(super) host: String,
+    pub(crate) host: String,
     /// The address for other members.
-    pub(super) peer_address: String,
-    pub(super) peer_port: u16,
-    pub(super) is_leader: bool,
-    pub(super) is_voter: bool,
+    pub(crate) peer_address: String,
+    pub(crate) peer_port: u16,
+    pub(crate) is_leader: bool,
+    pub(crate) is_voter: bool,
+    /// Whether it serves the request.
+    pub(crate) is_local: bool,
     is_alive: bool,
 }
 
 /// All members, by their ids.
-pub(super) fn members(registry: &CallerRegistry) -> Vec<Member> {
+pub(crate) fn members(registry: &CallerRegistry) -> Vec<Member> {
     let status = registry.status();
     let leader = status.header.leader.map(|leader| leader.id);
     let silent = status.value.silent_members;
@@ -47,6 +50,7 @@ pub(super) fn members(registry: &CallerRegistry) -> Vec<Member> {
         peer_port: member.info.peer_address.port().get(),
         is_leader: leader == Some(member.id),
         is_voter: member.role == MemberRole::Voter,
+        is_local: member.id == status.header.member_id,
         is_alive: !silent.iter().any(|silent| silent.id == member.id),
     });
     let mut members: Vec<Member> = members.collect();
@@ -54,8 +58,16 @@ pub(super) fn members(registry: &CallerRegistry) -> Vec<Member> {
     members
 }
 
+/// The peer address of the leader; empty if there is none.
+pub(crate) fn leader_address(members: &[Member]) -> &str {
+    members
+        .iter()
+        .find(|member| member.is_leader)
+        .map_or("", |member| &member.peer_address)
+}
+
 /// The members as registrations of a service.
-pub(super) fn services(members: &[Member], view: &View) -> Vec<Service> {
+pub(crate) fn services(members: &[Member], view: &View) -> Vec<Service> {
     let mut hosts = Vec::new();
     let services = members.iter().map(|member| {
         // Ids are unique on a node, which may have several members.
@@ -90,7 +102,7 @@ pub(super) fn services(members: &[Member], view: &View) -> Vec<Service> {
 // === impl Member ===
 
 impl Member {
-    pub(super) fn to_json(&self) -> Json {
+    pub(crate) fn to_json(&self) -> Json {
         json!({
             "Name": self.host,
             "Addr": self.host,
@@ -98,7 +110,7 @@ impl Member {
             "Tags": {
                 "acls": "0",
                 "build": format!("{VERSION}:"),
-                "dc": "dc1",
+                "dc": DATACENTER,
                 "id": node_id(&self.host),
                 "port": self.peer_port.to_string(),
                 "raft_vsn": "3",
@@ -119,7 +131,7 @@ impl Member {
     }
 
     /// The member in the configuration of raft.
-    pub(super) fn raft_json(&self) -> Json {
+    pub(crate) fn raft_json(&self) -> Json {
         json!({
             "ID": format!("00000000-0000-0000-0000-{:012x}", self.id),
             "Node": self.host,
