@@ -21,7 +21,7 @@ const PORT: u16 = 8_500;
 
 const REGISTER: &str = "/v1/agent/service/register";
 
-/// A binary of Consul, if it is not in the path for commands.
+/// The path of Consul 1.8.7. Other versions respond differently.
 const BINARY: &str = "QUORATE_CONSUL";
 
 /// Starts a cluster that serves the Consul API on each member.
@@ -81,10 +81,5 @@ async fn wait_passing(api: &HttpApi, service: &str, expected: &[&str]) {
 }
 
 fn find_consul() -> Option<PathBuf> {
-    if let Some(path) = env::var_os(BINARY) {
-        return Some(path.into());
-    }
-    let paths = env::var_os("PATH")?;
-    let mut binaries = env::split_paths(&paths).map(|directory| directory.join("consul"));
-    binaries.find(|binary| binary.is_file())
+    env::var_os(BINARY).map(PathBuf::from)
 }

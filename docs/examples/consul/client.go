@@ -37,7 +37,7 @@ func run() error {
 	defer agent.ServiceDeregister("web-1")
 
 	options := &api.QueryOptions{}
-	for range 3 {
+	for round := 0; round < 3; round++ {
 		// More often than the TTL, so that one late request does no harm.
 		if err := agent.UpdateTTL("service:web-1", "", api.HealthPassing); err != nil {
 			return err

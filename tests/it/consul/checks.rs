@@ -8,6 +8,7 @@ use serde_json::json;
 use tokio::time::Instant;
 
 use super::{address, api, passing, put_ok, register, start, wait_passing};
+use crate::json_api::client::HttpApi;
 
 #[tokio::test]
 async fn expired_check_stays_critical_until_it_is_passed() {
@@ -55,9 +56,7 @@ async fn each_ttl_check_expires_while_others_are_passed() {
         .await;
     }
     put_ok(&api, "/v1/agent/service/deregister/web", "").await;
-    let leases = crate::json_api::client::HttpApi::of(cluster.member(1))
-        .get("/v1/leases")
-        .await;
+    let leases = HttpApi::of(cluster.member(1)).get("/v1/leases").await;
     assert_eq!(leases.ok()["leases"], json!([]));
 }
 

@@ -68,6 +68,8 @@ async fn fields_of_newer_clients_are_accepted() {
     .await;
     let (status, text) = put(&api, REGISTER, json!({ "Name": "web", "Namespace": "team" })).await;
     assert!(status == 501 && text.contains("Namespace"), "{status} {text}");
+    assert_eq!(api.get("/v1/catalog/service/web?ns=team").await.status, 501);
+    assert_eq!(api.get("/v1/catalog/service/web?peer=other").await.ok(), json!([]));
 }
 
 #[tokio::test]

@@ -171,7 +171,7 @@ impl Call {
 
     /// Begins a write, which has to see the earlier writes through all members.
     pub(crate) async fn view_for_write(&self) -> Result<View, Refusal> {
-        self.parameters.check_datacenter()?;
+        self.parameters.check_scope()?;
         Ok(self.read(ReadMode::Consistent).await?.view)
     }
 

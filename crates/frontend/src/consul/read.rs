@@ -79,9 +79,17 @@ async fn query(
     })
 }
 
+/// A query for objects that Quorate does not have.
+async fn query_nothing(call: &Call, shape: &Json) -> Result<Response, Refusal> {
+    query(call, Topic::Constant, shape, |_, _| {
+        call.encode(&Json::Array(Vec::new()))
+    })
+    .await
+}
+
 /// Begins the read of a query, after a change of the topic or at the end of its time.
 async fn wait(call: &Call, topic: Topic, shape: &Json, options: ReadOptions) -> Result<(Read, Topic), Refusal> {
-    call.parameters.check_datacenter()?;
+    call.parameters.check_scope()?;
     let read = call.read(options.mode).await?;
     // A node appears with the first service on it that the client may read.
     let is_restricted = *read.view.0.readable() != ReadableServices::All;
@@ -145,7 +153,7 @@ fn cached(
 
 /// Responds to a read without an index.
 async fn respond(call: &Call, render: impl FnOnce(&View) -> Result<Reply, Refusal>) -> Result<Response, Refusal> {
-    call.parameters.check_datacenter()?;
+    call.parameters.check_scope()?;
     let Read { view, limits, .. } = read_newest(call).await?;
     limits.run(|| render(&view)?.send(call, &limits))
 }

@@ -9,7 +9,7 @@ use axum::response::Response;
 use serde::Serialize;
 use serde_json::{Value as Json, json};
 
-use super::{query, respond};
+use super::{query, query_nothing, respond};
 use crate::consul::{
     call::Call,
     index::Topic,
@@ -59,7 +59,7 @@ pub(crate) async fn services(call: Call) -> Result<Response, Refusal> {
         }
         for key in view.0.services(&SERVICES) {
             // Clients repeat this query after every registration, so the usual case translates only the tags.
-            if filter.is_empty() && !call.parameters.has("node-meta") {
+            if filter.is_empty() && !call.parameters.selects_nodes() {
                 let all = tags.entry(names::decode(key.service.as_str())).or_default();
                 all.extend(view.0.instances(key).iter().flat_map(view::tags));
                 continue;
@@ -81,6 +81,12 @@ pub(crate) async fn service(call: Call) -> Result<Response, Refusal> {
         call.encode(&json::list(filter.select(services.iter().map(Service::catalog_json))))
     });
     response.await
+}
+
+/// An empty list, for services of a service mesh.
+pub(crate) async fn mesh_service(call: Call) -> Result<Response, Refusal> {
+    call.required("Missing service name")?;
+    query_nothing(&call, &shapes::CATALOG_SERVICE).await
 }
 
 /// A node with a map of its services.

@@ -7,7 +7,7 @@ use serde_json::Value as Json;
 
 use super::{
     catalog::{node_services, nodes, selected_services, services_on},
-    query, status,
+    query, query_nothing,
 };
 use crate::consul::{
     call::Call,
@@ -70,7 +70,7 @@ pub(crate) async fn state(call: Call) -> Result<Response, Refusal> {
 /// An empty list, for services of a service mesh.
 pub(crate) async fn mesh_service(call: Call) -> Result<Response, Refusal> {
     call.required("Missing service name")?;
-    status::empty_list(call).await
+    query_nothing(&call, &shapes::HEALTH_SERVICE).await
 }
 
 /// The selected checks of a node and of services on it, in the order of their ids.

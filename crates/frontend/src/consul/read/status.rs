@@ -3,10 +3,9 @@
 use axum::response::Response;
 use serde_json::{Value as Json, json};
 
-use super::{query, respond};
+use super::{query_nothing, respond};
 use crate::consul::{
     call::Call,
-    index::Topic,
     mapping::{
         entities::DATACENTER,
         members::{self, Member},
@@ -38,10 +37,7 @@ pub(crate) async fn raft_configuration(call: Call) -> Result<Response, Refusal> 
 
 /// Nodes have no coordinates, and there are no events.
 pub(crate) async fn empty_list(call: Call) -> Result<Response, Refusal> {
-    query(&call, Topic::Constant, &shapes::HEALTH_SERVICE, |_, _| {
-        call.encode(&json!([]))
-    })
-    .await
+    query_nothing(&call, &shapes::NODE).await
 }
 
 pub(crate) async fn coordinate_datacenters(call: Call) -> Result<Response, Refusal> {

@@ -143,7 +143,16 @@ impl Parameters {
         Ok(begins.then(|| self.get("reason").unwrap_or_default().to_owned()))
     }
 
-    pub(crate) fn check_datacenter(&self) -> Result<(), Refusal> {
+    /// Refuses requests for other datacenters, namespaces and partitions.
+    pub(crate) fn check_scope(&self) -> Result<(), Refusal> {
+        for name in ["ns", "partition"] {
+            if self
+                .get(name)
+                .is_some_and(|value| !["", "default", "*"].contains(&value))
+            {
+                return Err(Refusal::unsupported(&format!("the parameter {name}")));
+            }
+        }
         check_datacenter(self.get("dc").unwrap_or_default())
     }
 
@@ -154,13 +163,19 @@ impl Parameters {
         filter.map_err(|problem| Refusal::internal(format!("Failed to create boolean expression evaluator: {problem}")))
     }
 
-    /// Whether a node has all required metadata.
+    /// Whether [`Self::accepts_node`] may be false.
+    pub(crate) fn selects_nodes(&self) -> bool {
+        self.has("peer") || self.has("node-meta")
+    }
+
+    /// Whether a node has all required metadata. No node belongs to a peered cluster.
     pub(crate) fn accepts_node(&self, node: &Node) -> bool {
-        self.all("node-meta").all(|required| {
-            let (key, value) = required.split_once(':').unwrap_or((required, ""));
-            let found = node.meta.as_ref().and_then(|meta| meta.get(key));
-            found.is_some_and(|found| found == value)
-        })
+        self.all("peer").all(str::is_empty)
+            && self.all("node-meta").all(|required| {
+                let (key, value) = required.split_once(':').unwrap_or((required, ""));
+                let found = node.meta.as_ref().and_then(|meta| meta.get(key));
+                found.is_some_and(|found| found == value)
+            })
     }
 
     /// Whether a service has all required tags, and its node all required metadata.
