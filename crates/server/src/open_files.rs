@@ -53,11 +53,11 @@ impl OpenFiles {
         to_usize(left.max(self.max / 8 * 3))
     }
 
-    /// The limit of connections to the Consul API: the files that `others`, the configured number of other clients, leave.
-    /// With a low limit of open files, an eighth of it.
-    pub(crate) fn consul_connections_max(self, others: usize, with_tls: bool) -> usize {
-        let left = self.client_connections_max(with_tls).saturating_sub(others);
-        left.max(to_usize(self.max / 8))
+    /// The same for each of two listeners. The second one needs files for its own surplus connections and handshakes.
+    pub(crate) fn shared_client_connections_max(self, with_tls: bool) -> usize {
+        let all = self.client_connections_max(with_tls);
+        let reserved = SURPLUS_MAX + if with_tls { HANDSHAKES_MAX } else { 0 };
+        (all.saturating_sub(reserved) / 2).max(all / 4).max(1)
     }
 
     /// The limit of peer connections: an eighth of a low limit of open files.
@@ -90,6 +90,11 @@ mod tests {
             let connections = files.client_connections_max(false) + files.peer_connections_max() + SURPLUS_MAX;
             let left = max - connections as u64;
             assert!(left >= OWN_FILES.min(max * 3 / 8), "{left} of {max} files are left");
+            let shared = 2 * files.shared_client_connections_max(false) + SURPLUS_MAX;
+            assert!(
+                shared <= files.client_connections_max(false),
+                "two listeners use {shared} of {max} files"
+            );
         }
         assert_eq!(OpenFiles { max: 1_024 }.client_connections_max(false), 384);
         assert_eq!(OpenFiles { max: 65_536 }.client_connections_max(false), 63_872);

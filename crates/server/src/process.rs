@@ -167,9 +167,14 @@ async fn serve_until_signalled(
     }
 }
 
-fn has_tls(config: &Config) -> bool {
+/// The connections that the limit of open files allows for each listener of clients.
+fn client_connections_allowed(config: &Config, files: OpenFiles) -> usize {
     let tls = config.tls();
-    tls.client().files().is_some() || tls.peer().files().is_some()
+    let with_tls = tls.client().files().is_some() || tls.peer().files().is_some();
+    match config.consul() {
+        Some(_) => files.shared_client_connections_max(with_tls),
+        None => files.client_connections_max(with_tls),
+    }
 }
 
 fn bind_consul(config: &Config, runtimes: &Runtimes) -> Result<Option<Box<dyn Listener>>, BindError> {
@@ -177,8 +182,7 @@ fn bind_consul(config: &Config, runtimes: &Runtimes) -> Result<Option<Box<dyn Li
         return Ok(None);
     };
     let listener = BoundTcpListener::bind(consul.listen(), "--listen-consul", &runtimes.main)?;
-    let configured = config.limits().client_connections_max();
-    let connections_max = OpenFiles::raise().consul_connections_max(configured, has_tls(config));
+    let connections_max = client_connections_allowed(config, OpenFiles::raise());
     Ok(Some(Box::new(listener.with_connections_max(connections_max))))
 }
 
@@ -186,7 +190,7 @@ fn bind_consul(config: &Config, runtimes: &Runtimes) -> Result<Option<Box<dyn Li
 fn bind_listeners(config: &Config, runtimes: &Runtimes) -> Result<(BoundTcpListener, BoundTcpListener), BindError> {
     let files = OpenFiles::raise();
     let configured = config.limits().client_connections_max();
-    let allowed = files.client_connections_max(has_tls(config));
+    let allowed = client_connections_allowed(config, files);
     if allowed < configured {
         tracing::info!(
             open_files_max = files.max(),
