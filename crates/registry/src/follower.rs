@@ -7,11 +7,11 @@ use quorate_model::{
     Filter, Include, NamespaceName, ReadableServices, ResetReason, Revision, SubscriptionId, VisibleTarget, WatchScope,
     WatchTarget,
 };
-use quorate_watch::{Batch, SessionUpdate, WatchSession, Watcher};
+use quorate_watch::{Batch, SessionUpdate, WatchSession};
 
 use crate::{Error, ReadableCatalog};
 
-/// The changes of some namespaces, for one consumer. A write that waits for its propagation waits for the consumer too.
+/// The changes of some namespaces, for one consumer.
 #[derive(Debug)]
 pub struct CatalogFollower {
     consensus: Consensus,
@@ -30,22 +30,12 @@ pub enum CatalogChange {
 // === impl CatalogFollower ===
 
 impl CatalogFollower {
-    /// Follows `namespaces`. The first change contains the whole state. `name` is for operators.
+    /// Follows `namespaces`. The first change contains the whole state.
     pub(crate) fn new(
         consensus: Consensus,
-        name: &'static str,
         namespaces: impl IntoIterator<Item = NamespaceName>,
     ) -> Result<Self, Error> {
-        let watcher = Watcher {
-            client: name.parse().ok(),
-            session: None,
-            address: "this member".to_owned(),
-        };
-        let hub = consensus.hub();
-        let mut session = hub.open_session(watcher).ok_or_else(|| Error::Internal {
-            problem: "there is no watch session for a front end".to_owned(),
-        })?;
-        session.close_on_drop();
+        let session = consensus.hub().open_internal_session();
         for (number, namespace) in (1..).zip(namespaces) {
             let target = WatchTarget {
                 scope: WatchScope::Namespace(namespace),
@@ -77,26 +67,15 @@ impl CatalogFollower {
     pub fn pull(&self) -> Option<CatalogChange> {
         loop {
             match self.session.pull()? {
-                SessionUpdate::Batches(id, batches) => {
-                    if let Some(last) = batches.last() {
-                        self.acknowledge(id, last.revision);
-                    }
-                    return Some(CatalogChange::Batches(batches));
-                }
-                SessionUpdate::Progress(id, _, revision) => self.acknowledge(id, revision),
+                SessionUpdate::Batches(_, batches) => return Some(CatalogChange::Batches(batches)),
+                SessionUpdate::Progress(..) => {}
                 SessionUpdate::Reset(id, _, _) => {
                     // Later changes are sent as batches, because the subscription exists already.
                     let catalog = ReadableCatalog::new(self.consensus.view(), ReadableServices::All);
                     self.session.snapshot_sent(id, catalog.revision());
-                    self.acknowledge(id, catalog.revision());
                     return Some(CatalogChange::Replaced(catalog));
                 }
             }
         }
-    }
-
-    fn acknowledge(&self, id: SubscriptionId, revision: Revision) {
-        let acknowledged = self.session.acknowledge(id, revision);
-        debug_assert!(acknowledged.is_ok(), "only sent revisions are acknowledged");
     }
 }

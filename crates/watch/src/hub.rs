@@ -154,11 +154,27 @@ impl Hub {
         let open = &self.shared.counters.sessions;
         open.fetch_update(Ordering::Relaxed, Ordering::Relaxed, increment)
             .ok()?;
+        Some(self.new_session(watcher, true))
+    }
+
+    /// Opens a session for an index of this member. Limits, the status and the propagation barrier count only clients.
+    pub fn open_internal_session(&self) -> WatchSession {
+        let watcher = Watcher {
+            client: None,
+            session: None,
+            address: String::new(),
+        };
+        let mut session = self.new_session(watcher, false);
+        session.close_on_drop();
+        session
+    }
+
+    fn new_session(&self, watcher: Watcher, has_client: bool) -> WatchSession {
         let mut core = self.core();
         core.next_session += 1;
-        let session = Arc::new(Session::new(core.next_session, watcher));
+        let session = Arc::new(Session::new(core.next_session, watcher, has_client));
         drop(core);
-        Some(WatchSession::new(self.clone(), session))
+        WatchSession::new(self.clone(), session)
     }
 
     /// Registers a state snapshot that is being sent to a watcher.
@@ -238,7 +254,8 @@ impl Hub {
         };
         drop(core);
         let mut sessions_here: BTreeMap<SessionId, bool> = BTreeMap::new();
-        let sessions = least_acknowledged(&subscribers).filter(|(session, _)| !closing.contains(&session.number));
+        let sessions = least_acknowledged(&subscribers)
+            .filter(|(session, _)| session.has_client && !closing.contains(&session.number));
         for (session, acknowledged) in sessions {
             let has_acknowledged = acknowledged >= revision;
             if let Some(id) = session.watcher.session {
@@ -299,13 +316,16 @@ impl Hub {
         core.disconnected.clear_refused(session.number, &watched.scope);
         let subscription = Arc::new(Subscription::new(id, Arc::clone(&topic), Arc::clone(session), progress));
         topic.subscribe(Arc::clone(&subscription));
-        self.shared.counters.subscriptions.fetch_add(1, Ordering::Relaxed);
+        self.shared
+            .counters
+            .subscriptions
+            .fetch_add(session.has_client.into(), Ordering::Relaxed);
         Ok(subscription)
     }
 
     pub(crate) fn unsubscribe(&self, subscription: &Arc<Subscription>) {
         self.core().remove(subscription);
-        self.shared.counters.subscriptions.fetch_sub(1, Ordering::Relaxed);
+        self.count_removed(subscription);
     }
 
     /// Ends a subscription. The client may continue to use its state. The hub records it for a while, like a
@@ -317,7 +337,13 @@ impl Hub {
         core.disconnected
             .add_refused(session.number, &session.watcher, subscription.acknowledged(), now);
         drop(core);
-        self.shared.counters.subscriptions.fetch_sub(1, Ordering::Relaxed);
+        self.count_removed(subscription);
+    }
+
+    fn count_removed(&self, subscription: &Subscription) {
+        if subscription.session().has_client {
+            self.shared.counters.subscriptions.fetch_sub(1, Ordering::Relaxed);
+        }
     }
 
     /// Removes a session. If it has disconnected, it is recorded for a while, beginning in the same step: a concurrent
@@ -333,8 +359,10 @@ impl Hub {
             }
         }
         self.core().closing.remove(&session.number);
-        counters.subscriptions.fetch_sub(subscriptions.len(), Ordering::Relaxed);
-        counters.sessions.fetch_sub(1, Ordering::Relaxed);
+        if session.has_client {
+            counters.subscriptions.fetch_sub(subscriptions.len(), Ordering::Relaxed);
+            counters.sessions.fetch_sub(1, Ordering::Relaxed);
+        }
         self.notify_ack_waiters();
     }
 

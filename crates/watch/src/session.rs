@@ -32,6 +32,8 @@ pub struct Watcher {
 pub(crate) struct Session {
     pub(crate) number: u64,
     pub(crate) watcher: Watcher,
+    /// False if the member itself reads the session: see [`Hub::open_internal_session`].
+    pub(crate) has_client: bool,
     dirty: Mutex<Dirty>,
     woken: Notify,
 }
@@ -76,10 +78,11 @@ pub struct AckBeyondSent {
 // === impl Session ===
 
 impl Session {
-    pub(crate) fn new(number: u64, watcher: Watcher) -> Self {
+    pub(crate) fn new(number: u64, watcher: Watcher, has_client: bool) -> Self {
         Self {
             number,
             watcher,
+            has_client,
             dirty: Mutex::default(),
             woken: Notify::new(),
         }

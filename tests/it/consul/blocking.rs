@@ -141,3 +141,21 @@ async fn member_without_a_quorum_ends_its_queries_and_serves_only_stale_reads() 
     put_ok(&api(&cluster, 1), "/v1/agent/service/deregister/web", "").await;
     assert!(passing(&follower, "web").await.is_empty());
 }
+
+#[tokio::test]
+async fn drain_wakes_queries_and_counts_no_watcher_for_the_index() {
+    let cluster = start(1, "").await;
+    let api = api(&cluster, 1).with_source([127, 0, 0, 71]);
+    register(&api, json!({ "name": "web" })).await;
+    let drain = async {
+        let drained = cluster
+            .run_ok(&["drain", "web", "--id", "127.0.0.71:web", "--wait"])
+            .await;
+        assert!(
+            drained.contains("propagated") && !drained.contains("1 watcher"),
+            "{drained}"
+        );
+    };
+    let replies = while_waiting(&api, &[WEB], drain).await;
+    assert_eq!(replies[0].json()[0]["Checks"][1]["Type"], "maintenance");
+}

@@ -60,7 +60,7 @@ struct Subscription<'a> {
 impl Index {
     pub(crate) fn new(registry: &Registry) -> Result<Self, Error> {
         Ok(Self {
-            follower: registry.follow("consul", [SERVICES.clone(), NODES.clone()])?,
+            follower: registry.follow([SERVICES.clone(), NODES.clone()])?,
             clock: Arc::clone(registry.clock()),
             entries: Mutex::default(),
         })

@@ -21,13 +21,9 @@ pub struct ReadableCatalog {
 // === impl Registry ===
 
 impl Registry {
-    /// Follows the changes of some namespaces. `name` is for operators.
-    pub fn follow(
-        &self,
-        name: &'static str,
-        namespaces: impl IntoIterator<Item = NamespaceName>,
-    ) -> Result<CatalogFollower, Error> {
-        CatalogFollower::new(self.shared.consensus.clone(), name, namespaces)
+    /// Follows the changes of some namespaces.
+    pub fn follow(&self, namespaces: impl IntoIterator<Item = NamespaceName>) -> Result<CatalogFollower, Error> {
+        CatalogFollower::new(self.shared.consensus.clone(), namespaces)
     }
 }
 
