@@ -22,7 +22,7 @@ const PORT: u16 = 8_500;
 const REGISTER: &str = "/v1/agent/service/register";
 
 /// The path of Consul 1.8.7. Other versions respond differently.
-const BINARY: &str = "QUORATE_CONSUL";
+const BINARY: &str = "QUORATE_TEST_CONSUL";
 
 /// Starts a cluster that serves the Consul API on each member.
 pub(crate) async fn start(members: u64, configuration: &str) -> Cluster {

@@ -164,7 +164,7 @@ async fn send(api: &HttpApi, [method, path, body]: &[String; 3]) -> Comparable {
 #[tokio::test]
 async fn responses_are_those_of_consul() {
     let Some(binary) = find_consul() else {
-        return skip("QUORATE_CONSUL is not the path of Consul 1.8.7");
+        return skip("QUORATE_TEST_CONSUL is not the path of Consul 1.8.7");
     };
     let cluster = start(1, "").await;
     let ours = api(&cluster, 1);

@@ -39,7 +39,7 @@ async fn python_program_registers_and_finds_a_service() {
 #[tokio::test]
 async fn command_line_of_consul_manages_services() {
     let Some(consul) = find_consul() else {
-        return skip("QUORATE_CONSUL is not the path of Consul 1.8.7");
+        return skip("QUORATE_TEST_CONSUL is not the path of Consul 1.8.7");
     };
     let cluster = start(1, "").await;
     for (arguments, expected) in [
