@@ -175,8 +175,10 @@ impl Cluster<'_> {
             .map(|number| plan.client_address(number).to_string())
             .collect();
         print_message(format_args!("export QUORATE_ENDPOINTS={}", addresses.join(",")));
-        if let Some(authority) = plan.authority() {
-            let authority = output::shell_word(&authority.display().to_string());
+        let authority = plan
+            .authority()
+            .map(|path| output::shell_word(&path.display().to_string()));
+        if let Some(authority) = &authority {
             print_message(format_args!("export QUORATE_TLS_CA_FILE={authority}"));
         }
         match plan.dns_address(1) {
@@ -187,8 +189,11 @@ impl Cluster<'_> {
             )),
             None => print_message("no DNS server, because one of its ports is in use"),
         }
+        let tls = authority.map_or_else(String::new, |path| {
+            format!(" CONSUL_HTTP_SSL=true CONSUL_CACERT={path}")
+        });
         match plan.consul_address(1) {
-            Some(address) => print_message(format_args!("Consul API: export CONSUL_HTTP_ADDR={address}")),
+            Some(address) => print_message(format_args!("Consul API: export CONSUL_HTTP_ADDR={address}{tls}")),
             None => print_message("no Consul API, because one of its ports is in use"),
         }
         print_message(format_args!(
