@@ -1,7 +1,8 @@
 //! Recent responses with their translations, so that a response that many clients receive is translated once.
 //!
 //! A repeated request usually has the same response, apart from the header. Its translation is used again only if all
-//! bytes are the same, so that it can never be outdated or belong to a caller with other permissions.
+//! bytes are the same, so that it can never be outdated or belong to a caller with other permissions. The Consul API
+//! has no such response: it passes the version of the content, and has the permissions in the key.
 
 use std::{
     collections::{HashMap, VecDeque},
