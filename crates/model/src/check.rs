@@ -1,6 +1,7 @@
 //! Health checks of instances and their results.
 
 mod assignment;
+mod options;
 mod pace;
 mod probe;
 mod state;
@@ -11,6 +12,7 @@ use std::sync::Arc;
 use crate::{CheckName, Endpoints, InvalidValue, error::check_count, limits};
 
 pub use assignment::assigned_probers;
+pub use options::{CheckOptions, CheckTimeout};
 pub use pace::{Pace, PaceParts};
 pub use probe::{GrpcProbe, HttpMethod, HttpProbe, HttpProbeParts, Probe, ProbeHeaders, StatusRange, Tls};
 pub use state::{CheckState, Verdict, worst_of};
@@ -42,7 +44,14 @@ pub struct Check {
 /// The checks of an instance in the order of the registration: at most [`limits::CHECKS_MAX`], with unique names. Cheap
 /// to clone: instances of a service usually have the same checks, and share them in memory.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
-pub struct Checks(Option<Arc<[Check]>>);
+pub struct Checks(Option<Arc<CheckList>>);
+
+#[derive(Debug, PartialEq, Eq, Hash)]
+struct CheckList {
+    checks: Box<[Check]>,
+    /// The options of each check; empty if none has any.
+    options: Box<[CheckOptions]>,
+}
 
 // === impl EndpointIndex ===
 
@@ -96,9 +105,49 @@ impl Check {
 // === impl Checks ===
 
 impl Checks {
+    /// Creates checks with options.
+    pub fn with_options(checks: Vec<(Check, CheckOptions)>) -> Result<Self, InvalidValue> {
+        check_count("checks", checks.len(), limits::CHECKS_MAX)?;
+        for (index, (check, options)) in checks.iter().enumerate() {
+            if checks.iter().take(index).any(|(other, _)| other.name == check.name) {
+                let problem = format!("the name {} is given twice", check.name);
+                return Err(InvalidValue::new("checks", problem));
+            }
+            options.validate(check)?;
+        }
+        let (checks, mut options): (Vec<Check>, Vec<CheckOptions>) = checks.into_iter().unzip();
+        if options.iter().all(|options| options == CheckOptions::none()) {
+            options.clear();
+        }
+        let (checks, options) = (checks.into_boxed_slice(), options.into());
+        Ok(Self(
+            (!checks.is_empty()).then(|| Arc::new(CheckList { checks, options })),
+        ))
+    }
+
+    /// The options of the check at this index.
+    pub fn options(&self, index: usize) -> &CheckOptions {
+        self.all_options().get(index).unwrap_or_else(|| CheckOptions::none())
+    }
+
+    /// Whether a check has options, which need [`FeatureLevel::ATOMIC`](crate::FeatureLevel::ATOMIC).
+    pub fn has_options(&self) -> bool {
+        !self.all_options().is_empty()
+    }
+
+    fn all_options(&self) -> &[CheckOptions] {
+        self.0.as_ref().map_or(&[], |list| &list.options)
+    }
+
+    /// Size when encoded, in bytes, rounded up.
+    pub(crate) fn encoded_len(&self) -> usize {
+        let options = self.all_options().iter().map(CheckOptions::encoded_len);
+        self.iter().map(Check::encoded_len).chain(options).sum()
+    }
+
     /// The checks.
     pub fn as_slice(&self) -> &[Check] {
-        self.0.as_deref().unwrap_or_default()
+        self.0.as_ref().map_or(&[], |list| &list.checks)
     }
 
     /// Iterates over the checks in order.
@@ -142,14 +191,12 @@ impl TryFrom<Vec<Check>> for Checks {
     type Error = InvalidValue;
 
     fn try_from(checks: Vec<Check>) -> Result<Self, InvalidValue> {
-        check_count("checks", checks.len(), limits::CHECKS_MAX)?;
-        for (index, check) in checks.iter().enumerate() {
-            if checks.iter().take(index).any(|other| other.name == check.name) {
-                let problem = format!("the name {} is given twice", check.name);
-                return Err(InvalidValue::new("checks", problem));
-            }
-        }
-        Ok(Self((!checks.is_empty()).then(|| checks.into())))
+        Self::with_options(
+            checks
+                .into_iter()
+                .map(|check| (check, CheckOptions::default()))
+                .collect(),
+        )
     }
 }
 

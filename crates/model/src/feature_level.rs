@@ -25,6 +25,7 @@ impl FeatureLevel {
     /// | 1 | log frames that begin and end with a non-zero byte |
     /// | 2 | roles, tokens and the enforcement of access control |
     /// | 3 | commands name their sender, and a lease records the `register` patterns of the caller that granted it |
+    /// | 3 | atomic batches, and options of checks |
     pub const NEWEST: Self = Self(3);
 
     /// The level from which access can be controlled.
@@ -32,6 +33,9 @@ impl FeatureLevel {
 
     /// The level from which commands name their sender, and the state machine decides who may use a lease.
     pub const SENDERS: Self = Self(3);
+
+    /// The level from which there are atomic batches, and checks have options.
+    pub const ATOMIC: Self = Self(3);
 
     /// The level with this number, which may be higher than this version supports.
     pub const fn new(level: u8) -> Self {

@@ -29,6 +29,7 @@ mod names;
 mod overrides;
 mod page;
 mod pick;
+mod precondition;
 mod propagate;
 mod query;
 mod requirement;
@@ -50,8 +51,9 @@ pub use access::{
 pub use address::{Address, AddressKind};
 pub use change::{Changes, GuardChange, GuardNotice, InstanceChange, Resync};
 pub use check::{
-    Check, CheckState, Checks, EndpointIndex, GrpcProbe, HttpMethod, HttpProbe, HttpProbeParts, Pace, PaceParts, Probe,
-    ProbeHeaders, StatusRange, Tls, Vantage, Verdict, assigned_probers, worst_of,
+    Check, CheckOptions, CheckState, CheckTimeout, Checks, EndpointIndex, GrpcProbe, HttpMethod, HttpProbe,
+    HttpProbeParts, Pace, PaceParts, Probe, ProbeHeaders, StatusRange, Tls, Vantage, Verdict, assigned_probers,
+    worst_of,
 };
 pub use clock::Clock;
 #[expect(deprecated, reason = "exports the old names themselves")]
@@ -77,12 +79,13 @@ pub use member_address::MemberAddress;
 pub use member_url::{MemberUrl, UrlScheme};
 pub use names::{
     BodyText, CaPem, CheckName, CheckOutput, GrpcServiceName, HeaderName, HeaderValue, InstanceId, MetadataKey,
-    MetadataValue, NamePrefix, NamespaceName, OverrideReason, Owner, ProbePath, ProtocolName, RegionName, RoleName,
-    ServiceName, Tag, TokenDescription, Version, ZoneName,
+    MetadataValue, NamePrefix, NamespaceName, OverrideReason, Owner, ProbePath, ProtocolName, RegionName, RequestBody,
+    RequestMethod, RoleName, ServiceName, Tag, TokenDescription, Version, ZoneName,
 };
 pub use overrides::{ExpiresAfter, Override, OverrideKind, OverrideKinds, OverrideSpec, OverrideTarget};
 pub use page::PageRequest;
 pub use pick::{Candidate, HashKey, Policy, pick};
+pub use precondition::Precondition;
 pub use propagate::Propagate;
 pub use query::{
     AvailabilitySet, Cause, Consistency, ExplainedInstance, Filter, HealthSet, Include, MaxStaleness, Mismatch,

@@ -234,6 +234,9 @@ pub const PROBE_HEADER_VALUE_LEN_MAX: usize = 2 << 10;
 /// Maximum length of the text that an HTTP probe expects in a body, in bytes.
 pub const PROBE_BODY_TEXT_LEN_MAX: usize = 1 << 10;
 
+/// Maximum length of the body that an HTTP probe sends, in bytes: a quarter of the largest instance.
+pub const PROBE_REQUEST_BODY_LEN_MAX: usize = 4 << 10;
+
 /// Maximum length of the service name of a gRPC probe, in bytes.
 pub const PROBE_GRPC_SERVICE_LEN_MAX: usize = 256;
 

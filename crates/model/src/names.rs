@@ -114,6 +114,11 @@ const BODY_TEXT: Rule = Rule {
     alphabet: "bytes of UTF-8 without NUL",
 };
 
+const REQUEST_BODY: Rule = Rule {
+    len_max: limits::PROBE_REQUEST_BODY_LEN_MAX,
+    ..BODY_TEXT
+};
+
 const GRPC_SERVICE: Rule = Rule {
     len_max: limits::PROBE_GRPC_SERVICE_LEN_MAX,
     ..VERSION
@@ -355,6 +360,16 @@ name! {
 }
 
 name! {
+    /// Method of the request of an HTTP probe.
+    RequestMethod, "method of a probe", HEADER_NAME
+}
+
+name! {
+    /// Body of the request of an HTTP probe.
+    RequestBody, "body of a probe", REQUEST_BODY
+}
+
+name! {
     /// Service name in the request of a gRPC probe.
     GrpcServiceName, "gRPC service name", GRPC_SERVICE
 }
@@ -380,6 +395,18 @@ impl CheckOutput {
             fits.push(character);
         }
         Self(fits.into())
+    }
+
+    /// The output of a check that was not reported within its TTL, and had the output `last`. The state machine stores
+    /// this text, so it must never change.
+    #[must_use]
+    pub fn expired(last: &str) -> Self {
+        const EXPIRED: &str = "TTL expired";
+        match last {
+            "" => Self(EXPIRED.into()),
+            _ if last.starts_with(EXPIRED) => Self::from_lossy(last),
+            _ => Self::from_lossy(&format!("{EXPIRED} (last output before timeout follows): {last}")),
+        }
     }
 }
 

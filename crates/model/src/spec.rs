@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use crate::{
-    Address, Check, Checks, Endpoints, FeatureLevel, Incarnation, InvalidValue, Metadata, Owner, RegionName, Tags,
-    Version, Weight, ZoneName, limits, names::share_optional,
+    Address, Checks, Endpoints, FeatureLevel, Incarnation, InvalidValue, Metadata, Owner, RegionName, Tags, Version,
+    Weight, ZoneName, limits, names::share_optional,
 };
 
 /// Size of the fields that every spec has, rounded up: weight, incarnation, and the lengths of the collections.
@@ -222,7 +222,8 @@ impl InstanceSpec {
             .checks()
             .iter()
             .filter_map(|check| check.probe.tls()?.server_name.as_ref());
-        let levels = server_names.map(Address::required_level);
+        let options = self.checks().has_options().then_some(FeatureLevel::ATOMIC);
+        let levels = server_names.map(Address::required_level).chain(options);
         levels.fold(self.endpoints.required_level(), FeatureLevel::max)
     }
 
@@ -244,7 +245,7 @@ impl InstanceSpec {
             + optional_len(self.locality().zone.as_ref())
             + optional_len(self.holder.owner.as_ref())
             + endpoints.chain(metadata).chain(tags).sum::<usize>()
-            + self.checks().iter().map(Check::encoded_len).sum::<usize>()
+            + self.checks().encoded_len()
     }
 
     /// Shares the memory of equal parts with `like`.

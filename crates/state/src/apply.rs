@@ -3,8 +3,10 @@
 //! A command either takes full effect or is rejected without any. In a batch, this holds for each item.
 
 mod allocate_member;
+mod atomic;
 mod batch;
 mod bootstrap;
+mod check_rules;
 mod claim_member;
 mod clear_override;
 mod create_token;
@@ -35,11 +37,9 @@ mod update;
 
 use std::sync::Arc;
 
-use quorate_model::{
-    FeatureLevel, Generation, Instance, InstanceKey, InstanceParts, Leadership, Lease, LeaseId, LeaseKind, Revision,
-};
+use quorate_model::{FeatureLevel, Generation, Instance, InstanceKey, InstanceParts, Leadership, LeaseId, Revision};
 
-use crate::{Command, Event, Mutation, MutationOutcome, Outcome, Rejection, Sender, State};
+use crate::{Command, Event, LeaseGrant, Mutation, MutationOutcome, Outcome, Rejection, Sender, State};
 
 /// Outcome of a command, with all its changes of the catalog, the overrides and the guards.
 pub(crate) type Applied = Result<(Outcome, Vec<Event>), Rejection>;
@@ -62,13 +62,9 @@ pub(crate) fn dispatch(
             level,
         } => bootstrap::apply(state, *cluster_id, *epoch, *level),
         Command::AllocateMember { nonce } => allocate_member::apply(state, *nonce),
-        Command::Mutate(mutation) => {
-            let (mutated, event) = mutate(state, mutation)?;
-            let mut events: Vec<Event> = event.into_iter().collect();
-            guard_rules::drop_recovered(state, &mut events);
-            Ok((Outcome::Mutated(mutated), events))
-        }
+        Command::Mutate(mutation) => mutate_alone(state, mutation),
         Command::Batch { key, items } => batch::apply(state, key.as_ref(), items),
+        Command::Atomic(batch) => atomic::apply(state, batch, sender),
         Command::GrantLease {
             owner,
             incarnation,
@@ -76,16 +72,14 @@ pub(crate) fn dispatch(
             remove_after,
             granted_at_ms,
         } => {
-            let lease = Lease {
-                id: state.revision().into(),
+            let grant = LeaseGrant {
                 owner: owner.clone(),
                 incarnation: *incarnation,
                 ttl: *ttl,
                 remove_after: *remove_after,
-                kind: LeaseKind::Granted,
                 granted_at_ms: *granted_at_ms,
             };
-            grant_lease::apply(state, lease, sender)
+            grant_lease::apply(state, &grant, sender)
         }
         Command::RevokeLease { id } => Ok(revoke_lease::apply(state, *id)),
         Command::SetOverride {
@@ -149,6 +143,13 @@ fn if_current(by: Leadership, leadership: Leadership, leases: &[(LeaseId, Revisi
     if by == leadership { leases } else { &[] }
 }
 
+fn mutate_alone(state: &mut State, mutation: &Mutation) -> Applied {
+    let (mutated, event) = mutate(state, mutation)?;
+    let mut events: Vec<Event> = event.into_iter().collect();
+    guard_rules::drop_recovered(state, &mut events);
+    Ok((Outcome::Mutated(mutated), events))
+}
+
 /// Applies one mutation: a whole command, or an item of a batch.
 fn mutate(state: &mut State, mutation: &Mutation) -> MutationApplied {
     match mutation {
@@ -206,5 +207,7 @@ fn update_instance(state: &mut State, current: &Instance, change: impl FnOnce(&m
     let mut parts = current.clone().into_parts();
     change(&mut parts);
     parts.modify_revision = state.revision();
-    state.put(Instance::new(parts))
+    let event = state.put(Instance::new(parts));
+    check_rules::follow(state, &event);
+    event
 }

@@ -12,7 +12,7 @@ use quorate_model::{
 };
 
 use crate::{
-    Authorization, Mutation,
+    AtomicBatch, Authorization, Mutation,
     format::{CommandV1, SCHEMA, SCHEMA_AUTHORIZED, SCHEMA_WITH_SENDER, SenderV1},
 };
 
@@ -53,6 +53,8 @@ pub enum Command {
         /// the same generation.
         items: Vec<(u32, Mutation)>,
     },
+    /// Applies all operations of a batch if its conditions hold, or none.
+    Atomic(Box<AtomicBatch>),
     /// Grants a lease.
     GrantLease {
         /// The owner that requested it, if known.
@@ -124,7 +126,8 @@ pub enum Command {
         leases: Vec<(LeaseId, Revision)>,
     },
     /// Performs the changes that are due by the log time: removes expired overrides, disables drained instances, drops
-    /// guards and removes expired leases. Starts with the oldest of each, and stops when the entry is full.
+    /// guards, and removes expired leases and instances that stayed critical.
+    /// Starts with the oldest of each, and stops when the entry is full.
     PassTime,
     /// Raises a guard on behalf of an operator. If it is already raised, sets its new end.
     RaiseGuard {

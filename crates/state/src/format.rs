@@ -6,6 +6,7 @@
 //! primitive or types of this module.
 
 mod access;
+mod atomic;
 mod check;
 mod command;
 mod guard;
@@ -19,6 +20,7 @@ mod settings;
 mod value;
 
 pub(crate) use access::SenderV1;
+pub(crate) use atomic::batch_digest;
 pub(crate) use command::CommandV1;
 pub(crate) use mutation::{item_len, mutation_digest};
 pub(crate) use object::{Object, ObjectV1, is_extended, object_hash, object_len};

@@ -17,9 +17,10 @@ use quorate_model::{
 };
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use crate::{ItemOutcome, Limit, Rejection, guards::AgingCursor};
+use crate::{ItemOutcome, Limit, Rejection, guards::AgingCursor, is_timer};
 
 pub use grantor::Grantor;
+pub(crate) use grantor::may_register;
 pub use record::{LapseState, LeaseRecord};
 
 /// Key of a retained outcome.
@@ -89,6 +90,16 @@ impl Leases {
 
     pub(crate) fn get(&self, id: LeaseId) -> Option<&LeaseRecord> {
         self.get_shared(id).map(Arc::as_ref)
+    }
+
+    /// The same without the timers of checks.
+    pub(crate) fn of_client(&self, id: LeaseId) -> Option<&LeaseRecord> {
+        self.get(id).filter(|_| !is_timer(id))
+    }
+
+    /// Whether so many more leases can be inserted.
+    pub(crate) fn has_capacity(&self, count: usize) -> bool {
+        self.records.len() + count <= self.limits.leases
     }
 
     pub(crate) fn get_shared(&self, id: LeaseId) -> Option<&Arc<LeaseRecord>> {
@@ -266,7 +277,7 @@ impl Leases {
     /// Returns the lease of a write. Rejects the write if the lease does not exist, or if the outcome of the write may
     /// already have been removed.
     pub(crate) fn check_request_key(&self, key: &RequestKey) -> Result<&LeaseRecord, Rejection> {
-        let record = self.get(key.lease()).ok_or(Rejection::LeaseNotFound)?;
+        let record = self.of_client(key.lease()).ok_or(Rejection::LeaseNotFound)?;
         let window_start = record.window_start();
         if key.sequence() < window_start {
             return Err(Rejection::SequenceTooOld { window_start });

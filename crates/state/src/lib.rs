@@ -20,8 +20,10 @@
 
 mod access;
 mod apply;
+mod atomic;
 mod catalog;
 mod changes;
+mod check_deadlines;
 mod command;
 mod effective_states;
 mod event;
@@ -41,7 +43,9 @@ mod state;
 pub mod snapshot;
 
 pub use access::{Access, Authorization, Sender};
+pub use atomic::{AtomicBatch, Condition, InstanceSet, LeaseGrant, Operation};
 pub use catalog::Service;
+pub use check_deadlines::{is_timer, lease_revision};
 pub use command::{CheckReport, Command, CommandError, CommandProperties, Requirement};
 pub use effective_states::EffectiveStates;
 pub use event::Event;

@@ -86,6 +86,15 @@ pub enum Rejection {
     /// A token with this id exists.
     #[error("a token with this id exists already: retry")]
     TokenExists,
+    /// A condition of an atomic batch does not hold.
+    #[error("the condition does not hold, nothing was done: read the current state, and decide again")]
+    ConditionFailed {
+        /// The position of the condition.
+        index: u32,
+    },
+    /// Another mutation of the atomic batch was rejected.
+    #[error("another write of the atomic batch was rejected, nothing was done")]
+    Aborted,
 }
 
 /// A limit of the state.

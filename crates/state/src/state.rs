@@ -13,6 +13,7 @@ use quorate_model::{
 use crate::{
     Access, Command, CommandError, EntryPosition, Event, Outcome, Rejection, Sender, apply,
     catalog::Catalog,
+    check_deadlines::CheckDeadlines,
     guards::{AgingCursor, Guards},
     leases::{LeaseLimits, Leases},
     member_ids::MemberIds,
@@ -58,6 +59,9 @@ pub struct State {
     aging_cursor: Option<AgingCursor>,
     /// Draining instances with a time limit, in the order in which the drains end.
     drains: OrdSet<(LogTime, InstanceKey)>,
+    check_deadlines: CheckDeadlines,
+    /// The instances with ids of the form `NODE:ID`, by the revision of their creation, for conditions on sets.
+    created: OrdSet<(Revision, InstanceKey)>,
     overrides: Overrides,
     /// Settings that differ from the defaults.
     settings: OrdMap<ServiceKey, ServiceSettings>,

@@ -4,15 +4,15 @@ use std::collections::BTreeSet;
 
 use quorate_model::{GuardScope, Lapse, LeaseId, Revision, limits};
 
-use super::guard_rules;
-use crate::{Event, LapseState, LeaseRecord, Outcome, State, guards::scopes_of};
+use super::{check_rules, guard_rules};
+use crate::{Event, LapseState, LeaseRecord, Outcome, State, guards::scopes_of, is_timer};
 
 /// Marks the leases that have not changed since the leader examined them, as many as fit into one entry. If so many
 /// lapse that a network fault is likely, the same entry raises a guard: no reader sees the lapses without it.
 pub(super) fn apply(state: &mut State, leases: &[(LeaseId, Revision)]) -> (Outcome, Vec<Event>) {
     let mut events = Vec::new();
     let mut scopes = BTreeSet::new();
-    let mut count = 0;
+    let (mut count, mut timers) = (0, Vec::new());
     for (id, since) in leases.iter().take(limits::EVENTS_PER_ENTRY_MAX) {
         let Some(record) = state
             .leases()
@@ -24,16 +24,19 @@ pub(super) fn apply(state: &mut State, leases: &[(LeaseId, Revision)]) -> (Outco
         let instances = state.instances_of(*id);
         let new_scopes = instances.iter().flat_map(|instance| scopes_of(instance));
         let new_scopes: BTreeSet<GuardScope> = new_scopes.filter(|scope| !scopes.contains(scope)).collect();
-        // Each scope may need an event of its own, for its guard.
-        if events.len() + instances.len() + scopes.len() + new_scopes.len() > limits::EVENTS_PER_ENTRY_MAX {
+        // Each scope may need an event of its own, for its guard, and each timer one for its check.
+        let needed = instances.len() + new_scopes.len() + usize::from(is_timer(*id));
+        if events.len() + scopes.len() + timers.len() + needed > limits::EVENTS_PER_ENTRY_MAX {
             continue;
         }
         let lapsed = lapse_state(state, record);
         scopes.extend(new_scopes);
         events.extend(state.set_lapsed(*id, Some(lapsed)));
+        timers.extend(Some(*id).filter(|id| is_timer(*id)));
         count += 1;
     }
     raise_guards(state, &scopes, &mut events);
+    events.extend(timers.into_iter().filter_map(|timer| check_rules::expire(state, timer)));
     (Outcome::LeasesLapsed { count }, events)
 }
 

@@ -30,6 +30,7 @@ fn leases_of(state: &State, requirement: &Requirement<'_>) -> BTreeSet<LeaseId> 
         Requirement::Grant(owner, incarnation) => state.lease_used_by_grant(owner, incarnation).into_iter().collect(),
         Requirement::Lease(lease) => [lease].into(),
         Requirement::Mutation(mutation) => mutation.lease().into_iter().collect(),
+        Requirement::Atomic(batch) => batch.leases().collect(),
         Requirement::Batch(lease, items) => {
             let attached = items.iter().filter_map(|(_, mutation)| mutation.lease());
             attached.chain(lease).collect()

@@ -2,10 +2,11 @@
 
 use quorate_model::{Availability, GuardScope, InstanceKey, LeaseId, LogTime, OverrideTarget, limits};
 
-use super::{guard_rules, update_instance};
+use super::{check_rules, guard_rules, update_instance};
 use crate::{
     Event, LapseState, LeaseRecord, Outcome, State,
     guards::{GuardState, scopes_of},
+    is_timer,
 };
 
 /// Performs the due changes, as many as fit into one entry. The others remain due.
@@ -19,6 +20,7 @@ pub(super) fn apply(state: &mut State) -> (Outcome, Vec<Event>) {
     count += disable_drained(state, now, &mut events);
     count += drop_guards(state, now, &mut events);
     count += expire_leases(state, now, &mut events);
+    count += check_rules::remove_critical(state, now, &mut events);
     guard_rules::drop_recovered(state, &mut events);
     let count = u32::try_from(count).unwrap_or(u32::MAX);
     (Outcome::TimePassed { count }, events)
@@ -74,6 +76,14 @@ fn expire_leases(state: &mut State, now: LogTime, events: &mut Vec<Event>) -> us
         let Some(record) = state.leases().get(id) else {
             continue;
         };
+        if is_timer(id) {
+            if remaining_events(events) == 0 {
+                break;
+            }
+            events.extend(check_rules::expire(state, id));
+            count += 1;
+            continue;
+        }
         // A lease whose expiry is postponed has no events. Its instances still count, because each of them is examined.
         examined += record.instance_count();
         if record.instance_count() > remaining_events(events) || (examined > limits::EVENTS_PER_ENTRY_MAX && count > 0)

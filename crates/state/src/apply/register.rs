@@ -1,11 +1,11 @@
 //! `Register`: creates an instance, or updates or replaces its registration.
 
 use quorate_model::{
-    Availability, CheckState, Holder, Incarnation, Instance, InstanceKey, InstanceParts, InstanceSpec, Lease, LeaseId,
-    LeaseKind, LeaseTtl, Lifetime, RemoveAfter, Sequence, Takeover, limits,
+    Availability, CheckState, FeatureLevel, Holder, Incarnation, Instance, InstanceKey, InstanceParts, InstanceSpec,
+    Lease, LeaseId, LeaseKind, LeaseTtl, Lifetime, RemoveAfter, Sequence, Takeover, limits,
 };
 
-use super::{MutationApplied, update_instance};
+use super::{MutationApplied, check_rules, update_instance};
 use crate::{LeaseRecord, Limit, MutationOutcome, RegistrationChange, Rejection, State};
 
 /// A registration as the client requested it.
@@ -40,6 +40,7 @@ enum Claim {
 pub(super) fn apply(state: &mut State, key: &InstanceKey, request: &RegisterRequest<'_>) -> MutationApplied {
     let current = state.instance(key);
     let spec = request.spec_with_lease_holder(state)?;
+    check_rules::check_capacity(state, spec.checks())?;
     match current {
         None => create(state, key, request, spec),
         Some(current) => replace(state, &current, request, spec),
@@ -51,6 +52,7 @@ fn create(state: &mut State, key: &InstanceKey, request: &RegisterRequest<'_>, s
     let source = request.lease_source(state, None)?;
     let lease = resolve_lease(state, &source, request)?;
     let now = state.revision();
+    let checks = check_rules::with_initial_health(spec.checks(), Box::default());
     let event = state.put(Instance::new(InstanceParts {
         key: key.clone(),
         spec,
@@ -62,8 +64,9 @@ fn create(state: &mut State, key: &InstanceKey, request: &RegisterRequest<'_>, s
         lease,
         lapse: None,
         drains_until: None,
-        checks: Box::default(),
+        checks,
     }));
+    check_rules::follow(state, &event);
     let outcome = MutationOutcome::Registered {
         generation: now.into(),
         revision: now,
@@ -105,10 +108,11 @@ fn replace(
         };
         let event = update_instance(state, current, |parts| {
             // Check results are valid for one generation only.
-            parts.checks = match continued {
+            let states = match continued {
                 Some(_) => CheckState::carried_over(parts.spec.checks(), &parts.checks, spec.checks()),
                 None => Box::default(),
             };
+            parts.checks = check_rules::with_initial_health(spec.checks(), states);
             if continued.is_none() {
                 parts.registered_at_ms = request.registered_at_ms;
             }
@@ -161,10 +165,31 @@ fn resolve_lease(
         LeaseSource::New(ttl) => {
             let lease = request.own_lease(state, *ttl);
             let id = lease.id;
+            // An entry creates one lease, which its registrations share.
+            if let Some(record) = state
+                .lease(id)
+                .filter(|_| state.feature_level() >= FeatureLevel::ATOMIC)
+            {
+                return share_own_lease(record, &lease);
+            }
             state.insert_lease(LeaseRecord::new(lease, Sequence::FIRST, state.revision()))?;
             Ok(Some(id))
         }
     }
+}
+
+fn share_own_lease(record: &LeaseRecord, requested: &Lease) -> Result<Option<LeaseId>, Rejection> {
+    let terms = |lease: &Lease| (lease.kind, lease.ttl, lease.owner.clone());
+    if terms(record.lease()) != terms(requested) {
+        // Retained outcomes contain this text, so it must never change.
+        let reason = "the registrations of a batch share one new lease: give them the same TTL and owner".to_owned();
+        return Err(Rejection::Invalid { reason });
+    }
+    if record.instance_count() >= limits::INSTANCES_PER_LEASE_MAX {
+        let limit = Limit::InstancesPerLease;
+        return Err(Rejection::LimitExceeded { limit });
+    }
+    Ok(Some(requested.id))
 }
 
 // === impl Claim ===
@@ -208,7 +233,7 @@ impl<'a> RegisterRequest<'a> {
         let Lifetime::Lease(id) = self.lifetime else {
             return Ok(self.spec.clone());
         };
-        let record = state.leases().get(id).ok_or(Rejection::LeaseNotFound)?;
+        let record = state.leases().of_client(id).ok_or(Rejection::LeaseNotFound)?;
         let holder = Holder {
             owner: record.lease().owner.clone(),
             incarnation: Some(record.lease().incarnation),
@@ -235,7 +260,7 @@ impl<'a> RegisterRequest<'a> {
         match self.lifetime {
             Lifetime::Persistent => Ok(LeaseSource::Persistent),
             Lifetime::Lease(id) => {
-                let record = state.leases().get(id).ok_or(Rejection::LeaseNotFound)?;
+                let record = state.leases().of_client(id).ok_or(Rejection::LeaseNotFound)?;
                 if record.lapsed().is_some() {
                     return Err(Rejection::LeaseLapsed);
                 }

@@ -2,10 +2,10 @@
 
 use quorate_model::{CheckName, CheckOutput, Generation, InstanceKey, Verdict};
 
-use super::{MutationApplied, require_instance, update_instance};
+use super::{MutationApplied, check_rules, require_instance, update_instance};
 use crate::{Effect, MutationOutcome, Rejection, State};
 
-/// Records the result. A repeated result is no change.
+/// Records the result. A repeated result is no change, but starts the TTL of the check again.
 pub(super) fn apply(
     state: &mut State,
     key: &InstanceKey,
@@ -28,6 +28,9 @@ pub(super) fn apply(
         effect,
     };
     let after = before.after_report(verdict, output.clone());
+    check_rules::check_capacity(state, current.spec().checks())?;
+    // A new timer for each report: the renewal of a timer then proves that the result is still the same.
+    check_rules::update_deadlines(state, &current, index, true);
     if after == *before {
         return Ok((outcome(current.modify_revision(), Effect::Unchanged), None));
     }

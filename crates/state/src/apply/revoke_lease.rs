@@ -7,7 +7,7 @@ use crate::{Event, Outcome, State};
 
 /// Removes the lease and its instances. Succeeds if it does not exist.
 pub(super) fn apply(state: &mut State, id: LeaseId) -> (Outcome, Vec<Event>) {
-    let existed = state.leases().get(id).is_some();
+    let existed = state.leases().of_client(id).is_some();
     let mut events = if existed { state.end_lease(id) } else { Vec::new() };
     guard_rules::drop_recovered(state, &mut events);
     (Outcome::LeaseRevoked { existed }, events)

@@ -4,7 +4,7 @@ use quorate_model::{
     ClusterAction, FeatureLevel, Incarnation, LeaseId, OverrideTarget, Owner, Permission, RequestKey, ServiceAction,
 };
 
-use crate::{Command, Mutation};
+use crate::{AtomicBatch, Command, Mutation};
 
 /// The properties of a command, which members need before they apply it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -39,6 +39,8 @@ pub enum Requirement<'a> {
     Mutation(&'a Mutation),
     /// The use of the lease of the request key, and the permissions and leases of all items.
     Batch(Option<LeaseId>, &'a [(u32, Mutation)]),
+    /// The permissions of all mutations, and the use of all leases.
+    Atomic(&'a AtomicBatch),
 }
 
 // === impl Command ===
@@ -58,6 +60,10 @@ impl Command {
             Self::Batch { key, items } => {
                 let batch = CommandProperties::new(Requirement::Batch(key.as_ref().map(RequestKey::lease), items));
                 items.iter().fold(batch, |batch, (_, mutation)| batch.with(mutation))
+            }
+            Self::Atomic(batch) => {
+                let properties = CommandProperties::new(Requirement::Atomic(batch)).at(FeatureLevel::ATOMIC);
+                batch.mutations().fold(properties, CommandProperties::with)
             }
             Self::GrantLease { owner, incarnation, .. } => {
                 CommandProperties::new(Requirement::Grant(owner.as_ref(), *incarnation)).growing()

@@ -1,8 +1,9 @@
 //! Stored format of checks and their results.
 
 use quorate_model::{
-    Check, CheckOutput, CheckState, Checks, EndpointIndex, Generation, GrpcProbe, Health, HttpMethod, HttpProbe,
-    HttpProbeParts, InvalidValue, MemberId, Pace, PaceParts, Probe, ProbeHeaders, StatusRange, Tls, Vantage, Verdict,
+    Check, CheckOptions, CheckOutput, CheckState, CheckTimeout, Checks, EndpointIndex, Generation, GrpcProbe, Health,
+    HttpMethod, HttpProbe, HttpProbeParts, InvalidValue, LeaseTtl, MemberId, Pace, PaceParts, Probe, ProbeHeaders,
+    RemoveAfter, StatusRange, Tls, Vantage, Verdict,
 };
 use serde::{Deserialize, Serialize};
 
@@ -23,6 +24,19 @@ pub(crate) struct CheckV1 {
     fall: u32,
     vantage_points: u8,
     vantage_quorum: u8,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct CheckOptionsV1 {
+    ttl_ms: Option<u64>,
+    remove_after_ms: Option<u64>,
+    initial: Option<VerdictV1>,
+    timeout_ms: Option<u64>,
+    method: Option<Text>,
+    body: Option<Text>,
+    follows_redirects: bool,
+    skips_verification: bool,
+    warns_when_throttled: bool,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -94,9 +108,58 @@ pub(super) fn checks_v1(checks: &Checks) -> Vec<CheckV1> {
     checks.iter().map(CheckV1::from).collect()
 }
 
-pub(super) fn parse_checks(checks: Vec<CheckV1>) -> Result<Checks, InvalidValue> {
-    let checks: Result<Vec<Check>, InvalidValue> = checks.into_iter().map(Check::try_from).collect();
-    checks?.try_into()
+/// The options of each check; none if no check has any.
+pub(super) fn options_v1(checks: &Checks) -> Option<Vec<CheckOptionsV1>> {
+    let options = (0..checks.len()).map(|index| checks.options(index).into());
+    checks.has_options().then(|| options.collect())
+}
+
+/// `options` is empty in the formats without options.
+pub(super) fn parse_checks(checks: Vec<CheckV1>, options: Vec<CheckOptionsV1>) -> Result<Checks, InvalidValue> {
+    if !options.is_empty() && options.len() != checks.len() {
+        return Err(InvalidValue::new("checks", "there are not options for each"));
+    }
+    let mut options = options.into_iter().map(CheckOptions::try_from);
+    let checks = checks
+        .into_iter()
+        .map(|check| Ok((check.try_into()?, options.next().transpose()?.unwrap_or_default())));
+    Checks::with_options(checks.collect::<Result<_, InvalidValue>>()?)
+}
+
+// === impl CheckOptionsV1 ===
+
+impl From<&CheckOptions> for CheckOptionsV1 {
+    fn from(options: &CheckOptions) -> Self {
+        Self {
+            ttl_ms: options.ttl.map(LeaseTtl::as_ms),
+            remove_after_ms: options.remove_after.map(RemoveAfter::as_ms),
+            initial: options.initial.map(Into::into),
+            timeout_ms: options.timeout.map(CheckTimeout::as_ms),
+            method: optional_text(options.method.as_ref()),
+            body: optional_text(options.body.as_ref()),
+            follows_redirects: options.follows_redirects,
+            skips_verification: options.skips_verification,
+            warns_when_throttled: options.warns_when_throttled,
+        }
+    }
+}
+
+impl TryFrom<CheckOptionsV1> for CheckOptions {
+    type Error = InvalidValue;
+
+    fn try_from(stored: CheckOptionsV1) -> Result<Self, InvalidValue> {
+        let mut options = Self::default();
+        options.ttl = stored.ttl_ms.map(LeaseTtl::from_ms).transpose()?;
+        options.remove_after = stored.remove_after_ms.map(RemoveAfter::from_ms).transpose()?;
+        options.initial = stored.initial.map(Into::into);
+        options.timeout = stored.timeout_ms.map(CheckTimeout::from_ms).transpose()?;
+        options.method = parse_optional(stored.method)?;
+        options.body = parse_optional(stored.body)?;
+        options.follows_redirects = stored.follows_redirects;
+        options.skips_verification = stored.skips_verification;
+        options.warns_when_throttled = stored.warns_when_throttled;
+        Ok(options)
+    }
 }
 
 // === impl CheckV1 ===

@@ -8,7 +8,8 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     access::{RoleV1, TokenV1},
-    check::CheckReportV1,
+    atomic::AtomicBatchV1,
+    check::{CheckOptionsV1, CheckReportV1},
     guard::GuardScopeV1,
     mutation::{
         DeregisterV1, DrainV1, MutationV1, RegisterCheckedV1, RegisterV1, RegisterWithLeaseV1, ReportCheckV1,
@@ -108,6 +109,8 @@ pub(crate) enum CommandV1 {
     RevokeToken {
         id: u64,
     },
+    RegisterWithOptions(RegisterCheckedV1, Vec<CheckOptionsV1>),
+    Atomic(AtomicBatchV1),
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -150,10 +153,8 @@ impl From<&Command> for CommandV1 {
             } => bootstrap_v1(*cluster_id, *epoch, *level),
             Command::AllocateMember { nonce } => Self::AllocateMember { nonce: nonce.get() },
             Command::Mutate(mutation) => MutationV1::from(mutation).into(),
-            Command::Batch { key, items } => Self::Batch {
-                key: key.as_ref().map(RequestKeyV1::from),
-                items: items.iter().map(|(part, item)| (*part, item.into())).collect(),
-            },
+            Command::Atomic(batch) => Self::Atomic(batch.as_ref().into()),
+            Command::Batch { key, items } => batch_v1(key.as_ref(), items),
             Command::GrantLease {
                 owner,
                 incarnation,
@@ -227,9 +228,7 @@ impl TryFrom<CommandV1> for Command {
                 level,
             } => parse_bootstrap(cluster_id, epoch, level),
             CommandV1::RaiseFeatureLevel { by, level } => parse_raise(by, level)?,
-            CommandV1::AllocateMember { nonce } => Self::AllocateMember {
-                nonce: JoinNonce::new(nonce),
-            },
+            CommandV1::AllocateMember { nonce } => parse_allocation(nonce),
             CommandV1::Register(register) => mutate(MutationV1::Register(register))?,
             CommandV1::Update(update) => mutate(MutationV1::Update(update))?,
             CommandV1::Deregister(deregister) => mutate(MutationV1::Deregister(deregister))?,
@@ -237,6 +236,10 @@ impl TryFrom<CommandV1> for Command {
             CommandV1::RegisterWithLease(register) => mutate(MutationV1::RegisterWithLease(register))?,
             CommandV1::Drain(drain) => mutate(MutationV1::Drain(drain))?,
             CommandV1::RegisterChecked(checked) => mutate(MutationV1::RegisterChecked(checked))?,
+            CommandV1::RegisterWithOptions(checked, options) => {
+                mutate(MutationV1::RegisterWithOptions(checked, options))?
+            }
+            CommandV1::Atomic(batch) => Self::Atomic(Box::new(batch.try_into()?)),
             CommandV1::ReportCheck(report) => mutate(MutationV1::ReportCheck(report))?,
             CommandV1::Batch { key, items } => Self::Batch {
                 key: key.map(TryInto::try_into).transpose()?,
@@ -261,11 +264,7 @@ impl TryFrom<CommandV1> for Command {
                 patch: patch.try_into()?,
                 reset,
             },
-            CommandV1::ClaimMember { id, reserved, nonce } => Self::ClaimMember {
-                id: id.try_into()?,
-                reserved: JoinNonce::new(reserved),
-                nonce: JoinNonce::new(nonce),
-            },
+            CommandV1::ClaimMember { id, reserved, nonce } => parse_claim(id, reserved, nonce)?,
             CommandV1::LapseLeases { by, leases } => Self::LapseLeases {
                 by: by.try_into()?,
                 leases: parse_leases(leases),
@@ -313,12 +312,32 @@ fn parse_bootstrap(cluster_id: u128, epoch: u64, level: u8) -> Command {
     }
 }
 
+fn batch_v1(key: Option<&RequestKey>, items: &[(u32, Mutation)]) -> CommandV1 {
+    CommandV1::Batch {
+        key: key.map(RequestKeyV1::from),
+        items: items.iter().map(|(part, item)| (*part, item.into())).collect(),
+    }
+}
+
 fn claim_v1(id: MemberId, reserved: JoinNonce, nonce: JoinNonce) -> CommandV1 {
     CommandV1::ClaimMember {
         id: id.get(),
         reserved: reserved.get(),
         nonce: nonce.get(),
     }
+}
+
+fn parse_allocation(nonce: u128) -> Command {
+    let nonce = JoinNonce::new(nonce);
+    Command::AllocateMember { nonce }
+}
+
+fn parse_claim(id: u64, reserved: u128, nonce: u128) -> Result<Command, InvalidValue> {
+    Ok(Command::ClaimMember {
+        id: id.try_into()?,
+        reserved: JoinNonce::new(reserved),
+        nonce: JoinNonce::new(nonce),
+    })
 }
 
 fn parse_raise(by: LeadershipV1, level: u8) -> Result<Command, InvalidValue> {
@@ -449,6 +468,7 @@ impl From<MutationV1> for CommandV1 {
             MutationV1::RegisterWithLease(register) => Self::RegisterWithLease(register),
             MutationV1::Drain(drain) => Self::Drain(drain),
             MutationV1::RegisterChecked(checked) => Self::RegisterChecked(checked),
+            MutationV1::RegisterWithOptions(checked, options) => Self::RegisterWithOptions(checked, options),
             MutationV1::ReportCheck(report) => Self::ReportCheck(report),
         }
     }

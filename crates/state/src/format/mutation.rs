@@ -2,14 +2,14 @@
 
 use bincode::Options as _;
 use quorate_model::{
-    Availability, DrainTime, Generation, InstancePatch, InvalidValue, LeaseId, LeaseTtl, Lifetime, Metadata, Patch,
-    Tags, Takeover, Version, Weight,
+    Availability, Checks, DrainTime, Generation, InstancePatch, InvalidValue, LeaseId, LeaseTtl, Lifetime, Metadata,
+    Patch, Tags, Takeover, Version, Weight,
 };
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::{
-    check::{CheckV1, VerdictV1, checks_v1, parse_checks},
+    check::{CheckOptionsV1, CheckV1, VerdictV1, checks_v1, options_v1, parse_checks},
     value::{
         AvailabilityV1, EndpointV1, KeyV1, LocalityV1, SpecV1, Text, endpoints_v1, metadata_v1, parse_endpoints,
         tags_v1, text,
@@ -30,6 +30,7 @@ pub(crate) enum MutationV1 {
     Drain(DrainV1),
     RegisterChecked(RegisterCheckedV1),
     ReportCheck(ReportCheckV1),
+    RegisterWithOptions(RegisterCheckedV1, Vec<CheckOptionsV1>),
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -122,16 +123,7 @@ pub(crate) enum VersionPatchV1 {
 /// Hash that identifies a retry of a mutation. Ignores the timestamp, which is for display only.
 pub(crate) fn mutation_digest(mutation: &Mutation) -> u64 {
     let mut timeless = MutationV1::from(mutation);
-    match &mut timeless {
-        MutationV1::Register(register) => register.registered_at_ms = 0,
-        MutationV1::RegisterWithLease(with_lease) => with_lease.register.registered_at_ms = 0,
-        MutationV1::RegisterChecked(checked) => checked.register.registered_at_ms = 0,
-        MutationV1::Update(_)
-        | MutationV1::Deregister(_)
-        | MutationV1::SetAvailability(_)
-        | MutationV1::Drain(_)
-        | MutationV1::ReportCheck(_) => {}
-    }
+    timeless.clear_timestamp();
     let bytes = bincode::DefaultOptions::new()
         .serialize(&timeless)
         .expect("a mutation has neither a size limit here nor values that do not serialize");
@@ -147,6 +139,23 @@ pub(crate) fn item_len(mutation: &Mutation) -> usize {
 }
 
 // === impl MutationV1 ===
+
+impl MutationV1 {
+    pub(super) fn clear_timestamp(&mut self) {
+        match self {
+            Self::Register(register) => register.registered_at_ms = 0,
+            Self::RegisterWithLease(with_lease) => with_lease.register.registered_at_ms = 0,
+            Self::RegisterChecked(checked) | Self::RegisterWithOptions(checked, _) => {
+                checked.register.registered_at_ms = 0
+            }
+            Self::Update(_)
+            | Self::Deregister(_)
+            | Self::SetAvailability(_)
+            | Self::Drain(_)
+            | Self::ReportCheck(_) => {}
+        }
+    }
+}
 
 impl From<&Mutation> for MutationV1 {
     fn from(mutation: &Mutation) -> Self {
@@ -164,18 +173,7 @@ impl From<&Mutation> for MutationV1 {
                     takeover: (*takeover).into(),
                     registered_at_ms: *registered_at_ms,
                 };
-                let lease = lease_source_v1(*lifetime);
-                if !spec.checks().is_empty() {
-                    return Self::RegisterChecked(RegisterCheckedV1 {
-                        register,
-                        lease,
-                        checks: checks_v1(spec.checks()),
-                    });
-                }
-                match lease {
-                    None => Self::Register(register),
-                    Some(lease) => RegisterWithLeaseV1 { register, lease }.into(),
-                }
+                register.into_mutation(*lifetime, spec.checks())
             }
             Mutation::Update { key, generation, patch } => Self::Update(UpdateV1 {
                 key: key.into(),
@@ -247,15 +245,12 @@ impl TryFrom<MutationV1> for Mutation {
 
     fn try_from(mutation: MutationV1) -> Result<Self, InvalidValue> {
         Ok(match mutation {
-            MutationV1::Register(register) => register.parse(Lifetime::Persistent, Vec::new())?,
-            MutationV1::RegisterWithLease(with_lease) => {
-                with_lease.register.parse(with_lease.lease.try_into()?, Vec::new())?
-            }
-            MutationV1::RegisterChecked(checked) => {
-                let lifetime = checked.lease.map(Lifetime::try_from).transpose()?;
-                let lifetime = lifetime.unwrap_or(Lifetime::Persistent);
-                checked.register.parse(lifetime, checked.checks)?
-            }
+            MutationV1::Register(register) => register.parse(Lifetime::Persistent, Checks::default())?,
+            MutationV1::RegisterWithLease(with_lease) => with_lease
+                .register
+                .parse(with_lease.lease.try_into()?, Checks::default())?,
+            MutationV1::RegisterChecked(checked) => checked.parse(Vec::new())?,
+            MutationV1::RegisterWithOptions(checked, options) => checked.parse(options)?,
             MutationV1::ReportCheck(report) => Self::ReportCheck {
                 key: report.key.try_into()?,
                 generation: report.generation.map(Generation::new),
@@ -296,13 +291,43 @@ impl From<RegisterWithLeaseV1> for MutationV1 {
     }
 }
 
+// === impl RegisterCheckedV1 ===
+
+impl RegisterCheckedV1 {
+    fn parse(self, options: Vec<CheckOptionsV1>) -> Result<Mutation, InvalidValue> {
+        let lifetime = self.lease.map(Lifetime::try_from).transpose()?;
+        self.register
+            .parse(lifetime.unwrap_or_default(), parse_checks(self.checks, options)?)
+    }
+}
+
 // === impl RegisterV1 ===
 
 impl RegisterV1 {
-    fn parse(self, lifetime: Lifetime, checks: Vec<CheckV1>) -> Result<Mutation, InvalidValue> {
+    /// Uses the oldest format that can contain the registration.
+    fn into_mutation(self, lifetime: Lifetime, checks: &Checks) -> MutationV1 {
+        let (register, lease) = (self, lease_source_v1(lifetime));
+        if checks.is_empty() {
+            return match lease {
+                None => MutationV1::Register(register),
+                Some(lease) => RegisterWithLeaseV1 { register, lease }.into(),
+            };
+        }
+        let checked = RegisterCheckedV1 {
+            register,
+            lease,
+            checks: checks_v1(checks),
+        };
+        match options_v1(checks) {
+            Some(options) => MutationV1::RegisterWithOptions(checked, options),
+            None => MutationV1::RegisterChecked(checked),
+        }
+    }
+
+    fn parse(self, lifetime: Lifetime, checks: Checks) -> Result<Mutation, InvalidValue> {
         Ok(Mutation::Register {
             key: self.key.try_into()?,
-            spec: self.spec.parse(parse_checks(checks)?)?,
+            spec: self.spec.parse(checks)?,
             takeover: self.takeover.into(),
             lifetime,
             registered_at_ms: self.registered_at_ms,

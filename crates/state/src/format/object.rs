@@ -2,7 +2,7 @@
 
 use bincode::Options as _;
 use quorate_model::{
-    CheckState, ClusterId, Epoch, FeatureLevel, Generation, GuardScope, Instance, InstanceParts, InvalidValue,
+    CheckState, Checks, ClusterId, Epoch, FeatureLevel, Generation, GuardScope, Instance, InstanceParts, InvalidValue,
     JoinNonce, Lapse, Lease, LeaseId, LeaseKind, LeaseTtl, LogTime, MemberId, Override, RemoveAfter, Revision, Role,
     ServiceKey, ServicePattern, ServiceSettings, Token, limits,
 };
@@ -11,16 +11,17 @@ use xxhash_rust::xxh3::xxh3_128;
 
 use super::{
     access::{RoleV1, TokenV1},
-    check::{CheckStateV1, CheckV1, checks_v1, parse_checks},
+    check::{CheckOptionsV1, CheckStateV1, CheckV1, checks_v1, options_v1, parse_checks},
     guard::{GuardScopeV1, GuardStateV1},
     outcome::ItemOutcomeV1,
     overrides::OverrideV1,
     settings::SettingsV1,
-    value::{AvailabilityV1, KeyV1, ServiceKeyV1, SpecV1, Text, optional_text, parse_optional},
+    value::{AvailabilityV1, KeyV1, ServiceKeyV1, SpecV1, Text, optional_text, parse_optional, text},
 };
 use crate::{
     Cluster, Grantor, LapseState, LeaseRecord,
     access::Enforcement,
+    check_deadlines::{CheckKey, Deadlines},
     guards::{AgingCursor, GuardState},
     leases::{OutcomeKey, RetainedOutcome},
     probers::Probers,
@@ -91,6 +92,17 @@ pub(crate) enum ObjectV1 {
     Token(TokenV1),
     /// A lease with the `register` patterns of its grantor.
     LeaseWithGrantor(ExtendedLeaseV1, Vec<Text>),
+    /// An instance with options of its checks.
+    InstanceWithOptions(CheckedInstanceV1, Vec<CheckOptionsV1>),
+    Deadlines(DeadlinesV1),
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct DeadlinesV1 {
+    key: KeyV1,
+    check: Text,
+    timer: Option<u64>,
+    removes_at_ms: Option<u64>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -186,6 +198,7 @@ pub(crate) enum Object {
     Enforcement(Enforcement),
     Role(Role),
     Token(Token),
+    Deadlines(CheckKey, Deadlines),
 }
 
 /// Hash of an object, which is part of the state hash.
@@ -240,6 +253,18 @@ impl ObjectV1 {
         (enforcement != Enforcement::default()).then(|| Self::Enforcement {
             enforced: enforcement.enforced,
             narrowed_at: enforcement.narrowed_at.get(),
+        })
+    }
+
+    /// Returns no object for a check without deadlines.
+    pub(crate) fn deadlines((key, check): &CheckKey, deadlines: Deadlines) -> Option<Self> {
+        (deadlines != Deadlines::default()).then(|| {
+            Self::Deadlines(DeadlinesV1 {
+                key: key.into(),
+                check: text(check),
+                timer: deadlines.timer.map(LeaseId::get),
+                removes_at_ms: deadlines.removes_at.map(LogTime::as_ms),
+            })
         })
     }
 
@@ -353,11 +378,15 @@ impl From<&Instance> for ObjectV1 {
         if checks.is_empty() {
             return Self::ExtendedInstance(extended);
         }
-        Self::CheckedInstance(CheckedInstanceV1 {
+        let checked = CheckedInstanceV1 {
             instance: extended,
             checks: checks_v1(checks),
             states: instance.check_states().iter().map(CheckStateV1::from).collect(),
-        })
+        };
+        match options_v1(checks) {
+            Some(options) => Self::InstanceWithOptions(checked, options),
+            None => Self::CheckedInstance(checked),
+        }
     }
 }
 
@@ -388,14 +417,13 @@ impl TryFrom<ObjectV1> for Object {
                 member: member.try_into()?,
                 nonce: JoinNonce::new(nonce),
             },
-            ObjectV1::Instance(instance) => Self::Instance(Instance::new(instance.parse(Vec::new())?)),
-            ObjectV1::ExtendedInstance(extended) => Self::Instance(Instance::new(extended.parse(Vec::new())?)),
-            ObjectV1::CheckedInstance(checked) => Self::Instance(checked.parse()?),
+            ObjectV1::Instance(instance) => Self::Instance(Instance::new(instance.parse(Checks::default())?)),
+            ObjectV1::ExtendedInstance(extended) => Self::Instance(Instance::new(extended.parse(Checks::default())?)),
+            ObjectV1::CheckedInstance(checked) => Self::Instance(checked.parse(Vec::new())?),
+            ObjectV1::InstanceWithOptions(checked, options) => Self::Instance(checked.parse(options)?),
+            ObjectV1::Deadlines(deadlines) => deadlines.parse()?,
             ObjectV1::Probers { revision, members } => Self::Probers(parse_probers(revision, members)?),
-            ObjectV1::AgingCursor { until_ms, revision } => Self::AgingCursor(AgingCursor {
-                until: LogTime::from_ms(until_ms),
-                revision: Revision::new(revision),
-            }),
+            ObjectV1::AgingCursor { until_ms, revision } => parse_cursor(until_ms, revision),
             ObjectV1::ExtendedLease(extended) => Self::Lease(extended.parse()?),
             ObjectV1::LeaseWithGrantor(extended, patterns) => {
                 Self::Lease(extended.parse()?.with_grantor(Some(parse_grantor(&patterns)?)))
@@ -434,6 +462,11 @@ impl TryFrom<ObjectV1> for Object {
             },
         })
     }
+}
+
+fn parse_cursor(until_ms: u64, revision: u64) -> Object {
+    let (until, revision) = (LogTime::from_ms(until_ms), Revision::new(revision));
+    Object::AgingCursor(AgingCursor { until, revision })
 }
 
 fn parse_enforcement(enforced: bool, narrowed_at: u64) -> Object {
@@ -478,7 +511,7 @@ fn parse_probers(revision: u64, members: Vec<u64>) -> Result<Probers, InvalidVal
 // === impl ExtendedInstanceV1, CheckedInstanceV1 ===
 
 impl ExtendedInstanceV1 {
-    fn parse(self, checks: Vec<CheckV1>) -> Result<InstanceParts, InvalidValue> {
+    fn parse(self, checks: Checks) -> Result<InstanceParts, InvalidValue> {
         Ok(InstanceParts {
             lease: self.lease.map(LeaseId::new),
             lapse: self.lapse.map(Lapse::from),
@@ -489,10 +522,25 @@ impl ExtendedInstanceV1 {
 }
 
 impl CheckedInstanceV1 {
-    fn parse(self) -> Result<Instance, InvalidValue> {
-        let mut parts = self.instance.parse(self.checks)?;
+    fn parse(self, options: Vec<CheckOptionsV1>) -> Result<Instance, InvalidValue> {
+        let mut parts = self.instance.parse(parse_checks(self.checks, options)?)?;
         parts.checks = parse_states(self.states, parts.spec.checks().len())?;
         Ok(Instance::new(parts))
+    }
+}
+
+// === impl DeadlinesV1 ===
+
+impl DeadlinesV1 {
+    fn parse(self) -> Result<Object, InvalidValue> {
+        let deadlines = Deadlines {
+            timer: self.timer.map(LeaseId::new),
+            removes_at: self.removes_at_ms.map(LogTime::from_ms),
+        };
+        Ok(Object::Deadlines(
+            (self.key.try_into()?, self.check.try_into()?),
+            deadlines,
+        ))
     }
 }
 
@@ -583,10 +631,10 @@ impl From<LapseStateV1> for LapseState {
 
 impl InstanceV1 {
     /// Converts the instance, with these checks and without a lease.
-    fn parse(self, checks: Vec<CheckV1>) -> Result<InstanceParts, InvalidValue> {
+    fn parse(self, checks: Checks) -> Result<InstanceParts, InvalidValue> {
         Ok(InstanceParts {
             key: self.key.try_into()?,
-            spec: self.spec.parse(parse_checks(checks)?)?,
+            spec: self.spec.parse(checks)?,
             availability: self.availability.into(),
             create_revision: Revision::new(self.create_revision),
             modify_revision: Revision::new(self.modify_revision),

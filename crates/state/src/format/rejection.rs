@@ -29,6 +29,8 @@ pub(crate) enum RejectionV1 {
     RoleInUse { tokens: u32 },
     BuiltInRole,
     TokenExists,
+    ConditionFailed { index: u32 },
+    Aborted,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -82,6 +84,8 @@ impl From<&Rejection> for RejectionV1 {
             Rejection::RoleInUse { tokens } => Self::RoleInUse { tokens: *tokens },
             Rejection::BuiltInRole => Self::BuiltInRole,
             Rejection::TokenExists => Self::TokenExists,
+            Rejection::ConditionFailed { index } => Self::ConditionFailed { index: *index },
+            Rejection::Aborted => Self::Aborted,
         }
     }
 }
@@ -121,6 +125,8 @@ impl TryFrom<RejectionV1> for Rejection {
             RejectionV1::RoleInUse { tokens } => Self::RoleInUse { tokens },
             RejectionV1::BuiltInRole => Self::BuiltInRole,
             RejectionV1::TokenExists => Self::TokenExists,
+            RejectionV1::ConditionFailed { index } => Self::ConditionFailed { index },
+            RejectionV1::Aborted => Self::Aborted,
         })
     }
 }

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use quorate_model::{Role, Rule, RuleAction, ServicePattern, limits::PATTERNS_PER_LEASE_MAX};
+use quorate_model::{Role, Rule, RuleAction, ServiceKey, ServicePattern, limits::PATTERNS_PER_LEASE_MAX};
 
 use super::LeaseRecord;
 
@@ -15,6 +15,11 @@ fn register_patterns(roles: &[Role]) -> impl Iterator<Item = &ServicePattern> {
         Rule::Service(RuleAction::Register, pattern) => Some(pattern),
         Rule::Service(RuleAction::Read | RuleAction::Operate, _) | Rule::Cluster(_) => None,
     })
+}
+
+/// Whether a caller with these roles may register instances of a service.
+pub(crate) fn may_register(roles: &[Role], service: &ServiceKey) -> bool {
+    register_patterns(roles).any(|pattern| pattern.matches(service))
 }
 
 // === impl Grantor ===
@@ -53,10 +58,7 @@ impl LeaseRecord {
         let mut last = None;
         self.instances.iter().all(|key| {
             let service = (&key.namespace, &key.service);
-            last.replace(service) == Some(service) || {
-                let service = key.service_key();
-                register_patterns(roles).any(|pattern| pattern.matches(&service))
-            }
+            last.replace(service) == Some(service) || may_register(roles, &key.service_key())
         })
     }
 }

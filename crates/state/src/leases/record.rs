@@ -3,6 +3,7 @@
 use quorate_model::{Lapse, Lease, LogTime, Revision, Sequence};
 
 use super::{Grantor, attached::AttachedInstances};
+use crate::lease_revision;
 
 /// A lease with its lapse, its outcome window and its instances.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -42,7 +43,7 @@ pub struct LapseState {
 impl LeaseRecord {
     /// Creates a lease without retained outcomes.
     pub(crate) fn new(lease: Lease, window_start: Sequence, last_used: Revision) -> Self {
-        let granted = Revision::new(lease.id.get());
+        let granted = lease_revision(lease.id);
         let window = OutcomeWindow {
             start: window_start,
             last_used,
@@ -84,7 +85,7 @@ impl LeaseRecord {
     }
 
     fn window(&self) -> OutcomeWindow {
-        let unused = || OutcomeWindow::unused(Revision::new(self.lease.id.get()));
+        let unused = || OutcomeWindow::unused(lease_revision(self.lease.id));
         self.window.as_deref().copied().unwrap_or_else(unused)
     }
 

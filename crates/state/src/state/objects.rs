@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use quorate_model::{
     FeatureLevel, GuardScope, Instance, InstanceKey, InstanceParts, JoinNonce, LeaseId, LogTime, MemberId, Override,
-    OverrideTarget, Role, RoleName, Sequence, ServiceKey, ServiceSettings, Token, TokenId, limits,
+    OverrideTarget, Revision, Role, RoleName, Sequence, ServiceKey, ServiceSettings, Token, TokenId, limits,
 };
 
 use super::{BootstrappedCluster, Cluster, State};
@@ -12,6 +12,7 @@ use crate::{
     Event, LeaseRecord, Limit, Rejection,
     access::Enforcement,
     catalog::Catalog,
+    check_deadlines::{CheckDeadlines, CheckKey, Deadlines},
     format::{ObjectV1, object_hash},
     guards::{AgingCursor, GuardState, Guards},
     leases::{LapseState, Leases, OutcomeKey, RetainedOutcome},
@@ -168,6 +169,10 @@ impl State {
         let previous = self.catalog.remove(key)?;
         self.remove_from_hash(&ObjectV1::from(&*previous));
         self.update_indexes(Some(&previous), None);
+        let checks = previous.spec().checks();
+        for check in checks.iter().filter(|_| checks.has_options()) {
+            self.put_deadlines(&(key.clone(), check.name.clone()), Deadlines::default());
+        }
         Some(Event::Delete { previous })
     }
 
@@ -186,6 +191,15 @@ impl State {
             if let Some(at) = after.drains_until() {
                 self.drains.insert((at, after.key().clone()));
             }
+        }
+        let created = |instance: &Instance| {
+            let has_node = instance.key().id.as_str().contains(':');
+            has_node.then(|| (instance.create_revision(), instance.key().clone()))
+        };
+        match (before, after) {
+            (None, Some(after)) => self.created.extend(created(after)),
+            (Some(before), None) => drop(created(before).and_then(|entry| self.created.remove(&entry))),
+            (Some(_), Some(_)) | (None, None) => {}
         }
         self.probed_count += usize::from(after.is_some_and(is_probed));
         self.probed_count -= usize::from(before.is_some_and(is_probed));
@@ -207,6 +221,35 @@ impl State {
     pub(crate) fn drained(&self, now: LogTime) -> impl Iterator<Item = &InstanceKey> {
         let drained = self.drains.iter().take_while(move |(at, _)| *at <= now);
         drained.map(|(_, key)| key)
+    }
+
+    /// The instances with ids of the form `NODE:ID` that were created after a revision, the newest first.
+    pub(crate) fn created_after(&self, since: Revision) -> impl Iterator<Item = &InstanceKey> {
+        let created = self.created.iter().rev().take_while(move |(at, _)| *at > since);
+        created.map(|(_, key)| key)
+    }
+
+    // --- deadlines of checks ---
+
+    pub(crate) fn check_deadlines(&self) -> &CheckDeadlines {
+        &self.check_deadlines
+    }
+
+    /// Replaces the deadlines of a check, and removes the timer that it no longer has.
+    pub(crate) fn put_deadlines(&mut self, check: &CheckKey, deadlines: Deadlines) {
+        if self.check_deadlines.get(check) == deadlines {
+            return;
+        }
+        let previous = self.check_deadlines.set(check, deadlines);
+        if let Some(object) = ObjectV1::deadlines(check, previous) {
+            self.remove_from_hash(&object);
+        }
+        if let Some(object) = ObjectV1::deadlines(check, deadlines) {
+            self.add_to_hash(&object);
+        }
+        if let Some(timer) = previous.timer.filter(|timer| deadlines.timer != Some(*timer)) {
+            self.remove_lease(timer);
+        }
     }
 
     // --- probers ---

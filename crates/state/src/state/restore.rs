@@ -1,7 +1,7 @@
 //! Converts the state to the objects of a snapshot, and restores it from them.
 
 use quorate_model::{
-    FeatureLevel, GuardScope, Instance, JoinNonce, LogTime, MemberId, RoleName, ServiceKey, ServiceSettings,
+    Checks, FeatureLevel, GuardScope, Instance, JoinNonce, LogTime, MemberId, RoleName, ServiceKey, ServiceSettings,
     limits::{GUARDS_MAX, INSTANCES_PER_LEASE_MAX, OVERRIDES_MAX, SERVICE_SETTINGS_MAX},
 };
 
@@ -10,8 +10,10 @@ use crate::{
     Event, LeaseRecord, Service,
     access::Enforcement,
     catalog::Catalog,
+    check_deadlines::{CheckKey, Deadlines},
     format::{Object, ObjectV1, is_extended},
     guards::{AgingCursor, GuardState},
+    is_timer, lease_revision,
     leases::{OutcomeKey, RetainedOutcome},
 };
 
@@ -31,6 +33,7 @@ impl State {
         let outcomes = self.leases.clone().into_outcomes();
         let overrides = self.overrides.clone().into_iter();
         let settings = self.settings.clone().into_iter();
+        let deadlines = self.check_deadlines.clone().into_entries();
         let (roles, tokens) = self.access.clone().into_parts();
         cluster
             .into_iter()
@@ -49,6 +52,7 @@ impl State {
             .chain(ObjectV1::enforcement(self.access.enforcement()))
             .chain(roles.into_iter().map(|(_, role)| ObjectV1::from(&role)))
             .chain(tokens.into_iter().map(|(_, token)| ObjectV1::from(&*token)))
+            .chain(deadlines.filter_map(|(check, deadlines)| ObjectV1::deadlines(&check, deadlines)))
     }
 
     /// Number of objects that [`State::objects`] returns.
@@ -71,6 +75,7 @@ impl State {
             + usize::from(ObjectV1::enforcement(self.access.enforcement()).is_some())
             + self.access.role_count()
             + self.access.token_count()
+            + self.check_deadlines.len()
     }
 
     /// Restores an object from a snapshot. Returns false if it exists already, if it comes before an object that it
@@ -131,6 +136,7 @@ impl State {
                 let is_valid = self.supports_access() && has_roles && self.access.check_token_capacity().is_ok();
                 is_valid && self.put_token(token)
             }
+            Object::Deadlines(check, deadlines) => self.restore_deadlines(&check, deadlines),
             Object::Lease(record) => self.bootstrapped.is_some() && self.restore_lease(record),
             Object::RetainedOutcome { key, outcome } => self.restore_outcome(key, outcome),
             Object::Override(current) => {
@@ -169,7 +175,7 @@ impl State {
     fn restore_instance(&mut self, instance: Instance) -> bool {
         let is_valid = match instance.lease() {
             None => instance.lapse().is_none(),
-            Some(id) => self.leases.get(id).is_some_and(|record| {
+            Some(id) => self.leases.of_client(id).is_some_and(|record| {
                 let lapse = record.lapsed().map(|lapsed| lapsed.lapse);
                 lapse.as_ref() == instance.lapse() && record.instance_count() < INSTANCES_PER_LEASE_MAX
             }),
@@ -192,16 +198,37 @@ impl State {
     /// Rejects a later use as well, because the order of eviction would be wrong.
     fn restore_lease(&mut self, record: LeaseRecord) -> bool {
         let id = record.lease().id;
-        let (granted, used, changed) = (id.get(), record.last_used().get(), record.changed_at().get());
+        let (granted, used, changed) = (
+            lease_revision(id).get(),
+            record.last_used().get(),
+            record.changed_at().get(),
+        );
         let lapse = record.lapsed().map(|lapsed| lapsed.lapse);
         let in_order = granted <= used && granted <= changed && used.max(changed) <= self.revision().get();
-        let is_supported = record.grantor().is_none() || self.feature_level >= FeatureLevel::SENDERS;
+        let is_supported = (record.grantor().is_none() && !is_timer(id)) || self.feature_level >= FeatureLevel::SENDERS;
         let is_valid = in_order && is_supported && lapse.is_none_or(|lapse| lapse.revision == record.changed_at());
         let inserted = is_valid && self.insert_lease(record).is_ok();
         if let Some(lapse) = lapse.filter(|_| inserted) {
             self.leases.add_recent(&lapse, id, self.aging_cursor());
         }
         inserted
+    }
+
+    /// Rejects the deadlines of a check that does not exist, and a timer that does not exist or has another check.
+    fn restore_deadlines(&mut self, check: &CheckKey, deadlines: Deadlines) -> bool {
+        let (key, name) = check;
+        let has_check = |checks: &Checks| checks.has_options() && checks.get(name).is_some();
+        let is_free = |id| is_timer(id) && self.lease(id).is_some() && self.check_deadlines.check_of(id).is_none();
+        let is_valid = self
+            .instance(key)
+            .is_some_and(|instance| has_check(instance.spec().checks()))
+            && deadlines.timer.is_none_or(is_free)
+            && deadlines != Deadlines::default()
+            && self.check_deadlines.get(check) == Deadlines::default();
+        if is_valid {
+            self.put_deadlines(check, deadlines);
+        }
+        is_valid
     }
 
     fn restore_outcome(&mut self, key: OutcomeKey, outcome: RetainedOutcome) -> bool {

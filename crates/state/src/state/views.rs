@@ -3,9 +3,9 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use quorate_model::{
-    FeatureLevel, Filter, GuardScope, Incarnation, Instance, InstanceKey, JoinNonce, LeaseId, LogIndex, LogTime,
-    MemberId, NamespaceName, Override, OverrideTarget, Owner, Revision, ServiceKey, ServiceName, ServiceSettings,
-    StateHash, ZoneName,
+    CheckName, FeatureLevel, Filter, GuardScope, Incarnation, Instance, InstanceKey, JoinNonce, LeaseId, LogIndex,
+    LogTime, MemberId, NamespaceName, Override, OverrideTarget, Owner, Revision, ServiceKey, ServiceName,
+    ServiceSettings, StateHash, ZoneName,
 };
 
 use super::{Cluster, State};
@@ -184,6 +184,11 @@ impl State {
         self.leases.changes_since(&before.leases)
     }
 
+    /// The lease that measures the TTL of a check. Renewing it repeats the last result, and fails once that has changed.
+    pub fn check_timer(&self, key: &InstanceKey, check: &CheckName) -> Option<LeaseId> {
+        self.check_deadlines.get(&(key.clone(), check.clone())).timer
+    }
+
     /// Number of lapsed leases.
     pub fn lapsed_lease_count(&self) -> usize {
         self.leases.lapsed_len()
@@ -238,6 +243,7 @@ impl State {
             self.guards.next_deadline(),
             self.leases.next_recent().map(|(at, _)| at.until),
             self.leases.next_expiry(),
+            self.check_deadlines.removals().next().map(|(at, _)| *at),
         ]
         .into_iter()
         .flatten()
@@ -249,6 +255,11 @@ impl State {
     pub fn is_retry(&self, command: &Command) -> bool {
         if let Command::GrantLease { owner, incarnation, .. } = command {
             return self.leases.find_by_holder(owner.as_ref(), *incarnation).is_some();
+        }
+        if let Command::Atomic(batch) = command {
+            return batch
+                .key
+                .is_some_and(|key| self.leases.outcome(&OutcomeKey::new(&key, 0)).is_some());
         }
         let Command::Batch { key: Some(key), items } = command else {
             return false;

@@ -81,6 +81,7 @@ impl Step {
             | Command::SetRole { .. }
             | Command::DeleteRole { .. }
             | Command::CreateToken { .. }
+            | Command::Atomic(_)
             | Command::RevokeToken { .. } => {}
             // 0 is a placeholder here, too.
             Command::ReportChecks { probers, items, .. } => {

@@ -515,6 +515,8 @@ impl Canonical {
             | Rejection::RoleNotFound { .. }
             | Rejection::RoleInUse { .. }
             | Rejection::BuiltInRole
+            | Rejection::ConditionFailed { .. }
+            | Rejection::Aborted
             | Rejection::TokenExists => panic!("an unexpected rejection: {rejection}"),
         }
     }

@@ -3,6 +3,7 @@
 
 mod access;
 mod arbitrary;
+mod atomic;
 mod canonical;
 mod changes;
 mod checks;

@@ -193,6 +193,7 @@ impl Naive {
             Command::DeleteRole { name } => self.delete_role(name),
             Command::CreateToken { token } => self.create_token(token),
             Command::RevokeToken { id } => self.revoke_token(now, *id),
+            Command::Atomic(_) => unreachable!("no strategy generates atomic batches"),
         }
     }
 
@@ -277,6 +278,7 @@ fn required_level(command: &Command) -> u8 {
         | Command::DeleteRole { .. }
         | Command::CreateToken { .. }
         | Command::RevokeToken { .. } => return 2,
+        Command::Atomic(_) => return 3,
     };
     u8::from(keys.iter().any(|key| key.id.as_str().contains(':')))
 }
