@@ -88,7 +88,7 @@ impl Failure for Status {
 fn reason(error: &registry::Error) -> Reason {
     use registry::Error;
     match error {
-        Error::Rejected(rejection) => reason_of_rejection(rejection),
+        Error::Rejected(rejection) | Error::BatchRejected { rejection, .. } => reason_of_rejection(rejection),
         Error::TooLarge { .. } => Reason::RequestTooLarge,
         Error::Overloaded { .. } => Reason::Overloaded,
         Error::ReadOnly { .. } => Reason::ReadOnly,
@@ -126,6 +126,7 @@ fn reason_of_rejection(rejection: &Rejection) -> Reason {
         Rejection::LeaseNotFound => Reason::LeaseNotFound,
         Rejection::LeaseLapsed => Reason::LeaseLapsed,
         Rejection::SequenceTooOld { .. } => Reason::SequenceTooOld,
+        Rejection::ConditionFailed { .. } | Rejection::Aborted => Reason::ConditionFailed,
         Rejection::KeyReused => Reason::KeyReused,
         Rejection::RoleNotFound { .. }
         | Rejection::RoleInUse { .. }

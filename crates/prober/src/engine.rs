@@ -187,7 +187,7 @@ fn probe_interval(target: &TargetState) -> Duration {
 }
 
 fn schedule_probe(schedule: &mut Schedule, id: TargetId, target: &mut TargetState, at: Duration) {
-    let class = SlotClass::of(target.last, target.target().check().pace.timeout());
+    let class = SlotClass::of(target.last, target.target().timeout());
     let due = Due { at, class };
     target.stage = Stage::Waiting(due);
     schedule.add(due, id);
@@ -200,7 +200,7 @@ fn transition(
     assignment: Revision,
     now: Duration,
 ) -> Option<CheckTransition> {
-    let verdict = state.streak.add(result.is_passing, state.target().check().pace)?;
+    let verdict = state.streak.add(result.verdict, state.target().check().pace)?;
     let target = state.target();
     if target.current_health() == verdict.into() || is_report_pending(state.reported, verdict, now) {
         return None;

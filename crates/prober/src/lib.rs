@@ -26,10 +26,11 @@ mod targets;
 mod tests;
 mod tls;
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use quorate_model::{
-    Check, CheckName, CheckOutput, Endpoint, Generation, Health, Instance, InstanceKey, Revision, ServiceKey, Verdict,
+    Check, CheckName, CheckOptions, CheckOutput, Endpoint, Generation, Health, Instance, InstanceKey, Revision,
+    ServiceKey, Verdict,
 };
 
 pub use dial::Dial;
@@ -106,6 +107,18 @@ impl CheckTarget {
         &self.instance.spec().checks().as_slice()[self.check_index]
     }
 
+    /// The options of the check.
+    fn options(&self) -> &CheckOptions {
+        self.instance.spec().checks().options(self.check_index)
+    }
+
+    /// The timeout of a probe.
+    fn timeout(&self) -> Duration {
+        self.options()
+            .timeout
+            .map_or(self.check().pace.timeout(), Duration::from)
+    }
+
     /// The endpoint that the check connects to.
     fn endpoint(&self) -> &Endpoint {
         let index = usize::from(self.check().endpoint.get());
@@ -123,6 +136,7 @@ impl CheckTarget {
     pub fn is_same_probe(&self, other: &Self) -> bool {
         self.instance.generation() == other.instance.generation()
             && self.check() == other.check()
+            && self.options() == other.options()
             && self.endpoint() == other.endpoint()
     }
 }

@@ -6,7 +6,7 @@ mod http;
 use std::{panic::AssertUnwindSafe, sync::Arc, time::Duration};
 
 use futures::FutureExt as _;
-use quorate_model::{CheckOutput, Clock, Endpoint, Probe, Tls};
+use quorate_model::{CheckOutput, Clock, Endpoint, Probe, Tls, Verdict};
 use tokio::time::timeout;
 
 pub(crate) use http::describe;
@@ -16,7 +16,7 @@ use crate::{BoxIo, CheckTarget, ProbeConfig, dial, tls::TlsClient};
 /// The result of a probe.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct ProbeResult {
-    pub(crate) is_passing: bool,
+    pub(crate) verdict: Verdict,
     pub(crate) timed_out: bool,
     /// Describes the response or the failure.
     pub(crate) output: CheckOutput,
@@ -34,12 +34,18 @@ type ProbeFailure = String;
 
 // === impl ProbeResult ===
 
-impl From<Result<String, ProbeFailure>> for ProbeResult {
-    fn from(result: Result<String, ProbeFailure>) -> Self {
-        let is_passing = result.is_ok();
-        let output = result.unwrap_or_else(|failure| failure);
+#[cfg(test)]
+impl ProbeResult {
+    pub(crate) fn is_passing(&self) -> bool {
+        self.verdict == Verdict::Passing
+    }
+}
+
+impl From<Result<(Verdict, String), ProbeFailure>> for ProbeResult {
+    fn from(result: Result<(Verdict, String), ProbeFailure>) -> Self {
+        let (verdict, output) = result.unwrap_or_else(|failure| (Verdict::Critical, failure));
         Self {
-            is_passing,
+            verdict,
             timed_out: false,
             output: CheckOutput::from_lossy(&output),
         }
@@ -58,7 +64,7 @@ impl ProbeClient {
 
     /// Probes the target once, within the timeout of its check.
     pub(crate) async fn probe(&self, target: &CheckTarget) -> ProbeResult {
-        let time_max = target.check().pace.timeout();
+        let time_max = target.timeout();
         // Responses are untrusted. If one makes a library panic, the probe fails. The panic must not stop this member,
         // and then each member that takes over the check.
         let probed = AssertUnwindSafe(timeout(time_max, self.request(target)))
@@ -74,20 +80,17 @@ impl ProbeClient {
         }
     }
 
-    async fn request(&self, target: &CheckTarget) -> Result<String, ProbeFailure> {
+    async fn request(&self, target: &CheckTarget) -> Result<(Verdict, String), ProbeFailure> {
         let endpoint = target.endpoint();
         match &target.check().probe {
             Probe::Tcp => {
                 self.connect(endpoint, None, &[]).await?;
-                Ok("connected".to_owned())
+                Ok((Verdict::Passing, "connected".to_owned()))
             }
-            Probe::Http(probe) => {
-                let io = self.connect(endpoint, probe.parts().tls.as_ref(), b"http/1.1").await?;
-                http::send_request(io, probe, endpoint).await
-            }
+            Probe::Http(probe) => http::check(self, probe, target.options(), endpoint).await,
             Probe::Grpc(probe) => {
                 let io = self.connect(endpoint, probe.tls.as_ref(), b"h2").await?;
-                grpc::check_health(io, probe, endpoint).await
+                Ok((Verdict::Passing, grpc::check_health(io, probe, endpoint).await?))
             }
             Probe::Reported => Err("members do not run this check: its result is reported".to_owned()),
         }

@@ -13,14 +13,15 @@ pub(crate) struct Streak {
 // === impl Streak ===
 
 impl Streak {
-    /// Adds a result. Returns its verdict if the number of equal results in a row has reached the threshold of `pace`.
-    pub(crate) fn add(&mut self, is_passing: bool, pace: Pace) -> Option<Verdict> {
-        let (verdict, threshold) = if is_passing {
-            (Verdict::Passing, pace.rise())
-        } else {
-            (Verdict::Critical, pace.fall())
-        };
-        if self.verdict == Some(verdict) {
+    /// Adds a result, and returns it if the number of equal results in a row has reached the threshold of `pace`. A
+    /// warning counts as a success.
+    pub(crate) fn add(&mut self, verdict: Verdict, pace: Pace) -> Option<Verdict> {
+        let has_failed = verdict == Verdict::Critical;
+        let threshold = if has_failed { pace.fall() } else { pace.rise() };
+        if self
+            .verdict
+            .is_some_and(|last| (last == Verdict::Critical) == has_failed)
+        {
             self.results = self.results.saturating_add(1);
         } else {
             *self = Self {
@@ -51,7 +52,14 @@ mod tests {
         })
         .unwrap();
         let mut streak = Streak::default();
-        let verdict = |result| match streak.add(result == '+', pace) {
+        let verdict = |result| match streak.add(
+            if result == '+' {
+                Verdict::Passing
+            } else {
+                Verdict::Critical
+            },
+            pace,
+        ) {
             Some(Verdict::Passing) => 'P',
             Some(Verdict::Critical) => 'C',
             Some(Verdict::Warning) | None => '.',
@@ -73,7 +81,7 @@ mod tests {
     #[test]
     fn reset_discards_earlier_results() {
         let mut streak = Streak::default();
-        streak.add(false, Pace::default());
+        streak.add(Verdict::Critical, Pace::default());
         streak.reset();
         assert_eq!(streak, Streak::default());
     }

@@ -8,7 +8,7 @@ mod tests;
 
 use std::collections::BTreeMap;
 
-use quorate_model::{Generation, Revision};
+use quorate_model::{Generation, LeaseId, Revision};
 use quorate_state::{Effect, MutationOutcome, RegistrationChange, Rejection};
 
 use crate::Error;
@@ -28,6 +28,8 @@ pub struct Done {
     pub effect: Effect,
     /// The kind of change, for a registration.
     pub change: Option<RegistrationChange>,
+    /// The lease of the instance, for a registration.
+    pub lease: Option<LeaseId>,
 }
 
 /// The outcomes of the writes of a batch, by their positions in it.
@@ -43,7 +45,7 @@ impl Done {
                 generation,
                 revision,
                 change,
-                lease: _,
+                lease,
             } => Self {
                 revision,
                 generation: Some(generation),
@@ -55,6 +57,7 @@ impl Done {
                     | RegistrationChange::TakenOver => Effect::Changed,
                 },
                 change: Some(change),
+                lease,
             },
             MutationOutcome::Updated {
                 generation,
@@ -75,12 +78,14 @@ impl Done {
                 generation: Some(generation),
                 effect,
                 change: None,
+                lease: None,
             },
             MutationOutcome::Deregistered { existed } => Self {
                 revision: at,
                 generation: None,
                 effect: if existed { Effect::Changed } else { Effect::Unchanged },
                 change: None,
+                lease: None,
             },
         }
     }
@@ -100,6 +105,7 @@ fn concerns_request(error: &Error) -> bool {
             Rejection::LeaseNotFound | Rejection::SequenceTooOld { .. } | Rejection::NotBootstrapped
         ),
         Error::TooLarge { .. }
+        | Error::BatchRejected { .. }
         | Error::UpgradePending { .. }
         | Error::PermissionDenied { .. }
         | Error::Forbidden { .. }

@@ -16,6 +16,14 @@ pub enum Error {
     /// The state machine rejected the command, or would reject it.
     #[error(transparent)]
     Rejected(#[from] Rejection),
+    /// The state machine rejected an atomic batch because of one instance.
+    #[error("{instance}: {rejection}")]
+    BatchRejected {
+        /// The key of the instance.
+        instance: String,
+        /// The reason.
+        rejection: Rejection,
+    },
     /// The command does not fit in a log entry.
     #[error("the request takes {len} bytes in the log, and the limit is {max}: split it, or shorten its fields")]
     TooLarge {

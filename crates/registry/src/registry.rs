@@ -1,6 +1,7 @@
 //! The facade, with all operations of the registry. They work on any member.
 
 mod access;
+mod atomic;
 mod authorization;
 mod available;
 mod batch;

@@ -180,6 +180,8 @@ fn is_final_rejection(rejection: &Rejection) -> bool {
         | Rejection::RoleNotFound { .. }
         | Rejection::RoleInUse { .. }
         | Rejection::BuiltInRole
+        | Rejection::ConditionFailed { .. }
+        | Rejection::Aborted
         | Rejection::TokenExists => true,
     }
 }

@@ -142,7 +142,7 @@ async fn probe_response(probe: Probe, response: &[u8]) -> (ProbeResult, String) 
 }
 
 fn assert_result(result: &ProbeResult, is_good: bool, output: &str) {
-    assert_eq!((result.is_passing, result.output.as_str()), (is_good, output));
+    assert_eq!((result.is_passing(), result.output.as_str()), (is_good, output));
 }
 
 #[tokio::test(start_paused = true)]
@@ -191,7 +191,7 @@ async fn status_passes_only_within_the_configured_range() {
         let (result, _) = probe_response(get(), response.as_bytes()).await;
         if response.contains("199") {
             // A 1xx status precedes the response, which never comes.
-            assert!(!result.is_passing, "{result:?}");
+            assert!(!result.is_passing(), "{result:?}");
         } else {
             assert_result(&result, is_good, output);
         }
@@ -268,10 +268,10 @@ async fn invalid_http_response_fails() {
         &endless,
     ] {
         let (result, _) = probe_response(get(), bad.as_bytes()).await;
-        assert!(!result.is_passing, "{bad:?}");
+        assert!(!result.is_passing(), "{bad:?}");
     }
     let truncated = b"HTTP/1.1 200 OK\r\ncontent-length: 9\r\n\r\nok";
-    assert!(!probe_response(expecting_body("okay"), truncated).await.0.is_passing);
+    assert!(!probe_response(expecting_body("okay"), truncated).await.0.is_passing());
 }
 
 #[tokio::test(start_paused = true)]

@@ -27,6 +27,11 @@ impl Needs {
             },
             Requirement::Lease(lease) => Self::of_lease(lease),
             Requirement::Mutation(mutation) => Self::of_mutation(mutation),
+            Requirement::Atomic(batch) => Self {
+                permissions: batch.mutations().map(Mutation::permission).collect(),
+                leases: batch.leases().collect(),
+                holder: None,
+            },
             Requirement::Batch(lease, items) => {
                 let mutations = items.iter().map(|(_, mutation)| mutation);
                 Self {
@@ -70,6 +75,11 @@ pub(crate) fn target_of(command: &Command) -> String {
         Command::Mutate(mutation) => mutation.key().to_string(),
         Command::Batch { items, .. } => {
             let keys: Vec<String> = items.iter().map(|(_, mutation)| mutation.key().to_string()).collect();
+            keys.join(",")
+        }
+        Command::Atomic(batch) => {
+            let mut keys: Vec<String> = batch.mutations().map(|mutation| mutation.key().to_string()).collect();
+            keys.dedup();
             keys.join(",")
         }
         Command::RevokeLease { id } => format!("lease {id}"),

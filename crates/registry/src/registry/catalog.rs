@@ -3,8 +3,8 @@
 use std::{sync::Arc, time::Duration};
 
 use quorate_model::{
-    Consistency, Filter, Incarnation, Include, InstanceKey, LeaseId, NamespaceName, Owner, Permission,
-    ReadableServices, ResolvedInstance, Revision, ServiceAction, ServiceKey, ServiceName,
+    CheckName, Consistency, FeatureLevel, Filter, Incarnation, Include, InstanceKey, LeaseId, NamespaceName, Owner,
+    Permission, ReadableServices, ResolvedInstance, Revision, ServiceAction, ServiceKey, ServiceName,
 };
 use quorate_state::{LeaseRecord, State};
 
@@ -102,6 +102,16 @@ impl ReadableCatalog {
     /// The revision of the state.
     pub fn revision(&self) -> Revision {
         self.state.revision()
+    }
+
+    /// The feature level in use.
+    pub fn feature_level(&self) -> FeatureLevel {
+        self.state.feature_level()
+    }
+
+    /// The lease that measures the TTL of a check, regardless of permissions: not for responses.
+    pub fn check_timer(&self, key: &InstanceKey, check: &CheckName) -> Option<LeaseId> {
+        self.state.check_timer(key, check)
     }
 
     /// The services of a namespace, in the order of their names.

@@ -5,7 +5,7 @@ use std::time::Duration;
 use quorate_model::{
     ClusterAction, Consistency, Incarnation, LeaseId, LeaseTtl, Load, Owner, PageRequest, Permission, RemoveAfter,
 };
-use quorate_state::{Command, LeaseRecord, Outcome, Rejection, State};
+use quorate_state::{Command, LeaseRecord, Outcome, Rejection, State, is_timer};
 use tokio::sync::watch;
 
 use super::CallerRegistry;
@@ -195,7 +195,7 @@ impl CallerRegistry {
         time_left: Duration,
     ) -> Result<WithHeader<LeaseView>, Error> {
         let read_lease = |state: &State, grants: &Grants| {
-            let record = state.lease(id)?;
+            let record = state.lease(id).filter(|_| !is_timer(id))?;
             let may_read = if record.instance_count() == 0 {
                 grants.may_use(record)
             } else {
@@ -224,11 +224,13 @@ impl CallerRegistry {
         let size = page.size.clamp(1, self.shared.limits.page_size_max);
         let permission = Permission::Cluster(ClusterAction::Read);
         self.read(permission, consistency, time_left, |state, _| {
-            let mut matching: Box<dyn Iterator<Item = &LeaseRecord>> = if lapsed_only {
+            let matching: Box<dyn Iterator<Item = &LeaseRecord>> = if lapsed_only {
                 Box::new(state.lapsed_leases_after(page.after))
             } else {
                 Box::new(state.leases_after(page.after))
             };
+            // Timers have the highest ids.
+            let mut matching = matching.take_while(|record| !is_timer(record.lease().id));
             let leases: Vec<_> = matching
                 .by_ref()
                 .take(size)

@@ -6,9 +6,11 @@ use bytes::Bytes;
 use quorate_consensus::Applied;
 use quorate_model::{
     Availability, CheckName, CheckOutput, Consistency, DrainTime, FeatureLevel, Generation, InstanceKey, InstancePatch,
-    InstanceSpec, Lifetime, RequestKey, Revision, Takeover, Verdict,
+    InstanceSpec, Lifetime, Permission, Renewal, RequestKey, Revision, ServiceAction, Takeover, Verdict,
 };
-use quorate_state::{Command, CommandProperties, Mutation, MutationOutcome, Outcome, RegistrationChange, Rejection};
+use quorate_state::{
+    Command, CommandProperties, Effect, Mutation, MutationOutcome, Outcome, RegistrationChange, Rejection,
+};
 
 use super::{CallerRegistry, Shared};
 use crate::{
@@ -131,7 +133,8 @@ impl CallerRegistry {
         .await
     }
 
-    /// Records the result of a check that the owner of an instance runs.
+    /// Records the result of a check that the owner of an instance runs. Repeating the result of a check with a TTL
+    /// renews its timer, and needs no log entry.
     pub async fn report_check(
         &self,
         key: InstanceKey,
@@ -140,6 +143,13 @@ impl CallerRegistry {
         (verdict, output): (Verdict, CheckOutput),
         time_left: Duration,
     ) -> Result<WithHeader<Updated>, Error> {
+        let deadline = self.shared.deadline(time_left);
+        if let Some(repeated) = self
+            .repeat_result((&key, generation), (&check, verdict), &deadline)
+            .await?
+        {
+            return Ok(repeated);
+        }
         let mutation = Mutation::ReportCheck {
             key,
             generation,
@@ -147,13 +157,45 @@ impl CallerRegistry {
             verdict,
             output,
         };
-        self.mutate(mutation, None, &self.shared.deadline(time_left), |mutated| {
+        self.mutate(mutation, None, &deadline, |mutated| {
             let MutationOutcome::CheckReported { generation, effect, .. } = mutated else {
                 return None;
             };
             Some(Updated { generation, effect })
         })
         .await
+    }
+
+    /// Renews the timer of a check if the check has this result. Each other report replaces the timer, so the view of
+    /// this member may be stale.
+    async fn repeat_result(
+        &self,
+        (key, generation): (&InstanceKey, Option<Generation>),
+        (name, verdict): (&CheckName, Verdict),
+        deadline: &Deadline,
+    ) -> Result<Option<WithHeader<Updated>>, Error> {
+        let view = self.shared.reader.current_view();
+        let instance = view.state.instance(key).filter(|instance| {
+            generation.is_none_or(|generation| generation == instance.generation())
+                && instance
+                    .checks()
+                    .any(|(check, state)| check.name == *name && state.health == verdict.into())
+        });
+        let Some((instance, timer)) = instance.zip(view.state.check_timer(key, name)) else {
+            return Ok(None);
+        };
+        let permission = Permission::Service(ServiceAction::Register, key.service_key());
+        self.authorize_write(&permission.into(), deadline).await?;
+        let renewed = self.shared.lessor.renew(vec![(timer, None)], deadline).await?;
+        let value = Updated {
+            generation: instance.generation(),
+            effect: Effect::Unchanged,
+        };
+        let exists = renewed.iter().all(|(_, renewal)| *renewal != Renewal::Unknown);
+        Ok(exists.then(|| WithHeader {
+            header: self.header(&view),
+            value,
+        }))
     }
 
     /// Applies `mutation`, and extracts the expected part of its outcome. A mutation with a request key is sent as a
@@ -273,7 +315,10 @@ impl CallerRegistry {
 fn audited(applied: &Result<(Revision, Outcome), Error>) -> Result<Revision, Error> {
     let (revision, outcome) = applied.as_ref().map_err(Clone::clone)?;
     if let Outcome::Batch(items) = outcome
-        && let Some(rejection) = items.iter().find_map(|item| item.as_ref().err())
+        && let Some(rejection) = items
+            .iter()
+            .filter_map(|item| item.as_ref().err())
+            .find(|rejection| **rejection != Rejection::Aborted)
     {
         return Err(rejection.clone().into());
     }

@@ -63,7 +63,7 @@ async fn invalid_or_missing_grpc_response_fails() {
             let _ = io.write_all(response.as_bytes()).await;
         })
         .await;
-        assert!(!result.is_passing, "{result:?}");
+        assert!(!result.is_passing(), "{result:?}");
     }
     let (result, ()) = probe_target(&target, Trust::none(), async |mut io| {
         // The server reads the request and never responds.

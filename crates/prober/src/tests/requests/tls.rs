@@ -81,7 +81,7 @@ async fn certificate_is_verified_against_the_authority_and_server_name_of_the_ch
     );
     let other = probe_server("10.0.0.9", &server, tls.clone(), Trust::none()).await;
     assert!(
-        !other.is_passing && other.output.as_str().starts_with("TLS: "),
+        !other.is_passing() && other.output.as_str().starts_with("TLS: "),
         "{other:?}"
     );
     let named = Tls {
@@ -106,9 +106,9 @@ async fn member_authorities_apply_unless_the_check_has_its_own() {
     );
     let untrusted = test_server();
     let other = probe_server("10.0.0.1", &untrusted.server, Tls::default(), trust.clone()).await;
-    assert!(!other.is_passing, "{other:?}");
+    assert!(!other.is_passing(), "{other:?}");
     let other = probe_server("10.0.0.1", &server, authority(&untrusted.authority_pem), trust).await;
-    assert!(!other.is_passing, "the check has another authority: {other:?}");
+    assert!(!other.is_passing(), "the check has another authority: {other:?}");
 }
 
 #[tokio::test(start_paused = true)]

@@ -23,7 +23,7 @@ use std::{
 
 use quorate_consensus::{LastRenewal, RenewalReplication, RenewalTable, ReplicationOutcome};
 use quorate_model::{Leadership, LeaseId, LeaseTtl, Load, Revision};
-use quorate_state::{LeaseRecord, State};
+use quorate_state::{LeaseRecord, State, lease_revision};
 
 use super::{
     lease_clock::{LeaseClock, as_ms},
@@ -227,8 +227,11 @@ impl LeaseTable {
     /// they were granted and removed within one snapshot.
     pub(super) fn finish_sync(&mut self, revision: Revision) {
         self.synced_revision = revision;
-        let later = self.early.split_off(&LeaseId::new(revision.get().saturating_add(1)));
-        for removed in std::mem::replace(&mut self.early, later) {
+        let removed: Vec<_> = self
+            .early
+            .extract_if(.., |id| lease_revision(*id) <= revision)
+            .collect();
+        for removed in removed {
             self.remove_lease(removed);
         }
     }
@@ -422,7 +425,7 @@ impl LeaseTable {
             let entry = match self.entries.entry(*id) {
                 Entry::Occupied(entry) => entry.into_mut(),
                 // The removal of the lease is applied already.
-                Entry::Vacant(_) if id.get() <= self.synced_revision.get() => continue,
+                Entry::Vacant(_) if lease_revision(*id) <= self.synced_revision => continue,
                 Entry::Vacant(entry) => {
                     self.early.insert(*id);
                     entry.insert(LeaseEntry::new(renewed_ms, false))
