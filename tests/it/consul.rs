@@ -5,7 +5,10 @@
 mod blocking;
 mod checks;
 mod comparison;
+mod entries;
+mod hosts;
 mod malformed;
+mod orders;
 mod programs;
 mod services;
 

@@ -8,6 +8,7 @@
 //!
 //! docs/testing.md describes how to run it.
 
+mod conditional;
 mod fault;
 mod holders;
 mod invariant;

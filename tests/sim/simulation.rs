@@ -26,6 +26,7 @@ use rand::{RngExt as _, SeedableRng as _, rngs::SmallRng};
 use turmoil::Sim;
 
 use crate::{
+    conditional::ConditionalClients,
     fault::{ActiveFault, FaultKind},
     holders::LeaseHolders,
     invariant::Invariants,
@@ -61,6 +62,7 @@ pub(crate) struct Simulation<'a> {
     relay: Arc<Relay>,
     statuses: StatusMonitor,
     holders: LeaseHolders,
+    conditional: ConditionalClients,
     watchers: Watchers,
     operator: OperatorQueue,
     recorder: Recorder,
@@ -122,6 +124,7 @@ impl Simulation<'_> {
             relay,
             statuses: StatusMonitor::default(),
             holders: LeaseHolders::default(),
+            conditional: ConditionalClients::default(),
             watchers: Watchers::new(&plan, Arc::clone(&clock)),
             operator: OperatorQueue::default(),
             recorder: Recorder::new(clock),
@@ -268,10 +271,12 @@ impl Simulation<'_> {
             .clone()
             .observe(builder, move |since| statuses.lapse_allowance(since));
         let watching = self.watch();
+        let (client, abandon_at) = (self.client(5_000, Duration::from_secs(1)), self.sim.elapsed() + FAULT_PHASE * 2 / 3);
+        let conditional = self.conditional.clone().run(client, self.plan.ttl, abandon_at, Arc::clone(&self.stop));
         // All run on a single host, like the status monitor. Faults do not affect it.
         self.sim.client("holders", async {
             let holding = try_join(try_join_all(holding), observe);
-            join(holding, watching).await.0.map(drop)
+            join(holding, join(watching, conditional)).await.0.map(drop)
         });
     }
 
@@ -326,6 +331,9 @@ impl Simulation<'_> {
         })?;
         self.step_until(PHASE_TIMEOUT, "abandoned leases lapse", |simulation| {
             simulation.holders.abandoned_have_lapsed()
+        })?;
+        self.step_until(PHASE_TIMEOUT, "the abandoned check removes its instance", |simulation| {
+            simulation.conditional.is_removal_settled()
         })?;
         self.step_until(PHASE_TIMEOUT, "the cluster recovers", Simulation::has_converged)
     }

@@ -5,8 +5,9 @@
 
 use std::{collections::BTreeMap, sync::LazyLock, time::Duration};
 
-use quorate_model::{CheckName, Health, InstanceKey, MetadataKey, NamespaceName, ResolvedInstance, ServiceKey, limits};
+use quorate_model::{Address, CheckName, Health, InstanceKey, MetadataKey, NamespaceName, ResolvedInstance, ServiceKey, limits};
 use serde::{Deserialize, Serialize};
+use xxhash_rust::xxh3::xxh3_128;
 
 use crate::names;
 
@@ -27,6 +28,12 @@ pub const CHECK_PROTOCOL: &str = "health-check";
 
 /// The weight of an instance that corresponds to the weight 1 in Consul: both are the default.
 pub const WEIGHT_UNIT: u16 = 100;
+
+/// The beginning of the hash of an id. No encoded id begins so.
+const HASHED: &str = "x--long-";
+
+/// The longest id, in bytes. Those of Nomad contain an allocation, a task, a service and a port.
+const ID_LEN_MAX: usize = 512;
 
 static METADATA_KEY: LazyLock<MetadataKey> = LazyLock::new(|| KEY.parse().expect("the key is valid"));
 
@@ -74,6 +81,18 @@ pub struct Attributes {
     /// The id of an external node.
     #[serde(skip_serializing_if = "is_default")]
     pub node_id: String,
+    /// The address as the client has written it, if the endpoint shows it differently.
+    #[serde(skip_serializing_if = "is_default")]
+    pub address: Option<String>,
+    /// The id, if the id of the instance contains only its hash.
+    #[serde(skip_serializing_if = "is_default")]
+    pub long_id: Option<String>,
+    /// Whether another node has had a service with this id.
+    #[serde(skip_serializing_if = "is_default")]
+    pub has_shared_id: bool,
+    /// Further addresses from which its program has registered it, the last one first.
+    #[serde(skip_serializing_if = "is_default")]
+    pub sources: Vec<String>,
 }
 
 /// A further address of a service or a node.
@@ -117,6 +136,9 @@ pub struct CheckAttributes {
     /// The time after which the service is removed if the check stays critical.
     #[serde(skip_serializing_if = "is_default")]
     pub deregister_after_ms: Option<u64>,
+    /// Whether another node has had a check with this id.
+    #[serde(skip_serializing_if = "is_default")]
+    pub has_shared_id: bool,
 }
 
 /// The node of a service, and its id there. The id of the record of a node is empty.
@@ -128,10 +150,10 @@ pub struct ServiceId {
     pub id: String,
 }
 
-/// A name does not fit into the key of an instance. Contains the subject of the message.
+/// A name does not fit into the key of an instance. Contains the subject of the message, and its limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("{0} is longer than {max} bytes; special characters count three times", max = limits::NAME_LEN_MAX)]
-pub struct TooLong(&'static str);
+#[error("{0} is longer than {1} bytes; special characters count three times")]
+pub struct TooLong(&'static str, usize);
 
 fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
@@ -151,7 +173,7 @@ pub fn node_key(node: &str) -> Result<InstanceKey, TooLong> {
     let ServiceKey { namespace, service } = records();
     let id = names::encode(node, false)
         .parse()
-        .map_err(|_| TooLong("The name of the node"))?;
+        .map_err(|_| TooLong("The name of the node", limits::NAME_LEN_MAX))?;
     Ok(InstanceKey { namespace, service, id })
 }
 
@@ -162,6 +184,13 @@ impl Attributes {
     pub fn of(instance: &ResolvedInstance) -> Option<Self> {
         let text = instance.spec().metadata().get(&METADATA_KEY)?;
         serde_json::from_str(text.as_str()).ok()
+    }
+
+    /// The address of the instance as its client has written it, unless another API has changed it since.
+    pub fn address_of(&self, instance: &ResolvedInstance) -> String {
+        let address = &instance.spec().endpoints().as_slice()[0].address;
+        let written = self.address.clone().filter(|text| Address::from_input(text).is_ok_and(|parsed| parsed == *address));
+        written.unwrap_or_else(|| address.to_string())
     }
 
     /// Whether its own maintenance or that of its node has disabled it.
@@ -209,15 +238,27 @@ impl ServiceId {
         }
     }
 
+    /// Whether the id with the node is too long for the id of an instance, which then contains its hash.
+    pub fn is_long(&self) -> bool {
+        !self.id.is_empty() && names::encode(&self.node, false).len() + 1 + names::encode(&self.id, true).len() > limits::NAME_LEN_MAX
+    }
+
     /// The key of the instance, if the service has this name.
     pub fn key(&self, name: &str) -> Result<InstanceKey, TooLong> {
-        let id = format!("{}:{}", names::encode(&self.node, false), names::encode(&self.id, true));
+        let mut id = names::encode(&self.id, true);
+        if id.len() > ID_LEN_MAX {
+            return Err(TooLong("The ID", ID_LEN_MAX));
+        }
+        if self.is_long() {
+            id = format!("{HASHED}{:032x}", xxh3_128(self.id.as_bytes()));
+        }
+        let id = format!("{}:{id}", names::encode(&self.node, false));
         Ok(InstanceKey {
             namespace: SERVICES.clone(),
             service: names::encode(name, false)
                 .parse()
-                .map_err(|_| TooLong("The name of the service"))?,
-            id: id.parse().map_err(|_| TooLong("The ID with the name of the node"))?,
+                .map_err(|_| TooLong("The name of the service", limits::NAME_LEN_MAX))?,
+            id: id.parse().map_err(|_| TooLong("The ID with the name of the node", limits::NAME_LEN_MAX))?,
         })
     }
 
@@ -231,9 +272,10 @@ impl ServiceId {
         if instance.spec().metadata().get(&METADATA_KEY).is_some()
             && let Some((node, id)) = id.split_once(':')
         {
+            let long_id = id.starts_with(HASHED).then(|| Attributes::of(instance)?.long_id).flatten();
             return Self {
                 node: names::decode(node),
-                id: names::decode(id),
+                id: long_id.unwrap_or_else(|| names::decode(id)),
             };
         }
         Self {

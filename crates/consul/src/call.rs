@@ -9,7 +9,7 @@ use http::{HeaderValue, header::ACCEPT_ENCODING, request::Parts};
 use quorate_gateway::ReadBody;
 use quorate_model::{Consistency, Incarnation, InstanceKey, Permission, ServiceAction};
 use quorate_registry::{CallerRegistry, Header, WithHeader};
-use rand::Rng as _;
+use rand::{Rng as _, RngExt as _};
 use serde::Serialize;
 
 use crate::{
@@ -120,7 +120,6 @@ impl Call {
 
     /// Begins a write, which has to see the earlier writes through all members.
     pub(crate) async fn view_for_write(&self) -> Result<View, Refusal> {
-        self.parameters.check_scope()?;
         Ok(self.read(ReadMode::Consistent).await?.view)
     }
 
@@ -145,6 +144,11 @@ impl Call {
             "{:?}",
             (&self.path, self.parameters.selection(), self.near(), self.accepts_gzip)
         )
+    }
+
+    /// A random number from 0 up to 1.
+    pub(crate) fn random_fraction(&self) -> f64 {
+        self.shared.random.lock().unwrap_or_else(PoisonError::into_inner).random()
     }
 
     pub(crate) fn new_incarnation(&self) -> Incarnation {

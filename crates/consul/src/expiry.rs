@@ -1,4 +1,5 @@
-//! Deregisters services that stay critical, and expires single checks of instances with several TTL checks.
+//! Deregisters services that stay critical, and expires single checks of instances with several TTL checks, for
+//! registrations in the format of release 1. For all others, these are rules of the state machine.
 //!
 //! Every member that serves the API runs this task, because the leader may not serve it. Each write names a generation,
 //! so that the same write of another member has no further effect.
@@ -9,7 +10,7 @@ use quorate_model::{CheckOutput, Consistency, InstanceKey, Permission, Verdict};
 use quorate_registry::{Caller, CallerRegistry, Credential, Error, Registry, RequestSource};
 use tokio::time::sleep;
 
-use super::{Shared, index::Action, mapping::checks};
+use super::{Shared, index::Action};
 
 /// Actions are late by this time at most.
 const INTERVAL: Duration = Duration::from_millis(500);
@@ -88,7 +89,7 @@ async fn perform(shared: &Shared, registry: &CallerRegistry, key: InstanceKey) -
             if let Some((check, state)) = found {
                 let result = (
                     Verdict::Critical,
-                    CheckOutput::from_lossy(&checks::expired_output(state.output.as_str())),
+                    CheckOutput::expired(state.output.as_str()),
                 );
                 registry
                     .report_check(key, Some(generation), check.name.clone(), result, TIMEOUT)

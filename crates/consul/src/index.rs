@@ -40,10 +40,12 @@ pub(crate) struct Index {
 pub(crate) struct Entries {
     /// Services by node and id.
     pub(crate) nodes: Table,
-    /// Services by id and node.
+    /// Services by id and node, and by id and each further address of their program.
     pub(crate) services: Table,
     /// Services by the id of a check and node.
     pub(crate) checks: Table,
+    /// Services of agents that have an `Address`, by id and by that address with the port.
+    pub(crate) endpoints: Table,
     pub(crate) topics: Topics,
     pub(crate) deadlines: Deadlines,
     /// The revision of the state from which the tables were built.
@@ -195,11 +197,19 @@ impl Entries {
         let (node, id): (Arc<str>, Arc<str>) = (node.into(), id.into());
         self.nodes.set(&node, &id, key, is_present);
         self.services.set(&id, &node, key, is_present);
-        if let Some(attributes) = Attributes::of(instance) {
-            for check in instance.spec().checks().as_slice() {
+        let Some(attributes) = Attributes::of(instance) else {
+            return;
+        };
+        for source in attributes.sources.iter().map(|source| source.as_str().into()).chain([node]) {
+            self.services.set(&id, &source, key, is_present);
+            for check in instance.spec().checks() {
                 let check = checks::id(&id, check.name.as_str(), &attributes);
-                self.checks.set(&check.into(), &node, key, is_present);
+                self.checks.set(&check.into(), &source, key, is_present);
             }
+        }
+        if !attributes.is_external && !attributes.uses_node_address {
+            let first = &instance.spec().endpoints().as_slice()[0];
+            self.endpoints.set(&id, &format!("{} {}", first.address, first.port).into(), key, is_present);
         }
     }
 }

@@ -4,8 +4,8 @@
 //! that its client may change: a service of others with the same id must not be in its way.
 
 use http::StatusCode;
-use quorate_consul_mapping::attributes::{self, Attributes};
-use quorate_model::{InstanceKey, ResolvedInstance};
+use quorate_consul_mapping::attributes::{self, Attributes, ServiceId};
+use quorate_model::{Address, InstanceKey, Port, ResolvedInstance};
 
 use crate::{
     call::Call,
@@ -19,14 +19,10 @@ const REFUSALS_MAX: usize = 8;
 
 /// The service with an id, for a read: on the node of the client, or the only one on any other node.
 pub(crate) fn service(call: &Call, view: &View, id: &str) -> Result<Option<ResolvedInstance>, Refusal> {
-    let find = |node: Option<&str>| -> Vec<ResolvedInstance> {
-        let entries = call.shared.index.entries();
-        let limit = node.map_or(2, |_| usize::MAX);
-        view.instances(entries.services.get(id, node)).take(limit).collect()
-    };
-    let mut found = find(Some(&call.agent));
+    let mut found: Vec<_> = view.instances(keys(call, |entries| &entries.services, id, Some(&call.agent)).iter()).collect();
     if found.is_empty() {
-        found = at_most_one(find(None), id, &call.agent)?;
+        let entries = call.shared.index.entries();
+        found.extend(only_one(view.instances(entries.services.get(id, None)), id, &call.agent)?);
     }
     // Those of the client come first.
     found.sort_by_key(|instance| !view.may_change(instance.key()));
@@ -97,7 +93,8 @@ pub(crate) async fn to_change(
     Ok(found)
 }
 
-/// Those of `own` that the client may change. If there are none, the only such instance with the id on another node.
+/// Those of `own` that the client may change. If there are none, the only such instance with the id on another node, if
+/// the client may be its program.
 async fn nearest_to_change(
     call: &Call,
     view: &View,
@@ -109,12 +106,48 @@ async fn nearest_to_change(
     if !found.is_empty() {
         return Ok(found);
     }
+    ensure_in_view(view, &own)?;
     let all = keys(call, table, id, None);
-    let others = at_most_one(view.changeable(&all).take(2).collect(), id, &call.agent)?;
-    if !others.is_empty() {
-        return Ok(others);
+    if let Some(other) = only_one(view.changeable(&all), id, &call.agent)? {
+        return Ok(Vec::from_iter(is_relayed(view, &other, id).then_some(other)));
     }
+    ensure_in_view(view, all.get(..1).unwrap_or_default())?;
     to_change(call, view, if own.is_empty() { &all } else { &own }).await
+}
+
+/// Whether a service was registered through a proxy or a NAT gateway, and this id of it has never been on two nodes.
+fn is_relayed(view: &View, instance: &ResolvedInstance, id: &str) -> bool {
+    let Some(attributes) = Attributes::of(instance) else {
+        return false;
+    };
+    let own = ServiceId::of(instance);
+    let address = &instance.spec().endpoints().as_slice()[0].address;
+    let is_at_node = Address::from_input(&view.node(&own.node).address).is_ok_and(|node| node == *address);
+    let check = attributes.checks.get(&checks::name(&own.id, id)).filter(|_| own.id != id);
+    let is_shared = attributes.has_shared_id || check.is_some_and(|check| check.has_shared_id);
+    !(attributes.is_external || attributes.uses_node_address || is_at_node || is_shared)
+}
+
+/// The service with the name of `like`, this id and this endpoint, which an agent has registered on any node.
+pub(crate) fn at_endpoint(
+    call: &Call,
+    view: &View,
+    like: &InstanceKey,
+    id: &str,
+    (address, port): (&Address, Port),
+) -> Option<ResolvedInstance> {
+    let found = keys(call, |entries| &entries.endpoints, id, Some(&format!("{address} {port}")));
+    let is_at = |instance: &ResolvedInstance| {
+        let first = &instance.spec().endpoints().as_slice()[0];
+        (&first.address, first.port) == (address, port)
+    };
+    view.changeable(&found).find(|instance| instance.key().service == like.service && is_at(instance))
+}
+
+/// Lets a write run again if the index has services that are newer than its view, and may have replaced those there.
+pub(crate) fn ensure_in_view(view: &View, keys: &[InstanceKey]) -> Result<(), Refusal> {
+    let is_newer = |key: &InstanceKey| view.may_change(key) && view.0.referenced_instance(key).is_none();
+    if keys.iter().any(is_newer) { Err(Refusal::outdated()) } else { Ok(()) }
 }
 
 fn keys(call: &Call, table: fn(&Entries) -> &Table, first: &str, second: Option<&str>) -> Vec<InstanceKey> {
@@ -124,13 +157,18 @@ fn keys(call: &Call, table: fn(&Entries) -> &Table, first: &str, second: Option<
         .collect()
 }
 
-/// Refuses an id that several other nodes have.
-fn at_most_one(others: Vec<ResolvedInstance>, id: &str, node: &str) -> Result<Vec<ResolvedInstance>, Refusal> {
-    if others.len() > 1 {
+/// Refuses an id that several other nodes have. A service is listed once for each address of its program.
+fn only_one(
+    mut others: impl Iterator<Item = ResolvedInstance>,
+    id: &str,
+    node: &str,
+) -> Result<Option<ResolvedInstance>, Refusal> {
+    let first = others.next();
+    if first.as_ref().is_some_and(|first| others.any(|other| other.key() != first.key())) {
         // Clients register again after a 404.
         return Err(Refusal::not_found(format!(
             "Unknown ID {id:?} on the node {node}. Several other nodes have it: send the request from one of them."
         )));
     }
-    Ok(others)
+    Ok(first)
 }

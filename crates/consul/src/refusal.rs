@@ -83,6 +83,11 @@ impl Refusal {
         ))
     }
 
+    /// The state has changed since a write has read it. The write runs again.
+    pub(crate) fn outdated() -> Self {
+        Error::new(Reason::ConditionFailed, "The service has changed: try again").into()
+    }
+
     pub(crate) fn code(&self) -> StatusCode {
         self.code
     }

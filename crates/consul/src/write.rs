@@ -1,11 +1,14 @@
-//! Writes. A handler locks a registration (`store`), changes a copy of it (`edit`), and stores the copy.
+//! Writes. A handler reads the catalog, and turns its request into a plan: an atomic batch, with conditions on what it
+//! has read. If one of them fails, the handler runs again.
 
 pub(crate) mod checks;
 mod edit;
 pub(crate) mod external;
-mod leases;
 pub(crate) mod maintenance;
+mod plan;
 pub(crate) mod services;
+mod shared_ids;
+mod steps;
 mod store;
 
-pub(crate) use store::Locks;
+pub(crate) use steps::Locks;

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use futures::future::join_all;
+use futures::{FutureExt as _, future::join_all};
 use quorate_tests::{READY_WITHIN, ensure, eventually};
 use serde_json::json;
-use tokio::time::Instant;
+use tokio::{io::{AsyncReadExt as _, AsyncWriteExt as _}, net::TcpListener, time::{Instant, sleep}};
 
 use super::{address, api, passing, put_ok, register, start, wait_passing};
 use crate::json_api::client::HttpApi;
@@ -74,6 +74,69 @@ async fn members_run_the_checks_of_services() {
     .await;
     register(&api, json!({ "name": "web", "checks": [check("/"), tcp] })).await;
     wait_passing(&api, "web", &["web"]).await;
+}
+
+/// Serves the responses that the checks of the next test expect.
+async fn serve_checked(listener: TcpListener) {
+    loop {
+        let (mut stream, _) = listener.accept().await.unwrap();
+        let respond = async move {
+            let mut request = vec![0; 4_096];
+            sleep(Duration::from_millis(50)).await;
+            let len = stream.read(&mut request).await.unwrap_or_default();
+            let request = String::from_utf8_lossy(&request[..len]).into_owned();
+            let head = match request.split(' ').take(2).collect::<Vec<_>>()[..] {
+                ["POST", "/rpc"] if request.ends_with("\r\n{}") => "200 OK",
+                ["POST", "/kept"] => "307 Moved\r\nLocation: rpc",
+                [_, "/moved"] => "302 Moved\r\nLocation: /busy",
+                ["GET", "/busy"] => "429 Busy",
+                ["GET", "/loop"] => "302 Moved\r\nLocation: /loop",
+                ["GET", "/refused"] => "302 Moved\r\nLocation: http://[::1]:9/",
+                ["GET", "/slow"] => sleep(Duration::from_millis(1_500)).map(|()| "200 OK").await,
+                _ => "500 Failed",
+            };
+            let response = format!("HTTP/1.1 {head}\r\nContent-Length: 0\r\n\r\n");
+            let _closed = stream.write_all(response.as_bytes()).await;
+        };
+        #[expect(clippy::disallowed_methods, reason = "it ends with its response")]
+        tokio::spawn(respond);
+    }
+}
+
+#[tokio::test]
+async fn http_checks_run_as_in_consul() {
+    let cluster = start(1, "").await;
+    let api = api(&cluster, 1);
+    #[expect(clippy::disallowed_methods, reason = "the test is the checked service")]
+    let listener = TcpListener::bind((address(&cluster, 1).ip(), 0)).await.unwrap();
+    let target = listener.local_addr().unwrap();
+    let post = json!({ "Method": "POST", "Body": "{}" });
+    let expected = [
+        ("rpc", post.clone(), "passing", "HTTP 200"),
+        ("kept", post.clone(), "passing", "HTTP 200"),
+        ("moved", post, "warning", "HTTP 429"),
+        ("loop", json!({}), "critical", "stopped after 10 redirects"),
+        ("refused", json!({}), "critical", "::1 must not be probed"),
+        ("slow", json!({ "Timeout": "30s" }), "passing", "HTTP 200"),
+        ("initial", json!({ "Status": "warning", "Interval": "1h" }), "warning", ""),
+    ];
+    for (name, mut check, ..) in expected.clone() {
+        check["HTTP"] = format!("http://{target}/{name}").into();
+        check["Interval"] = check.get("Interval").cloned().unwrap_or("1s".into());
+        register(&api, json!({ "Name": name, "Check": check })).await;
+    }
+    let checked = eventually(READY_WITHIN, "all checks have their results", async || {
+        let checks = api.get("/v1/agent/checks").await.ok();
+        let are_right = expected.iter().all(|(name, _, status, output)| {
+            let check = &checks[format!("service:{name}")];
+            check["Status"] == *status && check["Output"].as_str().unwrap().starts_with(output)
+        });
+        ensure(are_right, checks.to_string())
+    });
+    tokio::select! {
+        () = serve_checked(listener) => {}
+        () = checked => {}
+    }
 }
 
 #[tokio::test]

@@ -238,6 +238,7 @@ impl Simulation<'_> {
         self.problems.extend(problems);
         self.problems.extend(self.invariants.problems());
         self.problems.extend(self.liveness.problem());
+        self.problems.extend(self.conditional.problems());
         let (problems, counts) = self.holders.results();
         self.problems.extend(problems);
         let mut result = SeedResult::of(&self.plan, &self.recorder.record(), self.problems);

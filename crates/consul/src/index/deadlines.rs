@@ -50,6 +50,7 @@ impl Deadlines {
         };
         let critical = attributes
             .removal_times(instance)
+            .filter(|_| !instance.spec().checks().has_options())
             .map(|(name, deregister_after)| CriticalCheck {
                 name: name.clone(),
                 since: before
@@ -59,7 +60,7 @@ impl Deadlines {
                 deregister_after,
             });
         let critical: Vec<_> = critical.collect();
-        let mut timers = Timer::needed_by(key, &attributes);
+        let mut timers = Timer::needed_by(key, &attributes, instance.spec().checks());
         timers.retain(|timer| {
             let mut checks = instance.instance.checks();
             instance.liveness() != Liveness::Suspect

@@ -1,7 +1,7 @@
 //! The checks of an instance as checks of Consul: their ids and their states.
 
 use quorate_consul_mapping::attributes::Attributes;
-use quorate_model::{Availability, CheckName, Health, Liveness, Probe, ResolvedInstance};
+use quorate_model::{Availability, CheckName, CheckOutput, Health, Liveness, Probe, ResolvedInstance};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::entities::{Check, Indexes, MAINTENANCE, Status};
@@ -17,9 +17,6 @@ const DEFAULT: &str = "service";
 
 /// The beginning of names that contain the hash of an id.
 const HASHED: &str = "x--";
-
-/// The beginning of the output of a check that was not reported in time.
-const EXPIRED: &str = "TTL expired";
 
 /// The id of a service's check by default. `number` is that of the check, if there are several.
 pub(crate) fn default_id(service: &str, number: Option<usize>) -> String {
@@ -44,15 +41,6 @@ pub(crate) fn id(service: &str, name: &str, attributes: &Attributes) -> String {
         Some(id) => id,
         None if name == DEFAULT => default_id(service, None),
         None => name.to_owned(),
-    }
-}
-
-/// The output of a check after its TTL, if it was `last` before.
-pub(crate) fn expired_output(last: &str) -> String {
-    match last {
-        "" => EXPIRED.to_owned(),
-        _ if last.starts_with(EXPIRED) => last.to_owned(),
-        _ => format!("{EXPIRED} (last output before timeout follows): {last}"),
     }
 }
 
@@ -104,7 +92,7 @@ pub(crate) fn of(
     }
     if instance.liveness() == Liveness::Lapsed {
         for check in checks.iter_mut().filter(|check| check.kind == "ttl") {
-            (check.status, check.output) = (Status::Critical, expired_output(&check.output));
+            (check.status, check.output) = (Status::Critical, CheckOutput::expired(&check.output).into());
         }
     }
     checks.extend(maintenance(instance, attributes, service_id));

@@ -1,12 +1,13 @@
 //! The leases that measure the TTLs of checks.
 //!
 //! An instance with TTL checks has a lease with their longest TTL, which every report renews. Several checks have to
-//! expire independently, so each of them also has a *timer*: a lease without instances.
+//! expire independently, so each of them also has a *timer*: a lease without instances. The state machine maintains
+//! the timers of checks with options. This module has those of registrations in the format of release 1.
 
 use std::sync::LazyLock;
 
 use quorate_consul_mapping::attributes::Attributes;
-use quorate_model::{Incarnation, InstanceKey, Lease, Owner, limits};
+use quorate_model::{Checks, Incarnation, InstanceKey, Lease, Owner, limits};
 use quorate_registry::{CHECK_TIMER_OWNER, ReadableCatalog};
 use quorate_state::LeaseRecord;
 use xxhash_rust::xxh3::xxh3_64;
@@ -59,13 +60,13 @@ impl LeaseTimes {
 // === impl Timer ===
 
 impl Timer {
-    /// The timers of an instance. A single TTL check needs none.
-    pub(crate) fn needed_by(key: &InstanceKey, attributes: &Attributes) -> Vec<Self> {
+    /// The timers of an instance. A single TTL check needs none, and neither do checks with options.
+    pub(crate) fn needed_by(key: &InstanceKey, attributes: &Attributes, checks: &Checks) -> Vec<Self> {
         let ttls = attributes
             .checks
             .iter()
             .filter_map(|(name, check)| Some((name, check.ttl_ms?)));
-        if ttls.clone().count() < 2 {
+        if checks.has_options() || ttls.clone().count() < 2 {
             return Vec::new();
         }
         let InstanceKey { namespace, service, id } = key;

@@ -129,7 +129,7 @@ fn node(name: &str, record: Option<&ResolvedInstance>) -> Node {
     let attributes = stored.unwrap_or_default();
     let address = record.filter(|_| attributes.is_external).map_or_else(
         || name.to_owned(),
-        |record| record.spec().endpoints().as_slice()[0].address.to_string(),
+        |record| attributes.address_of(record),
     );
     let indexes = record.map_or(Indexes { create: 1, modify: 1 }, |record| Indexes::of(&record.instance));
     if !attributes.is_external {
@@ -206,7 +206,7 @@ pub(crate) fn registration(instance: &ResolvedInstance, node: &Arc<Node>) -> Ser
     let address = if attributes.uses_node_address {
         String::new()
     } else {
-        endpoint.address.to_string()
+        attributes.address_of(instance)
     };
     let port = if attributes.has_no_port { 0 } else { endpoint.port.get() };
     let mut tagged_addresses = attributes.tagged_addresses.clone();

@@ -1,6 +1,6 @@
 //! Checks as clients define them.
 
-use quorate_model::{Check, CheckName, Probe, Verdict, limits};
+use quorate_model::{Check, CheckName, CheckOptions, Probe, Verdict, limits};
 
 use super::{
     duration::ms,
@@ -156,15 +156,16 @@ impl CheckDefinition {
         })
     }
 
-    /// The check of an instance, for its first endpoint.
-    pub(crate) fn check(&self, name: CheckName) -> Check {
-        match &self.kind {
-            CheckKind::Probe(active) => Check {
-                pace: active.pace,
-                ..Check::new(name, active.probe.clone())
-            },
-            CheckKind::Ttl { .. } | CheckKind::External => Check::new(name, Probe::Reported),
-        }
+    /// The check of an instance, for its first endpoint. Members follow redirects only if checks can have options.
+    pub(crate) fn check(&self, name: CheckName, has_options: bool) -> (Check, CheckOptions) {
+        let CheckKind::Probe(active) = &self.kind else {
+            return (Check::new(name, Probe::Reported), CheckOptions::default());
+        };
+        let mut options = active.options.clone();
+        // A check without a result is shown as critical, and is probed sooner.
+        options.initial = self.status.filter(|status| *status != Verdict::Critical);
+        let probe = if has_options { active.probe.clone() } else { active.passing_redirects() };
+        (Check { pace: active.pace, ..Check::new(name, probe) }, options)
     }
 }
 

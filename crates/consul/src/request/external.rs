@@ -10,7 +10,7 @@ use super::{
 };
 use crate::refusal::Refusal;
 
-/// Checks in one request. Each may need a write of its own.
+/// Checks in one request. Each may belong to another service.
 const CHECKS_MAX: usize = 64;
 
 /// A node without an agent.

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use http::Uri;
 use quorate_model::{
-    Address, GrpcProbe, HttpMethod, HttpProbe, HttpProbeParts, InvalidValue, Pace, PaceParts, Probe, StatusRange, Tls,
+    Address, CheckOptions, CheckTimeout, GrpcProbe, HttpMethod, HttpProbe, HttpProbeParts, InvalidValue, Pace, PaceParts, Probe, StatusRange, Tls,
     limits,
 };
 
@@ -14,8 +14,8 @@ use crate::refusal::Refusal;
 /// The timeout of a probe without one.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The statuses of an HTTP check that passes. Consul follows redirects, and members do not.
-const STATUS_MAX: u32 = 399;
+/// The last status of redirects.
+const REDIRECT_STATUS_MAX: u32 = 399;
 
 /// A check that members run.
 #[derive(Debug, Clone)]
@@ -23,6 +23,7 @@ pub(crate) struct ActiveProbe {
     pub(crate) target: Target,
     pub(crate) probe: Probe,
     pub(crate) pace: Pace,
+    pub(crate) options: CheckOptions,
 }
 
 /// A host and a port as a client has written them. The host may stand for the node of the client.
@@ -42,12 +43,29 @@ pub(super) struct ProbeFields {
     uses_tls: bool,
     skips_verification: bool,
     server_name: String,
-    status_max: u32,
-    has_body: bool,
+    follows_redirects: bool,
+    body: String,
     pub(super) interval: Option<Duration>,
     timeout: Option<Duration>,
     rise: i64,
     fall: i64,
+}
+
+// === impl ActiveProbe ===
+
+impl ActiveProbe {
+    /// The probe for members that cannot follow redirects: these pass.
+    pub(crate) fn passing_redirects(&self) -> Probe {
+        let Probe::Http(probe) = &self.probe else {
+            return self.probe.clone();
+        };
+        let status = StatusRange::new(StatusRange::MIN_DEFAULT, REDIRECT_STATUS_MAX).ok();
+        let parts = HttpProbeParts {
+            status: status.filter(|_| self.options.follows_redirects).unwrap_or_default(),
+            ..probe.parts().clone()
+        };
+        HttpProbe::new(parts).map_or_else(|_| self.probe.clone(), |probe| Probe::Http(Box::new(probe)))
+    }
 }
 
 // === impl ProbeFields ===
@@ -64,12 +82,8 @@ impl ProbeFields {
             uses_tls: fields.boolean("GRPCUseTLS")?,
             skips_verification: fields.boolean("TLSSkipVerify")?,
             server_name: fields.text("TLSServerName")?,
-            status_max: if fields.boolean("DisableRedirects")? {
-                299
-            } else {
-                STATUS_MAX
-            },
-            has_body: !fields.text("Body")?.is_empty(),
+            follows_redirects: !fields.boolean("DisableRedirects")?,
+            body: fields.text("Body")?,
             interval: fields.duration("Interval")?,
             timeout: fields.duration("Timeout")?,
             rise: fields.integer("SuccessBeforePassing")?,
@@ -102,13 +116,28 @@ impl ProbeFields {
             (parse_target(&self.tcp, None)?, Probe::Tcp)
         };
         let count = |count: i64| u32::try_from(count.clamp(1, limits::CHECK_STREAK_MAX.into())).expect("it is small");
+        let timeout_ms = ms(self.timeout.unwrap_or(TIMEOUT)).clamp(limits::CHECK_TIMEOUT_MS_MIN, limits::CHECK_INTERVAL_MS_MAX);
+        let mut options = self.http_options()?;
+        options.timeout = (timeout_ms > interval_ms).then(|| CheckTimeout::from_ms(timeout_ms)).transpose()?;
         let pace = Pace::new(PaceParts {
             interval_ms,
-            timeout_ms: ms(self.timeout.unwrap_or(TIMEOUT)).clamp(limits::CHECK_TIMEOUT_MS_MIN, interval_ms),
+            timeout_ms: timeout_ms.min(interval_ms),
             rise: count(self.rise),
             fall: count(self.fall),
         })?;
-        Ok(Some(ActiveProbe { target, probe, pace }))
+        Ok(Some(ActiveProbe { target, probe, pace, options }))
+    }
+
+    fn http_options(&self) -> Result<CheckOptions, InvalidValue> {
+        let mut options = CheckOptions::default();
+        if !self.http.is_empty() {
+            options.method = optional(if ["GET", "HEAD"].contains(&&*self.method) { "" } else { &self.method })?;
+            options.body = optional(&self.body)?;
+            options.follows_redirects = self.follows_redirects;
+            options.skips_verification = self.follows_redirects && self.skips_verification;
+            options.warns_when_throttled = true;
+        }
+        Ok(options)
     }
 
     fn http_probe(&self) -> Result<(Target, Probe), Refusal> {
@@ -123,9 +152,6 @@ impl ProbeFields {
         });
         let (url, authority, default) =
             parts.ok_or_else(|| invalid(&format!("{:?} is not a URL, such as http://host:80/health", self.http)))?;
-        if self.has_body || !["", "GET", "HEAD"].contains(&&*self.method) {
-            return Err(invalid("Quorate sends only GET and HEAD requests without a body"));
-        }
         if authority.as_str().contains('@') {
             return Err(invalid(
                 "the URL contains credentials, which every reader of the service could see",
@@ -143,7 +169,7 @@ impl ProbeFields {
                 HttpMethod::Get
             },
             headers: headers.try_into()?,
-            status: StatusRange::new(StatusRange::MIN_DEFAULT, self.status_max)?,
+            status: StatusRange::default(),
             body_contains: None,
             tls: self.tls(default == 443)?,
         })?;

@@ -2,8 +2,8 @@
 
 use std::{collections::BTreeMap, net::IpAddr};
 
-use quorate_consul_mapping::attributes::{TaggedAddress, Weights};
-use quorate_model::limits;
+use quorate_consul_mapping::attributes::{NO_PORT, TaggedAddress, Weights};
+use quorate_model::{Address, Port, limits};
 
 use super::{check::CheckDefinition, fields::Fields};
 use crate::{mapping::checks, refusal::Refusal};
@@ -75,6 +75,14 @@ impl ServiceDefinition {
         }
         service.validate()?;
         Ok(service)
+    }
+
+    /// The endpoint, if it tells the program apart from those of other hosts.
+    pub(crate) fn identifying_endpoint(&self) -> Option<(Address, Port)> {
+        let address = Address::from_input(&self.address).ok()?;
+        let is_local = address.ip().is_some_and(|ip| ip.to_canonical().is_loopback()) || address.host() == Some("localhost");
+        let port = u32::from(if self.port == 0 { NO_PORT } else { self.port }).try_into().ok()?;
+        (!is_local).then_some((address, port))
     }
 
     fn take_common(&mut self, fields: &mut Fields) -> Result<(), Refusal> {

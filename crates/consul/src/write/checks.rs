@@ -3,9 +3,12 @@
 use std::sync::Arc;
 
 use quorate_consul_mapping::attributes::{self, Attributes, ServiceId};
-use quorate_model::{InstanceKey, ResolvedInstance, Verdict};
+use quorate_model::{CheckName, ResolvedInstance, Verdict};
 
-use super::{leases, store::Locked};
+use super::{
+    plan::{Plan, execute},
+    store::has_result,
+};
 use crate::{
     call::Call,
     lookup,
@@ -17,39 +20,43 @@ use crate::{
 /// Adds a check to a service or to the node of the client.
 pub(crate) async fn register(call: Arc<Call>) -> Result<(), Refusal> {
     let check = CheckDefinition::parse(call.fields().await?, true)?;
-    let view = call.view_for_write().await?;
-    if check.service_id.is_empty() {
-        let mut locked = Locked::new(&call, &attributes::node_key(&call.agent)?).await?;
-        let mut edit = locked.edit_or_create(&ServiceId::new(&call.agent, ""));
-        edit.put_check(&check);
-        return locked.store(edit).await;
-    }
-    let unknown = || Refusal::internal(format!("ServiceID {:?} does not exist", check.service_id));
-    let instance = lookup::service_to_change(&call, &view, &check.service_id)
-        .await?
-        .ok_or_else(unknown)?;
-    add(&call, instance.key(), &check).await
+    execute(&call, |plan| plan_registration(plan, &check)).await
 }
 
-/// Adds a check to an instance that exists.
-pub(super) async fn add(call: &Call, key: &InstanceKey, check: &CheckDefinition) -> Result<(), Refusal> {
-    let mut locked = Locked::new(call, key).await?;
-    let mut edit = locked.edit()?;
+async fn plan_registration<'a>(mut plan: Plan<'a>, check: &CheckDefinition) -> Result<Plan<'a>, Refusal> {
+    let call = plan.call;
+    if check.service_id.is_empty() {
+        let key = attributes::node_key(&call.agent)?;
+        let mut edit = plan.edit_or_create(&key, &ServiceId::new(&call.agent, "")).await?;
+        edit.put_check(check);
+        plan.store(&key, &edit)?;
+        return Ok(plan);
+    }
+    let found = lookup::service_to_change(call, &plan.view, &check.service_id).await?;
+    let instance = found.ok_or_else(|| Refusal::internal(format!("ServiceID {:?} does not exist", check.service_id)))?;
+    let mut edit = plan.edit(&instance).await?;
     edit.put_check(check);
-    locked.store(edit).await
+    plan.mark_shared_ids(instance.key(), &ServiceId::of(&instance), &mut edit.attributes);
+    plan.store(instance.key(), &edit)?;
+    Ok(plan)
 }
 
 pub(crate) async fn deregister(call: Arc<Call>) -> Result<(), Refusal> {
-    remove(&call, &find(&call).await?, &call.argument).await
+    execute(&call, plan_deregistration).await
+}
+
+async fn plan_deregistration(mut plan: Plan<'_>) -> Result<Plan<'_>, Refusal> {
+    let (call, found) = (plan.call, find(&plan).await?);
+    remove(&mut plan, &found, &call.argument).await?;
+    Ok(plan)
 }
 
 /// Removes the check with an id from instances.
-pub(super) async fn remove(call: &Call, instances: &[ResolvedInstance], id: &str) -> Result<(), Refusal> {
+pub(super) async fn remove(plan: &mut Plan<'_>, instances: &[ResolvedInstance], id: &str) -> Result<(), Refusal> {
     for instance in instances {
-        let mut locked = Locked::new(call, instance.key()).await?;
-        let mut edit = locked.edit()?;
+        let mut edit = plan.edit(instance).await?;
         edit.remove_check(id);
-        locked.store(edit).await?;
+        plan.store(instance.key(), &edit)?;
     }
     Ok(())
 }
@@ -82,31 +89,42 @@ pub(crate) async fn update(call: Arc<Call>) -> Result<(), Refusal> {
 }
 
 async fn report(call: &Call, verdict: Verdict, output: &str) -> Result<(), Refusal> {
-    let id = &call.argument;
-    for found in find(call).await? {
-        let mut locked = Locked::new(call, found.key()).await?;
-        let instance = locked.instance().ok_or_else(|| Refusal::unknown_id("check", id))?;
-        let attributes = Attributes::of(&instance).unwrap_or_default();
-        let name = checks::name(&ServiceId::of(&instance).id, id);
-        let lease = instance.instance.lease().filter(|_| attributes.has_ttl(&name));
-        let lease = lease.ok_or_else(|| Refusal::internal(format!("CheckID {id:?} does not have associated TTL")))?;
-        if let Some(timer) = Timer::needed_by(found.key(), &attributes)
-            .iter()
-            .find(|timer| timer.check == name)
-        {
-            leases::restart(call, &locked.view, timer).await?;
+    execute(call, |plan| plan_report(plan, verdict, output)).await
+}
+
+/// A repeated status only renews leases.
+async fn plan_report<'a>(mut plan: Plan<'a>, verdict: Verdict, output: &str) -> Result<Plan<'a>, Refusal> {
+    let id = &plan.call.argument;
+    for instance in find(&plan).await? {
+        if !plan.has_room(true) {
+            break;
         }
-        // The result comes first: a renewal would show an expired check with its previous status.
-        locked.set_result(&name, verdict, output).await?;
-        leases::renew(call, lease).await?;
+        let (key, attributes) = (instance.key(), Attributes::of(&instance).unwrap_or_default());
+        plan.call.authorize(key).await?;
+        let name: CheckName = checks::name(&ServiceId::of(&instance).id, id).parse()?;
+        let lease = instance.lease().filter(|_| attributes.has_ttl(name.as_str()));
+        let lease = lease.ok_or_else(|| Refusal::internal(format!("CheckID {id:?} does not have associated TTL")))?;
+        let mut needs_entry = !has_result(&instance, name.as_str(), verdict);
+        let timers = Timer::needed_by(key, &attributes, instance.spec().checks());
+        if let Some(timer) = timers.iter().find(|timer| timer.check == name.as_str()) {
+            needs_entry |= plan.restart_timer(timer)?.is_none();
+        }
+        if needs_entry {
+            plan.read(key);
+            plan.report(key, name, verdict, output);
+        } else if let Some(timer) = plan.view.0.check_timer(key, &name) {
+            plan.renew(timer);
+        }
+        // The result comes first: a revival would show an expired check with its previous status.
+        plan.restart(lease);
     }
-    Ok(())
+    Ok(plan)
 }
 
 /// The instances with the check that the path names.
-async fn find(call: &Call) -> Result<Vec<ResolvedInstance>, Refusal> {
-    let id = call.required("Missing check ID")?;
-    let found = lookup::check_to_change(call, &call.view_for_write().await?, id).await?;
+async fn find(plan: &Plan<'_>) -> Result<Vec<ResolvedInstance>, Refusal> {
+    let id = plan.call.required("Missing check ID")?;
+    let found = lookup::check_to_change(plan.call, &plan.view, id).await?;
     if found.is_empty() {
         return Err(Refusal::unknown_id("check", id));
     }

@@ -10,7 +10,7 @@ use quorate_consul_mapping::{
     names,
 };
 use quorate_model::{
-    Address, Check, Endpoint, Holder, Incarnation, InstanceSpec, InvalidValue, Liveness, Locality, Metadata,
+    Address, Availability, Check, CheckOptions, Checks, Endpoint, LeaseTtl, RemoveAfter, Holder, Incarnation, InstanceSpec, InvalidValue, Liveness, Locality, Metadata,
     ProtocolName, ResolvedInstance, SpecParts, Tag, Tags, Verdict, Version, Weight, limits,
 };
 
@@ -42,15 +42,19 @@ pub(super) struct Edit {
     tags: Vec<String>,
     owner: String,
     /// The checks, each with the endpoint that members probe.
-    checks: Vec<(Check, Option<Target>)>,
+    checks: Vec<(Check, CheckOptions, Option<Target>)>,
     pub(super) attributes: Attributes,
     /// The status and the output of the checks that clients report, by name. A new generation starts without them.
     pub(super) results: BTreeMap<String, (Verdict, String)>,
     /// Whether a new generation has to start.
     pub(super) restarts: bool,
+    /// The availability to set, if any.
+    pub(super) availability: Option<Availability>,
+    /// Whether the cluster supports the options of checks. Without them, checks run as in release 1.
+    pub(super) has_options: bool,
     /// The id of the service; empty for a node.
     id: String,
-    node_address: String,
+    pub(super) node_address: String,
 }
 
 impl Edit {
@@ -75,10 +79,13 @@ impl Edit {
             attributes: Attributes {
                 uses_node_address: true,
                 has_no_port: true,
+                long_id: id.is_long().then(|| id.id.clone()),
                 ..Attributes::default()
             },
             results: BTreeMap::new(),
             restarts: false,
+            availability: None,
+            has_options: false,
             id: id.id.clone(),
             node_address: node_address.to_owned(),
         }
@@ -92,9 +99,9 @@ impl Edit {
             host: endpoint.address.to_string(),
             port: endpoint.port.get().into(),
         };
-        let checks = spec.checks().iter().map(|check| {
+        let checks = spec.checks().iter().enumerate().map(|(index, check)| {
             let probed = endpoints.get(usize::from(check.endpoint.get()));
-            (check.clone(), probed.filter(|_| check.probe.is_active()).map(target))
+            (check.clone(), spec.checks().options(index).clone(), probed.filter(|_| check.probe.is_active()).map(target))
         });
         let results = instance.instance.checks().filter_map(|(check, state)| {
             let has_expired = instance.liveness() == Liveness::Lapsed && attributes.has_ttl(check.name.as_str());
@@ -138,6 +145,7 @@ impl Edit {
         self.attributes = Attributes {
             is_external: service.is_external,
             uses_node_address: service.address.is_empty(),
+            address: spelling(&service.address),
             has_no_port: service.port == 0,
             tags: Some(service.tags.clone()).filter(|original| *original != self.tags),
             tagged_addresses: service.tagged_addresses.clone(),
@@ -159,14 +167,16 @@ impl Edit {
             .map(|(tag, address)| (tag, TaggedAddress { address, port: 0 }))
             .collect();
         self.attributes.node_id.clone_from(&node.id);
+        self.attributes.address = spelling(&node.address);
         self.attributes.is_external = true;
     }
 
     /// Adds a check, or replaces the one with the same id. A TTL check keeps its status.
     pub(super) fn put_check(&mut self, definition: &CheckDefinition) {
         let name = checks::name(&self.id, &definition.id);
-        let position = self.checks.iter().position(|(check, _)| check.name.as_str() == name);
+        let position = self.checks.iter().position(|(check, ..)| check.name.as_str() == name);
         let known = self.results.remove(&name);
+        let has_shared_id = self.attributes.checks.get(&name).is_some_and(|check| check.has_shared_id);
         self.remove_check(&definition.id);
         let given = definition.status.map(|status| (status, definition.output.clone()));
         let (target, ttl_ms, result) = match &definition.kind {
@@ -185,17 +195,15 @@ impl Edit {
             name: Some(definition.name.clone()).filter(|name| !name.is_empty()),
             notes: definition.notes.clone(),
             ttl_ms,
+            has_shared_id,
             // Checks of a node remove nothing.
             deregister_after_ms: definition.deregister_after_ms.filter(|_| !self.id.is_empty()),
         };
         self.attributes.checks.insert(name.clone(), attributes);
         self.results.extend(result.map(|result| (name.clone(), result)));
-        let check = (
-            definition.check(name.parse().expect("the names of checks are valid")),
-            target,
-        );
+        let (check, options) = definition.check(name.parse().expect("the names of checks are valid"), self.has_options);
         // The order stays, so that a repeated registration is no change.
-        self.checks.insert(position.unwrap_or(self.checks.len()), check);
+        self.checks.insert(position.unwrap_or(self.checks.len()), (check, options, target));
     }
 
     pub(super) fn remove_check(&mut self, id: &str) {
@@ -210,7 +218,7 @@ impl Edit {
     }
 
     fn retain_names(&mut self, is_kept: impl Fn(&str) -> bool) {
-        self.checks.retain(|(check, _)| is_kept(check.name.as_str()));
+        self.checks.retain(|(check, ..)| is_kept(check.name.as_str()));
         self.attributes.checks.retain(|name, _| is_kept(name));
         self.results.retain(|name, _| is_kept(name));
     }
@@ -223,6 +231,25 @@ impl Edit {
             && !self.attributes.is_in_maintenance()
     }
 
+    /// Whether release 1 would have refused it.
+    pub(super) fn needs_options(&self) -> bool {
+        let has_request = |options: &CheckOptions| options.method.is_some() || options.body.is_some();
+        self.attributes.long_id.is_some() || self.checks.iter().any(|(_, options, _)| has_request(options))
+    }
+
+    /// The options of a check, with the times that the state machine enforces. A single TTL is that of the lease.
+    fn with_deadlines(&self, check: &Check, options: &CheckOptions) -> CheckOptions {
+        let Some(attributes) = self.attributes.checks.get(check.name.as_str()).filter(|_| self.has_options) else {
+            return CheckOptions::default();
+        };
+        let has_several = self.attributes.checks.values().filter(|check| check.ttl_ms.is_some()).count() > 1;
+        let mut options = options.clone();
+        options.ttl = attributes.ttl_ms.filter(|_| has_several).and_then(|ms| LeaseTtl::from_ms(ms).ok());
+        let remove_after_ms = attributes.deregister_after_ms.map(|ms| ms.min(limits::REMOVE_AFTER_MS_MAX));
+        options.remove_after = remove_after_ms.and_then(|ms| RemoveAfter::from_ms(ms).ok());
+        options
+    }
+
     /// The instance to register. Fails if it is invalid.
     pub(super) fn to_spec(&self, incarnation: Incarnation) -> Result<InstanceSpec, InvalidValue> {
         let mut targets = vec![self.endpoint.clone()];
@@ -230,13 +257,10 @@ impl Edit {
             targets[0].host.clone_from(&self.node_address);
         }
         let mut checks = Vec::new();
-        for (check, target) in &self.checks {
+        for (check, options, target) in &self.checks {
             let index = target.as_ref().map_or(0, |target| find_or_add(&mut targets, target));
             let endpoint = index.try_into()?;
-            checks.push(Check {
-                endpoint,
-                ..check.clone()
-            });
+            checks.push((Check { endpoint, ..check.clone() }, self.with_deadlines(check, options)));
         }
         let protocols = iter::once(self.protocol.clone()).chain(iter::repeat(optional(CHECK_PROTOCOL)?));
         let endpoints: Result<Vec<Endpoint>, _> = targets.iter().zip(protocols).map(endpoint).collect();
@@ -258,9 +282,14 @@ impl Edit {
                 owner: optional(&self.owner)?,
                 incarnation: Some(incarnation),
             },
-            checks: checks.try_into()?,
+            checks: Checks::with_options(checks)?,
         })
     }
+}
+
+/// An address as the client has written it, if an endpoint would show it differently.
+fn spelling(address: &str) -> Option<String> {
+    Address::from_input(address).is_ok_and(|parsed| parsed.to_string() != address).then(|| address.to_owned())
 }
 
 fn text(value: Option<&impl ToString>) -> String {

@@ -1,17 +1,24 @@
 //! `/v1/catalog/register` and `deregister`: nodes, services and checks without an agent.
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
 use axum::response::IntoResponse;
 use http::header::CONTENT_TYPE;
-use quorate_consul_mapping::attributes::{self, Attributes, ServiceId};
-use quorate_model::InstanceKey;
+use quorate_consul_mapping::{
+    attributes::{self, Attributes, ServiceId},
+    names,
+};
+use quorate_model::{Address, InstanceKey, ResolvedInstance};
 
-use super::{checks, edit::Edit, services, store::Locked};
+use super::{
+    checks,
+    edit::Edit,
+    plan::{Plan, execute},
+    services,
+};
 use crate::{
     call::Call,
     lookup,
-    mapping::view::View,
     read::catalog::may_read_node,
     refusal::Refusal,
     request::external::{Deregistration, Registration},
@@ -20,92 +27,101 @@ use crate::{
 /// Registers a node, and optionally a service and checks there.
 pub(crate) async fn register(call: Arc<Call>) -> Result<impl IntoResponse, Refusal> {
     let registration = Registration::parse(call.fields().await?)?;
-    let Registration {
-        node,
-        service,
-        service_checks,
-        ..
-    } = &registration;
-    let view = call.view_for_write().await?;
-    // The request takes several writes, so its later parts are validated first.
-    let mut checked = Vec::new();
-    for check in service_checks {
-        checked.push((
-            checked_service(&call, &view, &node.name, &check.service_id).await?,
-            check,
-        ));
-    }
-    if let Some(service) = service {
-        let id = ServiceId::new(&node.name, &service.id);
-        call.authorize(&id.key(&service.name)?).await?;
-        let mut edit = Edit::new(&id, "localhost");
-        edit.define(service);
-        edit.to_spec(call.new_incarnation())?;
-    }
-    put_node(&call, &view, &registration).await?;
-    if let Some(service) = service {
-        services::put(&call, &view, &node.name, service, |edit| edit.define(service)).await?;
-    }
-    for (key, check) in checked {
-        checks::add(&call, &key, check).await?;
-    }
+    execute(&call, |plan| plan_registration(plan, &registration)).await?;
     Ok(confirmed())
 }
 
-/// The service to which a check is added.
-async fn checked_service(call: &Call, view: &View, node: &str, id: &str) -> Result<InstanceKey, Refusal> {
-    let mut found = lookup::to_change(call, view, &lookup::keys_on(call, node, Some(id)))
-        .await?
-        .into_iter();
-    let instance = found
-        .find(|instance| Attributes::of(instance).is_some())
-        .ok_or_else(|| {
-            Refusal::internal(format!(
-                "failed inserting check: Missing service registration on node {node:?}"
-            ))
-        })?;
-    Ok(instance.key().clone())
+async fn plan_registration<'a>(mut plan: Plan<'a>, registration: &Registration) -> Result<Plan<'a>, Refusal> {
+    let Registration { node, service, service_checks, .. } = registration;
+    let mut others: BTreeMap<InstanceKey, Edit> = BTreeMap::new();
+    for check in service_checks {
+        let instance = checked_service(&plan, &node.name, &check.service_id).await?;
+        let edit = plan.edit(&instance).await?;
+        others.entry(instance.key().clone()).or_insert(edit).put_check(check);
+    }
+    if let Some(service) = service {
+        plan.call.authorize(&ServiceId::new(&node.name, &service.id).key(&service.name)?).await?;
+    }
+    let record = edit_record(&mut plan, registration).await?;
+    let before = plan.view.node(&node.name).address;
+    let address = record.as_ref().map_or(&before, |record| &record.node_address).clone();
+    if address != before {
+        let is_replaced = |instance: &ResolvedInstance| {
+            others.contains_key(instance.key()) || service.as_ref().is_some_and(|new| new.id == ServiceId::of(instance).id)
+        };
+        move_services(&mut plan, &node.name, &address, is_replaced).await?;
+    }
+    // After the services, so that a further entry still finds that the node has moved.
+    if let Some(record) = &record {
+        plan.store(&attributes::node_key(&node.name)?, record)?;
+    }
+    if let Some(service) = service {
+        let define = |edit: &mut Edit| {
+            edit.node_address.clone_from(&address);
+            edit.define(service);
+        };
+        services::put(&mut plan, &node.name, service, define).await?;
+    }
+    for (key, edit) in &mut others {
+        edit.node_address.clone_from(&address);
+        plan.store(key, edit)?;
+    }
+    Ok(plan)
 }
 
-/// Stores the record of the node, and its new address in the services that use it.
-async fn put_node(call: &Call, view: &View, registration: &Registration) -> Result<(), Refusal> {
-    let Registration {
-        node,
-        node_checks,
-        skips_node_update,
-        ..
-    } = registration;
+/// The service to which a check is added.
+async fn checked_service(plan: &Plan<'_>, node: &str, id: &str) -> Result<ResolvedInstance, Refusal> {
+    let found = lookup::to_change(plan.call, &plan.view, &lookup::keys_on(plan.call, node, Some(id))).await?;
+    let found = found.into_iter().find(|instance| Attributes::of(instance).is_some());
+    found.ok_or_else(|| {
+        Refusal::internal(format!("failed inserting check: Missing service registration on node {node:?}"))
+    })
+}
+
+/// The new record of the node, unless it stays as it is.
+async fn edit_record(plan: &mut Plan<'_>, registration: &Registration) -> Result<Option<Edit>, Refusal> {
+    let Registration { node, node_checks, skips_node_update, .. } = registration;
+    let call = plan.call;
     // A service shows its node to its readers. This comes first, so that the response does not reveal whether it exists.
-    if node.name != call.agent && !may_read_node(call, view, &node.name) {
+    if node.name != call.agent && !may_read_node(call, &plan.view, &node.name) {
         call.authorize(&attributes::node_key(&node.name)?).await?;
     }
     let has_services = || call.shared.index.entries().has_services(&node.name);
-    let keeps_node = *skips_node_update && (view.record(&node.name).is_some() || has_services());
+    let keeps_node = *skips_node_update && (plan.view.record(&node.name).is_some() || has_services());
     if keeps_node && node_checks.is_empty() {
-        return Ok(());
+        return Ok(None);
     }
     if !keeps_node && node.address.is_empty() {
         return Err(Refusal::internal("Must provide address if SkipNodeUpdate is not set"));
     }
-    let mut record = Locked::new(call, &attributes::node_key(&node.name)?).await?;
-    let mut edit = record.edit_or_create(&ServiceId::new(&node.name, ""));
+    let key = attributes::node_key(&node.name)?;
+    let mut edit = plan.edit_or_create(&key, &ServiceId::new(&node.name, "")).await?;
     if !keeps_node {
         edit.define_node(node);
     }
     for check in node_checks {
         edit.put_check(check);
     }
-    record.store(edit).await?;
-    let has_moved = record.view.node(&node.name).address != view.node(&node.name).address;
-    drop(record);
-    if has_moved {
-        let on_node: Vec<_> = view.changeable(&lookup::keys_on(call, &node.name, None)).collect();
-        for instance in on_node {
-            if Attributes::of(&instance).is_some_and(|attributes| attributes.uses_node_address) {
-                let mut locked = Locked::new(call, instance.key()).await?;
-                let edit = locked.edit()?;
-                locked.store(edit).await?;
-            }
+    Ok(Some(edit))
+}
+
+/// Stores the new address of a node in the services that use it.
+async fn move_services(
+    plan: &mut Plan<'_>,
+    node: &str,
+    address: &str,
+    is_replaced: impl Fn(&ResolvedInstance) -> bool,
+) -> Result<(), Refusal> {
+    let parsed = Address::from_input(address)?;
+    plan.require_none_added(|set| set.node = Some(names::encode(node, false)));
+    let on_node: Vec<_> = plan.view.changeable(&lookup::keys_on(plan.call, node, None)).collect();
+    for instance in on_node {
+        let follows = || Attributes::of(&instance).is_some_and(|attributes| attributes.uses_node_address);
+        let has_moved = instance.spec().endpoints().as_slice()[0].address == parsed;
+        if !has_moved && follows() && !is_replaced(&instance) && plan.has_room(false) {
+            let mut edit = plan.edit(&instance).await?;
+            address.clone_into(&mut edit.node_address);
+            plan.store(instance.key(), &edit)?;
         }
     }
     Ok(())
@@ -113,31 +129,36 @@ async fn put_node(call: &Call, view: &View, registration: &Registration) -> Resu
 
 /// Removes a service, a check or a whole node.
 pub(crate) async fn deregister(call: Arc<Call>) -> Result<impl IntoResponse, Refusal> {
-    let Deregistration {
-        node,
-        service_id,
-        check_id,
-    } = Deregistration::parse(call.fields().await?)?;
-    let view = call.view_for_write().await?;
-    if let (None, Some(id)) = (&service_id, &check_id) {
-        let found = lookup::to_change(&call, &view, &lookup::check_on(&call, &view, &node, id)).await?;
-        checks::remove(&call, &found, id).await?;
-        return Ok(confirmed());
+    let deregistration = Deregistration::parse(call.fields().await?)?;
+    execute(&call, |plan| plan_deregistration(plan, &deregistration)).await?;
+    Ok(confirmed())
+}
+
+async fn plan_deregistration<'a>(mut plan: Plan<'a>, deregistration: &Deregistration) -> Result<Plan<'a>, Refusal> {
+    let (call, Deregistration { node, service_id, check_id }) = (plan.call, deregistration);
+    if let (None, Some(id)) = (service_id, check_id) {
+        let found = lookup::to_change(call, &plan.view, &lookup::check_on(call, &plan.view, node, id)).await?;
+        checks::remove(&mut plan, &found, id).await?;
+        return Ok(plan);
     }
-    let mut keys = lookup::keys_on(&call, &node, service_id.as_deref());
-    if let Some(record) = view.record(&node).filter(|_| service_id.is_none()) {
-        // Before the services are removed.
-        call.authorize(record.key()).await?;
-        keys.push(record.key().clone());
+    let mut keys = lookup::keys_on(call, node, service_id.as_deref());
+    lookup::ensure_in_view(&plan.view, &keys)?;
+    if service_id.is_none() {
+        plan.require_none_added(|set| set.node = Some(names::encode(node, false)));
+        if let Some(record) = attributes::node_key(node).ok().and_then(|key| plan.read(&key)) {
+            // Before the services are removed.
+            call.authorize(record.key()).await?;
+            keys.push(record.key().clone());
+        }
     }
-    let mut removed = lookup::to_change(&call, &view, &keys).await?;
+    let mut removed = lookup::to_change(call, &plan.view, &keys).await?;
     if service_id.is_some() {
         removed = lookup::single(removed)?.into_iter().collect();
     }
     for instance in &removed {
-        Locked::new(&call, instance.key()).await?.deregister().await?;
+        plan.remove(instance);
     }
-    Ok(confirmed())
+    Ok(plan)
 }
 
 fn confirmed() -> impl IntoResponse {

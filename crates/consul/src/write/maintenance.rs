@@ -2,92 +2,101 @@
 
 use std::sync::Arc;
 
-use quorate_consul_mapping::attributes::{self, Attributes, ServiceId};
-use quorate_model::Availability;
+use quorate_consul_mapping::{
+    attributes::{self, Attributes, ServiceId},
+    names,
+};
+use quorate_model::{Availability, ResolvedInstance};
 
-use super::store::Locked;
+use super::{
+    edit::Edit,
+    plan::{Plan, execute},
+};
 use crate::{call::Call, lookup, refusal::Refusal};
 
 /// Begins or ends the maintenance of a service.
 pub(crate) async fn service(call: Arc<Call>) -> Result<(), Refusal> {
-    let id = call.required("Missing service ID")?;
+    call.required("Missing service ID")?;
     let reason = call.parameters.maintenance()?;
-    let view = call.view_for_write().await?;
-    let unknown = || Refusal::not_found(format!("No service registered with ID {id:?}"));
-    let instance = lookup::service_to_change(&call, &view, id).await?.ok_or_else(unknown)?;
-    let mut locked = Locked::new(&call, instance.key()).await?;
-    let (attributes, _) = current(&locked).ok_or_else(unknown)?;
-    apply(
-        &mut locked,
-        &Attributes {
-            maintenance: reason,
-            ..attributes
-        },
-    )
-    .await
+    execute(&call, |plan| plan_service(plan, reason.clone())).await
+}
+
+async fn plan_service(mut plan: Plan<'_>, maintenance: Option<String>) -> Result<Plan<'_>, Refusal> {
+    let id = &plan.call.argument;
+    let found = lookup::service_to_change(plan.call, &plan.view, id).await?;
+    let instance = found.ok_or_else(|| Refusal::not_found(format!("No service registered with ID {id:?}")))?;
+    plan.call.authorize(instance.key()).await?;
+    apply(&mut plan, &instance, &Attributes { maintenance, ..current(&instance) })?;
+    Ok(plan)
 }
 
 /// Begins or ends the maintenance of the client's node.
 pub(crate) async fn node(call: Arc<Call>) -> Result<(), Refusal> {
     let reason = call.parameters.maintenance()?;
-    let begins = reason.is_some();
-    let view = call.view_for_write().await?;
-    let mut services: Vec<_> = view.changeable(&lookup::keys_on(&call, &call.agent, None)).collect();
-    services.retain(|instance| Attributes::of(instance).is_some());
-    let mut record = Locked::new(&call, &attributes::node_key(&call.agent)?).await?;
-    let mut edit = record.edit_or_create(&ServiceId::new(&call.agent, ""));
-    edit.attributes.maintenance = reason;
-    let attributes = edit.attributes.clone();
-    record.store(edit).await?;
-    if record.instance().is_some() {
-        apply(&mut record, &attributes).await?;
-    }
-    drop(record);
-    for instance in &services {
-        follow_node(&mut Locked::new(&call, instance.key()).await?, begins).await?;
-    }
-    Ok(())
+    execute(&call, |plan| plan_node(plan, reason.clone())).await
 }
 
-/// Applies the maintenance of a node to a service on it. One that an operator has drained or disabled stays so.
-pub(super) async fn follow_node(locked: &mut Locked<'_>, is_in_node_maintenance: bool) -> Result<(), Refusal> {
-    let Some((attributes, is_enabled)) = current(locked) else {
-        return Ok(());
-    };
-    let is_set_by_operator = !is_enabled && !attributes.is_in_maintenance();
-    if is_set_by_operator || attributes.is_in_node_maintenance == is_in_node_maintenance {
-        return Ok(());
+/// The record comes last, so that it shows the maintenance when all services do.
+async fn plan_node(mut plan: Plan<'_>, reason: Option<String>) -> Result<Plan<'_>, Refusal> {
+    let (node, is_in_node_maintenance) = (&plan.call.agent, reason.is_some());
+    let key = attributes::node_key(node)?;
+    let mut record = plan.edit_or_create(&key, &ServiceId::new(node, "")).await?;
+    plan.require_none_added(|set| set.node = Some(names::encode(node, false)));
+    let services: Vec<_> = plan.view.changeable(&lookup::keys_on(plan.call, node, None)).collect();
+    for instance in services.iter().filter(|instance| Attributes::of(instance).is_some()) {
+        let attributes = current(instance);
+        let has_changed = attributes.is_in_node_maintenance != is_in_node_maintenance;
+        if has_changed && !is_set_by_operator(instance) && plan.has_room(false) {
+            apply(&mut plan, instance, &Attributes { is_in_node_maintenance, ..attributes })?;
+        }
     }
-    apply(
-        locked,
-        &Attributes {
-            is_in_node_maintenance,
-            ..attributes
-        },
-    )
-    .await
+    record.attributes.maintenance = reason;
+    record.availability = Some(availability(&record.attributes));
+    plan.store(&key, &record)?;
+    Ok(plan)
 }
 
-/// The attributes of an instance, and whether it is enabled.
-fn current(locked: &Locked<'_>) -> Option<(Attributes, bool)> {
-    let instance = locked.instance()?;
-    let mut attributes = Attributes::of(&instance).unwrap_or_default();
-    let is_enabled = instance.instance.availability() == Availability::Enabled;
-    if is_enabled {
-        // `quorate enable` ends a maintenance without changing the attributes.
+/// Applies the maintenance of a node to a service that is registered there.
+pub(super) fn join_node(edit: &mut Edit, before: Option<&ResolvedInstance>) {
+    if before.is_some_and(is_set_by_operator) {
+        return;
+    }
+    edit.attributes.maintenance = before.and_then(|before| current(before).maintenance);
+    edit.attributes.is_in_node_maintenance = true;
+    edit.availability = Some(Availability::Disabled);
+}
+
+/// Whether an operator has drained or disabled an instance. The maintenance of its node leaves it so.
+fn is_set_by_operator(instance: &ResolvedInstance) -> bool {
+    instance.instance.availability() != Availability::Enabled && !current(instance).is_in_maintenance()
+}
+
+/// The attributes of an instance. `quorate enable` ends a maintenance without changing the stored ones.
+fn current(instance: &ResolvedInstance) -> Attributes {
+    let mut attributes = Attributes::of(instance).unwrap_or_default();
+    if instance.instance.availability() == Availability::Enabled {
         (attributes.maintenance, attributes.is_in_node_maintenance) = (None, false);
     }
-    Some((attributes, is_enabled))
+    attributes
+}
+
+fn availability(attributes: &Attributes) -> Availability {
+    if attributes.is_in_maintenance() { Availability::Disabled } else { Availability::Enabled }
 }
 
 /// Stores the attributes and the availability that follows from them. In this order, a disabled instance always has
-/// its reason, so that a repeated request completes an interrupted one.
-async fn apply(locked: &mut Locked<'_>, attributes: &Attributes) -> Result<(), Refusal> {
-    if attributes.is_in_maintenance() {
-        locked.set_attributes(attributes).await?;
-        locked.set_availability(Availability::Disabled).await
-    } else {
-        locked.set_availability(Availability::Enabled).await?;
-        locked.set_attributes(attributes).await
+/// its reason, also if the writes are sent one by one.
+fn apply(plan: &mut Plan<'_>, instance: &ResolvedInstance, attributes: &Attributes) -> Result<(), Refusal> {
+    let wanted = availability(attributes);
+    plan.read(instance.key());
+    if wanted == Availability::Disabled {
+        plan.set_attributes(instance, attributes)?;
     }
+    if wanted != instance.instance.availability() {
+        plan.set_availability(instance.key(), wanted);
+    }
+    if wanted == Availability::Enabled {
+        plan.set_attributes(instance, attributes)?;
+    }
+    Ok(())
 }

@@ -3,64 +3,119 @@
 use std::sync::Arc;
 
 use quorate_consul_mapping::attributes::{Attributes, ServiceId};
+use quorate_model::{Address, InstanceKey, Port};
 
-use super::{edit::Edit, maintenance, store::Locked};
-use crate::{call::Call, lookup, mapping::view::View, refusal::Refusal, request::service::ServiceDefinition};
+use super::{
+    edit::Edit,
+    maintenance,
+    plan::{Plan, execute},
+};
+use crate::{call::Call, lookup, refusal::Refusal, request::service::ServiceDefinition};
+
+/// The further addresses that a service remembers of its program: enough for a NAT gateway or a host with several.
+const SOURCES_MAX: usize = 8;
 
 pub(crate) async fn register(call: Arc<Call>) -> Result<(), Refusal> {
     let service = ServiceDefinition::parse(call.fields().await?)?;
     let replaces_checks = call.parameters.boolean("replace-existing-checks")?;
-    let view = call.view_for_write().await?;
+    execute(&call, |plan| plan_registration(plan, &service, replaces_checks)).await
+}
+
+async fn plan_registration<'a>(
+    mut plan: Plan<'a>,
+    service: &ServiceDefinition,
+    replaces_checks: bool,
+) -> Result<Plan<'a>, Refusal> {
+    let agent = &plan.call.agent;
+    let node = node_of_same(&mut plan, service)?.unwrap_or_else(|| agent.clone());
     let define = |edit: &mut Edit| {
-        edit.define(&service);
+        edit.define(service);
         if replaces_checks {
             edit.retain_checks(&service.checks);
         }
     };
-    put(&call, &view, &call.agent, &service, define).await
+    put(&mut plan, &node, service, define).await?;
+    Ok(plan)
+}
+
+/// The other node on which the same program is registered: with this name, id, port and address. The client then
+/// connects from several addresses.
+fn node_of_same(plan: &mut Plan<'_>, service: &ServiceDefinition) -> Result<Option<String>, Refusal> {
+    let key = ServiceId::new(&plan.call.agent, &service.id).key(&service.name)?;
+    let is_registered = plan.view.0.instance(&key).is_some();
+    let Some((address, port)) = service.identifying_endpoint().filter(|_| !is_registered) else {
+        return Ok(None);
+    };
+    let found = lookup::at_endpoint(plan.call, &plan.view, &key, &service.id, (&address, port));
+    if let Some(found) = &found {
+        plan.read(&key);
+        return Ok(Some(ServiceId::of(found).node));
+    }
+    require_none_at(plan, &key, (address, port));
+    Ok(None)
+}
+
+fn require_none_at(plan: &mut Plan<'_>, key: &InstanceKey, endpoint: (Address, Port)) {
+    plan.require_none_added(|set| {
+        set.service = Some(key.service.clone());
+        set.id = key.id.as_str().split_once(':').map(|(_, id)| id.to_owned());
+        set.endpoint = Some(endpoint);
+    });
 }
 
 /// Registers a service on a node. `define` changes its previous registration, or an empty one.
 pub(super) async fn put(
-    call: &Call,
-    view: &View,
+    plan: &mut Plan<'_>,
     node: &str,
     service: &ServiceDefinition,
     define: impl FnOnce(&mut Edit),
 ) -> Result<(), Refusal> {
     let id = ServiceId::new(node, &service.id);
     let key = id.key(&service.name)?;
-    // The id may have belonged to a service with another name. One of others is no conflict.
-    let mut replaced: Vec<_> = view
-        .changeable(&lookup::keys_on(call, node, Some(&service.id)))
-        .collect();
-    replaced.retain(|instance| *instance.key() != key && Attributes::of(instance).is_some());
-    let mut locked = Locked::new(call, &key).await?;
-    let mut edit = locked.edit_or_create(&id);
+    let mut edit = plan.edit_or_create(&key, &id).await?;
+    let before = plan.view.0.instance(&key);
     // A restarted program gets the full time of `DeregisterCriticalServiceAfter`.
-    edit.restarts = locked
-        .instance()
-        .is_some_and(|before| edit.attributes.removal_times(&before).next().is_some());
+    edit.restarts = before.as_ref().is_some_and(|before| edit.attributes.removal_times(before).next().is_some());
     define(&mut edit);
-    locked.store(edit).await?;
-    if locked.view.node(node).is_in_maintenance() {
-        maintenance::follow_node(&mut locked, true).await?;
+    // The id may have belonged to a service with another name. One of others is no conflict.
+    let mut replaced: Vec<_> = plan.view.changeable(&lookup::keys_on(plan.call, node, Some(&service.id))).collect();
+    replaced.retain(|instance| *instance.key() != key && Attributes::of(instance).is_some());
+    plan.require_none_added(|set| {
+        let parts = key.id.as_str().split_once(':');
+        (set.node, set.id) = parts.map(|(node, id)| (node.to_owned(), id.to_owned())).unzip();
+    });
+    edit.attributes.has_shared_id |= replaced.iter().filter_map(Attributes::of).any(|old| old.has_shared_id);
+    plan.mark_shared_ids(&key, &id, &mut edit.attributes);
+    let (agent, sources) = (&plan.call.agent, &mut edit.attributes.sources);
+    if !service.is_external && agent != node && !sources.contains(agent) {
+        sources.insert(0, agent.clone());
+        sources.truncate(SOURCES_MAX);
     }
-    drop(locked);
+    if plan.view.node(node).is_in_maintenance() {
+        maintenance::join_node(&mut edit, before.as_ref());
+    }
+    plan.store(&key, &edit)?;
     for instance in &replaced {
-        Locked::new(call, instance.key()).await?.deregister().await?;
+        plan.remove(instance);
     }
     Ok(())
 }
 
 pub(crate) async fn deregister(call: Arc<Call>) -> Result<(), Refusal> {
-    let id = &call.argument;
-    if id.is_empty() {
+    if call.argument.is_empty() {
         return Err(Refusal::internal("ServiceID missing"));
     }
-    let view = call.view_for_write().await?;
-    let instance = lookup::service_to_change(&call, &view, id)
-        .await?
-        .ok_or_else(|| Refusal::unknown_id("service", id))?;
-    Locked::new(&call, instance.key()).await?.deregister().await
+    execute(&call, plan_deregistration).await
+}
+
+async fn plan_deregistration(mut plan: Plan<'_>) -> Result<Plan<'_>, Refusal> {
+    let id = &plan.call.argument;
+    let found = lookup::service_to_change(plan.call, &plan.view, id).await?;
+    let instance = found.ok_or_else(|| Refusal::unknown_id("service", id))?;
+    // Services that release 1 has registered have no marks yet.
+    if let Some(mut attributes) = Attributes::of(&instance) {
+        plan.mark_shared_ids(instance.key(), &ServiceId::of(&instance), &mut attributes);
+    }
+    plan.remove(&instance);
+    Ok(plan)
 }

@@ -1,148 +1,116 @@
-//! Changes one registration by calls of the registry.
+//! The operations that store or remove one registration, with its leases and the results of its checks.
 
-use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
-
-use quorate_consul_mapping::attributes::{Attributes, KEY, ServiceId};
+use quorate_consul_mapping::attributes::{self, Attributes, ServiceId};
 use quorate_gateway::{Error, Reason};
 use quorate_model::{
-    Availability, CheckOutput, Health, Incarnation, InstanceKey, InstancePatch, Lease, LeaseId, Lifetime, Metadata,
-    ResolvedInstance, Takeover, Verdict,
+    Availability, CheckName, CheckOutput, FeatureLevel, Incarnation, InstanceKey, Lease, LeaseId, LeaseTtl, Lifetime,
+    Owner, RemoveAfter, ResolvedInstance, Takeover, Verdict,
 };
-use quorate_registry::WithHeader;
-use tokio::{
-    sync::{Mutex, MutexGuard},
-    time::timeout,
-};
+use quorate_state::{AtomicBatch, LeaseGrant, Mutation, Operation};
 
-use super::{edit::Edit, leases};
+use super::{edit::Edit, plan::Plan};
 use crate::{
-    call::Call,
-    mapping::{
-        ttl::{LeaseTimes, Timer},
-        view::View,
-    },
+    mapping::ttl::{LeaseTimes, TIMER_OWNER, Timer},
     refusal::Refusal,
 };
 
-/// Registrations share this number of locks: many more than a caller usually has writes in progress.
-const LOCKS: u64 = 4_096;
-
-/// Orders the writes to a registration on this member. Each of them reads the registration and replaces it as a whole.
-#[derive(Debug)]
-pub(crate) struct Locks(Vec<Mutex<()>>);
-
-/// A registration that the client may change. A request holds one at a time, so that there is no deadlock.
-pub(super) struct Locked<'a> {
-    call: &'a Call,
-    key: InstanceKey,
-    /// Contains the writes of all earlier holders of the lock.
-    pub(super) view: View,
-    _guard: MutexGuard<'a, ()>,
-}
-
-// === impl Locks ===
-
-impl Locks {
-    pub(crate) fn new() -> Self {
-        Self((0..LOCKS).map(|_| Mutex::new(())).collect())
-    }
-
-    fn get(&self, key: &InstanceKey) -> &Mutex<()> {
-        let hash = BuildHasherDefault::<DefaultHasher>::new().hash_one(key);
-        &self.0[usize::try_from(hash % LOCKS).expect("there are few locks")]
-    }
-}
-
-// === impl Locked ===
-
-impl<'a> Locked<'a> {
-    /// Locks a registration, which may not exist. The request must have begun with [`Call::view_for_write`].
-    pub(super) async fn new(call: &'a Call, key: &InstanceKey) -> Result<Self, Refusal> {
-        call.authorize(key).await?;
-        let guard = timeout(call.admitted.next_step(), call.shared.locks.get(key).lock()).await;
-        let guard =
-            guard.map_err(|_| Error::new(Reason::Overloaded, "too many requests change this service: try again"))?;
-        Ok(Self {
-            call,
-            key: key.clone(),
-            view: call.view()?,
-            _guard: guard,
-        })
-    }
-
-    pub(super) fn instance(&self) -> Option<ResolvedInstance> {
-        self.view.0.instance(&self.key)
-    }
-
-    /// A copy of the registration, or a new one.
-    pub(super) fn edit_or_create(&self, id: &ServiceId) -> Edit {
+impl Plan<'_> {
+    /// A copy of a registration that the client may change, or a new one.
+    pub(super) async fn edit_or_create(&mut self, key: &InstanceKey, id: &ServiceId) -> Result<Edit, Refusal> {
+        self.call.authorize(key).await?;
+        // The record has the address and the maintenance of the node.
+        if let Ok(record) = attributes::node_key(&id.node) {
+            self.read(&record);
+        }
         let node_address = self.view.node(&id.node).address;
-        match self.instance() {
+        let mut edit = match self.read(key) {
             Some(instance) => Edit::of(&instance, id, &node_address),
             None => Edit::new(id, &node_address),
-        }
-    }
-
-    /// A copy of the registration, which this API must have created.
-    pub(super) fn edit(&self) -> Result<Edit, Refusal> {
-        let instance = self
-            .instance()
-            .ok_or_else(|| Refusal::not_found("The service was removed: register it again"))?;
-        if Attributes::of(&instance).is_none() {
-            return Err(Error::new(
-                Reason::AlreadyExists,
-                "The service was registered over another API: change it there",
-            )
-            .into());
-        }
-        Ok(self.edit_or_create(&ServiceId::of(&instance)))
-    }
-
-    /// Replaces the registration. An invalid one changes nothing, and the same one only renews its leases.
-    pub(super) async fn store(&mut self, edit: Edit) -> Result<(), Refusal> {
-        if edit.is_empty_record() {
-            return self.deregister().await;
-        }
-        let (call, before) = (self.call, self.instance());
-        let mut unused = before
-            .as_ref()
-            .map(|before| leases::granted_for(&self.view, before))
-            .unwrap_or_default();
-        let times = LeaseTimes::needed_by(&edit.attributes);
-        let continued = before.filter(|before| before.instance.lapse().is_none() && !edit.restarts);
-        let reused = continued.as_ref().and_then(|before| self.reusable(before, times));
-        let (incarnation, lease) = reused.unwrap_or_else(|| (call.new_incarnation(), None));
-        let spec = edit.to_spec(incarnation)?;
-        for timer in Timer::needed_by(&self.key, &edit.attributes) {
-            let id = leases::restart(call, &self.view, &timer).await?;
-            unused.retain(|other| *other != id);
-        }
-        let lease = match (lease, times) {
-            (Some(lease), _) => Some(leases::renew(call, lease).await?),
-            (None, Some(times)) => Some(leases::grant(call, spec.holder().owner.clone(), incarnation, times).await?),
-            (None, None) => None,
         };
-        if continued.is_none_or(|before| *before.spec() != spec || before.instance.lease() != lease) {
-            let (key, lifetime) = (self.key.clone(), lease.map_or(Lifetime::Persistent, Lifetime::Lease));
-            let time = call.admitted.next_step();
-            let registered = call
-                .registry()
-                .register(key, spec, Takeover::Forbidden, lifetime, None, time);
-            let registered = registered.await.map_err(Refusal::from);
-            // After other errors, the registration may still take effect.
-            if registered
-                .as_ref()
-                .is_err_and(|refusal| refusal.code().is_client_error())
-            {
-                leases::release(call, lease.into_iter().collect()).await;
-            }
-            self.refresh(registered?).await?;
+        edit.has_options = self.is_atomic();
+        Ok(edit)
+    }
+
+    /// A copy of a registration, which this API must have created.
+    pub(super) async fn edit(&mut self, instance: &ResolvedInstance) -> Result<Edit, Refusal> {
+        if Attributes::of(instance).is_none() {
+            let text = "The service was registered over another API: change it there";
+            return Err(Error::new(Reason::AlreadyExists, text).into());
+        }
+        self.edit_or_create(instance.key(), &ServiceId::of(instance)).await
+    }
+
+    /// Replaces a registration. The same one only renews its leases.
+    pub(super) fn store(&mut self, key: &InstanceKey, edit: &Edit) -> Result<(), Refusal> {
+        let before = self.view.0.instance(key);
+        if edit.is_empty_record() {
+            if let Some(before) = before {
+ self.remove(&before);
+ }
+            return Ok(());
+        }
+        if !self.is_atomic() && edit.needs_options() {
+            let (required, level) = (FeatureLevel::ATOMIC, self.view.0.feature_level());
+            return Err(quorate_registry::Error::UpgradePending { required, level }.into());
+        }
+        let times = LeaseTimes::needed_by(&edit.attributes);
+        let live = before.as_ref().filter(|before| before.instance.lapse().is_none() && !edit.restarts);
+        let reused = live.and_then(|before| self.reusable(before, times));
+        let continued = live.filter(|_| reused.is_some());
+        let (incarnation, lease) = reused.unwrap_or_else(|| (self.call.new_incarnation(), None));
+        let spec = edit.to_spec(incarnation)?;
+        if !self.has_room(times.is_some() && lease.is_none()) {
+            return Ok(());
+        }
+        let mut unused = before.as_ref().map(|before| self.leases_of(before)).unwrap_or_default();
+        for timer in Timer::needed_by(key, &edit.attributes, spec.checks()) {
+            let running = self.restart_timer(&timer)?;
+            unused.retain(|other| Some(*other) != running);
+        }
+        unused.retain(|other| Some(*other) != lease);
+        let lifetime = self.lifetime(lease, times, (spec.holder().owner.clone(), incarnation))?;
+        for check in spec.checks() {
+ if let Some(timer) = self.view.0.check_timer(key, &check.name) { self.renew(timer); }
+        }
+        let had_lifetime = |before: &ResolvedInstance| before.lease().map_or(Lifetime::Persistent, Lifetime::Lease);
+        if continued.is_none_or(|before| *before.spec() != spec || had_lifetime(before) != lifetime) {
+            self.mutate(Mutation::Register {
+                key: key.clone(),
+                spec,
+                takeover: Takeover::Forbidden,
+                lifetime,
+                registered_at_ms: self.call.registry().clock().wall_ms(),
+            });
         }
         for (check, (verdict, output)) in &edit.results {
-            self.set_result(check, *verdict, output).await?;
+            if continued.is_none_or(|before| !has_result(before, check, *verdict)) {
+                self.report(key, check.parse()?, *verdict, output);
+            }
         }
-        leases::release(call, unused).await;
+        let current = before.map_or(Availability::Enabled, |before| before.instance.availability());
+ if let Some(wanted) = edit.availability.filter(|wanted| *wanted != current) { self.set_availability(key, wanted); }
+ for lease in unused { self.add(Operation::Release(lease)); }
         Ok(())
+    }
+
+    /// Renews the lease that a registration keeps, or grants the one that it needs.
+    fn lifetime(
+        &mut self,
+        kept: Option<LeaseId>,
+        needed: Option<LeaseTimes>,
+        (owner, incarnation): (Option<Owner>, Incarnation),
+    ) -> Result<Lifetime, Refusal> {
+        Ok(match (kept, needed) {
+            (Some(lease), _) => {
+                self.renew(lease);
+                Lifetime::Lease(lease)
+            }
+            (None, Some(times)) => {
+                self.grant(owner, incarnation, times)?;
+                Lifetime::Lease(AtomicBatch::GRANTED)
+            }
+            (None, None) => Lifetime::Persistent,
+        })
     }
 
     /// The incarnation of an instance with its lease, if both can stay. The results of its checks then stay as well.
@@ -157,70 +125,82 @@ impl<'a> Locked<'a> {
         }
     }
 
-    /// Removes the instance with its leases.
-    pub(super) async fn deregister(&mut self) -> Result<(), Refusal> {
-        let Some(instance) = self.instance() else {
-            return Ok(());
-        };
-        let (registry, time) = (self.call.registry(), self.call.admitted.next_step());
-        self.refresh(registry.deregister(self.key.clone(), None, None, time).await?)
-            .await?;
-        leases::release(self.call, leases::granted_for(&self.view, &instance)).await;
-        Ok(())
-    }
-
-    /// Stores the result of a check, unless it has this status already.
-    pub(super) async fn set_result(&mut self, name: &str, verdict: Verdict, output: &str) -> Result<(), Refusal> {
-        let health = Health::from(verdict);
-        let is_same = self.instance().is_some_and(|instance| {
-            instance
-                .instance
-                .checks()
-                .any(|(check, state)| check.name.as_str() == name && state.health == health)
-        });
-        if is_same {
-            return Ok(());
+    /// Removes an instance that the client may change, with its leases.
+    pub(super) fn remove(&mut self, instance: &ResolvedInstance) {
+        if !self.has_room(false) {
+            return;
         }
-        let (registry, time) = (self.call.registry(), self.call.admitted.next_step());
-        let result = (verdict, CheckOutput::from_lossy(output));
-        let reported = registry.report_check(self.key.clone(), None, name.parse()?, result, time);
-        self.refresh(reported.await?).await
+        self.read(instance.key());
+        self.mutate(Mutation::Deregister {
+            key: instance.key().clone(),
+            generation: None,
+        });
+        for lease in self.leases_of(instance) {
+            self.add(Operation::Release(lease));
+        }
     }
 
-    /// Replaces the attributes of an instance that has some, without an effect on its lease and its checks.
-    pub(super) async fn set_attributes(&mut self, attributes: &Attributes) -> Result<(), Refusal> {
-        let differs =
-            |instance: &ResolvedInstance| Attributes::of(instance).is_some_and(|before| before != *attributes);
-        let Some(instance) = self.instance().filter(differs) else {
-            return Ok(());
+    pub(super) fn report(&mut self, key: &InstanceKey, check: CheckName, verdict: Verdict, output: &str) {
+        self.mutate(Mutation::ReportCheck {
+            key: key.clone(),
+            generation: None,
+            check,
+            verdict,
+            output: CheckOutput::from_lossy(output),
+        });
+    }
+
+    pub(super) fn set_availability(&mut self, key: &InstanceKey, availability: Availability) {
+        self.mutate(Mutation::SetAvailability {
+            key: key.clone(),
+            availability,
+            drain: None,
+            generation: None,
+        });
+    }
+
+    /// Starts the TTL of a timer in the format of release 1 again. Returns its lease, unless a new one is granted.
+    pub(super) fn restart_timer(&mut self, timer: &Timer) -> Result<Option<LeaseId>, Refusal> {
+        let Some(lease) = timer.lease(&self.view.0).map(|record| record.lease().id) else {
+            self.grant(Some(TIMER_OWNER.clone()), timer.incarnation, timer.times)?;
+            return Ok(None);
         };
-        let entries = instance
-            .spec()
-            .metadata()
-            .iter()
-            .map(|(key, value)| (key.to_string(), value.to_string()));
-        let entries = entries.filter(|(key, _)| key != KEY);
-        let patch = InstancePatch {
-            metadata: Some(Metadata::parse(
-                entries.chain([(KEY.to_owned(), attributes.to_text())]),
-            )?),
-            ..InstancePatch::default()
-        };
-        let (registry, time) = (self.call.registry(), self.call.admitted.next_step());
-        self.refresh(registry.update(self.key.clone(), None, patch, None, time).await?)
-            .await
+        self.restart(lease);
+        Ok(Some(lease))
     }
 
-    pub(super) async fn set_availability(&mut self, availability: Availability) -> Result<(), Refusal> {
-        let (registry, time) = (self.call.registry(), self.call.admitted.next_step());
-        let set = registry.set_availability(self.key.clone(), availability, None, None, None, time);
-        self.refresh(set.await?).await
+    /// Renews a lease. One that has lapsed is revived together with the other changes.
+    pub(super) fn restart(&mut self, lease: LeaseId) {
+        if self.view.0.lease(lease).is_some_and(|record| record.lapsed().is_some()) {
+            self.add(Operation::Revive(lease));
+        }
+        self.renew(lease);
     }
 
-    /// Advances the view to a write.
-    async fn refresh<T>(&mut self, written: WithHeader<T>) -> Result<(), Refusal> {
-        self.call.admitted.wait_applied(written.header.revision).await;
-        self.view = self.call.view()?;
+    fn grant(&mut self, owner: Option<Owner>, incarnation: Incarnation, times: LeaseTimes) -> Result<(), Refusal> {
+        self.add(Operation::Grant(LeaseGrant {
+            owner,
+            incarnation,
+            ttl: LeaseTtl::from_ms(times.ttl_ms)?,
+            remove_after: RemoveAfter::from_ms(times.remove_after_ms)?,
+            granted_at_ms: self.call.registry().clock().wall_ms(),
+        }));
         Ok(())
     }
+
+    /// The leases that this API has granted for an instance.
+    fn leases_of(&self, instance: &ResolvedInstance) -> Vec<LeaseId> {
+        let Some(attributes) = Attributes::of(instance) else {
+            return Vec::new();
+        };
+        let timers = Timer::needed_by(instance.key(), &attributes, instance.spec().checks()).into_iter();
+        let timers = timers.filter_map(|timer| Some(timer.lease(&self.view.0)?.lease().id));
+        timers.chain(instance.lease()).collect()
+    }
+}
+
+/// Whether a client has reported this result for a check of the instance.
+pub(super) fn has_result(instance: &ResolvedInstance, name: &str, verdict: Verdict) -> bool {
+    let mut checks = instance.instance.checks();
+    checks.any(|(check, state)| check.name.as_str() == name && !check.probe.is_active() && state.health == verdict.into())
 }
