@@ -320,6 +320,24 @@ tests:
           - labels: '{alertname="QuorateWatchesReset", job="quorate-a"}'
             value: 1
 
+  - name: the token of one port expires within a week, and that of another is invalid
+    interval: 1m
+    input_series:
+      - series: quorate_token_file_expiry_seconds{job="quorate", instance="1", setting="dns_token_file"}
+        values: 604000-60x12
+      - series: quorate_token_file_invalid{job="quorate", instance="1", setting="dns_token_file"}
+        values: 0x12
+      - series: quorate_token_file_invalid{job="quorate", instance="1", setting="consul_token_file"}
+        values: 0x8 1x4
+    promql_expr_test:
+      - expr: count by (alertname, setting) (ALERTS{alertstate="firing"})
+        eval_time: 12m
+        exp_samples:
+          - labels: '{alertname="QuorateTokenFileExpires", setting="dns_token_file"}'
+            value: 1
+          - labels: '{alertname="QuorateTokenFileInvalid", setting="consul_token_file"}'
+            value: 1
+
   - name: a certificate expires within a week
     interval: 1m
     input_series:

@@ -195,6 +195,28 @@ groups:
           description: This costs processor time and bandwidth. {{ $value | printf "%.1f" }} subscriptions start over per second.
           runbook: docs/troubleshooting.md#watchers-receive-the-whole-state-again
 
+  - name: quorate-tokens
+    rules:
+      - alert: QuorateTokenFileExpires
+        expr: quorate_token_file_expiry_seconds < 7 * 86400
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: The token in {{ $labels.setting }} of {{ $labels.instance }} expires soon
+          description: It expires in {{ $value | humanizeDuration }}. Clients without a token are refused after that.
+          runbook: docs/troubleshooting.md#the-token-of-a-port-expires-or-is-invalid
+
+      - alert: QuorateTokenFileInvalid
+        expr: quorate_token_file_invalid == 1
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }} has no valid token in {{ $labels.setting }}"
+          description: While access is enforced, clients without a token are refused, now or after the next restart.
+          runbook: docs/troubleshooting.md#the-token-of-a-port-expires-or-is-invalid
+
   - name: quorate-certificates
     rules:
       - alert: QuorateCertificateExpires

@@ -1,22 +1,26 @@
-//! The DNS server of real members, with queries over real sockets and with `HAProxy`.
+//! The DNS server of real members, with queries over real sockets.
 
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-use std::{collections::BTreeSet, fs, net::SocketAddr, path::Path, process::Stdio};
+mod resolvers;
+mod rules;
+
+use std::{collections::BTreeSet, net::SocketAddr};
 
 use hickory_proto::{
     op::{Edns, Message, MessageType, OpCode, Query, ResponseCode},
     rr::{Name, RecordType},
 };
-use quorate_tests::{Cluster, READY_WITHIN, ensure, eventually, seed, skip};
+use quorate_tests::{Cluster, READY_WITHIN, ensure, eventually, seed};
 use rand::{Rng as _, RngExt as _, SeedableRng as _, rngs::SmallRng};
-use tempfile::TempDir;
+use serde_json::json;
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
-    net::{TcpStream, UdpSocket, UnixStream},
-    process::Command,
+    net::{TcpStream, UdpSocket},
     time::timeout,
 };
+
+use crate::json_api::client::HttpApi;
 
 /// The first port for DNS.
 const PORT: u16 = 8_600;
@@ -48,6 +52,18 @@ async fn register(cluster: &Cluster, service: &str, id: &str, address: &str, por
     cluster.run_ok(&[&command, flags].concat()).await;
 }
 
+/// Registers instances with the ids `i0`, `i1` and so on.
+async fn register_all(cluster: &Cluster, service: &str, addresses: impl Iterator<Item = SocketAddr>) {
+    let items = addresses.enumerate().map(|(number, address)| {
+        let endpoint = json!({"address": address.ip(), "port": address.port()});
+        json!({"register": {"service": service, "id": format!("i{number}"), "endpoints": [endpoint]}})
+    });
+    for items in items.collect::<Vec<_>>().chunks(500) {
+        let (api, batch) = (HttpApi::of(cluster.member(1)), json!({"items": items}));
+        api.send("POST", "/v1/batch", batch.to_string()).await.ok();
+    }
+}
+
 pub(crate) fn query(name: &str, kind: RecordType) -> Message {
     let mut message = Message::new(7, MessageType::Query, OpCode::Query);
     message.add_query(Query::query(Name::from_ascii(name).unwrap(), kind));
@@ -72,8 +88,12 @@ impl DnsClient {
 
     /// Sends a query over UDP.
     async fn send(self, query: &Message) -> Message {
+        self.send_bytes(&query.to_vec().unwrap()).await
+    }
+
+    async fn send_bytes(self, query: &[u8]) -> Message {
         let socket = UdpSocket::bind((self.0.ip(), 0)).await.unwrap();
-        socket.send_to(&query.to_vec().unwrap(), self.0).await.unwrap();
+        socket.send_to(query, self.0).await.unwrap();
         let mut buffer = vec![0; 65_535];
         let len = timeout(READY_WITHIN, socket.recv(&mut buffer)).await.unwrap().unwrap();
         Message::from_vec(&buffer[..len]).unwrap()
@@ -117,8 +137,17 @@ async fn names_have_the_documented_records() {
     let blue: Vec<&str> = blue.split(' ').collect();
     register(&cluster, "Web", "w1", "10.0.0.1", 8080, &blue).await;
     register(&cluster, "Web", "w2", "10.0.0.2", 8081, &["--weight", "50"]).await;
+    register(&cluster, "Web", "equal", "10.0.0.2", 8081, &["--weight", "50"]).await;
     register(&cluster, "Web", "w3", "2001:db8::1", 8080, &["--protocol", "grpc"]).await;
-    register(&cluster, "db", "d1", "db.example.com", 5432, &["--namespace", "prod"]).await;
+    register(
+        &cluster,
+        "db",
+        "d1",
+        "web.service.quorate",
+        5432,
+        &["--namespace", "prod"],
+    )
+    .await;
     let [a, aaaa, srv] = [RecordType::A, RecordType::AAAA, RecordType::SRV];
     let first = "1 25600 8080 0a000001.addr.quorate.";
     let all = "1 12800 8081 0a000002.addr.quorate., 1 25600 8080 0a000001.addr.quorate., \
@@ -140,8 +169,8 @@ async fn names_have_the_documented_records() {
             srv,
             "1 25600 8080 0a000001.addr.consul.",
         ),
-        ("db.service.prod.ns.quorate.", a, "db.example.com."),
-        ("db.service.prod.ns.quorate.", srv, "1 25600 5432 db.example.com."),
+        ("db.service.prod.ns.quorate.", a, "10.0.0.1, 10.0.0.2"),
+        ("db.service.prod.ns.quorate.", srv, "1 25600 5432 web.service.quorate."),
         ("0a000001.addr.quorate.", a, "10.0.0.1"),
         ("20010db8000000000000000000000001.addr.quorate.", aaaa, "2001:db8::1"),
         ("2.0.0.10.in-addr.arpa.", RecordType::PTR, "Web.service.quorate."),
@@ -162,7 +191,7 @@ async fn responses_without_services_name_the_server_and_the_domain() {
     for (name, code) in [
         ("db.service.quorate.", ResponseCode::NXDomain),
         ("web.quorate.", ResponseCode::NXDomain),
-        ("9.9.9.10.in-addr.arpa.", ResponseCode::NXDomain),
+        ("9.9.9.10.in-addr.arpa.", ResponseCode::Refused),
         ("example.com.", ResponseCode::Refused),
     ] {
         assert_eq!(dns.ask(name, RecordType::A).await, (code, vec![]), "{name}");
@@ -228,7 +257,7 @@ async fn long_responses_are_truncated_over_udp_and_complete_over_tcp() {
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: dns"]
 async fn malformed_messages_do_not_affect_other_queries() {
     let cluster = start(1, "").await;
     let dns = DnsClient::of(&cluster, 1);
@@ -257,60 +286,4 @@ async fn malformed_messages_do_not_affect_other_queries() {
     }
     let log = cluster.member(1).log();
     assert!(!log.contains("panic"), "{log}");
-}
-
-/// The servers of the backend that are up, with their weights.
-async fn servers_of_haproxy(socket: &Path) -> Vec<String> {
-    let mut connection = UnixStream::connect(socket).await.unwrap();
-    connection.write_all(b"show servers state\n").await.unwrap();
-    let mut state = String::new();
-    connection.read_to_string(&mut state).await.unwrap();
-    let fields = state.lines().map(|line| line.split(' ').collect::<Vec<_>>());
-    let servers = fields.filter(|fields| fields.len() > 18 && fields[5] == "2");
-    let mut servers: Vec<String> = servers
-        .map(|fields| format!("{}:{} {}", fields[4], fields[18], fields[7]))
-        .collect();
-    servers.sort();
-    servers
-}
-
-#[tokio::test]
-#[ignore = "long: foreign"]
-async fn haproxy_follows_a_service_after_a_member_is_killed() {
-    let cluster = start(3, "").await;
-    let files = TempDir::with_prefix("quorate-test-").unwrap();
-    let (socket, configuration) = (files.path().join("socket"), files.path().join("haproxy.cfg"));
-    let servers = (1..=3).map(|number| format!("nameserver m{number} {}", DnsClient::of(&cluster, number).0));
-    let text = format!(
-        "global\nstats socket {}\ndefaults\ntimeout connect 1s\ntimeout client 1s\ntimeout server 1s\nresolvers quorate\n{}\n\
-         accepted_payload_size 8192\nhold valid 1s\nbackend web\n\
-         server-template web 5 _web._tcp.service.quorate resolvers quorate init-addr none\n",
-        socket.display(),
-        servers.collect::<Vec<_>>().join("\n"),
-    );
-    fs::write(&configuration, text).unwrap();
-    let started = Command::new("haproxy")
-        .arg("-f")
-        .arg(&configuration)
-        .stdin(Stdio::null())
-        .kill_on_drop(true)
-        .spawn();
-    let Ok(_haproxy) = started else {
-        return skip("haproxy is not installed");
-    };
-    let wait_for = async |expected: &[&str]| {
-        eventually(READY_WITHIN, &format!("HAProxy uses {expected:?}"), async || {
-            ensure(socket.exists(), "HAProxy is starting")?;
-            let found = servers_of_haproxy(&socket).await;
-            ensure(found == expected, format!("{found:?}"))
-        })
-        .await;
-    };
-    register(&cluster, "web", "w1", "127.0.0.2", 8001, &["--weight", "10"]).await;
-    register(&cluster, "web", "w2", "127.0.0.3", 8002, &["--weight", "20"]).await;
-    wait_for(&["127.0.0.2:8001 10", "127.0.0.3:8002 20"]).await;
-    cluster.member(1).kill();
-    cluster.leader().await;
-    cluster.run_ok(&["deregister", "web", "--id", "w1"]).await;
-    wait_for(&["127.0.0.3:8002 20"]).await;
 }

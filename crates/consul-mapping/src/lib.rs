@@ -4,4 +4,5 @@
 //! `consul/nodes`. This is a stored format, which the Consul API writes and DNS reads as well.
 
 pub mod attributes;
+pub mod discovery;
 pub mod names;

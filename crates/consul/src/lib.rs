@@ -40,6 +40,8 @@ pub struct Parts {
     pub registry: Registry,
     /// The host at which clients reach the member. It is the node of clients on the same host.
     pub host: String,
+    /// The name of the only datacenter, in lower case.
+    pub datacenter: String,
     /// Generates the incarnations of registrations.
     pub random: StdRng,
     /// When it is cancelled, clients that wait for changes get a response at once.

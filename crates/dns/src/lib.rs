@@ -1,27 +1,31 @@
 //! The DNS front end: services as SRV, A, AAAA and PTR records.
 //!
-//! The gateway admits each query. DNS returns the same instances as `Resolve`. There is no recursion: other names are
-//! refused.
+//! The gateway admits each query. The records of a service are encoded once, and used until it changes. There is no
+//! recursion: other names are refused.
 
-mod endpoints;
+mod directory;
+mod hosts;
 mod message;
 mod name;
+mod reader;
 mod records;
 mod resolver;
 mod server;
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
-use quorate_gateway::{Gateway, ResponseCache};
+use quorate_gateway::Gateway;
 use rand::rngs::StdRng;
 
+use hosts::Hosts;
 use resolver::Resolver;
 
+pub use hosts::HostLookups;
 pub use resolver::{QUERY, REVERSE_QUERY};
-pub use server::{serve_tcp, serve_udp};
+pub use server::{Datagram, answer_datagrams, serve_tcp};
 
-/// Endpoints of services that are kept in memory: enough for about 80,000.
-const RECENT_LEN_MAX: usize = 16 << 20;
+/// The longest query that is accepted. Queries consist of one name and options.
+pub const QUERY_LEN_MAX: u16 = 4_096;
 
 /// How long clients may cache responses, in seconds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -32,6 +36,19 @@ pub struct TimesToLive {
     pub negative: u32,
 }
 
+/// The parts of the front end that come from the node.
+#[derive(Debug)]
+pub struct Parts {
+    /// Admits the queries. DNS clients have no tokens: all of them have its default token.
+    pub gateway: Gateway,
+    /// How long clients may cache responses.
+    pub ttl: TimesToLive,
+    /// The datacenter in the names of Consul, in lower case.
+    pub datacenter: String,
+    /// Determines the order of answers.
+    pub random: StdRng,
+}
+
 /// Answers DNS queries. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct Dns(Arc<Resolver>);
@@ -39,14 +56,9 @@ pub struct Dns(Arc<Resolver>);
 // === impl Dns ===
 
 impl Dns {
-    /// Answers queries. DNS clients have no tokens: all of them have the default token of `gateway`. `random` shuffles
-    /// the answers.
-    pub fn new(gateway: Gateway, ttl: TimesToLive, random: StdRng) -> Self {
-        Self(Arc::new(Resolver {
-            gateway,
-            ttl,
-            random: Mutex::new(random),
-            recent: ResponseCache::new(RECENT_LEN_MAX),
-        }))
+    /// Creates the front end. The node has to run the lookups of host names.
+    pub fn new(parts: Parts) -> (Self, HostLookups) {
+        let (hosts, lookups) = Hosts::new();
+        (Self(Arc::new(Resolver::new(parts, hosts))), lookups)
     }
 }

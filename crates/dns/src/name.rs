@@ -6,11 +6,15 @@
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-use hickory_proto::rr::Name;
-use quorate_model::{NamespaceName, ServiceName};
+use quorate_consul_mapping::names;
+use quorate_model::{Address, AddressKind, NamespaceName, ServiceName};
 
-/// The datacenter of Consul names. A cluster is one.
-const DATACENTER: &str = "dc1";
+/// The longest label, and the longest encoded name (RFC 1035).
+const LABEL_LEN_MAX: u8 = 63;
+const NAME_LEN_MAX: usize = 255;
+
+/// The labels that follow the values of attributes.
+const ATTRIBUTES: [&str; 4] = ["version", "tag", "zone", "ns"];
 
 /// The domains of this member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -30,14 +34,19 @@ pub(crate) enum Subject {
     NameServer,
     /// A name that contains an address. SRV records refer to such names.
     Address(IpAddr),
-    /// The instances of a service. If the first service does not exist, the next one is meant.
-    Service(Vec<Selection>),
+    /// A node of the Consul API.
+    Node(String),
+    /// The instances of a service: the first of these that exists. `is_above` is whether other names can be below this
+    /// one even if none does.
+    Service { selections: Vec<Selection>, is_above: bool },
+    /// A name without records, which exists because names below it may (RFC 8020).
+    Above,
     /// No name of this form exists.
     Unknown,
 }
 
 /// Instances of a service. Names and attributes are case-insensitive.
-#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Selection {
     pub(crate) namespace: NamespaceName,
     pub(crate) service: ServiceName,
@@ -58,50 +67,67 @@ impl Domain {
         }
     }
 
-    /// The name of an address, such as `0a000001.addr.quorate.` for 10.0.0.1.
-    pub(crate) fn name_of_address(self, address: IpAddr) -> Name {
-        let digits = match address {
-            IpAddr::V4(address) => format!("{:08x}", address.to_bits()),
-            IpAddr::V6(address) => format!("{:032x}", address.to_bits()),
-        };
-        self.name([&*digits, "addr"])
+    /// The encoded name of a host, such as `0a000001.addr.quorate.` for 10.0.0.1.
+    pub(crate) fn name_of_host(self, host: &Address) -> Option<Vec<u8>> {
+        match host.kind() {
+            AddressKind::Ip(IpAddr::V4(address)) => Some(self.name(&format!("{:08x}.addr", address.to_bits()))),
+            AddressKind::Ip(IpAddr::V6(address)) => Some(self.name(&format!("{:032x}.addr", address.to_bits()))),
+            AddressKind::Host(name) => encode(name),
+        }
     }
 
-    /// A short name below the domain.
-    pub(crate) fn name<const N: usize>(self, labels: [&str; N]) -> Name {
-        let labels = labels.into_iter().chain([self.label()]).map(str::as_bytes);
-        Name::from_labels(labels).expect("a few short labels are a valid name")
+    /// A short name below the domain, encoded.
+    pub(crate) fn name(self, labels: &str) -> Vec<u8> {
+        encode(&[labels, self.label()].join(".")).expect("a few short labels are a valid name")
     }
 }
 
-/// The domain and the subject of `name`; none if it belongs to another domain.
-pub(crate) fn parse(name: &Name) -> Option<(Domain, Subject)> {
-    let labels: Option<Vec<String>> = name.iter().map(text).collect();
-    let labels = labels?;
-    let mut labels: Vec<&str> = labels.iter().map(String::as_str).collect();
+/// A name as messages contain it; none if it is not valid in DNS.
+pub(crate) fn encode(name: &str) -> Option<Vec<u8>> {
+    let mut bytes = Vec::with_capacity(name.len() + 2);
+    for label in name.split('.') {
+        bytes.push((u8::try_from(label.len()).ok()).filter(|len| (1..=LABEL_LEN_MAX).contains(len))?);
+        bytes.extend_from_slice(label.as_bytes());
+    }
+    bytes.push(0);
+    (bytes.len() <= NAME_LEN_MAX).then_some(bytes)
+}
+
+/// The domain and the subject of a name in lower case; none if it belongs to another domain.
+pub(crate) fn parse(name: &str, datacenter: &str) -> Option<(Domain, Subject)> {
+    let mut labels: Vec<&str> = name.split('.').collect();
     let last = labels.pop()?;
     let domain = [Domain::Quorate, Domain::Consul]
         .into_iter()
         .find(|domain| domain.label() == last)?;
-    if domain == Domain::Consul && labels.len() > 1 {
-        labels.pop_if(|last| *last == DATACENTER);
-    }
+    let is_consul = domain == Domain::Consul;
+    let has_datacenter = is_consul && labels.pop_if(|last| *last == datacenter).is_some();
     let subject = match *labels {
+        [] if has_datacenter => Subject::Above,
         [] => Subject::Domain,
         ["ns"] => Subject::NameServer,
+        ["addr"] => Subject::Above,
         [digits, "addr"] => address(digits).map_or(Subject::Unknown, Subject::Address),
-        [ref node @ .., "node"] if domain == Domain::Consul => {
-            // Nodes are addresses.
-            node.join(".").parse().map_or(Subject::Unknown, Subject::Address)
-        }
-        _ => selections(domain, &labels).map_or(Subject::Unknown, Subject::Service),
+        [ref node @ .., "node"] if is_consul => match node {
+            [] => Subject::Above,
+            _ => Subject::Node(node.join(".")),
+        },
+        [ref names @ .., "service"] if is_consul => consul_service(names),
+        // Consul accepts `_web._tcp.consul`.
+        [.., last] if is_consul && last.starts_with('_') => consul_service(&labels),
+        _ if is_consul => Subject::Unknown,
+        [.., last] => quorate_service(&labels).unwrap_or(if ATTRIBUTES.contains(&last) {
+            Subject::Above
+        } else {
+            Subject::Unknown
+        }),
     };
     Some((domain, subject))
 }
 
-/// A label in lower case; none if it is not a text.
-fn text(label: &[u8]) -> Option<String> {
-    Some(str::from_utf8(label).ok()?.to_lowercase())
+/// Whether a name is above that of a node with an IPv4 address, such as `0.1` above `10.0.0.1`.
+pub(crate) fn is_end_of_address(name: &str) -> bool {
+    name.split('.').count() < size_of::<Ipv4Addr>() && name.split('.').all(|label| label.parse::<u8>().is_ok())
 }
 
 /// The address with these digits.
@@ -115,36 +141,53 @@ fn address(digits: &str) -> Option<IpAddr> {
 }
 
 /// The service in front of the last label `service`, with the attributes after it.
-fn selections(domain: Domain, labels: &[&str]) -> Option<Vec<Selection>> {
+fn quorate_service(labels: &[&str]) -> Option<Subject> {
     let at = labels.iter().rposition(|label| *label == "service")?;
     let (names, attributes) = (&labels[..at], &labels[at + 1..]);
-    let (service, attribute) = match names {
-        [first, middle @ .., last] if first.starts_with('_') && last.starts_with('_') => {
-            let service = [&[&first[1..]], middle].concat().join(".");
-            (service, Some(&last[1..]).filter(|last| !["tcp", "udp"].contains(last)))
-        }
-        _ => (names.join("."), None),
+    let (service, protocol) = with_underscores(names).unwrap_or_else(|| (names.join("."), None));
+    // Any valid name will do for the attributes of a name without a service.
+    let mut selection = Selection::new(if names.is_empty() { "service" } else { &service })?;
+    selection.protocol = protocol.map(str::to_owned);
+    selection.add(attributes)?;
+    Some(service_subject(names, vec![selection]))
+}
+
+/// The service with these labels. Both its name and the tag in front of it may contain dots: longer names come first.
+fn consul_service(labels: &[&str]) -> Subject {
+    let readings = match with_underscores(labels) {
+        Some((service, tag)) => vec![(service, tag.map(str::to_owned))],
+        None => (0..labels.len())
+            .map(|at| (labels[at..].join("."), (at > 0).then(|| labels[..at].join("."))))
+            .collect(),
     };
-    let mut selection = Selection::new(&service)?;
-    match domain {
-        Domain::Quorate => {
-            selection.protocol = attribute.map(str::to_owned);
-            selection.add(attributes)?;
-            Some(vec![selection])
-        }
-        Domain::Consul if !attributes.is_empty() => None,
-        Domain::Consul => {
-            selection.tags.extend(attribute.map(str::to_owned));
-            let tagged = match service.split_once('.') {
-                Some((tag, service)) if attribute.is_none() => Selection::new(service).map(|selection| Selection {
-                    tags: vec![tag.to_owned()],
-                    ..selection
-                }),
-                Some(_) | None => None,
-            };
-            Some([selection].into_iter().chain(tagged).collect())
+    let mut selections = Vec::new();
+    for (service, tag) in readings {
+        // The name in the other APIs works as well.
+        for name in [names::encode(&service, false), service] {
+            let tags = tag.iter().cloned().collect();
+            selections.extend(Selection::new(&name).map(|selection| Selection { tags, ..selection }));
         }
     }
+    selections.dedup();
+    service_subject(labels, selections)
+}
+
+/// The service and the attribute in a name such as `_web._grpc` (RFC 2782). `_tcp` and `_udp` select all instances.
+fn with_underscores<'a>(labels: &[&'a str]) -> Option<(String, Option<&'a str>)> {
+    let [first, middle @ .., last] = labels else {
+        return None;
+    };
+    let (first, last) = (first.strip_prefix('_')?, last.strip_prefix('_')?);
+    let service = [&[first], middle].concat().join(".");
+    Some((service, Some(last).filter(|last| !["tcp", "udp"].contains(last))))
+}
+
+fn service_subject(labels: &[&str], selections: Vec<Selection>) -> Subject {
+    let Some(last) = labels.last() else {
+        return Subject::Above;
+    };
+    let is_above = last.starts_with('_') && with_underscores(labels).is_none();
+    Subject::Service { selections, is_above }
 }
 
 // === impl Selection ===
@@ -166,7 +209,7 @@ impl Selection {
     fn add(&mut self, labels: &[&str]) -> Option<()> {
         let mut value: Vec<&str> = Vec::new();
         for label in labels {
-            if value.is_empty() || !["version", "tag", "zone", "ns"].contains(label) {
+            if value.is_empty() || !ATTRIBUTES.contains(label) {
                 value.push(label);
                 continue;
             }
@@ -187,7 +230,14 @@ mod tests {
     use super::*;
 
     fn subject(name: &str) -> Option<Subject> {
-        parse(&Name::from_ascii(name).unwrap()).map(|(_, subject)| subject)
+        parse(&name.trim_end_matches('.').to_lowercase(), "dc1").map(|(_, subject)| subject)
+    }
+
+    fn service<const N: usize>(selections: [Selection; N]) -> Subject {
+        Subject::Service {
+            selections: selections.into(),
+            is_above: false,
+        }
     }
 
     fn selection(service: &str) -> Selection {
@@ -210,12 +260,15 @@ mod tests {
             ("ns.quorate.", Subject::NameServer),
             ("0A000001.addr.quorate.", Subject::Address([10, 0, 0, 1].into())),
             ("0a000001.addr.dc1.consul.", Subject::Address([10, 0, 0, 1].into())),
-            ("10.0.0.1.node.consul.", Subject::Address([10, 0, 0, 1].into())),
+            ("10.0.0.1.node.consul.", Subject::Node("10.0.0.1".to_owned())),
             (v6, Subject::Address("2001:db8::1".parse().unwrap())),
             ("0a0000.addr.quorate.", Subject::Unknown),
             ("0a00000g.addr.quorate.", Subject::Unknown),
             ("web.quorate.", Subject::Unknown),
-            ("service.quorate.", Subject::Unknown),
+            ("service.quorate.", Subject::Above),
+            ("dc1.consul.", Subject::Above),
+            ("service.blue.tag.quorate.", Subject::Above),
+            ("4.0.version.quorate.", Subject::Above),
             ("web.service.dc2.consul.", Subject::Unknown),
             ("web.service.blue.quorate.", Subject::Unknown),
         ] {
@@ -233,8 +286,8 @@ mod tests {
             zone: Some("b".to_owned()),
             ..selection("web.v2")
         };
-        assert_eq!(subject(name), Some(Subject::Service(vec![expected])));
-        let any = Subject::Service(vec![selection("web")]);
+        assert_eq!(subject(name), Some(service([expected])));
+        let any = service([selection("web")]);
         for name in [
             "web.service.quorate.",
             "_web._tcp.service.quorate.",
@@ -246,10 +299,7 @@ mod tests {
             protocol: Some("grpc".to_owned()),
             ..selection("web")
         };
-        assert_eq!(
-            subject("_web._grpc.service.quorate."),
-            Some(Subject::Service(vec![grpc]))
-        );
+        assert_eq!(subject("_web._grpc.service.quorate."), Some(service([grpc])));
     }
 
     #[test]
@@ -258,11 +308,14 @@ mod tests {
             tags: vec!["blue".to_owned()],
             ..selection("web")
         };
-        let expected = Subject::Service(vec![selection("blue.web"), blue.clone()]);
+        let dotted = |tag: &str, service| Selection {
+            tags: vec![tag.to_owned()],
+            ..selection(service)
+        };
+        let readings = [selection("v1.2.db"), dotted("v1", "2.db"), dotted("v1.2", "db")];
+        assert_eq!(subject("v1.2.db.service.consul."), Some(service(readings)));
+        let expected = service([selection("blue.web"), blue.clone()]);
         assert_eq!(subject("blue.web.service.consul."), Some(expected));
-        assert_eq!(
-            subject("_web._blue.service.consul."),
-            Some(Subject::Service(vec![blue]))
-        );
+        assert_eq!(subject("_web._blue.service.consul."), Some(service([blue])));
     }
 }

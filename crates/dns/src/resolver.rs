@@ -1,30 +1,33 @@
 //! Answers questions with the services of the registry.
 
 use std::{
+    collections::BTreeSet,
     net::{IpAddr, SocketAddr},
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
 
 use hickory_proto::{
-    op::{Query, ResponseCode},
-    rr::{
-        DNSClass, Name, RData, Record, RecordType,
-        rdata::{NS, PTR, SOA},
-    },
+    op::ResponseCode,
+    rr::{DNSClass, Name, RecordType},
 };
+use quorate_consul_mapping::attributes;
 use quorate_gateway::{
     Call, Class, ClientConnection, Credentials, Effect, Error, Gateway, Operation, Protocol, Reason, Requirement,
     ResponseCache,
 };
-use quorate_model::{Consistency, NamespaceName, ServiceKey};
-use quorate_registry::{AvailableInstances, ServiceVersion};
-use rand::rngs::StdRng;
+use quorate_model::{Address, Consistency, NamespaceName, Permission, Revision, ServiceAction, ServiceKey};
+use quorate_registry::{CallerRegistry, ReadableCatalog};
+use rand::{Rng as _, SeedableRng as _, rngs::SmallRng};
+use tokio::time::Instant;
 
 use super::{
-    TimesToLive,
-    endpoints::Endpoints,
+    Parts, TimesToLive,
+    directory::{Directory, NodeName},
+    hosts::Hosts,
+    message::{Answer, Request},
     name::{self, Domain, Selection, Subject},
+    reader::{self, Endpoint, LONG_BUDGET, Reader, SHORT_BUDGET, Sources},
     records::{self, Records},
 };
 
@@ -48,272 +51,384 @@ pub const REVERSE_QUERY: Operation = Operation {
 /// The time for a query. Most clients ask the next server after one to five seconds.
 const TIMEOUT: Duration = Duration::from_secs(2);
 
-/// How often secondary servers refresh, retry and expire their copy of the domain. There are none.
-const SECONDARY_TIMES: (i32, i32, i32) = (3_600, 600, 86_400);
+/// The memory of cached records: enough for the SRV records of more than 100,000 instances.
+const CACHE_LEN_MAX: usize = 16 << 20;
+
+/// How long records with the addresses of host names are cached. Lookups end without a change of the catalog.
+const HOSTS_AGE_MAX: Duration = Duration::from_secs(1);
 
 /// Answers questions.
 #[derive(Debug)]
 pub(crate) struct Resolver {
-    pub(crate) gateway: Gateway,
-    pub(crate) ttl: TimesToLive,
-    pub(crate) random: Mutex<StdRng>,
-    pub(crate) recent: ResponseCache<Selection, ServiceVersion, Arc<Endpoints>>,
+    gateway: Gateway,
+    ttl: TimesToLive,
+    datacenter: String,
+    random: Mutex<SmallRng>,
+    /// The records of existing names, by [`Request::key`].
+    cache: ResponseCache<Vec<u8>, Version, (Domain, Arc<Records>)>,
+    hosts: Hosts,
+    directory: Directory,
 }
 
-/// The response to a question.
-#[derive(Debug, Default)]
-pub(crate) struct Answer {
-    pub(crate) code: ResponseCode,
-    /// Whether the name belongs to a domain of this member.
-    pub(crate) is_authoritative: bool,
-    pub(crate) records: Records,
-    pub(crate) authorities: Vec<Record>,
+/// The conditions under which cached records are the answer.
+#[derive(Debug)]
+struct Version {
+    permission: Permission,
+    sources: Sources,
+    expires: Option<Instant>,
 }
 
 /// A question about a name in a domain of this member.
-struct Question<'a> {
+#[derive(Debug)]
+struct Question {
+    key: Vec<u8>,
     domain: Domain,
-    name: &'a Name,
+    subject: Subject,
     kind: RecordType,
-    /// The longest response.
-    len_max: usize,
 }
 
 /// The records of an existing name; none if it does not exist.
-type Found = Option<Records>;
+type Found = Option<Arc<Records>>;
 
 // === impl Resolver ===
 
 impl Resolver {
-    /// Answers a question of the client at `source`, for a response of at most `len_max` bytes.
-    pub(crate) async fn answer(&self, query: &Query, source: SocketAddr, len_max: usize) -> Answer {
-        let (connection, reversed) = (ClientConnection::from(source), reverse_address(query.name()));
+    pub(crate) fn new(mut parts: Parts, hosts: Hosts) -> Self {
+        Self {
+            gateway: parts.gateway,
+            ttl: parts.ttl,
+            datacenter: parts.datacenter,
+            random: Mutex::new(SmallRng::from_rng(&mut parts.random)),
+            cache: ResponseCache::new(CACHE_LEN_MAX),
+            hosts,
+            directory: Directory::default(),
+        }
+    }
+
+    /// A random number for the order of answers.
+    pub(crate) fn draw(&self) -> usize {
+        self.random().next_u32() as usize
+    }
+
+    /// Answers a question of the client at `source`.
+    pub(crate) async fn answer(self: &Arc<Self>, request: &Request<'_>, source: SocketAddr) -> Answer {
+        let (connection, reversed) = (ClientConnection::from(source), reverse_address(request.query.name()));
         let operation = reversed.map_or(QUERY, |_| REVERSE_QUERY);
         let answered = async {
             let credentials = Credentials::of_connection(&connection);
             let call = self.gateway.admit(operation, credentials, Some(TIMEOUT)).await?;
-            call.run(self.answer_admitted(&call, query, reversed, len_max)).await
+            let handler = async {
+                match self.cached(call.registry(), &request.key(), None) {
+                    Some((domain, records)) => Ok(self.authoritative_answer(&call, domain, Some(records))),
+                    // Boxed, so that the usual query does not move the memory for it.
+                    None => Box::pin(self.answer_anew(&call, request, reversed)).await,
+                }
+            };
+            call.run(handler).await
         };
         answered.await.unwrap_or_else(|error| code(&error).into())
     }
 
-    /// `reversed` is the address in the name of a reverse query.
-    async fn answer_admitted(
+    /// The cached records, if the caller may read them, and they are current or were so at the revision `since`.
+    fn cached(
         &self,
-        call: &Call,
-        query: &Query,
-        reversed: Option<IpAddr>,
-        len_max: usize,
-    ) -> Result<Answer, Error> {
-        let (name, kind) = (query.name(), query.query_type());
-        let is_supported = [DNSClass::IN, DNSClass::ANY].contains(&query.query_class());
-        if !is_supported || [RecordType::AXFR, RecordType::IXFR].contains(&kind) {
-            return Err(Error::new(
-                Reason::Unimplemented,
-                "the class or the type is not supported",
-            ));
-        }
-        if let Some(address) = reversed {
-            return self.reverse_answer(call, (name, kind), address).await;
-        }
-        let parsed = name::parse(name);
-        let (domain, subject) = parsed.ok_or_else(|| Error::new(Reason::RouteNotFound, "the name is in no domain"))?;
-        let question = Question {
-            domain,
-            name,
-            kind,
-            len_max,
-        };
-        let found = self.find(call, &question, subject).await?;
-        Ok(self.authoritative_answer(call, &question, found))
-    }
-
-    async fn find(&self, call: &Call, question: &Question<'_>, subject: Subject) -> Result<Found, Error> {
-        match subject {
-            Subject::Unknown => Ok(None),
-            Subject::Domain => Ok(Some(self.domain_records(call, question))),
-            Subject::NameServer => Ok(Some(self.addresses(question, name_server_addresses(call)))),
-            Subject::Address(address) => Ok(Some(self.addresses(question, [address]))),
-            Subject::Service(selections) => {
-                for selection in selections {
-                    let found = self.find_service(call, question, &selection).await?;
-                    if found.is_some() {
-                        return Ok(found);
-                    }
-                }
-                Ok(None)
-            }
-        }
-    }
-
-    /// The records of the available instances of a service.
-    async fn find_service(&self, call: &Call, question: &Question<'_>, selection: &Selection) -> Result<Found, Error> {
-        let Selection { namespace, service, .. } = selection;
-        let found = call
-            .registry()
-            .find_in_any_case(namespace, service, call.time_left())
-            .await?;
-        // An unknown service is requested as well, so that a refusal does not reveal which services exist.
-        let key = found.value.unwrap_or_else(|| ServiceKey {
-            namespace: namespace.clone(),
-            service: service.clone(),
-        });
-        let available = call
-            .registry()
-            .find_available(&key, Consistency::Stale, call.time_left());
-        Ok(self.select(call, selection, available.await?.value).map(|endpoints| {
-            let mut random = self.random.lock().unwrap_or_else(PoisonError::into_inner);
-            let asked = (question.domain, question.name, question.kind);
-            records::records(&endpoints, asked, self.ttl.positive, question.len_max, &mut *random)
-        }))
-    }
-
-    /// The endpoints that a selection stands for; none if the service does not exist.
-    fn select(&self, call: &Call, selection: &Selection, available: AvailableInstances) -> Option<Arc<Endpoints>> {
-        let state = match available {
-            AvailableInstances::Cacheable(state) => state,
-            AvailableInstances::Uncacheable(page) => {
-                return page
-                    .service_known
-                    .then(|| Endpoints::select(&page.instances, selection).into());
-            }
-        };
-        let cached = self.recent.get(selection, |version| state.has_version(version));
-        cached.or_else(|| {
-            let endpoints = Arc::new(Endpoints::select(
-                &call.registry().available_instances(&state),
-                selection,
-            ));
-            let memory = endpoints.memory();
-            self.recent
-                .insert(selection.clone(), state.version(), Arc::clone(&endpoints), memory);
-            Some(endpoints)
+        registry: &CallerRegistry,
+        key: &Vec<u8>,
+        since: Option<Revision>,
+    ) -> Option<(Domain, Arc<Records>)> {
+        self.cache.get(key, |version| {
+            version.expires.is_none_or(|expires| Instant::now() < expires)
+                && registry.catalog_with(version.permission.clone()).is_ok_and(|catalog| {
+                    let since = since.unwrap_or(catalog.revision());
+                    version.sources.are_current(registry, &catalog, since)
+                })
         })
     }
 
-    fn domain_records(&self, call: &Call, question: &Question<'_>) -> Records {
-        let mut records = Records::default();
-        let mut add = |data| {
-            let record = Record::from_rdata(question.name.clone(), self.ttl.positive, data);
-            records.answers.push(record);
+    /// `reversed` is the address in the name of a reverse query.
+    async fn answer_anew(
+        self: &Arc<Self>,
+        call: &Call,
+        request: &Request<'_>,
+        reversed: Option<IpAddr>,
+    ) -> Result<Answer, Error> {
+        let (query, kind) = (&request.query, request.query.query_type());
+        let is_supported = [DNSClass::IN, DNSClass::ANY].contains(&query.query_class());
+        if !is_supported || [RecordType::AXFR, RecordType::IXFR].contains(&kind) {
+            let message = "the class or the type is not supported";
+            return Err(Error::new(Reason::Unimplemented, message));
+        }
+        if let Some(address) = reversed {
+            return self.reverse_answer(call, kind, address).await;
+        }
+        let labels: Vec<_> = query.name().iter().map(String::from_utf8_lossy).collect();
+        // A dot within the last label does not begin one of our domains.
+        let is_plain = labels.last().is_some_and(|last| !last.contains('.'));
+        let parsed = name::parse(&labels.join(".").to_lowercase(), &self.datacenter).filter(|_| is_plain);
+        let (domain, subject) = parsed.ok_or_else(|| Error::new(Reason::RouteNotFound, "the name is in no domain"))?;
+        let question = Question {
+            key: request.key(),
+            domain,
+            subject,
+            kind,
         };
-        let server = question.domain.name(["ns"]);
+        let found = self.find(call, question).await?;
+        Ok(self.authoritative_answer(call, domain, found))
+    }
+
+    async fn find(self: &Arc<Self>, call: &Call, question: Question) -> Result<Found, Error> {
+        let records = match &question.subject {
+            Subject::Unknown => return Ok(None),
+            Subject::Above => Records::default(),
+            Subject::Domain => self.domain_records(call, &question).await,
+            Subject::NameServer => self.address_records(question.kind, self.name_server_addresses(call).await),
+            Subject::Address(address) => self.address_records(question.kind, vec![*address]),
+            Subject::Node(name) => return self.find_node(call, name.clone(), question).await,
+            Subject::Service { selections, is_above } => {
+                let catalog = readable_catalog(call).await?;
+                let selected =
+                    (selections.iter()).find_map(|selection| permission(&catalog, question.domain, selection));
+                if let Some(permission) = selected {
+                    return self.read(call, question, permission).await;
+                }
+                let Some(first) = selections.first() else {
+                    return Ok(None);
+                };
+                if !is_above && !self.directory.is_above_service(&catalog, first).await {
+                    // An unknown service needs a permission as well, so that a refusal does not reveal which ones exist.
+                    let readable = selections
+                        .iter()
+                        .find(|one| catalog.readable().contains(&service_key(one)));
+                    let key = service_key(readable.unwrap_or(first));
+                    return self
+                        .read(call, question, Permission::Service(ServiceAction::Read, key))
+                        .await;
+                }
+                Records::default()
+            }
+        };
+        Ok(Some(records.into()))
+    }
+
+    async fn find_node(self: &Arc<Self>, call: &Call, name: String, mut question: Question) -> Result<Found, Error> {
+        let has_record = |catalog: ReadableCatalog| {
+            attributes::node_key(&name).is_ok_and(|key| catalog.referenced_instance(&key).is_some())
+        };
+        // Each address is a node. Its name reveals nothing, and so needs no token.
+        let own_address = name.parse().ok();
+        let own_records = || own_address.map(|address| self.address_records(question.kind, vec![address]).into());
+        if own_address.is_some() && !call.registry().catalog().is_ok_and(has_record) {
+            return Ok(own_records());
+        }
+        let catalog = readable_catalog(call).await?;
+        let members = reader::members(call.registry()).into_iter();
+        let members = members.map(|member| member.host.to_string()).collect();
+        match self.directory.node(&catalog, members, &name).await {
+            NodeName::Node(name) => {
+                question.subject = Subject::Node(name);
+                self.read(call, question, Permission::Token).await
+            }
+            NodeName::Above => Ok(Some(Arc::default())),
+            NodeName::Unknown => Ok(own_records().or_else(|| name::is_end_of_address(&name).then(Arc::default))),
+        }
+    }
+
+    /// Reads the records of a service or a node from the catalog, and caches them.
+    async fn read(self: &Arc<Self>, call: &Call, question: Question, permission: Permission) -> Result<Found, Error> {
+        let registry = call.registry();
+        (registry.authorize(permission.clone(), Consistency::Stale, call.time_left())).await?;
+        let catalog = registry.catalog_with(permission.clone())?;
+        let mut reader = Reader::new(registry, &catalog, &self.datacenter, SHORT_BUDGET);
+        let endpoints = reader.read(question.domain, &question.subject);
+        if reader.is_complete() {
+            let Some(endpoints) = endpoints else {
+                return Ok(None);
+            };
+            let names = self.start_lookups(&question, &reader, &endpoints);
+            self.hosts.wait(&names).await;
+            return Ok(Some(self.store(question, permission, reader, &endpoints, &names)));
+        }
+        let worker = call.worker().await?;
+        // All queries that have waited use the result of the first, even if the service keeps changing.
+        if let Some((_, records)) = self.cached(registry, &question.key, Some(catalog.revision())) {
+            return Ok(Some(records));
+        }
+        let (this, catalog, registry) = (
+            Arc::clone(self),
+            registry.catalog_with(permission.clone())?,
+            registry.clone(),
+        );
+        let work = move || {
+            let mut reader = Reader::new(&registry, &catalog, &this.datacenter, LONG_BUDGET);
+            let endpoints = reader.read(question.domain, &question.subject)?;
+            // A worker does not wait for the lookups.
+            let names = this.start_lookups(&question, &reader, &endpoints);
+            Some(this.store(question, permission, reader, &endpoints, &names))
+        };
+        worker.run(work).await
+    }
+
+    /// Looks up the host names whose addresses the answer needs, and returns them.
+    fn start_lookups(&self, question: &Question, reader: &Reader<'_>, endpoints: &[Endpoint]) -> Vec<String> {
+        if question.kind != RecordType::SRV && !asks_for_hosts(question.kind) {
+            return Vec::new();
+        }
+        let names = reader.foreign_names(endpoints);
+        self.hosts.refresh(&names);
+        names
+    }
+
+    /// Encodes and caches the records of endpoints. `names` are the host names that are looked up for them.
+    fn store(
+        &self,
+        question: Question,
+        permission: Permission,
+        reader: Reader<'_>,
+        endpoints: &[Endpoint],
+        names: &[String],
+    ) -> Arc<Records> {
+        let Question { key, domain, kind, .. } = question;
+        let (mut records, mut random) = (Records::new(self.ttl.positive), SmallRng::from_rng(&mut *self.random()));
+        let addresses_of = |host: &Address| reader.addresses(host, &self.hosts);
+        if kind == RecordType::SRV && matches!(question.subject, Subject::Service { .. }) {
+            records.add_services(domain, endpoints, addresses_of, &mut random);
+        } else if asks_for_hosts(kind) && !records.add_addresses(kind, endpoints, addresses_of, &mut random) {
+            records.add_aliases(endpoints);
+        }
+        let (records, sources) = (Arc::new(records), reader.sources);
+        let memory = records.memory() + sources.memory() + 2 * key.len();
+        let version = Version {
+            permission,
+            sources,
+            expires: (!names.is_empty()).then(|| Instant::now() + HOSTS_AGE_MAX),
+        };
+        self.cache.insert(key, version, (domain, Arc::clone(&records)), memory);
+        records
+    }
+
+    async fn domain_records(&self, call: &Call, question: &Question) -> Records {
+        let mut records = Records::new(self.ttl.positive);
         if [RecordType::SOA, RecordType::ANY].contains(&question.kind) {
-            add(self.start_of_authority(call, question.domain));
+            records.add(RecordType::SOA, &self.start_of_authority(call, question.domain));
         }
         if [RecordType::NS, RecordType::ANY].contains(&question.kind) {
-            add(RData::NS(NS(server.clone())));
-            let addresses = name_server_addresses(call).into_iter().map(records::address_data);
-            let addresses = addresses.map(|data| Record::from_rdata(server.clone(), self.ttl.positive, data));
-            records.additionals = addresses.collect();
+            records.add_name_server(question.domain, self.name_server_addresses(call).await);
         }
         records
     }
 
-    fn addresses(&self, question: &Question<'_>, addresses: impl IntoIterator<Item = IpAddr>) -> Records {
-        let requested = addresses.into_iter();
-        let requested = requested.filter(|address| records::asks_for(question.kind, *address));
-        let data = requested.map(records::address_data);
-        Records {
-            answers: data
-                .map(|data| Record::from_rdata(question.name.clone(), self.ttl.positive, data))
-                .collect(),
-            additionals: Vec::new(),
-        }
+    /// The addresses of the members. Each answers queries if it has the same configuration.
+    async fn name_server_addresses(&self, call: &Call) -> Vec<IpAddr> {
+        let members = reader::members(call.registry());
+        let names = members.iter().filter_map(|member| member.host.host());
+        let names: Vec<String> = names.map(str::to_owned).collect();
+        self.hosts.refresh(&names);
+        self.hosts.wait(&names).await;
+        let resolved = names.iter().flat_map(|name| self.hosts.addresses(name));
+        let addresses: BTreeSet<IpAddr> = resolved.chain(members.iter().filter_map(|one| one.host.ip())).collect();
+        addresses.into_iter().collect()
     }
 
-    fn authoritative_answer(&self, call: &Call, question: &Question<'_>, found: Found) -> Answer {
+    fn address_records(&self, kind: RecordType, addresses: Vec<IpAddr>) -> Records {
+        let mut records = Records::new(self.ttl.positive);
+        let requested = addresses.into_iter();
+        for address in requested.filter(|address| records::asks_for(kind, *address)) {
+            records.add_address(address);
+        }
+        records
+    }
+
+    fn authoritative_answer(&self, call: &Call, domain: Domain, found: Found) -> Answer {
         let code = match found {
             Some(_) => ResponseCode::NoError,
             None => ResponseCode::NXDomain,
         };
-        let records = found.unwrap_or_default();
-        let mut authorities = Vec::new();
-        if records.answers.is_empty() {
-            let data = self.start_of_authority(call, question.domain);
-            authorities.push(Record::from_rdata(question.domain.name([]), self.ttl.negative, data));
+        let (records, mut authority) = (found.unwrap_or_default(), Vec::new());
+        if records.is_empty() {
+            let owner = name::encode(domain.label()).unwrap_or_default();
+            let data = self.start_of_authority(call, domain);
+            records::write_record(&mut authority, &owner, RecordType::SOA, self.ttl.negative, &[&data]);
         }
         Answer {
             code,
-            is_authoritative: true,
-            records,
-            authorities,
+            records: Some(records),
+            authority,
         }
     }
 
-    fn start_of_authority(&self, call: &Call, domain: Domain) -> RData {
-        let (refresh, retry, expire) = SECONDARY_TIMES;
-        let revision = call.registry().revision().get();
-        // Serial numbers start again after the largest one (RFC 1982).
-        let serial = u32::try_from(revision & u64::from(u32::MAX)).expect("the higher bits are cleared");
-        let (server, contact) = (domain.name(["ns"]), domain.name(["hostmaster"]));
-        RData::SOA(SOA::new(
-            server,
-            contact,
-            serial,
-            refresh,
-            retry,
-            expire,
-            self.ttl.negative,
-        ))
+    fn start_of_authority(&self, call: &Call, domain: Domain) -> Vec<u8> {
+        records::start_of_authority(domain, call.registry().revision().get(), self.ttl.negative)
     }
 
-    /// The names of the services at an address.
-    async fn reverse_answer(
-        &self,
-        call: &Call,
-        (name, kind): (&Name, RecordType),
-        address: IpAddr,
-    ) -> Result<Answer, Error> {
+    /// The names of the services at an address. Other servers may know an address without services.
+    async fn reverse_answer(&self, call: &Call, kind: RecordType, address: IpAddr) -> Result<Answer, Error> {
         let services = call.registry().services_at(address, call.time_left()).await?.value;
-        let names = services.iter().filter_map(service_name);
-        let answers: Vec<Record> = names
-            .filter(|_| [RecordType::PTR, RecordType::ANY].contains(&kind))
-            .map(|service| Record::from_rdata(name.clone(), self.ttl.positive, RData::PTR(PTR(service))))
-            .collect();
-        let code = if services.is_empty() {
-            ResponseCode::NXDomain
-        } else {
-            ResponseCode::NoError
-        };
+        if services.is_empty() {
+            return Ok(ResponseCode::Refused.into());
+        }
+        let mut records = Records::new(self.ttl.positive);
+        if [RecordType::PTR, RecordType::ANY].contains(&kind) {
+            let mut names: Vec<Vec<u8>> = services.iter().filter_map(service_name).collect();
+            // Names that differ only in case are equal.
+            names.sort_by_cached_key(|name| name.to_ascii_lowercase());
+            names.dedup_by(|one, other| one.eq_ignore_ascii_case(other));
+            for name in names {
+                records.add(RecordType::PTR, &name);
+            }
+        }
         Ok(Answer {
-            code,
-            is_authoritative: true,
-            records: Records {
-                answers,
-                additionals: Vec::new(),
-            },
-            authorities: Vec::new(),
+            records: Some(records.into()),
+            ..Answer::default()
         })
     }
+
+    fn random(&self) -> MutexGuard<'_, SmallRng> {
+        self.random.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+async fn readable_catalog(call: &Call) -> Result<ReadableCatalog, Error> {
+    let read = call.registry().read_catalog(Consistency::Stale, call.time_left());
+    Ok(read.await?.value)
+}
+
+/// The permission for a selection; none if there is no such service that the caller may read.
+fn permission(catalog: &ReadableCatalog, domain: Domain, selection: &Selection) -> Option<Permission> {
+    let key = (catalog.services_in_any_case(&selection.namespace, &selection.service)).next();
+    key.map(|key| Permission::Service(ServiceAction::Read, key.clone()))
+        .or_else(|| reader::has_members(domain, selection).then_some(Permission::Token))
+}
+
+fn service_key(selection: &Selection) -> ServiceKey {
+    ServiceKey {
+        namespace: selection.namespace.clone(),
+        service: selection.service.clone(),
+    }
+}
+
+/// Whether a question of this kind asks for addresses, or for the alias that replaces them.
+fn asks_for_hosts(kind: RecordType) -> bool {
+    [RecordType::A, RecordType::AAAA, RecordType::CNAME, RecordType::ANY].contains(&kind)
 }
 
 /// The address in a name such as `1.0.0.10.in-addr.arpa`.
 fn reverse_address(name: &Name) -> Option<IpAddr> {
+    // Checked first, because the parser allocates an error for each other name.
+    name.iter()
+        .next_back()
+        .filter(|last| last.eq_ignore_ascii_case(b"arpa"))?;
     let network = name.parse_arpa_name().ok()?;
     (network.prefix_len() == network.max_prefix_len()).then(|| network.addr())
 }
 
-/// The addresses of the members. Each answers queries if it has the same configuration.
-fn name_server_addresses(call: &Call) -> Vec<IpAddr> {
-    let members = call.registry().status().value.members;
-    let mut addresses: Vec<IpAddr> = members
-        .iter()
-        .filter_map(|member| member.info.client_address.host().ip())
-        .collect();
-    addresses.sort_unstable();
-    addresses.dedup();
-    addresses
-}
-
-/// The name of a service; none if it is too long for DNS.
-fn service_name(key: &ServiceKey) -> Option<Name> {
-    let labels = key.service.as_str().split('.').chain(["service"]);
-    let namespace = (key.namespace != NamespaceName::default()).then(|| [key.namespace.as_str(), "ns"]);
-    let labels = labels
-        .chain(namespace.into_iter().flatten())
-        .chain([Domain::Quorate.label()]);
-    Name::from_labels(labels.map(str::as_bytes)).ok()
+/// The encoded name of a service; none if it is not valid in DNS.
+fn service_name(key: &ServiceKey) -> Option<Vec<u8>> {
+    let (ServiceKey { namespace, service }, domain) = (key, Domain::Quorate.label());
+    if *namespace == NamespaceName::default() {
+        name::encode(&format!("{service}.service.{domain}"))
+    } else {
+        name::encode(&format!("{service}.service.{namespace}.ns.{domain}"))
+    }
 }
 
 /// The code for a failed call.
@@ -328,16 +443,5 @@ fn code(error: &Error) -> ResponseCode {
         ResponseCode::Refused
     } else {
         ResponseCode::ServFail
-    }
-}
-
-// === impl Answer ===
-
-impl From<ResponseCode> for Answer {
-    fn from(code: ResponseCode) -> Self {
-        Self {
-            code,
-            ..Self::default()
-        }
     }
 }

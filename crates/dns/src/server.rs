@@ -1,52 +1,50 @@
-//! Receives queries over UDP and TCP.
+//! Answers the queries of UDP and TCP sockets, which the node provides.
 
-use std::{io, net::SocketAddr, panic::AssertUnwindSafe, time::Duration};
+use std::{
+    io,
+    net::{IpAddr, SocketAddr},
+    panic::AssertUnwindSafe,
+    time::Duration,
+};
 
-use futures::{FutureExt as _, Stream, StreamExt as _, stream};
+use futures::{FutureExt as _, Stream, StreamExt as _, future::ready, stream::BoxStream};
 use tokio::{
     io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _},
-    net::UdpSocket,
-    time::{sleep, timeout},
+    time::timeout,
 };
 
 use super::{
-    Dns,
-    message::{QUERY_LEN_MAX, Rejected, Request, Transport},
+    Dns, QUERY_LEN_MAX,
+    message::{Rejected, Request, Transport},
 };
 
 /// Queries over UDP that are answered at the same time. Further ones wait in the buffer of the socket, which drops them
 /// when it is full.
-const CONCURRENT_QUERIES: usize = 256;
+pub(crate) const CONCURRENT_QUERIES: usize = 256;
 
 /// The time without a query after which a connection is closed, and the time for sending a response.
 const IDLE_MAX: Duration = Duration::from_secs(10);
 
-/// The delay after an error of the socket, which may last.
-const RETRY: Duration = Duration::from_millis(100);
-
-/// Answers queries over UDP. Never returns.
-pub async fn serve_udp(dns: Dns, socket: UdpSocket) {
-    let queries = stream::repeat(()).then(|()| receive(&socket));
-    let answered = queries.for_each_concurrent(CONCURRENT_QUERIES, async |(query, source)| {
-        if let Some(response) = dns.respond(&query, Transport::Udp, source).await {
-            // The client sends the query again if it gets no response.
-            let _ = socket.send_to(&response, source).await;
-        }
-    });
-    answered.await;
+/// A query or a response over UDP.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Datagram {
+    /// The message.
+    pub bytes: Vec<u8>,
+    /// The address of the client.
+    pub client: SocketAddr,
+    /// The address that the client has asked, if the socket has several. Clients ignore responses from other ones.
+    pub local: Option<IpAddr>,
 }
 
-async fn receive(socket: &UdpSocket) -> (Vec<u8>, SocketAddr) {
-    let mut buffer = [0; QUERY_LEN_MAX as usize];
-    loop {
-        match socket.recv_from(&mut buffer).await {
-            Ok((len, source)) => return (buffer[..len].to_vec(), source),
-            Err(error) => {
-                tracing::debug!(%error, "cannot receive DNS queries");
-                sleep(RETRY).await;
-            }
-        }
-    }
+/// The responses to queries over UDP, in the order in which they are ready.
+///
+/// The caller must not wait for a client between two responses: other queries are in progress meanwhile.
+pub fn answer_datagrams<'a>(dns: &'a Dns, queries: BoxStream<'a, Datagram>) -> BoxStream<'a, Datagram> {
+    let responses = queries.map(move |query| async move {
+        let bytes = dns.respond(&query.bytes, Transport::Udp, query.client).await?;
+        Some(Datagram { bytes, ..query })
+    });
+    responses.buffer_unordered(CONCURRENT_QUERIES).filter_map(ready).boxed()
 }
 
 /// Answers queries over TCP. `connections` contains open connections with the addresses of the clients, and limits their
@@ -92,23 +90,17 @@ async fn send_response(connection: &mut (impl AsyncWrite + Unpin), response: &[u
 impl Dns {
     /// The response to a message; none if it is not answered.
     async fn respond(&self, message: &[u8], transport: Transport, source: SocketAddr) -> Option<Vec<u8>> {
-        // A query that the decoder cannot handle must not end the server.
-        let responding = AssertUnwindSafe(self.respond_to_valid(message, transport, source));
-        responding.catch_unwind().await.unwrap_or_else(|_| {
+        let responding = async {
+            match Request::parse(message, transport) {
+                Ok(request) => Some(request.respond(&self.0.answer(&request, source).await, self.0.draw())),
+                Err(Rejected::Response(response)) => Some(response),
+                Err(Rejected::Silence) => None,
+            }
+        };
+        // All queries share one task, which a fault in one of them must not end.
+        AssertUnwindSafe(responding).catch_unwind().await.unwrap_or_else(|_| {
             tracing::error!(%source, "a DNS query caused a panic");
             None
         })
-    }
-
-    async fn respond_to_valid(&self, message: &[u8], transport: Transport, source: SocketAddr) -> Option<Vec<u8>> {
-        match Request::parse(message, transport) {
-            Ok(request) => {
-                let len_max = request.response_len_max().into();
-                let answer = self.0.answer(request.question(), source, len_max).await;
-                Some(request.respond(answer))
-            }
-            Err(Rejected::Response(response)) => Some(response),
-            Err(Rejected::Silence) => None,
-        }
     }
 }

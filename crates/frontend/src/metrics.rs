@@ -8,7 +8,7 @@
 
 mod histograms;
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 use axum::response::{IntoResponse as _, Response};
 use http::{
@@ -17,7 +17,7 @@ use http::{
 };
 use metrics::{counter, describe_counter, describe_gauge, gauge, with_local_recorder};
 use metrics_exporter_prometheus::PrometheusBuilder;
-use quorate_gateway::{Error, MethodCounts, Requirement};
+use quorate_gateway::{Error, MethodCounts, Requirement, TokenFileStatus};
 use quorate_model::{ClusterAction, GuardScope, NamespaceName};
 use quorate_registry::{
     AuditStatus, CallerLimit, Header, LeaseStatus, Measurements, MemberMetrics, NamespaceCounts, NodeStatus,
@@ -51,7 +51,8 @@ pub(crate) fn endpoint() -> Endpoint {
 async fn scrape(request: HttpRequest) -> Result<Response, Failure> {
     let metrics = request.call().registry().metrics(READ_TIMEOUT).await;
     let (metrics, methods) = (metrics.map_err(Error::from)?, request.gateway().request_counts());
-    let text = render(&metrics, &methods) + &histograms::render(&metrics.consensus, &methods);
+    let token_files = request.gateway().token_files();
+    let text = render(&metrics, &methods, &token_files) + &histograms::render(&metrics.consensus, &methods);
     let headers = [
         (CONTENT_TYPE, TEXT_FORMAT.to_owned()),
         (CONTENT_LENGTH, text.len().to_string()),
@@ -60,7 +61,11 @@ async fn scrape(request: HttpRequest) -> Result<Response, Failure> {
 }
 
 /// Renders all gauges and counters as text. Each call has its own recorder, because one process may run several members.
-fn render(metrics: &MemberMetrics, methods: &[MethodCounts]) -> String {
+fn render(
+    metrics: &MemberMetrics,
+    methods: &[MethodCounts],
+    token_files: &BTreeMap<&'static str, TokenFileStatus>,
+) -> String {
     let MemberMetrics {
         status,
         guards,
@@ -78,6 +83,9 @@ fn render(metrics: &MemberMetrics, methods: &[MethodCounts]) -> String {
         record_leases(&status.value.leases);
         record_watches(&status.value.watches);
         record_security(&status.value.security);
+        for (setting, status) in token_files {
+            record_token_file(setting, *status);
+        }
         if let Some(audit) = &status.value.audit {
             record_audit(audit);
         }
@@ -282,6 +290,21 @@ fn record_watches(status: &HubStatus) {
         "Times that a watch received a new state snapshot"
     );
     counter!("quorate_watch_resets_total").absolute(status.resets);
+}
+
+fn record_token_file(setting: &'static str, status: TokenFileStatus) {
+    describe_gauge!(
+        "quorate_token_file_invalid",
+        "Whether the file has no token that the cluster accepts"
+    );
+    gauge!("quorate_token_file_invalid", "setting" => setting).set(flag(status.is_invalid));
+    if let Some(left) = status.expires_in {
+        describe_gauge!(
+            "quorate_token_file_expiry_seconds",
+            "Time until the token from the file expires"
+        );
+        gauge!("quorate_token_file_expiry_seconds", "setting" => setting).set(left.as_secs_f64());
+    }
 }
 
 fn record_security(status: &SecurityStatus) {

@@ -1,6 +1,6 @@
 //! Admits requests.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use axum::body::Body;
 use ipnet::IpNet;
@@ -37,6 +37,15 @@ pub struct Settings {
     pub blocking_requests_max: usize,
 }
 
+/// The state of a file with the token of clients that send none.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct TokenFileStatus {
+    /// Whether the file has no token that the cluster accepts.
+    pub is_invalid: bool,
+    /// The time until the token in use expires, if it is valid and does.
+    pub expires_in: Option<Duration>,
+}
+
 /// The entrance for the requests of all clients of a member. Cheap to clone.
 ///
 /// A member has one gateway, which all front ends share, so that a caller has one share of each limit whichever
@@ -63,6 +72,8 @@ pub(crate) struct Shared {
     pub(crate) workers: Workers,
     pub(crate) unread: Arc<UnreadResponses>,
     pub(crate) metrics: RequestMetrics,
+    /// By the names of their settings.
+    token_files: watch::Sender<BTreeMap<&'static str, TokenFileStatus>>,
 }
 
 // === impl Gateway ===
@@ -87,6 +98,7 @@ impl Gateway {
             bodies: Bodies::new(reports),
             workers: Workers::new(threads),
             metrics: RequestMetrics::default(),
+            token_files: watch::Sender::default(),
             drain,
             turns,
             unread,
@@ -107,6 +119,18 @@ impl Gateway {
             shared: Arc::clone(&self.shared),
             default_token: token,
         }
+    }
+
+    /// Records the state of the file with a default token, for the metrics.
+    pub fn report_token_file(&self, setting: &'static str, status: TokenFileStatus) {
+        self.shared.token_files.send_modify(|files| {
+            files.insert(setting, status);
+        });
+    }
+
+    /// The files with default tokens, by the names of their settings.
+    pub fn token_files(&self) -> BTreeMap<&'static str, TokenFileStatus> {
+        self.shared.token_files.borrow().clone()
     }
 
     /// Takes the body of an HTTP request. Call this before [`Self::admit`], so that a client that is refused while it

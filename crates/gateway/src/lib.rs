@@ -42,7 +42,7 @@ pub use connection::{ClientConnection, StreamPermit};
 pub use credentials::Credentials;
 pub use deadline::TIME_LIMIT_DEFAULT;
 pub use error::{Error, Failure};
-pub use gateway::{Gateway, Settings};
+pub use gateway::{Gateway, Settings, TokenFileStatus};
 pub use json_memory::json_memory;
 pub use operation::{Class, Effect, Operation, Protocol, Requirement};
 pub use quorate_proto::status::Reason;

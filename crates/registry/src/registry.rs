@@ -54,6 +54,7 @@ pub use catalog::ReadableCatalog;
 pub use disk::DiskSpace;
 pub use leases::CHECK_TIMER_OWNER;
 pub use members::UpgradeStatus;
+pub use names::InstancesVersion;
 pub use snapshot::SnapshotStream;
 
 /// The maximum time that is reserved for the response: enough for any distance on earth.

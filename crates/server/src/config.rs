@@ -56,6 +56,7 @@ pub struct Config {
     listeners: ListenerConfigs,
     dns: Option<DnsConfig>,
     consul: Option<ConsulConfig>,
+    datacenter: String,
     tls: TlsConfigs,
     access: AccessConfig,
     data_location: DataLocation,
@@ -93,6 +94,7 @@ impl Config {
         Ok(Self {
             dns: DnsConfig::parse(&settings, &layers)?,
             consul: ConsulConfig::parse(&settings, &layers)?,
+            datacenter: consul::parse_datacenter(&settings, &layers)?,
             tls: TlsConfigs::parse(&settings, &layers)?,
             access: AccessConfig::parse(&settings, &layers, &data_location)?,
             start_mode: StartMode::parse(&settings, &layers, &data_location, &listeners)?,
@@ -122,6 +124,11 @@ impl Config {
     /// The Consul API, if it is on.
     pub fn consul(&self) -> Option<&ConsulConfig> {
         self.consul.as_ref()
+    }
+
+    /// The name of the cluster in the Consul API and in the DNS names of Consul, in lower case.
+    pub fn datacenter(&self) -> &str {
+        &self.datacenter
     }
 
     /// TLS on the listeners, and on connections to other members.

@@ -14,6 +14,7 @@
 
 mod boot;
 mod cluster_formation;
+mod default_token;
 mod disk;
 mod error;
 mod identity;

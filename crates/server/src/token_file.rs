@@ -86,6 +86,16 @@ pub(crate) fn start<T: FileToken>(
     path: Option<&Path>,
     tasks: &Tasks,
 ) -> Result<watch::Receiver<Option<T>>, NodeError> {
+    start_observed(setting, path, tasks, |_, _| {})
+}
+
+/// The same, and calls `observe` after each check with the token in use, and the problem of the file if it has one.
+pub(crate) fn start_observed<T: FileToken>(
+    setting: &'static str,
+    path: Option<&Path>,
+    tasks: &Tasks,
+    observe: impl FnMut(Option<&T>, Option<String>) + Send + 'static,
+) -> Result<watch::Receiver<Option<T>>, NodeError> {
     let Some(path) = path else {
         return Ok(watch::channel(None).1);
     };
@@ -96,7 +106,7 @@ pub(crate) fn start<T: FileToken>(
     });
     let (reloader, token) = loaded?;
     tasks.spawn("token-file", TaskPolicy::Essential, async {
-        match reloader.follow().await {}
+        match reloader.follow(observe).await {}
     });
     Ok(token)
 }
@@ -141,7 +151,7 @@ impl<T: FileToken> Reloader<T> {
     }
 
     /// Checks the file periodically. Never returns.
-    async fn follow(mut self) -> Infallible {
+    async fn follow(mut self, mut observe: impl FnMut(Option<&T>, Option<String>)) -> Infallible {
         let mut tick = interval(CHECK_INTERVAL);
         tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
@@ -155,6 +165,10 @@ impl<T: FileToken> Reloader<T> {
                 // The runtime is shutting down.
                 Err(_) => return future::pending().await,
             }
+            observe(
+                self.token.borrow().as_ref(),
+                self.used.as_ref().err().map(ToString::to_string),
+            );
         }
     }
 

@@ -9,7 +9,10 @@ use quorate_tests::{READY_WITHIN, ensure, eventually};
 use tempfile::TempDir;
 
 use super::setup::{ADDRESS, SERVICE, create_token, enforce, registration, set_role};
-use crate::dns::{self, DnsClient};
+use crate::{
+    dns::{self, DnsClient},
+    json_api::client::HttpApi,
+};
 
 #[tokio::test]
 async fn dns_clients_have_the_permissions_of_the_token_in_the_file() {
@@ -47,4 +50,50 @@ async fn dns_clients_have_the_permissions_of_the_token_in_the_file() {
     }
     let reverse = "7.8.9.10.in-addr.arpa.";
     assert_eq!(dns.ask(reverse, RecordType::PTR).await.1, ["web.service.quorate."]);
+    let tagged = dns.ask("blue.web.service.consul.", RecordType::A).await;
+    assert_eq!(
+        tagged,
+        (ResponseCode::NoError, vec![]),
+        "the name is also that of `blue.web`"
+    );
+
+    set_role(&admin, "resolver", &["read default/other"]).await;
+    for kind in [RecordType::A, RecordType::SRV, RecordType::TXT, RecordType::ANY] {
+        let found = dns.ask("web.service.quorate.", kind).await;
+        assert_eq!(found, (ResponseCode::Refused, vec![]), "{kind}");
+    }
+}
+
+#[tokio::test]
+async fn invalid_and_expiring_tokens_of_ports_are_in_the_log_and_the_metrics() {
+    let files = TempDir::with_prefix("quorate-test-").unwrap();
+    let path = files.path().join("token");
+    fs::write(&path, TokenText::new(TokenId::from_random(7), [7; 32]).reveal()).unwrap();
+    let settings = ["dns_token_file", "consul_token_file"];
+    let configuration = settings.map(|setting| format!("{setting} = '{}'\n", path.display()));
+    let mut cluster = quorate_tests::Cluster::empty_with(&configuration.concat());
+    let flags = [
+        "--bootstrap".to_owned(),
+        format!("--listen-dns={}", DnsClient::of(&cluster, 1).0),
+        format!("--listen-consul={}", crate::consul::address(&cluster, 1)),
+    ];
+    cluster.add(&flags).wait_ready().await;
+    let wait_for = async |warning: &str, metric: &str, value: &str| {
+        eventually(READY_WITHIN + Duration::from_secs(4), warning, async || {
+            let metrics = HttpApi::of(cluster.member(1)).get("/metrics").await.body;
+            let (metrics, log) = (String::from_utf8_lossy(&metrics), cluster.member(1).log());
+            let is_reported = |setting: &&str| {
+                metrics.contains(&format!("quorate_token_file_{metric}{{setting=\"{setting}\"}} {value}"))
+                    && log.lines().any(|line| line.contains(warning) && line.contains(setting))
+            };
+            ensure(settings.iter().all(is_reported), log.clone())
+        })
+        .await;
+    };
+    wait_for("unknown or was revoked", "invalid", "1").await;
+    let created = cluster
+        .run_ok(&["token", "create", "--role=admin", "--expires-after=1h"])
+        .await;
+    fs::write(&path, created).unwrap();
+    wait_for("expires soon", "expiry_seconds", "3").await;
 }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_tests::{Cluster, ProcessEnvironment, certificates::Authority, run};
+use quorate_tests::{Cluster, ProcessEnvironment, READY_WITHIN, certificates::Authority, ensure, eventually, run};
 use serde_json::Value;
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
@@ -82,7 +82,23 @@ async fn monitoring_page_has_every_metric_of_a_running_member() {
         ..ProcessEnvironment::default()
     };
     let addresses = cluster.addresses(1);
-    let member = cluster.add_with(environment, addresses, &["--bootstrap".to_owned()]);
+    let token = cluster.files().join("dns-token");
+    let member = cluster.add_with(environment.clone(), addresses, &["--bootstrap".to_owned()]);
+    member.wait_ready().await;
+    let created = cluster
+        .run_ok(&["token", "create", "--role=admin", "--expires-after=1h"])
+        .await;
+    std::fs::write(&token, created).expect("the directory is writable");
+    let (member, mut environment) = (cluster.member(1), environment);
+    let dns = crate::dns::DnsClient::of(&cluster, 1).0.to_string();
+    let variables = [
+        ("QUORATE_LISTEN_DNS", dns.into()),
+        ("QUORATE_DNS_TOKEN_FILE", token.into_os_string()),
+    ];
+    (environment.variables).extend(variables.map(|(name, value)| (name.to_owned(), value)));
+    member.terminate().await;
+    member.set_environment(environment);
+    member.start();
     member.wait_ready().await;
     // Some metrics exist only for raised guards and for namespaces with services.
     cluster.run(&["guard", "raise", "--cluster"]).await.exited_with(0);
@@ -92,7 +108,11 @@ async fn monitoring_page_has_every_metric_of_a_running_member() {
     let address = status["members"][0]["clientAddress"]
         .as_str()
         .expect("a member has an address");
-    let response = scrape(address).await;
+    let response = eventually(READY_WITHIN, "the member has checked its token file", async || {
+        let response = scrape(address).await;
+        ensure(response.contains("quorate_token_file_"), "no metric").map(|()| response)
+    })
+    .await;
     let served = response
         .lines()
         .filter_map(|line| line.strip_prefix("# TYPE ")?.split_once(' '));

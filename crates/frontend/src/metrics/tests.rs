@@ -145,7 +145,7 @@ fn requests() -> MethodCounts {
 #[expect(clippy::too_many_lines, reason = "a line for each metric")]
 fn each_metric_has_its_line() {
     let zone = GuardScope::Zone("eu-1".parse().unwrap());
-    let text = render(&metrics([zone, GuardScope::Cluster]), &[requests()]);
+    let text = render(&metrics([zone, GuardScope::Cluster]), &[requests()], &BTreeMap::new());
     let version = env!("CARGO_PKG_VERSION");
     let info = format!(
         "quorate_info{{cluster_id=\"00000000000000000000000000000abc\",member_id=\"2\",version=\"{version}\"}} 1"
@@ -226,7 +226,7 @@ fn unknown_values_have_no_metric() {
     let mut metrics = metrics([]);
     metrics.status.header.staleness = None;
     metrics.status.value.audit = None;
-    let text = render(&metrics, &[]);
+    let text = render(&metrics, &[], &BTreeMap::new());
     assert!(
         ["staleness", "disk_free", "quorate_guard_", "audit"]
             .iter()
@@ -238,7 +238,7 @@ fn unknown_values_have_no_metric() {
 #[test]
 fn number_of_guard_metrics_is_limited() {
     let services = (0..GUARDS_MAX + 5).map(|number| GuardScope::Namespace(format!("n{number}").parse().unwrap()));
-    let text = render(&metrics(services), &[]);
+    let text = render(&metrics(services), &[], &BTreeMap::new());
     let named = text
         .lines()
         .filter(|line| line.starts_with("quorate_guard_suspect_instances{"));

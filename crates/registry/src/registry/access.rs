@@ -50,6 +50,15 @@ impl Registry {
         } = &*self.shared;
         Caller::of_bearer(bearer, source, admin_token, consensus.view().access(), clock.wall_ms())
     }
+
+    /// The time until a token expires, if it does. The error is the reason why it is not valid now.
+    pub fn token_validity(&self, bearer: &str) -> Result<Option<Duration>, String> {
+        let caller = self.authenticate(Some(bearer), RequestSource::default());
+        let (state, now_ms) = (self.shared.consensus.view(), self.shared.clock.wall_ms());
+        (caller.grants(state.access(), now_ms)).map_err(|problem| problem.to_string())?;
+        let expires_at_ms = caller.token_id().and_then(|id| state.access().token(id)?.expires_at_ms);
+        Ok(expires_at_ms.map(|at_ms| Duration::from_millis(at_ms.saturating_sub(now_ms))))
+    }
 }
 
 // === impl CallerRegistry ===

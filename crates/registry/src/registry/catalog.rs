@@ -14,7 +14,7 @@ use crate::{CatalogFollower, Error, WithHeader, access::Grants, selection::selec
 /// The services that a caller may read, at one revision. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct ReadableCatalog {
-    state: Arc<State>,
+    pub(super) state: Arc<State>,
     grants: Grants,
     readable: ReadableServices,
 }

@@ -407,6 +407,14 @@ fn contradictory_values_are_rejected() {
 }
 
 #[test]
+fn datacenter_that_is_no_label_is_rejected() {
+    for name in ["", "eu.west", "service", "_tcp"] {
+        let text = format!("memory = true\nbootstrap = true\ndatacenter = '{name}'\n");
+        assert_rejected(file(text.leak()), "cannot be a part of DNS names");
+    }
+}
+
+#[test]
 fn numbers_out_of_range_are_rejected() {
     assert_rejected(
         file("memory = true\nbootstrap = true\nheartbeat_ms = 9\n"),

@@ -1,14 +1,20 @@
 //! The sockets of the DNS server.
 
+#[cfg_attr(target_os = "linux", path = "dns/batches.rs")]
+#[cfg_attr(not(target_os = "linux"), path = "dns/single.rs")]
+mod datagrams;
+
 use std::{
     fmt,
     net::{SocketAddr, UdpSocket as BoundSocket},
     sync::Arc,
+    time::Duration,
 };
 
-use futures::{Stream, StreamExt as _};
+use futures::{Stream, StreamExt as _, stream, stream::BoxStream};
+use quorate_dns::{Datagram, Dns, QUERY_LEN_MAX};
 use quorate_registry::LimitReports;
-use tokio::{net::UdpSocket, runtime::Handle};
+use tokio::{io::Interest, net::UdpSocket, runtime::Handle, task::yield_now, time::sleep};
 use tokio_util::sync::CancellationToken;
 use tonic::transport::server::Connected as _;
 
@@ -18,6 +24,12 @@ use crate::tls::ListenerTls;
 /// Open connections. Clients use TCP only for long responses, and close the connection afterwards.
 const CONNECTIONS_MAX: usize = 256;
 
+/// The datagrams of one system call. More would save little, and delay the first response.
+const BATCH_LEN: usize = 32;
+
+/// The delay after an error of the socket, which may last.
+const RETRY: Duration = Duration::from_millis(100);
+
 /// The flag with the address.
 const FLAG: &str = "--listen-dns";
 
@@ -25,6 +37,33 @@ const FLAG: &str = "--listen-dns";
 pub struct DnsSockets {
     udp: UdpSocket,
     tcp: Box<dyn Listener>,
+}
+
+/// Answers queries over UDP. Never returns.
+pub(crate) async fn serve_dns_over_udp(dns: Dns, socket: UdpSocket) {
+    let responses = quorate_dns::answer_datagrams(&dns, queries(&socket));
+    let mut responses = responses.ready_chunks(BATCH_LEN);
+    while let Some(batch) = responses.next().await {
+        datagrams::send(socket, &batch);
+        // Under a flood, the socket is always ready, and other tasks need the thread too.
+        if batch.len() == BATCH_LEN {
+            yield_now().await;
+        }
+    }
+}
+
+fn queries(socket: &UdpSocket) -> BoxStream<'_, Datagram> {
+    let buffer = vec![0; BATCH_LEN * usize::from(QUERY_LEN_MAX)];
+    let batches = stream::unfold(buffer, move |mut buffer| async move {
+        let received = socket.async_io(Interest::READABLE, || datagrams::receive(socket, &mut buffer));
+        let batch = received.await;
+        if let Err(error) = &batch {
+            tracing::debug!(%error, "cannot receive DNS queries");
+            sleep(RETRY).await;
+        }
+        Some((stream::iter(batch.unwrap_or_default()), buffer))
+    });
+    batches.flatten().boxed()
 }
 
 // === impl DnsSockets ===
@@ -37,8 +76,10 @@ impl DnsSockets {
         let udp = BoundSocket::bind(address).map_err(failed)?;
         udp.set_nonblocking(true).map_err(failed)?;
         let _entered = runtime.enter();
+        let udp = UdpSocket::from_std(udp).map_err(failed)?;
+        datagrams::prepare(&udp).map_err(failed)?;
         Ok(Self {
-            udp: UdpSocket::from_std(udp).map_err(failed)?,
+            udp,
             tcp: Box::new(tcp),
         })
     }

@@ -8,11 +8,12 @@ use axum::Router;
 use quorate_dns::Dns;
 use quorate_frontend::{grpc, http};
 use quorate_gateway::Gateway;
+use quorate_net::Resolver;
 use quorate_registry::{InstanceClient, Registry, TaskPolicy};
 use rand::{Rng, SeedableRng as _, rngs::StdRng};
 
-use super::{NodeError, running_node::TaskGroups, servers, serving_status::ServingStatus};
-use crate::{Config, DnsSockets, Listener, listener, tls::MemberTls, token_file};
+use super::{NodeError, default_token, running_node::TaskGroups, servers, serving_status::ServingStatus};
+use crate::{Config, DnsSockets, Listener, listener, tls::MemberTls};
 
 /// The parts that every protocol needs.
 pub(super) struct Protocols<'a> {
@@ -62,6 +63,7 @@ impl<'a> Protocols<'a> {
             gateway: self.gateway_with_token("consul_token_file", settings.token_file())?,
             registry: self.registry.clone(),
             host: self.config.listeners().client().advertise().host().to_string(),
+            datacenter: self.config.datacenter().to_owned(),
             random: StdRng::from_rng(random),
             stopping: self.tasks.clients.stopping(),
         });
@@ -79,16 +81,25 @@ impl<'a> Protocols<'a> {
         let (Some(settings), Some(sockets)) = (self.config.dns(), sockets) else {
             return Ok(());
         };
-        let gateway = self.gateway_with_token("dns_token_file", settings.token_file())?;
-        let dns = Dns::new(gateway, settings.ttl(), StdRng::from_rng(random));
+        let (dns, lookups) = Dns::new(quorate_dns::Parts {
+            gateway: self.gateway_with_token("dns_token_file", settings.token_file())?,
+            ttl: settings.ttl(),
+            datacenter: self.config.datacenter().to_owned(),
+            random: StdRng::from_rng(random),
+        });
         let tasks = &self.tasks.clients;
         let (udp, connections) = sockets.split(tasks.stopping(), Arc::clone(self.registry.limit_reports()));
         // The node serves other clients without them.
         tasks.spawn(
             "dns-udp",
             TaskPolicy::Expendable,
-            quorate_dns::serve_udp(dns.clone(), udp),
+            listener::serve_dns_over_udp(dns.clone(), udp),
         );
+        tasks.spawn("dns-lookups", TaskPolicy::Expendable, async {
+            // A resolver of its own, so that slow lookups delay neither health checks nor connections to members.
+            let resolver = &Resolver::default();
+            lookups.run(|name| async move { resolver.resolve(&name).await }).await;
+        });
         tasks.spawn(
             "dns-tcp",
             TaskPolicy::Expendable,
@@ -100,8 +111,7 @@ impl<'a> Protocols<'a> {
 
     /// The gateway for a port whose clients have the token in the file `path` unless they send their own.
     fn gateway_with_token(&self, setting: &'static str, path: Option<&Path>) -> Result<Gateway, NodeError> {
-        let token = token_file::start(setting, path, &self.tasks.main)?;
-        Ok(self.gateway.with_default_token(token))
+        default_token::gateway(&self.gateway, self.registry, (setting, path), &self.tasks.main)
     }
 
     /// Serves a protocol over HTTP, with the TLS settings and the limit of connections for clients.

@@ -1,0 +1,147 @@
+//! Indexes for questions that the order of the catalog does not answer.
+//!
+//! An index that follows each change would cost every member time and memory. These are created when a query needs one.
+
+use std::{collections::HashMap, sync::Arc, time::Duration};
+
+use quorate_consul_mapping::{
+    attributes::{self, SERVICES, ServiceId},
+    names,
+};
+use quorate_model::{ReadableServices, Revision};
+use quorate_registry::ReadableCatalog;
+use tokio::{sync::Mutex, task::spawn_blocking, time::Instant};
+
+use super::name::Selection;
+
+/// After a change of the catalog, an index is used for this many times as long as its creation took. So it takes at most
+/// a hundredth of a processor, and that of a small catalog is almost current.
+const AGE_FACTOR: u32 = 100;
+
+/// The limit of that time: as long as clients cache a response by default.
+const AGE_MAX: Duration = Duration::from_secs(5);
+
+/// The names in an index. The limit keeps it below 100 MiB even with the longest ones.
+const NAMES_MAX: usize = 250_000;
+
+/// Names in lower case, each with its exact spelling. A name that is only above others has none.
+type Names = HashMap<String, Option<String>>;
+
+/// The indexes.
+#[derive(Debug, Default)]
+pub(crate) struct Directory {
+    /// Names of services with dots, each followed by a slash and its namespace.
+    services: Index,
+    /// The nodes of the Consul API that have a record, or a host name instead of an address.
+    nodes: Index,
+}
+
+#[derive(Debug, Default)]
+struct Index(Mutex<Option<Created>>);
+
+#[derive(Debug)]
+struct Created {
+    names: Arc<Names>,
+    revision: Revision,
+    readable: ReadableServices,
+    usable_until: Instant,
+}
+
+/// What a name is among the nodes.
+#[derive(Debug)]
+pub(crate) enum NodeName {
+    /// The node with this spelling.
+    Node(String),
+    /// A name above that of a node.
+    Above,
+    Unknown,
+}
+
+// === impl Directory ===
+
+impl Directory {
+    /// Whether the name of a readable service ends with a dot and the selected name.
+    pub(crate) async fn is_above_service(&self, catalog: &ReadableCatalog, selection: &Selection) -> bool {
+        let name = format!("{}/{}", names::decode(selection.service.as_str()), selection.namespace);
+        let names = self.services.recent(catalog, services).await;
+        names.contains_key(&name.to_ascii_lowercase())
+    }
+
+    /// Finds a node that the caller may see by its name in lower case. `members` are the hosts of the members.
+    pub(crate) async fn node(&self, catalog: &ReadableCatalog, members: Vec<String>, name: &str) -> NodeName {
+        let mut of_members = Names::new();
+        members.into_iter().for_each(|host| add(&mut of_members, host));
+        let of_catalog = self.nodes.recent(catalog, nodes).await;
+        match of_members.get(name).max(of_catalog.get(name)) {
+            Some(Some(node)) => NodeName::Node(node.clone()),
+            Some(None) => NodeName::Above,
+            None => NodeName::Unknown,
+        }
+    }
+}
+
+// === impl Index ===
+
+impl Index {
+    async fn recent(&self, catalog: &ReadableCatalog, create: fn(&ReadableCatalog) -> Names) -> Arc<Names> {
+        // Other queries wait for the new index instead of creating one each.
+        let mut created = self.0.lock().await;
+        if let Some(recent) = &*created
+            && recent.readable == *catalog.readable()
+            && (recent.revision >= catalog.revision() || Instant::now() < recent.usable_until)
+        {
+            return Arc::clone(&recent.names);
+        }
+        let (started, source) = (Instant::now(), catalog.clone());
+        let names = Arc::new(spawn_blocking(move || create(&source)).await.unwrap_or_default());
+        *created = Some(Created {
+            names: Arc::clone(&names),
+            revision: catalog.revision(),
+            readable: catalog.readable().clone(),
+            usable_until: Instant::now() + AGE_MAX.min(started.elapsed() * AGE_FACTOR),
+        });
+        names
+    }
+}
+
+fn services(catalog: &ReadableCatalog) -> Names {
+    let mut all = Names::new();
+    for key in catalog.all_services().filter(|key| key.service.as_str().contains('.')) {
+        for name in [key.service.to_string(), names::decode(key.service.as_str())] {
+            add_above(&mut all, &format!("{name}/{}", key.namespace), name.len());
+        }
+    }
+    all
+}
+
+fn nodes(catalog: &ReadableCatalog) -> Names {
+    let (mut all, records) = (Names::new(), attributes::records());
+    for key in catalog.services(&SERVICES).chain([&records]) {
+        for instance in catalog.instances(key) {
+            let ServiceId { node, .. } = ServiceId::of(&instance);
+            let has_record =
+                || attributes::node_key(&node).is_ok_and(|key| catalog.referenced_instance(&key).is_some());
+            if node.parse::<std::net::IpAddr>().is_err() || has_record() {
+                add(&mut all, node);
+            }
+        }
+    }
+    all
+}
+
+/// Adds a name and those above it.
+fn add(all: &mut Names, name: String) {
+    if all.len() < NAMES_MAX {
+        add_above(all, &name, name.len());
+        all.entry(name.to_ascii_lowercase()).or_default().get_or_insert(name);
+    }
+}
+
+/// Adds the rest of a name after each dot in its first `len` bytes.
+fn add_above(all: &mut Names, name: &str, len: usize) {
+    for (dot, _) in name[..len].match_indices('.') {
+        if all.len() < NAMES_MAX {
+            all.entry(name[dot + 1..].to_ascii_lowercase()).or_default();
+        }
+    }
+}

@@ -1,0 +1,351 @@
+//! Reads the endpoints that a name stands for, and records what they depend on.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::IpAddr,
+    sync::atomic::{AtomicU64, Ordering},
+};
+
+use quorate_consul_mapping::{
+    attributes::{self, Attributes, CHECK_PROTOCOL, ServiceId, WEIGHT_UNIT},
+    discovery::{self, MEMBERS_SERVICE},
+};
+use quorate_model::{
+    Address, Health, NamespaceName, ReadableServices, ResolvedInstance, Revision, ServiceKey, ServiceName,
+};
+use quorate_registry::{CallerRegistry, InstancesVersion, ReadableCatalog};
+
+use super::{
+    hosts::{ADDRESSES_MAX, Hosts, NAMES_OF_SERVICE_MAX},
+    name::{self, Domain, Selection, Subject},
+};
+
+/// The work that a query does itself, in instances: about a millisecond.
+pub(crate) const SHORT_BUDGET: usize = 1_000;
+
+/// The work of a worker: enough for ten of the largest services. Further host names in our domains stay unresolved.
+pub(crate) const LONG_BUDGET: usize = 100_000;
+
+/// The work that the search for a service counts as. It is repeated after each change of the catalog.
+const SEARCH_COST: usize = 50;
+
+/// How many host names in our domains may lead to each other.
+const DEPTH_MAX: usize = 4;
+
+/// An endpoint of an available instance.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Endpoint {
+    pub(crate) host: Address,
+    pub(crate) port: u16,
+    pub(crate) weight: u32,
+}
+
+/// A member of the cluster.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Member {
+    /// The host at which clients reach it.
+    pub(crate) host: Address,
+    peer_port: u16,
+    is_alive: bool,
+}
+
+/// Reads the catalog at one revision.
+#[derive(Debug)]
+pub(crate) struct Reader<'a> {
+    registry: &'a CallerRegistry,
+    catalog: &'a ReadableCatalog,
+    datacenter: &'a str,
+    /// The remaining work; none if it did not suffice.
+    budget: Option<usize>,
+    /// The host names in our domains, each with the addresses and the other host names that it leads to.
+    aliases: BTreeMap<String, Vec<Address>>,
+    pub(crate) sources: Sources,
+}
+
+/// The versions of everything that a reader has used.
+#[derive(Debug)]
+pub(crate) struct Sources {
+    /// The latest revision that is known to have these versions.
+    revision: AtomicU64,
+    readable: ReadableServices,
+    /// Each name that was searched, with the services that have it in any case.
+    services: Vec<(NamespaceName, ServiceName, Vec<InstancesVersion>)>,
+    /// The records of the nodes of Consul.
+    nodes: Option<InstancesVersion>,
+    /// Members fail and recover without a change of the catalog.
+    members: Option<Vec<Member>>,
+}
+
+/// The members of the cluster.
+pub(crate) fn members(registry: &CallerRegistry) -> Vec<Member> {
+    let status = registry.status().value;
+    let members = status.members.iter().map(|member| Member {
+        host: member.info.client_address.host().clone(),
+        peer_port: member.info.peer_address.port().get(),
+        is_alive: !status.silent_members.iter().any(|silent| silent.id == member.id),
+    });
+    members.collect()
+}
+
+/// Whether a selection includes the members, as the servers of Consul.
+pub(crate) fn has_members(domain: Domain, selection: &Selection) -> bool {
+    domain == Domain::Consul && selection.service.as_str() == MEMBERS_SERVICE
+}
+
+/// The hosts to which requests may go. Clients do not see the weights of addresses, and would otherwise send requests
+/// to instances that should get none.
+pub(crate) fn used_hosts(endpoints: &[Endpoint]) -> BTreeSet<&Address> {
+    let has_weights = endpoints.iter().any(|endpoint| endpoint.weight > 0);
+    let used = endpoints.iter().filter(|endpoint| endpoint.weight > 0 || !has_weights);
+    used.map(|endpoint| &endpoint.host).collect()
+}
+
+// === impl Endpoint ===
+
+impl Endpoint {
+    pub(crate) fn new(host: &Address, port: u16, weight: u32) -> Self {
+        let host = host.ip().map_or_else(|| host.clone(), |ip| ip.to_canonical().into());
+        Self { host, port, weight }
+    }
+}
+
+// === impl Reader ===
+
+impl<'a> Reader<'a> {
+    pub(crate) fn new(
+        registry: &'a CallerRegistry,
+        catalog: &'a ReadableCatalog,
+        datacenter: &'a str,
+        budget: usize,
+    ) -> Self {
+        let sources = Sources {
+            revision: catalog.revision().get().into(),
+            readable: catalog.readable().clone(),
+            services: Vec::new(),
+            nodes: None,
+            members: None,
+        };
+        Self {
+            registry,
+            catalog,
+            datacenter,
+            budget: Some(budget),
+            aliases: BTreeMap::new(),
+            sources,
+        }
+    }
+
+    /// Whether the budget has sufficed.
+    pub(crate) fn is_complete(&self) -> bool {
+        self.budget.is_some()
+    }
+
+    /// The endpoints of a name; none if it does not exist. Follows their host names in our domains.
+    pub(crate) fn read(&mut self, domain: Domain, subject: &Subject) -> Option<Vec<Endpoint>> {
+        self.read_at(0, domain, subject)
+    }
+
+    /// The host names of these endpoints that have to be looked up.
+    pub(crate) fn foreign_names(&self, endpoints: &[Endpoint]) -> Vec<String> {
+        let hosts = endpoints.iter().map(|endpoint| &endpoint.host);
+        let names = hosts.chain(self.aliases.values().flatten()).filter_map(Address::host);
+        let names: BTreeSet<&str> = names.filter(|name| !self.aliases.contains_key(*name)).collect();
+        names
+            .into_iter()
+            .take(NAMES_OF_SERVICE_MAX)
+            .map(str::to_owned)
+            .collect()
+    }
+
+    /// The known addresses of a host, each once.
+    pub(crate) fn addresses(&self, host: &Address, hosts: &Hosts) -> Vec<IpAddr> {
+        let addresses = self.targets(host).iter().flat_map(|target| match target.host() {
+            Some(name) => hosts.addresses(name),
+            None => target.ip().into_iter().collect(),
+        });
+        let mut addresses: Vec<IpAddr> = addresses.take(ADDRESSES_MAX).collect();
+        addresses.sort_unstable();
+        addresses.dedup();
+        addresses
+    }
+
+    /// The hosts that a name in our domains leads to, or else the host itself.
+    fn targets<'b>(&'b self, host: &'b Address) -> &'b [Address] {
+        let targets = host.host().and_then(|name| self.aliases.get(name));
+        targets.map_or(std::slice::from_ref(host), Vec::as_slice)
+    }
+
+    fn read_at(&mut self, depth: usize, domain: Domain, subject: &Subject) -> Option<Vec<Endpoint>> {
+        let endpoints = match subject {
+            Subject::Service { selections, .. } => {
+                (selections.iter()).find_map(|selection| self.service(domain, selection))?
+            }
+            Subject::Address(address) => vec![Endpoint::new(&(*address).into(), 0, 0)],
+            Subject::Node(name) => {
+                let host = self.node(name).0.or_else(|| name.parse().ok());
+                host.iter().map(|host| Endpoint::new(host, 0, 0)).collect()
+            }
+            Subject::Domain | Subject::NameServer | Subject::Above | Subject::Unknown => return None,
+        };
+        for host in endpoints.iter().filter_map(|endpoint| endpoint.host.host()) {
+            self.follow(depth, host);
+        }
+        Some(endpoints)
+    }
+
+    /// Resolves a host name in our domains. The resolver of the member may not know them.
+    fn follow(&mut self, depth: usize, host: &str) {
+        let Some((domain, subject)) = name::parse(host, self.datacenter).filter(|_| !self.aliases.contains_key(host))
+        else {
+            return;
+        };
+        // A cycle ends at this entry.
+        self.aliases.insert(host.to_owned(), Vec::new());
+        if depth < DEPTH_MAX
+            && let Some(endpoints) = self.read_at(depth + 1, domain, &subject)
+        {
+            let targets = used_hosts(&endpoints).into_iter().flat_map(|host| self.targets(host));
+            let targets: Vec<Address> = targets.take(ADDRESSES_MAX).cloned().collect();
+            if self.spend(targets.len()).is_some() {
+                self.aliases.insert(host.to_owned(), targets);
+            }
+        }
+    }
+
+    fn spend(&mut self, work: usize) -> Option<()> {
+        self.budget = self.budget?.checked_sub(work);
+        self.budget.map(drop)
+    }
+
+    /// The endpoints that a selection stands for; none if the service does not exist.
+    fn service(&mut self, domain: Domain, selection: &Selection) -> Option<Vec<Endpoint>> {
+        let (catalog, Selection { namespace, service, .. }) = (self.catalog, selection);
+        self.spend(SEARCH_COST)?;
+        let mut keys: Vec<&ServiceKey> = catalog.services_in_any_case(namespace, service).collect();
+        let versions = keys.iter().map(|key| catalog.version(key)).collect();
+        (self.sources.services).push((namespace.clone(), service.clone(), versions));
+        if keys.is_empty() && !has_members(domain, selection) {
+            return None;
+        }
+        // The Consul API lists all spellings as one service.
+        if domain == Domain::Quorate {
+            keys.truncate(1);
+        }
+        self.spend(keys.iter().map(|key| catalog.instance_count(key)).sum())?;
+        let mut endpoints = Vec::new();
+        for instance in keys.into_iter().flat_map(|key| catalog.instances(key)) {
+            match domain {
+                _ if discovery::health(&instance) == Health::Critical => {}
+                Domain::Quorate => endpoints.extend(quorate_endpoints(&instance, selection)),
+                Domain::Consul => endpoints.extend(self.consul_endpoints(&instance, selection)),
+            }
+        }
+        if has_members(domain, selection) && selection.tags.is_empty() {
+            endpoints.extend(self.member_endpoints());
+        }
+        Some(endpoints)
+    }
+
+    /// The endpoints of an available instance with the tags, the node and the weights that the Consul API shows.
+    fn consul_endpoints(&mut self, instance: &ResolvedInstance, selection: &Selection) -> Vec<Endpoint> {
+        let attributes = Attributes::of(instance);
+        let is_selected = match attributes.as_ref().and_then(|attributes| attributes.tags.as_ref()) {
+            Some(tags) => has_tags(|| tags.iter(), selection),
+            None => has_tags(|| instance.spec().tags().iter(), selection),
+        };
+        let (node_address, node_health) = self.node(&ServiceId::of(instance).node);
+        if !is_selected || node_health == Health::Critical {
+            return Vec::new();
+        }
+        let warns = [instance.health(), node_health].contains(&Health::Warning);
+        let weight = discovery::weight(instance, attributes.as_ref(), warns);
+        let attributes = attributes.unwrap_or_default();
+        let node_address = node_address.filter(|_| attributes.uses_node_address);
+        let endpoints = serving_endpoints(instance, None).map(|endpoint| {
+            let port = if attributes.has_no_port { 0 } else { endpoint.port.get() };
+            Endpoint::new(node_address.as_ref().unwrap_or(&endpoint.address), port, weight)
+        });
+        endpoints.collect()
+    }
+
+    fn member_endpoints(&mut self) -> Vec<Endpoint> {
+        let members = self.sources.members.take().unwrap_or_else(|| members(self.registry));
+        let endpoints = members.iter().filter_map(|member| {
+            let (address, health) = self.node(&member.host.to_string());
+            let host = address.as_ref().unwrap_or(&member.host);
+            (member.is_alive && health != Health::Critical)
+                .then(|| Endpoint::new(host, member.peer_port, WEIGHT_UNIT.into()))
+        });
+        let endpoints = endpoints.collect();
+        self.sources.members = Some(members);
+        endpoints
+    }
+
+    /// The address with which a node was registered, and the health of its own checks.
+    fn node(&mut self, name: &str) -> (Option<Address>, Health) {
+        let catalog = self.catalog;
+        (self.sources.nodes).get_or_insert_with(|| catalog.version(&attributes::records()));
+        let key = attributes::node_key(name).ok();
+        match key.and_then(|key| catalog.referenced_instance(&key)) {
+            Some(record) => (discovery::node_address(&record).cloned(), discovery::health(&record)),
+            None => (None, Health::Passing),
+        }
+    }
+}
+
+fn quorate_endpoints(instance: &ResolvedInstance, selection: &Selection) -> impl Iterator<Item = Endpoint> {
+    let spec = instance.spec();
+    let is_selected = is_equal(spec.version(), selection.version.as_ref())
+        && is_equal(spec.locality().zone.as_ref(), selection.zone.as_ref())
+        && has_tags(|| spec.tags().iter(), selection);
+    let endpoints = serving_endpoints(instance, selection.protocol.as_ref()).filter(move |_| is_selected);
+    endpoints.map(|endpoint| Endpoint::new(&endpoint.address, endpoint.port.get(), instance.weight().get().into()))
+}
+
+/// The endpoints with a protocol, or else all that do not only serve health checks.
+fn serving_endpoints<'a>(
+    instance: &'a ResolvedInstance,
+    protocol: Option<&String>,
+) -> impl Iterator<Item = &'a quorate_model::Endpoint> {
+    let endpoints = instance.spec().endpoints().iter();
+    endpoints.filter(move |endpoint| match protocol {
+        Some(_) => is_equal(endpoint.protocol.as_ref(), protocol),
+        None => (endpoint.protocol.as_ref()).is_none_or(|own| own.as_str() != CHECK_PROTOCOL),
+    })
+}
+
+fn has_tags<'a, T: ToString + 'a, I: Iterator<Item = &'a T>>(tags: impl Fn() -> I, selection: &Selection) -> bool {
+    (selection.tags.iter()).all(|wanted| tags().any(|tag| is_equal(Some(tag), Some(wanted))))
+}
+
+/// Whether a value is the one in a name, which is in lower case. All values are if the name has none.
+fn is_equal(value: Option<&impl ToString>, wanted: Option<&String>) -> bool {
+    wanted.is_none_or(|wanted| value.is_some_and(|value| value.to_string().to_lowercase() == *wanted))
+}
+
+// === impl Sources ===
+
+impl Sources {
+    /// Whether a reader of the caller would find the same in `catalog`, or did in one with at least the revision `since`.
+    pub(crate) fn are_current(&self, registry: &CallerRegistry, catalog: &ReadableCatalog, since: Revision) -> bool {
+        if self.readable != *catalog.readable() || self.members.as_ref().is_some_and(|old| *old != members(registry)) {
+            return false;
+        }
+        if self.revision.load(Ordering::Relaxed) >= since.get() {
+            return true;
+        }
+        let are_current = self.services.iter().all(|(namespace, service, old)| {
+            let keys = catalog.services_in_any_case(namespace, service);
+            keys.map(|key| catalog.version(key)).collect::<Vec<_>>() == *old
+        }) && (self.nodes.as_ref()).is_none_or(|old| *old == catalog.version(&attributes::records()));
+        if are_current {
+            self.revision.fetch_max(catalog.revision().get(), Ordering::Relaxed);
+        }
+        are_current
+    }
+
+    /// The approximate memory in bytes.
+    pub(crate) fn memory(&self) -> usize {
+        size_of::<Self>() + size_of_val(&*self.services) + self.services.len() * size_of::<InstancesVersion>()
+    }
+}
