@@ -44,7 +44,7 @@ pub(crate) async fn serve_dns_over_udp(dns: Dns, socket: UdpSocket) {
     let responses = quorate_dns::answer_datagrams(&dns, queries(&socket));
     let mut responses = responses.ready_chunks(BATCH_LEN);
     while let Some(batch) = responses.next().await {
-        datagrams::send(socket, &batch);
+        datagrams::send(&socket, &batch);
         // Under a flood, the socket is always ready, and other tasks need the thread too.
         if batch.len() == BATCH_LEN {
             yield_now().await;
