@@ -45,6 +45,8 @@ pub(crate) enum Transport {
 #[derive(Debug)]
 pub(crate) struct Request<'a> {
     pub(crate) query: Query,
+    /// The flag RD. Resolvers that follow delegations themselves do not set it.
+    pub(crate) wants_recursion: bool,
     envelope: Envelope<'a>,
 }
 
@@ -102,7 +104,13 @@ impl<'a> Request<'a> {
         let code = match query {
             _ if header.op_code != OpCode::Query => ResponseCode::NotImp,
             _ if envelope.edns.is_some_and(|edns| edns.version > 0) => ResponseCode::BADVERS,
-            Some(query) => return Ok(Self { query, envelope }),
+            Some(query) => {
+                return Ok(Self {
+                    query,
+                    wants_recursion: header.recursion_desired,
+                    envelope,
+                });
+            }
             None => ResponseCode::FormErr,
         };
         Err(Rejected::Response(envelope.respond(&code.into(), 0)))

@@ -169,6 +169,10 @@ impl Records {
         self.targets.len() - 1
     }
 
+    pub(crate) fn are_aliases(&self) -> bool {
+        self.are_aliases
+    }
+
     pub(crate) fn is_empty(&self) -> bool {
         self.answers.is_empty()
     }

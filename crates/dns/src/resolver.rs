@@ -119,7 +119,7 @@ impl Resolver {
             let call = self.gateway.admit(operation, credentials, Some(TIMEOUT)).await?;
             let handler = async {
                 match self.cached(call.registry(), &request.key(), None) {
-                    Some((domain, records)) => Ok(self.authoritative_answer(&call, domain, Some(records))),
+                    Some((domain, records)) => Ok(self.authoritative_answer(&call, request, domain, Some(records))),
                     // Boxed, so that the usual query does not move the memory for it.
                     None => Box::pin(self.answer_anew(&call, request, reversed)).await,
                 }
@@ -173,7 +173,7 @@ impl Resolver {
             kind,
         };
         let found = self.find(call, question).await?;
-        Ok(self.authoritative_answer(call, domain, found))
+        Ok(self.authoritative_answer(call, request, domain, found))
     }
 
     async fn find(self: &Arc<Self>, call: &Call, question: Question) -> Result<Found, Error> {
@@ -338,11 +338,15 @@ impl Resolver {
         records
     }
 
-    fn authoritative_answer(&self, call: &Call, domain: Domain, found: Found) -> Answer {
+    fn authoritative_answer(&self, call: &Call, request: &Request<'_>, domain: Domain, found: Found) -> Answer {
         let code = match found {
             Some(_) => ResponseCode::NoError,
             None => ResponseCode::NXDomain,
         };
+        // Resolvers that minimise queries ask for the type A before any other (RFC 9156). unbound follows an alias in
+        // that response, and never asks for the SRV records.
+        let may_be_probe = !request.wants_recursion && request.query.query_type() == RecordType::A;
+        let found = found.filter(|records| !(may_be_probe && records.are_aliases()));
         let (records, mut authority) = (found.unwrap_or_default(), Vec::new());
         if records.is_empty() {
             let owner = name::encode(domain.label()).unwrap_or_default();

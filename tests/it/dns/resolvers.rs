@@ -137,7 +137,8 @@ async fn wait_for_servers(socket: &Path, expected: impl Iterator<Item = SocketAd
         let mut state = String::new();
         connection.read_to_string(&mut state).await.unwrap();
         let rows = state.lines().map(|line| line.split(' ').collect::<Vec<_>>());
-        let servers = rows.filter(|row| row.len() > 18 && row[4].starts_with("127.") && row[6] == "0");
+        // The seventh column is 64 for a server with a host name, and has further bits in maintenance.
+        let servers = rows.filter(|row| row.len() > 18 && row[4].starts_with("127.") && ["0", "64"].contains(&row[6]));
         let found: BTreeSet<String> = servers
             .map(|row| format!("{}:{} {}", row[4], row[18], row[7]))
             .collect();
@@ -210,6 +211,7 @@ async fn check_local_resolver(cluster: &Cluster) {
     };
     register(cluster, "db", "d1", "db.example.test", 5_432, &[]).await;
     register(cluster, "www", "w1", "web.service.quorate", 80, &[]).await;
+    register(cluster, "lost", "l1", "unknown.example.test", 80, &[]).await;
     let web: BTreeSet<String> = instances().map(|address| address.ip().to_string()).collect();
     let db = BTreeSet::from(["10.0.0.9".to_owned()]);
     for (name, expected) in [
@@ -227,6 +229,7 @@ async fn check_local_resolver(cluster: &Cluster) {
     for (name, count) in [
         ("_web._tcp.service.quorate.", instances().count()),
         ("db.service.quorate.", 1),
+        ("lost.service.quorate.", 1),
     ] {
         let mut question = query(name, RecordType::SRV);
         question.metadata.recursion_desired = true;

@@ -44,7 +44,15 @@ async fn host_names_are_returned_as_addresses_or_as_an_alias_that_is_not_cached(
     let services = dns.send(&query("www.service.quorate.", SRV)).await;
     assert_eq!(answers(&services), ["1 25600 80 db.service.consul."]);
     assert_eq!(services.additionals[0].name.to_ascii(), "db.service.consul.");
-    let alias = &dns.send(&query("cycle.service.quorate.", A)).await.answers[0];
+    let probe = dns.ask("cycle.service.quorate.", A).await;
+    assert_eq!(
+        probe,
+        (NoError, vec![]),
+        "an alias would hide the SRV records from unbound"
+    );
+    let mut recursive = query("cycle.service.quorate.", A);
+    recursive.metadata.recursion_desired = true;
+    let alias = &dns.send(&recursive).await.answers[0];
     assert_eq!((alias.record_type(), alias.ttl), (CNAME, 0));
 }
 
@@ -102,9 +110,7 @@ async fn large_service_is_shortened_over_tcp_and_follows_changes() {
     dns.wait_for("web.service.quorate.", &["10.0.0.1"]).await;
     register(&cluster, "web", "other", "10.0.0.2", 80, &[]).await;
     dns.wait_for("web.service.quorate.", &["10.0.0.1", "10.0.0.2"]).await;
-    cluster
-        .run_ok(&["disable", "web", "--id", "other", "--reason", "test"])
-        .await;
+    cluster.run_ok(&["disable", "web", "--id", "other"]).await;
     dns.wait_for("web.service.quorate.", &["10.0.0.1"]).await;
 }
 
