@@ -70,7 +70,9 @@ impl Directory {
     /// Finds a node that the caller may see by its name in lower case. `members` are the hosts of the members.
     pub(crate) async fn node(&self, catalog: &ReadableCatalog, members: Vec<String>, name: &str) -> NodeName {
         let mut of_members = Names::new();
-        members.into_iter().for_each(|host| add(&mut of_members, host));
+        for host in members {
+            add(&mut of_members, host);
+        }
         let of_catalog = self.nodes.recent(catalog, nodes).await;
         match of_members.get(name).max(of_catalog.get(name)) {
             Some(Some(node)) => NodeName::Node(node.clone()),

@@ -318,9 +318,9 @@ fn has_tags<'a, T: ToString + 'a, I: Iterator<Item = &'a T>>(tags: impl Fn() -> 
     (selection.tags.iter()).all(|wanted| tags().any(|tag| is_equal(Some(tag), Some(wanted))))
 }
 
-/// Whether a value is the one in a name, which is in lower case. All values are if the name has none.
+/// Whether a value is the one in a name, in any case. All values are if the name has none.
 fn is_equal(value: Option<&impl ToString>, wanted: Option<&String>) -> bool {
-    wanted.is_none_or(|wanted| value.is_some_and(|value| value.to_string().to_lowercase() == *wanted))
+    wanted.is_none_or(|wanted| value.is_some_and(|value| value.to_string().to_lowercase() == wanted.to_lowercase()))
 }
 
 // === impl Sources ===

@@ -54,8 +54,8 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 /// The memory of cached records: enough for the SRV records of more than 100,000 instances.
 const CACHE_LEN_MAX: usize = 16 << 20;
 
-/// How long records with the addresses of host names are cached. Lookups end without a change of the catalog.
-const HOSTS_AGE_MAX: Duration = Duration::from_secs(1);
+/// How long the records of host names and of nodes are cached. Their versions cover neither lookups nor the directory.
+const UNVERSIONED_AGE_MAX: Duration = Duration::from_secs(1);
 
 /// Answers questions.
 #[derive(Debug)]
@@ -164,7 +164,7 @@ impl Resolver {
         let labels: Vec<_> = query.name().iter().map(String::from_utf8_lossy).collect();
         // A dot within the last label does not begin one of our domains.
         let is_plain = labels.last().is_some_and(|last| !last.contains('.'));
-        let parsed = name::parse(&labels.join(".").to_lowercase(), &self.datacenter).filter(|_| is_plain);
+        let parsed = name::parse(&labels.join(".").to_ascii_lowercase(), &self.datacenter).filter(|_| is_plain);
         let (domain, subject) = parsed.ok_or_else(|| Error::new(Reason::RouteNotFound, "the name is in no domain"))?;
         let question = Question {
             key: request.key(),
@@ -290,7 +290,8 @@ impl Resolver {
         let Question { key, domain, kind, .. } = question;
         let (mut records, mut random) = (Records::new(self.ttl.positive), SmallRng::from_rng(&mut *self.random()));
         let addresses_of = |host: &Address| reader.addresses(host, &self.hosts);
-        if kind == RecordType::SRV && matches!(question.subject, Subject::Service { .. }) {
+        let is_service = matches!(question.subject, Subject::Service { .. });
+        if kind == RecordType::SRV && is_service {
             records.add_services(domain, endpoints, addresses_of, &mut random);
         } else if asks_for_hosts(kind) && !records.add_addresses(kind, endpoints, addresses_of, &mut random) {
             records.add_aliases(endpoints);
@@ -300,7 +301,7 @@ impl Resolver {
         let version = Version {
             permission,
             sources,
-            expires: (!names.is_empty()).then(|| Instant::now() + HOSTS_AGE_MAX),
+            expires: (!is_service || !names.is_empty()).then(|| Instant::now() + UNVERSIONED_AGE_MAX),
         };
         self.cache.insert(key, version, (domain, Arc::clone(&records)), memory);
         records
