@@ -53,8 +53,8 @@ pub(super) async fn is_isolated(test: &str, programs: &[&str]) -> bool {
     command.arg(resolvers).arg(env::current_exe().unwrap());
     command.args(["--ignored", "--exact", &format!("dns::{test}")]);
     let output = command.env(ISOLATED, "1").kill_on_drop(true).output().await.unwrap();
-    let text = String::from_utf8_lossy(&output.stdout) + String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success() && text.contains(" 1 passed"), "{text}");
+    let report = String::from_utf8_lossy(&output.stdout) + String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success() && report.contains(" 1 passed"), "{report}");
     false
 }
 
