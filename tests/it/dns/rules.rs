@@ -115,7 +115,7 @@ async fn large_service_is_shortened_over_tcp_and_follows_changes() {
 }
 
 #[tokio::test]
-async fn record_that_a_query_only_announces_gets_formerr() {
+async fn malformed_queries_get_formerr() {
     let cluster = start(1, "").await;
     let dns = DnsClient::of(&cluster, 1);
     let mut message = query("quorate.", A).to_vec().unwrap();
@@ -123,6 +123,13 @@ async fn record_that_a_query_only_announces_gets_formerr() {
     message[11] = 1;
     message.extend([0, 0, 250, 0, 255, 0, 0, 0, 0, 0, 9, 0]);
     assert_eq!(dns.send_bytes(&message).await.metadata.response_code, FormErr);
+    // Questions that do not fit into a response together.
+    let mut long = query("quorate.", A);
+    for letter in ["a", "b", "c", "d"] {
+        let name = (letter.repeat(63) + ".").repeat(3);
+        long.add_query(Query::query(Name::from_ascii(name).unwrap(), A));
+    }
+    assert_eq!(dns.send(&long).await.metadata.response_code, FormErr);
 }
 
 #[tokio::test]
