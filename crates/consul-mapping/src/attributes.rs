@@ -5,7 +5,9 @@
 
 use std::{collections::BTreeMap, sync::LazyLock, time::Duration};
 
-use quorate_model::{Address, CheckName, Health, InstanceKey, MetadataKey, NamespaceName, ResolvedInstance, ServiceKey, limits};
+use quorate_model::{
+    Address, CheckName, Health, InstanceKey, MetadataKey, NamespaceName, ResolvedInstance, ServiceKey, limits,
+};
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_128;
 
@@ -189,7 +191,10 @@ impl Attributes {
     /// The address of the instance as its client has written it, unless another API has changed it since.
     pub fn address_of(&self, instance: &ResolvedInstance) -> String {
         let address = &instance.spec().endpoints().as_slice()[0].address;
-        let written = self.address.clone().filter(|text| Address::from_input(text).is_ok_and(|parsed| parsed == *address));
+        let written = self
+            .address
+            .clone()
+            .filter(|text| Address::from_input(text).is_ok_and(|parsed| parsed == *address));
         written.unwrap_or_else(|| address.to_string())
     }
 
@@ -240,7 +245,8 @@ impl ServiceId {
 
     /// Whether the id with the node is too long for the id of an instance, which then contains its hash.
     pub fn is_long(&self) -> bool {
-        !self.id.is_empty() && names::encode(&self.node, false).len() + 1 + names::encode(&self.id, true).len() > limits::NAME_LEN_MAX
+        !self.id.is_empty()
+            && names::encode(&self.node, false).len() + 1 + names::encode(&self.id, true).len() > limits::NAME_LEN_MAX
     }
 
     /// The key of the instance, if the service has this name.
@@ -258,7 +264,9 @@ impl ServiceId {
             service: names::encode(name, false)
                 .parse()
                 .map_err(|_| TooLong("The name of the service", limits::NAME_LEN_MAX))?,
-            id: id.parse().map_err(|_| TooLong("The ID with the name of the node", limits::NAME_LEN_MAX))?,
+            id: id
+                .parse()
+                .map_err(|_| TooLong("The ID with the name of the node", limits::NAME_LEN_MAX))?,
         })
     }
 
@@ -272,7 +280,10 @@ impl ServiceId {
         if instance.spec().metadata().get(&METADATA_KEY).is_some()
             && let Some((node, id)) = id.split_once(':')
         {
-            let long_id = id.starts_with(HASHED).then(|| Attributes::of(instance)?.long_id).flatten();
+            let long_id = id
+                .starts_with(HASHED)
+                .then(|| Attributes::of(instance)?.long_id)
+                .flatten();
             return Self {
                 node: names::decode(node),
                 id: long_id.unwrap_or_else(|| names::decode(id)),

@@ -109,18 +109,31 @@ impl Call {
         let reading = Box::pin(self.registry().read_catalog(mode.into(), self.admitted.next_step()));
         let WithHeader { header, value } = reading.await?;
         self.shared.index.catch_up(value.revision()).await;
-        let view = View(value);
+        let view = View(value, Arc::clone(&self.shared.datacenter));
         Ok(Read { view, header })
     }
 
     /// The current state of this member.
     pub(crate) fn view(&self) -> Result<View, Refusal> {
-        Ok(View(self.registry().catalog()?))
+        Ok(View(self.registry().catalog()?, Arc::clone(&self.shared.datacenter)))
     }
 
     /// Begins a write, which has to see the earlier writes through all members.
     pub(crate) async fn view_for_write(&self) -> Result<View, Refusal> {
         Ok(self.read(ReadMode::Consistent).await?.view)
+    }
+
+    /// Refuses requests for other datacenters, namespaces and partitions.
+    pub(crate) fn check_scope(&self) -> Result<(), Refusal> {
+        self.parameters.check_namespace()?;
+        self.check_datacenter(self.parameters.get("dc").unwrap_or_default())
+    }
+
+    pub(crate) fn check_datacenter(&self, name: &str) -> Result<(), Refusal> {
+        if name.is_empty() || name.eq_ignore_ascii_case(&self.shared.datacenter) {
+            return Ok(());
+        }
+        Err(Refusal::internal("No path to datacenter"))
     }
 
     pub(crate) fn members(&self) -> Vec<Member> {
@@ -148,7 +161,11 @@ impl Call {
 
     /// A random number from 0 up to 1.
     pub(crate) fn random_fraction(&self) -> f64 {
-        self.shared.random.lock().unwrap_or_else(PoisonError::into_inner).random()
+        self.shared
+            .random
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .random()
     }
 
     pub(crate) fn new_incarnation(&self) -> Incarnation {

@@ -87,10 +87,7 @@ async fn perform(shared: &Shared, registry: &CallerRegistry, key: InstanceKey) -
                 .checks()
                 .find(|(check, _)| check.name.as_str() == name);
             if let Some((check, state)) = found {
-                let result = (
-                    Verdict::Critical,
-                    CheckOutput::expired(state.output.as_str()),
-                );
+                let result = (Verdict::Critical, CheckOutput::expired(state.output.as_str()));
                 registry
                     .report_check(key, Some(generation), check.name.clone(), result, TIMEOUT)
                     .await?;

@@ -200,7 +200,12 @@ impl Entries {
         let Some(attributes) = Attributes::of(instance) else {
             return;
         };
-        for source in attributes.sources.iter().map(|source| source.as_str().into()).chain([node]) {
+        for source in attributes
+            .sources
+            .iter()
+            .map(|source| source.as_str().into())
+            .chain([node])
+        {
             self.services.set(&id, &source, key, is_present);
             for check in instance.spec().checks() {
                 let check = checks::id(&id, check.name.as_str(), &attributes);
@@ -209,7 +214,12 @@ impl Entries {
         }
         if !attributes.is_external && !attributes.uses_node_address {
             let first = &instance.spec().endpoints().as_slice()[0];
-            self.endpoints.set(&id, &format!("{} {}", first.address, first.port).into(), key, is_present);
+            self.endpoints.set(
+                &id,
+                &format!("{} {}", first.address, first.port).into(),
+                key,
+                is_present,
+            );
         }
     }
 }

@@ -57,6 +57,7 @@ struct Shared {
     responses: ResponseCache,
     locks: Locks,
     host: String,
+    datacenter: Arc<str>,
     random: Mutex<StdRng>,
     stopping: CancellationToken,
 }
@@ -70,6 +71,7 @@ pub fn router(parts: Parts) -> Result<Router, Error> {
         responses: ResponseCache::new(CACHE_LEN_MAX),
         locks: Locks::new(),
         host: parts.host,
+        datacenter: parts.datacenter.into(),
         random: Mutex::new(parts.random),
         stopping: parts.stopping,
     });

@@ -19,10 +19,16 @@ const REFUSALS_MAX: usize = 8;
 
 /// The service with an id, for a read: on the node of the client, or the only one on any other node.
 pub(crate) fn service(call: &Call, view: &View, id: &str) -> Result<Option<ResolvedInstance>, Refusal> {
-    let mut found: Vec<_> = view.instances(keys(call, |entries| &entries.services, id, Some(&call.agent)).iter()).collect();
+    let mut found: Vec<_> = view
+        .instances(keys(call, |entries| &entries.services, id, Some(&call.agent)).iter())
+        .collect();
     if found.is_empty() {
         let entries = call.shared.index.entries();
-        found.extend(only_one(view.instances(entries.services.get(id, None)), id, &call.agent)?);
+        found.extend(only_one(
+            view.instances(entries.services.get(id, None)),
+            id,
+            &call.agent,
+        )?);
     }
     // Those of the client come first.
     found.sort_by_key(|instance| !view.may_change(instance.key()));
@@ -123,7 +129,10 @@ fn is_relayed(view: &View, instance: &ResolvedInstance, id: &str) -> bool {
     let own = ServiceId::of(instance);
     let address = &instance.spec().endpoints().as_slice()[0].address;
     let is_at_node = Address::from_input(&view.node(&own.node).address).is_ok_and(|node| node == *address);
-    let check = attributes.checks.get(&checks::name(&own.id, id)).filter(|_| own.id != id);
+    let check = attributes
+        .checks
+        .get(&checks::name(&own.id, id))
+        .filter(|_| own.id != id);
     let is_shared = attributes.has_shared_id || check.is_some_and(|check| check.has_shared_id);
     !(attributes.is_external || attributes.uses_node_address || is_at_node || is_shared)
 }
@@ -136,18 +145,28 @@ pub(crate) fn at_endpoint(
     id: &str,
     (address, port): (&Address, Port),
 ) -> Option<ResolvedInstance> {
-    let found = keys(call, |entries| &entries.endpoints, id, Some(&format!("{address} {port}")));
+    let found = keys(
+        call,
+        |entries| &entries.endpoints,
+        id,
+        Some(&format!("{address} {port}")),
+    );
     let is_at = |instance: &ResolvedInstance| {
         let first = &instance.spec().endpoints().as_slice()[0];
         (&first.address, first.port) == (address, port)
     };
-    view.changeable(&found).find(|instance| instance.key().service == like.service && is_at(instance))
+    view.changeable(&found)
+        .find(|instance| instance.key().service == like.service && is_at(instance))
 }
 
 /// Lets a write run again if the index has services that are newer than its view, and may have replaced those there.
 pub(crate) fn ensure_in_view(view: &View, keys: &[InstanceKey]) -> Result<(), Refusal> {
     let is_newer = |key: &InstanceKey| view.may_change(key) && view.0.referenced_instance(key).is_none();
-    if keys.iter().any(is_newer) { Err(Refusal::outdated()) } else { Ok(()) }
+    if keys.iter().any(is_newer) {
+        Err(Refusal::outdated())
+    } else {
+        Ok(())
+    }
 }
 
 fn keys(call: &Call, table: fn(&Entries) -> &Table, first: &str, second: Option<&str>) -> Vec<InstanceKey> {
@@ -164,7 +183,10 @@ fn only_one(
     node: &str,
 ) -> Result<Option<ResolvedInstance>, Refusal> {
     let first = others.next();
-    if first.as_ref().is_some_and(|first| others.any(|other| other.key() != first.key())) {
+    if first
+        .as_ref()
+        .is_some_and(|first| others.any(|other| other.key() != first.key()))
+    {
         // Clients register again after a 404.
         return Err(Refusal::not_found(format!(
             "Unknown ID {id:?} on the node {node}. Several other nodes have it: send the request from one of them."

@@ -89,7 +89,7 @@ async fn query_nothing(call: &Arc<Call>, shape: &'static Json) -> Result<Respons
 
 /// Begins the read of a query, after a change of the topic or at the end of its time.
 async fn wait(call: &Arc<Call>, topic: &Topic, shape: &'static Json, options: ReadOptions) -> Result<Read, Refusal> {
-    call.parameters.check_scope()?;
+    call.check_scope()?;
     let read = call.read(options.mode).await?;
     let (index, topic) = (&call.shared.index, visible_topic(call, &read.view, topic));
     if options.after == Revision::ZERO || index.entries().topics.last_change(&topic) > options.after {
@@ -195,7 +195,7 @@ fn with_filter<T>(call: &Call, shape: &Json, render: impl FnOnce(&Filter) -> Res
 
 /// Responds to a read without an index, whose response is short.
 async fn respond(call: &Call, render: impl FnOnce(&View) -> Result<Reply, Refusal>) -> Result<Response, Refusal> {
-    call.parameters.check_scope()?;
+    call.check_scope()?;
     render(&read_newest(call).await?.view)?.send(call)
 }
 
@@ -204,7 +204,7 @@ async fn respond_with_list(
     call: Arc<Call>,
     render: impl FnOnce(&Call, &View) -> Result<Reply, Refusal> + Send + 'static,
 ) -> Result<Response, Refusal> {
-    call.parameters.check_scope()?;
+    call.check_scope()?;
     let Read { view, .. } = read_newest(&call).await?;
     let worker = call.admitted.worker().await?;
     worker.run(move || render(&call, &view)?.send(&call)).await?

@@ -6,9 +6,6 @@ use quorate_consul_mapping::attributes::{TaggedAddress, Weights};
 use quorate_model::Instance;
 use serde_json::{Value as Json, json};
 
-/// The only datacenter.
-pub(crate) const DATACENTER: &str = "dc1";
-
 /// The type of checks that show that a service or a node gets no traffic.
 pub(crate) const MAINTENANCE: &str = "maintenance";
 
@@ -33,6 +30,7 @@ pub(crate) struct Indexes {
 pub(crate) struct Node {
     pub(crate) name: String,
     pub(crate) address: String,
+    pub(crate) datacenter: Arc<str>,
     /// May be empty for external nodes.
     pub(crate) id: String,
     pub(crate) tagged_addresses: Option<BTreeMap<String, String>>,
@@ -117,7 +115,7 @@ impl Node {
             "ID": self.id,
             "Node": self.name,
             "Address": self.address,
-            "Datacenter": DATACENTER,
+            "Datacenter": *self.datacenter,
             "TaggedAddresses": self.tagged_addresses,
             "Meta": self.meta,
             "CreateIndex": self.indexes.create,
@@ -204,7 +202,7 @@ impl Service {
             "ID": id,
             "Node": name,
             "Address": address,
-            "Datacenter": DATACENTER,
+            "Datacenter": *self.node.datacenter,
             "ServiceKind": "",
             "ServiceID": self.id,
             "ServiceName": self.name,

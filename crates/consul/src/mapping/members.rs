@@ -7,7 +7,7 @@ use quorate_registry::{CallerRegistry, MemberRole};
 use serde_json::{Value as Json, json};
 
 use super::{
-    entities::{DATACENTER, Indexes, Service, Status},
+    entities::{Indexes, Service, Status},
     view::{View, node_id},
 };
 
@@ -15,7 +15,7 @@ use super::{
 pub(crate) const VERSION: &str = "1.8.7";
 
 /// The service of the members.
-pub(crate) const SERVICE: &str = "consul";
+pub(crate) const SERVICE: &str = quorate_consul_mapping::discovery::MEMBERS_SERVICE;
 
 /// The states of members: alive and failed.
 const ALIVE: u8 = 1;
@@ -102,7 +102,7 @@ pub(crate) fn services(members: &[Member], view: &View) -> Vec<Service> {
 // === impl Member ===
 
 impl Member {
-    pub(crate) fn to_json(&self) -> Json {
+    pub(crate) fn to_json(&self, datacenter: &str) -> Json {
         json!({
             "Name": self.host,
             "Addr": self.host,
@@ -110,7 +110,7 @@ impl Member {
             "Tags": {
                 "acls": "0",
                 "build": format!("{VERSION}:"),
-                "dc": DATACENTER,
+                "dc": datacenter,
                 "id": node_id(&self.host),
                 "port": self.peer_port.to_string(),
                 "raft_vsn": "3",

@@ -18,9 +18,9 @@ use super::{
 /// The metadata of nodes with an agent.
 const AGENT_META: (&str, &str) = ("consul-network-segment", "");
 
-/// The catalog at one revision.
+/// The catalog at one revision, and the name of the datacenter.
 #[derive(Debug, Clone)]
-pub(crate) struct View(pub(crate) ReadableCatalog);
+pub(crate) struct View(pub(crate) ReadableCatalog, pub(crate) Arc<str>);
 
 // === impl View ===
 
@@ -77,7 +77,7 @@ impl View {
 
     /// A node. Each address has an agent, unless clients have registered it as an external node.
     pub(crate) fn node(&self, name: &str) -> Node {
-        node(name, self.record(name).as_ref())
+        node(name, self.record(name).as_ref(), &self.1)
     }
 
     /// A node as the client sees it because of these instances on it.
@@ -123,14 +123,13 @@ impl View {
     }
 }
 
-fn node(name: &str, record: Option<&ResolvedInstance>) -> Node {
+fn node(name: &str, record: Option<&ResolvedInstance>, datacenter: &Arc<str>) -> Node {
     let stored = record.and_then(Attributes::of);
     let mut checks = record.map_or_else(Vec::new, |record| checks::of(record, stored.as_ref(), "", ""));
     let attributes = stored.unwrap_or_default();
-    let address = record.filter(|_| attributes.is_external).map_or_else(
-        || name.to_owned(),
-        |record| attributes.address_of(record),
-    );
+    let address = record
+        .filter(|_| attributes.is_external)
+        .map_or_else(|| name.to_owned(), |record| attributes.address_of(record));
     let indexes = record.map_or(Indexes { create: 1, modify: 1 }, |record| Indexes::of(&record.instance));
     if !attributes.is_external {
         checks.push(Check {
@@ -169,6 +168,7 @@ fn node(name: &str, record: Option<&ResolvedInstance>) -> Node {
             node_id(&address)
         },
         name: name.to_owned(),
+        datacenter: Arc::clone(datacenter),
         address,
         tagged_addresses,
         meta,

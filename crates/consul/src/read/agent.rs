@@ -20,7 +20,7 @@ use crate::{
     lookup,
     mapping::{
         checks::AGENT_HEALTH,
-        entities::{DATACENTER, MAINTENANCE, Service, Status},
+        entities::{MAINTENANCE, Service, Status},
         members::{self, VERSION},
         shapes,
         view::{View, node_id, registration},
@@ -52,7 +52,7 @@ pub(crate) async fn own(call: Arc<Call>) -> Result<Response, Refusal> {
         let is_leader = own.is_some_and(|own| own.is_leader);
         let agent = json!({
             "Config": {
-                "Datacenter": DATACENTER,
+                "Datacenter": *call.shared.datacenter,
                 "NodeName": call.agent,
                 "NodeID": node_id(&call.agent),
                 "Revision": "",
@@ -61,7 +61,7 @@ pub(crate) async fn own(call: Arc<Call>) -> Result<Response, Refusal> {
             },
             "Coord": { "Vec": [0, 0, 0, 0, 0, 0, 0, 0], "Error": 1.5, "Adjustment": 0, "Height": 0.00001 },
             "DebugConfig": {},
-            "Member": own.map(members::Member::to_json),
+            "Member": own.map(|own| own.to_json(&call.shared.datacenter)),
             "Meta": { "consul-network-segment": "" },
             "Stats": {
                 "blocking_queries": { "waiting": waiting.to_string(), "wakeups": wakeups.to_string() },
@@ -83,11 +83,14 @@ pub(crate) async fn own(call: Arc<Call>) -> Result<Response, Refusal> {
 pub(crate) async fn members(call: Arc<Call>) -> Result<Response, Refusal> {
     let render = |_: &View| {
         let members = call.members();
-        let mut members: Vec<Json> = members.iter().map(members::Member::to_json).collect();
+        let mut members: Vec<Json> = members
+            .iter()
+            .map(|member| member.to_json(&call.shared.datacenter))
+            .collect();
         if call.parameters.boolean("wan")? {
             for member in &mut members {
                 let name = member["Name"].as_str().unwrap_or_default();
-                member["Name"] = format!("{name}.{DATACENTER}").into();
+                member["Name"] = format!("{name}.{}", call.shared.datacenter).into();
             }
         }
         Reply::json(&call, &members)

@@ -17,7 +17,7 @@ use crate::{
     index::Topic,
     json, lookup,
     mapping::{
-        entities::{DATACENTER, Node, Service},
+        entities::{Node, Service},
         members, shapes,
         view::{self, View, registration},
     },
@@ -33,7 +33,7 @@ struct NodeServices<T> {
 }
 
 pub(crate) async fn datacenters(call: Arc<Call>) -> Result<Response, Refusal> {
-    respond(&call, |_| Reply::json(&call, &[DATACENTER])).await
+    respond(&call, |_| Reply::json(&call, &[&*call.shared.datacenter])).await
 }
 
 pub(crate) async fn list_nodes(call: Arc<Call>) -> Result<Response, Refusal> {

@@ -9,7 +9,6 @@ use super::{query_nothing, respond};
 use crate::{
     call::Call,
     mapping::{
-        entities::DATACENTER,
         members::{self, Member},
         shapes,
     },
@@ -43,6 +42,6 @@ pub(crate) async fn empty_list(call: Arc<Call>) -> Result<Response, Refusal> {
 }
 
 pub(crate) async fn coordinate_datacenters(call: Arc<Call>) -> Result<Response, Refusal> {
-    let datacenter = json!([{ "Datacenter": DATACENTER, "AreaID": "wan", "Coordinates": [] }]);
+    let datacenter = json!([{ "Datacenter": *call.shared.datacenter, "AreaID": "wan", "Coordinates": [] }]);
     respond(&call, |_| Reply::json(&call, &datacenter)).await
 }

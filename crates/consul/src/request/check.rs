@@ -164,8 +164,18 @@ impl CheckDefinition {
         let mut options = active.options.clone();
         // A check without a result is shown as critical, and is probed sooner.
         options.initial = self.status.filter(|status| *status != Verdict::Critical);
-        let probe = if has_options { active.probe.clone() } else { active.passing_redirects() };
-        (Check { pace: active.pace, ..Check::new(name, probe) }, options)
+        let probe = if has_options {
+            active.probe.clone()
+        } else {
+            active.passing_redirects()
+        };
+        (
+            Check {
+                pace: active.pace,
+                ..Check::new(name, probe)
+            },
+            options,
+        )
     }
 }
 

@@ -5,10 +5,9 @@ use std::collections::BTreeMap;
 use super::{
     check::CheckDefinition,
     fields::Fields,
-    parameters::check_datacenter,
     service::{ServiceDefinition, take_scope},
 };
-use crate::refusal::Refusal;
+use crate::{call::Call, refusal::Refusal};
 
 /// Checks in one request. Each may belong to another service.
 const CHECKS_MAX: usize = 64;
@@ -43,7 +42,7 @@ pub(crate) struct Deregistration {
 }
 
 impl Registration {
-    pub(crate) fn parse(mut fields: Fields) -> Result<Self, Refusal> {
+    pub(crate) fn parse(call: &Call, mut fields: Fields) -> Result<Self, Refusal> {
         let skips_node_update = fields.boolean("SkipNodeUpdate")?;
         let service = Some(fields.object("Service")?).filter(|service| !service.is_default());
         let checks = CheckDefinition::take_all(&mut fields, CHECKS_MAX)?;
@@ -52,7 +51,7 @@ impl Registration {
             address: fields.text("Address")?,
             meta: fields.map("NodeMeta")?,
             tagged_addresses: fields.map("TaggedAddresses")?,
-            name: finish(fields)?,
+            name: finish(call, fields)?,
         };
         let mut service = service.map(ServiceDefinition::parse_external).transpose()?;
         let (mut node_checks, mut service_checks) = (Vec::new(), Vec::new());
@@ -75,18 +74,18 @@ impl Registration {
 }
 
 impl Deregistration {
-    pub(crate) fn parse(mut fields: Fields) -> Result<Self, Refusal> {
+    pub(crate) fn parse(call: &Call, mut fields: Fields) -> Result<Self, Refusal> {
         fields.ignore(&["Address"]);
         Ok(Self {
             service_id: Some(fields.text("ServiceID")?).filter(|id| !id.is_empty()),
             check_id: Some(fields.text("CheckID")?).filter(|id| !id.is_empty()),
-            node: finish(fields)?,
+            node: finish(call, fields)?,
         })
     }
 }
 
 /// Reads the fields that both requests have. Returns the name of the node.
-fn finish(mut fields: Fields) -> Result<String, Refusal> {
+fn finish(call: &Call, mut fields: Fields) -> Result<String, Refusal> {
     let (node, datacenter) = (fields.text("Node")?, fields.text("Datacenter")?);
     take_scope(&mut fields)?;
     // Python clients repeat their token in the body.
@@ -95,6 +94,6 @@ fn finish(mut fields: Fields) -> Result<String, Refusal> {
     if node.is_empty() {
         return Err(Refusal::internal("Must provide node"));
     }
-    check_datacenter(&datacenter)?;
+    call.check_datacenter(&datacenter)?;
     Ok(node)
 }

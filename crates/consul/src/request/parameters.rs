@@ -10,7 +10,7 @@ use super::{
     filter::{self, Filter},
 };
 use crate::{
-    mapping::entities::{DATACENTER, Node, Service},
+    mapping::entities::{Node, Service},
     refusal::Refusal,
 };
 
@@ -139,8 +139,8 @@ impl Parameters {
         Ok(begins.then(|| self.get("reason").unwrap_or_default().to_owned()))
     }
 
-    /// Refuses requests for other datacenters, namespaces and partitions.
-    pub(crate) fn check_scope(&self) -> Result<(), Refusal> {
+    /// Refuses requests for other namespaces and partitions.
+    pub(crate) fn check_namespace(&self) -> Result<(), Refusal> {
         for name in ["ns", "partition"] {
             if self
                 .get(name)
@@ -149,7 +149,7 @@ impl Parameters {
                 return Err(Refusal::unsupported(&format!("the parameter {name}")));
             }
         }
-        check_datacenter(self.get("dc").unwrap_or_default())
+        Ok(())
     }
 
     /// The filter for objects of this shape.
@@ -179,14 +179,6 @@ impl Parameters {
         let has_tag = |tag: &str| service.tags.iter().any(|own| own.eq_ignore_ascii_case(tag));
         self.accepts_node(&service.node) && self.all("tag").all(has_tag)
     }
-}
-
-/// Refuses other datacenters.
-pub(crate) fn check_datacenter(name: &str) -> Result<(), Refusal> {
-    if name.is_empty() || name == DATACENTER {
-        return Ok(());
-    }
-    Err(Refusal::internal("No path to datacenter"))
 }
 
 // === impl ReadMode ===

@@ -4,8 +4,8 @@ use std::{collections::BTreeMap, time::Duration};
 
 use http::Uri;
 use quorate_model::{
-    Address, CheckOptions, CheckTimeout, GrpcProbe, HttpMethod, HttpProbe, HttpProbeParts, InvalidValue, Pace, PaceParts, Probe, StatusRange, Tls,
-    limits,
+    Address, CheckOptions, CheckTimeout, GrpcProbe, HttpMethod, HttpProbe, HttpProbeParts, InvalidValue, Pace,
+    PaceParts, Probe, StatusRange, Tls, limits,
 };
 
 use super::{check::invalid, duration::ms, fields::Fields, optional};
@@ -116,22 +116,34 @@ impl ProbeFields {
             (parse_target(&self.tcp, None)?, Probe::Tcp)
         };
         let count = |count: i64| u32::try_from(count.clamp(1, limits::CHECK_STREAK_MAX.into())).expect("it is small");
-        let timeout_ms = ms(self.timeout.unwrap_or(TIMEOUT)).clamp(limits::CHECK_TIMEOUT_MS_MIN, limits::CHECK_INTERVAL_MS_MAX);
+        let timeout_ms =
+            ms(self.timeout.unwrap_or(TIMEOUT)).clamp(limits::CHECK_TIMEOUT_MS_MIN, limits::CHECK_INTERVAL_MS_MAX);
         let mut options = self.http_options()?;
-        options.timeout = (timeout_ms > interval_ms).then(|| CheckTimeout::from_ms(timeout_ms)).transpose()?;
+        options.timeout = (timeout_ms > interval_ms)
+            .then(|| CheckTimeout::from_ms(timeout_ms))
+            .transpose()?;
         let pace = Pace::new(PaceParts {
             interval_ms,
             timeout_ms: timeout_ms.min(interval_ms),
             rise: count(self.rise),
             fall: count(self.fall),
         })?;
-        Ok(Some(ActiveProbe { target, probe, pace, options }))
+        Ok(Some(ActiveProbe {
+            target,
+            probe,
+            pace,
+            options,
+        }))
     }
 
     fn http_options(&self) -> Result<CheckOptions, InvalidValue> {
         let mut options = CheckOptions::default();
         if !self.http.is_empty() {
-            options.method = optional(if ["GET", "HEAD"].contains(&&*self.method) { "" } else { &self.method })?;
+            options.method = optional(if ["GET", "HEAD"].contains(&&*self.method) {
+                ""
+            } else {
+                &self.method
+            })?;
             options.body = optional(&self.body)?;
             options.follows_redirects = self.follows_redirects;
             options.skips_verification = self.follows_redirects && self.skips_verification;

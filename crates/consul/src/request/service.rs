@@ -80,8 +80,11 @@ impl ServiceDefinition {
     /// The endpoint, if it tells the program apart from those of other hosts.
     pub(crate) fn identifying_endpoint(&self) -> Option<(Address, Port)> {
         let address = Address::from_input(&self.address).ok()?;
-        let is_local = address.ip().is_some_and(|ip| ip.to_canonical().is_loopback()) || address.host() == Some("localhost");
-        let port = u32::from(if self.port == 0 { NO_PORT } else { self.port }).try_into().ok()?;
+        let is_local =
+            address.ip().is_some_and(|ip| ip.to_canonical().is_loopback()) || address.host() == Some("localhost");
+        let port = u32::from(if self.port == 0 { NO_PORT } else { self.port })
+            .try_into()
+            .ok()?;
         (!is_local).then_some((address, port))
     }
 

@@ -33,7 +33,8 @@ async fn plan_registration<'a>(mut plan: Plan<'a>, check: &CheckDefinition) -> R
         return Ok(plan);
     }
     let found = lookup::service_to_change(call, &plan.view, &check.service_id).await?;
-    let instance = found.ok_or_else(|| Refusal::internal(format!("ServiceID {:?} does not exist", check.service_id)))?;
+    let instance =
+        found.ok_or_else(|| Refusal::internal(format!("ServiceID {:?} does not exist", check.service_id)))?;
     let mut edit = plan.edit(&instance).await?;
     edit.put_check(check);
     plan.mark_shared_ids(instance.key(), &ServiceId::of(&instance), &mut edit.attributes);

@@ -10,8 +10,9 @@ use quorate_consul_mapping::{
     names,
 };
 use quorate_model::{
-    Address, Availability, Check, CheckOptions, Checks, Endpoint, LeaseTtl, RemoveAfter, Holder, Incarnation, InstanceSpec, InvalidValue, Liveness, Locality, Metadata,
-    ProtocolName, ResolvedInstance, SpecParts, Tag, Tags, Verdict, Version, Weight, limits,
+    Address, Availability, Check, CheckOptions, Checks, Endpoint, Holder, Incarnation, InstanceSpec, InvalidValue,
+    LeaseTtl, Liveness, Locality, Metadata, ProtocolName, RemoveAfter, ResolvedInstance, SpecParts, Tag, Tags, Verdict,
+    Version, Weight, limits,
 };
 
 use crate::{
@@ -101,7 +102,11 @@ impl Edit {
         };
         let checks = spec.checks().iter().enumerate().map(|(index, check)| {
             let probed = endpoints.get(usize::from(check.endpoint.get()));
-            (check.clone(), spec.checks().options(index).clone(), probed.filter(|_| check.probe.is_active()).map(target))
+            (
+                check.clone(),
+                spec.checks().options(index).clone(),
+                probed.filter(|_| check.probe.is_active()).map(target),
+            )
         });
         let results = instance.instance.checks().filter_map(|(check, state)| {
             let has_expired = instance.liveness() == Liveness::Lapsed && attributes.has_ttl(check.name.as_str());
@@ -176,7 +181,11 @@ impl Edit {
         let name = checks::name(&self.id, &definition.id);
         let position = self.checks.iter().position(|(check, ..)| check.name.as_str() == name);
         let known = self.results.remove(&name);
-        let has_shared_id = self.attributes.checks.get(&name).is_some_and(|check| check.has_shared_id);
+        let has_shared_id = self
+            .attributes
+            .checks
+            .get(&name)
+            .is_some_and(|check| check.has_shared_id);
         self.remove_check(&definition.id);
         let given = definition.status.map(|status| (status, definition.output.clone()));
         let (target, ttl_ms, result) = match &definition.kind {
@@ -203,7 +212,8 @@ impl Edit {
         self.results.extend(result.map(|result| (name.clone(), result)));
         let (check, options) = definition.check(name.parse().expect("the names of checks are valid"), self.has_options);
         // The order stays, so that a repeated registration is no change.
-        self.checks.insert(position.unwrap_or(self.checks.len()), (check, options, target));
+        self.checks
+            .insert(position.unwrap_or(self.checks.len()), (check, options, target));
     }
 
     pub(super) fn remove_check(&mut self, id: &str) {
@@ -239,13 +249,29 @@ impl Edit {
 
     /// The options of a check, with the times that the state machine enforces. A single TTL is that of the lease.
     fn with_deadlines(&self, check: &Check, options: &CheckOptions) -> CheckOptions {
-        let Some(attributes) = self.attributes.checks.get(check.name.as_str()).filter(|_| self.has_options) else {
+        let Some(attributes) = self
+            .attributes
+            .checks
+            .get(check.name.as_str())
+            .filter(|_| self.has_options)
+        else {
             return CheckOptions::default();
         };
-        let has_several = self.attributes.checks.values().filter(|check| check.ttl_ms.is_some()).count() > 1;
+        let has_several = self
+            .attributes
+            .checks
+            .values()
+            .filter(|check| check.ttl_ms.is_some())
+            .count()
+            > 1;
         let mut options = options.clone();
-        options.ttl = attributes.ttl_ms.filter(|_| has_several).and_then(|ms| LeaseTtl::from_ms(ms).ok());
-        let remove_after_ms = attributes.deregister_after_ms.map(|ms| ms.min(limits::REMOVE_AFTER_MS_MAX));
+        options.ttl = attributes
+            .ttl_ms
+            .filter(|_| has_several)
+            .and_then(|ms| LeaseTtl::from_ms(ms).ok());
+        let remove_after_ms = attributes
+            .deregister_after_ms
+            .map(|ms| ms.min(limits::REMOVE_AFTER_MS_MAX));
         options.remove_after = remove_after_ms.and_then(|ms| RemoveAfter::from_ms(ms).ok());
         options
     }
@@ -260,7 +286,13 @@ impl Edit {
         for (check, options, target) in &self.checks {
             let index = target.as_ref().map_or(0, |target| find_or_add(&mut targets, target));
             let endpoint = index.try_into()?;
-            checks.push((Check { endpoint, ..check.clone() }, self.with_deadlines(check, options)));
+            checks.push((
+                Check {
+                    endpoint,
+                    ..check.clone()
+                },
+                self.with_deadlines(check, options),
+            ));
         }
         let protocols = iter::once(self.protocol.clone()).chain(iter::repeat(optional(CHECK_PROTOCOL)?));
         let endpoints: Result<Vec<Endpoint>, _> = targets.iter().zip(protocols).map(endpoint).collect();
@@ -289,7 +321,9 @@ impl Edit {
 
 /// An address as the client has written it, if an endpoint would show it differently.
 fn spelling(address: &str) -> Option<String> {
-    Address::from_input(address).is_ok_and(|parsed| parsed.to_string() != address).then(|| address.to_owned())
+    Address::from_input(address)
+        .is_ok_and(|parsed| parsed.to_string() != address)
+        .then(|| address.to_owned())
 }
 
 fn text(value: Option<&impl ToString>) -> String {

@@ -26,13 +26,18 @@ use crate::{
 
 /// Registers a node, and optionally a service and checks there.
 pub(crate) async fn register(call: Arc<Call>) -> Result<impl IntoResponse, Refusal> {
-    let registration = Registration::parse(call.fields().await?)?;
+    let registration = Registration::parse(&call, call.fields().await?)?;
     execute(&call, |plan| plan_registration(plan, &registration)).await?;
     Ok(confirmed())
 }
 
 async fn plan_registration<'a>(mut plan: Plan<'a>, registration: &Registration) -> Result<Plan<'a>, Refusal> {
-    let Registration { node, service, service_checks, .. } = registration;
+    let Registration {
+        node,
+        service,
+        service_checks,
+        ..
+    } = registration;
     let mut others: BTreeMap<InstanceKey, Edit> = BTreeMap::new();
     for check in service_checks {
         let instance = checked_service(&plan, &node.name, &check.service_id).await?;
@@ -40,14 +45,17 @@ async fn plan_registration<'a>(mut plan: Plan<'a>, registration: &Registration) 
         others.entry(instance.key().clone()).or_insert(edit).put_check(check);
     }
     if let Some(service) = service {
-        plan.call.authorize(&ServiceId::new(&node.name, &service.id).key(&service.name)?).await?;
+        plan.call
+            .authorize(&ServiceId::new(&node.name, &service.id).key(&service.name)?)
+            .await?;
     }
     let record = edit_record(&mut plan, registration).await?;
     let before = plan.view.node(&node.name).address;
     let address = record.as_ref().map_or(&before, |record| &record.node_address).clone();
     if address != before {
         let is_replaced = |instance: &ResolvedInstance| {
-            others.contains_key(instance.key()) || service.as_ref().is_some_and(|new| new.id == ServiceId::of(instance).id)
+            others.contains_key(instance.key())
+                || service.as_ref().is_some_and(|new| new.id == ServiceId::of(instance).id)
         };
         move_services(&mut plan, &node.name, &address, is_replaced).await?;
     }
@@ -74,13 +82,20 @@ async fn checked_service(plan: &Plan<'_>, node: &str, id: &str) -> Result<Resolv
     let found = lookup::to_change(plan.call, &plan.view, &lookup::keys_on(plan.call, node, Some(id))).await?;
     let found = found.into_iter().find(|instance| Attributes::of(instance).is_some());
     found.ok_or_else(|| {
-        Refusal::internal(format!("failed inserting check: Missing service registration on node {node:?}"))
+        Refusal::internal(format!(
+            "failed inserting check: Missing service registration on node {node:?}"
+        ))
     })
 }
 
 /// The new record of the node, unless it stays as it is.
 async fn edit_record(plan: &mut Plan<'_>, registration: &Registration) -> Result<Option<Edit>, Refusal> {
-    let Registration { node, node_checks, skips_node_update, .. } = registration;
+    let Registration {
+        node,
+        node_checks,
+        skips_node_update,
+        ..
+    } = registration;
     let call = plan.call;
     // A service shows its node to its readers. This comes first, so that the response does not reveal whether it exists.
     if node.name != call.agent && !may_read_node(call, &plan.view, &node.name) {
@@ -129,13 +144,20 @@ async fn move_services(
 
 /// Removes a service, a check or a whole node.
 pub(crate) async fn deregister(call: Arc<Call>) -> Result<impl IntoResponse, Refusal> {
-    let deregistration = Deregistration::parse(call.fields().await?)?;
+    let deregistration = Deregistration::parse(&call, call.fields().await?)?;
     execute(&call, |plan| plan_deregistration(plan, &deregistration)).await?;
     Ok(confirmed())
 }
 
 async fn plan_deregistration<'a>(mut plan: Plan<'a>, deregistration: &Deregistration) -> Result<Plan<'a>, Refusal> {
-    let (call, Deregistration { node, service_id, check_id }) = (plan.call, deregistration);
+    let (
+        call,
+        Deregistration {
+            node,
+            service_id,
+            check_id,
+        },
+    ) = (plan.call, deregistration);
     if let (None, Some(id)) = (service_id, check_id) {
         let found = lookup::to_change(call, &plan.view, &lookup::check_on(call, &plan.view, node, id)).await?;
         checks::remove(&mut plan, &found, id).await?;

@@ -26,7 +26,14 @@ async fn plan_service(mut plan: Plan<'_>, maintenance: Option<String>) -> Result
     let found = lookup::service_to_change(plan.call, &plan.view, id).await?;
     let instance = found.ok_or_else(|| Refusal::not_found(format!("No service registered with ID {id:?}")))?;
     plan.call.authorize(instance.key()).await?;
-    apply(&mut plan, &instance, &Attributes { maintenance, ..current(&instance) })?;
+    apply(
+        &mut plan,
+        &instance,
+        &Attributes {
+            maintenance,
+            ..current(&instance)
+        },
+    )?;
     Ok(plan)
 }
 
@@ -47,7 +54,14 @@ async fn plan_node(mut plan: Plan<'_>, reason: Option<String>) -> Result<Plan<'_
         let attributes = current(instance);
         let has_changed = attributes.is_in_node_maintenance != is_in_node_maintenance;
         if has_changed && !is_set_by_operator(instance) && plan.has_room(false) {
-            apply(&mut plan, instance, &Attributes { is_in_node_maintenance, ..attributes })?;
+            apply(
+                &mut plan,
+                instance,
+                &Attributes {
+                    is_in_node_maintenance,
+                    ..attributes
+                },
+            )?;
         }
     }
     record.attributes.maintenance = reason;
@@ -81,7 +95,11 @@ fn current(instance: &ResolvedInstance) -> Attributes {
 }
 
 fn availability(attributes: &Attributes) -> Availability {
-    if attributes.is_in_maintenance() { Availability::Disabled } else { Availability::Enabled }
+    if attributes.is_in_maintenance() {
+        Availability::Disabled
+    } else {
+        Availability::Enabled
+    }
 }
 
 /// Stores the attributes and the availability that follows from them. In this order, a disabled instance always has

@@ -37,7 +37,7 @@ pub(super) async fn execute<'a, F>(call: &'a Call, plan: impl Fn(Plan<'a>) -> F)
 where
     F: Future<Output = Result<Plan<'a>, Refusal>>,
 {
-    call.parameters.check_scope()?;
+    call.check_scope()?;
     // Each step restarts the deadline of the call, so the attempts have their own.
     let mut until = Instant::now() + call.admitted.next_step();
     loop {
@@ -102,13 +102,19 @@ impl<'a> Plan<'a> {
             ..InstanceSet::default()
         };
         define(&mut set);
-        self.batch.conditions.push(Condition::NoneAdded(set, self.view.0.revision()));
+        self.batch
+            .conditions
+            .push(Condition::NoneAdded(set, self.view.0.revision()));
     }
 
     /// Whether the changes of another instance fit. If not, they and all later ones are left to the next entry.
     pub(super) fn has_room(&mut self, needs_grant: bool) -> bool {
         let operations = &self.batch.operations;
-        let has_grant = || operations.iter().any(|operation| matches!(operation, Operation::Grant(_)));
+        let has_grant = || {
+            operations
+                .iter()
+                .any(|operation| matches!(operation, Operation::Grant(_)))
+        };
         self.is_partial |= self.len > LEN_MAX || operations.len() > OPERATIONS_MAX || (needs_grant && has_grant());
         !self.is_partial
     }
@@ -130,14 +136,20 @@ impl<'a> Plan<'a> {
     }
 
     /// Replaces the attributes of an instance that has some, without an effect on its lease and its checks.
-    pub(super) fn set_attributes(&mut self, instance: &ResolvedInstance, attributes: &Attributes) -> Result<(), Refusal> {
+    pub(super) fn set_attributes(
+        &mut self,
+        instance: &ResolvedInstance,
+        attributes: &Attributes,
+    ) -> Result<(), Refusal> {
         if Attributes::of(instance).is_none_or(|before| before == *attributes) {
             return Ok(());
         }
         let entries = instance.spec().metadata().iter().filter(|(key, _)| key.as_str() != KEY);
         let entries = entries.map(|(key, value)| (key.to_string(), value.to_string()));
         let patch = InstancePatch {
-            metadata: Some(Metadata::parse(entries.chain([(KEY.to_owned(), attributes.to_text())]))?),
+            metadata: Some(Metadata::parse(
+                entries.chain([(KEY.to_owned(), attributes.to_text())]),
+            )?),
             ..InstancePatch::default()
         };
         instance.spec().patched(&patch)?;
@@ -153,7 +165,13 @@ impl<'a> Plan<'a> {
     /// Writes the changes, if there are any, and renews the leases. Returns whether the request is complete.
     async fn commit(self) -> Result<bool, Refusal> {
         let (call, is_atomic) = (self.call, self.is_atomic());
-        let Self { batch, renewals, is_partial, view, .. } = self;
+        let Self {
+            batch,
+            renewals,
+            is_partial,
+            view,
+            ..
+        } = self;
         drop(view);
         let has_mutations = batch.mutations().next().is_some();
         if !is_atomic {

@@ -75,10 +75,15 @@ pub(super) async fn put(
     let mut edit = plan.edit_or_create(&key, &id).await?;
     let before = plan.view.0.instance(&key);
     // A restarted program gets the full time of `DeregisterCriticalServiceAfter`.
-    edit.restarts = before.as_ref().is_some_and(|before| edit.attributes.removal_times(before).next().is_some());
+    edit.restarts = before
+        .as_ref()
+        .is_some_and(|before| edit.attributes.removal_times(before).next().is_some());
     define(&mut edit);
     // The id may have belonged to a service with another name. One of others is no conflict.
-    let mut replaced: Vec<_> = plan.view.changeable(&lookup::keys_on(plan.call, node, Some(&service.id))).collect();
+    let mut replaced: Vec<_> = plan
+        .view
+        .changeable(&lookup::keys_on(plan.call, node, Some(&service.id)))
+        .collect();
     replaced.retain(|instance| *instance.key() != key && Attributes::of(instance).is_some());
     plan.require_none_added(|set| {
         let parts = key.id.as_str().split_once(':');

@@ -21,7 +21,10 @@ impl Plan<'_> {
         let mut others: BTreeMap<InstanceKey, (ResolvedInstance, Attributes)> = BTreeMap::new();
         let mut mark = |other: ResolvedInstance, change: &dyn Fn(&ServiceId, &mut Attributes)| {
             let (id, attributes) = (ServiceId::of(&other), Attributes::of(&other).unwrap_or_default());
-            change(&id, &mut others.entry(other.key().clone()).or_insert((other, attributes)).1);
+            change(
+                &id,
+                &mut others.entry(other.key().clone()).or_insert((other, attributes)).1,
+            );
         };
         if let Some(other) = self.on_other_node(|entries| &entries.services, &id.id, &id.node) {
             if !attributes.has_shared_id {
@@ -34,14 +37,19 @@ impl Plan<'_> {
         }
         // The mark of a service covers its checks with default ids.
         let default_id = checks::default_id(&id.id, None);
-        let names = attributes.checks.keys().map(|name| (name.clone(), checks::id(&id.id, name, attributes)));
+        let names = attributes
+            .checks
+            .keys()
+            .map(|name| (name.clone(), checks::id(&id.id, name, attributes)));
         let names: Vec<_> = names.filter(|(_, check)| !check.starts_with(&default_id)).collect();
         for (name, check) in names {
             let Some(other) = self.on_other_node(|entries| &entries.checks, &check, &id.node) else {
                 continue;
             };
             mark_check(attributes, &name);
-            mark(other, &|id, attributes| mark_check(attributes, &checks::name(&id.id, &check)));
+            mark(other, &|id, attributes| {
+                mark_check(attributes, &checks::name(&id.id, &check))
+            });
         }
         for (other, attributes) in others.values() {
             // Neither a full entry nor a service without space for the mark is a reason to refuse this one.
@@ -55,7 +63,9 @@ impl Plan<'_> {
     fn on_other_node(&self, table: fn(&Entries) -> &Table, id: &str, node: &str) -> Option<ResolvedInstance> {
         let entries = self.call.shared.index.entries();
         let keys = table(&entries).get(id, None).filter(|key| self.view.may_change(key));
-        self.view.instances(keys).find(|other| ServiceId::of(other).node != node)
+        self.view
+            .instances(keys)
+            .find(|other| ServiceId::of(other).node != node)
     }
 }
 

@@ -31,11 +31,16 @@ impl Locks {
 
 /// Holds the lock of the last changed registration, which is the subject of the request.
 pub(super) async fn send(call: &Call, batch: AtomicBatch) -> Result<(), Refusal> {
-    let locking = batch.mutations().last().map(|last| call.shared.locks.get(last.key()).lock());
+    let locking = batch
+        .mutations()
+        .last()
+        .map(|last| call.shared.locks.get(last.key()).lock());
     let _guard = match locking {
-        Some(locking) => Some(timeout(call.admitted.next_step(), locking).await.map_err(|_| {
-            Error::new(Reason::Overloaded, "too many requests change this service: try again")
-        })?),
+        Some(locking) => Some(
+            timeout(call.admitted.next_step(), locking)
+                .await
+                .map_err(|_| Error::new(Reason::Overloaded, "too many requests change this service: try again"))?,
+        ),
         None => None,
     };
     if batch.mutations().next().is_some() && !holds(call, &batch.conditions)? {
@@ -49,13 +54,17 @@ pub(super) async fn send(call: &Call, batch: AtomicBatch) -> Result<(), Refusal>
                 let attached = granted.and_then(|lease| mutation.with_granted(lease));
                 let written = mutate(call, attached.unwrap_or(mutation)).await.map_err(Refusal::from);
                 // After other errors, the registration may still take effect.
-                if let Some(lease) = granted.filter(|_| written.as_ref().is_err_and(|error| error.code().is_client_error())) {
+                if let Some(lease) =
+                    granted.filter(|_| written.as_ref().is_err_and(|error| error.code().is_client_error()))
+                {
                     release(call, lease).await;
                 }
                 call.admitted.wait_applied(written?).await;
             }
             Operation::Revive(lease) => {
-                let renewing = call.registry().renew_leases(vec![(lease, None)], call.admitted.next_step());
+                let renewing = call
+                    .registry()
+                    .renew_leases(vec![(lease, None)], call.admitted.next_step());
                 renewing.await?;
             }
             Operation::Release(lease) => release(call, lease).await,
@@ -86,16 +95,37 @@ async fn grant(call: &Call, grant: LeaseGrant) -> Result<LeaseId, Refusal> {
 async fn mutate(call: &Call, mutation: Mutation) -> Result<Revision, quorate_registry::Error> {
     let (registry, time) = (call.registry(), call.admitted.next_step());
     let header = match mutation {
-        Mutation::Register { key, spec, takeover, lifetime, .. } => {
-            registry.register(key, spec, takeover, lifetime, None, time).await?.header
+        Mutation::Register {
+            key,
+            spec,
+            takeover,
+            lifetime,
+            ..
+        } => {
+            registry
+                .register(key, spec, takeover, lifetime, None, time)
+                .await?
+                .header
         }
         Mutation::Update { key, patch, .. } => registry.update(key, None, patch, None, time).await?.header,
         Mutation::Deregister { key, .. } => registry.deregister(key, None, None, time).await?.header,
         Mutation::SetAvailability { key, availability, .. } => {
-            registry.set_availability(key, availability, None, None, None, time).await?.header
+            registry
+                .set_availability(key, availability, None, None, None, time)
+                .await?
+                .header
         }
-        Mutation::ReportCheck { key, check, verdict, output, .. } => {
-            registry.report_check(key, None, check, (verdict, output), time).await?.header
+        Mutation::ReportCheck {
+            key,
+            check,
+            verdict,
+            output,
+            ..
+        } => {
+            registry
+                .report_check(key, None, check, (verdict, output), time)
+                .await?
+                .header
         }
     };
     Ok(header.revision)
@@ -103,7 +133,10 @@ async fn mutate(call: &Call, mutation: Mutation) -> Result<Revision, quorate_reg
 
 /// Revokes a lease without instances. Errors are ignored, because such a lease expires without an effect.
 async fn release(call: &Call, lease: LeaseId) {
-    if call.view().is_ok_and(|view| view.0.lease(lease).is_some_and(|record| record.instance_count() == 0)) {
+    if call
+        .view()
+        .is_ok_and(|view| view.0.lease(lease).is_some_and(|record| record.instance_count() == 0))
+    {
         let _revoked = call.registry().revoke_lease(lease, call.admitted.next_step()).await;
     }
 }

@@ -45,8 +45,8 @@ impl Plan<'_> {
         let before = self.view.0.instance(key);
         if edit.is_empty_record() {
             if let Some(before) = before {
- self.remove(&before);
- }
+                self.remove(&before);
+            }
             return Ok(());
         }
         if !self.is_atomic() && edit.needs_options() {
@@ -54,7 +54,9 @@ impl Plan<'_> {
             return Err(quorate_registry::Error::UpgradePending { required, level }.into());
         }
         let times = LeaseTimes::needed_by(&edit.attributes);
-        let live = before.as_ref().filter(|before| before.instance.lapse().is_none() && !edit.restarts);
+        let live = before
+            .as_ref()
+            .filter(|before| before.instance.lapse().is_none() && !edit.restarts);
         let reused = live.and_then(|before| self.reusable(before, times));
         let continued = live.filter(|_| reused.is_some());
         let (incarnation, lease) = reused.unwrap_or_else(|| (self.call.new_incarnation(), None));
@@ -70,7 +72,9 @@ impl Plan<'_> {
         unused.retain(|other| Some(*other) != lease);
         let lifetime = self.lifetime(lease, times, (spec.holder().owner.clone(), incarnation))?;
         for check in spec.checks() {
- if let Some(timer) = self.view.0.check_timer(key, &check.name) { self.renew(timer); }
+            if let Some(timer) = self.view.0.check_timer(key, &check.name) {
+                self.renew(timer);
+            }
         }
         let had_lifetime = |before: &ResolvedInstance| before.lease().map_or(Lifetime::Persistent, Lifetime::Lease);
         if continued.is_none_or(|before| *before.spec() != spec || had_lifetime(before) != lifetime) {
@@ -88,8 +92,12 @@ impl Plan<'_> {
             }
         }
         let current = before.map_or(Availability::Enabled, |before| before.instance.availability());
- if let Some(wanted) = edit.availability.filter(|wanted| *wanted != current) { self.set_availability(key, wanted); }
- for lease in unused { self.add(Operation::Release(lease)); }
+        if let Some(wanted) = edit.availability.filter(|wanted| *wanted != current) {
+            self.set_availability(key, wanted);
+        }
+        for lease in unused {
+            self.add(Operation::Release(lease));
+        }
         Ok(())
     }
 
@@ -202,5 +210,6 @@ impl Plan<'_> {
 /// Whether a client has reported this result for a check of the instance.
 pub(super) fn has_result(instance: &ResolvedInstance, name: &str, verdict: Verdict) -> bool {
     let mut checks = instance.instance.checks();
-    checks.any(|(check, state)| check.name.as_str() == name && !check.probe.is_active() && state.health == verdict.into())
+    checks
+        .any(|(check, state)| check.name.as_str() == name && !check.probe.is_active() && state.health == verdict.into())
 }
