@@ -7,6 +7,7 @@
 #![expect(clippy::unwrap_used, reason = "a measurement fails by panicking")]
 
 mod catalog;
+mod consul;
 mod http_api;
 #[path = "../it/json_api/client.rs"]
 #[expect(dead_code, reason = "the tests use the rest")]
@@ -26,6 +27,7 @@ const LONG: Duration = Duration::from_secs(900);
 type Measurement = fn() -> LocalBoxFuture<'static, ()>;
 
 const MEASUREMENTS: &[(&str, Measurement)] = &[
+    ("consul-lists", || Box::pin(consul::lists())),
     ("election", || Box::pin(leases::election())),
     ("growth", || Box::pin(catalog::growth::costs())),
     ("http-requests", || Box::pin(http_api::requests())),

@@ -5,6 +5,7 @@
 mod blocking;
 mod checks;
 mod comparison;
+pub(crate) mod lists;
 mod malformed;
 mod programs;
 mod services;

@@ -2,6 +2,7 @@
 //!
 //! It follows the changes of this member's state through one session of the watch hub.
 
+mod changes;
 mod deadlines;
 mod table;
 mod topics;
@@ -19,6 +20,7 @@ use quorate_model::{Clock, ResolvedInstance, Revision};
 use quorate_registry::{CatalogChange, CatalogFollower, Error, ReadableCatalog, Registry};
 
 use super::mapping::checks;
+use changes::Changes;
 use deadlines::Deadlines;
 use topics::Topics;
 
@@ -45,6 +47,7 @@ pub(crate) struct Entries {
     /// Services by the id of a check and node.
     pub(crate) checks: Table,
     pub(crate) topics: Topics,
+    pub(crate) changes: Changes,
     pub(crate) deadlines: Deadlines,
     /// The revision of the state from which the tables were built.
     built_at: Revision,
@@ -121,6 +124,7 @@ impl Entries {
     fn rebuild(&mut self, catalog: &ReadableCatalog, now: Duration) {
         *self = Self {
             topics: std::mem::take(&mut self.topics),
+            changes: Changes::after(catalog.revision()),
             built_at: catalog.revision(),
             ..Self::default()
         };
@@ -161,6 +165,7 @@ impl Entries {
         let mut changed = vec![Topic::All];
         changed.extend(is_registration.then_some(Topic::Registrations));
         for (key, had_services, node) in nodes {
+            self.changes.record(revision, key, &node);
             let is_record = key.namespace == *NODES;
             let affected = if is_record {
                 self.nodes.get(&node, None).collect()

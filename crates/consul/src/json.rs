@@ -41,6 +41,48 @@ pub(crate) fn encode(value: &impl Serialize, is_pretty: bool) -> Result<Vec<u8>,
     Ok(text.0)
 }
 
+/// The text of a value within an array, for [`array`].
+pub(crate) fn element(value: &Json, is_pretty: bool) -> Result<Box<[u8]>, Refusal> {
+    let text = encode(&[value], is_pretty)?;
+    let end = if is_pretty { "\n]\n" } else { "]" };
+    Ok(text[1..text.len() - end.len()].into())
+}
+
+/// Joins encoded elements to the text that [`encode`] returns for their array.
+pub(crate) fn array<'a>(
+    elements: &(impl Iterator<Item = &'a [u8]> + Clone),
+    is_pretty: bool,
+) -> Result<Vec<u8>, Refusal> {
+    // A bracket or a comma precedes each element.
+    let len: usize = elements.clone().map(|element| 1 + element.len()).sum();
+    if len == 0 {
+        return encode(&Json::Array(Vec::new()), is_pretty);
+    }
+    let end = if is_pretty { "\n]" } else { "]" };
+    check_len(len + end.len())?;
+    let mut text = Vec::with_capacity(len + end.len() + usize::from(is_pretty));
+    for element in elements.clone() {
+        text.push(if text.is_empty() { b'[' } else { b',' });
+        text.extend_from_slice(element);
+    }
+    text.extend_from_slice(end.as_bytes());
+    text.extend(is_pretty.then_some(b'\n'));
+    Ok(text)
+}
+
+/// Refuses a response that is too long.
+pub(crate) fn check_len(len: usize) -> Result<(), Refusal> {
+    if len > RESPONSE_LEN_MAX {
+        return Err(Refusal::new(StatusCode::UNPROCESSABLE_ENTITY, too_long()));
+    }
+    Ok(())
+}
+
+fn too_long() -> String {
+    let mib = RESPONSE_LEN_MAX >> 20;
+    format!("The response is longer than {mib} MiB: select a part with ?filter=")
+}
+
 impl<I: Iterator<Item = Json>> Serialize for List<I> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.collect_seq(&mut *self.0.borrow_mut())
@@ -56,10 +98,7 @@ impl<I: Iterator<Item = (String, Json)>> Serialize for Map<I> {
 impl io::Write for Limited {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         if self.0.len() + bytes.len() > RESPONSE_LEN_MAX {
-            let mib = RESPONSE_LEN_MAX >> 20;
-            return Err(io::Error::other(format!(
-                "The response is longer than {mib} MiB: select a part with ?filter="
-            )));
+            return Err(io::Error::other(too_long()));
         }
         self.0.write(bytes)
     }
@@ -72,6 +111,22 @@ impl io::Write for Limited {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn joined_elements_equal_the_encoded_array() {
+        let values = [
+            serde_json::json!({ "a": [1, {}], "b": "\n" }),
+            Json::Null,
+            Json::from(2),
+        ];
+        for is_pretty in [false, true] {
+            let elements = values.each_ref().map(|value| element(value, is_pretty).unwrap());
+            for count in 0..=values.len() {
+                let joined = array(&elements[..count].iter().map(AsRef::as_ref), is_pretty);
+                assert_eq!(joined.unwrap(), encode(&&values[..count], is_pretty).unwrap());
+            }
+        }
+    }
 
     #[test]
     fn endless_list_is_refused_at_the_limit() {

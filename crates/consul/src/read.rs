@@ -1,24 +1,25 @@
-//! Reads. Handlers translate the state; this file has their common steps, blocking and the cache of responses.
+//! Reads. Handlers translate the state; this file has their common steps and blocking.
 
 pub(crate) mod agent;
+mod cache;
 pub(crate) mod catalog;
 pub(crate) mod health;
+mod list;
+mod rows;
 pub(crate) mod status;
 
 use std::{sync::Arc, time::Duration};
 
 use axum::response::{IntoResponse as _, Response};
-use bytes::Bytes;
 use http::StatusCode;
 use quorate_model::{ReadableServices, Revision};
-use quorate_registry::CallerKey;
 use serde_json::Value as Json;
 use tokio::time::{sleep, timeout};
 
 use crate::{
     call::{Call, Read},
     index::Topic,
-    mapping::{members, view::View},
+    mapping::view::View,
     refusal::Refusal,
     reply::{self, Reply},
     request::{
@@ -26,17 +27,13 @@ use crate::{
         parameters::{ReadMode, ReadOptions},
     },
 };
+use cache::{Previous, Rendered};
+use list::List;
 
-/// The size of the cache. Its content counts towards the limit of unread responses, of which this is a quarter.
-pub(crate) const CACHE_LEN_MAX: usize = 32 << 20;
+pub(crate) use cache::{CACHE_LEN_MAX, ResponseCache};
 
 /// How long a read that also works without a quorum waits for one, and the pause between two attempts to reach one.
 const QUORUM_TIMEOUT: Duration = Duration::from_secs(1);
-
-/// Encoded responses, so that the queries that a change wakes share one. The key is the request with the permissions,
-/// and the version the last change of its topic with the state of the members.
-pub(crate) type ResponseCache =
-    quorate_gateway::ResponseCache<(String, ReadableServices, Option<CallerKey>), String, Bytes>;
 
 /// Responds with the JSON from `render`. If the client sends an index, first waits until the topic has changed since.
 ///
@@ -48,19 +45,33 @@ async fn query(
     shape: &'static Json,
     render: impl FnOnce(&Call, &View, &Filter) -> Result<Vec<u8>, Refusal> + Send + 'static,
 ) -> Result<Response, Refusal> {
+    let render = |call: &Call, view: &View, filter: &Filter, _: Previous<'_>| {
+        Ok(Rendered::New(render(call, view, filter)?, None))
+    };
+    query_cached(call, topic, shape, render).await
+}
+
+/// The same for a list that is updated from its previous rows.
+async fn query_list(call: &Arc<Call>, topic: Topic, list: List) -> Result<Response, Refusal> {
+    let response = query_cached(call, topic, list.shape(), move |call, view, filter, previous| {
+        list.render(call, view, filter, previous)
+    });
+    response.await
+}
+
+async fn query_cached(
+    call: &Arc<Call>,
+    topic: Topic,
+    shape: &'static Json,
+    render: impl FnOnce(&Call, &View, &Filter, Previous<'_>) -> Result<Rendered, Refusal> + Send + 'static,
+) -> Result<Response, Refusal> {
     let options = call.parameters.read_options()?;
     let responded = async {
         let Read { view, header } = wait(call, &topic, shape, options).await?;
         let (revision, topic) = (view.0.revision(), visible_topic(call, &view, &topic));
         let changed = call.shared.index.entries().topics.last_change(&topic);
-        // The index may contain a change that the view lacks.
-        let version = (changed <= revision).then(|| version(call, &topic, changed));
-        let body = cached(call, view, version, move |call, view| {
-            let json = with_filter(call, shape, |filter| render(call, view, filter))?;
-            Ok(call
-                .admitted
-                .unread_responses()
-                .share(call.admitted.caller(), reply::compress(call, json))?)
+        let body = cache::body(call, view, (&topic, changed), move |call, view, previous| {
+            with_filter(call, shape, |filter| render(call, view, filter, previous))
         });
         let body = Box::pin(body).await?;
         // Another member may have returned a later index for the same content.
@@ -91,6 +102,17 @@ async fn query_nothing(call: &Arc<Call>, shape: &'static Json) -> Result<Respons
 async fn wait(call: &Arc<Call>, topic: &Topic, shape: &'static Json, options: ReadOptions) -> Result<Read, Refusal> {
     call.parameters.check_scope()?;
     let read = call.read(options.mode).await?;
+    if is_ahead(options.after, &read) {
+        // Such an index is from another cluster or from before a restore, unless this member lags.
+        if matches!(options.mode, ReadMode::Default | ReadMode::Consistent) {
+            return Ok(read);
+        }
+        if let Some(newest) = Box::pin(read_with_quorum(call)).await.transpose()?
+            && is_ahead(options.after, &newest)
+        {
+            return Ok(newest);
+        }
+    }
     let (index, topic) = (&call.shared.index, visible_topic(call, &read.view, topic));
     if options.after == Revision::ZERO || index.entries().topics.last_change(&topic) > options.after {
         return Ok(read);
@@ -113,6 +135,11 @@ async fn wait(call: &Arc<Call>, topic: &Topic, shape: &'static Json, options: Re
     call.admitted.block(options.wait, changed).await??;
     // The first read has passed the barrier, and this state is newer.
     call.read(ReadMode::Stale).await
+}
+
+/// Whether the state has not reached an index. Responses have the index 1 even before the first change.
+fn is_ahead(index: Revision, read: &Read) -> bool {
+    index.get() > read.view.0.revision().get().max(1)
 }
 
 /// The topic whose index the client may see. The index of a service or a node would reveal that it exists, so a client
@@ -144,47 +171,6 @@ async fn wait_for_isolation(call: &Call, mode: ReadMode) -> Refusal {
     }
 }
 
-/// The version of a response whose topic has last changed at `changed`.
-fn version(call: &Call, topic: &Topic, changed: Revision) -> String {
-    let is_one_service = matches!(topic, Topic::Service(name) | Topic::Health(name) if name != members::SERVICE);
-    // Members fail and recover without a change of the catalog.
-    let members = (!is_one_service).then(|| call.members());
-    format!("{changed} {members:?}")
-}
-
-/// The body of the response, from the cache if that contains this version. Otherwise, a worker encodes it.
-async fn cached(
-    call: &Arc<Call>,
-    view: View,
-    version: Option<String>,
-    encode: impl FnOnce(&Call, &View) -> Result<Bytes, Refusal> + Send + 'static,
-) -> Result<Bytes, Refusal> {
-    // What a client sees of nodes also depends on the services that it may register.
-    let is_restricted = *view.0.readable() != ReadableServices::All && view.0.may_register_any();
-    let caller = is_restricted.then(|| call.admitted.registry().caller_key());
-    let key = (call.cache_key(), view.0.readable().clone(), caller);
-    let find = || call.shared.responses.get(&key, |known| Some(known) == version.as_ref());
-    if let Some(body) = find() {
-        return Ok(body);
-    }
-    let worker = call.admitted.worker().await?;
-    // A query that the same change has woken may have encoded it meanwhile.
-    if let Some(body) = find() {
-        return Ok(body);
-    }
-    let call = Arc::clone(call);
-    let encoding = worker.run(move || {
-        let body = encode(&call, &view)?;
-        if let Some(version) = version {
-            // The cache contains the key twice.
-            let len = body.len() + 2 * key.0.len() + version.len();
-            call.shared.responses.insert(key, version, body.clone(), len);
-        }
-        Ok(body)
-    });
-    encoding.await?
-}
-
 /// Renders a response with the filter of the request. Fails if the filter has used up its time meanwhile.
 fn with_filter<T>(call: &Call, shape: &Json, render: impl FnOnce(&Filter) -> Result<T, Refusal>) -> Result<T, Refusal> {
     let filter = call.parameters.filter(shape)?;
@@ -213,12 +199,19 @@ async fn respond_with_list(
 /// Begins a read that includes the client's writes through other members. Without a quorum it uses the state of this
 /// member, because an agent of Consul responds then as well.
 async fn read_newest(call: &Call) -> Result<Read, Refusal> {
-    let is_ready = *call.shared.readiness.borrow();
-    if is_ready
-        && let Ok(read) = timeout(QUORUM_TIMEOUT, call.read(ReadMode::Default)).await
-        && !read.as_ref().is_err_and(|refusal| refusal.code().is_server_error())
-    {
+    if let Some(read) = read_with_quorum(call).await {
         return read;
     }
     call.read(ReadMode::Stale).await
+}
+
+/// Begins a linearizable read. None if no quorum confirms it in time.
+async fn read_with_quorum(call: &Call) -> Option<Result<Read, Refusal>> {
+    let is_ready = *call.shared.readiness.borrow();
+    if !is_ready {
+        return None;
+    }
+    let read = timeout(QUORUM_TIMEOUT, call.read(ReadMode::Default)).await.ok()?;
+    let is_unavailable = read.as_ref().is_err_and(|refusal| refusal.code().is_server_error());
+    (!is_unavailable).then_some(read)
 }

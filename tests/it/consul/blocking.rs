@@ -3,7 +3,7 @@
 use futures::future::join_all;
 use quorate_tests::{READY_WITHIN, ensure, eventually};
 use serde_json::json;
-use tokio::{io::AsyncWriteExt as _, net::TcpStream};
+use tokio::{io::AsyncWriteExt as _, net::TcpStream, time::timeout};
 
 use super::{address, api, passing, put_ok, register, start};
 use crate::json_api::client::{HttpApi, Reply};
@@ -93,11 +93,31 @@ async fn query_returns_the_same_index_after_its_time() {
     register(&api, json!({ "name": "web" })).await;
     for path in [WEB, "/v1/catalog/services", "/v1/health/state/any", "/v1/event/list"] {
         let first = index(&api.get(path).await);
-        // The second one is from another cluster.
-        for known in [first, 999_999_999] {
-            let reply = api.get(&format!("{path}?index={known}&wait=100ms")).await;
-            assert_eq!(index(&reply), first, "{path}");
+        let reply = api.get(&format!("{path}?index={first}&wait=100ms")).await;
+        assert_eq!(index(&reply), first, "{path}");
+    }
+}
+
+#[tokio::test]
+async fn query_with_an_index_that_the_cluster_never_reached_does_not_wait() {
+    let cluster = start(2, "").await;
+    let api = api(&cluster, 2);
+    register(&api, json!({ "name": "web" })).await;
+    for path in [WEB, "/v1/catalog/services", "/v1/health/state/any", "/v1/event/list"] {
+        let current = index(&api.get(path).await);
+        for mode in ["", "&consistent", "&stale", "&max_stale=1h"] {
+            let path = format!("{path}?index=999999999&wait=10m{mode}");
+            let reply = timeout(READY_WITHIN, api.get(&path)).await.expect(&path);
+            assert_eq!(index(&reply), current, "{path}");
         }
+    }
+
+    // Without a quorum, the member cannot tell whether it lags.
+    cluster.member(1).kill();
+    let path = format!("{WEB}?index=999999999&stale");
+    tokio::select! {
+        reply = api.get(&path) => panic!("the query returned with {}", reply.status),
+        () = wait_for_queries(&api, 1) => {}
     }
 }
 
@@ -105,7 +125,8 @@ async fn query_returns_the_same_index_after_its_time() {
 async fn clients_that_disconnect_free_their_queries_and_connections() {
     let cluster = start(1, "client_connections_max = 100\n").await;
     let api = api(&cluster, 1);
-    let request = format!("GET {WEB}?index=999999 HTTP/1.1\r\nHost: x\r\n\r\n");
+    let known = index(&api.get(WEB).await);
+    let request = format!("GET {WEB}?index={known} HTTP/1.1\r\nHost: x\r\n\r\n");
     for _ in 0..5 {
         let mut connections = Vec::new();
         for _ in 0..30 {

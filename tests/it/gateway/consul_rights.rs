@@ -3,7 +3,7 @@
 use serde_json::json;
 
 use super::{ADMIN_TOKEN, Fixture};
-use crate::consul::{put, put_ok};
+use crate::consul::{lists::compare_after_random_changes, put, put_ok};
 
 const CATALOG_REGISTER: &str = "/v1/catalog/register";
 
@@ -92,4 +92,17 @@ async fn leases_that_measure_several_ttl_checks_cannot_be_taken_first() {
     let service = json!({"Name": "ads", "Checks": [{"TTL": "60s"}, {"TTL": "30s"}]});
     put_ok(&ads, "/v1/agent/service/register", service).await;
     put_ok(&ads, "/v1/agent/check/pass/service:ads:2", "").await;
+}
+
+#[tokio::test]
+async fn updated_lists_of_restricted_tokens_equal_newly_rendered_ones() {
+    let fixture = Fixture::enforcing("").await;
+    let tokens = [
+        fixture.token("reader", &["read default/web"]).await,
+        fixture
+            .token("owner", &["register default/web", "read default/db"])
+            .await,
+    ];
+    let readers = tokens.map(|token| fixture.consul().with_token(&token));
+    compare_after_random_changes(&fixture.consul().with_token(ADMIN_TOKEN), &readers, 60).await;
 }

@@ -52,27 +52,15 @@ impl View {
         self.0.readable().contains(&key) || self.0.services_in_any_case(&SERVICES, &key.service).next().is_some()
     }
 
-    /// The registrations of the services with this name in any letter case.
-    pub(crate) fn service(&self, name: &str) -> Vec<Service> {
+    /// The instances of the services with this name in any letter case.
+    pub(crate) fn service(&self, name: &str) -> Vec<ResolvedInstance> {
         let Ok(name) = names::encode(name, false).parse() else {
             return Vec::new();
         };
         self.0
             .services_in_any_case(&SERVICES, &name)
-            .flat_map(|key| self.registrations(key))
+            .flat_map(|key| self.0.instances(key))
             .collect()
-    }
-
-    /// The registrations of one service of the registry.
-    pub(crate) fn registrations(&self, key: &ServiceKey) -> Vec<Service> {
-        let mut nodes: BTreeMap<String, Arc<Node>> = BTreeMap::new();
-        let instances = self.0.instances(key).into_iter();
-        let services = instances.map(|instance| {
-            let name = ServiceId::of(&instance).node;
-            let node = (nodes.entry(name)).or_insert_with_key(|name| self.visible_node(name, [instance.key()]).into());
-            registration(&instance, node)
-        });
-        services.collect()
     }
 
     /// A node. Each address has an agent, unless clients have registered it as an external node.

@@ -1,17 +1,12 @@
 //! `/v1/catalog`: all nodes and services.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    iter,
-    sync::Arc,
-};
+use std::{collections::BTreeSet, iter, sync::Arc};
 
 use axum::response::Response;
-use quorate_consul_mapping::{attributes::SERVICES, names};
 use serde::Serialize;
 use serde_json::{Value as Json, json};
 
-use super::{query, query_nothing, respond};
+use super::{list::List, query, query_list, query_nothing, respond};
 use crate::{
     call::Call,
     index::Topic,
@@ -19,7 +14,7 @@ use crate::{
     mapping::{
         entities::{DATACENTER, Node, Service},
         members, shapes,
-        view::{self, View, registration},
+        view::{View, registration},
     },
     refusal::Refusal,
     reply::Reply,
@@ -37,59 +32,18 @@ pub(crate) async fn datacenters(call: Arc<Call>) -> Result<Response, Refusal> {
 }
 
 pub(crate) async fn list_nodes(call: Arc<Call>) -> Result<Response, Refusal> {
-    let response = query(&call, Topic::Nodes, &shapes::NODE, move |call, view, filter| {
-        call.encode(&json::list(filter.select(nodes(call, view).map(|node| node.to_json()))))
-    });
-    response.await
+    query_list(&call, Topic::Nodes, List::Nodes).await
 }
 
 /// The names of all services with their tags.
 pub(crate) async fn services(call: Arc<Call>) -> Result<Response, Refusal> {
-    let response = query(
-        &call,
-        Topic::Registrations,
-        &shapes::CATALOG_SERVICE,
-        move |call, view, filter| {
-            let mut tags: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
-            let selected = |services: Vec<Service>| {
-                let services = services
-                    .into_iter()
-                    .filter(|service| call.parameters.accepts_node(&service.node));
-                services.filter(|service| filter.is_empty() || filter.matches(&service.catalog_json()))
-            };
-            for service in selected(members::services(&call.members(), view)) {
-                tags.entry(service.name).or_default();
-            }
-            for key in view.0.services(&SERVICES) {
-                // Clients repeat this query after every registration, so the usual case translates only the tags.
-                if filter.is_empty() && !call.parameters.selects_nodes() {
-                    let all = tags.entry(names::decode(key.service.as_str())).or_default();
-                    all.extend(view.0.instances(key).iter().flat_map(view::tags));
-                    continue;
-                }
-                for service in selected(view.registrations(key)) {
-                    tags.entry(service.name).or_default().extend(service.tags);
-                }
-            }
-            call.encode(&tags)
-        },
-    );
-    response.await
+    query_list(&call, Topic::Registrations, List::Names).await
 }
 
 /// The registrations of a service.
 pub(crate) async fn service(call: Arc<Call>) -> Result<Response, Refusal> {
     let name = call.required("Missing service name")?;
-    let response = query(
-        &call,
-        Topic::service(name),
-        &shapes::CATALOG_SERVICE,
-        move |call, view, filter| {
-            let services = selected_services(call, view, &call.argument);
-            call.encode(&json::list(filter.select(services.iter().map(Service::catalog_json))))
-        },
-    );
-    response.await
+    query_list(&call, Topic::service(name), List::Registrations).await
 }
 
 /// An empty list, for services of a service mesh.
@@ -156,22 +110,7 @@ pub(super) fn by_id(objects: impl Iterator<Item = Json>, id: &'static str, servi
     }))
 }
 
-/// The registrations of a service that the parameters select, by node and id. The node `near` comes first.
-pub(super) fn selected_services(call: &Call, view: &View, name: &str) -> Vec<Service> {
-    let mut services = view.service(name);
-    if name.eq_ignore_ascii_case(members::SERVICE) {
-        services.extend(members::services(&call.members(), view));
-    }
-    services.retain(|service| call.parameters.accepts_service(service));
-    let near = call.near();
-    services.sort_by(|one, other| {
-        let [one, other] = [one, other].map(|Service { node, id, .. }| (Some(&*node.name) != near, &node.name, id));
-        one.cmp(&other)
-    });
-    services
-}
-
-/// The nodes that the parameters select, of those with members, services or records. The node `near` comes first.
+/// The nodes that the parameters select, of those with members, services or records.
 pub(super) fn nodes(call: &Call, view: &View) -> impl Iterator<Item = Node> {
     let mut names: BTreeSet<String> = call.members().into_iter().map(|member| member.host).collect();
     names.extend(view.recorded_nodes());
@@ -179,11 +118,7 @@ pub(super) fn nodes(call: &Call, view: &View) -> impl Iterator<Item = Node> {
     let after = |node: Option<&String>| call.shared.index.entries().nodes.first_after(node.map(String::as_str));
     let with_services = iter::successors(after(None), |node| after(Some(node)));
     names.extend(with_services.filter(|node| has_readable_service(call, view, node)));
-    let near = call.near().and_then(|near| names.take(near));
-    let nodes = near
-        .into_iter()
-        .chain(names)
-        .map(|name| visible_node(call, view, &name));
+    let nodes = names.into_iter().map(|name| visible_node(call, view, &name));
     nodes.filter(|node| call.parameters.accepts_node(node))
 }
 

@@ -5,10 +5,7 @@ use std::{mem, rc::Rc, sync::Arc};
 use axum::response::Response;
 use serde_json::Value as Json;
 
-use super::{
-    catalog::{node_services, nodes, selected_services, services_on},
-    query, query_nothing,
-};
+use super::{catalog::node_services, list::List, query, query_list, query_nothing};
 use crate::{
     call::Call,
     index::Topic,
@@ -24,29 +21,13 @@ use crate::{
 pub(crate) async fn service(call: Arc<Call>) -> Result<Response, Refusal> {
     let name = call.required("Missing service name")?;
     let is_passing = call.parameters.boolean("passing")?;
-    let response = query(
-        &call,
-        Topic::health(name),
-        &shapes::HEALTH_SERVICE,
-        move |call, view, filter| {
-            let services = selected_services(call, view, &call.argument);
-            let services = services.iter().filter(|service| !is_passing || service.is_passing());
-            call.encode(&json::list(filter.select(services.map(Service::health_json))))
-        },
-    );
-    response.await
+    query_list(&call, Topic::health(name), List::Health { is_passing }).await
 }
 
 /// The checks of a service.
 pub(crate) async fn checks(call: Arc<Call>) -> Result<Response, Refusal> {
     let name = call.required("Missing service name")?;
-    let response = query(&call, Topic::health(name), &shapes::CHECK, move |call, view, filter| {
-        let services = selected_services(call, view, &call.argument);
-        let on_nodes = services.chunk_by(|one, other| one.node.name == other.node.name);
-        let checks = on_nodes.flat_map(|services| sorted_checks(None, services.to_vec(), |_| true));
-        call.encode(&json::list(filter.select(checks)))
-    });
-    response.await
+    query_list(&call, Topic::health(name), List::Checks).await
 }
 
 /// The checks of a node and its services.
@@ -68,13 +49,7 @@ pub(crate) async fn node(call: Arc<Call>) -> Result<Response, Refusal> {
 /// All checks with a status.
 pub(crate) async fn state(call: Arc<Call>) -> Result<Response, Refusal> {
     call.required("Missing check state")?;
-    let response = query(&call, Topic::All, &shapes::CHECK, move |call, view, filter| {
-        let has_state = |check: &Check| call.argument == "any" || call.argument == check.status.as_str();
-        let checks = nodes(call, view)
-            .flat_map(|node| sorted_checks(Some(&node), services_on(call, view, &node.name), has_state));
-        call.encode(&json::list(filter.select(checks)))
-    });
-    response.await
+    query_list(&call, Topic::All, List::State).await
 }
 
 /// An empty list, for services of a service mesh.

@@ -96,7 +96,7 @@ impl Filter {
         Err(Refusal::new(StatusCode::UNPROCESSABLE_ENTITY, text))
     }
 
-    fn has_time(&self) -> bool {
+    pub(crate) fn has_time(&self) -> bool {
         !self.time_left.get().is_zero()
     }
 }
