@@ -3,7 +3,7 @@
 use std::{env, fs, net::SocketAddr, process::Stdio, time::Duration};
 
 use futures::{StreamExt as _, future::join_all, stream};
-use quorate_tests::{Cluster, READY_WITHIN, ensure, eventually};
+use quorate_tests::{Cluster, READY_WITHIN, ensure, eventually, report_figure, skip};
 use serde_json::json;
 use tempfile::TempDir;
 use tokio::{process::Command, time::sleep};
@@ -30,11 +30,13 @@ pub(crate) async fn lists() {
     let flags = ["--bootstrap".to_owned(), format!("--listen-consul={address}")];
     cluster.add(&flags).wait_ready().await;
     let ours = time_of_change(&HttpApi::at(address), cluster.member(1).process_id(), instances).await;
-    println!("{instances} instances, {WATCHERS} filtered watchers: Quorate uses {ours:?} for each change");
+    report_figure(format!(
+        "{instances} instances, {WATCHERS} filtered watchers: Quorate uses {ours:?} for each change"
+    ));
     cluster.member(1).kill();
 
     let Some(binary) = env::var_os("QUORATE_TEST_CONSUL") else {
-        return println!("no comparison: QUORATE_TEST_CONSUL is not the path of Consul");
+        return skip("QUORATE_TEST_CONSUL is not the path of Consul");
     };
     let directory = TempDir::with_prefix("quorate-test-").unwrap();
     let consul = Command::new(binary)
@@ -55,7 +57,9 @@ pub(crate) async fn lists() {
     .await;
     let theirs = time_of_change(&api, consul.id().unwrap(), instances).await;
     let ratio = ours.div_duration_f64(theirs);
-    println!("Consul uses {theirs:?} for each change; the ratio is {ratio:.3} (goal: at most 0.2)");
+    report_figure(format!(
+        "Consul uses {theirs:?} for each change; the ratio is {ratio:.3} (goal: at most 0.2)"
+    ));
 }
 
 /// The mean processor time for a change of a check, the responses to all watchers, and their next queries.

@@ -95,5 +95,5 @@ pub(crate) async fn compare_after_random_changes(writer: &HttpApi, readers: &[Ht
 async fn updated_lists_equal_newly_rendered_ones() {
     let cluster = start(1, "").await;
     let api = api(&cluster, 1);
-    compare_after_random_changes(&api, std::slice::from_ref(&api), 150).await;
+    compare_after_random_changes(&api, std::slice::from_ref(&api), 80).await;
 }

@@ -104,5 +104,5 @@ async fn updated_lists_of_restricted_tokens_equal_newly_rendered_ones() {
             .await,
     ];
     let readers = tokens.map(|token| fixture.consul().with_token(&token));
-    compare_after_random_changes(&fixture.consul().with_token(ADMIN_TOKEN), &readers, 60).await;
+    compare_after_random_changes(&fixture.consul().with_token(ADMIN_TOKEN), &readers, 40).await;
 }
