@@ -66,7 +66,9 @@ pub(crate) async fn lists() {
 async fn time_of_change(api: &HttpApi, process: u32, instances: usize) -> Duration {
     let registrations = stream::iter(0..instances);
     (registrations.for_each_concurrent(32, |instance| register(api, instance, "passing"))).await;
-    let mut indexes = join_all((0..WATCHERS).map(|service| watch(api, service, 0))).await;
+    // Each first query renders the whole list, so concurrent ones can time out.
+    let first = stream::iter(0..WATCHERS).then(|service| watch(api, service, 0));
+    let mut indexes: Vec<u64> = first.collect().await;
     let before = time_when_idle(process).await;
     for round in 0..CHANGES as usize {
         let queries = (indexes.iter().enumerate()).map(|(service, index)| watch(api, service, *index));
@@ -95,6 +97,7 @@ async fn register(api: &HttpApi, instance: usize, status: &str) {
 async fn watch(api: &HttpApi, service: usize, index: u64) -> u64 {
     let path = format!("/v1/health/state/any?filter=ServiceName%3D%3Ds{service}&index={index}");
     let reply = api.get(&path).await;
+    assert_eq!(reply.status, 200, "{:?}", reply.body);
     let index = reply.headers["x-consul-index"].to_str().unwrap().parse().unwrap();
     assert_eq!(reply.ok().as_array().unwrap().len(), INSTANCES_OF_SERVICE);
     index
