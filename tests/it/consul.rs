@@ -7,6 +7,7 @@ mod checks;
 mod comparison;
 mod entries;
 mod hosts;
+pub(crate) mod lists;
 mod malformed;
 mod orders;
 mod programs;
