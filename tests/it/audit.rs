@@ -101,6 +101,7 @@ fn batch(writes: impl IntoIterator<Item = Write>) -> pb::WriteBatchRequest {
     pb::WriteBatchRequest {
         items: items.collect(),
         key: None,
+        atomic: false,
     }
 }
 

@@ -219,6 +219,7 @@ async fn batch_reports_an_outcome_per_item_and_each_item_takes_effect_once() {
     let message = pb::WriteBatchRequest {
         items: (0..1_000).map(item).collect(),
         key: request_key(lease_id, 1, 1),
+        atomic: false,
     };
     let mut registry = wire::registry(follower).await;
     let started = Instant::now();
@@ -269,7 +270,11 @@ async fn batch_items_of_one_instance_take_effect_in_order() {
         }
     }
     let mut registry = wire::registry(cluster.member(1)).await;
-    let message = pb::WriteBatchRequest { items, key: None };
+    let message = pb::WriteBatchRequest {
+        items,
+        key: None,
+        atomic: false,
+    };
     let started = Instant::now();
     let response = registry.write_batch(message).await.unwrap().into_inner();
     report_figure(format_args!(
@@ -302,6 +307,7 @@ fn each_write(lease_id: u64) -> Vec<Write> {
         Write::Batch(pb::WriteBatchRequest {
             items: batch,
             key: key(6),
+            atomic: false,
         }),
         // A rejected write stays rejected, although it could succeed later.
         Write::update(key(7), "d", 8),

@@ -3,6 +3,7 @@
 mod access;
 mod addresses;
 mod architecture;
+mod atomic;
 mod audit;
 mod backup;
 mod bad_requests;

@@ -13,8 +13,10 @@ use quorate_model::{
 use crate::failure::Failure;
 
 mod access;
+mod batch;
 mod bench;
 mod check;
+mod condition;
 mod connection;
 mod dev;
 mod duration;
@@ -34,7 +36,10 @@ mod watch;
 pub(crate) use access::{
     AccessArgs, AccessCheckArgs, AccessVerb, RoleArgs, RoleVerb, TokenArgs, TokenCreateArgs, TokenRevokeArgs, TokenVerb,
 };
+pub(crate) use batch::BatchArgs;
 pub(crate) use bench::{BenchArgs, BenchVerb, BenchWatchArgs, HoldArgs, LoadArgs};
+pub(crate) use check::ReportArgs;
+pub(crate) use condition::ConditionArgs;
 pub(crate) use dev::DevArgs;
 pub(crate) use guard::{GuardArgs, GuardDropArgs, GuardRaiseArgs, GuardVerb};
 pub(crate) use lease::{LeaseArgs, LeaseListArgs, LeaseShowArgs, LeaseVerb};
@@ -148,6 +153,12 @@ pub(crate) enum ClientVerb {
     ///
     /// Exits with 3 if the instance does not exist.
     Deregister(DeregisterArgs),
+    /// Report the result of a check that the members do not run.
+    ///
+    /// Exits with 3 if the instance or the check does not exist.
+    Report(ReportArgs),
+    /// Apply several writes atomically: all of them take effect, or none.
+    Batch(BatchArgs),
     /// List the available instances of a service.
     ///
     /// Exits with 3 if the service does not exist, and with 0 if it exists and no instance matches.
@@ -238,6 +249,8 @@ pub(crate) struct AvailabilityArgs {
     #[command(flatten)]
     pub(crate) instance: InstanceArgs,
     #[command(flatten)]
+    pub(crate) condition: ConditionArgs,
+    #[command(flatten)]
     pub(crate) wait: PropagateArgs,
 }
 
@@ -246,6 +259,8 @@ pub(crate) struct AvailabilityArgs {
 pub(crate) struct DrainArgs {
     #[command(flatten)]
     pub(crate) instance: InstanceArgs,
+    #[command(flatten)]
+    pub(crate) condition: ConditionArgs,
     #[command(flatten)]
     pub(crate) wait: PropagateArgs,
     /// Disable the instance after this time, such as `30s`. By default it drains without a time limit.
@@ -261,6 +276,8 @@ pub(crate) struct DeregisterArgs {
     /// Deregister only this generation of the registration.
     #[arg(long, value_name = "N")]
     pub(crate) generation: Option<Generation>,
+    #[command(flatten)]
+    pub(crate) condition: ConditionArgs,
     #[command(flatten)]
     pub(crate) wait: PropagateArgs,
 }

@@ -11,6 +11,7 @@ use tokio::{io::Interest, net::unix::pipe::Sender};
 use crate::{args::OutputFormat, failure::Failure};
 
 mod access;
+mod batch;
 mod catalog;
 mod checks;
 mod cluster;
@@ -42,7 +43,10 @@ pub(crate) use access::{
     AccessView, EnforcementView, RoleDeletedView, RoleSetView, RolesView, TokenCreatedView, TokenRevokedView,
     TokensView,
 };
-pub(crate) use catalog::{AvailabilityView, DeregisteredView, InstancesView, PickView, RegisteredView, ServicesView};
+pub(crate) use batch::BatchView;
+pub(crate) use catalog::{
+    AvailabilityView, DeregisteredView, InstancesView, PickView, RegisteredView, ReportedView, ServicesView,
+};
 use escape::{escape_invisible, escape_invisible_json};
 pub(crate) use explain::ExplainedView;
 pub(crate) use format::shell_word;

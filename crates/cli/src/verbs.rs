@@ -94,6 +94,8 @@ impl Context {
         match verb {
             ClientVerb::Register(args) => change::register(self, &args).await,
             ClientVerb::Deregister(args) => change::deregister(self, &args).await,
+            ClientVerb::Report(args) => change::report(self, &args).await,
+            ClientVerb::Batch(args) => change::batch(self, &args).await,
             ClientVerb::Drain(args) => change::drain(self, &args).await,
             ClientVerb::Enable(args) => change::set_availability(self, &args, Availability::Enabled).await,
             ClientVerb::Disable(args) => change::set_availability(self, &args, Availability::Disabled).await,

@@ -3,7 +3,9 @@
 use std::{sync::Arc, time::Duration};
 
 use prost::Message;
-use quorate_model::{Consistency, InstanceId, InstanceKey, NamespaceName, Propagate, ServiceKey, ServiceName};
+use quorate_model::{
+    Consistency, InstanceId, InstanceKey, NamespaceName, Precondition, Propagate, ServiceKey, ServiceName,
+};
 use quorate_proto::convert::InvalidField;
 use tonic::{Request, Response, Status};
 
@@ -48,6 +50,8 @@ pub struct Client {
     /// How long some writes wait for their propagation, see [`with_propagation`](Self::with_propagation). If absent,
     /// they do not wait.
     propagate: Option<Propagate>,
+    /// The condition of single writes, see [`with_precondition`](Self::with_precondition).
+    condition: Option<Precondition>,
 }
 
 // === impl Client ===
@@ -71,6 +75,7 @@ impl Client {
             namespace,
             consistency,
             propagate: None,
+            condition: None,
         }
     }
 
@@ -120,10 +125,26 @@ impl Client {
         }
     }
 
-    /// Returns a client without a propagation barrier.
-    pub(crate) fn without_propagation(&self) -> Self {
+    /// Returns a client whose [`register`](Self::register), [`update`](Self::update), [`deregister`](Self::deregister),
+    /// [`set_availability`](Self::set_availability), [`drain`](Self::drain) and [`report_check`](Self::report_check)
+    /// fail with `CONDITION_FAILED` unless the condition holds for their instance. It does not apply to batches,
+    /// sessions and registrations: see [`Write::with_precondition`](crate::Write::with_precondition).
+    ///
+    /// Conditions need feature level 3. A member before 0.3.0 ignores them, which only
+    /// [`write_atomic`](Self::write_atomic) detects.
+    #[must_use]
+    pub fn with_precondition(&self, condition: Precondition) -> Self {
+        Self {
+            condition: Some(condition),
+            ..self.clone()
+        }
+    }
+
+    /// Returns a client without a propagation barrier and without a condition.
+    pub(crate) fn without_write_options(&self) -> Self {
         Self {
             propagate: None,
+            condition: None,
             ..self.clone()
         }
     }

@@ -67,7 +67,7 @@
 //! | No connection: nothing was sent. | next member | next member | next member |
 //! | Not executed: `OVERLOADED`, `NO_LEADER`, `NO_QUORUM`, `NOT_READY`, `STOPPING`, `IDLE`, `READ_ONLY`, `MEMBERSHIP_BUSY`, `REMOVED`, `DEADLINE_EXCEEDED`. | next member | next member | next member |
 //! | Response lost: `OUTCOME_UNKNOWN`, a broken connection, a timeout. | next member | next member, same key | [`Error::OutcomeUnknown`] |
-//! | Rejected permanently: `INVALID_ARGUMENT`, `NOT_FOUND`, `ALREADY_EXISTS`, `STALE_GENERATION`, `LEASE_LAPSED`, `SEQUENCE_TOO_OLD`, `KEY_REUSED`, `REVISION_AHEAD`, `LIMIT_EXCEEDED`, `REQUEST_TOO_LARGE`, `MEMBER_NOT_FOUND`, `MEMBERSHIP_REFUSED`, `UPGRADE_PENDING`, `UNIMPLEMENTED`, `ACCESS_CHANGE_REFUSED`, `TLS_REQUIRED`, `WRONG_CLUSTER`, `WRONG_MEMBER`, `INTERNAL`; over HTTP also `AMBIGUOUS`, `INSTANCE_FAILED`, `FOREIGN_ORIGIN`, `ROUTE_NOT_FOUND`, `METHOD_NOT_ALLOWED`. | [`Error::Refused`] | [`Error::Refused`] | [`Error::Refused`] |
+//! | Rejected permanently: `INVALID_ARGUMENT`, `NOT_FOUND`, `ALREADY_EXISTS`, `STALE_GENERATION`, `CONDITION_FAILED`, `LEASE_LAPSED`, `SEQUENCE_TOO_OLD`, `KEY_REUSED`, `REVISION_AHEAD`, `LIMIT_EXCEEDED`, `REQUEST_TOO_LARGE`, `MEMBER_NOT_FOUND`, `MEMBERSHIP_REFUSED`, `UPGRADE_PENDING`, `UNIMPLEMENTED`, `ACCESS_CHANGE_REFUSED`, `TLS_REQUIRED`, `WRONG_CLUSTER`, `WRONG_MEMBER`, `INTERNAL`; over HTTP also `AMBIGUOUS`, `INSTANCE_FAILED`, `FOREIGN_ORIGIN`, `ROUTE_NOT_FOUND`, `METHOD_NOT_ALLOWED`. | [`Error::Refused`] | [`Error::Refused`] | [`Error::Refused`] |
 //! | Access denied: `UNAUTHENTICATED`, `PERMISSION_DENIED`. | [`Error::AccessDenied`] | [`Error::AccessDenied`] | [`Error::AccessDenied`] |
 //! | Lease not found: `LEASE_NOT_FOUND`. | [`Error::Refused`] | [`Error::SessionLost`] | – |
 //! | Catalog restored from a snapshot: `EPOCH_MISMATCH`. | repeated once, for the restored catalog | – | – |
@@ -250,7 +250,7 @@ pub use service_channel::{ChannelBuilder, INSTANCE_WAIT_DEFAULT, ServiceChannel,
 pub use session::{Session, SessionOptions};
 pub use tls_options::TlsOptions;
 pub use watcher::{InstanceLoad, ResetReason, WatchBuilder, WatchChange, WatchEvent, WatchPosition, Watcher};
-pub use write::{Write, Written};
+pub use write::{AtomicWritten, Write, Written};
 
 #[cfg(test)]
 mod tests {

@@ -136,7 +136,7 @@ impl Client {
     #[must_use]
     pub fn registration(&self, service: ServiceName, id: InstanceId, options: RegisterOptions) -> RegistrationBuilder {
         RegistrationBuilder {
-            client: self.without_propagation(),
+            client: self.without_write_options(),
             service,
             id,
             owner: options.spec.holder().owner.clone(),

@@ -382,6 +382,7 @@ impl Registry for MockMember {
         Ok(Response::new(pb::WriteBatchResponse {
             header,
             outcomes: outcomes.collect(),
+            atomic: false,
         }))
     }
 

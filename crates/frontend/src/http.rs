@@ -5,6 +5,7 @@
 
 mod api;
 mod catalog;
+mod conditions;
 mod discovery;
 mod endpoint;
 mod error;

@@ -33,7 +33,7 @@ pub use field::FieldContext;
 pub use guard::{guard_cause, guard_cause_to_wire, guard_scope, guard_scope_to_wire};
 pub use operator::{override_target, override_target_to_token, override_target_to_wire, override_to_wire};
 pub(crate) use {
-    check::{check_states, verdict},
+    check::{check_states, check_states_to_wire, verdict},
     filter::{filter, filter_to_wire},
     instance::{holder, spec},
     operator::override_target_from_token,

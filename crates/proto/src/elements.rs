@@ -128,7 +128,12 @@ mod tests {
     fn batch(register: pb::RegisterRequest) -> Vec<u8> {
         let write = Some(Write::Register(register));
         let items = vec![Item { write }];
-        pb::WriteBatchRequest { items, key: None }.encode_to_vec()
+        pb::WriteBatchRequest {
+            items,
+            key: None,
+            atomic: false,
+        }
+        .encode_to_vec()
     }
 
     #[test]

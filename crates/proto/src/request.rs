@@ -10,6 +10,7 @@ use quorate_model::{
 mod access;
 mod batch;
 mod check;
+mod condition;
 mod guard;
 mod key;
 mod lease;
@@ -23,8 +24,9 @@ pub mod watch;
 mod write;
 
 pub use access::{CreateToken, DeleteRole, ListTokens, RevokeToken, SetEnforcement, SetRole};
-pub use batch::{BATCH_ITEMS_MAX, Write, WriteBatch};
+pub use batch::{AtomicWrites, BATCH_ITEMS_MAX, Write, WriteBatch};
 pub use check::ReportCheck;
+pub use condition::Conditional;
 pub use guard::{DropGuard, ListGuards, RaiseGuard};
 pub use key::Keyed;
 pub use lease::{GetLease, GrantLease, KeepAlive, ListLeases, Renew, Renewals, RevokeLease};

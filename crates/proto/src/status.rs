@@ -157,6 +157,8 @@ table! {
         "The request was sent to the wrong member.";
     Internal "INTERNAL" Internal 500 Never None,
         "An error in the software or its storage; see the log of the member.";
+    ConditionFailed "CONDITION_FAILED" FailedPrecondition 412 Never None,
+        "A condition of the write does not hold; the request had no effect.";
 }
 
 // === impl Reason ===

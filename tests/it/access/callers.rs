@@ -37,6 +37,7 @@ async fn batch_applies_exactly_the_permitted_items() {
     let request = reg::WriteBatchRequest {
         items: vec![item(SERVICE, "one"), item(OTHER, "two"), item(SERVICE, "three")],
         key: None,
+        atomic: false,
     };
     let written: reg::WriteBatchResponse = owner.ask("registry.v1.Registry/WriteBatch", &request).await.unwrap();
     let outcomes = written.outcomes.into_iter().map(|outcome| match outcome.outcome {

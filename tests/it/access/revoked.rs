@@ -70,6 +70,7 @@ async fn fill_catalog(admin: &Api) {
         let request = reg::WriteBatchRequest {
             items: items.collect(),
             key: None,
+            atomic: false,
         };
         let _: reg::WriteBatchResponse = admin.ask("registry.v1.Registry/WriteBatch", &request).await.unwrap();
     }

@@ -123,7 +123,11 @@ async fn lease_without_instances_is_only_for_callers_that_overlap_its_grantor() 
         call(
             &other,
             "registry.v1.Registry/WriteBatch",
-            &reg::WriteBatchRequest { items, key },
+            &reg::WriteBatchRequest {
+                items,
+                key,
+                atomic: false,
+            },
         )
         .await,
         call(&other, "registry.v1.Leases/RevokeLease", &revoke).await,

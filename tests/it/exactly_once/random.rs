@@ -144,7 +144,11 @@ impl Writer {
                 let availability = Availability::Enabled;
                 self.expected.insert(id, Expected { value, availability });
                 let items = items.into_iter().map(Write::into_item).collect();
-                Write::Batch(pb::WriteBatchRequest { items, key })
+                Write::Batch(pb::WriteBatchRequest {
+                    items,
+                    key,
+                    atomic: false,
+                })
             }
             _ => {
                 self.expected.insert(id.clone(), Expected { value, availability });

@@ -28,6 +28,7 @@ async fn request_of_exactly_the_limit_is_accepted_and_one_with_too_many_elements
     let batch = pb::WriteBatchRequest {
         items: vec![pb::write_batch_request::Item::default(); 500_000],
         key: None,
+        atomic: false,
     };
     let refused = api.call("registry.v1.Registry/WriteBatch", batch.encode_to_vec()).await;
     assert_eq!(reason(&refused.error.unwrap()), "REQUEST_TOO_LARGE");

@@ -2,17 +2,22 @@
 
 use std::time::Duration;
 
-use clap::{ArgGroup, Args};
+use clap::{ArgGroup, Args, ValueEnum};
 use quorate_model::{
-    Check, Checks, GrpcProbe, GrpcServiceName, HttpProbe, HttpProbeParts, Pace, PaceParts, Probe, ProbePath,
+    Check, CheckName, CheckOptions, CheckOutput, Checks, GrpcProbe, GrpcServiceName, HttpProbe, HttpProbeParts,
+    LeaseTtl, Pace, PaceParts, Probe, ProbePath, RemoveAfter, Verdict,
 };
 
-use super::duration;
+use super::{ConditionArgs, InstanceArgs, duration, lease_ttl};
 use crate::failure::Failure;
 
-/// Health checks by the members, at the address and port of the instance.
+/// The name of the check of `--check-ttl`.
+const TTL_CHECK: &str = "ttl";
+
+/// Health checks. The members run them at the address and port of the instance.
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("check").args(["check_http", "check_tcp", "check_grpc"]).multiple(true))]
+#[command(group = ArgGroup::new("any_check").args(["check_http", "check_tcp", "check_grpc", "check_ttl"]).multiple(true))]
 pub(super) struct CheckArgs {
     /// Check the instance with an HTTP GET of this path: a 2xx response passes.
     #[arg(id = "check_http", long = "check-http", value_name = "PATH")]
@@ -30,6 +35,41 @@ pub(super) struct CheckArgs {
     /// The timeout of a check. The default is 2 s, and at most the interval.
     #[arg(id = "check_timeout", long = "check-timeout", value_name = "TIME", value_parser = duration::parse, requires = "check")]
     timeout: Option<Duration>,
+    /// Add a check named `ttl`, which becomes critical unless `quorate report` reports a result within this time.
+    #[arg(id = "check_ttl", long = "check-ttl", value_name = "TIME", value_parser = lease_ttl)]
+    ttl: Option<LeaseTtl>,
+    /// Remove the instance if one of its checks stays critical for this time.
+    #[arg(id = "check_remove_after", long = "check-remove-after", value_name = "TIME", value_parser = remove_after, requires = "any_check")]
+    remove_after: Option<RemoveAfter>,
+}
+
+/// See [`ClientVerb::Report`](super::ClientVerb::Report).
+#[derive(Debug, Args)]
+pub(crate) struct ReportArgs {
+    #[command(flatten)]
+    pub(crate) instance: InstanceArgs,
+    /// The result.
+    #[arg(value_enum)]
+    health: ReportedHealth,
+    /// The name of the check.
+    #[arg(long, value_name = "NAME", default_value = TTL_CHECK)]
+    pub(crate) check: CheckName,
+    /// The output of the check, for people. The first 256 bytes are kept.
+    #[arg(long, value_name = "TEXT", allow_hyphen_values = true)]
+    output_text: Option<String>,
+    #[command(flatten)]
+    pub(crate) condition: ConditionArgs,
+}
+
+/// The result of a check.
+#[derive(Debug, Clone, Copy, ValueEnum)]
+enum ReportedHealth {
+    /// The instance works.
+    Passing,
+    /// The instance works, with limitations.
+    Warning,
+    /// The instance does not work.
+    Critical,
 }
 
 // === impl CheckArgs ===
@@ -46,7 +86,8 @@ impl CheckArgs {
             })
         });
         let pace = self.pace()?;
-        let probes = [("http", http), ("tcp", tcp), ("grpc", grpc)];
+        let reported = self.ttl.map(|_| Probe::Reported);
+        let probes = [("http", http), ("tcp", tcp), ("grpc", grpc), (TTL_CHECK, reported)];
         let checks = probes.into_iter().filter_map(|(name, probe)| {
             let name = name.parse().expect("the name is valid");
             probe.map(|probe| Check {
@@ -54,8 +95,13 @@ impl CheckArgs {
                 ..Check::new(name, probe)
             })
         });
-        let checks: Vec<Check> = checks.collect();
-        Ok(checks.try_into().expect("the three checks have different names"))
+        let checks = checks.map(|check| {
+            let mut options = CheckOptions::default();
+            options.ttl = self.ttl.filter(|_| !check.probe.is_active());
+            options.remove_after = self.remove_after;
+            (check, options)
+        });
+        Checks::with_options(checks.collect()).map_err(|problem| Failure::Usage(problem.to_string()))
     }
 
     fn pace(&self) -> Result<Pace, Failure> {
@@ -71,6 +117,27 @@ impl CheckArgs {
     }
 }
 
+// === impl ReportArgs ===
+
+impl ReportArgs {
+    /// The result to report.
+    pub(crate) fn result(&self) -> (Verdict, CheckOutput) {
+        let verdict = match self.health {
+            ReportedHealth::Passing => Verdict::Passing,
+            ReportedHealth::Warning => Verdict::Warning,
+            ReportedHealth::Critical => Verdict::Critical,
+        };
+        (
+            verdict,
+            CheckOutput::from_lossy(self.output_text.as_deref().unwrap_or_default()),
+        )
+    }
+}
+
+fn remove_after(text: &str) -> Result<RemoveAfter, String> {
+    RemoveAfter::from_ms(ms(duration::parse_long(text)?)).map_err(|problem| problem.to_string())
+}
+
 fn http(path: &ProbePath) -> Result<Probe, Failure> {
     let parts = HttpProbeParts {
         path: path.clone(),
@@ -81,5 +148,5 @@ fn http(path: &ProbePath) -> Result<Probe, Failure> {
 }
 
 fn ms(time: Duration) -> u64 {
-    u64::try_from(time.as_millis()).expect("a time on the command line is a day at most")
+    u64::try_from(time.as_millis()).expect("a time on the command line is a year at most")
 }

@@ -7,7 +7,7 @@ use quorate_model::{
     ProtocolName, SpecParts, Tag, Takeover, Version, Weight, ZoneName,
 };
 
-use super::{InstanceArgs, check::CheckArgs, lease_ttl, tag_set};
+use super::{ConditionArgs, InstanceArgs, check::CheckArgs, lease_ttl, tag_set};
 use crate::failure::Failure;
 
 /// See [`ClientVerb::Register`](super::ClientVerb::Register).
@@ -55,13 +55,15 @@ pub(crate) struct RegisterArgs {
     /// Keep running and renew the registration, then deregister the instance on SIGINT, SIGTERM or SIGHUP.
     ///
     /// If the command is killed, the registration lapses after the time of --ttl, by default 15 s.
-    #[arg(long, conflicts_with = "persistent")]
+    #[arg(long, conflicts_with_all = ["persistent", "if_revision", "if_absent"])]
     pub(crate) keep_alive: bool,
     /// The load to report while the command runs, for `pick --policy least-load`: 0 to 1000000.
     #[arg(long, value_name = "N", requires = "keep_alive")]
     pub(crate) load: Option<Load>,
     #[command(flatten)]
     check: CheckArgs,
+    #[command(flatten)]
+    pub(crate) condition: ConditionArgs,
 }
 
 // === impl RegisterArgs ===

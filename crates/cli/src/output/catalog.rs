@@ -1,6 +1,8 @@
 //! Results of the commands that read and change instances.
 
-use quorate_client::{ClusterResponse, Deregistered, InstanceUpdated, Instances, Picked, Registered, ServiceSummary};
+use quorate_client::{
+    CheckReported, ClusterResponse, Deregistered, InstanceUpdated, Instances, Picked, Registered, ServiceSummary,
+};
 use quorate_model::LeaseId;
 use serde::Serialize;
 
@@ -32,6 +34,14 @@ pub(crate) struct AvailabilityView {
     generation: u64,
     changed: bool,
     propagation: Option<PropagationView>,
+}
+
+/// The output of `report`.
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct ReportedView {
+    header: HeaderView,
+    changed: bool,
 }
 
 /// The output of `deregister`.
@@ -109,6 +119,13 @@ impl View for AvailabilityView {
     }
 }
 
+impl View for ReportedView {
+    fn text(&self, _detail: Detail) -> String {
+        let change = if self.changed { "changed" } else { "unchanged" };
+        format!("{change}; {}", self.header.line())
+    }
+}
+
 impl View for DeregisteredView {
     fn text(&self, _detail: Detail) -> String {
         let change = if self.existed { "deregistered" } else { "not found" };
@@ -161,6 +178,15 @@ impl From<&ClusterResponse<InstanceUpdated>> for AvailabilityView {
             generation: response.value.generation.get(),
             changed: response.value.changed,
             propagation: response.value.propagation.as_ref().map(PropagationView::from),
+        }
+    }
+}
+
+impl From<&ClusterResponse<CheckReported>> for ReportedView {
+    fn from(response: &ClusterResponse<CheckReported>) -> Self {
+        Self {
+            header: (&response.header).into(),
+            changed: response.value.changed,
         }
     }
 }

@@ -2,7 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use quorate_model::{Check, CheckState, GrpcProbe, HttpProbe, Instance, Probe, Tls};
+use quorate_model::{
+    Check, CheckOptions, CheckState, CheckTimeout, GrpcProbe, Health, HttpProbe, Instance, LeaseTtl, Probe,
+    RemoveAfter, Tls,
+};
 use serde::Serialize;
 
 use super::format::text_or_empty;
@@ -30,6 +33,22 @@ struct CheckView {
     fall: u32,
     vantage_points: u8,
     vantage_quorum: u8,
+    options: Option<OptionsView>,
+}
+
+/// The options of a check.
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+struct OptionsView {
+    ttl_ms: u64,
+    remove_after_ms: u64,
+    initial_health: &'static str,
+    timeout_ms: u64,
+    method: String,
+    body: String,
+    follow_redirects: bool,
+    skip_verify: bool,
+    warn_when_throttled: bool,
 }
 
 /// The probe, in a field named after its kind.
@@ -64,12 +83,29 @@ struct TlsView {
 
 /// The checks of an instance, in their order.
 pub(super) fn check_views(instance: &Instance) -> Vec<CheckStateView> {
-    let checks = instance.spec().checks().iter();
-    checks.zip(instance.check_states()).map(CheckStateView::from).collect()
+    let checks = instance.spec().checks();
+    let view = |(index, (check, state))| CheckStateView::from((check, checks.options(index), state));
+    instance.checks().enumerate().map(view).collect()
 }
 
-impl From<(&Check, &CheckState)> for CheckStateView {
-    fn from((check, state): (&Check, &CheckState)) -> Self {
+impl From<&CheckOptions> for OptionsView {
+    fn from(options: &CheckOptions) -> Self {
+        Self {
+            ttl_ms: options.ttl.map_or(0, LeaseTtl::as_ms),
+            remove_after_ms: options.remove_after.map_or(0, RemoveAfter::as_ms),
+            initial_health: options.initial.map_or(Health::Unknown, Health::from).as_str(),
+            timeout_ms: options.timeout.map_or(0, CheckTimeout::as_ms),
+            method: text_or_empty(options.method.as_ref()),
+            body: text_or_empty(options.body.as_ref()),
+            follow_redirects: options.follows_redirects,
+            skip_verify: options.skips_verification,
+            warn_when_throttled: options.warns_when_throttled,
+        }
+    }
+}
+
+impl From<(&Check, &CheckOptions, &CheckState)> for CheckStateView {
+    fn from((check, options, state): (&Check, &CheckOptions, &CheckState)) -> Self {
         let pace = check.pace.parts();
         Self {
             check: CheckView {
@@ -82,6 +118,7 @@ impl From<(&Check, &CheckState)> for CheckStateView {
                 fall: pace.fall,
                 vantage_points: check.vantage.points(),
                 vantage_quorum: check.vantage.quorum(),
+                options: (*options != CheckOptions::default()).then(|| options.into()),
             },
             health: state.health.as_str(),
             output: state.output.to_string(),

@@ -1,24 +1,73 @@
 //! Commands that change instances.
 
-use quorate_client::{Propagation, Registration, RegistrationState};
-use quorate_model::Availability;
+use quorate_client::{Client, Propagation, Reason, Registration, RegistrationState};
+use quorate_model::{Availability, FeatureLevel};
 
 use super::Context;
 use crate::{
-    args::{AvailabilityArgs, DeregisterArgs, DrainArgs, InstanceArgs, PropagateArgs, RegisterArgs},
+    args::{
+        AvailabilityArgs, BatchArgs, ConditionArgs, DeregisterArgs, DrainArgs, InstanceArgs, PropagateArgs,
+        RegisterArgs, ReportArgs,
+    },
     failure::Failure,
-    output::{self, AvailabilityView, DeregisteredView, KeepAliveView, RegisteredView},
+    output::{self, AvailabilityView, BatchView, DeregisteredView, KeepAliveView, RegisteredView, ReportedView},
     signals::Signals,
 };
 
 pub(super) async fn register(context: &Context, args: &RegisterArgs) -> Result<(), Failure> {
+    let registration = args.registration()?;
+    if registration.spec.checks().has_options() {
+        require_atomic_level(context).await?;
+    }
     if args.keep_alive {
         return keep_registered(context, args).await;
     }
-    let registration = args.registration()?;
+    let client = with_condition(context, context.client.clone(), &args.condition).await?;
     let InstanceArgs { service, id } = &args.instance;
-    let response = context.send(context.client.register(service, id, registration)).await?;
+    let response = context.send(client.register(service, id, registration)).await?;
     context.print(&RegisteredView::from(&response))
+}
+
+pub(super) async fn report(context: &Context, args: &ReportArgs) -> Result<(), Failure> {
+    let InstanceArgs { service, id } = &args.instance;
+    let client = with_condition(context, context.client.clone(), &args.condition).await?;
+    let request = client.report_check(service, id, None, &args.check, args.result());
+    context.print(&ReportedView::from(&context.send(request).await?))
+}
+
+pub(super) async fn batch(context: &Context, args: &BatchArgs) -> Result<(), Failure> {
+    let writes = args.writes()?;
+    require_atomic_level(context).await?;
+    let response = context.send(context.client.write_atomic(writes)).await?;
+    context.print(&BatchView::from(&response))
+}
+
+/// Returns `client` with the condition of the command, if it has one.
+async fn with_condition(context: &Context, client: Client, args: &ConditionArgs) -> Result<Client, Failure> {
+    let Some(condition) = args.precondition() else {
+        return Ok(client);
+    };
+    require_atomic_level(context).await?;
+    Ok(client.with_precondition(condition))
+}
+
+/// Fails if the cluster may have members that ignore conditions, atomicity and options of checks. A caller that may not
+/// read the level cannot check this.
+async fn require_atomic_level(context: &Context) -> Result<(), Failure> {
+    let is_supported = match context.client.upgrade_status().await {
+        Ok(status) => status.value.level >= FeatureLevel::ATOMIC,
+        Err(error) if error.reason() == Some(Reason::PermissionDenied) => true,
+        Err(error) if error.reason() == Some(Reason::Unimplemented) => false,
+        Err(error) => return Err(Failure::from_request_error(&error, &context.endpoints)),
+    };
+    if is_supported {
+        return Ok(());
+    }
+    Err(Failure::Failed(format!(
+        "the request needs feature level {}: upgrade all members, and run `quorate upgrade finish` ({})",
+        FeatureLevel::ATOMIC,
+        Reason::UpgradePending
+    )))
 }
 
 /// Keeps an instance registered until the process receives a signal to stop, then deregisters it.
@@ -85,10 +134,16 @@ async fn report_until_lost(registration: &Registration) -> Failure {
 
 pub(super) async fn drain(context: &Context, args: &DrainArgs) -> Result<(), Failure> {
     let Some(time) = args.time else {
-        return change_availability(context, &args.instance, &args.wait, Availability::Draining).await;
+        return change_availability(
+            context,
+            &args.instance,
+            (&args.wait, &args.condition),
+            Availability::Draining,
+        )
+        .await;
     };
     let InstanceArgs { service, id } = &args.instance;
-    let client = context.client_with_propagation(&args.wait);
+    let client = with_condition(context, context.client_with_propagation(&args.wait), &args.condition).await?;
     let response = context.send(client.drain(service, id, None, time)).await?;
     context.print(&AvailabilityView::from(&response))?;
     require_propagated(response.value.propagation.as_ref())
@@ -96,7 +151,7 @@ pub(super) async fn drain(context: &Context, args: &DrainArgs) -> Result<(), Fai
 
 pub(super) async fn deregister(context: &Context, args: &DeregisterArgs) -> Result<(), Failure> {
     let InstanceArgs { service, id } = &args.instance;
-    let client = context.client_with_propagation(&args.wait);
+    let client = with_condition(context, context.client_with_propagation(&args.wait), &args.condition).await?;
     let response = context.send(client.deregister(service, id, args.generation)).await?;
     context.print(&DeregisteredView::from(&response))?;
     require_propagated(response.value.propagation.as_ref())?;
@@ -111,17 +166,17 @@ pub(super) async fn set_availability(
     args: &AvailabilityArgs,
     availability: Availability,
 ) -> Result<(), Failure> {
-    change_availability(context, &args.instance, &args.wait, availability).await
+    change_availability(context, &args.instance, (&args.wait, &args.condition), availability).await
 }
 
 async fn change_availability(
     context: &Context,
     instance: &InstanceArgs,
-    wait: &PropagateArgs,
+    (wait, condition): (&PropagateArgs, &ConditionArgs),
     availability: Availability,
 ) -> Result<(), Failure> {
     let InstanceArgs { service, id } = instance;
-    let client = context.client_with_propagation(wait);
+    let client = with_condition(context, context.client_with_propagation(wait), condition).await?;
     let request = client.set_availability(service, id, None, availability);
     let response = context.send(request).await?;
     context.print(&AvailabilityView::from(&response))?;

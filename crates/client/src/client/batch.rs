@@ -4,14 +4,11 @@ use std::mem;
 
 use prost::Message as _;
 use quorate_model::limits;
-use quorate_proto::{
-    registry::{self as pb, write_batch_request::Item},
-    request::BATCH_ITEMS_MAX,
-};
+use quorate_proto::{registry as pb, request::BATCH_ITEMS_MAX};
 
 use super::Client;
 use crate::{
-    ClusterResponse, Error, Write, Written,
+    AtomicWritten, ClusterResponse, Error, Write, Written,
     response::ItemOutcomes,
     rpc::{RequestKind, registry_client},
 };
@@ -65,12 +62,46 @@ impl Client {
         outcomes
     }
 
+    /// Writes several instances in one revision: all writes take effect, or none. Returns the result of each write, in
+    /// the order of `writes`. Their [conditions](Write::with_precondition) refer to the state before the batch.
+    ///
+    /// A batch has 1 to 1,000 writes, of 64 KiB together. Registrations with a TTL share one new lease.
+    ///
+    /// ```no_run
+    /// # use quorate_client::{Client, Error, RegisterOptions, Write, model::{Instance, InstanceId}};
+    /// # async fn f(client: Client, old: Instance, new: InstanceId, options: RegisterOptions) -> Result<(), Error> {
+    /// let (service, id) = (old.key().service.clone(), old.key().id.clone());
+    /// let remove = Write::deregister(service.clone(), id, None).if_revision(old.modify_revision());
+    /// client.write_atomic(vec![remove, Write::register(service, new, options).if_absent()]).await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// The error of one of the writes. [`Error::Refused`] with `CONDITION_FAILED` if a condition does not hold, or with
+    /// `UPGRADE_PENDING` below feature level 3. [`Error::OutcomeUnknown`] if a member before 0.3.0 has received the
+    /// batch: it executes the writes independently and without their conditions.
+    pub async fn write_atomic(&self, writes: Vec<Write>) -> Result<ClusterResponse<Vec<AtomicWritten>>, Error> {
+        let send = |channel, request| async move { registry_client(channel).write_batch(request).await };
+        self.rpc.call(RequestKind::Write, self.to_atomic(writes), send).await
+    }
+
+    pub(crate) fn to_atomic(&self, writes: Vec<Write>) -> pb::WriteBatchRequest {
+        let items = writes.into_iter().map(|write| write.into_item(self.namespace.clone()));
+        pb::WriteBatchRequest {
+            items: items.collect(),
+            key: None,
+            atomic: true,
+        }
+    }
+
     /// Splits writes into requests within the size limits.
     pub(crate) fn split(&self, writes: Vec<Write>) -> Vec<pb::WriteBatchRequest> {
         let (mut requests, mut request) = (Vec::new(), pb::WriteBatchRequest::default());
         let mut len = ENVELOPE_LEN_MAX;
         for write in writes {
-            let item = Item::from(write.into_request(self.namespace.clone()));
+            let item = write.into_item(self.namespace.clone());
             let item_len = item.encoded_len() + ITEM_FRAME_LEN_MAX;
             let is_full = request.items.len() == BATCH_ITEMS_MAX || len + item_len > limits::REQUEST_LEN_MAX;
             if is_full && !request.items.is_empty() {

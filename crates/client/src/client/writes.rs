@@ -5,7 +5,7 @@ use quorate_model::{
 };
 use quorate_proto::{
     registry as pb,
-    request::{Deregister, Keyed, Register, ReportCheck, SetAvailability, Update, WithPropagation},
+    request::{Conditional as _, Deregister, Keyed, Register, ReportCheck, SetAvailability, Update, WithPropagation},
 };
 
 use super::Client;
@@ -48,7 +48,7 @@ impl Client {
         registration: RegisterOptions,
     ) -> Result<ClusterResponse<Registered>, Error> {
         let write = self.to_register(service, id, registration);
-        let request = pb::RegisterRequest::from(Keyed::unkeyed(write));
+        let request = pb::RegisterRequest::from(Keyed::unkeyed(write)).with_condition(self.condition);
         let send = |channel, request| async move { registry_client(channel).register(request).await };
         self.rpc.call(RequestKind::Write, request, send).await
     }
@@ -67,7 +67,7 @@ impl Client {
         patch: InstancePatch,
     ) -> Result<ClusterResponse<InstanceUpdated>, Error> {
         let write = self.to_update(service, id, generation, patch);
-        let request = pb::UpdateRequest::from(Keyed::unkeyed(write));
+        let request = pb::UpdateRequest::from(Keyed::unkeyed(write)).with_condition(self.condition);
         let send = |channel, request| async move { registry_client(channel).update(request).await };
         self.rpc.call(RequestKind::Write, request, send).await
     }
@@ -85,7 +85,7 @@ impl Client {
         generation: Option<Generation>,
     ) -> Result<ClusterResponse<Deregistered>, Error> {
         let write = self.to_deregister(service, id, generation);
-        let request = pb::DeregisterRequest::from(Keyed::unkeyed(write));
+        let request = pb::DeregisterRequest::from(Keyed::unkeyed(write)).with_condition(self.condition);
         let send = |channel, request| async move { registry_client(channel).deregister(request).await };
         let deadline = self.propagation_deadline();
         self.rpc.call_until(deadline, RequestKind::Write, &request, &send).await
@@ -105,7 +105,7 @@ impl Client {
         availability: Availability,
     ) -> Result<ClusterResponse<InstanceUpdated>, Error> {
         let write = self.to_set_availability(service, id, generation, availability, None);
-        let request = pb::SetAvailabilityRequest::from(Keyed::unkeyed(write));
+        let request = pb::SetAvailabilityRequest::from(Keyed::unkeyed(write)).with_condition(self.condition);
         let send = |channel, request| async move { registry_client(channel).set_availability(request).await };
         let deadline = self.propagation_deadline();
         self.rpc.call_until(deadline, RequestKind::Write, &request, &send).await
@@ -126,7 +126,7 @@ impl Client {
         time: DrainTime,
     ) -> Result<ClusterResponse<InstanceUpdated>, Error> {
         let write = self.to_set_availability(service, id, generation, Availability::Draining, Some(time));
-        let request = pb::SetAvailabilityRequest::from(Keyed::unkeyed(write));
+        let request = pb::SetAvailabilityRequest::from(Keyed::unkeyed(write)).with_condition(self.condition);
         let send = |channel, request| async move { registry_client(channel).set_availability(request).await };
         let deadline = self.propagation_deadline();
         self.rpc.call_until(deadline, RequestKind::Write, &request, &send).await
@@ -154,6 +154,7 @@ impl Client {
             verdict,
             output,
         });
+        let request = request.with_condition(self.condition);
         let send = |channel, request| async move { registry_client(channel).report_check(request).await };
         self.rpc.call(RequestKind::Write, request, send).await
     }

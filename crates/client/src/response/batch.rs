@@ -1,6 +1,6 @@
 //! Responses to write batches.
 
-use quorate_model::{Generation, Revision};
+use quorate_model::{Generation, InvalidValue, LeaseId, Revision};
 use quorate_proto::{
     convert::InvalidField,
     registry::{self as pb, write_batch_response as parts},
@@ -8,7 +8,7 @@ use quorate_proto::{
 };
 
 use super::parse;
-use crate::{ClusterResponse, Error, Written};
+use crate::{AtomicWritten, ClusterResponse, Error, Written};
 
 /// The result of each item of a batch, in request order.
 pub(crate) type ItemOutcomes = Vec<Result<Written, Error>>;
@@ -26,6 +26,29 @@ impl TryFrom<pb::WriteBatchResponse> for ClusterResponse<ItemOutcomes> {
             .enumerate()
             .map(parse)
             .collect::<Result<_, _>>();
+        Self::new(message.header, outcomes?)
+    }
+}
+
+impl TryFrom<pb::WriteBatchResponse> for ClusterResponse<Vec<AtomicWritten>> {
+    type Error = InvalidField;
+
+    fn try_from(message: pb::WriteBatchResponse) -> Result<Self, InvalidField> {
+        if !message.atomic {
+            let problem = "the member is older than 0.3.0, and has executed the writes independently and without \
+                           their conditions; upgrade the cluster";
+            return Err(InvalidField::new("atomic", InvalidValue::new("batch", problem)));
+        }
+        let parse = |item: parts::ItemOutcome| {
+            let Some(parts::item_outcome::Outcome::Done(done)) = item.outcome else {
+                return Err(InvalidField::missing("outcomes", "the success of each item"));
+            };
+            Ok(AtomicWritten {
+                lease: (done.lease_id != 0).then(|| LeaseId::new(done.lease_id)),
+                written: parse_written(done)?,
+            })
+        };
+        let outcomes = message.outcomes.into_iter().map(parse).collect::<Result<_, _>>();
         Self::new(message.header, outcomes?)
     }
 }
@@ -65,5 +88,16 @@ fn parse_failure(failed: parts::Failed) -> Error {
             message,
         },
         Retry::SameKeyOnly => Error::OutcomeUnknown { message },
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn response_of_an_older_member_to_an_atomic_batch_is_rejected() {
+        let parsed = ClusterResponse::<Vec<AtomicWritten>>::try_from(pb::WriteBatchResponse::default());
+        assert_eq!(parsed.unwrap_err().field(), "atomic");
     }
 }

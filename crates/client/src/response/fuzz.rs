@@ -115,7 +115,10 @@ fn write_responses_reject_damaged_messages() {
     fuzz::<ClusterResponse<Deregistered>, _>("DeregisterResponse", deregistered);
     fuzz::<ClusterResponse<ItemOutcomes>, _>(
         "WriteBatchResponse",
-        messages!(pb::WriteBatchResponse { outcomes: outcomes() }),
+        messages!(pb::WriteBatchResponse {
+            outcomes: outcomes(),
+            atomic: false
+        }),
     );
 }
 
@@ -219,6 +222,7 @@ fn outcomes() -> Vec<pb::write_batch_response::ItemOutcome> {
         generation: 9,
         changed: true,
         register_change: 1,
+        lease_id: 0,
     };
     let failed = Failed {
         reason: "NOT_FOUND".into(),

@@ -1,5 +1,6 @@
 //! Write batches of a session.
 
+use quorate_model::RequestKey;
 use quorate_proto::{registry as pb, request::WriteBatch};
 use tokio::time::Instant;
 
@@ -8,7 +9,7 @@ use super::{
     batch_outcome::{BatchOutcome, is_retryable},
 };
 use crate::{
-    Error, Write, Written,
+    AtomicWritten, ClusterResponse, Error, Write, Written,
     client::{check_outcome_count, not_sent},
     response::ItemOutcomes,
     rpc::{CallOutcome, RETRY_BACKOFF, RequestKind, registry_client},
@@ -53,6 +54,23 @@ impl Session {
         outcomes
     }
 
+    /// Writes several instances in one revision, exactly once: all writes take effect, or none. Registrations without a
+    /// holder get the [`holder`](Self::holder) of this session.
+    ///
+    /// # Errors
+    ///
+    /// Those of [`Client::write_atomic`](crate::Client::write_atomic), and [`Error::SessionLost`].
+    pub async fn write_atomic(&self, mut writes: Vec<Write>) -> Result<ClusterResponse<Vec<AtomicWritten>>, Error> {
+        let mut registrations = writes.iter_mut().filter_map(Write::registration_mut);
+        registrations.try_for_each(|registration| self.add_holder(registration))?;
+        let request = |key| pb::WriteBatchRequest {
+            key: key_to_wire(key),
+            ..self.client.to_atomic(writes)
+        };
+        let send = |channel, request| async move { registry_client(channel).write_batch(request).await };
+        self.write(request, send).await
+    }
+
     /// Sends a request until none of its writes is worth a retry, or the deadline passes.
     async fn write_request(&self, mut request: pb::WriteBatchRequest) -> ItemOutcomes {
         let (count, deadline) = (request.items.len(), self.client.rpc.deadline());
@@ -60,8 +78,7 @@ impl Session {
             Ok(slot) => slot,
             Err(error) => return vec![Err(error); count],
         };
-        let key = Some(slot.key(self.shared.lease));
-        request.key = pb::WriteBatchRequest::from(WriteBatch { items: Vec::new(), key }).key;
+        request.key = key_to_wire(slot.key(self.shared.lease));
         let (mut batch_outcome, mut backoff) = (BatchOutcome::new(count), RETRY_BACKOFF);
         loop {
             match self.send_all(deadline, &request).await {
@@ -102,4 +119,9 @@ impl Session {
             earlier_response_lost,
         })
     }
+}
+
+fn key_to_wire(key: RequestKey) -> Option<pb::RequestKey> {
+    let (items, key) = (Vec::new(), Some(key));
+    pb::WriteBatchRequest::from(WriteBatch { items, key }).key
 }

@@ -1,5 +1,6 @@
 //! The registry service.
 
+mod atomic;
 mod batch;
 mod resolve;
 
@@ -9,8 +10,8 @@ use quorate_model::{InstanceKey, LeaseId, PageRequest, WatchScope};
 use quorate_proto::{
     registry::{self as pb, registry_server},
     request::{
-        Deregister, GetInstance, Keyed, ListInstances, ListServices, Pick, Register, ReportCheck, Resolve,
-        SetAvailability, Update, WithPropagation, WriteBatch,
+        AtomicWrites, Conditional as _, Deregister, GetInstance, Keyed, ListInstances, ListServices, Pick, Register,
+        ReportCheck, Resolve, SetAvailability, Update, WithPropagation, Write, WriteBatch,
     },
 };
 use quorate_registry::{CallerRegistry, Header, InstancePage, ServiceSummary, Updated, WithHeader};
@@ -104,11 +105,22 @@ impl RegistryService {
 #[tonic::async_trait]
 impl registry_server::Registry for RegistryService {
     async fn register(&self, request: Request<pb::RegisterRequest>) -> Result<Response<pb::RegisterResponse>, Status> {
-        let (registry, message, time_left) = accept(request);
+        let (registry, mut message, time_left) = accept(request);
+        let condition = message.take_condition()?;
         let Keyed {
             write,
             key: request_key,
         } = message.try_into()?;
+        if let Some(condition) = condition {
+            let write = (Write::Register(Box::new(write)), condition);
+            let (header, done) = atomic::write_if(&registry, write, request_key, time_left).await?;
+            return Ok(Response::new(pb::RegisterResponse {
+                header: Some(response::header(header)),
+                generation: done.generation,
+                change: done.register_change,
+                lease_id: done.lease_id,
+            }));
+        }
         let Register {
             key,
             spec,
@@ -126,11 +138,21 @@ impl registry_server::Registry for RegistryService {
     }
 
     async fn update(&self, request: Request<pb::UpdateRequest>) -> Result<Response<pb::UpdateResponse>, Status> {
-        let (registry, message, time_left) = accept(request);
+        let (registry, mut message, time_left) = accept(request);
+        let condition = message.take_condition()?;
         let Keyed {
             write,
             key: request_key,
         } = message.try_into()?;
+        if let Some(condition) = condition {
+            let write = (Write::Update(Box::new(write)), condition);
+            let (header, done) = atomic::write_if(&registry, write, request_key, time_left).await?;
+            return Ok(Response::new(pb::UpdateResponse {
+                header: Some(response::header(header)),
+                generation: done.generation,
+                changed: done.changed,
+            }));
+        }
         let Update { key, generation, patch } = write;
         let call = registry.update(key, generation, patch, request_key, time_left);
         let result = call.await.map_err(|error| status(&error))?;
@@ -146,21 +168,28 @@ impl registry_server::Registry for RegistryService {
         &self,
         request: Request<pb::DeregisterRequest>,
     ) -> Result<Response<pb::DeregisterResponse>, Status> {
-        let (admitted, message) = accept_call(request);
+        let (admitted, mut message) = accept_call(request);
+        let condition = message.take_condition()?;
         let (registry, time_left) = (admitted.registry(), admitted.time_left());
         let Keyed {
             write,
             key: request_key,
         } = message.try_into()?;
-        let WithPropagation { write, propagate } = write;
-        let Deregister { key, generation } = write;
-        let (wait, scope) = (PropagationWait::new(&admitted, propagate), scope(&key));
-        let call = registry.deregister(key, generation, request_key, time_left);
-        let result = call.await.map_err(|error| status(&error))?;
-        let propagation = wait.finish(scope, &result.header).await;
+        let WithPropagation::<Deregister> { write, propagate } = write;
+        let (wait, scope) = (PropagationWait::new(&admitted, propagate), scope(&write.key));
+        let (header, existed) = if let Some(condition) = condition {
+            let write = (Write::Deregister(write), condition);
+            let (header, done) = atomic::write_if(registry, write, request_key, time_left).await?;
+            (header, done.changed)
+        } else {
+            let call = registry.deregister(write.key, write.generation, request_key, time_left);
+            let result = call.await.map_err(|error| status(&error))?;
+            (result.header, result.value)
+        };
+        let propagation = wait.finish(scope, &header).await;
         Ok(Response::new(pb::DeregisterResponse {
-            header: Some(response::header(result.header)),
-            existed: result.value,
+            header: Some(response::header(header)),
+            existed,
             propagation,
         }))
     }
@@ -169,28 +198,36 @@ impl registry_server::Registry for RegistryService {
         &self,
         request: Request<pb::SetAvailabilityRequest>,
     ) -> Result<Response<pb::SetAvailabilityResponse>, Status> {
-        let (admitted, message) = accept_call(request);
+        let (admitted, mut message) = accept_call(request);
+        let condition = message.take_condition()?;
         let (registry, time_left) = (admitted.registry(), admitted.time_left());
         let Keyed {
             write,
             key: request_key,
         } = message.try_into()?;
-        let WithPropagation { write, propagate } = write;
-        let SetAvailability {
-            key,
-            generation,
-            availability,
-            drain,
-        } = write;
-        let (wait, scope) = (PropagationWait::new(&admitted, propagate), scope(&key));
-        let call = registry.set_availability(key, availability, drain, generation, request_key, time_left);
-        let result = call.await.map_err(|error| status(&error))?;
-        let Updated { generation, effect } = result.value;
-        let propagation = wait.finish(scope, &result.header).await;
+        let WithPropagation::<SetAvailability> { write, propagate } = write;
+        let (wait, scope) = (PropagationWait::new(&admitted, propagate), scope(&write.key));
+        let (header, generation, changed) = if let Some(condition) = condition {
+            let write = (Write::SetAvailability(write), condition);
+            let (header, done) = atomic::write_if(registry, write, request_key, time_left).await?;
+            (header, done.generation, done.changed)
+        } else {
+            let SetAvailability {
+                key,
+                generation,
+                availability,
+                drain,
+            } = write;
+            let call = registry.set_availability(key, availability, drain, generation, request_key, time_left);
+            let result = call.await.map_err(|error| status(&error))?;
+            let Updated { generation, effect } = result.value;
+            (result.header, generation.get(), response::changed(effect))
+        };
+        let propagation = wait.finish(scope, &header).await;
         Ok(Response::new(pb::SetAvailabilityResponse {
-            header: Some(response::header(result.header)),
-            generation: generation.get(),
-            changed: response::changed(effect),
+            header: Some(response::header(header)),
+            generation,
+            changed,
             propagation,
         }))
     }
@@ -199,7 +236,15 @@ impl registry_server::Registry for RegistryService {
         &self,
         request: Request<pb::ReportCheckRequest>,
     ) -> Result<Response<pb::ReportCheckResponse>, Status> {
-        let (registry, message, time_left) = accept(request);
+        let (registry, mut message, time_left) = accept(request);
+        if let Some(condition) = message.take_condition()? {
+            let write = (Write::ReportCheck(message.try_into()?), condition);
+            let (header, done) = atomic::write_if(&registry, write, None, time_left).await?;
+            return Ok(Response::new(pb::ReportCheckResponse {
+                header: Some(response::header(header)),
+                changed: done.changed,
+            }));
+        }
         let ReportCheck {
             key,
             generation,
@@ -221,6 +266,12 @@ impl registry_server::Registry for RegistryService {
         request: Request<pb::WriteBatchRequest>,
     ) -> Result<Response<pb::WriteBatchResponse>, Status> {
         let (registry, message, time_left) = accept(request);
+        if message.atomic {
+            let writes = AtomicWrites::try_from(message)?;
+            return atomic::write_batch(&registry, writes, time_left)
+                .await
+                .map(Response::new);
+        }
         let WriteBatch {
             items,
             key: request_key,
@@ -231,6 +282,7 @@ impl registry_server::Registry for RegistryService {
         Ok(Response::new(pb::WriteBatchResponse {
             header: Some(response::header(result.header)),
             outcomes: batch::outcomes(refused, result.value),
+            atomic: false,
         }))
     }
 

@@ -4,7 +4,7 @@ use axum::{body::Body, response::Response};
 use bytes::Bytes;
 use http::{
     HeaderValue,
-    header::{CONTENT_DISPOSITION, CONTENT_LENGTH, CONTENT_TYPE},
+    header::{CONTENT_DISPOSITION, CONTENT_LENGTH, CONTENT_TYPE, ETAG},
 };
 use prost::Message as _;
 use prost_reflect::MethodDescriptor;
@@ -17,7 +17,7 @@ use quorate_proto::{
 };
 
 use super::{
-    Endpoint, HttpRequest,
+    Endpoint, HttpRequest, conditions,
     error::{Failure, JSON},
     json::{self, RecentJson},
     parameters,
@@ -85,21 +85,28 @@ impl Translation {
         if let Some(name) = route.required {
             parameters::require(&fields, name, route.nested)?;
         }
+        if conditions::is_conditional(&descriptor.input()) {
+            conditions::add_condition(&mut fields, &request.head.headers)?;
+        }
         let message = json::message_from(&descriptor.input(), fields, route.nested)?.encode_to_vec();
         if route.kind == Kind::File {
             return download(&request.rpc, method, message).await;
         }
-        let text = if route.verb == Verb::Get {
+        let (text, entity_tag) = if route.verb == Verb::Get {
             let key = RecentJson::key(method.path, &message);
             let response = request.rpc.unary(method, message).await?;
-            request.shared.recent.to_json(key, descriptor.output(), &response)
+            let entity_tag = conditions::has_entity_tag(&route).then(|| conditions::entity_tag(&response));
+            let text = request.shared.recent.to_json(key, descriptor.output(), &response);
+            (text, entity_tag.flatten())
         } else {
             let response = request.rpc.unary(method, message).await?;
             let AnyResponse { header } = AnyResponse::decode(response.clone()).map_err(|error| internal(&error))?;
             wait_applied(request.call(), header).await;
-            json::to_json(descriptor.output(), &response)
+            (json::to_json(descriptor.output(), &response), None)
         };
-        json_response(request.call(), text.map_err(|error| internal(&error))?)
+        let mut response = json_response(request.call(), text.map_err(|error| internal(&error))?)?;
+        response.headers_mut().extend(entity_tag.map(|tag| (ETAG, tag)));
+        Ok(response)
     }
 }
 

@@ -3,8 +3,9 @@
 use std::collections::HashMap;
 
 use quorate_model::{
-    Check, CheckOutput, CheckState, Checks, GrpcProbe, HeaderName, HeaderValue, Health, HttpMethod, HttpProbe,
-    HttpProbeParts, Pace, PaceParts, Probe, ProbeHeaders, StatusRange, Tls, Vantage, Verdict, limits,
+    Check, CheckOptions, CheckOutput, CheckState, CheckTimeout, Checks, GrpcProbe, HeaderName, HeaderValue, Health,
+    HttpMethod, HttpProbe, HttpProbeParts, Instance, InvalidValue, LeaseTtl, Pace, PaceParts, Probe, ProbeHeaders,
+    RemoveAfter, StatusRange, Tls, Vantage, Verdict, limits,
 };
 
 use crate::{
@@ -19,22 +20,37 @@ use crate::{
 pub fn checks(messages: Vec<pb::Check>) -> Result<Checks, InvalidField> {
     // Only one more than the limit is parsed: that is enough to reject the list.
     let messages = messages.into_iter().take(limits::CHECKS_MAX + 1).enumerate();
-    let parsed: Result<Vec<Check>, InvalidField> = messages
-        .map(|(index, message)| Check::try_from(message).map_err(|error| error.within(&format!("checks[{index}]"))))
+    let parsed: Result<Vec<_>, InvalidField> = messages
+        .map(|(index, message)| check_with_options(message).map_err(|error| error.within(&format!("checks[{index}]"))))
         .collect();
-    Checks::try_from(parsed?).field("checks")
+    Checks::with_options(parsed?).field("checks")
 }
 
 /// The messages for the health checks of an instance.
 pub fn checks_to_wire(checks: &Checks) -> Vec<pb::Check> {
-    checks.iter().map(pb::Check::from).collect()
+    let message = |(index, check): (usize, &Check)| pb::Check {
+        options: options_to_wire(checks.options(index)),
+        ..check.into()
+    };
+    checks.iter().enumerate().map(message).collect()
+}
+
+/// The messages for the health checks of an instance and their states.
+pub(crate) fn check_states_to_wire(instance: &Instance) -> Vec<pb::CheckState> {
+    let checks = checks_to_wire(instance.spec().checks()).into_iter();
+    let message = |(check, state): (pb::Check, &CheckState)| pb::CheckState {
+        check: Some(check),
+        health: convert::health_to_wire(state.health).into(),
+        output: state.output.to_string(),
+    };
+    checks.zip(instance.check_states()).map(message).collect()
 }
 
 /// Parses the health checks of an instance and their states.
 pub(crate) fn check_states(messages: Vec<pb::CheckState>) -> Result<(Checks, Box<[CheckState]>), InvalidField> {
     let (mut checks, mut states) = (Vec::new(), Vec::new());
     for (index, message) in messages.into_iter().take(limits::CHECKS_MAX + 1).enumerate() {
-        let parsed = message.try_into();
+        let parsed = check_state(message);
         let (check, health, output) =
             parsed.map_err(|error: InvalidField| error.within(&format!("checks[{index}]")))?;
         checks.push(check);
@@ -44,7 +60,7 @@ pub(crate) fn check_states(messages: Vec<pb::CheckState>) -> Result<(Checks, Box
             ..CheckState::unknown()
         });
     }
-    Ok((Checks::try_from(checks).field("checks")?, states.into()))
+    Ok((Checks::with_options(checks).field("checks")?, states.into()))
 }
 
 /// Parses the result of a check, which must not be unknown.
@@ -67,10 +83,12 @@ impl From<&Check> for pb::Check {
             fall: pace.fall,
             vantage_points: vantage.points().into(),
             vantage_quorum: vantage.quorum().into(),
+            options: None,
         }
     }
 }
 
+/// The options are not part of a [`Check`]: see [`checks`].
 impl TryFrom<pb::Check> for Check {
     type Error = InvalidField;
 
@@ -221,30 +239,61 @@ fn tls_to_wire(tls: &Tls) -> parts::Tls {
     }
 }
 
-// === impl CheckState ===
+// === impl CheckOptions ===
 
-impl From<(&Check, &CheckState)> for pb::CheckState {
-    fn from((check, state): (&Check, &CheckState)) -> Self {
-        Self {
-            check: Some(check.into()),
-            health: convert::health_to_wire(state.health).into(),
-            output: state.output.to_string(),
-        }
-    }
+fn check_with_options(mut message: pb::Check) -> Result<(Check, CheckOptions), InvalidField> {
+    let options = message.options.take().map(options).transpose();
+    let options = options.map_err(|error| error.within("options"))?;
+    Ok((message.try_into()?, options.unwrap_or_default()))
 }
 
-/// A message contains the settings and the result of a check, but not the results of the individual members.
-impl TryFrom<pb::CheckState> for (Check, Health, CheckOutput) {
-    type Error = InvalidField;
+fn options(message: parts::Options) -> Result<CheckOptions, InvalidField> {
+    let initial = convert::health(message.initial_health).map_err(|_| {
+        let problem = InvalidValue::new("health", format!("{} is not a known value", message.initial_health));
+        InvalidField::new("initial_health", problem)
+    })?;
+    let mut options = CheckOptions::default();
+    options.ttl = time("ttl_ms", message.ttl_ms, LeaseTtl::from_ms)?;
+    options.remove_after = time("remove_after_ms", message.remove_after_ms, RemoveAfter::from_ms)?;
+    options.initial = Verdict::try_from(initial).ok();
+    options.timeout = time("timeout_ms", message.timeout_ms, CheckTimeout::from_ms)?;
+    options.method = optional("method", message.method)?;
+    options.body = optional("body", message.body)?;
+    options.follows_redirects = message.follow_redirects;
+    options.skips_verification = message.skip_verify;
+    options.warns_when_throttled = message.warn_when_throttled;
+    Ok(options)
+}
 
-    fn try_from(message: pb::CheckState) -> Result<Self, InvalidField> {
-        let check = message
-            .check
-            .ok_or_else(|| InvalidField::missing("check", "the check"))?;
-        Ok((
-            Check::try_from(check).map_err(|error| error.within("check"))?,
-            convert::health(message.health)?,
-            text("output", message.output)?,
-        ))
-    }
+/// Parses an optional time. 0 means not specified.
+fn time<T>(name: &str, ms: u64, parse: fn(u64) -> Result<T, InvalidValue>) -> Result<Option<T>, InvalidField> {
+    (ms != 0).then(|| parse(ms)).transpose().field(name)
+}
+
+fn options_to_wire(options: &CheckOptions) -> Option<parts::Options> {
+    (*options != CheckOptions::default()).then(|| parts::Options {
+        ttl_ms: options.ttl.map_or(0, LeaseTtl::as_ms),
+        remove_after_ms: options.remove_after.map_or(0, RemoveAfter::as_ms),
+        initial_health: convert::health_to_wire(options.initial.map_or(Health::Unknown, Health::from)).into(),
+        timeout_ms: options.timeout.map_or(0, CheckTimeout::as_ms),
+        method: optional_to_wire(options.method.as_ref()),
+        body: optional_to_wire(options.body.as_ref()),
+        follow_redirects: options.follows_redirects,
+        skip_verify: options.skips_verification,
+        warn_when_throttled: options.warns_when_throttled,
+    })
+}
+
+// === impl CheckState ===
+
+/// A message contains the settings and the result of a check, but not the results of the individual members.
+fn check_state(message: pb::CheckState) -> Result<((Check, CheckOptions), Health, CheckOutput), InvalidField> {
+    let check = message
+        .check
+        .ok_or_else(|| InvalidField::missing("check", "the check"))?;
+    Ok((
+        check_with_options(check).map_err(|error| error.within("check"))?,
+        convert::health(message.health)?,
+        text("output", message.output)?,
+    ))
 }

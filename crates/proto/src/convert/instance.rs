@@ -43,7 +43,7 @@ impl From<&ResolvedInstance> for pb::Instance {
                 .collect(),
             lease_id: instance.lease().map_or(0, LeaseId::get),
             liveness: convert::liveness_to_wire(standing.liveness).into(),
-            checks: instance.checks().map(pb::CheckState::from).collect(),
+            checks: convert::check_states_to_wire(instance),
             drain_remaining_ms: standing.drain_remaining_ms,
             load: standing.load.map(Load::get),
         }

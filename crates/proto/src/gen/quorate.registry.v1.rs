@@ -161,6 +161,9 @@ pub struct Check {
     /// The number of probing members that must find it critical: 1 up to `vantage_points`; 0 means a majority of them.
     #[prost(uint32, tag = "12")]
     pub vantage_quorum: u32,
+    /// Further options; absent if it has none. They need feature level 3; members before 0.3.0 ignore them.
+    #[prost(message, optional, tag = "13")]
+    pub options: ::core::option::Option<check::Options>,
     /// The kind of the check.
     #[prost(oneof = "check::Probe", tags = "3, 4, 5, 6")]
     pub probe: ::core::option::Option<check::Probe>,
@@ -211,6 +214,39 @@ pub mod check {
     /// See `reported`.
     #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
     pub struct ReportedCheck {}
+    /// See `options`.
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Options {
+        /// For a reported check: it becomes critical if no result is reported within this time, in milliseconds: 2,000 to
+        /// 86,400,000; 0 means no time limit.
+        #[prost(uint64, tag = "1")]
+        pub ttl_ms: u64,
+        /// The instance is removed if the check stays critical for this time, in milliseconds; 0 means never.
+        #[prost(uint64, tag = "2")]
+        pub remove_after_ms: u64,
+        /// The health until the first result.
+        #[prost(enumeration = "super::Health", tag = "3")]
+        pub initial_health: i32,
+        /// The timeout of a probe instead of that of the check, in milliseconds: 100 to 3,600,000. It may exceed the
+        /// interval. 0 keeps the timeout of the check.
+        #[prost(uint64, tag = "4")]
+        pub timeout_ms: u64,
+        /// The method of an HTTP probe instead of GET or HEAD, such as POST; empty keeps the method of the probe.
+        #[prost(string, tag = "5")]
+        pub method: ::prost::alloc::string::String,
+        /// The request body of an HTTP probe; may be empty.
+        #[prost(string, tag = "6")]
+        pub body: ::prost::alloc::string::String,
+        /// An HTTP probe follows redirects.
+        #[prost(bool, tag = "7")]
+        pub follow_redirects: bool,
+        /// An HTTP probe accepts any certificate of the targets of redirects.
+        #[prost(bool, tag = "8")]
+        pub skip_verify: bool,
+        /// For an HTTP probe, the status 429 is a warning.
+        #[prost(bool, tag = "9")]
+        pub warn_when_throttled: bool,
+    }
     /// TLS settings.
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
     pub struct Tls {
@@ -502,6 +538,13 @@ pub struct RegisterRequest {
     /// Its health checks: at most 8.
     #[prost(message, repeated, tag = "17")]
     pub checks: ::prost::alloc::vec::Vec<Check>,
+    /// A condition: the instance exists, and has not changed after this revision, such as its `modify_revision`. 0 means
+    /// that it must not exist. CONDITION_FAILED otherwise. Needs feature level 3; members before 0.3.0 ignore it.
+    #[prost(uint64, optional, tag = "18")]
+    pub if_revision: ::core::option::Option<u64>,
+    /// A condition instead of `if_revision`: the instance exists.
+    #[prost(bool, tag = "19")]
+    pub if_exists: bool,
 }
 /// See `Registry.Register`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -555,6 +598,13 @@ pub struct UpdateRequest {
     /// The request key, for deduplication. Must be absent within a batch, which has its own key.
     #[prost(message, optional, tag = "11")]
     pub key: ::core::option::Option<RequestKey>,
+    /// A condition: the instance exists, and has not changed after this revision, such as its `modify_revision`. 0 means
+    /// that it must not exist. CONDITION_FAILED otherwise. Needs feature level 3; members before 0.3.0 ignore it.
+    #[prost(uint64, optional, tag = "12")]
+    pub if_revision: ::core::option::Option<u64>,
+    /// A condition instead of `if_revision`: the instance exists.
+    #[prost(bool, tag = "13")]
+    pub if_exists: bool,
 }
 /// Nested message and enum types in `UpdateRequest`.
 pub mod update_request {
@@ -627,6 +677,13 @@ pub struct DeregisterRequest {
     /// Wait until the write has propagated. Must be absent within a batch.
     #[prost(message, optional, tag = "6")]
     pub propagate: ::core::option::Option<Propagate>,
+    /// A condition: the instance exists, and has not changed after this revision, such as its `modify_revision`. 0 means
+    /// that it must not exist. CONDITION_FAILED otherwise. Needs feature level 3; members before 0.3.0 ignore it.
+    #[prost(uint64, optional, tag = "7")]
+    pub if_revision: ::core::option::Option<u64>,
+    /// A condition instead of `if_revision`: the instance exists.
+    #[prost(bool, tag = "8")]
+    pub if_exists: bool,
 }
 /// See `Registry.Deregister`.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -669,6 +726,13 @@ pub struct SetAvailabilityRequest {
     /// Wait until the write has propagated. Must be absent within a batch.
     #[prost(message, optional, tag = "8")]
     pub propagate: ::core::option::Option<Propagate>,
+    /// A condition: the instance exists, and has not changed after this revision, such as its `modify_revision`. 0 means
+    /// that it must not exist. CONDITION_FAILED otherwise. Needs feature level 3; members before 0.3.0 ignore it.
+    #[prost(uint64, optional, tag = "9")]
+    pub if_revision: ::core::option::Option<u64>,
+    /// A condition instead of `if_revision`: the instance exists.
+    #[prost(bool, tag = "10")]
+    pub if_exists: bool,
 }
 /// See `Registry.SetAvailability`.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -710,6 +774,13 @@ pub struct ReportCheckRequest {
     /// The output of the check; at most 256 bytes.
     #[prost(string, tag = "7")]
     pub output: ::prost::alloc::string::String,
+    /// A condition: the instance exists, and has not changed after this revision, such as its `modify_revision`. 0 means
+    /// that it must not exist. CONDITION_FAILED otherwise. Needs feature level 3; members before 0.3.0 ignore it.
+    #[prost(uint64, optional, tag = "8")]
+    pub if_revision: ::core::option::Option<u64>,
+    /// A condition instead of `if_revision`: the instance exists.
+    #[prost(bool, tag = "9")]
+    pub if_exists: bool,
 }
 /// See `Registry.ReportCheck`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -730,6 +801,11 @@ pub struct WriteBatchRequest {
     /// The request key, for deduplication. Each item is identified by the key and its position.
     #[prost(message, optional, tag = "2")]
     pub key: ::core::option::Option<RequestKey>,
+    /// All items take effect in one revision, or none does: the call fails with the error of one item. The items may have
+    /// conditions, which refer to the state before the batch, and must fit in 64 KiB together. Registrations with `ttl_ms`
+    /// share one new lease, and need the same TTL. Needs feature level 3; members before 0.3.0 ignore it.
+    #[prost(bool, tag = "3")]
+    pub atomic: bool,
 }
 /// Nested message and enum types in `WriteBatchRequest`.
 pub mod write_batch_request {
@@ -737,7 +813,7 @@ pub mod write_batch_request {
     #[derive(Clone, PartialEq, ::prost::Message)]
     pub struct Item {
         /// The kind of the write.
-        #[prost(oneof = "item::Write", tags = "1, 2, 3, 4")]
+        #[prost(oneof = "item::Write", tags = "1, 2, 3, 4, 5")]
         pub write: ::core::option::Option<item::Write>,
     }
     /// Nested message and enum types in `Item`.
@@ -757,6 +833,9 @@ pub mod write_batch_request {
             /// See `Registry.SetAvailability`.
             #[prost(message, tag = "4")]
             SetAvailability(super::super::SetAvailabilityRequest),
+            /// See `Registry.ReportCheck`.
+            #[prost(message, tag = "5")]
+            ReportCheck(super::super::ReportCheckRequest),
         }
     }
 }
@@ -769,6 +848,10 @@ pub struct WriteBatchResponse {
     /// The outcome of each item, in the order of the request.
     #[prost(message, repeated, tag = "2")]
     pub outcomes: ::prost::alloc::vec::Vec<write_batch_response::ItemOutcome>,
+    /// Whether the batch was atomic. False in the response to an atomic batch means that the member is older than 0.3.0,
+    /// and has executed the items independently and without their conditions.
+    #[prost(bool, tag = "3")]
+    pub atomic: bool,
 }
 /// Nested message and enum types in `WriteBatchResponse`.
 pub mod write_batch_response {
@@ -808,6 +891,9 @@ pub mod write_batch_response {
         /// The effect of a registration.
         #[prost(enumeration = "super::RegisterChange", tag = "4")]
         pub register_change: i32,
+        /// The lease that keeps a registration; 0 for none, and for other writes.
+        #[prost(uint64, tag = "5")]
+        pub lease_id: u64,
     }
     /// The outcome of a failed item.
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1647,7 +1733,7 @@ pub mod registry_client {
         }
         /// Writes several instances in one request: at most 1,000 items. The items are independent: each succeeds or fails
         /// separately, and has its own outcome, in the order of the request. Items for the same instance take effect in that
-        /// order.
+        /// order. With `atomic`, all items take effect or none.
         pub async fn write_batch(
             &mut self,
             request: impl tonic::IntoRequest<super::WriteBatchRequest>,
@@ -1888,7 +1974,7 @@ pub mod registry_server {
         >;
         /// Writes several instances in one request: at most 1,000 items. The items are independent: each succeeds or fails
         /// separately, and has its own outcome, in the order of the request. Items for the same instance take effect in that
-        /// order.
+        /// order. With `atomic`, all items take effect or none.
         async fn write_batch(
             &self,
             request: tonic::Request<super::WriteBatchRequest>,

@@ -1,6 +1,6 @@
 //! Write batches.
 
-use quorate_model::{InvalidValue, RequestKey};
+use quorate_model::{InvalidValue, Precondition, RequestKey};
 
 use crate::{
     convert::{InvalidField, field::FieldContext as _},
@@ -8,7 +8,7 @@ use crate::{
         self as pb,
         write_batch_request::{Item, item},
     },
-    request::{Deregister, Register, SetAvailability, Update, key},
+    request::{Conditional as _, Deregister, Register, ReportCheck, SetAvailability, Update, key},
 };
 
 /// The largest batch: about a fiftieth of the writes that a busy member handles per second.
@@ -25,6 +25,8 @@ pub enum Write {
     Deregister(Deregister),
     /// See `Registry.SetAvailability`.
     SetAvailability(SetAvailability),
+    /// See `Registry.ReportCheck`.
+    ReportCheck(ReportCheck),
 }
 
 /// See `Registry.WriteBatch`. A client sends valid writes. A server may receive invalid items, each of which fails
@@ -37,17 +39,22 @@ pub struct WriteBatch<W = Write> {
     pub key: Option<RequestKey>,
 }
 
+/// An atomic batch, see `Registry.WriteBatch`. One invalid item makes it invalid.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct AtomicWrites {
+    /// 1 to [`BATCH_ITEMS_MAX`] items, each with the condition on its instance.
+    pub items: Vec<(Write, Option<Precondition>)>,
+    /// The request key that deduplicates the batch, if any.
+    pub key: Option<RequestKey>,
+}
+
 // === impl WriteBatch ===
 
 impl TryFrom<pb::WriteBatchRequest> for WriteBatch<Result<Write, InvalidField>> {
     type Error = InvalidField;
 
     fn try_from(message: pb::WriteBatchRequest) -> Result<Self, InvalidField> {
-        let count = message.items.len();
-        if !(1..=BATCH_ITEMS_MAX).contains(&count) {
-            let problem = format!("{count} items are not in the range 1–{BATCH_ITEMS_MAX}");
-            return Err(InvalidValue::new("batch", problem)).field("items");
-        }
+        check_count(message.items.len())?;
         Ok(Self {
             key: message.key.map(key::from_wire).transpose()?,
             items: message.items.into_iter().map(Write::try_from).collect(),
@@ -60,6 +67,48 @@ impl From<WriteBatch> for pb::WriteBatchRequest {
         Self {
             items: request.items.into_iter().map(Item::from).collect(),
             key: request.key.map(key::to_wire),
+            atomic: false,
+        }
+    }
+}
+
+fn check_count(count: usize) -> Result<(), InvalidField> {
+    if (1..=BATCH_ITEMS_MAX).contains(&count) {
+        return Ok(());
+    }
+    let problem = format!("{count} items are not in the range 1–{BATCH_ITEMS_MAX}");
+    Err(InvalidValue::new("batch", problem)).field("items")
+}
+
+// === impl AtomicWrites ===
+
+impl TryFrom<pb::WriteBatchRequest> for AtomicWrites {
+    type Error = InvalidField;
+
+    fn try_from(message: pb::WriteBatchRequest) -> Result<Self, InvalidField> {
+        check_count(message.items.len())?;
+        let parse = |mut item: Item| {
+            let condition = item.take_condition()?;
+            Ok((Write::try_from(item)?, condition))
+        };
+        let items =
+            message.items.into_iter().enumerate().map(|(index, item)| {
+                parse(item).map_err(|error: InvalidField| error.within(&format!("items[{index}]")))
+            });
+        Ok(Self {
+            key: message.key.map(key::from_wire).transpose()?,
+            items: items.collect::<Result<_, _>>()?,
+        })
+    }
+}
+
+impl From<AtomicWrites> for pb::WriteBatchRequest {
+    fn from(request: AtomicWrites) -> Self {
+        let item = |(write, condition): (Write, _)| Item::from(write).with_condition(condition);
+        Self {
+            items: request.items.into_iter().map(item).collect(),
+            key: request.key.map(key::to_wire),
+            atomic: true,
         }
     }
 }
@@ -75,6 +124,7 @@ impl TryFrom<Item> for Write {
             Some(item::Write::Update(message)) => Ok(Self::Update(Box::new(message.try_into()?))),
             Some(item::Write::Deregister(message)) => Ok(Self::Deregister(message.try_into()?)),
             Some(item::Write::SetAvailability(message)) => Ok(Self::SetAvailability(message.try_into()?)),
+            Some(item::Write::ReportCheck(message)) => Ok(Self::ReportCheck(message.try_into()?)),
             // The kind of a newer API version is decoded as no kind.
             None => Err(InvalidField::missing("write", "a kind that this version supports")),
         }
@@ -88,6 +138,7 @@ impl From<Write> for Item {
             Write::Update(request) => item::Write::Update((*request).into()),
             Write::Deregister(request) => item::Write::Deregister(request.into()),
             Write::SetAvailability(request) => item::Write::SetAvailability(request.into()),
+            Write::ReportCheck(request) => item::Write::ReportCheck(request.into()),
         };
         Self { write: Some(write) }
     }

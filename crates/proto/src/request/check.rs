@@ -5,7 +5,7 @@ use quorate_model::{CheckName, CheckOutput, Generation, InstanceKey, Verdict};
 use crate::{
     convert::{self, InvalidField, field::text},
     registry as pb,
-    request::write::key,
+    request::{condition, write::key},
 };
 
 /// See `Registry.ReportCheck`.
@@ -29,6 +29,7 @@ impl TryFrom<pb::ReportCheckRequest> for ReportCheck {
     type Error = InvalidField;
 
     fn try_from(message: pb::ReportCheckRequest) -> Result<Self, InvalidField> {
+        condition::reject(message.if_revision, message.if_exists)?;
         Ok(Self {
             key: key(message.namespace, message.service, message.id)?,
             generation: message.generation.map(Generation::new),
@@ -49,6 +50,8 @@ impl From<ReportCheck> for pb::ReportCheckRequest {
             check: request.check.into(),
             health: convert::health_to_wire(request.verdict.into()).into(),
             output: request.output.into(),
+            if_revision: None,
+            if_exists: false,
         }
     }
 }

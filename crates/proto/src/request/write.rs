@@ -12,7 +12,7 @@ use crate::{
         holder, spec,
     },
     registry::{self as pb, update_request as parts},
-    request::{Deregister, Lifetime, Register, SetAvailability, Update, key as request_key, propagation},
+    request::{Deregister, Lifetime, Register, SetAvailability, Update, condition, key as request_key, propagation},
 };
 
 // === impl Register ===
@@ -22,6 +22,7 @@ impl TryFrom<pb::RegisterRequest> for Register {
 
     fn try_from(message: pb::RegisterRequest) -> Result<Self, InvalidField> {
         request_key::reject_key(message.key.as_ref())?;
+        condition::reject(message.if_revision, message.if_exists)?;
         Ok(Self {
             key: key(message.namespace, message.service, message.id)?,
             takeover: if message.takeover {
@@ -69,6 +70,8 @@ impl From<Register> for pb::RegisterRequest {
             ttl_ms,
             lease_id,
             key: None,
+            if_revision: None,
+            if_exists: false,
             checks: convert::checks_to_wire(spec.checks()),
         }
     }
@@ -93,6 +96,7 @@ impl TryFrom<pb::UpdateRequest> for Update {
 
     fn try_from(message: pb::UpdateRequest) -> Result<Self, InvalidField> {
         request_key::reject_key(message.key.as_ref())?;
+        condition::reject(message.if_revision, message.if_exists)?;
         Ok(Self {
             key: key(message.namespace, message.service, message.id)?,
             generation: message.generation.map(Generation::new),
@@ -141,6 +145,8 @@ impl From<Update> for pb::UpdateRequest {
                 tags: field::tags_to_wire(tags),
             }),
             key: None,
+            if_revision: None,
+            if_exists: false,
         }
     }
 }
@@ -166,6 +172,7 @@ impl TryFrom<pb::DeregisterRequest> for Deregister {
 
     fn try_from(message: pb::DeregisterRequest) -> Result<Self, InvalidField> {
         request_key::reject_key(message.key.as_ref())?;
+        condition::reject(message.if_revision, message.if_exists)?;
         propagation::reject_propagate(message.propagate.as_ref())?;
         Ok(Self {
             key: key(message.namespace, message.service, message.id)?,
@@ -182,6 +189,8 @@ impl From<Deregister> for pb::DeregisterRequest {
             id: request.key.id.into(),
             generation: request.generation.map(Generation::get),
             key: None,
+            if_revision: None,
+            if_exists: false,
             propagate: None,
         }
     }
@@ -194,6 +203,7 @@ impl TryFrom<pb::SetAvailabilityRequest> for SetAvailability {
 
     fn try_from(message: pb::SetAvailabilityRequest) -> Result<Self, InvalidField> {
         request_key::reject_key(message.key.as_ref())?;
+        condition::reject(message.if_revision, message.if_exists)?;
         propagation::reject_propagate(message.propagate.as_ref())?;
         let availability = convert::availability(message.availability)?;
         Ok(Self {
@@ -214,6 +224,8 @@ impl From<SetAvailability> for pb::SetAvailabilityRequest {
             generation: request.generation.map(Generation::get),
             availability: convert::availability_to_wire(request.availability).into(),
             key: None,
+            if_revision: None,
+            if_exists: false,
             drain_ms: request.drain.map_or(0, DrainTime::as_ms),
             propagate: None,
         }

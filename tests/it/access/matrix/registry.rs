@@ -71,6 +71,7 @@ pub(super) fn registry_rows() -> Vec<Row> {
                     ))),
                 }],
                 key: None,
+                atomic: false,
             },
         ),
         row(

@@ -154,6 +154,7 @@ impl QuorateRegistry {
         let request = pb::WriteBatchRequest {
             items: registrations.into_iter().map(item).collect(),
             key: None,
+            atomic: false,
         };
         let response = self.registry.write_batch(request).await.map_err(message)?;
         let response = response.into_inner();

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use quorate_model::{Generation, Lifetime};
+use quorate_model::{Generation, LeaseId, Lifetime};
 use quorate_proto::{
     convert::InvalidField,
     registry::{
@@ -32,8 +32,8 @@ impl ParsedItems {
     pub(super) fn new(items: Vec<Result<request::Write, InvalidField>>, now_ms: u64) -> Self {
         let (mut mutations, mut refused) = (Vec::with_capacity(items.len()), BTreeMap::new());
         for (position, item) in (0..).zip(items) {
-            match item.map_err(Status::from).and_then(|item| mutation(item, now_ms)) {
-                Ok(mutation) => mutations.push((position, mutation)),
+            match item.map_err(Status::from).and_then(without_own_lease) {
+                Ok(item) => mutations.push((position, mutation(item, now_ms))),
                 Err(status) => drop(refused.insert(position, failed(&status))),
             }
         }
@@ -41,10 +41,10 @@ impl ParsedItems {
     }
 }
 
-fn mutation(item: request::Write, now_ms: u64) -> Result<Mutation, Status> {
-    Ok(match item {
+/// `now_ms` is the time of a registration, on the wall clock.
+pub(super) fn mutation(item: request::Write, now_ms: u64) -> Mutation {
+    match item {
         request::Write::Register(register) => {
-            check_no_own_lease(register.lifetime)?;
             let request::Register {
                 key,
                 spec,
@@ -75,38 +75,49 @@ fn mutation(item: request::Write, now_ms: u64) -> Result<Mutation, Status> {
             drain,
             generation,
         },
-    })
+        request::Write::ReportCheck(report) => Mutation::ReportCheck {
+            key: report.key,
+            generation: report.generation,
+            check: report.check,
+            verdict: report.verdict,
+            output: report.output,
+        },
+    }
 }
 
 /// A lease is identified by the log entry that creates it, and several items of a batch share an entry.
-fn check_no_own_lease(lifetime: Lifetime) -> Result<(), Status> {
-    match lifetime {
-        Lifetime::Persistent | Lifetime::Lease(_) => Ok(()),
-        Lifetime::Ttl(_) => Err(Reason::InvalidArgument.status(
+fn without_own_lease(item: request::Write) -> Result<request::Write, Status> {
+    if matches!(&item, request::Write::Register(register) if matches!(register.lifetime, Lifetime::Ttl(_))) {
+        return Err(Reason::InvalidArgument.status(
             "ttl_ms: a registration in a batch cannot have a lease of its own; grant a lease, and set its lease_id",
-        )),
+        ));
     }
+    Ok(item)
 }
 
 /// The outcomes of all items, by position.
 pub(super) fn outcomes(refused: BTreeMap<u32, ItemOutcome>, outcomes: BatchOutcomes) -> Vec<ItemOutcome> {
     let mut all = refused;
     let executed = outcomes.into_iter().map(|(position, outcome)| match outcome {
-        Ok(done) => (position, done_to_wire(done)),
+        Ok(done) => (position, succeeded(done_to_wire(done))),
         Err(error) => (position, failed(&status(&error))),
     });
     all.extend(executed);
     all.into_values().collect()
 }
 
-fn done_to_wire(done: registry::Done) -> ItemOutcome {
+pub(super) fn done_to_wire(done: registry::Done) -> Done {
     let change = done.change.map_or(pb::RegisterChange::Unspecified, response::change);
-    let done = Done {
+    Done {
         revision: done.revision.get(),
         generation: done.generation.map_or(0, Generation::get),
         changed: response::changed(done.effect),
         register_change: change.into(),
-    };
+        lease_id: done.lease.map_or(0, LeaseId::get),
+    }
+}
+
+pub(super) fn succeeded(done: Done) -> ItemOutcome {
     ItemOutcome {
         outcome: Some(item_outcome::Outcome::Done(done)),
     }
@@ -159,6 +170,7 @@ mod tests {
             generation: None,
             effect: Effect::Changed,
             change: None,
+            lease: None,
         };
         let problem = String::new();
         let results = BatchOutcomes::from([

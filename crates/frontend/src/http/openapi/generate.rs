@@ -12,6 +12,7 @@ use super::{
     schema::{Direction, Schemas, comment, field_comment},
 };
 use crate::http::{
+    conditions,
     routes::{Kind, Route, Verb, routes},
     watch::OPEN_FIELDS,
 };
@@ -167,8 +168,29 @@ fn operation(route: &Route, path: &str, method: &MethodDescriptor, schemas: &mut
             "content": { "application/json": { "schema": body(route, &method.input(), &omitted, schemas) } },
         });
     }
+    if conditions::is_conditional(&method.input()) {
+        parameters.extend(condition_headers());
+    }
+    if conditions::has_entity_tag(route) {
+        let about = "The revision of the last change of the instance, in quotes, for `If-Match`.";
+        operation["responses"]["200"]["headers"] =
+            json!({ "ETag": { "description": about, "schema": { "type": "string" } } });
+    }
     operation["parameters"] = parameters.into();
     operation
+}
+
+fn condition_headers() -> [Json; 2] {
+    [
+        json!({
+            "name": "If-Match", "in": "header", "schema": { "type": "string", "pattern": r#"^(\*|"[1-9][0-9]*")$"# },
+            "description": "The `ETag` that the instance must have, or `*` if it must exist. Otherwise the status is 412.",
+        }),
+        json!({
+            "name": "If-None-Match", "in": "header", "schema": { "enum": ["*"] },
+            "description": "The instance must not exist. Otherwise the status is 412.",
+        }),
+    ]
 }
 
 /// Numbers, and names with the characters that they may have.

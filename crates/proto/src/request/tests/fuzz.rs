@@ -63,14 +63,18 @@ fn damaged_checks_do_not_panic() {
     let decode = |bytes: &[u8]| quorate_model::Check::try_from(pb::Check::decode(bytes).ok()?).ok();
     Fuzz::new("Check", strategies::check().prop_map(encode)).round_trips(decode, encode);
     let encode = |(check, health, output): ParsedState| {
-        let state = quorate_model::CheckState {
-            health,
-            output,
-            ..quorate_model::CheckState::unknown()
+        let message = pb::CheckState {
+            check: Some((&check).into()),
+            health: crate::convert::health_to_wire(health).into(),
+            output: output.to_string(),
         };
-        pb::CheckState::from((&check, &state)).encode_to_vec()
+        message.encode_to_vec()
     };
-    let decode = |bytes: &[u8]| ParsedState::try_from(pb::CheckState::decode(bytes).ok()?).ok();
+    let decode = |bytes: &[u8]| {
+        let (checks, states) = crate::convert::check_states(vec![pb::CheckState::decode(bytes).ok()?]).ok()?;
+        let (check, state) = checks.iter().zip(states).next()?;
+        Some((check.clone(), state.health, state.output))
+    };
     let states = strategies::check_state().prop_map(|(check, state)| (check, state.health, state.output));
     Fuzz::new("CheckState", states.prop_map(encode)).round_trips(decode, encode);
 }

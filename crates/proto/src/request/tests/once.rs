@@ -1,7 +1,7 @@
 //! Tests of request keys and batches.
 
 use proptest::{collection::vec, option};
-use quorate_model::{Propagate, RequestKey, Sequence, limits};
+use quorate_model::{Precondition, Propagate, RequestKey, Revision, Sequence, limits};
 
 use super::*;
 
@@ -30,6 +30,7 @@ pub(super) fn write() -> impl Strategy<Value = Write> {
                 })
             }
         ),
+        super::report_check().prop_map(Write::ReportCheck),
     ]
 }
 
@@ -37,7 +38,21 @@ pub(super) fn propagate() -> impl Strategy<Value = Option<Propagate>> {
     option::of((1..=limits::PROPAGATE_MS_MAX).prop_map(|ms| Propagate::from_ms(ms).unwrap()))
 }
 
+fn precondition() -> impl Strategy<Value = Precondition> {
+    let unchanged = (1..=u64::MAX).prop_map(|revision| Precondition::UnchangedSince(Revision::new(revision)));
+    prop_oneof![Just(Precondition::Absent), Just(Precondition::Exists), unchanged]
+}
+
 proptest! {
+    #[test]
+    fn atomic_batches_survive_the_conversion(
+        items in vec((write(), option::of(precondition())), 1..8),
+        key in option::of(request_key()),
+    ) {
+        let request = AtomicWrites { items, key };
+        prop_assert_eq!(round_trip::<_, pb::WriteBatchRequest>(request.clone()), request);
+    }
+
     #[test]
     fn writes_with_keys_survive_the_conversion(
         write in write(),
@@ -60,6 +75,9 @@ proptest! {
             Write::SetAvailability(write) => {
                 let request = Keyed { write: WithPropagation { write, propagate }, key };
                 prop_assert_eq!(round_trip::<_, pb::SetAvailabilityRequest>(request.clone()), request);
+            }
+            Write::ReportCheck(request) => {
+                prop_assert_eq!(round_trip::<_, pb::ReportCheckRequest>(request.clone()), request);
             }
         }
     }
@@ -114,6 +132,7 @@ fn batch_contains_1_to_1000_items() {
     let batch = |count| pb::WriteBatchRequest {
         items: vec![pb::write_batch_request::Item::default(); count],
         key: None,
+        atomic: false,
     };
     for (count, fits) in [
         (0, false),
@@ -140,7 +159,12 @@ fn invalid_item_does_not_affect_the_others() {
         ..registration()
     };
     let items = vec![item(registration()), item(without_id), item(keyed), Item::default()];
-    let batch = WriteBatch::try_from(pb::WriteBatchRequest { items, key: None }).unwrap();
+    let batch = WriteBatch::try_from(pb::WriteBatchRequest {
+        items,
+        key: None,
+        atomic: false,
+    })
+    .unwrap();
     let fields: Vec<_> = batch
         .items
         .iter()
