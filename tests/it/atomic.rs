@@ -88,7 +88,7 @@ async fn http_writes_honor_entity_tags() {
     let cluster = Cluster::start(1).await;
     let api = HttpApi::of(cluster.member(1));
     let (absent, existing) = (api.with("if-none-match", "*"), api.with("if-match", "*"));
-    assert_eq!(existing.send("PUT", INSTANCE, BODY).await.reason(), "CONDITION_FAILED");
+    assert_eq!(existing.send("PUT", INSTANCE, BODY).await.reason(), "STALE_GENERATION");
     absent.send("PUT", INSTANCE, BODY).await.ok();
     assert_eq!(
         absent.send("PUT", INSTANCE, BODY).await.status,
@@ -101,7 +101,7 @@ async fn http_writes_honor_entity_tags() {
     let unchanged = api.with("if-match", &tag);
     unchanged.send("PATCH", INSTANCE, r#"{"weight": 5}"#).await.ok();
     for (method, path) in [("DELETE", INSTANCE), ("POST", &format!("{INSTANCE}/drain"))] {
-        assert_eq!(unchanged.send(method, path, "").await.reason(), "CONDITION_FAILED");
+        assert_eq!(unchanged.send(method, path, "").await.reason(), "STALE_GENERATION");
     }
     let forms = ["5", "W/\"5\"", "\"5\", \"6\"", "\"0\""].map(|value| api.with("if-match", value));
     let others = [api.with("if-none-match", "\"5\""), existing.with("if-none-match", "*")];
@@ -158,10 +158,10 @@ async fn command_line_writes_conditionally_and_atomically() {
         .run(&register)
         .await
         .exited_with(1)
-        .assert_stderr_line(&["CONDITION_FAILED"]);
+        .assert_stderr_line(&["STALE_GENERATION"]);
     for verb in ["deregister", "drain", "enable", "disable"] {
         let refused = cluster.run(&[verb, "web", "--id=a", "--if-revision=1"]).await;
-        refused.exited_with(1).assert_stderr_line(&["CONDITION_FAILED"]);
+        refused.exited_with(1).assert_stderr_line(&["STALE_GENERATION"]);
     }
 
     let commands = json!([
@@ -181,7 +181,7 @@ async fn command_line_writes_conditionally_and_atomically() {
         .run(&batch)
         .await
         .exited_with(1)
-        .assert_stderr_line(&["web/b", "CONDITION_FAILED"]);
+        .assert_stderr_line(&["web/b", "STALE_GENERATION"]);
     assert_eq!(ids(&cluster.client()).await, ["b"]);
 }
 
@@ -215,7 +215,7 @@ fn assert_condition_failed<T>(result: Result<T, Error>) {
     let error = result.err();
     assert_eq!(
         error.as_ref().and_then(Error::reason),
-        Some(Reason::ConditionFailed),
+        Some(Reason::StaleGeneration),
         "{error:?}"
     );
 }

@@ -50,7 +50,10 @@ fn now() -> Duration {
 
 /// All instances of a service, and whether a guard is raised.
 async fn read(client: &Client, name: &str) -> Option<(Vec<ResolvedInstance>, bool)> {
-    let all = Filter { include: Include::All, ..Filter::default() };
+    let all = Filter {
+        include: Include::All,
+        ..Filter::default()
+    };
     let client = client.with_consistency(Consistency::Linearizable);
     let response = client.resolve(&service(name), &all).await.ok()?;
     Some((response.value.instances, response.header.guards_raised > 0))
@@ -71,10 +74,19 @@ impl ConditionalClients {
             let Some((instances, _)) = read(client, "counter").await else {
                 continue;
             };
-            let ports: Vec<u16> = instances.iter().map(|it| it.spec().endpoints().as_slice()[0].port.get()).collect();
+            let ports: Vec<u16> = instances
+                .iter()
+                .map(|it| it.spec().endpoints().as_slice()[0].port.get())
+                .collect();
             let value = ports.first().copied().unwrap_or_default();
-            self.check(ports.is_empty() || ports == [value; 2], format!("a part of a batch is visible: {ports:?}"));
-            self.check(value >= acknowledged, format!("the batch that wrote {acknowledged} is lost"));
+            self.check(
+                ports.is_empty() || ports == [value; 2],
+                format!("a part of a batch is visible: {ports:?}"),
+            );
+            self.check(
+                value >= acknowledged,
+                format!("the batch that wrote {acknowledged} is lost"),
+            );
             let writes = ["a", "b"].into_iter().enumerate().map(|(index, name)| {
                 let write = Write::register(service("counter"), id(name), registration(parts(value + 1)));
                 match instances.get(index) {
@@ -98,24 +110,39 @@ impl ConditionalClients {
         let mut spec = parts(80);
         spec.checks = Checks::with_options(vec![(check.clone(), options)]).expect("the options are valid");
         let (name, instance) = (service("reported"), id("a"));
-        while client.register(&name, &instance, registration(spec.clone())).await.is_err() {
+        while client
+            .register(&name, &instance, registration(spec.clone()))
+            .await
+            .is_err()
+        {
             sleep(INTERVAL).await;
         }
         let mut answered = None;
         loop {
             let (sent, result) = (now(), (Verdict::Passing, CheckOutput::default()));
-            if sent < abandon_at && client.report_check(&name, &instance, None, &check.name, result).await.is_ok() {
+            if sent < abandon_at
+                && client
+                    .report_check(&name, &instance, None, &check.name, result)
+                    .await
+                    .is_ok()
+            {
                 answered = Some(sent);
             }
             if let Some((instances, is_guarded)) = read(client, "reported").await {
-                let (health, silence) = (instances.first().map(ResolvedInstance::health), answered.map(|at| now().saturating_sub(at)));
+                let (health, silence) = (
+                    instances.first().map(ResolvedInstance::health),
+                    answered.map(|at| now().saturating_sub(at)),
+                );
                 let earliest = match health {
                     None => ttl + REMOVE_AFTER,
                     Some(Health::Critical) => ttl,
                     Some(Health::Passing | Health::Warning | Health::Unknown) => Duration::ZERO,
                 };
                 let is_due = silence.is_none_or(|silence| silence >= earliest.mul_f64(CERTAIN));
-                self.check(is_due, format!("a check with the TTL {ttl:?} is {health:?} {silence:?} after a report"));
+                self.check(
+                    is_due,
+                    format!("a check with the TTL {ttl:?} is {health:?} {silence:?} after a report"),
+                );
                 self.lock().is_removal_settled = health.is_none() || is_guarded;
                 if health.is_none() {
                     return;
@@ -132,7 +159,10 @@ impl ConditionalClients {
 
     pub(crate) fn problems(&self) -> Vec<String> {
         let observations = self.lock();
-        let idle = observations.written.is_empty().then(|| "no atomic batch has succeeded".to_owned());
+        let idle = observations
+            .written
+            .is_empty()
+            .then(|| "no atomic batch has succeeded".to_owned());
         observations.problems.iter().cloned().chain(idle).collect()
     }
 

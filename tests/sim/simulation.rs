@@ -271,8 +271,14 @@ impl Simulation<'_> {
             .clone()
             .observe(builder, move |since| statuses.lapse_allowance(since));
         let watching = self.watch();
-        let (client, abandon_at) = (self.client(5_000, Duration::from_secs(1)), self.sim.elapsed() + FAULT_PHASE * 2 / 3);
-        let conditional = self.conditional.clone().run(client, self.plan.ttl, abandon_at, Arc::clone(&self.stop));
+        let (client, abandon_at) = (
+            self.client(5_000, Duration::from_secs(1)),
+            self.sim.elapsed() + FAULT_PHASE * 2 / 3,
+        );
+        let conditional = self
+            .conditional
+            .clone()
+            .run(client, self.plan.ttl, abandon_at, Arc::clone(&self.stop));
         // All run on a single host, like the status monitor. Faults do not affect it.
         self.sim.client("holders", async {
             let holding = try_join(try_join_all(holding), observe);
@@ -332,9 +338,11 @@ impl Simulation<'_> {
         self.step_until(PHASE_TIMEOUT, "abandoned leases lapse", |simulation| {
             simulation.holders.abandoned_have_lapsed()
         })?;
-        self.step_until(PHASE_TIMEOUT, "the abandoned check removes its instance", |simulation| {
-            simulation.conditional.is_removal_settled()
-        })?;
+        self.step_until(
+            PHASE_TIMEOUT,
+            "the abandoned check removes its instance",
+            |simulation| simulation.conditional.is_removal_settled(),
+        )?;
         self.step_until(PHASE_TIMEOUT, "the cluster recovers", Simulation::has_converged)
     }
 

@@ -127,7 +127,7 @@ impl Client {
 
     /// Returns a client whose [`register`](Self::register), [`update`](Self::update), [`deregister`](Self::deregister),
     /// [`set_availability`](Self::set_availability), [`drain`](Self::drain) and [`report_check`](Self::report_check)
-    /// fail with `CONDITION_FAILED` unless the condition holds for their instance. It does not apply to batches,
+    /// fail with `STALE_GENERATION` unless the condition holds for their instance. It does not apply to batches,
     /// sessions and registrations: see [`Write::with_precondition`](crate::Write::with_precondition).
     ///
     /// Conditions need feature level 3. A member before 0.3.0 ignores them, which only

@@ -85,7 +85,7 @@ impl Refusal {
 
     /// The state has changed since a write has read it. The write runs again.
     pub(crate) fn outdated() -> Self {
-        Error::new(Reason::ConditionFailed, "The service has changed: try again").into()
+        Error::new(Reason::StaleGeneration, "The service has changed: try again").into()
     }
 
     pub(crate) fn code(&self) -> StatusCode {

@@ -120,13 +120,15 @@ fn reason_of_rejection(rejection: &Rejection) -> Reason {
     match rejection {
         Rejection::Invalid { .. } => Reason::InvalidArgument,
         Rejection::AlreadyExists { .. } => Reason::AlreadyExists,
-        Rejection::StaleGeneration { .. } => Reason::StaleGeneration,
+        // The released client has no further reason, and cannot gain one.
+        Rejection::StaleGeneration { .. } | Rejection::ConditionFailed { .. } | Rejection::Aborted => {
+            Reason::StaleGeneration
+        }
         Rejection::NotFound | Rejection::CheckNotFound => Reason::NotFound,
         Rejection::LimitExceeded { .. } => Reason::LimitExceeded,
         Rejection::LeaseNotFound => Reason::LeaseNotFound,
         Rejection::LeaseLapsed => Reason::LeaseLapsed,
         Rejection::SequenceTooOld { .. } => Reason::SequenceTooOld,
-        Rejection::ConditionFailed { .. } | Rejection::Aborted => Reason::ConditionFailed,
         Rejection::KeyReused => Reason::KeyReused,
         Rejection::RoleNotFound { .. }
         | Rejection::RoleInUse { .. }

@@ -86,7 +86,7 @@ table! {
     AlreadyExists "ALREADY_EXISTS" AlreadyExists 409 Never None,
         "Another owner holds the instance id; to replace its registration, register with takeover.";
     StaleGeneration "STALE_GENERATION" FailedPrecondition 412 Never None,
-        "The generation of the request is outdated: the instance was registered again.";
+        "The generation of the request is outdated, or its condition does not hold; the request had no effect.";
     LeaseNotFound "LEASE_NOT_FOUND" NotFound 404 Never None,
         "The lease does not exist or has ended; the request had no effect.";
     LeaseLapsed "LEASE_LAPSED" FailedPrecondition 412 Never None,
@@ -157,8 +157,6 @@ table! {
         "The request was sent to the wrong member.";
     Internal "INTERNAL" Internal 500 Never None,
         "An error in the software or its storage; see the log of the member.";
-    ConditionFailed "CONDITION_FAILED" FailedPrecondition 412 Never None,
-        "A condition of the write does not hold; the request had no effect.";
 }
 
 // === impl Reason ===

@@ -5,7 +5,11 @@ use std::time::Duration;
 use futures::{FutureExt as _, future::join_all};
 use quorate_tests::{READY_WITHIN, ensure, eventually};
 use serde_json::json;
-use tokio::{io::{AsyncReadExt as _, AsyncWriteExt as _}, net::TcpListener, time::{Instant, sleep}};
+use tokio::{
+    io::{AsyncReadExt as _, AsyncWriteExt as _},
+    net::TcpListener,
+    time::{Instant, sleep},
+};
 
 use super::{address, api, passing, put_ok, register, start, wait_passing};
 use crate::json_api::client::HttpApi;
@@ -118,7 +122,12 @@ async fn http_checks_run_as_in_consul() {
         ("loop", json!({}), "critical", "stopped after 10 redirects"),
         ("refused", json!({}), "critical", "::1 must not be probed"),
         ("slow", json!({ "Timeout": "30s" }), "passing", "HTTP 200"),
-        ("initial", json!({ "Status": "warning", "Interval": "1h" }), "warning", ""),
+        (
+            "initial",
+            json!({ "Status": "warning", "Interval": "1h" }),
+            "warning",
+            "",
+        ),
     ];
     for (name, mut check, ..) in expected.clone() {
         check["HTTP"] = format!("http://{target}/{name}").into();

@@ -20,7 +20,11 @@ async fn each_request_is_at_most_one_log_entry() {
         ("agent/check/pass/a", json!({}), 0),
         ("agent/check/fail/a", json!({}), 1),
         ("agent/check/fail/a", json!({}), 0),
-        ("agent/check/register", json!({ "Name": "c", "ServiceID": "web", "TTL": "3h", "Status": "passing" }), 1),
+        (
+            "agent/check/register",
+            json!({ "Name": "c", "ServiceID": "web", "TTL": "3h", "Status": "passing" }),
+            1,
+        ),
         ("agent/service/maintenance/web?enable=true", json!({}), 1),
         ("agent/maintenance?enable=true", json!({}), 1),
         ("agent/service/register", web("renamed"), 1),
@@ -41,15 +45,27 @@ async fn request_for_a_large_node_changes_all_its_services() {
     let cluster = start(1, "").await;
     let api = api(&cluster, 1).with_source([127, 0, 0, 71]);
     for number in 0..30 {
-        register(&api, json!({ "Name": "web", "ID": format!("w{number}"), "Meta": { "text": "x".repeat(6_000) } })).await;
+        register(
+            &api,
+            json!({ "Name": "web", "ID": format!("w{number}"), "Meta": { "text": "x".repeat(6_000) } }),
+        )
+        .await;
     }
     for (enable, available) in [(true, 0), (false, 30)] {
         put_ok(&api, &format!("/v1/agent/maintenance?enable={enable}"), "").await;
         let resolved = cluster.run_ok(&["resolve", "web"]).await;
         assert_eq!(resolved.matches("127.0.0.71:w").count(), available);
     }
-    put_ok(&api, "/v1/catalog/register", json!({ "Node": "127.0.0.71", "Address": "10.9.9.9" })).await;
-    assert_eq!(cluster.run_ok(&["resolve", "web"]).await.matches("10.9.9.9").count(), 30);
+    put_ok(
+        &api,
+        "/v1/catalog/register",
+        json!({ "Node": "127.0.0.71", "Address": "10.9.9.9" }),
+    )
+    .await;
+    assert_eq!(
+        cluster.run_ok(&["resolve", "web"]).await.matches("10.9.9.9").count(),
+        30
+    );
 }
 
 #[tokio::test]
@@ -58,8 +74,14 @@ async fn shorter_of_two_ttls_of_release_one_expires_after_the_upgrade() {
         return;
     };
     let mut cluster = Cluster::empty();
-    let flags = ["--bootstrap".to_owned(), format!("--listen-consul={}", address(&cluster, 1))];
-    cluster.add_with(release.environment(), cluster.addresses(1), &flags).wait_ready().await;
+    let flags = [
+        "--bootstrap".to_owned(),
+        format!("--listen-consul={}", address(&cluster, 1)),
+    ];
+    cluster
+        .add_with(release.environment(), cluster.addresses(1), &flags)
+        .wait_ready()
+        .await;
     let (api, member) = (api(&cluster, 1), cluster.member(1));
     let service = |name: &str| {
         let check = |id: &str, ttl: &str| json!({ "CheckID": format!("{name}-{id}"), "TTL": ttl, "Status": "passing" });
@@ -74,7 +96,7 @@ async fn shorter_of_two_ttls_of_release_one_expires_after_the_upgrade() {
     let post = json!({ "Name": "rpc", "Check": { "HTTP": "http://10.0.0.1/", "Method": "POST", "Interval": "1h" } });
     let (status, text) = put(&api, REGISTER, post).await;
     assert!(status == 412 && text.contains("upgrade finish"), "{status} {text}");
-    cluster.run_ok(&["upgrade", "finish", "--yes"]).await;
+    cluster.run_ok(&["upgrade", "finish"]).await;
     for is_registered_again in [false, true] {
         for name in ["old", "pending"] {
             if is_registered_again {
@@ -88,10 +110,17 @@ async fn shorter_of_two_ttls_of_release_one_expires_after_the_upgrade() {
         }
         eventually(READY_WITHIN, "only the short checks expire", async || {
             let checks = api.get("/v1/agent/checks").await.ok();
-            let statuses = ["old-long", "old-short", "pending-long", "pending-short"].map(|id| checks[id]["Status"].clone());
-            ensure(statuses == ["passing", "critical", "passing", "critical"], checks.to_string())
+            let statuses =
+                ["old-long", "old-short", "pending-long", "pending-short"].map(|id| checks[id]["Status"].clone());
+            ensure(
+                statuses == ["passing", "critical", "passing", "critical"],
+                checks.to_string(),
+            )
         })
         .await;
     }
-    assert!(!cluster.run_ok(&["lease", "list"]).await.contains("consul-check"), "the old timers are revoked");
+    assert!(
+        !cluster.run_ok(&["lease", "list"]).await.contains("consul-check"),
+        "the old timers are revoked"
+    );
 }

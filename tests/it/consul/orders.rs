@@ -51,9 +51,19 @@ type Possible = (Option<Service>, Vec<Request>);
 
 impl Request {
     fn random(rng: &mut SmallRng, subject: u8) -> Self {
-        let (check, names) = (rng.random_range(0..3), if subject == RELAYED { ["nat"; 4] } else { ["web", "web", "web", "api"] });
+        let (check, names) = (
+            rng.random_range(0..3),
+            if subject == RELAYED {
+                ["nat"; 4]
+            } else {
+                ["web", "web", "web", "api"]
+            },
+        );
         match rng.random_range(0..12) {
-            0..3 => Self::Register { name: names[rng.random_range(0..4)], tag: rng.random() },
+            0..3 => Self::Register {
+                name: names[rng.random_range(0..4)],
+                tag: rng.random(),
+            },
             3 => Self::Deregister,
             4..7 => Self::AddCheck(check),
             7 => Self::RemoveCheck(check),
@@ -64,7 +74,11 @@ impl Request {
 
     /// Whether the request has succeeded; none if that is unknown.
     async fn send(self, api: &HttpApi, subject: u8) -> Option<bool> {
-        let (id, address) = if subject == RELAYED { ("nat", "10.0.0.5") } else { ("web", "") };
+        let (id, address) = if subject == RELAYED {
+            ("nat", "10.0.0.5")
+        } else {
+            ("web", "")
+        };
         let (path, body) = match self {
             Self::Register { name, tag } => (
                 "service/register".to_owned(),
@@ -76,13 +90,22 @@ impl Request {
                 json!({ "Name": format!("{id}-{check}"), "ServiceID": id, "TTL": format!("{}h", check + 1) }),
             ),
             Self::RemoveCheck(check) => (format!("check/deregister/{id}-{check}"), Value::Null),
-            Self::Report(check, passes) => (format!("check/{}/{id}-{check}", if passes { "pass" } else { "fail" }), Value::Null),
+            Self::Report(check, passes) => (
+                format!("check/{}/{id}-{check}", if passes { "pass" } else { "fail" }),
+                Value::Null,
+            ),
             Self::Maintain(enable) => (format!("service/maintenance/{id}?enable={enable}"), Value::Null),
         };
         // The client panics if its member is killed.
-        let (status, text) = AssertUnwindSafe(put(api, &format!("/v1/agent/{path}"), body)).catch_unwind().await.ok()?;
+        let (status, text) = AssertUnwindSafe(put(api, &format!("/v1/agent/{path}"), body))
+            .catch_unwind()
+            .await
+            .ok()?;
         let is_unknown_id = status == 404 || text.contains("does not exist");
-        assert!(status == 200 || is_unknown_id || status == 429 || status >= 500, "{path}: {status} {text}");
+        assert!(
+            status == 200 || is_unknown_id || status == 429 || status >= 500,
+            "{path}: {status} {text}"
+        );
         (status == 200 || is_unknown_id).then_some(status == 200)
     }
 
@@ -91,7 +114,11 @@ impl Request {
         match (self, state.as_mut()) {
             (Self::Register { name, tag }, _) => {
                 let same = state.take().filter(|service| service.name == name).unwrap_or_default();
-                *state = Some(Service { name: name.to_owned(), tag, ..same });
+                *state = Some(Service {
+                    name: name.to_owned(),
+                    tag,
+                    ..same
+                });
             }
             (_, None) => return false,
             (Self::Deregister, Some(_)) => *state = None,
@@ -108,7 +135,10 @@ impl Request {
 
 /// The states after all orders of `answered` that give its responses, with any of the unknown requests in between.
 fn explore(before: BTreeSet<Possible>, answered: &[(Request, bool)]) -> BTreeSet<Possible> {
-    let mut open: Vec<_> = before.into_iter().map(|possible| (possible, answered.to_vec())).collect();
+    let mut open: Vec<_> = before
+        .into_iter()
+        .map(|possible| (possible, answered.to_vec()))
+        .collect();
     let mut seen = BTreeSet::new();
     while let Some(next) = open.pop() {
         if !seen.insert(next.clone()) {
@@ -128,7 +158,10 @@ fn explore(before: BTreeSet<Possible>, answered: &[(Request, bool)]) -> BTreeSet
             open.push(((state, unknown), left.clone()));
         }
     }
-    seen.into_iter().filter(|(_, left)| left.is_empty()).map(|(possible, _)| possible).collect()
+    seen.into_iter()
+        .filter(|(_, left)| left.is_empty())
+        .map(|(possible, _)| possible)
+        .collect()
 }
 
 /// The services by their subjects.
@@ -152,8 +185,16 @@ async fn read(api: &HttpApi) -> BTreeMap<u8, Service> {
                     .map(|check| (last_digit(&check["CheckID"]), check["Status"] == "passing"))
                     .collect(),
             };
-            let subject = if name == "nat" { RELAYED } else { last_digit(&entry["Node"]["Node"]) };
-            assert_eq!(found.insert(subject, service), None, "{subject} is registered twice: {entries}");
+            let subject = if name == "nat" {
+                RELAYED
+            } else {
+                last_digit(&entry["Node"]["Node"])
+            };
+            assert_eq!(
+                found.insert(subject, service),
+                None,
+                "{subject} is registered twice: {entries}"
+            );
         }
     }
     found
@@ -164,7 +205,11 @@ async fn send_round(cluster: &Cluster, rng: &mut SmallRng, kills_leader: bool) -
     let subjects = [rng.random_range(0..SUBJECTS), rng.random_range(0..SUBJECTS)];
     let requests = (0..REQUESTS_PER_ROUND).map(|number| {
         let subject = subjects[number % 2];
-        let host = if subject == RELAYED { rng.random_range(0..RELAYED) } else { subject };
+        let host = if subject == RELAYED {
+            rng.random_range(0..RELAYED)
+        } else {
+            subject
+        };
         let api = api(cluster, rng.random_range(1..=3)).with_source([127, 0, 0, 70 + host]);
         let request = Request::random(rng, subject);
         async move { (subject, request, request.send(&api, subject).await) }
@@ -192,22 +237,36 @@ async fn check_orders(leaders: usize) {
         let found = read(&api(&cluster, rng.random_range(1..=3))).await;
         for (subject, possible) in (0..).zip(&mut possible) {
             let own = results.iter().filter(|result| result.0 == subject);
-            let answered: Vec<_> = own.clone().filter_map(|(_, request, result)| Some((*request, (*result)?))).collect();
+            let answered: Vec<_> = own
+                .clone()
+                .filter_map(|(_, request, result)| Some((*request, (*result)?)))
+                .collect();
             let unknown: Vec<_> = own.filter(|result| result.2.is_none()).map(|result| result.1).collect();
             unknown_count += unknown.len();
             let before = possible.iter().map(|(state, earlier)| {
-                (state.clone(), [if kills_leader { &[][..] } else { earlier }, &unknown].concat())
+                (
+                    state.clone(),
+                    [if kills_leader { &[][..] } else { earlier }, &unknown].concat(),
+                )
             });
             let mut after = explore(before.collect(), &answered);
             after.retain(|(state, _)| state.as_ref() == found.get(&subject));
             let now = found.get(&subject);
-            assert!(!after.is_empty(), "round {round}: no order of {answered:?} and {unknown:?} leads from {possible:?} to {now:?}");
+            assert!(
+                !after.is_empty(),
+                "round {round}: no order of {answered:?} and {unknown:?} leads from {possible:?} to {now:?}"
+            );
             *possible = after;
         }
     }
     let requests = rounds * REQUESTS_PER_ROUND;
-    assert!(unknown_count < requests / 5, "{unknown_count} of {requests} requests have failed");
-    report_figure(format_args!("{requests} requests, {unknown_count} with an unknown outcome, {leaders} killed leaders"));
+    assert!(
+        unknown_count < requests / 5,
+        "{unknown_count} of {requests} requests have failed"
+    );
+    report_figure(format_args!(
+        "{requests} requests, {unknown_count} with an unknown outcome, {leaders} killed leaders"
+    ));
 }
 
 #[tokio::test]

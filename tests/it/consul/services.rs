@@ -143,8 +143,16 @@ async fn cached_responses_depend_on_the_node_and_the_encoding_of_the_client() {
 async fn datacenter_has_the_configured_name() {
     let cluster = start(1, "datacenter = 'fra'").await;
     let api = api(&cluster, 1);
-    put_ok(&api, "/v1/catalog/register", json!({ "Datacenter": "fra", "Node": "db", "Address": "10.0.0.1" })).await;
+    put_ok(
+        &api,
+        "/v1/catalog/register",
+        json!({ "Datacenter": "fra", "Node": "db", "Address": "10.0.0.1" }),
+    )
+    .await;
     assert_eq!(api.get("/v1/catalog/datacenters").await.ok(), json!(["fra"]));
-    assert_eq!(api.get("/v1/catalog/node/db?dc=fra").await.ok()["Node"]["Datacenter"], "fra");
+    assert_eq!(
+        api.get("/v1/catalog/node/db?dc=fra").await.ok()["Node"]["Datacenter"],
+        "fra"
+    );
     assert_eq!(api.get("/v1/catalog/nodes?dc=dc1").await.status, 500);
 }

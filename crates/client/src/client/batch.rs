@@ -79,7 +79,7 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// The error of one of the writes. [`Error::Refused`] with `CONDITION_FAILED` if a condition does not hold, or with
+    /// The error of one of the writes. [`Error::Refused`] with `STALE_GENERATION` if a condition does not hold, or with
     /// `UPGRADE_PENDING` below feature level 3. [`Error::OutcomeUnknown`] if a member before 0.3.0 has received the
     /// batch: it executes the writes independently and without their conditions.
     pub async fn write_atomic(&self, writes: Vec<Write>) -> Result<ClusterResponse<Vec<AtomicWritten>>, Error> {

@@ -47,7 +47,7 @@ where
             Ok(true) => return Ok(()),
             // Each entry makes progress.
             Ok(false) => until = Instant::now() + call.admitted.next_step(),
-            Err(refusal) if refusal.reason() == Reason::ConditionFailed => {
+            Err(refusal) if refusal.reason() == Reason::StaleGeneration => {
                 // Requests that conflict would do so again if they continued together.
                 let pause = started.elapsed().mul_f64(2.0 * call.random_fraction());
                 if Instant::now() + pause >= until {

@@ -539,7 +539,7 @@ pub struct RegisterRequest {
     #[prost(message, repeated, tag = "17")]
     pub checks: ::prost::alloc::vec::Vec<Check>,
     /// A condition: the instance exists, and has not changed after this revision, such as its `modify_revision`. 0 means
-    /// that it must not exist. CONDITION_FAILED otherwise. Needs feature level 3; members before 0.3.0 ignore it.
+    /// that it must not exist. STALE_GENERATION otherwise. Needs feature level 3; members before 0.3.0 ignore it.
     #[prost(uint64, optional, tag = "18")]
     pub if_revision: ::core::option::Option<u64>,
     /// A condition instead of `if_revision`: the instance exists.
@@ -599,7 +599,7 @@ pub struct UpdateRequest {
     #[prost(message, optional, tag = "11")]
     pub key: ::core::option::Option<RequestKey>,
     /// A condition: the instance exists, and has not changed after this revision, such as its `modify_revision`. 0 means
-    /// that it must not exist. CONDITION_FAILED otherwise. Needs feature level 3; members before 0.3.0 ignore it.
+    /// that it must not exist. STALE_GENERATION otherwise. Needs feature level 3; members before 0.3.0 ignore it.
     #[prost(uint64, optional, tag = "12")]
     pub if_revision: ::core::option::Option<u64>,
     /// A condition instead of `if_revision`: the instance exists.
@@ -678,7 +678,7 @@ pub struct DeregisterRequest {
     #[prost(message, optional, tag = "6")]
     pub propagate: ::core::option::Option<Propagate>,
     /// A condition: the instance exists, and has not changed after this revision, such as its `modify_revision`. 0 means
-    /// that it must not exist. CONDITION_FAILED otherwise. Needs feature level 3; members before 0.3.0 ignore it.
+    /// that it must not exist. STALE_GENERATION otherwise. Needs feature level 3; members before 0.3.0 ignore it.
     #[prost(uint64, optional, tag = "7")]
     pub if_revision: ::core::option::Option<u64>,
     /// A condition instead of `if_revision`: the instance exists.
@@ -727,7 +727,7 @@ pub struct SetAvailabilityRequest {
     #[prost(message, optional, tag = "8")]
     pub propagate: ::core::option::Option<Propagate>,
     /// A condition: the instance exists, and has not changed after this revision, such as its `modify_revision`. 0 means
-    /// that it must not exist. CONDITION_FAILED otherwise. Needs feature level 3; members before 0.3.0 ignore it.
+    /// that it must not exist. STALE_GENERATION otherwise. Needs feature level 3; members before 0.3.0 ignore it.
     #[prost(uint64, optional, tag = "9")]
     pub if_revision: ::core::option::Option<u64>,
     /// A condition instead of `if_revision`: the instance exists.
@@ -775,7 +775,7 @@ pub struct ReportCheckRequest {
     #[prost(string, tag = "7")]
     pub output: ::prost::alloc::string::String,
     /// A condition: the instance exists, and has not changed after this revision, such as its `modify_revision`. 0 means
-    /// that it must not exist. CONDITION_FAILED otherwise. Needs feature level 3; members before 0.3.0 ignore it.
+    /// that it must not exist. STALE_GENERATION otherwise. Needs feature level 3; members before 0.3.0 ignore it.
     #[prost(uint64, optional, tag = "8")]
     pub if_revision: ::core::option::Option<u64>,
     /// A condition instead of `if_revision`: the instance exists.

@@ -29,7 +29,11 @@ fn batch(conditions: Vec<Condition>, commands: Vec<Command>) -> AtomicBatch {
         };
         Operation::Mutate(mutation)
     });
-    AtomicBatch { key: None, conditions, operations: operations.collect() }
+    AtomicBatch {
+        key: None,
+        conditions,
+        operations: operations.collect(),
+    }
 }
 
 /// Applies a batch from its bytes, and returns the rejection of each mutation.
@@ -55,9 +59,16 @@ fn rejected_mutation_undoes_the_whole_batch() {
     let mut node = node();
     node.apply(&plain("old"));
     let before = node.state.hash();
-    let writes = vec![deregister("old", None), register_with_ttl("a", 5_000), register_with_lease("b", 99)];
+    let writes = vec![
+        deregister("old", None),
+        register_with_ttl("a", 5_000),
+        register_with_lease("b", 99),
+    ];
     let aborted = Some(Rejection::Aborted);
-    assert_eq!(apply(&mut node, &batch(vec![], writes)), [aborted.clone(), aborted, Some(Rejection::LeaseNotFound)]);
+    assert_eq!(
+        apply(&mut node, &batch(vec![], writes)),
+        [aborted.clone(), aborted, Some(Rejection::LeaseNotFound)]
+    );
     assert_eq!(node.state.hash(), before);
 }
 
@@ -76,8 +87,15 @@ fn batch_takes_effect_only_if_its_condition_holds() {
     ] {
         let mut node = node();
         node.apply(&plain("old"));
-        let rejections = apply(&mut node, &batch(vec![Condition::Instance(key(id), required)], vec![plain("new")]));
-        assert_eq!(rejections, [(!holds).then_some(Rejection::ConditionFailed { index: 0 })], "{id} {required:?}");
+        let rejections = apply(
+            &mut node,
+            &batch(vec![Condition::Instance(key(id), required)], vec![plain("new")]),
+        );
+        assert_eq!(
+            rejections,
+            [(!holds).then_some(Rejection::ConditionFailed { index: 0 })],
+            "{id} {required:?}"
+        );
         assert_eq!(node.state.instance(&key("new")).is_some(), holds);
     }
 }
@@ -100,7 +118,11 @@ fn set_condition_fails_only_for_new_members_that_the_sender_may_register() {
         (1, None, Some("new"), false),
         (2, Some("n2"), None, true),
     ] {
-        let set = InstanceSet { node: host.map(str::to_owned), id: id.map(str::to_owned), ..InstanceSet::default() };
+        let set = InstanceSet {
+            node: host.map(str::to_owned),
+            id: id.map(str::to_owned),
+            ..InstanceSet::default()
+        };
         let batch = batch(vec![Condition::NoneAdded(set, read)], vec![deregister("none", None)]);
         let outcome = node.apply_from(bearer(token), &Command::Atomic(Box::new(batch)));
         let failed = Outcome::Batch(vec![Err(Rejection::ConditionFailed { index: 0 })]);
@@ -112,14 +134,20 @@ fn set_condition_fails_only_for_new_members_that_the_sender_may_register() {
 fn retry_with_a_request_key_returns_the_first_outcome() {
     let mut node = node();
     node.apply(&grant("pod", 1));
-    let mut once = batch(vec![Condition::Instance(key("a"), Precondition::Absent)], vec![plain("a"), plain("b")]);
+    let mut once = batch(
+        vec![Condition::Instance(key("a"), Precondition::Absent)],
+        vec![plain("a"), plain("b")],
+    );
     once.key = Some(request_key(2, 1, 1));
     assert_eq!(apply(&mut node, &once), [None, None]);
     node.apply(&deregister("b", None));
     assert_eq!(apply(&mut node, &once), [None, None]);
     assert_eq!(node.state.instance_count(), 1);
     once.conditions.clear();
-    assert_eq!(node.apply_unchanged(&Command::Atomic(Box::new(once))), Outcome::Rejected(Rejection::KeyReused));
+    assert_eq!(
+        node.apply_unchanged(&Command::Atomic(Box::new(once))),
+        Outcome::Rejected(Rejection::KeyReused)
+    );
 }
 
 #[test]
@@ -138,7 +166,9 @@ fn lease_is_granted_revived_and_released_with_its_instance() {
     node.apply(&lapse(&[(2, 2)]));
     for (removed, leases) in [("none", 1), ("a", 0)] {
         let mut writes = batch(vec![], vec![deregister(removed, None)]);
-        writes.operations.extend([Operation::Revive(LeaseId::new(2)), Operation::Release(LeaseId::new(2))]);
+        writes
+            .operations
+            .extend([Operation::Revive(LeaseId::new(2)), Operation::Release(LeaseId::new(2))]);
         apply(&mut node, &writes);
         assert_eq!((node.state.lease_count(), node.state.lapsed_lease_count()), (leases, 0));
     }
@@ -147,8 +177,14 @@ fn lease_is_granted_revived_and_released_with_its_instance() {
 #[test]
 fn batches_and_options_are_rejected_below_their_level() {
     let mut node = Node::at_level(FeatureLevel::ACCESS);
-    for command in [Command::Atomic(Box::new(batch(vec![], vec![plain("a")]))), with_deadlines("a")] {
-        assert!(matches!(node.apply_unchanged(&command), Outcome::Rejected(Rejection::Invalid { .. })));
+    for command in [
+        Command::Atomic(Box::new(batch(vec![], vec![plain("a")]))),
+        with_deadlines("a"),
+    ] {
+        assert!(matches!(
+            node.apply_unchanged(&command),
+            Outcome::Rejected(Rejection::Invalid { .. })
+        ));
     }
 }
 
@@ -158,7 +194,13 @@ fn with_deadlines(id: &str) -> Command {
     (options.ttl, options.remove_after) = (Some(ttl(5_000)), RemoveAfter::from_ms(10_000).ok());
     options.initial = Some(Verdict::Passing);
     let checks = ["one", "two"].map(|name| (Check::new(name.parse().unwrap(), Probe::Reported), options.clone()));
-    register(id, spec(SpecParts { checks: Checks::with_options(checks.into()).unwrap(), ..parts(80) }))
+    register(
+        id,
+        spec(SpecParts {
+            checks: Checks::with_options(checks.into()).unwrap(),
+            ..parts(80)
+        }),
+    )
 }
 
 fn timer(node: &Node) -> Option<LeaseId> {
@@ -189,7 +231,13 @@ fn health_at(node: &mut Node, ms: u64, command: &Command) -> Option<Health> {
 #[test]
 fn check_expires_and_removes_its_instance_unless_it_is_reported() {
     let mut node = node();
-    assert_eq!(apply(&mut node, &batch(vec![], vec![with_deadlines("a"), with_deadlines("b")])), [None, None]);
+    assert_eq!(
+        apply(
+            &mut node,
+            &batch(vec![], vec![with_deadlines("a"), with_deadlines("b")])
+        ),
+        [None, None]
+    );
     assert_eq!(node.state.lease_count(), 4);
     node.apply(&deregister("b", None));
     let outdated = lapse_timer(&node);
@@ -198,7 +246,10 @@ fn check_expires_and_removes_its_instance_unless_it_is_reported() {
     for at in [5_000, 30_000] {
         let lapse = lapse_timer(&node);
         assert_eq!(health_at(&mut node, at, &lapse), Some(Health::Critical));
-        assert_eq!(health_at(&mut node, at + 9_999, &Command::PassTime), Some(Health::Critical));
+        assert_eq!(
+            health_at(&mut node, at + 9_999, &Command::PassTime),
+            Some(Health::Critical)
+        );
         if at == 5_000 {
             node.apply(&pass());
             assert_eq!(health_at(&mut node, 25_000, &Command::PassTime), Some(Health::Passing));
@@ -230,5 +281,8 @@ fn clients_cannot_revoke_or_use_a_timer() {
     node.apply(&with_deadlines("a"));
     let timer = timer(&node).unwrap().get();
     node.apply_unchanged(&revoke(timer));
-    assert_eq!(node.apply_unchanged(&register_with_lease("b", timer)), Outcome::Rejected(Rejection::LeaseNotFound));
+    assert_eq!(
+        node.apply_unchanged(&register_with_lease("b", timer)),
+        Outcome::Rejected(Rejection::LeaseNotFound)
+    );
 }
