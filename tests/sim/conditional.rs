@@ -55,7 +55,7 @@ async fn read(client: &Client, name: &str) -> Option<(Vec<ResolvedInstance>, boo
         ..Filter::default()
     };
     let client = client.with_consistency(Consistency::Linearizable);
-    let response = client.resolve(&service(name), &all).await.ok()?;
+    let response = client.resolve(&service(name), all).await.ok()?;
     Some((response.value.instances, response.header.guards_raised > 0))
 }
 

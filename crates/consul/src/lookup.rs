@@ -31,7 +31,7 @@ pub(crate) fn service(call: &Call, view: &View, id: &str) -> Result<Option<Resol
         )?);
     }
     // Those of the client come first.
-    found.sort_by_key(|instance| !view.may_change(instance.key()));
+    found.sort_by_key(|instance| (!view.may_change(instance.key()), !is_on_node(instance, call)));
     single(found)
 }
 
@@ -110,7 +110,7 @@ async fn nearest_to_change(
 ) -> Result<Vec<ResolvedInstance>, Refusal> {
     let found: Vec<ResolvedInstance> = view.changeable(&own).collect();
     if !found.is_empty() {
-        return Ok(found);
+        return Ok(prefer_own_node(call, found));
     }
     ensure_in_view(view, &own)?;
     let all = keys(call, table, id, None);
@@ -157,6 +157,25 @@ pub(crate) fn at_endpoint(
     };
     view.changeable(&found)
         .find(|instance| instance.key().service == like.service && is_at(instance))
+}
+
+/// The service with this id and address that the client has registered, and that stays on another node.
+pub(crate) fn from_source(call: &Call, view: &View, id: &str, address: &Address) -> Option<ResolvedInstance> {
+    let found = keys(call, |entries| &entries.services, id, Some(&call.agent));
+    let mut others = view.changeable(&found).filter(|instance| !is_on_node(instance, call));
+    others.find(|instance| instance.spec().endpoints().as_slice()[0].address == *address)
+}
+
+fn is_on_node(instance: &ResolvedInstance, call: &Call) -> bool {
+    ServiceId::of(instance).node == call.agent
+}
+
+/// Those on the node of the client, if there are any. The others only know its address as a source.
+fn prefer_own_node(call: &Call, mut found: Vec<ResolvedInstance>) -> Vec<ResolvedInstance> {
+    if found.iter().any(|instance| is_on_node(instance, call)) {
+        found.retain(|instance| is_on_node(instance, call));
+    }
+    found
 }
 
 /// Lets a write run again if the index has services that are newer than its view, and may have replaced those there.

@@ -328,7 +328,7 @@ impl<T: Clone> Patch<T> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Endpoint, Probe};
+    use crate::{Check, Endpoint, Probe};
 
     fn parts() -> SpecParts {
         SpecParts::new(Endpoints::from(Endpoint {

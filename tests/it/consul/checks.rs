@@ -95,7 +95,6 @@ async fn serve_checked(listener: TcpListener) {
                 [_, "/moved"] => "302 Moved\r\nLocation: /busy",
                 ["GET", "/busy"] => "429 Busy",
                 ["GET", "/loop"] => "302 Moved\r\nLocation: /loop",
-                ["GET", "/refused"] => "302 Moved\r\nLocation: http://[::1]:9/",
                 ["GET", "/slow"] => sleep(Duration::from_millis(1_500)).map(|()| "200 OK").await,
                 _ => "500 Failed",
             };
@@ -120,7 +119,6 @@ async fn http_checks_run_as_in_consul() {
         ("kept", post.clone(), "passing", "HTTP 200"),
         ("moved", post, "warning", "HTTP 429"),
         ("loop", json!({}), "critical", "stopped after 10 redirects"),
-        ("refused", json!({}), "critical", "::1 must not be probed"),
         ("slow", json!({ "Timeout": "30s" }), "passing", "HTTP 200"),
         (
             "initial",

@@ -124,3 +124,24 @@ async fn shorter_of_two_ttls_of_release_one_expires_after_the_upgrade() {
         "the old timers are revoked"
     );
 }
+
+#[tokio::test]
+async fn request_that_needs_two_new_leases_ends() {
+    let cluster = start(1, "").await;
+    let api = api(&cluster, 1).with_source([127, 0, 0, 71]);
+    register(
+        &api,
+        json!({ "Name": "a", "Check": { "TTL": "1h", "DeregisterCriticalServiceAfter": "1h" } }),
+    )
+    .await;
+    register(
+        &api,
+        json!({ "Name": "b", "Check": { "TTL": "2s", "Status": "passing" } }),
+    )
+    .await;
+    super::wait_passing(&api, "b", &[]).await;
+    let both = json!({ "Node": "127.0.0.71", "SkipNodeUpdate": true, "Service": { "Service": "a" },
+        "Check": { "CheckID": "added", "ServiceID": "b" } });
+    put_ok(&api, "/v1/catalog/register", both).await;
+    assert_eq!(api.get("/v1/agent/checks").await.ok()["added"]["ServiceID"], "b");
+}

@@ -64,6 +64,7 @@ async fn program_with_several_source_addresses_is_one_instance() {
     assert_eq!(put(&host(73), PASS, "").await.0, 404);
     register(&host(73), web("10.0.0.5")).await;
     put_ok(&host(73), PASS, "").await;
+    register(&host(72), json!({ "Name": "web", "Address": "10.0.0.5", "Port": 81 })).await;
     put_ok(&host(72), DEREGISTER, "").await;
     let left = host(71).get("/v1/catalog/service/web").await.ok();
     assert_eq!(

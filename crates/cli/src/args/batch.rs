@@ -81,8 +81,8 @@ fn parse(text: &str) -> Result<Vec<Write>, String> {
 fn write(command: &[Value]) -> Result<Write, String> {
     let word = |value: &Value| {
         let text = value.as_str().map(str::to_owned);
-        let text = text.or_else(|| value.as_number().map(ToString::to_string));
-        text.ok_or_else(|| format!("{value} is not a text or a number"))
+        let text = text.or_else(|| value.as_u64().map(|number| number.to_string()));
+        text.ok_or_else(|| format!("{value} is not a text or an integer: put it in quotes"))
     };
     let words: Vec<String> = command.iter().map(word).collect::<Result<_, _>>()?;
     if words.is_empty() {
@@ -178,6 +178,7 @@ mod tests {
             ("[]", "the list is empty"),
             ("[[]]", "command 1: it is empty"),
             ("[[null]]", "command 1: null is not"),
+            ("[[1.10]]", "put it in quotes"),
             (r#"[["status"]]"#, "command 1: unrecognized subcommand"),
             (r#"[["enable", "web", "--id=a"], ["enable", "web"]]"#, "command 2: "),
             (r#"[["drain", "web", "--id=a", "--wait"]]"#, "--wait is not supported"),

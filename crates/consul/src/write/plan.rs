@@ -17,6 +17,9 @@ const LEN_MAX: usize = 36 << 10;
 /// The same for the number of its operations.
 const OPERATIONS_MAX: usize = 512;
 
+/// The log entries of a request: enough for a node with 10,000 services of the usual size.
+const ENTRIES_MAX: usize = 512;
+
 /// The length of a condition or of an operation on a lease, apart from the names in it.
 const PART_LEN: usize = 16;
 
@@ -30,6 +33,8 @@ pub(super) struct Plan<'a> {
     len: usize,
     /// Whether changes were left out, for which the request needs another entry.
     is_partial: bool,
+    /// Whether an earlier entry of the request has taken effect.
+    pub(super) is_continued: bool,
 }
 
 /// Repeats a request until its plan has taken effect.
@@ -40,13 +45,13 @@ where
     call.check_scope()?;
     // Each step restarts the deadline of the call, so the attempts have their own.
     let mut until = Instant::now() + call.admitted.next_step();
-    loop {
+    let mut entries = 0;
+    while entries < ENTRIES_MAX {
         let started = Instant::now();
-        let attempt = async { plan(Plan::begin(call).await?).await?.commit().await };
+        let attempt = async { plan(Plan::begin(call, entries > 0).await?).await?.commit().await };
         match attempt.await {
             Ok(true) => return Ok(()),
-            // Each entry makes progress.
-            Ok(false) => until = Instant::now() + call.admitted.next_step(),
+            Ok(false) => (entries, until) = (entries + 1, Instant::now() + call.admitted.next_step()),
             Err(refusal) if refusal.reason() == Reason::StaleGeneration => {
                 // Requests that conflict would do so again if they continued together.
                 let pause = started.elapsed().mul_f64(2.0 * call.random_fraction());
@@ -59,11 +64,16 @@ where
             Err(refusal) => return Err(refusal),
         }
     }
+    Err(Error::new(
+        Reason::Overloaded,
+        "the request has changed a part of the services: repeat it",
+    )
+    .into())
 }
 
 impl<'a> Plan<'a> {
     /// Reads a state with the earlier writes through all members.
-    async fn begin(call: &'a Call) -> Result<Self, Refusal> {
+    async fn begin(call: &'a Call, is_continued: bool) -> Result<Self, Refusal> {
         Ok(Self {
             view: call.view_for_write().await?,
             call,
@@ -71,6 +81,7 @@ impl<'a> Plan<'a> {
             renewals: Vec::new(),
             len: 0,
             is_partial: false,
+            is_continued,
         })
     }
 

@@ -47,6 +47,8 @@ fn node_of_same(plan: &mut Plan<'_>, service: &ServiceDefinition) -> Result<Opti
         return Ok(None);
     };
     let found = lookup::at_endpoint(plan.call, &plan.view, &key, &service.id, (&address, port));
+    // Its name and its port may change, once the service knows this address of its program.
+    let found = found.or_else(|| lookup::from_source(plan.call, &plan.view, &service.id, &address));
     if let Some(found) = &found {
         plan.read(&key);
         return Ok(Some(ServiceId::of(found).node));
@@ -75,9 +77,10 @@ pub(super) async fn put(
     let mut edit = plan.edit_or_create(&key, &id).await?;
     let before = plan.view.0.instance(&key);
     // A restarted program gets the full time of `DeregisterCriticalServiceAfter`.
-    edit.restarts = before
-        .as_ref()
-        .is_some_and(|before| edit.attributes.removal_times(before).next().is_some());
+    edit.restarts = !plan.is_continued
+        && before
+            .as_ref()
+            .is_some_and(|before| edit.attributes.removal_times(before).next().is_some());
     define(&mut edit);
     // The id may have belonged to a service with another name. One of others is no conflict.
     let mut replaced: Vec<_> = plan

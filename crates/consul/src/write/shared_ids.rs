@@ -48,7 +48,7 @@ impl Plan<'_> {
             };
             mark_check(attributes, &name);
             mark(other, &|id, attributes| {
-                mark_check(attributes, &checks::name(&id.id, &check))
+                mark_check(attributes, &checks::name(&id.id, &check));
             });
         }
         for (other, attributes) in others.values() {

@@ -176,6 +176,32 @@ async fn request_contains_the_method_path_and_headers_of_the_check() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn target_of_a_redirect_is_subject_to_the_policy() {
+    let mut target = target("10.0.0.1", http(HttpProbeParts::default()));
+    let mut options = quorate_model::CheckOptions::default();
+    options.follows_redirects = true;
+    let mut parts = quorate_model::Instance::clone(&target.instance).into_parts();
+    let mut spec = parts.spec.into_parts();
+    spec.checks = quorate_model::Checks::with_options(vec![(target.check().clone(), options)]).unwrap();
+    parts.spec = quorate_model::InstanceSpec::new(spec).unwrap();
+    target.instance = Arc::new(quorate_model::Instance::new(parts));
+    for (location, output) in [
+        ("http://127.0.0.1/", "127.0.0.1 must not be probed"),
+        ("//0x7f.1:81/", "127.0.0.1 must not be probed"),
+        ("file:///etc/hosts", "HTTP 302 to a location that is no HTTP URL"),
+        ("http://10.0.0.2/", "cannot connect to 10.0.0.2:80"),
+    ] {
+        let (result, ()) = probe_target(&target, Trust::none(), async |mut io| {
+            request(&mut io).await;
+            let response = format!("HTTP/1.1 302 X\r\nlocation: {location}\r\n\r\n");
+            io.write_all(response.as_bytes()).await.unwrap();
+        })
+        .await;
+        assert!(result.output.as_str().starts_with(output), "{location}: {result:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn status_passes_only_within_the_configured_range() {
     let get = || http(HttpProbeParts::default());
     for (response, is_good, output) in [

@@ -38,7 +38,7 @@ struct InstanceSetV1 {
 
 #[derive(Debug, Serialize, Deserialize)]
 enum OperationV1 {
-    Mutate(MutationV1),
+    Mutate(Box<MutationV1>),
     Grant {
         owner: Option<Text>,
         incarnation: u64,
@@ -156,7 +156,7 @@ impl ConditionV1 {
 impl From<&Operation> for OperationV1 {
     fn from(operation: &Operation) -> Self {
         match operation {
-            Operation::Mutate(mutation) => Self::Mutate(mutation.into()),
+            Operation::Mutate(mutation) => Self::Mutate(Box::new(mutation.into())),
             Operation::Grant(grant) => Self::Grant {
                 owner: optional_text(grant.owner.as_ref()),
                 incarnation: grant.incarnation.get(),
@@ -173,7 +173,7 @@ impl From<&Operation> for OperationV1 {
 impl OperationV1 {
     fn parse(self) -> Result<Operation, InvalidValue> {
         Ok(match self {
-            Self::Mutate(mutation) => Operation::Mutate(mutation.try_into()?),
+            Self::Mutate(mutation) => Operation::Mutate((*mutation).try_into()?),
             Self::Grant {
                 owner,
                 incarnation,

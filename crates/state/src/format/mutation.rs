@@ -146,7 +146,7 @@ impl MutationV1 {
             Self::Register(register) => register.registered_at_ms = 0,
             Self::RegisterWithLease(with_lease) => with_lease.register.registered_at_ms = 0,
             Self::RegisterChecked(checked) | Self::RegisterWithOptions(checked, _) => {
-                checked.register.registered_at_ms = 0
+                checked.register.registered_at_ms = 0;
             }
             Self::Update(_)
             | Self::Deregister(_)

@@ -1,5 +1,7 @@
 //! Atomic batches, and the deadlines of checks.
 
+#![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
+
 use quorate_model::{
     Check, CheckOptions, CheckOutput, Checks, FeatureLevel, Health, LeaseId, Precondition, Probe, RemoveAfter,
     Revision, SpecParts, Verdict,

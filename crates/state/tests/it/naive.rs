@@ -144,7 +144,7 @@ impl Naive {
             return rejected(Rejection::Invalid { reason });
         }
         match command {
-            Command::Bootstrap { .. } => unreachable!("handled above"),
+            Command::Bootstrap { .. } | Command::Atomic(_) => unreachable!("handled above, or never generated"),
             Command::AllocateMember { nonce } => self.allocate(nonce.get()),
             Command::ClaimMember { id, reserved, nonce } => self.claim(*id, reserved.get(), nonce.get()),
             Command::Mutate(mutation) => match self.mutate(now, mutation) {
@@ -193,7 +193,6 @@ impl Naive {
             Command::DeleteRole { name } => self.delete_role(name),
             Command::CreateToken { token } => self.create_token(token),
             Command::RevokeToken { id } => self.revoke_token(now, *id),
-            Command::Atomic(_) => unreachable!("no strategy generates atomic batches"),
         }
     }
 

@@ -30,7 +30,7 @@ pub(super) fn write() -> impl Strategy<Value = Write> {
                 })
             }
         ),
-        super::report_check().prop_map(Write::ReportCheck),
+        report_check().prop_map(Write::ReportCheck),
     ]
 }
 

@@ -227,10 +227,9 @@ impl LeaseTable {
     /// they were granted and removed within one snapshot.
     pub(super) fn finish_sync(&mut self, revision: Revision) {
         self.synced_revision = revision;
-        let removed: Vec<_> = self
-            .early
-            .extract_if(.., |id| lease_revision(*id) <= revision)
-            .collect();
+        let early = std::mem::take(&mut self.early).into_iter();
+        let (removed, later): (BTreeSet<_>, _) = early.partition(|id| lease_revision(*id) <= revision);
+        self.early = later;
         for removed in removed {
             self.remove_lease(removed);
         }
