@@ -31,6 +31,9 @@ const NAMES_MAX: usize = 16_384;
 /// Concurrent lookups. Each needs a thread.
 const LOOKUPS_MAX: usize = 32;
 
+/// Those of one service, so that names whose server does not respond leave threads to other services.
+const LOOKUPS_OF_SERVICE_MAX: usize = LOOKUPS_MAX / 4;
+
 /// The age at which a result is looked up again. The operating system does not report its TTL.
 const REFRESH_AGE: Duration = Duration::from_secs(5);
 
@@ -47,7 +50,7 @@ const WAITING_MAX: usize = CONCURRENT_QUERIES / 2;
 #[derive(Debug)]
 pub(crate) struct Hosts {
     names: Mutex<HashMap<String, Host>>,
-    queue: mpsc::Sender<Lookup>,
+    queue: mpsc::Sender<Vec<Lookup>>,
     waiting: Semaphore,
 }
 
@@ -72,7 +75,7 @@ type Lookup = (String, watch::Sender<Option<Resolved>>);
 
 /// The host names that wait for their lookup.
 #[derive(Debug)]
-pub struct HostLookups(mpsc::Receiver<Lookup>);
+pub struct HostLookups(mpsc::Receiver<Vec<Lookup>>);
 
 // === impl Hosts ===
 
@@ -93,23 +96,29 @@ impl Hosts {
         resolved.map(|resolved| resolved.addresses).unwrap_or_default()
     }
 
-    /// Starts the lookups of names without a recent result.
+    /// Starts the lookups of those names of a service that have no recent result. Known names wait until its earlier
+    /// lookups have ended, so that repeated queries do not enlarge its share.
     pub(crate) fn refresh(&self, wanted: &[String]) {
         let (mut names, now) = (self.names(), Instant::now());
         if names.len() + wanted.len() > NAMES_MAX {
             names.retain(|_, host| host.is_pending() || host.is_newer(OUTDATED_AGE, now));
         }
+        let is_busy = wanted.iter().any(|name| names.get(name).is_some_and(Host::is_pending));
+        let mut lookups = Vec::new();
         for name in wanted {
             let previous = match names.get(name) {
-                Some(host) if host.is_pending() || host.is_newer(REFRESH_AGE, now) => continue,
+                Some(host) if is_busy || host.is_newer(REFRESH_AGE, now) => continue,
                 Some(host) => host.result.borrow().clone(),
                 None if names.len() >= NAMES_MAX => continue,
                 None => None,
             };
             let (sender, result) = watch::channel(previous);
-            if self.queue.try_send((name.clone(), sender)).is_ok() {
-                names.insert(name.clone(), Host { result, requested: now });
-            }
+            names.insert(name.clone(), Host { result, requested: now });
+            lookups.push((name.clone(), sender));
+        }
+        if !lookups.is_empty() {
+            // Lookups that are dropped count as ended, and a later query starts them again.
+            let _is_full = self.queue.try_send(lookups);
         }
     }
 
@@ -158,18 +167,20 @@ impl HostLookups {
     where
         F: Future<Output = io::Result<Vec<IpAddr>>>,
     {
-        let lookups = stream::poll_fn(|context| self.0.poll_recv(context));
-        let done = lookups.for_each_concurrent(LOOKUPS_MAX, |(name, result)| {
-            let resolving = resolve(name.clone());
-            async move {
-                let mut addresses = resolving.await.unwrap_or_else(|error| {
-                    tracing::debug!(name, %error, "cannot resolve the host name of an instance");
-                    Vec::new()
-                });
-                addresses.truncate(ADDRESSES_MAX);
-                let at = Instant::now();
-                result.send_replace(Some(Resolved { addresses, at }));
-            }
+        let (threads, resolve) = (&Semaphore::new(LOOKUPS_MAX), &resolve);
+        let look_up = move |(name, result): Lookup| async move {
+            let _thread = threads.acquire().await;
+            let mut addresses = resolve(name.clone()).await.unwrap_or_else(|error| {
+                tracing::debug!(name, %error, "cannot resolve the host name of an instance");
+                Vec::new()
+            });
+            addresses.truncate(ADDRESSES_MAX);
+            let at = Instant::now();
+            result.send_replace(Some(Resolved { addresses, at }));
+        };
+        let services = stream::poll_fn(|context| self.0.poll_recv(context));
+        let done = services.for_each_concurrent(None, move |lookups| {
+            stream::iter(lookups).for_each_concurrent(LOOKUPS_OF_SERVICE_MAX, look_up)
         });
         done.await;
     }
@@ -190,7 +201,7 @@ mod tests {
     async fn with_resolver(test: impl AsyncFnOnce(&Hosts)) {
         let ((hosts, lookups), count) = (Hosts::new(), &Cell::new(0));
         let resolving = lookups.run(|name| async move {
-            if name == "silent" {
+            if name.starts_with("silent") {
                 pending::<()>().await;
             }
             sleep(LOOKUP_TIME).await;
@@ -235,6 +246,18 @@ mod tests {
             let delayed = all.iter().filter(|(_, waited)| *waited == WAIT_MAX);
             assert_eq!(delayed.count(), WAITING_MAX);
             assert_eq!(query(hosts, "silent").await, ("[]".to_owned(), Duration::ZERO));
+            assert_eq!(query(hosts, "db").await, ("[10.0.0.1]".to_owned(), LOOKUP_TIME));
+        })
+        .await;
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn service_with_many_silent_names_does_not_delay_the_lookups_of_others() {
+        with_resolver(async |hosts| {
+            let silent: Vec<String> = (0..NAMES_OF_SERVICE_MAX)
+                .map(|number| format!("silent-{number}"))
+                .collect();
+            hosts.refresh(&silent);
             assert_eq!(query(hosts, "db").await, ("[10.0.0.1]".to_owned(), LOOKUP_TIME));
         })
         .await;

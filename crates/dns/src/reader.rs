@@ -11,7 +11,7 @@ use quorate_consul_mapping::{
     discovery::{self, MEMBERS_SERVICE},
 };
 use quorate_model::{
-    Address, Health, NamespaceName, ReadableServices, ResolvedInstance, Revision, ServiceKey, ServiceName,
+    Address, Health, NamespaceName, ReadableServices, ResolvedInstance, Revision, ServiceKey, ServiceName, WatchScope,
 };
 use quorate_registry::{CallerRegistry, InstancesVersion, ReadableCatalog};
 
@@ -59,6 +59,8 @@ pub(crate) struct Reader<'a> {
     budget: Option<usize>,
     /// The host names in our domains, each with the addresses and the other host names that it leads to.
     aliases: BTreeMap<String, Vec<Address>>,
+    /// Whether the answer depends on the instances of a service, and not only on its existence.
+    pub(crate) needs_instances: bool,
     pub(crate) sources: Sources,
 }
 
@@ -131,6 +133,7 @@ impl<'a> Reader<'a> {
             datacenter,
             budget: Some(budget),
             aliases: BTreeMap::new(),
+            needs_instances: true,
             sources,
         }
     }
@@ -181,6 +184,12 @@ impl<'a> Reader<'a> {
                 (selections.iter()).find_map(|selection| self.service(domain, selection))?
             }
             Subject::Address(address) => vec![Endpoint::new(&(*address).into(), 0, 0)],
+            // Any client can give its service the name of a node as its address.
+            Subject::Node(name) if depth > 0 => {
+                let address = self.node(name).0.filter(|_| self.may_read_nodes());
+                let host = address.or_else(|| name.parse::<IpAddr>().ok().map(Address::from));
+                host.iter().map(|host| Endpoint::new(host, 0, 0)).collect()
+            }
             Subject::Node(name) => {
                 let host = self.node(name).0.or_else(|| name.parse().ok());
                 host.iter().map(|host| Endpoint::new(host, 0, 0)).collect()
@@ -212,6 +221,14 @@ impl<'a> Reader<'a> {
         }
     }
 
+    fn may_read_nodes(&self) -> bool {
+        let (readable, services) = (
+            self.catalog.readable(),
+            WatchScope::Namespace(attributes::SERVICES.clone()),
+        );
+        readable.contains(&attributes::records()) || readable.within(&services) == ReadableServices::All
+    }
+
     fn spend(&mut self, work: usize) -> Option<()> {
         self.budget = self.budget?.checked_sub(work);
         self.budget.map(drop)
@@ -226,6 +243,9 @@ impl<'a> Reader<'a> {
         (self.sources.services).push((namespace.clone(), service.clone(), versions));
         if keys.is_empty() && !has_members(domain, selection) {
             return None;
+        }
+        if !self.needs_instances {
+            return Some(Vec::new());
         }
         // The Consul API lists all spellings as one service.
         if domain == Domain::Quorate {

@@ -239,6 +239,7 @@ impl Resolver {
         (registry.authorize(permission.clone(), Consistency::Stale, call.time_left())).await?;
         let catalog = registry.catalog_with(permission.clone())?;
         let mut reader = Reader::new(registry, &catalog, &self.datacenter, SHORT_BUDGET);
+        reader.needs_instances = question.kind == RecordType::SRV || asks_for_hosts(question.kind);
         let endpoints = reader.read(question.domain, &question.subject);
         if reader.is_complete() {
             let Some(endpoints) = endpoints else {

@@ -82,6 +82,23 @@ async fn registration_on_a_node_of_others_needs_a_rule_for_nodes() {
 }
 
 #[tokio::test]
+async fn deregistration_does_not_reveal_whether_a_node_exists() {
+    let fixture = Fixture::enforcing("").await;
+    let owner = fixture.token("owner", &["register consul/nodes"]).await;
+    let node = json!({"Node": "hidden", "Address": "10.0.0.1"});
+    put_ok(&fixture.consul().with_token(&owner), "/v1/catalog/register", node).await;
+    let ads = fixture
+        .consul()
+        .with_token(&fixture.token("ads", &["register default/ads"]).await);
+    for node in ["hidden", "missing"] {
+        let reply = ads
+            .send("PUT", "/v1/catalog/deregister", json!({"Node": node}).to_string())
+            .await;
+        assert_eq!(reply.status, 403, "{node}");
+    }
+}
+
+#[tokio::test]
 async fn leases_that_measure_several_ttl_checks_cannot_be_taken_first() {
     let fixture = Fixture::enforcing("").await;
     let ads = fixture.token("ads", &["register default/ads"]).await;

@@ -135,7 +135,7 @@ impl ReportArgs {
 }
 
 fn remove_after(text: &str) -> Result<RemoveAfter, String> {
-    RemoveAfter::from_ms(ms(duration::parse_long(text)?)).map_err(|problem| problem.to_string())
+    RemoveAfter::from_ms(ms(duration::parse_long(text)?)).map_err(|_| "expected a time from 1s to 48h".to_owned())
 }
 
 fn http(path: &ProbePath) -> Result<Probe, Failure> {

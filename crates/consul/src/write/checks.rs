@@ -55,6 +55,9 @@ async fn plan_deregistration(mut plan: Plan<'_>) -> Result<Plan<'_>, Refusal> {
 /// Removes the check with an id from instances.
 pub(super) async fn remove(plan: &mut Plan<'_>, instances: &[ResolvedInstance], id: &str) -> Result<(), Refusal> {
     for instance in instances {
+        if !plan.has_room(false) {
+            break;
+        }
         let mut edit = plan.edit(instance).await?;
         edit.remove_check(id);
         plan.store(instance.key(), &edit)?;

@@ -158,6 +158,10 @@ async fn plan_deregistration<'a>(mut plan: Plan<'a>, deregistration: &Deregistra
             check_id,
         },
     ) = (plan.call, deregistration);
+    // This comes first, so that the response does not reveal whether the node exists.
+    if service_id.is_none() && *node != call.agent && !may_read_node(call, &plan.view, node) {
+        call.authorize(&attributes::node_key(node)?).await?;
+    }
     if let (None, Some(id)) = (service_id, check_id) {
         let found = lookup::to_change(call, &plan.view, &lookup::check_on(call, &plan.view, node, id)).await?;
         checks::remove(&mut plan, &found, id).await?;

@@ -39,6 +39,8 @@ struct Hop<'a> {
     body: &'a str,
     /// Whether it goes to the host of the check, as all requests before it.
     is_same_host: bool,
+    /// Whether no redirect has named a host, which replaces the header `Host` of the check.
+    is_relative: bool,
 }
 
 /// What a response means.
@@ -64,6 +66,7 @@ pub(super) async fn check(
         path: parts.path.to_string(),
         body: options.body.as_ref().map_or("", AsRef::as_ref),
         is_same_host: true,
+        is_relative: true,
     };
     for _ in 0..=REDIRECTS_MAX {
         let io = client.connect(&hop.endpoint, hop.tls.as_ref(), b"http/1.1").await?;
@@ -98,7 +101,7 @@ impl<'a> Hop<'a> {
     fn request(&self) -> Result<Request<Full<Bytes>>, ProbeFailure> {
         let headers = &self.probe.parts().headers;
         let mut request = Request::builder().method(self.method).uri(&self.path);
-        let host = headers.get("host").filter(|_| self.is_same_host);
+        let host = headers.get("host").filter(|_| self.is_relative);
         request = request.header(
             header::HOST,
             host.map_or_else(|| self.endpoint.to_string(), ToString::to_string),
@@ -174,6 +177,7 @@ impl<'a> Hop<'a> {
             path: url[Position::BeforePath..Position::AfterQuery].to_owned(),
             body: if is_repeated { self.body } else { "" },
             is_same_host,
+            is_relative: self.is_relative && Url::parse(location).is_err() && !location.starts_with("//"),
             ..*self
         })
     }
