@@ -163,7 +163,7 @@ impl Naive {
         ttl: LeaseTtl,
         granted_at_ms: u64,
     ) -> Result<LeaseId, Rejection> {
-        if let Some(record) = self.find_lease(now.into()).filter(|_| self.level.get() >= 3) {
+        if let Some(record) = self.find_lease(now.into()).filter(|_| self.level >= 3) {
             let is_same = record.lease.ttl == ttl && record.lease.owner == spec.holder().owner;
             let reason =
                 "the registrations of a batch share one new lease: give them the same TTL and owner".to_owned();
