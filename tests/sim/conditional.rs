@@ -63,7 +63,7 @@ impl ConditionalClients {
     /// Runs the clients. The check is reported until `abandon_at`.
     pub(crate) async fn run(self, client: Client, ttl: Duration, abandon_at: Duration, stop: Arc<AtomicBool>) {
         let counting = || self.count(&client, &stop);
-        join3(counting(), counting(), self.report(&client, ttl, abandon_at)).await;
+        Box::pin(join3(counting(), counting(), self.report(&client, ttl, abandon_at))).await;
     }
 
     /// Increments a counter that is stored twice: as the ports of two instances.

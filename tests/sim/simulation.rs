@@ -282,7 +282,7 @@ impl Simulation<'_> {
         // All run on a single host, like the status monitor. Faults do not affect it.
         self.sim.client("holders", async {
             let holding = try_join(try_join_all(holding), observe);
-            join(holding, join(watching, conditional)).await.0.map(drop)
+            join(holding, join(watching, Box::pin(conditional))).await.0.map(drop)
         });
     }
 
