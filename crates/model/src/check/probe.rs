@@ -51,8 +51,8 @@ pub struct HttpProbeParts {
     pub tls: Option<Tls>,
 }
 
-/// A request over HTTP/1.1 with the expected response. Redirects are not followed: their status is checked like any
-/// other.
+/// A request over HTTP/1.1 with the expected response. The status of a redirect is checked like any other, unless the
+/// options of the check follow redirects.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
 pub struct HttpProbe(HttpProbeParts);
 
