@@ -68,7 +68,7 @@ pub trait LogStore: fmt::Debug + Send + Sync + 'static {
     /// if there is one.
     fn read(&self, range: Range<u64>, bytes_max: usize) -> io::Result<Vec<(u64, Bytes)>>;
 
-    /// Stores records under their indexes.
+    /// Stores records under their indexes, which ascend and are not in use.
     fn append(&self, records: &[(u64, Bytes)]) -> io::Result<()>;
 
     /// Removes the records with an index in `range`. Counts as one operation for each index.

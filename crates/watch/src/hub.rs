@@ -32,6 +32,10 @@ use crate::{
 /// Subscriptions that are removed under one lock when a session closes: less than a millisecond of work.
 const REMOVED_AT_ONCE: usize = 64;
 
+/// Changes, evaluations of filters and wake-ups of sessions before other tasks run. A single change may wake thousands of
+/// sessions; but a turn for each change would cost a system call each.
+const WORK_PER_TURN: u64 = 64;
+
 /// The watch hub of a member. Cheap to clone.
 ///
 /// It owns the recent changes, the topics and the watch sessions of this member; nothing in it is replicated. Consensus
@@ -389,10 +393,20 @@ impl Hub {
         if queue.has_gap {
             self.core().reset_all(reached, ResetReason::Compacted);
         } else {
+            let counters = &self.shared.counters;
+            let work_done = || -> u64 {
+                [&counters.changes, &counters.evaluations, &counters.wakes]
+                    .map(Counters::get)
+                    .iter()
+                    .sum()
+            };
+            let mut turn_began = work_done();
             while let Some(entry) = applied.pop_front() {
                 self.apply(epoch, entry);
-                // A change may have woken thousands of sessions.
-                yield_now().await;
+                if work_done() - turn_began >= WORK_PER_TURN {
+                    yield_now().await;
+                    turn_began = work_done();
+                }
             }
         }
         self.core().processed = reached;

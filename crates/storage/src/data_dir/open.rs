@@ -209,7 +209,7 @@ fn open_sled(path: &Path, format: Format, lock: Arc<File>) -> Result<SledStore, 
         tracing::info!(file = %leftover.display(), "removing a leftover file of an interrupted open");
         fs::remove_file(leftover)?;
     }
-    SledStore::open(path, format.segment_bytes, lock)
+    SledStore::open(path, format.segment_bytes, format.feature_level, lock)
 }
 
 fn open_snapshots(dir: &DataDir) -> Result<SnapshotStore, DataDirError> {

@@ -4,18 +4,26 @@
 //! through a file handle of our own. That suffices under the limits of [`LogStore`], with segments of 8 MiB, without
 //! blobs, and with `conf` and the directories synced after every open.
 
+mod pack;
+
 use std::{
     fs::{self, File},
     io::{self, Read as _},
     ops::Range,
     path::{Path, PathBuf},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{
+        Arc, Mutex, MutexGuard, PoisonError,
+        atomic::{AtomicBool, Ordering},
+    },
     thread,
     time::Duration,
 };
 
 use bytes::Bytes;
-use quorate_model::envelope::{self, Kind};
+use quorate_model::{
+    FeatureLevel,
+    envelope::{self, Kind},
+};
 
 use super::{EngineOpenError, LogStore, Slot, UnitMeter, VALUE_LEN_MAX, take_bytes};
 use crate::files;
@@ -49,6 +57,8 @@ pub struct SledStore {
     /// A file handle of sled's `db` file, for the fdatasync that sled omits.
     file: File,
     unit: Mutex<UnitMeter>,
+    /// Whether the feature level allows packs of records.
+    may_pack: AtomicBool,
     /// Keeps the directory locked while the database is open; dropped last.
     _lock: Arc<File>,
 }
@@ -57,7 +67,12 @@ pub struct SledStore {
 
 impl SledStore {
     /// Opens or creates the database in `dir`, and makes everything durable.
-    pub(crate) fn open(dir: &Path, segment_bytes: usize, lock: Arc<File>) -> Result<Self, EngineOpenError> {
+    pub(crate) fn open(
+        dir: &Path,
+        segment_bytes: usize,
+        level: FeatureLevel,
+        lock: Arc<File>,
+    ) -> Result<Self, EngineOpenError> {
         drop_cached_pages(dir)?;
         let config = sled::Config::new()
             .path(dir)
@@ -76,7 +91,21 @@ impl SledStore {
             db,
             file,
             unit: Mutex::default(),
+            may_pack: AtomicBool::new(level >= pack::LEVEL),
             _lock: lock,
+        })
+    }
+
+    /// Returns the keys under which records of `range` are stored, each with all of its records.
+    fn stored(&self, range: Range<u64>) -> impl Iterator<Item = io::Result<(sled::IVec, Vec<(u64, Bytes)>)>> {
+        let pairs = self.log.range(range.start.to_be_bytes()..).map(|pair| {
+            let (key, value) = pair?;
+            let records = pack::decode(&key, &value)?;
+            Ok((key, records))
+        });
+        pairs.take_while(move |pair| match pair {
+            Ok((_, records)) => !range.is_empty() && records.first().is_some_and(|(first, _)| *first < range.end),
+            Err(_) => true,
         })
     }
 
@@ -99,18 +128,21 @@ impl LogStore for SledStore {
     }
 
     fn read(&self, range: Range<u64>, bytes_max: usize) -> io::Result<Vec<(u64, Bytes)>> {
-        if range.is_empty() {
-            return Ok(Vec::new());
-        }
-        let records = self.log.range(range.start.to_be_bytes()..range.end.to_be_bytes());
-        take_bytes(records.map(|record| decode_record(record?)), bytes_max)
+        let records = self.stored(range.clone()).flat_map(|stored| match stored {
+            Ok((_, records)) => {
+                let wanted = records.into_iter().filter(|(index, _)| range.contains(index));
+                wanted.map(Ok).collect()
+            }
+            Err(error) => vec![Err(error)],
+        });
+        take_bytes(records, bytes_max)
     }
 
     fn append(&self, records: &[(u64, Bytes)]) -> io::Result<()> {
         self.meter().count(records.iter().map(|(_, value)| value.len()))?;
         // Not as a batch: for that, sled writes to the disk one more time.
-        for (index, value) in records {
-            self.log.insert(index.to_be_bytes(), value.as_ref())?;
+        for (key, value) in pack::encode(records, self.may_pack.load(Ordering::Relaxed)) {
+            self.log.insert(key, value)?;
         }
         Ok(())
     }
@@ -118,8 +150,14 @@ impl LogStore for SledStore {
     fn remove(&self, range: Range<u64>) -> io::Result<()> {
         self.meter().count_removals(&range)?;
         let mut batch = sled::Batch::default();
-        for index in range {
-            batch.remove(&index.to_be_bytes());
+        for stored in self.stored(range.clone()) {
+            let (key, mut records) = stored?;
+            batch.remove(key);
+            // The rest of a pack. The batch is atomic: no crash removes the pack without storing its rest.
+            records.retain(|(index, _)| !range.contains(index));
+            for (key, value) in pack::encode(&records, true) {
+                batch.insert(key, value);
+            }
         }
         Ok(self.log.apply_batch(batch)?)
     }
@@ -135,6 +173,11 @@ impl LogStore for SledStore {
         self.file.sync_data()?;
         free_replaced_pages();
         self.meter().reset();
+        Ok(())
+    }
+
+    fn raise_feature_level(&self, level: FeatureLevel) -> io::Result<()> {
+        self.may_pack.store(level >= pack::LEVEL, Ordering::Relaxed);
         Ok(())
     }
 
@@ -159,14 +202,6 @@ fn slot_key(slot: Slot) -> &'static str {
         Slot::Committed => "committed",
         Slot::Purged => "last_purged",
     }
-}
-
-fn decode_record((key, value): (sled::IVec, sled::IVec)) -> io::Result<(u64, Bytes)> {
-    let key: [u8; 8] = key.as_ref().try_into().map_err(|_| {
-        let problem = format!("a key of the log has {} bytes instead of 8", key.len());
-        io::Error::new(io::ErrorKind::InvalidData, problem)
-    })?;
-    Ok((u64::from_be_bytes(key), Bytes::copy_from_slice(&value)))
 }
 
 /// Whether the database in `dir` contains more than the identity of its owner: a record, a vote or a position.

@@ -5,6 +5,7 @@ use std::{
     sync::Arc,
 };
 
+use proptest::{collection::vec, prelude::*};
 use tempfile::TempDir;
 
 use super::{
@@ -45,7 +46,7 @@ impl Disk for Directory {
         let lock = Arc::new(File::create(self.dir.path().join("LOCK")).unwrap());
         let dir = self.dir.path().join("log");
         match self.engine {
-            StorageEngine::Sled => Box::new(SledStore::open(&dir, SEGMENT_BYTES, lock).unwrap()),
+            StorageEngine::Sled => Box::new(SledStore::open(&dir, SEGMENT_BYTES, self.level, lock).unwrap()),
             StorageEngine::Segments => Box::new(SegmentStore::open(&dir, SEGMENT_BYTES, self.level, lock).unwrap()),
         }
     }
@@ -75,6 +76,37 @@ fn memory_engine_conforms() {
 #[test]
 fn sled_engine_conforms() {
     conform(|| Directory::new(StorageEngine::Sled, FeatureLevel::ZERO));
+    conform(|| Directory::new(StorageEngine::Sled, FeatureLevel::NEWEST));
+}
+
+proptest! {
+    /// Each step appends some records of one length, and removes a range. The level is raised in between.
+    #[test]
+    fn sled_behaves_like_the_memory_engine(
+        steps in vec((0..40_u64, 0..1_200_usize, 0..400_u64, 0..30_u64), 1..20),
+        raised_at in 0..10_usize,
+    ) {
+        let disk = Directory::new(StorageEngine::Sled, FeatureLevel::ZERO);
+        let engines = [disk.open(), MemoryDisk::new().open()];
+        let mut next = 0;
+        for (number, (count, len, from, removed)) in steps.into_iter().enumerate() {
+            let record = |index: u64| (index, Bytes::from(index.to_string().repeat(len / 3)));
+            let appended: Vec<_> = (next..next + count).map(record).collect();
+            next += count;
+            let from = from % (next + 1);
+            let [sled, memory] = engines.each_ref().map(|engine| {
+                if number == raised_at {
+                    engine.raise_feature_level(FeatureLevel::NEWEST).unwrap();
+                }
+                engine.append(&appended).unwrap();
+                let before = engine.read(from..from + removed, 3_000).unwrap();
+                engine.remove(from..from + removed).unwrap();
+                engine.sync().unwrap();
+                (before, engine.read(0..u64::MAX, usize::MAX).unwrap())
+            });
+            prop_assert!(sled == memory, "step {number}");
+        }
+    }
 }
 
 #[test]
