@@ -121,7 +121,7 @@ unpack_consul() {
 
 # Builds the binary, the examples, all tests and the benchmarks. .ci/compile checks the lints and the documentation.
 build() {
-    cargo build --workspace --all-targets --locked --keep-going
+    cargo build --profile test --workspace --all-targets --locked --keep-going
 }
 
 # run_tests COMMAND…: runs the command, and saves its output for the summary.
