@@ -22,6 +22,7 @@ mod deploy;
 mod dev;
 mod dns;
 mod documents;
+mod elections;
 mod exactly_once;
 mod examples;
 mod failover;

@@ -7,7 +7,10 @@ use std::{
 };
 
 use quorate_model::{MemberId, MemberLabel};
-use tokio::time::Instant;
+use tokio::{
+    sync::{Notify, futures::Notified},
+    time::Instant,
+};
 
 /// A member counts as silent after this time. It is longer than an election, so that no member counts as silent during
 /// a change of the leader.
@@ -28,6 +31,7 @@ pub(crate) struct Contacts {
     started_at: Instant,
     /// Locked for a look-up, never across an await.
     responses: Arc<Mutex<BTreeMap<u64, Instant>>>,
+    responded: Arc<Notify>,
 }
 
 // === impl Contacts ===
@@ -37,6 +41,7 @@ impl Default for Contacts {
         Self {
             started_at: Instant::now(),
             responses: Arc::default(),
+            responded: Arc::default(),
         }
     }
 }
@@ -45,6 +50,12 @@ impl Contacts {
     /// Records a response of the member `id`.
     pub(crate) fn note(&self, id: u64) {
         self.lock().insert(id, Instant::now());
+        self.responded.notify_waiters();
+    }
+
+    /// Waits for the first response of any member after this call.
+    pub(crate) fn next_response(&self) -> Notified<'_> {
+        self.responded.notified()
     }
 
     /// Whether the member `id` has responded recently.

@@ -27,6 +27,7 @@ use crate::{
     log_loss_check,
     meters::{Measurements, Meters},
     network::{Addresses, Connector, Locator, NodeReport, PeerChannels, PeerNetwork, SenderAddresses, SenderInfo},
+    rounds::{NextRound, Rounds},
     runtime::NodeRuntime,
     snapshot::SnapshotCache,
     state_machine::{self, StateMachine},
@@ -42,6 +43,7 @@ mod leader_failover;
 mod leadership;
 mod log_retention;
 mod membership;
+mod pings;
 mod propose;
 mod read_index;
 mod read_only;
@@ -123,6 +125,7 @@ pub struct Consensus {
     hub: Hub,
     /// Permits for the bytes of proposed commands, held until a command is applied or its proposer gives up.
     proposed_bytes: Arc<Semaphore>,
+    rounds: Rounds,
     meters: Arc<Meters>,
 }
 
@@ -161,11 +164,13 @@ impl Consensus {
             peer_address: process.addresses.peer.clone(),
         };
         let locator = Locator::new(identity, connector, process.configured_peers.clone());
+        let next_round = NextRound::new(log.log().clone());
         let network = PeerNetwork::new(
             sender.clone(),
             locator.clone(),
             acked_positions.clone(),
             contacts.clone(),
+            Arc::clone(&next_round),
             timing,
         );
         let stored = log.log().clone();
@@ -179,6 +184,7 @@ impl Consensus {
         }
         let peer_channels = Arc::new(PeerChannels::new(sender, locator, is_member(&raft)));
         Ok(Self {
+            rounds: Rounds::start(raft.clone(), next_round),
             raft,
             identity,
             process: Arc::new(process),
@@ -434,7 +440,7 @@ async fn wait_term_loaded(raft: &QuorateRaft) {
     }
 }
 
-fn member_id(id: Option<u64>) -> Option<MemberId> {
+pub(crate) fn member_id(id: Option<u64>) -> Option<MemberId> {
     id.and_then(|id| id.try_into().ok())
 }
 

@@ -22,6 +22,7 @@ mod log_clock;
 mod log_loss_check;
 mod meters;
 mod network;
+mod rounds;
 pub mod runtime;
 mod snapshot;
 mod state_machine;

@@ -37,6 +37,7 @@ pub use renewals::{
 };
 pub use server::{JoinError, JoinHandler, peer_routes};
 pub use starting::{CallingMember, starting_routes};
+pub(crate) use wire::vote_to_wire;
 
 /// Maximum length of a message between members. The longest ones are appends, which the storage limits to one page of
 /// the log, and chunks of snapshots.

@@ -28,6 +28,10 @@ use crate::{
 /// few enough that the first one does not wait long.
 const RESPONSES_MAX: usize = 256;
 
+/// Bytes of commands that are applied before the other tasks of the thread run, such as the task that sends pings: about
+/// a millisecond of work.
+const BYTES_PER_TURN: usize = 32 << 10;
+
 /// Applies committed entries to the replicated state.
 ///
 /// # Invariants
@@ -194,8 +198,15 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     where
         S: Stream<Item = Result<EntryResponder<TypeConfig>, io::Error>> + Unpin + OptionalSend,
     {
-        let mut responses = Vec::new();
+        let (mut responses, mut bytes) = (Vec::new(), 0);
         while let Some((entry, responder)) = entries.try_next().await? {
+            if bytes >= BYTES_PER_TURN {
+                bytes = 0;
+                tokio::task::yield_now().await;
+            }
+            if let EntryPayload::Normal(command) = &entry.payload {
+                bytes += command.as_bytes().len();
+            }
             let applied = self.apply_entry(entry)?;
             self.store_level(self.state.feature_level()).await?;
             responses.extend(responder.map(|responder| (responder, applied)));

@@ -23,6 +23,9 @@ const INSTALL_SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(300);
 /// A heartbeat may take up to this many heartbeat intervals.
 const HEARTBEATS_PER_TIMEOUT_MAX: u32 = 5;
 
+/// Longest interval between pings of the leader: a follower misses eight pings before it releases the leader.
+const PING_INTERVAL_MAX: Duration = Duration::from_millis(50);
+
 /// When snapshots are written, and how much of the log is kept.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Retention {
@@ -51,8 +54,8 @@ pub struct Timing {
 // === impl Timing ===
 
 impl Default for Timing {
-    /// For members on one network, with disks that may stall for some hundred milliseconds: a dead leader is
-    /// replaced within two seconds.
+    /// For members on one network, with disks that may stall for some hundred milliseconds: a silent leader is
+    /// replaced within half a second.
     fn default() -> Self {
         Self {
             heartbeat: Duration::from_millis(100),
@@ -78,6 +81,16 @@ impl Timing {
     /// Timeout of a heartbeat: shorter than the minimum election timeout.
     pub(crate) fn heartbeat_timeout(self) -> Duration {
         (HEARTBEATS_PER_TIMEOUT_MAX * self.heartbeat).min(self.election_min * 9 / 10)
+    }
+
+    /// Interval between pings of the leader. Shorter heartbeat intervals allow shorter election timeouts.
+    pub(crate) fn ping_interval(self) -> Duration {
+        (self.heartbeat / 2).min(PING_INTERVAL_MAX)
+    }
+
+    /// A follower releases a leader that has sent pings after this time without a message.
+    pub(crate) fn silence_max(self) -> Duration {
+        self.election_min * 4 / 5
     }
 
     /// How long a leader without a quorum sends no heartbeats, so that a follower that it still reaches can vote for

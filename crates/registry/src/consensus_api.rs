@@ -34,6 +34,8 @@ pub(crate) trait ConsensusApi: Clone + Send + Sync + 'static {
 
     fn leader_changed(&self, than: MemberId) -> impl Future<Output = ()> + Send;
 
+    fn wait_replaced(&self, leader: MemberId) -> impl Future<Output = ()> + Send;
+
     fn read_index(
         &self,
         leader: MemberId,
@@ -83,6 +85,10 @@ impl ConsensusApi for Consensus {
     async fn leader_changed(&self, than: MemberId) {
         self.wait_leader_matches(|leader| leader.is_some_and(|leader| leader != than))
             .await;
+    }
+
+    fn wait_replaced(&self, leader: MemberId) -> impl Future<Output = ()> + Send {
+        self.wait_replaced(leader)
     }
 
     async fn read_index(&self, leader: MemberId, time_left: Duration) -> Result<LogIndex, ReadIndexError> {

@@ -2,7 +2,7 @@
 //!
 //! `NotLeader` means that no log contains the command, so it is sent to the next leader until the deadline. A command
 //! that may be in a log is retried only if it is idempotent. After that, only the outcome of a retry can show whether
-//! the command took effect.
+//! the command took effect. An idempotent command does not wait for the response of a leader that was replaced.
 
 mod proposer;
 
@@ -68,7 +68,7 @@ impl<Q: ConsensusApi> Route<Q> {
         // The error of an attempt that may have appended the command.
         let mut unknown_outcome = None;
         loop {
-            let result = self.attempt(hint, command.clone(), deadline).await;
+            let result = self.attempt(hint, command.clone(), retry, deadline).await;
             match result {
                 Ok(applied) => match unknown_outcome {
                     Some(problem) if !is_conclusive(&applied.outcome) => return Err(outcome_unknown(problem)),
@@ -89,13 +89,24 @@ impl<Q: ConsensusApi> Route<Q> {
         &self,
         hint: Option<MemberId>,
         command: Bytes,
+        retry: Retry,
         deadline: &Deadline,
     ) -> Result<Applied, AttemptError> {
         let leader = self.leader(hint, deadline).await.map_err(AttemptError::Final)?;
         let time_left = deadline.left().map_err(|_| AttemptError::Final(Error::NoLeader))?;
+        let replaced = async {
+            match retry {
+                Retry::Idempotent => self.consensus.wait_replaced(leader).await,
+                Retry::NotIdempotent => std::future::pending().await,
+            }
+        };
         let proposed = match &self.proposer {
-            Some(proposer) => proposer.propose(leader, command, time_left).await,
-            None => self.consensus.propose(leader, command, time_left).await,
+            Some(proposer) => proposer.propose(leader, command, time_left, replaced).await,
+            None => tokio::select! {
+                biased;
+                proposed = self.consensus.propose(leader, command, time_left) => proposed,
+                () = replaced => Err(proposer::replaced_error(leader)),
+            },
         };
         proposed.map_err(|error| match error {
             ProposeError::NotLeader(next) => AttemptError::NotLeader(next),

@@ -278,6 +278,12 @@ impl ConsensusApi for ScriptedConsensus {
         leader.wait_for(is_another).await.unwrap();
     }
 
+    async fn wait_replaced(&self, leader: MemberId) {
+        let mut leaders = self.shared.leader.subscribe();
+        leaders.changed().await.unwrap();
+        self.leader_changed(leader).await;
+    }
+
     async fn read_index(&self, leader: MemberId, _: Duration) -> Result<LogIndex, ReadIndexError> {
         let (result, receiver) = oneshot::channel();
         self.shared

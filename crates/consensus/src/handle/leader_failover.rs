@@ -1,14 +1,13 @@
-//! Replaces a leader as soon as its process has ended.
+//! Replaces a leader as soon as its process has ended or its pings have stopped.
 //!
-//! Raft alone waits for the election timeout, a second and more, because silence does not distinguish a dead leader
-//! from a slow one. But the operating system closes the connections of a process that has ended, and refuses new ones.
-//! A member that observes this grants its vote to other candidates from then on, and starts a pre-vote. See
-//! docs/adr/0016-fast-leader-failover.md.
+//! Raft alone waits for a second and more, because missing heartbeats do not distinguish a dead leader from a slow
+//! disk. But the operating system closes the connections of a process that has ended, and refuses new ones; and pings
+//! wait for no disk. A member that observes either failure grants its vote to other candidates from then on, and starts
+//! a pre-vote. See docs/adr/0016-fast-leader-failover.md.
 
 use std::{io, time::Duration};
 
 use openraft::{AsyncRuntime as _, async_runtime::WatchReceiver as _, errors::Fatal, raft::TransferLeaderRequest};
-use quorate_model::MemberId;
 use quorate_net::Backoff;
 use rand::RngExt as _;
 use tokio::{
@@ -16,8 +15,13 @@ use tokio::{
     time::{Instant, sleep, timeout},
 };
 
-use super::{Consensus, member_id};
-use crate::{network::BoxIo, runtime::NodeRuntime, status::Member, type_config::TypeConfig};
+use super::{Consensus, ServerMetrics, member_id};
+use crate::{
+    network::BoxIo,
+    runtime::NodeRuntime,
+    status::Member,
+    type_config::{TypeConfig, Vote},
+};
 
 /// Delays between connection attempts, which double each time. The first is short, because a process that is ending may
 /// close another connection before it refuses the next one.
@@ -27,32 +31,45 @@ const RETRY_MAX: Duration = Duration::from_secs(1);
 /// Timeout of a connection attempt. A timeout, unlike a refused connection, does not prove that the process has ended.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Delay between two election attempts, in milliseconds. It is random, so that candidates which start at the same
-/// moment do not collide again. The minimum is the duration of a vote, including a disk sync.
+/// Delay from the response to a pre-vote until the next pre-vote, in milliseconds: the other members may notice the
+/// failure a moment later. It is random, so that candidates which start at the same moment do not collide again.
 const ELECTION_DELAY_MS: std::ops::RangeInclusive<u64> = 10..=60;
 
 // === impl Consensus ===
 
 impl Consensus {
-    /// Watches the process of the leader, and starts an election as soon as it has ended. Returns when raft has
-    /// stopped.
+    /// Sends pings while this member leads. Otherwise watches the leader, and starts an election as soon as the leader
+    /// has failed. Returns when raft has stopped.
     pub async fn run_leader_failover(&self) {
+        tokio::select! {
+            () = self.send_pings() => {}
+            _stopped = self.watch_leaders() => {}
+        }
+    }
+
+    async fn watch_leaders(&self) -> Result<(), Fatal<TypeConfig>> {
+        let follows = |metrics: &ServerMetrics| metrics.vote.committed && metrics.vote.leader_id.node_id != metrics.id;
+        let (silence_max, step) = (self.timing.silence_max(), self.timing.ping_interval());
         loop {
-            let own = self.identity.member_id;
-            self.wait_leader_matches(|leader| leader.is_some_and(|leader| leader != own))
-                .await;
-            let Some(leader) = self.leader().and_then(|leader| self.member(leader)) else {
+            self.wait_server_metrics(follows).await;
+            let vote = self.raft.server_metrics().borrow_watched().vote;
+            let Some(leader) = member_id(Some(vote.leader_id.node_id)).and_then(|leader| self.member(leader)) else {
                 // The leader becomes known as a member with the next update of the metrics.
                 sleep(self.timing.heartbeat).await;
                 continue;
             };
+            let replacing = async {
+                let failure = tokio::select! {
+                    () = self.wait_process_ended(&leader) => "the process of the leader has ended",
+                    () = self.leader_contact.wait_silent(vote.leader_id, silence_max, step) => "the leader is silent",
+                };
+                tracing::info!(leader = %leader.id, name = leader.label().name(), "{failure}: starting an election");
+                self.replace_leader(vote).await
+            };
             tokio::select! {
-                () = self.wait_leader_matches(|now| now != Some(leader.id)) => {}
-                () = self.wait_process_ended(&leader) => {
-                    if self.replace_leader(leader.id).await.is_err() {
-                        return;
-                    }
-                }
+                biased;
+                () = self.wait_server_metrics(|metrics| metrics.vote != vote) => {}
+                replaced = replacing => replaced?,
             }
         }
     }
@@ -88,27 +105,29 @@ impl Consensus {
         }
     }
 
-    /// Starts elections until another member than `gone` leads, `gone` is heard from again, or the election timeout has
-    /// passed, after which raft does the same.
-    async fn replace_leader(&self, gone: MemberId) -> Result<(), Fatal<TypeConfig>> {
-        let vote = self.raft.server_metrics().borrow_watched().vote;
-        if member_id(Some(vote.leader_id.node_id)) != Some(gone) {
-            return Ok(());
-        }
-        tracing::info!(leader = %gone, name = self.label(gone).name(), "the process of the leader has ended: starting an election");
+    /// Releases the leader with this vote, and starts pre-votes until an election has begun, the leader is heard from
+    /// again, or the election timeout has passed, after which raft does the same.
+    async fn replace_leader(&self, vote: Vote) -> Result<(), Fatal<TypeConfig>> {
         // Ends the lease of the leader in openraft, as a leader does when it transfers its leadership. The target is
         // not this member, because a target starts an election that ignores the leases of the other members.
-        let release = TransferLeaderRequest::new(vote, gone.get(), None);
+        let release = TransferLeaderRequest::new(vote, vote.leader_id.node_id, None);
         self.leader_contact.presume_dead(vote.leader_id);
         let _released = self.raft.handle_transfer_leader(release).await?;
         let until = Instant::now() + self.timing.election_max;
         while Instant::now() < until && !self.leader_has_returned() {
-            self.raft.trigger().elect(true).await?;
-            let delay = Duration::from_millis(NodeRuntime::thread_rng().random_range(ELECTION_DELAY_MS));
-            let replaced = self.wait_leader_matches(|leader| leader.is_some_and(|leader| leader != gone));
-            if timeout(delay, replaced).await.is_ok() {
+            // Another pre-vote would abort a running election. The metrics show a new vote only after its sync.
+            if self
+                .raft
+                .with_raft_state(move |state| *state.vote_ref() != vote)
+                .await?
+            {
                 break;
             }
+            let response = self.contacts.next_response();
+            self.raft.trigger().elect(true).await?;
+            let _in_time = timeout(self.timing.election_min, response).await;
+            let delay = Duration::from_millis(NodeRuntime::thread_rng().random_range(ELECTION_DELAY_MS));
+            sleep(delay).await;
         }
         Ok(())
     }

@@ -92,6 +92,15 @@ impl Consensus {
         }
     }
 
+    /// Waits until another member than `leader` leads, in a later term than the term at this call: `leader` may have
+    /// been reported by a member with a newer term.
+    pub fn wait_replaced(&self, leader: MemberId) -> impl Future<Output = ()> {
+        let term = self.raft.server_metrics().borrow_watched().vote.leader_id.term;
+        self.wait_server_metrics(move |now| {
+            now.vote.leader_id.term > term && now.current_leader.is_some_and(|id| id != leader.get())
+        })
+    }
+
     /// Returns the voter sets of the last membership that this member knows.
     pub fn voter_sets(&self) -> VoterSets {
         let metrics = self.metrics();

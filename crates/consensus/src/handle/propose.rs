@@ -1,25 +1,21 @@
 //! Proposes commands: at this member if it leads, or else at the leader, one hop away.
 
-use std::{collections::VecDeque, time::Duration};
+use std::time::Duration;
 
 use bytes::Bytes;
-use futures::TryStreamExt as _;
-use openraft::{
-    ServerState,
-    async_runtime::WatchReceiver as _,
-    errors::{ClientWriteError, Fatal},
-};
+use futures::FutureExt as _;
+use openraft::{ServerState, async_runtime::WatchReceiver as _};
 use quorate_model::{LogTime, MemberId, limits::LOG_ENTRY_LEN_MAX};
 use quorate_state::{Command, CommandError};
 use quorate_trace::TraceContext;
 use tokio::time::{Instant, sleep, timeout_at};
 use tracing::Span;
 
-use super::{Consensus, PROPOSED_BYTES_MAX, member_id};
+use super::{Consensus, PROPOSED_BYTES_MAX};
 use crate::{
     error::ProposeError,
     network::ProposedCommand,
-    type_config::{Applied, EncodedCommand, TypeConfig},
+    type_config::{Applied, EncodedCommand},
 };
 
 /// Time to wait for the response of a replaced leader. A leader that transferred its leadership responds at once; a
@@ -69,7 +65,7 @@ impl Consensus {
         tokio::select! {
             biased;
             proposed = self.peer_channels.propose(leader.get(), &member.info, commands, time_left) => proposed,
-            () = self.wait_replaced(leader) => {
+            () = self.wait_replaced(leader).then(|()| sleep(REPLACED_GRACE)) => {
                 let problem = format!("leader {} was replaced before it responded", member.label());
                 Err(ProposeError::OutcomeUnknown(problem))
             }
@@ -103,6 +99,9 @@ impl Consensus {
 
     async fn write(&self, commands: Vec<ProposedCommand>, deadline: Instant) -> Vec<Result<Applied, ProposeError>> {
         let count = commands.len();
+        if count == 0 {
+            return Vec::new();
+        }
         let len = commands.iter().map(|command| command.bytes.len()).sum::<usize>();
         let len = len.min(PROPOSED_BYTES_MAX);
         let permits = self
@@ -117,46 +116,23 @@ impl Consensus {
         if Instant::now() >= deadline {
             return vec![Err(ProposeError::TimedOut); count];
         }
-        let mut written = Vec::with_capacity(count);
-        let in_time = timeout_at(deadline, self.write_into(&mut written, commands)).await;
-        let problem = match in_time {
-            Ok(Ok(())) => "raft has stopped".to_owned(),
-            Ok(Err(fatal)) => fatal.to_string(),
-            Err(_) => "it was not committed in time, but may still be committed".to_owned(),
-        };
-        // The commands without an outcome.
-        written.resize(count, Err(ProposeError::OutcomeUnknown(problem)));
-        written
-    }
-
-    /// Writes the commands, and appends their outcomes to `written` as they arrive.
-    async fn write_into(
-        &self,
-        written: &mut Vec<Result<Applied, ProposeError>>,
-        commands: Vec<ProposedCommand>,
-    ) -> Result<(), Fatal<TypeConfig>> {
         let (stamp, started) = (self.log_time(), Instant::now());
-        let spans = commands
-            .iter()
-            .map(|command| command.trace.as_ref().map(TraceContext::commit_span));
-        let mut spans: VecDeque<Option<Span>> = spans.collect();
-        let commands = commands
-            .into_iter()
-            .map(|command| EncodedCommand::new(stamp, command.bytes));
-        let mut responses = self.raft.client_write_many(commands).await?;
-        while let Some(response) = responses.try_next().await? {
-            // The span of this command ends.
-            spans.pop_front();
-            written.push(match response {
-                Ok(applied) => {
-                    self.meters.commits.record(started.elapsed());
-                    let no_command = || ProposeError::OutcomeUnknown("the entry contains no command".to_owned());
-                    applied.response.ok_or_else(no_command)
+        let traces = commands.iter().filter_map(|command| command.trace.as_ref());
+        let _spans: Vec<Span> = traces.map(TraceContext::commit_span).collect();
+        let commands = commands.into_iter();
+        let commands = commands.map(|command| EncodedCommand::new(stamp, command.bytes));
+        let problem = match timeout_at(deadline, self.rounds.write(commands.collect())).await {
+            Ok(Some(written)) => {
+                let elapsed = started.elapsed();
+                for _ in written.iter().flatten() {
+                    self.meters.commits.record(elapsed);
                 }
-                Err(error) => Err(write_error(error)),
-            });
-        }
-        Ok(())
+                return written;
+            }
+            Ok(None) => "raft has stopped",
+            Err(_) => "it was not committed in time, but may still be committed",
+        };
+        vec![Err(ProposeError::OutcomeUnknown(problem.to_owned())); count]
     }
 
     /// Returns the log time with which this member would stamp a command now. It advances while this member leads; on
@@ -199,37 +175,5 @@ impl Consensus {
     async fn is_duplicate(&self, command: &Command, deadline: Instant) -> bool {
         let applied = timeout_at(deadline, self.wait_applied(self.status().last_log)).await;
         matches!(applied, Ok(Ok(()))) && self.view().is_retry(command)
-    }
-
-    /// Waits until another member than `leader` has led for some time, in a later term than the current one: `leader`
-    /// may have been reported by a member with a newer term.
-    async fn wait_replaced(&self, leader: MemberId) {
-        // The server metrics change with the leader, not with every entry.
-        let mut metrics = self.raft.server_metrics();
-        let initial_term = metrics.borrow_watched().vote.leader_id.term;
-        loop {
-            let (term, now) = {
-                let metrics = metrics.borrow_watched();
-                (metrics.vote.leader_id.term, member_id(metrics.current_leader))
-            };
-            if term > initial_term && now.is_some_and(|now| now != leader) {
-                sleep(REPLACED_GRACE).await;
-                return;
-            }
-            if metrics.changed().await.is_err() {
-                std::future::pending::<()>().await;
-            }
-        }
-    }
-}
-
-fn write_error(error: ClientWriteError<TypeConfig>) -> ProposeError {
-    match error {
-        ClientWriteError::ForwardToLeader(forward) => ProposeError::NotLeader(member_id(forward.leader_id)),
-        ClientWriteError::LogEntryDiscarded(_) => {
-            ProposeError::OutcomeUnknown("the leader changed before it was committed".to_owned())
-        }
-        ClientWriteError::ChangeMembershipError(error) => ProposeError::Refused(error.to_string()),
-        ClientWriteError::PreconditionFailed(error) => ProposeError::Refused(error.to_string()),
     }
 }

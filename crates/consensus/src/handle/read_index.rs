@@ -42,7 +42,11 @@ impl Consensus {
         if leader == self.identity.member_id {
             return self.read_index_locally(None, time_left).await;
         }
-        let result = timeout(time_left, self.forward_read_index(leader)).await;
+        let result = tokio::select! {
+            biased;
+            result = timeout(time_left, self.forward_read_index(leader)) => result,
+            () = self.wait_replaced(leader) => return Err(ReadIndexError::NotLeader(None)),
+        };
         result.unwrap_or_else(|_| {
             Err(unconfirmed(format!(
                 "leader {}: no response in time",

@@ -30,6 +30,7 @@ use super::{
 use crate::{
     acked_positions::{AckedPosition, AckedPositions},
     contacts::Contacts,
+    rounds::NextRound,
     snapshot::{Snapshot, SnapshotData},
     timing::Timing,
     type_config::{LeaderId, MemberInfo, TypeConfig, Vote},
@@ -39,7 +40,7 @@ use crate::{
 /// sync that a leader waits for. It sends the entries again afterwards.
 const REPLICATION_STALL_LIMIT: Duration = Duration::from_secs(5);
 
-pub(super) type RaftClient = pb::raft_client::RaftClient<IdentifiedChannel>;
+pub(crate) type RaftClient = pb::raft_client::RaftClient<IdentifiedChannel>;
 
 /// Creates the network clients of openraft, one for each peer and purpose, so that a snapshot or a slow disk never
 /// delays a heartbeat.
@@ -49,6 +50,7 @@ pub(crate) struct PeerNetwork {
     locator: Locator,
     acked_positions: AckedPositions,
     contacts: Contacts,
+    next_round: Arc<NextRound>,
     warm_channels: WarmChannels,
     slow_peers: SlowPeers,
 }
@@ -66,6 +68,7 @@ pub(crate) struct PeerClient {
     warm_channel: Arc<WarmChannel>,
     acked_positions: AckedPositions,
     contacts: Contacts,
+    next_round: Arc<NextRound>,
     slow_peers: SlowPeers,
     /// Present in clients for heartbeats only.
     heartbeats: Option<HeartbeatState>,
@@ -92,6 +95,7 @@ impl PeerNetwork {
         locator: Locator,
         acked_positions: AckedPositions,
         contacts: Contacts,
+        next_round: Arc<NextRound>,
         timing: Timing,
     ) -> Self {
         Self {
@@ -101,6 +105,7 @@ impl PeerNetwork {
             locator,
             acked_positions,
             contacts,
+            next_round,
             slow_peers: SlowPeers::default(),
         }
     }
@@ -124,6 +129,7 @@ impl PeerNetwork {
             warm_channel,
             acked_positions: self.acked_positions.clone(),
             contacts: self.contacts.clone(),
+            next_round: Arc::clone(&self.next_round),
             slow_peers: self.slow_peers.clone(),
             heartbeats: None,
         }
@@ -226,6 +232,7 @@ impl PeerClient {
         self.check_trusted()?;
         let in_flight = Arc::new(InFlight::default());
         let sent = Arc::clone(&in_flight);
+        let requests = Arc::clone(&self.next_round).merge_commits(requests);
         let requests = requests.map(move |request| {
             sent.note(&request);
             wire::append_to_wire(request)

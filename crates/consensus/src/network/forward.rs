@@ -16,6 +16,7 @@ use tonic::{Code, Status, transport::Channel};
 
 use super::{
     Connector, Locator, MESSAGE_LEN_MAX, channel,
+    client::RaftClient,
     identify::identity_from_wire,
     identity::{AttachIdentity, IdentifiedChannel, SenderInfo},
     wire,
@@ -35,7 +36,7 @@ type RenewalsClient = pb::renewals_client::RenewalsClient<IdentifiedChannel>;
 
 /// Connections to the peers for requests of clients, separate from those of raft.
 ///
-/// Holds at most two channels for each member that has ever led. Channels to removed members are dropped whenever one
+/// Holds at most one channel for each member and purpose. Channels to removed members are dropped whenever one
 /// is added, so their number is limited by that of the members.
 pub(crate) struct PeerChannels {
     sender: SenderInfo,
@@ -52,6 +53,8 @@ enum ChannelPurpose {
     Requests,
     /// Renewals of leases.
     Renewals,
+    /// Pings of the leader.
+    Pings,
 }
 
 /// Whether a node is a member of the cluster, as far as this member knows.
@@ -192,41 +195,34 @@ impl PeerChannels {
     }
 
     fn client(&self, target: u64, info: &MemberInfo) -> ForwardClient {
-        let identity = AttachIdentity::new(self.sender.clone(), target);
-        ForwardClient::new(IdentifiedChannel::new(
-            self.channel(target, ChannelPurpose::Requests, &info.peer_address),
-            identity,
-        ))
-        // The outcomes of many commands may be longer than the commands.
-        .max_decoding_message_size(4 * MESSAGE_LEN_MAX)
+        ForwardClient::new(self.identified(target, ChannelPurpose::Requests, info))
+            // The outcomes of many commands may be longer than the commands.
+            .max_decoding_message_size(4 * MESSAGE_LEN_MAX)
     }
 
     pub(super) fn members_client(&self, target: u64, info: &MemberInfo) -> MembersClient {
-        let identity = AttachIdentity::new(self.sender.clone(), target);
-        MembersClient::new(IdentifiedChannel::new(
-            self.channel(target, ChannelPurpose::Requests, &info.peer_address),
-            identity,
-        ))
+        MembersClient::new(self.identified(target, ChannelPurpose::Requests, info))
     }
 
     pub(super) fn propagation_client(&self, target: u64, info: &MemberInfo) -> PropagationClient {
-        let identity = AttachIdentity::new(self.sender.clone(), target);
-        PropagationClient::new(IdentifiedChannel::new(
-            self.channel(target, ChannelPurpose::Requests, &info.peer_address),
-            identity,
-        ))
-        .max_decoding_message_size(MESSAGE_LEN_MAX)
-        .max_encoding_message_size(MESSAGE_LEN_MAX)
+        PropagationClient::new(self.identified(target, ChannelPurpose::Requests, info))
+            .max_decoding_message_size(MESSAGE_LEN_MAX)
+            .max_encoding_message_size(MESSAGE_LEN_MAX)
     }
 
     pub(super) fn renewals_client(&self, target: u64, info: &MemberInfo) -> RenewalsClient {
+        RenewalsClient::new(self.identified(target, ChannelPurpose::Renewals, info))
+            .max_decoding_message_size(MESSAGE_LEN_MAX)
+            .max_encoding_message_size(MESSAGE_LEN_MAX)
+    }
+
+    pub(crate) fn ping_client(&self, target: u64, info: &MemberInfo) -> RaftClient {
+        RaftClient::new(self.identified(target, ChannelPurpose::Pings, info))
+    }
+
+    fn identified(&self, target: u64, purpose: ChannelPurpose, info: &MemberInfo) -> IdentifiedChannel {
         let identity = AttachIdentity::new(self.sender.clone(), target);
-        RenewalsClient::new(IdentifiedChannel::new(
-            self.channel(target, ChannelPurpose::Renewals, &info.peer_address),
-            identity,
-        ))
-        .max_decoding_message_size(MESSAGE_LEN_MAX)
-        .max_encoding_message_size(MESSAGE_LEN_MAX)
+        IdentifiedChannel::new(self.channel(target, purpose, &info.peer_address), identity)
     }
 
     fn channel(&self, target: u64, purpose: ChannelPurpose, address: &MemberAddress) -> Channel {

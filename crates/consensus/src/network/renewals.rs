@@ -123,7 +123,11 @@ impl Consensus {
         };
         let mut client = self.peer_channels().renewals_client(leader.get(), &member.info);
         let unknown = |problem: String| RenewalError::Unknown(format!("leader {}: {problem}", member.label()));
-        let result = timeout(time_left, client.renew(request)).await;
+        let result = tokio::select! {
+            biased;
+            result = timeout(time_left, client.renew(request)) => result,
+            () = self.wait_replaced(leader) => return Err(unknown("replaced before it responded".to_owned())),
+        };
         let response = result
             .map_err(|_| unknown("no response in time".to_owned()))?
             .map_err(|status| unknown(channel::describe(&status)))?;

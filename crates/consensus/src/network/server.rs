@@ -152,6 +152,15 @@ impl pb::raft_server::Raft for PeerService {
         Ok(Response::new(responses.boxed()))
     }
 
+    async fn ping(&self, request: Request<Streaming<pb::PingRequest>>) -> Result<Response<pb::PingResponse>, Status> {
+        let mut pings = request.into_inner();
+        while let Some(ping) = pings.message().await? {
+            let vote = wire::vote_from_wire(ping.vote)?;
+            self.consensus.leader_contact().note_ping(vote.leader_id);
+        }
+        Ok(Response::new(pb::PingResponse {}))
+    }
+
     async fn vote(&self, request: Request<pb::VoteRequest>) -> Result<Response<pb::VoteResponse>, Status> {
         let request = wire::vote_request_from_wire(request.into_inner())?;
         let response = self.consensus.raft().vote(request).await.map_err(unavailable)?;

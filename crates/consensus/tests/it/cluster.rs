@@ -1,12 +1,11 @@
 //! Test harness: a cluster in one process. Its connections can be cut, and its members can crash.
 
+mod network;
+
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeMap,
     io,
-    sync::{
-        Arc, Mutex,
-        atomic::{AtomicUsize, Ordering},
-    },
+    sync::Arc,
     time::{Duration, Instant},
 };
 
@@ -14,11 +13,10 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use hyper_util::rt::TokioIo;
 use quorate_consensus::{
-    Addresses, Applicant, Applied, BoxIo, ChangeError, Connector, Consensus, ConsensusParts, JoinError, JoinHandler,
-    MemberInfo, MemberList, MemberOutcome, MemberRequest, MembershipChange, MembershipHandler, Process,
-    PropagationHandler, PropagationQuery, PropagationStatus, ProposeError, RaftLog, RenewalError, RenewalHandler,
-    RenewalReplication, RenewalSnapshot, ReplicationOutcome, Retention, Role, StartError, TargetRole, Timing,
-    peer_routes,
+    Addresses, Applicant, Applied, ChangeError, Consensus, ConsensusParts, JoinError, JoinHandler, MemberInfo,
+    MemberList, MemberOutcome, MemberRequest, MembershipChange, MembershipHandler, Process, PropagationHandler,
+    PropagationQuery, PropagationStatus, ProposeError, RaftLog, RenewalError, RenewalHandler, RenewalReplication,
+    RenewalSnapshot, ReplicationOutcome, Retention, Role, StartError, TargetRole, Timing, peer_routes,
 };
 use quorate_model::{
     Clock, ClusterId, Epoch, Identity, JoinNonce, Leadership, LeaseId, Load, LogIndex, MemberAddress, MemberId,
@@ -27,20 +25,15 @@ use quorate_model::{
 use quorate_state::Command;
 use quorate_storage::{MemoryDisk, OnFatal, Storage};
 use quorate_watch::Hub;
-use tokio::{
-    io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream, ReadHalf, WriteHalf},
-    sync::{mpsc, watch},
-    task::JoinHandle,
-};
+use tokio::{sync::mpsc, task::JoinHandle};
 use tokio_stream::{StreamExt as _, wrappers::UnboundedReceiverStream};
+
+use self::network::{MemberConnector, Network};
 
 /// Timeout of all operations, long enough for a busy machine.
 pub(crate) const DEADLINE: Duration = Duration::from_secs(30);
 
 pub(crate) const CLUSTER: ClusterId = ClusterId::new(0xC1);
-
-/// Maximum number of 16 KiB chunks in flight on one connection.
-const CHUNKS_IN_FLIGHT_MAX: usize = 64;
 
 /// Delay between two attempts of a request.
 const RETRY: Duration = Duration::from_millis(1);
@@ -51,34 +44,6 @@ const NO_ELECTIONS: Timing = Timing {
     election_min: Duration::from_secs(60),
     election_max: Duration::from_secs(120),
 };
-
-/// The simulated network between the members.
-#[derive(Debug, Default)]
-pub(crate) struct Network {
-    listeners: Mutex<BTreeMap<String, mpsc::UnboundedSender<DuplexStream>>>,
-    isolated: Mutex<BTreeSet<String>>,
-    /// Pairs of members: the first one's connections to the second one are refused.
-    refusing: Mutex<BTreeSet<(String, String)>>,
-    /// Number of failed connection attempts.
-    refused: AtomicUsize,
-    /// All connections: the address that opened it, the address that accepted it, and the relay task.
-    relays: Mutex<Vec<(String, String, JoinHandle<()>)>>,
-    /// Directions in which bytes are held back.
-    held: watch::Sender<BTreeSet<Direction>>,
-    /// Latency of each byte between two members.
-    latency: Duration,
-}
-
-/// One direction of the connections between two members: the address that opened the connection, the one that accepted
-/// it, and the one that sends.
-type Direction = (String, String, String);
-
-/// Connector of one member.
-#[derive(Debug)]
-struct MemberConnector {
-    network: Arc<Network>,
-    from: String,
-}
 
 /// A running member.
 pub(crate) struct Node {
@@ -169,157 +134,6 @@ impl RenewalHandler for RejectAll {
 
     fn pull(&self, by: Leadership) -> BoxFuture<'static, Result<RenewalSnapshot, Leadership>> {
         Box::pin(async move { Err(by) })
-    }
-}
-
-// === impl Network ===
-
-impl Network {
-    /// Isolates a member from all others, and closes its connections.
-    pub(crate) fn isolate(&self, id: u64) {
-        let listener = address(id).to_string();
-        self.isolated.lock().unwrap().insert(listener.clone());
-        self.break_connections(|from, to| *from == listener || *to == listener);
-    }
-
-    /// Closes the listener and the connections of a member, as the operating system does when its process ends.
-    fn close(&self, id: u64) {
-        let listener = address(id).to_string();
-        self.listeners.lock().unwrap().remove(&listener);
-        self.break_connections(|from, to| *from == listener || *to == listener);
-    }
-
-    /// Closes the connections that `from` has opened to `to`, and refuses new ones.
-    pub(crate) fn refuse(&self, from: u64, to: u64) {
-        let direction = [from, to].map(|id| address(id).to_string());
-        self.refusing.lock().unwrap().insert(direction.clone().into());
-        self.break_connections(|from, to| [from, to] == [&direction[0], &direction[1]]);
-    }
-
-    fn break_connections(&self, are_cut: impl Fn(&String, &String) -> bool) {
-        self.relays.lock().unwrap().retain(|(from, to, relay)| {
-            let cut = are_cut(from, to);
-            if cut {
-                relay.abort();
-            }
-            !cut
-        });
-    }
-
-    /// Number of connections that `from` has opened to `to`.
-    fn connections(&self, from: u64, to: u64) -> usize {
-        let [from, to] = [from, to].map(|id| address(id).to_string());
-        let relays = self.relays.lock().unwrap();
-        relays.iter().filter(|relay| relay.0 == from && relay.1 == to).count()
-    }
-
-    /// Holds back the bytes that `sender` sends on the connections that `from` has opened to `to`.
-    pub(crate) fn hold(&self, from: u64, to: u64, sender: u64) {
-        let direction = [from, to, sender].map(|id| address(id).to_string());
-        self.held.send_modify(|held| {
-            held.insert(direction.into());
-        });
-    }
-
-    /// Delivers the bytes that `hold` holds back.
-    pub(crate) fn release(&self, from: u64, to: u64, sender: u64) {
-        let direction = [from, to, sender].map(|id| address(id).to_string());
-        self.held.send_modify(|held| {
-            held.remove(&direction.into());
-        });
-    }
-
-    /// Number of failed connection attempts so far.
-    pub(crate) fn refused(&self) -> usize {
-        self.refused.load(Ordering::Relaxed)
-    }
-
-    pub(crate) fn heal(&self) {
-        self.isolated.lock().unwrap().clear();
-    }
-
-    fn connect(&self, from: &str, to: &str) -> io::Result<BoxIo> {
-        let isolated = self.isolated.lock().unwrap();
-        if isolated.contains(from) || isolated.contains(to) {
-            self.refused.fetch_add(1, Ordering::Relaxed);
-            return Err(io::ErrorKind::HostUnreachable.into());
-        }
-        if self
-            .refusing
-            .lock()
-            .unwrap()
-            .contains(&(from.to_owned(), to.to_owned()))
-        {
-            self.refused.fetch_add(1, Ordering::Relaxed);
-            return Err(io::ErrorKind::ConnectionRefused.into());
-        }
-        let (near, relay_near) = tokio::io::duplex(1 << 16);
-        let (relay_far, far) = tokio::io::duplex(1 << 16);
-        let listeners = self.listeners.lock().unwrap();
-        let listener = listeners.get(to).ok_or(io::ErrorKind::ConnectionRefused)?;
-        listener.send(far).map_err(|_| io::ErrorKind::ConnectionRefused)?;
-        let direction = |sender: &str| (from.to_owned(), to.to_owned(), sender.to_owned());
-        let (forward, back, held) = (direction(from), direction(to), self.held.subscribe());
-        let latency = self.latency;
-        let relay = tokio::spawn(async move {
-            let (from_near, to_near) = tokio::io::split(relay_near);
-            let (from_far, to_far) = tokio::io::split(relay_far);
-            // An error closes the connection, which both sides notice.
-            let _ = tokio::try_join!(
-                relay_bytes(from_near, to_far, forward, held.clone(), latency),
-                relay_bytes(from_far, to_near, back, held, latency)
-            );
-        });
-        self.relays
-            .lock()
-            .unwrap()
-            .push((from.to_owned(), to.to_owned(), relay));
-        Ok(Box::pin(near))
-    }
-}
-
-/// Relays bytes, except while their direction is held, until one end is closed.
-async fn relay_bytes(
-    mut source: ReadHalf<DuplexStream>,
-    mut sink: WriteHalf<DuplexStream>,
-    direction: Direction,
-    mut held: watch::Receiver<BTreeSet<Direction>>,
-    latency: Duration,
-) -> io::Result<()> {
-    let (sender, mut in_flight) = mpsc::channel(CHUNKS_IN_FLIGHT_MAX);
-    let sending = async move {
-        let mut bytes = vec![0; 1 << 14];
-        loop {
-            let len = source.read(&mut bytes).await?;
-            let sent = (tokio::time::Instant::now() + latency, bytes[..len].to_vec());
-            if sender.send(sent).await.is_err() || len == 0 {
-                return Ok(());
-            }
-        }
-    };
-    let arriving = async move {
-        while let Some((arrives_at, bytes)) = in_flight.recv().await {
-            tokio::time::sleep_until(arrives_at).await;
-            // An error means that the network was dropped.
-            let _ = held.wait_for(|held| !held.contains(&direction)).await;
-            if bytes.is_empty() {
-                break;
-            }
-            sink.write_all(&bytes).await?;
-        }
-        sink.shutdown().await
-    };
-    tokio::try_join!(sending, arriving).map(drop)
-}
-
-impl Connector for MemberConnector {
-    fn connect(&self, address: MemberAddress) -> BoxFuture<'static, io::Result<BoxIo>> {
-        let connected = self.network.connect(&self.from, &address.to_string());
-        let round_trip = 2 * self.network.latency;
-        Box::pin(async move {
-            tokio::time::sleep(round_trip).await;
-            connected
-        })
     }
 }
 
@@ -419,10 +233,7 @@ impl Cluster {
     }
 
     async fn with(size: u64, config: Config, latency: Duration) -> Self {
-        let network = Arc::new(Network {
-            latency,
-            ..Network::default()
-        });
+        let network = Arc::new(Network::with_latency(latency));
         let mut cluster = Self {
             network,
             nodes: BTreeMap::new(),

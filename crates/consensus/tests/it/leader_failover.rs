@@ -1,7 +1,10 @@
-//! Failover from leaders with an ended process, and from leaders that one member wrongly presumes dead. The election
-//! timeouts are longer than the tests.
+//! Failover from leaders that have ended or are silent, and no failover from leaders that one member wrongly presumes
+//! dead. Raft's own timeouts are longer than the tests, or the time is simulated.
 
-use quorate_consensus::Role;
+use std::time::Duration;
+
+use quorate_consensus::{Role, Timing};
+use tokio::time::{Instant, advance};
 
 use crate::cluster::{Cluster, eventually};
 
@@ -45,4 +48,75 @@ async fn leader_that_refuses_connections_but_sends_heartbeats_is_not_replaced() 
             "the leader was replaced because it refused connections of {follower}"
         );
     }
+}
+
+/// Starts a cluster with the default timing, in which each follower has received pings. Returns it with its leader.
+async fn pinged_cluster(size: u64, latency: Duration) -> (Cluster, u64) {
+    let mut cluster = Cluster::distant(size, latency).await;
+    let leader = cluster.leader().await;
+    cluster.start_leader_failover(leader).await;
+    write_for(&cluster, leader, Duration::from_secs(2)).await;
+    (cluster, leader)
+}
+
+/// Lets simulated time pass, in which the leader commits writes.
+async fn write_for(cluster: &Cluster, leader: u64, time: Duration) {
+    let until = Instant::now() + time;
+    let mut writes = tokio::time::interval(Duration::from_millis(100));
+    while writes.tick().await < until {
+        cluster.write(leader, 1).await;
+    }
+}
+
+/// Silences the leader. Returns the simulated time until another member leads, and the number of terms that this took.
+async fn replace_silent_leader(size: u64, latency: Duration) -> (Duration, u64) {
+    let (cluster, old) = pinged_cluster(size, latency).await;
+    let (term, silent_since) = (cluster.node(old).status().term, Instant::now());
+    let others = || (1..=size).filter(|id| *id != old);
+    others().for_each(|id| cluster.network.mute(old, id));
+    let leads = |id: &u64| cluster.node(*id).status().role == Role::Leader;
+    let new = eventually("new leader", || others().find(leads)).await;
+    let elapsed = silent_since.elapsed();
+    cluster.write(new, 2).await;
+    (elapsed, cluster.node(new).status().term.get() - term.get())
+}
+
+#[tokio::test(start_paused = true)]
+async fn silent_leader_is_replaced_within_the_minimum_election_timeout() {
+    for size in [3, 5] {
+        let (elapsed, terms) = replace_silent_leader(size, Duration::ZERO).await;
+        assert!(elapsed < Timing::default().election_min, "{size} members: {elapsed:?}");
+        assert_eq!(terms, 1, "{size} members");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn silent_leader_is_replaced_by_one_election_with_round_trips_of_200_ms() {
+    let (elapsed, terms) = replace_silent_leader(3, Duration::from_millis(100)).await;
+    // The silence, and round trips for a connection, the pre-vote, its retry and the vote. Raft alone starts later.
+    assert!(elapsed < Duration::from_millis(1_500), "{elapsed:?}");
+    assert_eq!(terms, 1, "a pre-vote has aborted the election");
+}
+
+#[tokio::test(start_paused = true)]
+async fn release_by_mistake_does_not_last() {
+    let (cluster, leader) = pinged_cluster(3, Duration::ZERO).await;
+    let term = cluster.node(leader).status().term;
+    // Each follower releases the leader, but not at the same time.
+    for follower in (1..=3).filter(|id| *id != leader) {
+        cluster.network.mute(leader, follower);
+        write_for(&cluster, leader, Duration::from_millis(800)).await;
+        cluster.network.release_all();
+        write_for(&cluster, leader, Duration::from_millis(400)).await;
+    }
+    assert_eq!(cluster.node(leader).status().term, term);
+}
+
+#[tokio::test(start_paused = true)]
+async fn pause_of_all_members_causes_no_election() {
+    let (cluster, leader) = pinged_cluster(3, Duration::from_millis(5)).await;
+    let term = cluster.node(leader).status().term;
+    advance(Duration::from_millis(700)).await;
+    write_for(&cluster, leader, Duration::from_secs(1)).await;
+    assert_eq!(cluster.node(leader).status().term, term);
 }

@@ -17,5 +17,6 @@ mod quorum_loss;
 mod read_only;
 mod reads;
 mod replication;
+mod rounds;
 mod slow_network;
 mod snapshots;

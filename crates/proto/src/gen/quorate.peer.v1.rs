@@ -155,6 +155,16 @@ pub mod append_response {
         HigherVote(super::Vote),
     }
 }
+/// See `Raft.Ping`.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PingRequest {
+    /// The leader's vote.
+    #[prost(message, optional, tag = "1")]
+    pub vote: ::core::option::Option<Vote>,
+}
+/// See `Raft.Ping`.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PingResponse {}
 /// See `Raft.Vote`.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct VoteRequest {
@@ -1170,6 +1180,28 @@ pub mod raft_client {
                 .insert(GrpcMethod::new("quorate.peer.v1.Raft", "TransferLeader"));
             self.inner.unary(req, path, codec).await
         }
+        /// Shows a voter that the leader is running. The receiver responds only when the stream ends. Members of versions
+        /// before 0.3.0 do not implement it. See docs/adr/0016-fast-leader-failover.md.
+        pub async fn ping(
+            &mut self,
+            request: impl tonic::IntoStreamingRequest<Message = super::PingRequest>,
+        ) -> std::result::Result<tonic::Response<super::PingResponse>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::MessageCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/quorate.peer.v1.Raft/Ping",
+            );
+            let mut req = request.into_streaming_request();
+            req.extensions_mut().insert(GrpcMethod::new("quorate.peer.v1.Raft", "Ping"));
+            self.inner.client_streaming(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -1222,6 +1254,12 @@ pub mod raft_server {
             tonic::Response<super::TransferLeaderResponse>,
             tonic::Status,
         >;
+        /// Shows a voter that the leader is running. The receiver responds only when the stream ends. Members of versions
+        /// before 0.3.0 do not implement it. See docs/adr/0016-fast-leader-failover.md.
+        async fn ping(
+            &self,
+            request: tonic::Request<tonic::Streaming<super::PingRequest>>,
+        ) -> std::result::Result<tonic::Response<super::PingResponse>, tonic::Status>;
     }
     /// The raft protocol.
     #[derive(Debug)]
@@ -1521,6 +1559,51 @@ pub mod raft_server {
                                 max_encoding_message_size,
                             );
                         let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/quorate.peer.v1.Raft/Ping" => {
+                    #[allow(non_camel_case_types)]
+                    struct PingSvc<T: Raft>(pub Arc<T>);
+                    impl<
+                        T: Raft,
+                    > tonic::server::ClientStreamingService<super::PingRequest>
+                    for PingSvc<T> {
+                        type Response = super::PingResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<tonic::Streaming<super::PingRequest>>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Raft>::ping(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = PingSvc(inner);
+                        let codec = crate::codec::MessageCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.client_streaming(method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)

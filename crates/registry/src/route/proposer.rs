@@ -87,8 +87,14 @@ fn pair<Q: ConsensusApi>(consensus: Q) -> (Proposer, Driver<Q>) {
 // === impl Proposer ===
 
 impl Proposer {
-    /// Commits and applies a command on `leader`.
-    pub(crate) async fn propose(&self, leader: MemberId, command: Bytes, time_left: Duration) -> ProposeResult {
+    /// Commits and applies a command on `leader`. Stops waiting for the result when `replaced` completes.
+    pub(crate) async fn propose(
+        &self,
+        leader: MemberId,
+        command: Bytes,
+        time_left: Duration,
+        replaced: impl Future<Output = ()>,
+    ) -> ProposeResult {
         let deadline = Instant::now() + time_left;
         let claimed = Arc::new(AtomicBool::new(false));
         let (sender, receiver) = oneshot::channel();
@@ -107,16 +113,26 @@ impl Proposer {
             self.proposals.send(proposal).await.ok()?;
             receiver.await.ok()
         };
-        if let Ok(Some(result)) = timeout_at(deadline, result).await {
-            return result;
-        }
-        // The time is over, or the driver has stopped.
-        if claimed.swap(true, Ordering::AcqRel) {
-            let problem = "the command was not committed in time, and may still be".to_owned();
-            return Err(ProposeError::OutcomeUnknown(problem));
-        }
-        Err(ProposeError::TimedOut)
+        let (if_sent, if_not_sent) = tokio::select! {
+            biased;
+            result = timeout_at(deadline, result) => {
+                if let Ok(Some(result)) = result {
+                    return result;
+                }
+                // The time is over, or the driver has stopped.
+                let problem = "the command was not committed in time, and may still be".to_owned();
+                (ProposeError::OutcomeUnknown(problem), ProposeError::TimedOut)
+            }
+            () = replaced => (replaced_error(leader), ProposeError::NotLeader(None)),
+        };
+        let was_sent = claimed.swap(true, Ordering::AcqRel);
+        Err(if was_sent { if_sent } else { if_not_sent })
     }
+}
+
+/// The error for a command that was sent to a leader which was replaced before it responded.
+pub(super) fn replaced_error(leader: MemberId) -> ProposeError {
+    ProposeError::OutcomeUnknown(format!("leader {leader} was replaced before it responded"))
 }
 
 // === impl Proposal ===

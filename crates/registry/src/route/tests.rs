@@ -180,3 +180,21 @@ async fn retries_end_at_the_deadline_and_are_rate_limited() {
     let attempts = script.proposed_to().len();
     assert!((20..=30).contains(&attempts), "{attempts} attempts in a second");
 }
+
+#[tokio::test(start_paused = true)]
+async fn only_an_idempotent_command_leaves_a_hanging_leader_for_its_successor() {
+    for (retry, expected) in [(Retry::Idempotent, Some(applied(7))), (Retry::NotIdempotent, None)] {
+        let (script, _) = ScriptedConsensus::new(Some(1));
+        script.set_proposal_results([Ok(applied(7))]);
+        let _hanging = script.hold_next_batch();
+        let tasks = Tasks::new(tokio::runtime::Handle::current());
+        let (route, deadline) = (Route::start(script.clone(), &tasks), deadline(LONG));
+        let elected = async {
+            tokio::time::sleep(LONG / 2).await;
+            script.set_leader(Some(2));
+        };
+        let (result, ()) = tokio::join!(route.propose(Bytes::from_static(b"command"), retry, &deadline), elected);
+        assert_eq!(script.proposed_to(), Vec::from_iter(expected.as_ref().map(|_| 2)));
+        assert_eq!(result.ok(), expected);
+    }
+}

@@ -1,0 +1,160 @@
+//! Rounds: the leader appends the commands of all proposers together, one round after the other.
+//!
+//! A round costs each member messages, wake-ups and a sync, however many commands it contains. So commands wait while
+//! the previous round is in flight: the busier the members are, the longer a round takes, and the more commands share
+//! the next one. A command that arrives alone does not wait. See docs/adr/0033-rounds.md.
+
+use std::{
+    pin::pin,
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering},
+    },
+    time::Duration,
+};
+
+use futures::{Stream, StreamExt as _, TryStreamExt as _, future::poll_fn, stream};
+use openraft::{AsyncRuntime as _, errors::ClientWriteError, raft::AppendEntriesRequest};
+use quorate_storage::Log;
+use tokio::{
+    sync::{Notify, mpsc, oneshot},
+    time::timeout,
+};
+
+use crate::{
+    error::ProposeError,
+    handle::{QuorateRaft, member_id},
+    runtime::NodeRuntime,
+    type_config::{Applied, EncodedCommand, TypeConfig},
+};
+
+/// How long a round waits for the previous one. With a slow disk or network, rounds overlap and cost at most this much
+/// latency. Members that are busy complete a round sooner.
+const WAIT_MAX: Duration = Duration::from_millis(10);
+
+/// Proposals that wait for a round; further proposers wait to add theirs. Each member sends a few at a time.
+const PROPOSALS_MAX: usize = 1_024;
+
+type Outcomes = Vec<Result<Applied, ProposeError>>;
+
+/// Adds commands to the next round. Cheap to clone.
+#[derive(Debug, Clone)]
+pub(crate) struct Rounds {
+    proposals: mpsc::Sender<Proposal>,
+    next: Arc<NextRound>,
+}
+
+/// Tells the replication streams whether another round follows the entries that they have sent.
+#[derive(Debug)]
+pub(crate) struct NextRound {
+    log: Log,
+    /// Proposals that wait for the round.
+    proposals: AtomicUsize,
+    started: Notify,
+}
+
+#[derive(Debug)]
+struct Proposal {
+    commands: Vec<EncodedCommand>,
+    outcomes: oneshot::Sender<Outcomes>,
+}
+
+// === impl Rounds ===
+
+impl Rounds {
+    /// Starts the task on the runtime of raft. It ends with the last clone of the result.
+    pub(crate) fn start(raft: QuorateRaft, next: Arc<NextRound>) -> Self {
+        let (proposals, waiting) = mpsc::channel(PROPOSALS_MAX);
+        drop(NodeRuntime::spawn(run(raft, waiting, Arc::clone(&next))));
+        Self { proposals, next }
+    }
+
+    /// Appends the commands with the next round, and returns their outcomes in the same order. `None` if raft has
+    /// stopped.
+    pub(crate) async fn write(&self, commands: Vec<EncodedCommand>) -> Option<Outcomes> {
+        let (outcomes, received) = oneshot::channel();
+        let place = self.proposals.reserve().await.ok()?;
+        self.next.proposals.fetch_add(1, Ordering::Relaxed);
+        place.send(Proposal { commands, outcomes });
+        received.await.ok()
+    }
+}
+
+async fn run(raft: QuorateRaft, mut waiting: mpsc::Receiver<Proposal>, next: Arc<NextRound>) {
+    let mut round = Vec::new();
+    while waiting.recv_many(&mut round, PROPOSALS_MAX).await > 0 {
+        let (mut commands, mut proposers) = (Vec::new(), Vec::new());
+        for proposal in round.drain(..) {
+            proposers.push((proposal.commands.len(), proposal.outcomes));
+            commands.extend(proposal.commands);
+        }
+        let responses = raft.client_write_many(commands).await;
+        next.proposals.fetch_sub(proposers.len(), Ordering::Relaxed);
+        next.started.notify_waiters();
+        let Ok(responses) = responses else { continue };
+        let mut outcomes = responses.map_ok(|response| {
+            let no_command = || ProposeError::OutcomeUnknown("the entry contains no command".to_owned());
+            response.map_err(write_error)?.response.ok_or_else(no_command)
+        });
+        let finished = NodeRuntime::spawn(async move {
+            for (count, proposer) in proposers {
+                let Ok(outcomes) = outcomes.by_ref().take(count).try_collect().await else {
+                    return;
+                };
+                // The proposer may have stopped waiting.
+                let _ignored = proposer.send(outcomes);
+            }
+        });
+        let _in_time = timeout(WAIT_MAX, finished).await;
+    }
+}
+
+fn write_error(error: ClientWriteError<TypeConfig>) -> ProposeError {
+    match error {
+        ClientWriteError::ForwardToLeader(forward) => ProposeError::NotLeader(member_id(forward.leader_id)),
+        ClientWriteError::LogEntryDiscarded(_) => {
+            ProposeError::OutcomeUnknown("the leader changed before it was committed".to_owned())
+        }
+        ClientWriteError::ChangeMembershipError(error) => ProposeError::Refused(error.to_string()),
+        ClientWriteError::PreconditionFailed(error) => ProposeError::Refused(error.to_string()),
+    }
+}
+
+// === impl NextRound ===
+
+impl NextRound {
+    pub(crate) fn new(log: Log) -> Arc<Self> {
+        Arc::new(Self {
+            log,
+            proposals: AtomicUsize::new(0),
+            started: Notify::new(),
+        })
+    }
+
+    /// Returns the requests of a replication stream, without the requests that would only announce a commit index which
+    /// the next round announces too.
+    ///
+    /// Raft creates a request when the stream is polled. So the stream is not polled while it has sent the whole log
+    /// and a round is about to start.
+    pub(crate) fn merge_commits<S>(self: Arc<Self>, requests: S) -> impl Stream<Item = S::Item>
+    where
+        S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin,
+    {
+        stream::unfold((self, requests, None), async |(this, mut requests, sent)| {
+            let request = loop {
+                let mut started = pin!(this.started.notified());
+                let polled = poll_fn(|cx| {
+                    if this.proposals.load(Ordering::Relaxed) > 0 && sent.is_some() && sent == this.log.last() {
+                        return started.as_mut().poll(cx).map(|()| None);
+                    }
+                    requests.poll_next_unpin(cx).map(Some)
+                });
+                if let Some(request) = polled.await {
+                    break request?;
+                }
+            };
+            let last = request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id);
+            Some((request, (this, requests, last.map(|log_id| log_id.index))))
+        })
+    }
+}

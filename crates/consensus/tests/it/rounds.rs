@@ -1,0 +1,51 @@
+//! Concurrent writes share rounds, and rounds overlap if the network is slow. The time is simulated.
+
+use std::time::Duration;
+
+use futures::future::join_all;
+use tokio::time::{Instant, interval};
+
+use crate::cluster::Cluster;
+
+/// Starts a write each millisecond, and returns the longest latency.
+async fn write_steadily(cluster: &Cluster, via: u64, count: u32) -> Duration {
+    let writes = (0..count).map(async |number| {
+        let mut due = interval(Duration::from_millis(1));
+        for _ in 0..=number {
+            due.tick().await;
+        }
+        let started = Instant::now();
+        cluster.write(via, number.into()).await;
+        started.elapsed()
+    });
+    join_all(writes).await.into_iter().max().unwrap()
+}
+
+#[tokio::test(start_paused = true)]
+async fn writes_that_arrive_during_a_round_share_one_sync_and_one_message() {
+    let cluster = Cluster::distant(3, Duration::from_millis(3)).await;
+    let leader = cluster.leader().await;
+    let follower = leader % 3 + 1;
+    let counts = || {
+        let syncs = cluster.node(leader).measurements().syncs.count;
+        (syncs, cluster.network.chunks_sent(leader, follower))
+    };
+    cluster.converge().await;
+    let before = counts();
+    write_steadily(&cluster, leader, 120).await;
+    let (syncs, messages) = (counts().0 - before.0, counts().1 - before.1);
+    assert!(syncs <= 25, "{syncs} syncs for 20 round trips");
+    // Also heartbeats, and the commit index after the last round.
+    assert!(messages <= syncs + 6, "{messages} messages for {syncs} rounds");
+    cluster.converge().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn write_does_not_wait_for_the_round_trip_of_the_previous_round() {
+    let round_trip = Duration::from_millis(100);
+    let cluster = Cluster::distant(3, round_trip / 2).await;
+    let leader = cluster.leader().await;
+    cluster.converge().await;
+    let longest = write_steadily(&cluster, leader, 300).await;
+    assert!(longest < round_trip * 3 / 2, "{longest:?}");
+}
