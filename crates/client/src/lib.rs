@@ -83,6 +83,9 @@
 //! within the last second. Any other member has to respond to a status request first. If it does not within
 //! [`Builder::connect_timeout`], the write goes to the next member.
 //!
+//! While a request is overdue, the client asks other members for their leader. After an election, the request leaves
+//! the former leader at once, unless it is a write of a [`Client`] that was already sent.
+//!
 //! [`Error::is_retryable`] returns whether it is safe and useful to repeat a request, and [`Error::reason`] the reason
 //! code.
 //!

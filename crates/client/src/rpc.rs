@@ -1,10 +1,11 @@
 //! Calls to the cluster: selects members, retries failed attempts, and enforces deadlines.
 
 use std::{
+    future::pending,
     num::NonZeroU64,
     sync::{
         Arc, Mutex, MutexGuard, PoisonError,
-        atomic::{AtomicU64, Ordering},
+        atomic::{AtomicBool, AtomicU64, Ordering},
     },
     time::Duration,
 };
@@ -24,7 +25,9 @@ use crate::{
 };
 
 mod activity;
+mod election;
 mod failure;
+mod leader_probe;
 mod member_channel;
 mod member_pool;
 mod member_service;
@@ -35,8 +38,10 @@ mod stream;
 #[cfg(test)]
 mod tests;
 
+use election::Election;
 use failure::Failure;
 pub(crate) use failure::{error_chain, is_catalog_rejection};
+use leader_probe::LeaderProbes;
 use member_channel::ChannelFactory;
 pub(crate) use member_channel::MemberChannel;
 use member_pool::MemberPool;
@@ -88,7 +93,8 @@ pub(crate) struct RpcClientParts {
 /// Sends requests to members of the cluster, and retries them on other members.
 #[derive(Debug)]
 pub(crate) struct RpcClient {
-    members: MemberPool,
+    members: Arc<MemberPool>,
+    probes: Mutex<LeaderProbes>,
     deadline: Duration,
     revisions: RevisionTracker,
     rng: Mutex<SmallRng>,
@@ -115,8 +121,10 @@ impl RpcClient {
             credentials: parts.credentials,
             connect_timeout: parts.connect_timeout,
         };
+        let members = MemberPool::new(parts.endpoints, parts.cluster_id, parts.discovers, factory);
         Self {
-            members: MemberPool::new(parts.endpoints, parts.cluster_id, parts.discovers, factory),
+            members: Arc::new(members),
+            probes: Mutex::default(),
             deadline: parts.deadline,
             revisions: RevisionTracker::default(),
             rng: Mutex::new(parts.rng),
@@ -206,20 +214,46 @@ impl RpcClient {
     {
         check_len(request.encoded_len())?;
         let mut retry = RetryState::new(kind, deadline);
-        loop {
+        let mut prefers_leader = kind.is_write();
+        'rounds: loop {
             let mut last = None;
-            let members = self.members.by_preference(kind.is_write());
+            let election = self.members.election();
+            let members = self.members.by_preference(prefers_leader);
             for (turn, member) in members.iter().enumerate() {
                 let members_left = members.len() - turn;
+                let is_sent = AtomicBool::new(false);
+                let send = |channel, request| {
+                    is_sent.store(true, Ordering::Relaxed);
+                    send(channel, request)
+                };
                 let attempt = async {
                     if kind == RequestKind::Write {
                         member.ensure_responsive(retry.shared_timeout(members_left)).await?;
                     }
                     member
-                        .send(request, send, retry.next_attempt_timeout(members_left))
+                        .send(request, &send, retry.next_attempt_timeout(members_left))
                         .await
                 };
-                let result = match attempt.await {
+                let abandoned = async {
+                    self.leader_changed(member, election.as_deref()).await;
+                    let is_sent = is_sent.load(Ordering::Relaxed);
+                    if is_sent && kind == RequestKind::Write {
+                        // Only this member can still report the outcome.
+                        pending::<()>().await;
+                    }
+                    Failure::abandoned(member.address(), is_sent)
+                };
+                let result = tokio::select! {
+                    biased;
+                    result = attempt => result,
+                    failure = abandoned => {
+                        retry.record_failure(failure)?;
+                        // The member that reported the election comes first: the leader may be unreachable.
+                        prefers_leader = false;
+                        continue 'rounds;
+                    }
+                };
+                let result = match result {
                     Ok(message) => self.accept(kind, member, message)?,
                     Err(failure) => Err(failure),
                 };

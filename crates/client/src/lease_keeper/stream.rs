@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use quorate_model::{LeaseId, Load};
 use quorate_proto::{convert::InvalidField, registry as pb, status::Reason};
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Response, Status, Streaming};
 
@@ -20,6 +20,7 @@ const WAITING_MAX: usize = 64;
 #[derive(Debug)]
 pub(super) struct RenewalStream {
     member: Arc<MemberChannel>,
+    replacements: watch::Receiver<()>,
     frames: mpsc::Sender<pb::KeepAliveRequest>,
     responses: Streaming<pb::KeepAliveResponse>,
     /// Whether the member has responded on this stream.
@@ -62,6 +63,7 @@ impl RenewalStream {
         };
         let (frames, responses) = rpc.open_stream(&member, open, max_wait).await?;
         Ok(Self {
+            replacements: member.replacements(),
             member,
             frames,
             responses,
@@ -81,7 +83,12 @@ impl RenewalStream {
 
     /// Returns the next response, or why the stream ended. Cancel safe.
     pub(super) async fn next(&mut self) -> Result<pb::KeepAliveResponse, StreamEnd> {
-        match self.responses.message().await {
+        let received = tokio::select! {
+            biased;
+            received = self.responses.message() => received,
+            _ = self.replacements.changed() => return Err(StreamEnd::Broken),
+        };
+        match received {
             Ok(Some(response)) => {
                 self.has_responded = true;
                 Ok(response)

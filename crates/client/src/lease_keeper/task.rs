@@ -180,7 +180,7 @@ impl Task {
             return self.fail_over();
         };
         while self.refreshing.try_join_next().is_some() {}
-        if self.rpc.record_header(&header) && self.refreshing.is_empty() {
+        if self.rpc.record_header(&member, &header) && self.refreshing.is_empty() {
             let (rpc, member) = (Arc::clone(&self.rpc), Arc::clone(&member));
             self.refreshing.spawn(async move { rpc.refresh_members(&member).await });
         }

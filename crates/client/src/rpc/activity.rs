@@ -82,9 +82,14 @@ impl Activity {
 
     /// Whether the server has been silent for too long to count as responsive.
     pub(super) fn is_quiet(&self) -> bool {
+        self.silence() >= QUIET_MAX
+    }
+
+    /// Returns the time since the last bytes of the server, or the maximum without a working connection.
+    pub(super) fn silence(&self) -> Duration {
         match &*self.0.borrow() {
-            Received::BytesAt(last) => last.elapsed() >= QUIET_MAX,
-            Received::Nothing | Received::OtherProtocol | Received::Failure(..) | Received::End => true,
+            Received::BytesAt(last) => last.elapsed(),
+            Received::Nothing | Received::OtherProtocol | Received::Failure(..) | Received::End => Duration::MAX,
         }
     }
 

@@ -108,6 +108,19 @@ impl Failure {
         }
     }
 
+    /// Creates the failure of an attempt that was given up because the cluster has a new leader.
+    pub(super) fn abandoned(address: &MemberAddress, is_sent: bool) -> Self {
+        let message = format!("{address} did not respond, and the cluster has elected another leader");
+        if is_sent {
+            Self::ResponseLost {
+                message,
+                is_unresponsive: true,
+            }
+        } else {
+            Self::Unreachable { message }
+        }
+    }
+
     /// Whether the member did not respond at all: it has stopped, hangs, or cannot be reached.
     pub(super) fn is_unresponsive(&self) -> bool {
         match self {

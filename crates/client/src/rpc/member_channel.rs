@@ -4,18 +4,18 @@ use std::{
     error::Error,
     fmt,
     future::pending,
-    io,
+    io, mem,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
 
 use http::Uri;
 use hyper_util::rt::TokioIo;
-use quorate_model::{ClusterId, MemberAddress};
+use quorate_model::{ClusterId, MemberAddress, MemberId};
 use quorate_net::BatchedWrites;
 use quorate_proto::cluster::{StatusRequest, cluster_client::ClusterClient};
 use tokio::{
-    sync::OnceCell,
+    sync::{OnceCell, watch},
     task::{AbortHandle, JoinSet},
     time::{Instant, timeout},
 };
@@ -35,6 +35,9 @@ const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(2);
 /// shorter than the default deadline.
 const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// The time without received bytes after which a member counts as silent. Shorter than the fastest election.
+pub(super) const SILENCE_MIN: Duration = Duration::from_millis(250);
+
 /// Settings for new channels.
 #[derive(Debug, Clone)]
 pub(super) struct ChannelFactory {
@@ -53,6 +56,12 @@ pub(crate) struct MemberChannel {
     cooldown: Mutex<Cooldown>,
     /// The cluster that last responded at this address. Absent if the last attempt got no response.
     cluster: Mutex<Option<ClusterId>>,
+    /// The member that last responded at this address.
+    member_id: Mutex<Option<MemberId>>,
+    /// When a request was last overdue.
+    stalled_at: Mutex<Option<Instant>>,
+    /// Tells the streams to leave the member.
+    replaced: watch::Sender<()>,
 }
 
 /// A tonic channel. It reconnects automatically as long as its runtime exists.
@@ -81,7 +90,15 @@ impl MemberChannel {
             connection: Mutex::default(),
             cooldown: Mutex::default(),
             cluster: Mutex::default(),
+            member_id: Mutex::default(),
+            stalled_at: Mutex::default(),
+            replaced: watch::Sender::default(),
         }
+    }
+
+    /// Creates a channel to the same address with its own connection.
+    pub(super) fn duplicate(&self) -> Self {
+        Self::new(self.address.clone(), self.factory.clone())
     }
 
     pub(crate) fn address(&self) -> &MemberAddress {
@@ -101,6 +118,58 @@ impl MemberChannel {
     /// Records the cluster that responded at this address.
     pub(super) fn set_cluster(&self, cluster: ClusterId) {
         *self.cluster_lock() = Some(cluster);
+    }
+
+    /// Returns the member that last responded at this address.
+    pub(super) fn member_id(&self) -> Option<MemberId> {
+        *lock(&self.member_id)
+    }
+
+    /// Records the member that responded at this address.
+    pub(super) fn set_member_id(&self, id: MemberId) {
+        *lock(&self.member_id) = Some(id);
+    }
+
+    /// Returns the time since the member last sent anything, or the maximum without a connection.
+    pub(super) fn silence(&self) -> Duration {
+        let connection = self.connection();
+        let activity = connection.get().map(|connection| &connection.active_channel.activity);
+        activity.map_or(Duration::MAX, Activity::silence)
+    }
+
+    /// Records that a request is overdue.
+    pub(super) fn mark_stalled(&self) {
+        *lock(&self.stalled_at) = Some(Instant::now());
+    }
+
+    /// Whether the member is silent although a request is overdue. An idle connection is not stalled.
+    pub(super) fn is_stalled(&self) -> bool {
+        let stalled_at = *lock(&self.stalled_at);
+        stalled_at.is_some_and(|at| at.elapsed().max(SILENCE_MIN) <= self.silence())
+    }
+
+    /// Records that the member was the leader, and that the cluster has replaced it while it was silent.
+    pub(super) fn mark_replaced(&self) {
+        self.start_cooldown();
+        self.replaced.send_replace(());
+    }
+
+    /// Returns a receiver that changes with each [`mark_replaced`](Self::mark_replaced).
+    pub(crate) fn replacements(&self) -> watch::Receiver<()> {
+        self.replaced.subscribe()
+    }
+
+    /// Sends further requests through the connection of `other`, a [`duplicate`](Self::duplicate).
+    pub(super) fn take_connection(&self, other: &Self) {
+        let connection = mem::take(&mut *lock(&other.connection));
+        *lock(&self.connection) = connection;
+        *lock(&self.member_id) = other.member_id();
+        *self.cooldown() = Cooldown::default();
+    }
+
+    /// Lets the next request open a new connection. Requests in flight keep the current one.
+    pub(super) fn disconnect(&self) {
+        *lock(&self.connection) = Arc::default();
     }
 
     /// Checks that the member responds before a write is sent that must not be sent twice. If the connection has been
@@ -173,7 +242,7 @@ impl MemberChannel {
 
     /// Returns the current connection, which may still be opening.
     fn connection(&self) -> Arc<OnceCell<Connection>> {
-        let mut connection = self.connection.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut connection = lock(&self.connection);
         if connection
             .get()
             .is_some_and(|connection| connection.runtime_probe.is_finished())
@@ -237,11 +306,11 @@ impl MemberChannel {
     }
 
     fn cooldown(&self) -> MutexGuard<'_, Cooldown> {
-        self.cooldown.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.cooldown)
     }
 
     fn cluster_lock(&self) -> MutexGuard<'_, Option<ClusterId>> {
-        self.cluster.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.cluster)
     }
 }
 
@@ -249,4 +318,8 @@ impl fmt::Display for MemberChannel {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.address.fmt(f)
     }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -2,16 +2,17 @@
 
 use std::{
     collections::BTreeMap,
+    ptr,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
 
-use quorate_model::{ClusterId, Epoch, LogIndex, MemberAddress, MemberId, Term, limits::MEMBERS_MAX};
-use tokio::time::Instant;
+use quorate_model::{ClusterId, LogIndex, MemberAddress, MemberId, limits::MEMBERS_MAX};
+use tokio::{sync::watch, time::Instant};
 
 use crate::{
     Header,
-    rpc::member_channel::{ChannelFactory, MemberChannel},
+    rpc::{ChannelFactory, Election, MemberChannel},
 };
 
 /// Interval between updates of the member list while the client is in use.
@@ -31,6 +32,8 @@ pub(super) struct MemberPool {
     discovers: bool,
     factory: ChannelFactory,
     discovered: Mutex<Discovered>,
+    /// Also known without discovery. Changes only while `discovered` is locked.
+    election: watch::Sender<Option<Arc<Election>>>,
 }
 
 /// Information received from the cluster.
@@ -45,21 +48,13 @@ struct Discovered {
     /// The log index of the latest membership change that is included in the member list.
     members_index: LogIndex,
     /// The leader. Other members would have to forward writes to it.
-    leader: Option<LeaderHint>,
+    leader: Option<MemberAddress>,
     /// The address of the last response.
     preferred: Option<MemberAddress>,
     /// The time of the last request for the member list.
     refreshed: Option<Instant>,
     /// Whether a response has reported a newer member list.
     is_outdated: bool,
-}
-
-/// The leader of a term.
-#[derive(Debug)]
-struct LeaderHint {
-    epoch: Epoch,
-    term: Term,
-    address: MemberAddress,
 }
 
 // === impl MemberPool ===
@@ -83,7 +78,31 @@ impl MemberPool {
                 cluster,
                 ..Discovered::default()
             }),
+            election: watch::Sender::default(),
         }
+    }
+
+    /// Returns the latest election that any member has reported.
+    pub(super) fn election(&self) -> Option<Arc<Election>> {
+        self.election.borrow().clone()
+    }
+
+    /// Returns a receiver of [`election`](Self::election).
+    pub(super) fn elections(&self) -> watch::Receiver<Option<Arc<Election>>> {
+        self.election.subscribe()
+    }
+
+    /// Whether `channel` leads to the only endpoint, and no member is known to advertise that address.
+    pub(super) fn may_be_load_balancer(&self, channel: &MemberChannel) -> bool {
+        let address = channel.address();
+        let is_advertised = self.discovered().members.values().any(|other| other == address)
+            || self.election().is_some_and(|latest| latest.was_won_by(address, None));
+        !is_advertised && matches!(&self.configured[..], [only] if only.address() == address)
+    }
+
+    /// Prefers the member that reported `election` to `channel`, on which a request was abandoned.
+    pub(super) fn leave(&self, channel: &MemberChannel, election: &Election) {
+        self.discovered().leave(channel, election);
     }
 
     /// Returns all channels in the order in which to try them. For writes, the leader comes first: a follower would
@@ -96,13 +115,7 @@ impl MemberPool {
         let index_of = |address: Option<&MemberAddress>| {
             address.and_then(|address| channels.iter().position(|channel| channel.address() == address))
         };
-        let leader = index_of(
-            discovered
-                .leader
-                .as_ref()
-                .filter(|_| for_write)
-                .map(|hint| &hint.address),
-        );
+        let leader = index_of(discovered.leader.as_ref().filter(|_| for_write));
         let preferred = index_of(discovered.preferred.as_ref()).unwrap_or(0);
         let leader = leader.map(|index| Arc::clone(&channels[index]));
         channels.rotate_left(preferred);
@@ -149,39 +162,61 @@ impl MemberPool {
     pub(super) fn record_response(&self, channel: &MemberChannel, for_write: bool, header: &Header) {
         let mut discovered = self.discovered();
         // The leader responds to writes because it leads. Reads stay with the member that responded to them.
-        if !for_write
-            || discovered
-                .leader
-                .as_ref()
-                .is_none_or(|hint| hint.address != *channel.address())
-        {
+        if !for_write || discovered.leader.as_ref() != Some(channel.address()) {
             discovered.preferred = Some(channel.address().clone());
         }
+        self.apply_header(&mut discovered, channel, header);
+    }
+
+    /// Records cluster information from a message that was received through `channel`.
+    pub(super) fn record_header(&self, channel: &MemberChannel, header: &Header) {
+        self.apply_header(&mut self.discovered(), channel, header);
+    }
+
+    fn apply_header(&self, discovered: &mut Discovered, channel: &MemberChannel, header: &Header) {
+        channel.set_member_id(header.member_id);
+        discovered.is_outdated |= header.members_index > discovered.members_index;
+        let known = self.election();
+        // A member that lags behind may still report an earlier leader.
+        if known.as_ref().is_some_and(|known| known.is_newer_than(header)) {
+            return;
+        }
         if self.discovers {
-            discovered.record_header(header);
-            self.add_leader(&mut discovered);
+            discovered.leader = header.leader.as_ref().and_then(|leader| leader.address.clone());
+            self.add_leader(discovered);
+        }
+        if let Some(election) = Election::after(known.as_deref(), channel, header) {
+            if let Some(known) = known {
+                self.replace_leader(discovered, channel, &known, &election);
+            }
+            self.election.send_replace(Some(election));
         }
     }
 
-    /// Records cluster information from a message. Does not affect the order in which members are tried.
-    pub(super) fn record_header(&self, header: &Header) {
-        let mut discovered = self.discovered();
-        if self.discovers {
-            discovered.record_header(header);
-            self.add_leader(&mut discovered);
+    /// Moves requests away from the leader of `old`, and streams as well if it hangs. `source` has reported `new`.
+    fn replace_leader(&self, discovered: &mut Discovered, source: &MemberChannel, old: &Election, new: &Election) {
+        let channels: Vec<_> = self.configured.iter().chain(&discovered.channels).cloned().collect();
+        for channel in channels.iter().filter(|channel| !ptr::eq(source, &***channel)) {
+            let (address, id, is_stalled) = (channel.address(), channel.member_id(), channel.is_stalled());
+            if new.was_won_by(address, id) {
+                continue;
+            }
+            if old.was_won_by(address, id) {
+                discovered.leave(channel, new);
+                if is_stalled {
+                    channel.mark_replaced();
+                }
+            }
+            // Another connection to the same load balancer leads to a member that responds.
+            if is_stalled && address == source.address() {
+                channel.take_connection(source);
+            }
         }
     }
 
     /// Records that the member did not execute a request.
     pub(super) fn record_failure(&self, channel: &MemberChannel) {
-        let mut discovered = self.discovered();
-        if discovered
-            .leader
-            .as_ref()
-            .is_some_and(|hint| hint.address == *channel.address())
-        {
-            discovered.leader = None;
-        }
+        self.discovered().leader.take_if(|leader| leader == channel.address());
     }
 
     /// Whether the member list is due for an update.
@@ -243,7 +278,7 @@ impl MemberPool {
 
     /// Adds a channel to the leader, which may be a new member.
     fn add_leader(&self, discovered: &mut Discovered) {
-        if let Some(address) = discovered.leader.as_ref().map(|hint| hint.address.clone()) {
+        if let Some(address) = discovered.leader.clone() {
             self.add(discovered, address);
         }
     }
@@ -274,19 +309,14 @@ impl Discovered {
         self.refreshed.is_none_or(|last| last.elapsed() >= interval)
     }
 
-    fn record_header(&mut self, header: &Header) {
-        let older = |hint: &LeaderHint| hint.epoch == header.epoch && hint.term > header.term;
-        self.is_outdated |= header.members_index > self.members_index;
-        // A member that lags behind may still report an earlier leader.
-        if self.leader.as_ref().is_some_and(older) {
-            return;
+    fn leave(&mut self, channel: &MemberChannel, election: &Election) {
+        if self
+            .preferred
+            .as_ref()
+            .is_none_or(|address| address == channel.address())
+        {
+            self.preferred = Some(election.reported_by.clone());
         }
-        let address = header.leader.as_ref().and_then(|leader| leader.address.clone());
-        self.leader = address.map(|address| LeaderHint {
-            epoch: header.epoch,
-            term: header.term,
-            address,
-        });
     }
 }
 

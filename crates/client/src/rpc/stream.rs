@@ -85,8 +85,8 @@ impl RpcClient {
     }
 
     /// Records the cluster information in a message of a stream. Returns whether the member list is due for an update.
-    pub(crate) fn record_header(&self, header: &Header) -> bool {
-        self.members.record_header(header);
+    pub(crate) fn record_header(&self, member: &MemberChannel, header: &Header) -> bool {
+        self.members.record_header(member, header);
         self.members.is_refresh_due()
     }
 

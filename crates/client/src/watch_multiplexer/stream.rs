@@ -9,7 +9,7 @@ use quorate_proto::{
     request::watch::WatchMessage,
 };
 use tokio::{
-    sync::{mpsc, oneshot},
+    sync::{mpsc, oneshot, watch},
     time::{Instant, timeout},
 };
 use tokio_stream::wrappers::ReceiverStream;
@@ -39,6 +39,7 @@ pub(super) struct SubscriptionStream {
     /// Dropped before `requests`, so that the stream is aborted and not ended in order.
     abort_guard: AbortGuard,
     member: Arc<MemberChannel>,
+    replacements: watch::Receiver<()>,
     requests: mpsc::Sender<pb::WatchRequest>,
     responses: Streaming<pb::WatchResponse>,
     opened_at: Instant,
@@ -64,6 +65,7 @@ impl SubscriptionStream {
         let (abort_guard, requests, responses) = rpc.open_stream(&member, open, max_wait).await?;
         Ok(Self {
             abort_guard,
+            replacements: member.replacements(),
             member,
             requests,
             responses,
@@ -101,7 +103,11 @@ impl SubscriptionStream {
 
     /// Returns the next message, or how the stream ended. Cancel safe.
     pub(super) async fn next(&mut self) -> Result<Option<pb::WatchResponse>, Status> {
-        self.responses.message().await
+        tokio::select! {
+            biased;
+            received = self.responses.message() => received,
+            _ = self.replacements.changed() => Err(Status::unavailable("the member does not respond")),
+        }
     }
 
     /// Closes the stream in order, and waits briefly for the member to end it.

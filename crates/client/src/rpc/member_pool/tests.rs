@@ -1,6 +1,6 @@
 //! Discovery of members and of the leader.
 
-use quorate_model::ServiceName;
+use quorate_model::{ServiceName, Term};
 use quorate_proto::{cluster as cluster_pb, registry::ResponseHeader};
 
 use super::*;
@@ -72,6 +72,29 @@ fn writes_prefer_the_leader_and_reads_the_member_that_responded_last() {
         address(2),
         "the leader is still preferred after a failed write"
     );
+}
+
+#[test]
+fn former_leader_is_not_preferred_again_after_a_failure_of_the_new_leader() {
+    let pool = pool(&[&address(1), &address(2), &address(3)]);
+    let all = pool.by_preference(false);
+    pool.record_response(&all[1], false, &header_with_leader(2, Some((3, 3))));
+    pool.record_failure(&all[2]);
+    pool.record_response(&all[1], false, &header_with_leader(1, Some((1, 1))));
+    assert_eq!(order(&pool, true)[0], address(2));
+}
+
+#[test]
+fn leader_of_a_new_cluster_is_preferred_despite_its_lower_term() {
+    let pool = pool(&[&address(1), &address(2), &address(3)]);
+    let channel = &pool.by_preference(false)[0];
+    pool.record_response(channel, false, &header_with_leader(9, Some((3, 3))));
+    let header = Header {
+        cluster_id: ClusterId::new(8),
+        ..header_with_leader(1, Some((2, 2)))
+    };
+    pool.record_response(channel, false, &header);
+    assert_eq!(order(&pool, true)[0], address(2));
 }
 
 #[test]
@@ -258,13 +281,14 @@ async fn member_list_is_refreshed_periodically() {
         members_index: LogIndex::new(index),
         ..header_with_leader(1, Some((1, 1)))
     };
-    pool.record_header(&after(6));
+    let channel = &pool.by_preference(false)[0];
+    pool.record_header(channel, &after(6));
     assert!(!pool.claim_refresh(), "a refresh is due again immediately");
     tokio::time::advance(REFRESH_INTERVAL_MIN).await;
     assert!(pool.claim_refresh());
     pool.update_members([(id(1), address(1))], LogIndex::new(6), true);
-    pool.record_header(&after(6));
-    pool.record_header(&after(5));
+    pool.record_header(channel, &after(6));
+    pool.record_header(channel, &after(5));
     tokio::time::advance(REFRESH_INTERVAL_MIN).await;
     assert!(
         !pool.claim_refresh(),

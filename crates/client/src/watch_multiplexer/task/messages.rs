@@ -54,7 +54,7 @@ impl Task {
         match self.rpc.check_message::<_, ()>(&member, opened) {
             Ok(response) => {
                 stream.is_opened = true;
-                self.rpc.record_header(&response.header);
+                self.rpc.record_header(&member, &response.header);
                 self.refresh_members(member);
             }
             Err(error) => self.fail_over(&error),
