@@ -188,7 +188,7 @@ class Quorate:
     def request(self, method: str, path: str, body: dict[str, Any] | None = None) -> dict[str, Any]:
         """Sends any other request of the HTTP API, such as `request("GET", "/v1/services")`, and returns its response.
 
-        After a lost response, it is sent again only if the method is GET, PUT or DELETE.
+        After a lost response, it is sent again only if the method is GET, PUT or DELETE, or the body has a request key.
         """
         return self._cluster.request(method, path, body=body)
 

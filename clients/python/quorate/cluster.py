@@ -11,14 +11,19 @@ from typing import Any, Callable, TypeVar
 from urllib.parse import quote, urlencode
 
 from . import cancellation
-from .connections import Connections, Exchange, Member, Request
+from .connections import Abandoned, Connections, Exchange, Member, Request
 from .errors import OutcomeUnknownError, QuorateError, UnavailableError, unknown
+from .leader import LeaderMonitor
 from .settings import Settings
+from .waiting import OnWait
 
 Query = Iterable[tuple[str, object]]
 T = TypeVar("T")
 
 logger = logging.getLogger("quorate")
+
+# The rejections that the cluster retains under a request key. Any other one proves nothing about an earlier attempt.
+_CATALOG_REJECTIONS = ("NOT_FOUND", "ALREADY_EXISTS", "STALE_GENERATION")
 
 
 class Cluster:
@@ -32,6 +37,7 @@ class Cluster:
         self.timeout = settings.timeout
         self.given = settings.members
         self._connections = Connections(settings.tls)
+        self._leader = LeaderMonitor(self._connections, self._replace)
         self._discovered: tuple[Member, ...] = ()
         self._members_index = 0
         # Whether the last failure of a member was a timeout, and its time.
@@ -47,16 +53,25 @@ class Cluster:
         """Lets later requests try other members first."""
         self._failures[member] = timed_out, time.monotonic()
 
+    def _replace(self, member: Member, other: Member) -> None:
+        """Lets later requests try `other` before `member`."""
+        self.mark_failed(member)
+        self._failures.pop(other, None)
+
+    def _supervise(self, member: Member, request: Request) -> OnWait | None:
+        is_balancer = self.given == (member,) and member not in self._discovered
+        return self._leader.supervise(member, request, is_balancer, self.members)
+
     def _failure(self, member: Member) -> tuple[bool, float]:
         return self._failures.get(member, (False, 0))
 
-    def _round(self) -> Iterator[Member]:
+    def _round(self, first: Member | None) -> Iterator[Member]:
         """Yields the members for one round of attempts.
 
         A client behind a load balancer may be unable to reach any discovered address. So each timeout of a discovered
         member is followed by the given members, except for those that have timed out as well.
         """
-        pending = self.members()
+        pending = sorted(self.members(), key=lambda member: member != first)
         while pending:
             member = pending.pop(0)
             yield member
@@ -71,7 +86,8 @@ class Cluster:
             self._seen = state
 
     def discover(self, member: Member, header: dict[str, Any], deadline: float) -> None:
-        """Requests the list of members if it has changed since the last time, according to the header of a response."""
+        """Records the leader in the header of a response, and requests the list of members if that has changed."""
+        self._leader.observe(member, header)
         if header["membersIndex"] == self._members_index:
             return
         request = self._prepare("GET", "/v1/members", (), None, True)
@@ -115,14 +131,16 @@ class Cluster:
         """Sends a request, and returns the JSON object of the response.
 
         `repeatable` tells whether the request may be sent again after an attempt that may have had an effect. The
-        default depends on the method. `hold` is the time for which the request asks a member to delay its response.
+        default depends on the method and on a request key. `hold` is the time for which the request asks a member to
+        delay its response.
         """
         if repeatable is None:
-            repeatable = method in ("GET", "PUT", "DELETE")
+            repeatable = method in ("GET", "PUT", "DELETE") or _has_request_key(body)
         request = self._prepare(method, path, query, body, repeatable)
 
         def fetch(member: Member, silence: float, deadline: float) -> dict[str, Any]:
-            text = self._connections.fetch(member, request, silence + hold, deadline + hold)
+            on_wait = self._supervise(member, request)
+            text = self._connections.fetch(member, request, silence + hold, deadline + hold, on_wait)
             try:
                 response: dict[str, Any] = json.loads(text)
                 header = response["header"]
@@ -141,7 +159,7 @@ class Cluster:
 
         def open_stream(member: Member, silence: float, deadline: float) -> Exchange:
             # A member waits up to a second for the first event before it responds.
-            return self._connections.stream(member, request, max(silence, 2), deadline)
+            return self._connections.stream(member, request, max(silence, 2), deadline, self._supervise(member, request))
 
         return self._fail_over(request, open_stream, self._settings.timeout)
 
@@ -159,9 +177,11 @@ class Cluster:
         silence = timeout / 3
         may_have_effect = False
         problems: dict[Member, QuorateError] = {}
+        reported_by = None
         while True:
             waits = []
-            for member in self._round():
+            members, reported_by = self._round(reported_by), None
+            for member in members:
                 cancellation.check()
                 began = time.monotonic()
                 remaining = deadline - began
@@ -170,7 +190,6 @@ class Cluster:
                 try:
                     result = attempt(member, min(silence, remaining), deadline)
                     self._failures.pop(member, None)
-                    return result
                 except QuorateError as error:
                     cancellation.check()
                     timed_out = time.monotonic() - began > min(silence, remaining) / 2
@@ -178,12 +197,25 @@ class Cluster:
                     if not (request.repeatable if is_unknown else error.retryable):
                         if is_unknown:
                             self.mark_failed(member, timed_out)
+                        elif may_have_effect:
+                            _check_repetition(error.reason, error.message)
                         raise
                     logger.debug("%s %s: member %s: %s", request.method, request.target, member, error)
                     may_have_effect |= is_unknown and request.method != "GET"
                     problems[member] = error
+                    if isinstance(error.__cause__, Abandoned):
+                        reported_by = error.__cause__.reported_by
+                        self._replace(member, reported_by)
+                        break
                     waits.append(error.retry_after)
                     self.mark_failed(member, timed_out)
+                else:
+                    if may_have_effect and isinstance(result, dict):
+                        for failed in filter(None, (item.get("failed") for item in result.get("outcomes", ()))):
+                            _check_repetition(failed["reason"], failed["message"])
+                    return result
+            if reported_by:
+                continue
             pause = min(filter(None, waits), default=0.2)
             if time.monotonic() + pause >= deadline:
                 break
@@ -196,3 +228,15 @@ class Cluster:
         reasons = [error.reason for error in problems.values() if error.retryable]
         reason = next((reason for reason in reasons if reason != "UNAVAILABLE"), "UNAVAILABLE")
         raise UnavailableError(reason, f"no member accepted the request within {timeout:g} s: {details}", True)
+
+
+def _check_repetition(reason: str, message: str) -> None:
+    """Raises `OutcomeUnknownError` if an earlier attempt may have had an effect despite this rejection."""
+    if reason not in _CATALOG_REJECTIONS:
+        raise unknown(f"the response to a write was lost, and its repetition was rejected with {reason}: {message}")
+
+
+def _has_request_key(body: dict[str, Any] | None) -> bool:
+    """Whether the body is that of a write which takes effect once, however often it is sent."""
+    key = body.get("key") if isinstance(body, dict) else None
+    return isinstance(key, dict) and bool(key.get("sequence"))

@@ -10,9 +10,10 @@ import weakref
 from http.client import HTTPConnection, HTTPException, HTTPResponse, HTTPSConnection
 from typing import NamedTuple
 
-from . import cancellation
+from . import cancellation, waiting
 from .errors import UnavailableError, from_response, unknown
 from .tls import Tls
+from .waiting import OnWait
 
 # The idle connections to one member. Limits the open files after a burst of concurrent calls.
 IDLE_MAX = 16
@@ -48,6 +49,14 @@ class Exchange(NamedTuple):
     response: HTTPResponse
 
 
+class Abandoned(socket.timeout):
+    """Ends an attempt before its timeout, because `reported_by` knows of a new leader."""
+
+    def __init__(self, reported_by: Member) -> None:
+        super().__init__("no response, and the cluster has elected another leader")
+        self.reported_by = reported_by
+
+
 class Connections:
     """Sends requests to single members.
 
@@ -60,6 +69,7 @@ class Connections:
         # Both are used without a lock: single operations on lists and dictionaries are atomic.
         self._idle: dict[Member, list[HTTPConnection]] = {}
         self._sockets: weakref.WeakSet[socket.socket] = weakref.WeakSet()
+        self._streams: weakref.WeakKeyDictionary[socket.socket, Member] = weakref.WeakKeyDictionary()
         _all.add(self)
 
     def __del__(self) -> None:
@@ -67,16 +77,30 @@ class Connections:
             for connection in connections:
                 connection.close()
 
-    def fetch(self, member: Member, request: Request, silence: float, deadline: float) -> bytes:
+    def fetch(
+        self, member: Member, request: Request, silence: float, deadline: float, on_wait: OnWait | None = None
+    ) -> bytes:
         """Returns the body of the response. Fails if no data arrives for `silence` seconds, or at the deadline."""
-        return self._read(self._send(member, request, silence), deadline)
+        return self._read(self._send(member, request, silence, on_wait), deadline)
 
-    def stream(self, member: Member, request: Request, silence: float, deadline: float) -> Exchange:
+    def stream(
+        self, member: Member, request: Request, silence: float, deadline: float, on_wait: OnWait | None
+    ) -> Exchange:
         """Returns as soon as the response has begun. The caller reads and closes it."""
-        exchange = self._send(member, request, silence)
+        exchange = self._send(member, request, silence, on_wait)
         if exchange.response.status != 200:
             self._read(exchange, deadline)
+        self._streams[exchange.socket] = member
         return exchange
+
+    def interrupt_streams(self, member: Member) -> None:
+        """Ends the streams from a member, as if it had closed their connections."""
+        for reference in self._streams.keyrefs():
+            sock = reference()
+            if sock is not None and self._streams.get(sock) == member:
+                with contextlib.suppress(OSError):
+                    # The method of a TLS socket would discard the session while another thread uses it.
+                    socket.socket.shutdown(sock, socket.SHUT_RDWR)
 
     def close_inherited(self) -> None:
         """Closes the connections of the parent process in a forked child."""
@@ -87,7 +111,7 @@ class Connections:
                 os.close(descriptor)
         self._idle = {}
 
-    def _send(self, member: Member, request: Request, silence: float) -> Exchange:
+    def _send(self, member: Member, request: Request, silence: float, on_wait: OnWait | None) -> Exchange:
         idle = self._idle.get(member)
         if idle and not request.repeatable:
             # If the member has just closed an idle connection, the outcome of a request on it is unknown. So this
@@ -100,7 +124,7 @@ class Connections:
             except IndexError:  # Another thread took the last one.
                 break
             try:
-                return _exchange(member, connection, request, silence)
+                return _exchange(member, connection, request, silence, on_wait)
             except socket.timeout as error:
                 connection.close()
                 raise unknown(_text(error)) from error
@@ -109,21 +133,21 @@ class Connections:
                 connection.close()
                 cancellation.check()
         try:
-            connection = self._connect(member, silence)
+            connection = self._connect(member, silence, on_wait)
         except OSError as error:
             raise UnavailableError("UNAVAILABLE", _text(error), True) from error
         try:
-            return _exchange(member, connection, request, silence)
+            return _exchange(member, connection, request, silence, on_wait)
         except (OSError, HTTPException) as error:
             connection.close()
             raise unknown(_text(error)) from error
 
-    def _connect(self, member: Member, timeout: float) -> HTTPConnection:
+    def _connect(self, member: Member, timeout: float, on_wait: OnWait | None) -> HTTPConnection:
         if self._tls:
             connection: HTTPConnection = HTTPSConnection(*member, timeout=timeout, context=self._tls.context())
         else:
             connection = HTTPConnection(*member, timeout=timeout)
-        connection.connect()
+        waiting.connect(connection, on_wait)
         self._sockets.add(connection.sock)
         return connection
 
@@ -149,12 +173,14 @@ class Connections:
         return b"".join(blocks)
 
 
-def _exchange(member: Member, connection: HTTPConnection, request: Request, silence: float) -> Exchange:
+def _exchange(
+    member: Member, connection: HTTPConnection, request: Request, silence: float, on_wait: OnWait | None
+) -> Exchange:
     sock = connection.sock
     sock.settimeout(silence)
     cancellation.use(sock)
     connection.request(request.method, request.target, request.body, request.headers)
-    return Exchange(member, connection, sock, connection.getresponse())
+    return Exchange(member, connection, sock, waiting.response(connection, silence, on_wait))
 
 
 def _text(error: Exception) -> str:

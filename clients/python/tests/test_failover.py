@@ -53,6 +53,17 @@ class FailOver(TestCase):
                             registry.request(method, "/v1/guards", {})
                     self.assertEqual(len(second.calls), int(is_repeated))
 
+    def test_rejected_repetition_has_unknown_outcome_unless_the_catalog_rejected_it(self) -> None:
+        def repeat(response: object) -> object:
+            registry = Quorate([self.member(CLOSE).address, self.member(response).address])
+            return registry.request("POST", "/v1/batch", {"key": {"leaseId": 5, "sequence": 1}})
+
+        lapsed, stale = error("LEASE_NOT_FOUND", False), error("STALE_GENERATION", False)
+        self.assertRaises(OutcomeUnknownError, repeat, (404, lapsed))
+        self.assertRaises(OutcomeUnknownError, repeat, {"outcomes": [{"done": {}}, {"failed": lapsed}]})
+        self.assertRaisesRegex(QuorateError, r"\[STALE_GENERATION\]", repeat, (409, stale))
+        self.assertEqual(repeat({"outcomes": [{"failed": stale}]})["outcomes"], [{"failed": stale}])
+
     def test_unreachable_cluster_raises_retryable_error_at_the_deadline(self) -> None:
         address = unused_address()
         began = time.monotonic()
