@@ -31,6 +31,7 @@ mod full_disk;
 mod gateway;
 mod grpc;
 mod grpc_program;
+mod hanging_leader;
 mod image;
 mod json_api;
 mod keep_alive;
