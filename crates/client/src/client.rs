@@ -184,9 +184,10 @@ impl Client {
     ) -> Result<ClusterResponse<T>, Error>
     where
         Q: Message + Clone,
+        T: Send + 'static,
         ClusterResponse<T>: TryFrom<M, Error = InvalidField>,
-        F: Fn(MemberService, Request<Q>) -> R,
-        R: Future<Output = Result<Response<M>, Status>>,
+        F: Fn(MemberService, Request<Q>) -> R + Sync,
+        R: Future<Output = Result<Response<M>, Status>> + Send,
     {
         let deadline = self.rpc.deadline();
         let consistency = self.consistency();

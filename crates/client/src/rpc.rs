@@ -1,8 +1,10 @@
 //! Calls to the cluster: selects members, retries failed attempts, and enforces deadlines.
 
 use std::{
+    any::Any,
     future::pending,
     num::NonZeroU64,
+    pin::Pin,
     sync::{
         Arc, Mutex, MutexGuard, PoisonError,
         atomic::{AtomicBool, AtomicU64, Ordering},
@@ -53,6 +55,14 @@ pub(crate) use stream::OpenError;
 
 /// Delays between rounds over all members: from a few round trips to longer than an election.
 pub(crate) const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(1));
+
+type Parsed<T> = Result<ClusterResponse<T>, InvalidField>;
+type AnyValue = Box<dyn Any + Send>;
+type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
+
+/// Adds the message of any method to a request, sends it, and parses the response.
+type AnySend<'a> =
+    dyn Fn(MemberService, Request<()>) -> BoxFuture<'a, Result<Response<Parsed<AnyValue>>, Status>> + Sync + 'a;
 
 /// The kind of a request. Decides whether it may be sent again.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -172,9 +182,10 @@ impl RpcClient {
     ) -> Result<ClusterResponse<T>, Error>
     where
         Q: Message + Clone,
+        T: Send + 'static,
         ClusterResponse<T>: TryFrom<M, Error = InvalidField>,
-        F: Fn(MemberService, Request<Q>) -> R,
-        R: Future<Output = Result<Response<M>, Status>>,
+        F: Fn(MemberService, Request<Q>) -> R + Sync,
+        R: Future<Output = Result<Response<M>, Status>> + Send,
     {
         self.call_until(self.deadline(), kind, &request, &send).await
     }
@@ -189,9 +200,10 @@ impl RpcClient {
     ) -> Result<ClusterResponse<T>, Error>
     where
         Q: Message + Clone,
+        T: Send + 'static,
         ClusterResponse<T>: TryFrom<M, Error = InvalidField>,
-        F: Fn(MemberService, Request<Q>) -> R,
-        R: Future<Output = Result<Response<M>, Status>>,
+        F: Fn(MemberService, Request<Q>) -> R + Sync,
+        R: Future<Output = Result<Response<M>, Status>> + Send,
     {
         let result = self.call_with_outcome(deadline, kind, request, send).await?;
         Ok(result.response)
@@ -208,11 +220,32 @@ impl RpcClient {
     ) -> Result<CallOutcome<T>, Error>
     where
         Q: Message + Clone,
+        T: Send + 'static,
         ClusterResponse<T>: TryFrom<M, Error = InvalidField>,
-        F: Fn(MemberService, Request<Q>) -> R,
-        R: Future<Output = Result<Response<M>, Status>>,
+        F: Fn(MemberService, Request<Q>) -> R + Sync,
+        R: Future<Output = Result<Response<M>, Status>> + Send,
     {
         check_len(request.encoded_len())?;
+        let send = |channel, head: Request<()>| -> BoxFuture<'_, _> {
+            let sent = send(channel, head.map(|()| request.clone()));
+            Box::pin(async { Ok(sent.await?.map(erase::<M, T>)) })
+        };
+        let outcome = self.call_members(deadline.into(), kind, &send).await?;
+        let ClusterResponse { header, value } = outcome.response;
+        let value = *value.downcast().expect("`send` has returned a value of this type");
+        Ok(CallOutcome {
+            response: ClusterResponse { header, value },
+            earlier_response_lost: outcome.earlier_response_lost,
+        })
+    }
+
+    /// Sends a request to one member after the other. Not generic, so that it is compiled once and not for each method.
+    async fn call_members(
+        &self,
+        deadline: Deadline,
+        kind: RequestKind,
+        send: &AnySend<'_>,
+    ) -> Result<CallOutcome<AnyValue>, Error> {
         let mut retry = RetryState::new(kind, deadline);
         let mut prefers_leader = kind.is_write();
         'rounds: loop {
@@ -230,9 +263,7 @@ impl RpcClient {
                     if kind == RequestKind::Write {
                         member.ensure_responsive(retry.shared_timeout(members_left)).await?;
                     }
-                    member
-                        .send(request, &send, retry.next_attempt_timeout(members_left))
-                        .await
+                    member.send(&(), &send, retry.next_attempt_timeout(members_left)).await
                 };
                 let abandoned = async {
                     self.leader_changed(member, election.as_deref()).await;
@@ -282,16 +313,13 @@ impl RpcClient {
     /// Checks a response. An invalid response to a write is an unknown outcome: the write may have taken effect, in
     /// this cluster or another one. A read continues with the next member if this one was discovered through the
     /// cluster and now belongs to another cluster.
-    fn accept<M, T>(
+    fn accept(
         &self,
         kind: RequestKind,
         member: &MemberChannel,
-        message: M,
-    ) -> Result<Result<ClusterResponse<T>, Failure>, Error>
-    where
-        ClusterResponse<T>: TryFrom<M, Error = InvalidField>,
-    {
-        let error = match self.check(member, message) {
+        parsed: Parsed<AnyValue>,
+    ) -> Result<Result<ClusterResponse<AnyValue>, Failure>, Error> {
+        let error = match self.check(member, parsed) {
             Ok(response) => return Ok(Ok(response)),
             Err(error) => error,
         };
@@ -305,12 +333,9 @@ impl RpcClient {
         }
     }
 
-    /// Parses a response, and checks that it is from the expected cluster.
-    fn check<M, T>(&self, member: &MemberChannel, message: M) -> Result<ClusterResponse<T>, Error>
-    where
-        ClusterResponse<T>: TryFrom<M, Error = InvalidField>,
-    {
-        let response = ClusterResponse::try_from(message).map_err(|error| Error::BadAnswer {
+    /// Checks that a response is valid, and from the expected cluster.
+    fn check<T>(&self, member: &MemberChannel, parsed: Parsed<T>) -> Result<ClusterResponse<T>, Error> {
+        let response = parsed.map_err(|error| Error::BadAnswer {
             endpoint: member.to_string(),
             problem: error.to_string(),
         })?;
@@ -337,6 +362,17 @@ impl RpcClient {
     fn rng(&self) -> MutexGuard<'_, SmallRng> {
         self.rng.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+/// Parses a response, and hides the type of its value.
+fn erase<M, T>(message: M) -> Parsed<AnyValue>
+where
+    T: Send + 'static,
+    ClusterResponse<T>: TryFrom<M, Error = InvalidField>,
+{
+    let ClusterResponse { header, value } = message.try_into()?;
+    let value: AnyValue = Box::new(value);
+    Ok(ClusterResponse { header, value })
 }
 
 /// Rejects a request over the size limit before it is sent: every member would reject it.

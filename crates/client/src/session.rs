@@ -213,9 +213,10 @@ impl Session {
     ) -> Result<ClusterResponse<T>, Error>
     where
         Q: Message + Clone,
+        T: Send + 'static,
         ClusterResponse<T>: TryFrom<M, Error = InvalidField>,
-        F: Fn(MemberService, Request<Q>) -> R,
-        R: Future<Output = Result<Response<M>, Status>>,
+        F: Fn(MemberService, Request<Q>) -> R + Sync,
+        R: Future<Output = Result<Response<M>, Status>> + Send,
     {
         self.write_until(self.client.rpc.deadline().into(), request, send).await
     }
@@ -229,9 +230,10 @@ impl Session {
     ) -> Result<ClusterResponse<T>, Error>
     where
         Q: Message + Clone,
+        T: Send + 'static,
         ClusterResponse<T>: TryFrom<M, Error = InvalidField>,
-        F: Fn(MemberService, Request<Q>) -> R,
-        R: Future<Output = Result<Response<M>, Status>>,
+        F: Fn(MemberService, Request<Q>) -> R + Sync,
+        R: Future<Output = Result<Response<M>, Status>> + Send,
     {
         let slot = self.reserve_sequence(deadline.at()).await?;
         let request = request(slot.key(self.shared.lease));

@@ -169,8 +169,9 @@ impl Client {
         Q: Message + Clone,
         T: Paged,
         ClusterResponse<response::ResponsePage<T>>: TryFrom<M, Error = InvalidField>,
-        F: Fn(MemberService, Request<Q>) -> R,
-        R: Future<Output = Result<Response<M>, tonic::Status>>,
+        T: Send + 'static,
+        F: Fn(MemberService, Request<Q>) -> R + Sync,
+        R: Future<Output = Result<Response<M>, tonic::Status>> + Send,
     {
         let (mut token, mut list) = (String::new(), None);
         loop {

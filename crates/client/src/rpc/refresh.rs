@@ -34,6 +34,6 @@ impl RpcClient {
     async fn fetch_members(&self, member: &MemberChannel, remaining: Duration) -> Option<ClusterResponse<Status>> {
         let send = |channel, request| async move { ClusterClient::new(channel).status(request).await };
         let message = member.send(&StatusRequest {}, &send, remaining.min(MAX_WAIT)).await;
-        self.check(member, message.ok()?).ok()
+        self.check(member, message.ok()?.try_into()).ok()
     }
 }

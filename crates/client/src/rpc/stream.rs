@@ -79,7 +79,7 @@ impl RpcClient {
     where
         ClusterResponse<T>: TryFrom<M, Error = InvalidField>,
     {
-        self.check(member, message).inspect_err(|_| {
+        self.check(member, message.try_into()).inspect_err(|_| {
             self.members.remove(member);
         })
     }
