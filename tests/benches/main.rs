@@ -1,4 +1,4 @@
-//! Measurements with real processes. They print figures, and have no threshold: `docs/benchmarks.md` has the results.
+//! Measurements with real processes. They print figures, and have no threshold: `docs/benchmarks.md` lists them.
 //!
 //! ```console
 //! $ cargo bench -p quorate-tests -- NAME…

@@ -27,7 +27,7 @@ const LOADED_MAX: u64 = INSTANCES_PER_CLUSTER_MAX as u64;
 pub(crate) enum Verb {
     /// Compare Quorate with other systems in local clusters.
     ///
-    /// The other systems are etcd, ZooKeeper and r-nacos. Three baselines show the limits of this machine: a gRPC
+    /// The other systems are etcd, ZooKeeper and Consul. Three baselines show the limits of this machine: a gRPC
     /// server with a constant response (echo), a file that is appended to and synced (disk), and the raft library in
     /// memory (openraft). Results are stored in --data-dir, so that an interrupted run can be continued.
     Run(RunArgs),

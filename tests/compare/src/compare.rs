@@ -4,6 +4,9 @@
 //! All clusters are durable and configured as their documentation recommends. The result includes the command that
 //! started each. While one cluster is measured, the others are idle. Results are stored in the directory of the run, so
 //! that an interrupted run continues with the first missing window.
+//!
+//! Stages with calls or watchers share one cluster of each product, so that the JVM stays warm. All other stages start a
+//! fresh cluster for each window.
 
 use std::{path::PathBuf, time::Duration};
 
@@ -15,6 +18,8 @@ mod failover;
 mod journal;
 mod medians;
 mod member;
+mod memory;
+mod network;
 mod plot;
 mod preload;
 mod restart;
@@ -22,6 +27,7 @@ mod run;
 mod stage;
 
 pub(crate) use comparison::{Comparison, Row};
+pub(crate) use network::enter_own_namespace;
 pub(crate) use plot::plot;
 pub(crate) use run::run;
 pub(crate) use stage::{Stage, Unit};

@@ -11,15 +11,16 @@ mod targets;
 use std::{process::ExitCode, thread::available_parallelism};
 
 use clap::Parser as _;
-use quorate_bench::{Error, find_max};
+use quorate_bench::{Error, adapter::hold_with, find_max};
 use quorate_model::MemberAddress;
+use rustix::process::{Resource, getrlimit, setrlimit};
 use serde::Serialize;
 use tokio::runtime::Builder;
 
 use args::{EtcdArgs, EtcdVerb, Verb};
 use output::ComparisonView;
 use peer::Peer;
-use targets::echo;
+use targets::{EtcdCluster, echo};
 
 /// The allocator of `quorate`, so that callers cost the same as those of `quorate bench`.
 #[global_allocator]
@@ -56,7 +57,12 @@ fn main() -> ExitCode {
 async fn run(verb: Verb) -> Result<String, Error> {
     match verb {
         Verb::Run(args) => {
-            let comparison = compare::run(&args.plan(), |step| eprintln!("{step}")).await?;
+            let plan = args.plan();
+            if plan.stages.iter().any(|stage| stage.drops_packets()) {
+                compare::enter_own_namespace()?;
+            }
+            allow_all_files()?;
+            let comparison = compare::run(&plan, |step| eprintln!("{step}")).await?;
             let view = ComparisonView::from(&comparison);
             Ok(if args.json { json(&view) } else { view.text() })
         }
@@ -70,13 +76,21 @@ async fn run(verb: Verb) -> Result<String, Error> {
     }
 }
 
+/// Raises the limit of open files, which the servers inherit: Consul needs a connection for each request in flight.
+fn allow_all_files() -> Result<(), Error> {
+    let mut limit = getrlimit(Resource::Nofile);
+    limit.current = limit.maximum;
+    let raised = setrlimit(Resource::Nofile, limit);
+    raised.map_err(|error| Error::Refused(format!("cannot raise the limit of open files: {error}")))
+}
+
 async fn measure_etcd(EtcdArgs { endpoints, verb }: EtcdArgs) -> Result<String, Error> {
     Ok(match verb {
         EtcdVerb::Load(args) => json(&targets::load(Peer::Etcd, &args.plan(endpoints)).await?),
         EtcdVerb::Watch(args) => json(&targets::watch(Peer::Etcd, &args.plan(endpoints)).await?),
         EtcdVerb::Hold(args) => {
             let plan = args.plan(endpoints);
-            let hold = async |plan: &_| targets::hold(Peer::Etcd, plan).await;
+            let hold = async |plan: &_| hold_with(plan, EtcdCluster::new).await;
             if args.find_max {
                 json(&find_max(&plan, args.most, hold).await?)
             } else {

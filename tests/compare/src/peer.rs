@@ -13,8 +13,8 @@ pub(crate) enum Peer {
     Etcd,
     /// ZooKeeper.
     ZooKeeper,
-    /// r-nacos, a server for the clients of Nacos.
-    RNacos,
+    /// Consul, with servers only.
+    Consul,
     /// A gRPC server that returns a constant response: an upper bound for reads over gRPC.
     Echo,
     /// A file with an fdatasync after each append: an upper bound for durable writes one at a time.
@@ -32,7 +32,7 @@ impl Peer {
         Self::QuorateSegments,
         Self::Etcd,
         Self::ZooKeeper,
-        Self::RNacos,
+        Self::Consul,
         Self::Echo,
         Self::Disk,
         Self::OpenRaft,
@@ -45,7 +45,7 @@ impl Peer {
             Self::QuorateSegments => "quorate-segments",
             Self::Etcd => "etcd",
             Self::ZooKeeper => "zookeeper",
-            Self::RNacos => "rnacos",
+            Self::Consul => "consul",
             Self::Echo => "echo",
             Self::Disk => "disk",
             Self::OpenRaft => "openraft",
@@ -55,7 +55,7 @@ impl Peer {
     /// Whether it is a registry. The others are upper bounds for a part of one.
     pub(crate) fn is_registry(self) -> bool {
         match self {
-            Self::Quorate | Self::QuorateSegments | Self::Etcd | Self::ZooKeeper | Self::RNacos => true,
+            Self::Quorate | Self::QuorateSegments | Self::Etcd | Self::ZooKeeper | Self::Consul => true,
             Self::Echo | Self::Disk | Self::OpenRaft => false,
         }
     }

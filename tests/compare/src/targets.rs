@@ -3,28 +3,28 @@
 use std::future::pending;
 
 use quorate_bench::{
-    Error, Figures, HoldPlan, LoadFigures, LoadPlan, WatchFigures, WatchPlan, Workload,
-    adapter::{QuorateCluster, RenewalTarget, hold_with, run_load, run_name, watch_with},
+    Error, LoadFigures, LoadPlan, WatchFigures, WatchPlan, Workload,
+    adapter::{QuorateCluster, RenewalTarget, run_load, run_name, watch_with},
 };
 use quorate_model::MemberAddress;
 
 use crate::Peer;
 
+mod consul;
 mod disk;
 pub(crate) mod echo;
 mod etcd;
-mod nacos;
 mod raft;
 mod zookeeper;
 
 pub(crate) use self::{
-    disk::DiskLoadTarget, etcd::EtcdLoadTarget, nacos::NacosLoadTarget, raft::RaftLoadTarget,
+    consul::ConsulLoadTarget,
+    disk::DiskLoadTarget,
+    etcd::{EtcdCluster, EtcdLoadTarget},
+    raft::RaftLoadTarget,
     zookeeper::ZooKeeperLoadTarget,
 };
-use self::{
-    echo::EchoLoadTarget,
-    etcd::{EtcdCluster, EtcdWatchTarget},
-};
+use self::{consul::ConsulWatchTarget, echo::EchoLoadTarget, etcd::EtcdWatchTarget};
 
 /// Measures the calls of a product that has servers.
 pub(crate) async fn load(peer: Peer, plan: &LoadPlan) -> Result<LoadFigures, Error> {
@@ -49,19 +49,10 @@ pub(crate) async fn load(peer: Peer, plan: &LoadPlan) -> Result<LoadFigures, Err
             run_load(ZooKeeperLoadTarget::new(&plan, &run_name()), plan, pending()).await
         }
         (
-            Peer::RNacos,
-            Workload::Register | Workload::Reregister | Workload::Deregister | Workload::Resolve | Workload::Mixed,
-        ) => run_load(NacosLoadTarget::new(&plan, &run_name())?, plan, pending()).await,
+            Peer::Consul,
+            Workload::RegisterPersistent | Workload::Deregister | Workload::Resolve | Workload::ResolveLinearizable,
+        ) => run_load(ConsulLoadTarget::new(&plan, &run_name()), plan, pending()).await,
         _ => Err(peer.unsupported()),
-    }
-}
-
-/// Measures the renewal of leases.
-pub(crate) async fn hold(peer: Peer, plan: &HoldPlan) -> Result<Figures, Error> {
-    match peer {
-        Peer::Quorate | Peer::QuorateSegments => quorate_bench::hold(plan).await,
-        Peer::Etcd => hold_with(plan, EtcdCluster::new).await,
-        Peer::ZooKeeper | Peer::RNacos | Peer::Echo | Peer::Disk | Peer::OpenRaft => Err(peer.unsupported()),
     }
 }
 
@@ -70,7 +61,8 @@ pub(crate) async fn watch(peer: Peer, plan: &WatchPlan) -> Result<WatchFigures, 
     match peer {
         Peer::Quorate | Peer::QuorateSegments => quorate_bench::watch(plan, pending()).await,
         Peer::Etcd => watch_with(plan, pending(), EtcdWatchTarget::new).await,
-        Peer::ZooKeeper | Peer::RNacos | Peer::Echo | Peer::Disk | Peer::OpenRaft => Err(peer.unsupported()),
+        Peer::Consul => watch_with(plan, pending(), ConsulWatchTarget::new).await,
+        Peer::ZooKeeper | Peer::Echo | Peer::Disk | Peer::OpenRaft => Err(peer.unsupported()),
     }
 }
 
@@ -90,8 +82,7 @@ pub(crate) async fn leader_address(peer: Peer, addresses: &[MemberAddress]) -> R
                 .await
         }
         Peer::ZooKeeper => zookeeper::leader_address(addresses).await,
-        // r-nacos keeps ephemeral instances outside of raft, so that all servers are equal.
-        Peer::RNacos => Ok(addresses[0].clone()),
+        Peer::Consul => consul::leader_address(addresses).await,
         Peer::Echo | Peer::Disk | Peer::OpenRaft => Err(peer.unsupported()),
     }
 }

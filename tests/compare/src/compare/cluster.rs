@@ -14,6 +14,7 @@ use std::{
 
 use quorate_bench::{Error, LoadFigures, LoadPlan, Workload, adapter::run_load};
 use quorate_model::MemberAddress;
+use serde_json::json;
 use tokio::{
     process::Child,
     time::{Instant, sleep},
@@ -34,6 +35,12 @@ pub(super) const READY_WITHIN: Duration = Duration::from_secs(120);
 
 /// Delay between two readiness checks.
 const READY_INTERVAL: Duration = Duration::from_millis(200);
+
+/// Servers are idle if each uses at most one tick of processor time, which is 10 ms, in this time.
+const IDLE_FOR: Duration = Duration::from_millis(100);
+
+/// Longest wait for servers to become idle.
+const IDLE_WITHIN: Duration = Duration::from_secs(10);
 
 /// Distance from the client port of a member to its peer port with `quorate dev`. The client ports follow the base
 /// port.
@@ -93,7 +100,7 @@ impl Cluster {
         let mut cluster = Self {
             peer,
             directory,
-            addresses: addresses.clone(),
+            addresses,
             version: String::new(),
             command: commands[0].join(" "),
             members: plan.members,
@@ -105,23 +112,50 @@ impl Cluster {
             let log = cluster.directory.join(format!("server-{number}.log"));
             let server = command(arguments, &log).and_then(|mut command| command.spawn());
             cluster.servers.push(server.map_err(refused)?);
-            if peer == Peer::RNacos {
-                // A server sends a single join request, and only one server can join at a time.
-                cluster.addresses = addresses[..number].to_vec();
-                cluster.wait_until_ready().await?;
-            }
         }
         cluster.version = cluster.wait_until_ready().await?;
         Ok(cluster)
     }
 
-    /// Starts another cluster for a stage that kills members.
-    pub(super) async fn start_separate(peer: Peer, plan: &ComparePlan, stage: &str) -> Result<Self, Error> {
-        let separate_plan = ComparePlan {
-            directory: plan.directory.join(stage),
-            ..plan.clone()
+    /// Kills all servers, waits until they have exited, and removes their data.
+    pub(super) async fn remove(self) -> Result<(), Error> {
+        for address in &self.addresses {
+            // The stage may have killed the member.
+            if let Ok(member) = Member::at(address).await {
+                member.kill()?;
+                member.wait_for_exit().await?;
+            }
+        }
+        let removed = fs::remove_dir_all(&self.directory);
+        removed.map_err(|error| Error::Target(format!("{} cannot be removed: {error}", self.directory.display())))
+    }
+
+    /// The processes of all members.
+    pub(super) async fn processes(&self) -> Result<Vec<Member>, Error> {
+        let mut members = Vec::new();
+        for address in &self.addresses {
+            members.push(Member::at(address).await?);
+        }
+        Ok(members)
+    }
+
+    /// Waits until the servers have finished the work that a window has left, such as a snapshot or a garbage
+    /// collection. Returns false if they stay busy.
+    pub(super) async fn wait_until_idle(&self) -> Result<bool, Error> {
+        let members = self.processes().await?;
+        let ticks = || -> Result<u64, Error> {
+            let stats = members.iter().map(Member::stat);
+            stats.map(|stat| stat.map(|stat| stat.utime + stat.stime)).sum()
         };
-        Self::start(peer, &separate_plan).await
+        let until = Instant::now() + IDLE_WITHIN;
+        while Instant::now() < until {
+            let before = ticks()?;
+            sleep(IDLE_FOR).await;
+            if ticks()? - before <= members.len() as u64 {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// Restarts a member that was killed.
@@ -177,7 +211,7 @@ impl Cluster {
     /// Runs a load against the servers, or against the replacement in this process.
     pub(super) async fn run_load(&self, plan: &LoadPlan) -> Result<LoadFigures, Error> {
         match self.peer {
-            Peer::Quorate | Peer::QuorateSegments | Peer::Etcd | Peer::ZooKeeper | Peer::RNacos | Peer::Echo => {
+            Peer::Quorate | Peer::QuorateSegments | Peer::Etcd | Peer::ZooKeeper | Peer::Consul | Peer::Echo => {
                 load(self.peer, plan).await
             }
             Peer::Disk => {
@@ -195,8 +229,8 @@ impl Cluster {
             Peer::Quorate | Peer::QuorateSegments | Peer::Etcd | Peer::ZooKeeper | Peer::Disk | Peer::OpenRaft => {
                 Workload::Register
             }
-            // Echo supports only reads. r-nacos is ready when all members return what was registered at one of them.
-            Peer::RNacos | Peer::Echo => Workload::Resolve,
+            Peer::Consul => Workload::RegisterPersistent,
+            Peer::Echo => Workload::Resolve,
         };
         let plan = LoadPlan {
             endpoints: self.addresses.clone(),
@@ -245,7 +279,7 @@ impl LaunchPlan {
             Peer::QuorateSegments => Self::quorate(plan, "segments", directory),
             Peer::Etcd => Self::etcd(directory, *members),
             Peer::ZooKeeper => Self::zookeeper(directory, *members),
-            Peer::RNacos => Self::rnacos(directory, *members),
+            Peer::Consul => Self::consul(directory, *members),
             Peer::Echo => Self::echo(),
             Peer::Disk => Ok(Self::in_process(
                 "one file in this process, with an fdatasync after each append".to_owned(),
@@ -338,32 +372,27 @@ impl LaunchPlan {
         })
     }
 
-    /// <https://r-nacos.github.io/en/docs/notes/deploy_example/docker-deploy-cluster/>, with defaults for all else: the
-    /// first server bootstraps the cluster, the others join it.
-    fn rnacos(directory: &Path, members: u16) -> io::Result<Self> {
-        let (clients, web, consoles) = (free_ports(members)?, free_ports(members)?, free_ports(members)?);
-        let command = |(id, (client, (web, console))): (u16, (&u16, (&u16, &u16)))| {
-            let start = if id == 1 {
-                "RNACOS_RAFT_AUTO_INIT=true".to_owned()
-            } else {
-                format!("RNACOS_RAFT_JOIN_ADDR=127.0.0.1:{}", clients[0])
-            };
-            vec![
-                "env".to_owned(),
-                format!("RNACOS_HTTP_PORT={web}"),
-                format!("RNACOS_GRPC_PORT={client}"),
-                format!("RNACOS_HTTP_CONSOLE_PORT={console}"),
-                format!("RNACOS_RAFT_NODE_ID={id}"),
-                format!("RNACOS_RAFT_NODE_ADDR=127.0.0.1:{client}"),
-                start,
-                format!("RNACOS_DATA_DIR={}", directory.join(format!("server-{id}")).display()),
-                "rnacos".to_owned(),
-            ]
-        };
-        let ports = clients.iter().zip(web.iter().zip(&consoles));
+    /// Servers with their defaults, but with more connections for a client, and without DNS, WAN gossip and update checks.
+    fn consul(directory: &Path, members: u16) -> io::Result<Self> {
+        let (clients, peers, gossip) = (free_ports(members)?, free_ports(members)?, free_ports(members)?);
+        let join: Vec<String> = gossip.iter().map(|port| address(*port).to_string()).collect();
+        let mut commands = Vec::new();
+        for (number, client) in clients.iter().enumerate() {
+            let name = format!("server-{}", number + 1);
+            let settings = json!({
+                "server": true, "bootstrap_expect": members, "node_name": name, "data_dir": directory.join(&name),
+                "bind_addr": "127.0.0.1", "client_addr": "127.0.0.1", "retry_join": join, "retry_interval": "1s",
+                "ports": { "http": client, "server": peers[number], "serf_lan": gossip[number], "serf_wan": -1, "dns": -1 },
+                "limits": { "http_max_conns_per_client": 100_000 }, "disable_update_check": true,
+            });
+            let file = directory.join(format!("{name}.json"));
+            fs::write(&file, settings.to_string())?;
+            let file = format!("-config-file={}", file.display());
+            commands.push(vec!["consul".to_owned(), "agent".to_owned(), file]);
+        }
         Ok(Self {
-            commands: (1..).zip(ports).map(command).collect(),
             addresses: clients.iter().copied().map(address).collect(),
+            commands,
         })
     }
 

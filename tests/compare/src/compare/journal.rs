@@ -58,15 +58,21 @@ pub(super) struct Journal {
 
 // === impl WindowResult ===
 
-impl From<Duration> for WindowResult {
-    /// A stage that measures only a duration.
-    fn from(time: Duration) -> Self {
+impl WindowResult {
+    /// The result of a stage without calls.
+    pub(super) fn only(value: f64) -> Self {
         Self {
-            value: time.as_secs_f64() * 1_000.0,
+            value,
             p50_ms: None,
             p99_ms: None,
             cpu_seconds_per_1000: None,
         }
+    }
+}
+
+impl From<Duration> for WindowResult {
+    fn from(time: Duration) -> Self {
+        Self::only(time.as_secs_f64() * 1_000.0)
     }
 }
 
@@ -163,20 +169,17 @@ impl Journal {
         &self.windows
     }
 
-    pub(super) fn has(&self, stage: Stage, peer: Peer, run: u32) -> bool {
+    fn has(&self, stage: Stage, peer: Peer, run: u32) -> bool {
         let matches = |window: &Window| window.stage == stage.name() && window.peer == peer.name() && window.run == run;
         self.windows.iter().any(matches)
     }
 
-    /// Whether a stage lacks a window of this product.
-    pub(super) fn is_missing(&self, plan: &ComparePlan, stage: Stage, peer: Peer) -> bool {
-        (0..plan.repeats).any(|run| !self.has(stage, peer, run))
-    }
-
-    /// Whether any stage lacks a window of this product.
-    pub(super) fn is_missing_any(&self, plan: &ComparePlan, peer: Peer) -> bool {
-        let mut stages = plan.stages.iter().filter(|stage| stage.is_for(peer));
-        stages.any(|stage| self.is_missing(plan, *stage, peer))
+    /// The number and the product of each window that a stage lacks. The products alternate, so that a slow moment of
+    /// the machine does not affect only one of them.
+    pub(super) fn missing(&self, plan: &ComparePlan, stage: Stage) -> Vec<(u32, Peer)> {
+        let windows = (0..plan.repeats).flat_map(|run| plan.peers.iter().map(move |peer| (run, *peer)));
+        let is_missing = |&(run, peer): &(u32, Peer)| stage.is_for(peer) && !self.has(stage, peer, run);
+        windows.filter(is_missing).collect()
     }
 
     pub(super) fn add(&mut self, window: Window) -> Result<(), Error> {

@@ -1,13 +1,25 @@
-//! Kills and restarts a member of a cluster.
+//! Inspects, stops, kills and restarts a member of a cluster.
 
-use std::{collections::HashMap, ffi::OsString, fs::File, io, os::fd::OwnedFd, path::Path, process::Stdio, slice};
+use std::{
+    collections::{BTreeSet, HashMap},
+    ffi::OsString,
+    fs::File,
+    io,
+    os::fd::OwnedFd,
+    path::Path,
+    process::Stdio,
+    slice,
+};
 
-use procfs::{ProcResult, process::Process};
+use procfs::{
+    ProcResult,
+    process::{FDTarget, Process, Stat},
+};
 use quorate_bench::{Error, adapter::listening_at};
 use quorate_model::MemberAddress;
 use rustix::{
     event::{PollFd, PollFlags, poll},
-    process::{Pid, PidfdFlags, Signal, pidfd_open, pidfd_send_signal},
+    process::{Pid, PidfdFlags, Resource, Rlimit, Signal, pidfd_open, pidfd_send_signal, prlimit},
 };
 use tokio::{
     process::{Child, Command},
@@ -21,6 +33,7 @@ const PARENT_FLAG: &str = "--die-with-parent";
 pub(super) struct Member {
     /// A pidfd, which stays valid when the process has exited and its id was reused.
     process: OwnedFd,
+    pid: Pid,
     arguments: Vec<String>,
     environment: HashMap<OsString, OsString>,
 }
@@ -42,6 +55,7 @@ impl Member {
         let (arguments, environment) = command_line(pid).map_err(|error| unknown(error.to_string()))?;
         Ok(Self {
             process: process.map_err(|error| unknown(error.to_string()))?,
+            pid,
             arguments,
             environment,
         })
@@ -51,6 +65,46 @@ impl Member {
     pub(super) fn kill(&self) -> Result<(), Error> {
         let killed = pidfd_send_signal(&self.process, Signal::KILL);
         killed.map_err(|error| Error::Target(format!("a member cannot be killed: {error}")))
+    }
+
+    /// Sends SIGSTOP. The kernel still accepts connections and packets for the process, and SIGKILL still ends it.
+    pub(super) fn stop(&self) -> Result<(), Error> {
+        pidfd_send_signal(&self.process, Signal::STOP).map_err(|error| self.error(error))
+    }
+
+    /// Keeps the process from opening further files and sockets.
+    pub(super) fn forbid_new_files(&self) -> Result<(), Error> {
+        let none = Rlimit {
+            current: Some(0),
+            maximum: Some(0),
+        };
+        let limited = prlimit(Some(self.pid), Resource::Nofile, none);
+        limited.map(drop).map_err(|error| self.error(error))
+    }
+
+    /// The inodes of its sockets.
+    pub(super) fn sockets(&self) -> Result<BTreeSet<u64>, Error> {
+        let files = Process::new(self.pid.as_raw_nonzero().get()).and_then(|process| process.fd());
+        // A file may be closed while it is listed.
+        let files = files.map_err(|error| self.error(error))?.flatten();
+        let sockets = files.filter_map(|file| match file.target {
+            FDTarget::Socket(inode) => Some(inode),
+            _ => None,
+        });
+        Ok(sockets.collect())
+    }
+
+    /// Its processor time and memory.
+    pub(super) fn stat(&self) -> Result<Stat, Error> {
+        let stat = Process::new(self.pid.as_raw_nonzero().get()).and_then(|process| process.stat());
+        stat.map_err(|error| self.error(error))
+    }
+
+    fn error(&self, problem: impl std::fmt::Display) -> Error {
+        Error::Process {
+            pid: self.pid.as_raw_nonzero().get().cast_unsigned(),
+            problem: problem.to_string(),
+        }
     }
 
     /// Waits until the process has exited and released its ports and files.

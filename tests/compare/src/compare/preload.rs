@@ -18,7 +18,7 @@ use tokio::task::JoinSet;
 
 use crate::{
     Peer,
-    targets::{EtcdLoadTarget, NacosLoadTarget, ZooKeeperLoadTarget},
+    targets::{ConsulLoadTarget, EtcdLoadTarget, ZooKeeperLoadTarget},
 };
 
 /// Prefix of the preloaded services. No measurement reads them.
@@ -59,7 +59,7 @@ pub(super) async fn preload(
         Peer::Quorate | Peer::QuorateSegments => register(QuorateLoadTarget::new(&plan, NAME)?, calls).await,
         Peer::Etcd => register(EtcdLoadTarget::new(&plan, NAME)?, calls).await,
         Peer::ZooKeeper => register(ZooKeeperLoadTarget::new(&plan, NAME), calls).await,
-        Peer::RNacos => register(NacosLoadTarget::new(&plan, NAME)?, calls).await,
+        Peer::Consul => register(ConsulLoadTarget::new(&plan, NAME), calls).await,
         Peer::Echo | Peer::Disk | Peer::OpenRaft => Err(peer.unsupported()),
     }
 }

@@ -29,7 +29,7 @@ const READ_INTERVAL: Duration = Duration::from_millis(2);
 
 /// Kills a follower, restarts it, and returns the time until a read at this member returns an instance that was
 /// registered after `instances` others.
-pub(super) async fn measure(cluster: Cluster, instances: u64, written: WriteTime) -> Result<WindowResult, Error> {
+pub(super) async fn measure(cluster: &mut Cluster, instances: u64, written: WriteTime) -> Result<WindowResult, Error> {
     let peer = cluster.peer();
     let elapsed = match peer {
         Peer::Quorate | Peer::QuorateSegments => {
@@ -40,13 +40,13 @@ pub(super) async fn measure(cluster: Cluster, instances: u64, written: WriteTime
             let target = |plan: &LoadPlan, name: &str| Ok(ZooKeeperLoadTarget::new(plan, name));
             time_until_served(cluster, instances, written, target).await
         }
-        Peer::RNacos | Peer::Echo | Peer::Disk | Peer::OpenRaft => Err(peer.unsupported()),
+        Peer::Consul | Peer::Echo | Peer::Disk | Peer::OpenRaft => Err(peer.unsupported()),
     };
     elapsed.map(WindowResult::from)
 }
 
 async fn time_until_served<T: LoadTarget>(
-    mut cluster: Cluster,
+    cluster: &mut Cluster,
     instances: u64,
     written: WriteTime,
     target: impl Fn(&LoadPlan, &str) -> Result<T, Error>,

@@ -2,20 +2,23 @@
 
 use std::time::Duration;
 
-use quorate_bench::{Error, HoldPlan, LoadPlan, WatchPlan, Workload};
+use futures::{TryStreamExt as _, stream::FuturesUnordered};
+use quorate_bench::{Error, LoadPlan, WatchPlan, Workload};
 use quorate_model::MemberAddress;
+use tokio::sync::{Mutex, MutexGuard};
 
 use super::{
     ComparePlan, Comparison, Stage,
     cluster::Cluster,
     failover,
     journal::{Journal, Window, WindowResult},
-    preload, restart,
+    memory, preload, restart,
     stage::{CallTarget, Measurement},
 };
-use crate::targets::{hold, watch};
+use crate::{Peer, targets::watch};
 
-/// Duration of a first window that is discarded, in which the JVM compiles its hot paths.
+/// Duration of a first window of ZooKeeper that is discarded, in which the JVM compiles its hot paths. All products
+/// warm up for a moment before each window.
 const WARM_UP: Duration = Duration::from_secs(2);
 
 /// Interval between the changes that watchers receive.
@@ -25,54 +28,107 @@ const CHANGE_INTERVAL: Duration = Duration::from_millis(100);
 /// measured.
 const FAILED_PERCENT_MAX: u64 = 10;
 
-/// TTL of the leases in the memory measurement: long enough for each product to grant and renew all of them.
-const MEMORY_TTL: Duration = Duration::from_secs(120);
-
 /// Measures all windows that the directory of the plan does not contain yet, and returns the comparison.
 ///
 /// `progress` is called with a line of text for each step. Fails with [`Error::Plan`] if a product is not installed or
 /// the directory contains the results of another plan, and with [`Error::Target`] if a cluster fails.
 pub(crate) async fn run(plan: &ComparePlan, progress: impl Fn(String)) -> Result<Comparison, Error> {
     let mut journal = Journal::open(plan)?;
-    let mut clusters = Vec::new();
-    for &peer in plan.peers.iter().filter(|peer| journal.is_missing_any(plan, **peer)) {
-        progress(format!("starting {}", peer.name()));
-        let mut cluster = Cluster::start(peer, plan).await?;
-        if plan.loaded > 0 && peer.is_registry() {
-            progress(format!("registering {} instances with {}", plan.loaded, peer.name()));
-            let preload = preload::preload(peer, cluster.addresses(), Workload::RegisterBatch, plan.loaded).await?;
-            cluster.keep_preload(preload);
-        }
-        clusters.push(cluster);
-    }
+    let mut shared = Vec::new();
     for &stage in &plan.stages {
-        let clusters: Vec<_> = clusters.iter().filter(|cluster| stage.is_for(cluster.peer())).collect();
-        for cluster in &clusters {
-            if stage.is_warmed_up() && journal.is_missing(plan, stage, cluster.peer()) {
-                measure(plan, stage, cluster, WARM_UP).await?;
-            }
-        }
-        // Alternate between the products, so that a slow moment of the machine does not affect only one of them.
-        for run in 0..plan.repeats {
-            for cluster in &clusters {
-                if journal.has(stage, cluster.peer(), run) {
-                    continue;
-                }
-                let measured = measure(plan, stage, cluster, plan.window).await?;
-                progress(format!(
-                    "{} {}: {:.1}",
-                    stage.name(),
-                    cluster.peer().name(),
-                    measured.value
-                ));
-                journal.add(Window::new(stage, cluster, run, measured))?;
-            }
+        let missing = journal.missing(plan, stage);
+        let record = |window: Window| {
+            progress(format!("{} {}: {:.1}", window.stage, window.peer, window.value));
+            journal.add(window)
+        };
+        if stage.shares_clusters() {
+            run_shared(plan, stage, missing, &mut shared, record, &progress).await?;
+        } else if !missing.is_empty() {
+            shared.clear();
+            run_fresh(plan, stage, missing, record, &progress).await?;
         }
     }
     Ok(Comparison::of(&plan.stages, journal.windows()))
 }
 
-async fn measure(plan: &ComparePlan, stage: Stage, cluster: &Cluster, time: Duration) -> Result<WindowResult, Error> {
+/// Measures windows with the shared clusters, and starts those that do not run yet.
+async fn run_shared(
+    plan: &ComparePlan,
+    stage: Stage,
+    windows: Vec<(u32, Peer)>,
+    clusters: &mut Vec<Cluster>,
+    mut record: impl FnMut(Window) -> Result<(), Error>,
+    progress: &impl Fn(String),
+) -> Result<(), Error> {
+    let mut is_jvm_warm = false;
+    for (run, peer) in windows {
+        let position = clusters.iter().position(|cluster| cluster.peer() == peer);
+        let position = position.unwrap_or(clusters.len());
+        if position == clusters.len() {
+            clusters.push(start(plan, stage, peer, progress).await?);
+        }
+        let cluster = &mut clusters[position];
+        if peer == Peer::ZooKeeper && !is_jvm_warm {
+            measure(plan, stage, cluster, WARM_UP, &mut None).await?;
+            is_jvm_warm = true;
+        }
+        let measured = measure(plan, stage, cluster, plan.window, &mut None).await?;
+        record(Window::new(stage, cluster, run, measured))?;
+        if !cluster.wait_until_idle().await? {
+            progress(format!("{} is still busy, and slows the next window down", peer.name()));
+        }
+    }
+    Ok(())
+}
+
+/// Measures each window with a fresh cluster. The windows take turns, so that only one of them loads the machine.
+async fn run_fresh(
+    plan: &ComparePlan,
+    stage: Stage,
+    windows: Vec<(u32, Peer)>,
+    mut record: impl FnMut(Window) -> Result<(), Error>,
+    progress: &impl Fn(String),
+) -> Result<(), Error> {
+    let machine = &Mutex::new(());
+    let windows = windows.into_iter().map(|(run, peer)| async move {
+        let mut turn = Some(machine.lock().await);
+        let plan = ComparePlan {
+            directory: plan.directory.join(format!("{}-{run}", stage.name())),
+            ..plan.clone()
+        };
+        let mut cluster = start(&plan, stage, peer, progress).await?;
+        let measured = measure(&plan, stage, &mut cluster, plan.window, &mut turn).await?;
+        let window = Window::new(stage, &cluster, run, measured);
+        cluster.remove().await.map(|()| window)
+    });
+    let mut windows: FuturesUnordered<_> = windows.collect();
+    while let Some(window) = windows.try_next().await? {
+        record(window)?;
+    }
+    Ok(())
+}
+
+/// Starts a cluster with the idle instances of the plan.
+async fn start(plan: &ComparePlan, stage: Stage, peer: Peer, progress: &impl Fn(String)) -> Result<Cluster, Error> {
+    progress(format!("starting {}", peer.name()));
+    let mut cluster = Cluster::start(peer, plan).await?;
+    // A restart stage registers its instances at a time of its choice.
+    if plan.loaded > 0 && peer.is_registry() && !matches!(stage.measurement(), Measurement::Restart(_)) {
+        progress(format!("registering {} instances with {}", plan.loaded, peer.name()));
+        let preload = preload::preload(peer, cluster.addresses(), Workload::RegisterBatch, plan.loaded).await?;
+        cluster.keep_preload(preload);
+    }
+    Ok(cluster)
+}
+
+/// Measures a window. `turn` keeps other windows from using the machine, and is released when only waiting remains.
+async fn measure(
+    plan: &ComparePlan,
+    stage: Stage,
+    cluster: &mut Cluster,
+    time: Duration,
+    turn: &mut Option<MutexGuard<'_, ()>>,
+) -> Result<WindowResult, Error> {
     match stage.measurement() {
         Measurement::Calls {
             workload,
@@ -94,13 +150,13 @@ async fn measure(plan: &ComparePlan, stage: Stage, cluster: &Cluster, time: Dura
             measure_calls(cluster, &plan).await
         }
         Measurement::Watch { watchers } => measure_watchers(cluster, watchers, time).await,
-        Measurement::Memory { leases } => measure_memory(cluster, leases).await,
-        Measurement::Failover => failover::measure(plan, cluster.peer()).await,
-        Measurement::Restart(written) => {
-            let instances = stage.preloaded(plan.loaded);
-            let cluster = Cluster::start_separate(cluster.peer(), plan, stage.name()).await?;
-            restart::measure(cluster, instances, written).await
+        Measurement::Memory { leases } => {
+            memory::fill(cluster, leases).await?;
+            *turn = None;
+            memory::measure(cluster).await
         }
+        Measurement::Failover(failure) => failover::measure(cluster, failure).await,
+        Measurement::Restart(written) => restart::measure(cluster, stage.preloaded(plan.loaded), written).await,
     }
 }
 
@@ -151,30 +207,14 @@ async fn measure_watchers(cluster: &Cluster, watchers: usize, time: Duration) ->
         pids: Vec::new(),
     };
     let figures = watch(cluster.peer(), &plan).await?;
+    if figures.broken > 0 || figures.deliveries == 0 {
+        let (name, notes) = (cluster.peer().name(), figures.notes.join("; "));
+        return Err(Error::Target(format!("watchers of {name} have failed: {notes}")));
+    }
     Ok(WindowResult {
         value: figures.call_p99_ms,
         p50_ms: Some(figures.call_p50_ms),
         p99_ms: Some(figures.call_p99_ms),
-        cpu_seconds_per_1000: None,
-    })
-}
-
-/// Measures the memory of the servers with this number of leased instances.
-async fn measure_memory(cluster: &Cluster, leases: usize) -> Result<WindowResult, Error> {
-    let plan = HoldPlan {
-        endpoints: cluster.addresses().to_vec(),
-        leases,
-        ttl: MEMORY_TTL.try_into().expect("it is less than a day"),
-        time: Duration::from_secs(1),
-        register: true,
-        pids: Vec::new(),
-    };
-    let figures = hold(cluster.peer(), &plan).await?;
-    let unknown = || Error::Target("the processes of the servers are not found".to_owned());
-    Ok(WindowResult {
-        value: figures.rss_mib.ok_or_else(unknown)?,
-        p50_ms: Some(figures.p50_ms),
-        p99_ms: Some(figures.p99_ms),
         cpu_seconds_per_1000: None,
     })
 }

@@ -11,15 +11,21 @@ const RESTARTED_WITH: u64 = 10_000;
 const RESTARTED_WITH_MAX: u64 = 100_000;
 
 const REGISTRIES: &[Peer] = &[Peer::Quorate, Peer::Etcd, Peer::ZooKeeper];
-const WITH_NACOS: &[Peer] = &[Peer::Quorate, Peer::Etcd, Peer::ZooKeeper, Peer::RNacos];
-const WITH_ECHO: &[Peer] = &[Peer::Quorate, Peer::Etcd, Peer::ZooKeeper, Peer::RNacos, Peer::Echo];
+const WITH_CONSUL: &[Peer] = &[Peer::Quorate, Peer::Etcd, Peer::ZooKeeper, Peer::Consul];
+const WITH_ECHO: &[Peer] = &[Peer::Quorate, Peer::Etcd, Peer::ZooKeeper, Peer::Consul, Peer::Echo];
+const ALL_REGISTRIES: &[Peer] = &[
+    Peer::Quorate,
+    Peer::QuorateSegments,
+    Peer::Etcd,
+    Peer::ZooKeeper,
+    Peer::Consul,
+];
 const WITH_SEGMENTS: &[Peer] = &[Peer::Quorate, Peer::QuorateSegments, Peer::Etcd, Peer::ZooKeeper];
 const WITH_RAFT: &[Peer] = &[
     Peer::Quorate,
     Peer::QuorateSegments,
     Peer::Etcd,
     Peer::ZooKeeper,
-    Peer::RNacos,
     Peer::OpenRaft,
 ];
 const WITH_RAFT_AND_DISK: &[Peer] = &[
@@ -27,7 +33,6 @@ const WITH_RAFT_AND_DISK: &[Peer] = &[
     Peer::QuorateSegments,
     Peer::Etcd,
     Peer::ZooKeeper,
-    Peer::RNacos,
     Peer::Disk,
     Peer::OpenRaft,
 ];
@@ -59,10 +64,21 @@ pub(super) enum Measurement {
     Watch { watchers: usize },
     /// Memory of the servers with leased instances.
     Memory { leases: usize },
-    /// Time without writes after the leader was killed.
-    Failover,
+    /// Time without writes after the leader has failed.
+    Failover(Failure),
     /// Time until a killed follower serves again.
     Restart(WriteTime),
+}
+
+/// How the leader fails.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Failure {
+    /// SIGKILL: its host closes and refuses connections.
+    Kill,
+    /// SIGSTOP: its host keeps all connections, but no response arrives.
+    Stop,
+    /// All packets from and to it are dropped.
+    Drop,
 }
 
 /// When the instances are registered that the restarted member has to serve.
@@ -102,17 +118,28 @@ const TABLE: &[Entry] = &[
     writing("register-64", Workload::Register, 64, WITH_RAFT),
     writing("register-256", Workload::Register, 256, WITH_RAFT),
     writing(
+        "register-persistent-64",
+        Workload::RegisterPersistent,
+        64,
+        ALL_REGISTRIES,
+    ),
+    writing(
         "register-persistent-256",
         Workload::RegisterPersistent,
         256,
-        WITH_SEGMENTS,
+        ALL_REGISTRIES,
     ),
     writing("register-batch", Workload::RegisterBatch, 16, WITH_SEGMENTS),
-    writing("reregister-64", Workload::Reregister, 64, WITH_NACOS),
-    writing("deregister-64", Workload::Deregister, 64, WITH_NACOS),
+    writing("reregister-64", Workload::Reregister, 64, REGISTRIES),
+    writing("deregister-64", Workload::Deregister, 64, WITH_CONSUL),
     reading("resolve-10", Workload::Resolve, 10, WITH_ECHO),
     reading("resolve-100", Workload::Resolve, 100, WITH_ECHO),
-    reading("resolve-linearizable-10", Workload::ResolveLinearizable, 10, REGISTRIES),
+    reading(
+        "resolve-linearizable-10",
+        Workload::ResolveLinearizable,
+        10,
+        WITH_CONSUL,
+    ),
     reading("pick", Workload::Pick, 10, &[Peer::Quorate, Peer::Echo]),
     Entry {
         name: "mixed",
@@ -122,7 +149,7 @@ const TABLE: &[Entry] = &[
             instances: 10,
             at: CallTarget::All,
         },
-        peers: WITH_NACOS,
+        peers: REGISTRIES,
     },
     renewing("renew", Workload::Renew),
     renewing("renew-each", Workload::RenewEach),
@@ -135,17 +162,15 @@ const TABLE: &[Entry] = &[
         work: Measurement::Memory { leases: 100_000 },
         peers: WITH_LEASES,
     },
-    // Without etcd: it takes minutes to grant this number of leases, and renews only some of them in time.
+    // Without etcd: it takes minutes to grant this number of leases.
     Entry {
         name: "memory-1000000",
         work: Measurement::Memory { leases: 1_000_000 },
         peers: &[Peer::Quorate],
     },
-    Entry {
-        name: "failover",
-        work: Measurement::Failover,
-        peers: WITH_SEGMENTS,
-    },
+    failing("failover", Failure::Kill),
+    failing("failover-stop", Failure::Stop),
+    failing("failover-drop", Failure::Drop),
     Entry {
         name: "restart",
         work: Measurement::Restart(WriteTime::BeforeKill),
@@ -202,7 +227,15 @@ const fn watching(name: &'static str, watchers: usize) -> Entry {
     Entry {
         name,
         work: Measurement::Watch { watchers },
-        peers: WITH_LEASES,
+        peers: &[Peer::Quorate, Peer::Etcd, Peer::Consul],
+    }
+}
+
+const fn failing(name: &'static str, failure: Failure) -> Entry {
+    Entry {
+        name,
+        work: Measurement::Failover(failure),
+        peers: ALL_REGISTRIES,
     }
 }
 
@@ -223,7 +256,7 @@ impl Stage {
     pub(crate) fn unit(self) -> Unit {
         match self.0.work {
             Measurement::Calls { .. } => Unit::PerSecond,
-            Measurement::Watch { .. } | Measurement::Failover | Measurement::Restart(_) => Unit::Ms,
+            Measurement::Watch { .. } | Measurement::Failover(_) | Measurement::Restart(_) => Unit::Ms,
             Measurement::Memory { .. } => Unit::Mib,
         }
     }
@@ -234,7 +267,7 @@ impl Stage {
             Measurement::Watch { watchers } => Some(watchers),
             Measurement::Calls { .. }
             | Measurement::Memory { .. }
-            | Measurement::Failover
+            | Measurement::Failover(_)
             | Measurement::Restart(_) => None,
         }
     }
@@ -248,7 +281,7 @@ impl Stage {
                 Measurement::Calls { .. }
                 | Measurement::Watch { .. }
                 | Measurement::Memory { .. }
-                | Measurement::Failover,
+                | Measurement::Failover(_),
                 _,
             ) => loaded,
         }
@@ -259,11 +292,16 @@ impl Stage {
         self.0.peers.contains(&peer)
     }
 
-    /// Whether a first window is discarded, in which the servers warm up.
-    pub(super) fn is_warmed_up(self) -> bool {
+    /// Whether the stage needs a network namespace for its firewall rules.
+    pub(crate) fn drops_packets(self) -> bool {
+        self.0.work == Measurement::Failover(Failure::Drop)
+    }
+
+    /// Whether all windows use the same clusters. Otherwise each window starts a fresh cluster.
+    pub(super) fn shares_clusters(self) -> bool {
         match self.0.work {
             Measurement::Calls { .. } | Measurement::Watch { .. } => true,
-            Measurement::Memory { .. } | Measurement::Failover | Measurement::Restart(_) => false,
+            Measurement::Memory { .. } | Measurement::Failover(_) | Measurement::Restart(_) => false,
         }
     }
 

@@ -37,7 +37,7 @@ fn stages_and_peers(rows: &[Value]) -> Vec<(&str, &str)> {
     names.collect()
 }
 
-/// Also compares with ZooKeeper and r-nacos. They take long to install and to start, so `.ci/long` leaves them out.
+/// Also compares with ZooKeeper. It takes long to install and to start, so `.ci/long` leaves it out.
 const ALL_PEERS: &str = "QUORATE_TEST_ALL_PEERS";
 
 /// The registries to compare that are installed on this machine.
@@ -51,15 +51,6 @@ fn installed() -> Vec<&'static str> {
     // A Java virtual machine may be installed for something else.
     if is_wanted("ZooKeeper", || Path::new(ZOOKEEPER).exists()) {
         peers.push("zookeeper");
-    }
-    peers
-}
-
-/// The same registries and r-nacos, which does not support all stages.
-fn installed_with_nacos() -> Vec<&'static str> {
-    let mut peers = installed();
-    if is_wanted("r-nacos", || is_installed("rnacos")) {
-        peers.push("rnacos");
     }
     peers
 }
@@ -132,7 +123,7 @@ async fn registries_report_all_stages_that_they_support() {
     let stages = ["reregister-64", "pick", "mixed"];
     let flag = format!("--stages={}", stages.join(","));
     // One registry at a time, because each takes a while to start. All use one journal.
-    for peer in installed_with_nacos() {
+    for peer in installed() {
         let rows = rows(&compare_all(peer, &directory, &[&flag, "--repeats=1"]).await);
         let supported = stages.iter().filter(|stage| peer == "quorate" || **stage != "pick");
         let expected: Vec<_> = supported.map(|stage| (*stage, peer)).collect();
@@ -141,6 +132,44 @@ async fn registries_report_all_stages_that_they_support() {
             .filter(|(_, name)| *name == peer)
             .collect();
         assert_eq!(of_peer, expected, "{rows:?}");
+    }
+}
+
+#[tokio::test]
+async fn consul_is_measured_in_the_stages_that_it_supports() {
+    if !is_installed("consul") {
+        return skip("Consul is not installed");
+    }
+    let directory = TempDir::with_prefix("quorate-test-").expect("a temporary directory");
+    let stages = [
+        "register-persistent-64",
+        "resolve-10",
+        "resolve-linearizable-10",
+        "watch-100",
+        "failover",
+    ];
+    let flag = format!("--stages=register-64,{}", stages.join(","));
+    let rows = rows(&compare_all("consul", &directory, &[&flag, "--repeats=1"]).await);
+    assert_eq!(stages_and_peers(&rows), stages.map(|stage| (stage, "consul")));
+}
+
+/// A stage fails unless the followers have replaced the leader.
+#[tokio::test]
+async fn silent_leader_is_replaced_and_its_cluster_is_removed() {
+    let stages = ["failover-stop", "failover-drop"];
+    let flag = format!("--stages={}", stages.join(","));
+    for peer in installed() {
+        let directory = TempDir::with_prefix("quorate-test-").expect("a temporary directory");
+        let rows = rows(&compare_all(peer, &directory, &[&flag, "--repeats=1"]).await);
+        assert_eq!(stages_and_peers(&rows), stages.map(|stage| (stage, peer)));
+        let path = directory.path().display().to_string();
+        let processes = procfs::process::all_processes().expect("the processes can be listed");
+        let commands = processes.filter_map(|process| Some(process.ok()?.cmdline().ok()?.join(" ")));
+        // The supervisor of Quorate has been killed, but not waited for.
+        let left: Vec<_> = commands
+            .filter(|line| line.contains(&path) && !line.contains(" dev "))
+            .collect();
+        assert!(left.is_empty(), "members are left: {left:?}");
     }
 }
 

@@ -119,7 +119,7 @@ fn color(peer: Peer) -> RGBColor {
         Peer::QuorateSegments => RGBColor(0, 64, 100),
         Peer::Etcd => RGBColor(230, 159, 0),
         Peer::ZooKeeper => RGBColor(0, 158, 115),
-        Peer::RNacos => RGBColor(213, 94, 0),
+        Peer::Consul => RGBColor(213, 94, 0),
         Peer::Echo => RGBColor(150, 150, 150),
         Peer::Disk => RGBColor(86, 180, 233),
         Peer::OpenRaft => RGBColor(204, 121, 167),

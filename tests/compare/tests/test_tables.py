@@ -1,0 +1,94 @@
+"""How deploy/bench/run rewrites the page. `.ci/long compare` runs these tests."""
+
+import dataclasses
+import sys
+import tempfile
+import types
+import unittest
+from pathlib import Path
+from unittest import mock
+
+ROOT = Path(__file__).resolve().parents[3]
+PAGE = (ROOT / "docs/benchmarks.md").read_text(encoding="utf-8")
+SETUP = {"Commit": "`0123abcd`"}
+
+bench = sys.modules["bench"] = types.ModuleType("bench")
+bench.__file__ = str(ROOT / "deploy/bench/run")
+exec(Path(bench.__file__).read_text(encoding="utf-8"), vars(bench))
+
+
+def results_of(rows, version="1.2.3"):
+    results = bench.Results()
+    for row in rows:
+        results.add(row.key, "quorate", 1234.4)
+        for number, peer in enumerate(row.peers):
+            results.add(row.key, peer, 2468.8 / 1000**number)
+            results.versions[peer] = version
+    return results
+
+
+def measured(*names):
+    return {name: results_of(bench.TABLES[name].rows) for name in names}
+
+
+class Rewrite(unittest.TestCase):
+    def test_table_has_figures_units_and_the_ratio_against_the_first_peer(self):
+        rows = [bench.Row("a", "first", "ms", ("zookeeper", "etcd")), bench.Row("b", "second", "", ())]
+        expected = [
+            "| Measurement | Quorate | etcd | ZooKeeper | Ratio |",
+            "|---|---|---|---|---|",
+            "| first | 1,234 ms | 2.47 ms | 2,469 ms | 0.50 of ZooKeeper |",
+            "| second | 1,234 | - | - | - |",
+        ]
+        self.assertEqual(bench.render_table(rows, results_of(rows)).splitlines(), expected)
+
+    def test_figure_of_zero_has_no_ratio(self):
+        results = bench.Results({"a": {"quorate": 0, "consul": 0}})
+        table = bench.render_table([bench.Row("a", "none", "", ("consul",))], results)
+        self.assertEqual(table.splitlines()[-1], "| none | 0 | 0 | - |")
+
+    def test_page_has_markers_for_all_tables_and_keeps_its_other_text(self):
+        full = bench.rewrite(PAGE, SETUP, measured(*bench.TABLES))
+        self.assertNotIn(bench.NOT_MEASURED, full)
+        self.assertIn("- **Commit:** `0123abcd`\n- **Other systems:** etcd 1.2.3, ZooKeeper 1.2.3, Consul 1.2.3", full)
+        self.assertEqual(full.count("<!-- begin "), len(bench.TABLES) + 1)
+        self.assertEqual(bench.rewrite(full, SETUP, {}), bench.rewrite(PAGE, SETUP, {}))
+        replaced = bench.replace_part("a <!-- begin x -->old<!-- end x --> b", "x", "new")
+        self.assertEqual(replaced, "a <!-- begin x -->\n\nnew\n\n<!-- end x --> b")
+
+    def test_tables_of_another_run_are_emptied(self):
+        full = bench.rewrite(PAGE, SETUP, measured(*bench.TABLES))
+        page = bench.rewrite(full, {"Commit": "`4567cdef`"}, measured("memory"))
+        self.assertEqual(page.count(bench.NOT_MEASURED), len(bench.TABLES) - 1)
+        self.assertNotIn("0123abcd", page)
+        self.assertIn("- **Other systems:** etcd 1.2.3\n", page)
+
+    def test_missing_marker_missing_figure_and_second_version_are_errors(self):
+        newer = {"writes": results_of(bench.TABLES["writes"].rows, "1.2.4")}
+        for page, results, message in [
+            (PAGE.replace("<!-- end dns -->", ""), {}, "<!-- end dns -->"),
+            (PAGE, {"memory": bench.Results()}, "no figure 'memory-100000' for quorate, etcd"),
+            (PAGE, measured("memory") | newer, "etcd 1.2.3 and 1.2.4"),
+        ]:
+            with self.subTest(message), self.assertRaisesRegex(bench.RunError, message):
+                bench.rewrite(page, SETUP, results)
+
+    def test_interrupted_run_keeps_its_tables_and_measures_only_the_rest(self):
+        names = ["memory", "dns"]
+        memory, dns = measured(*names).values()
+        measure = mock.Mock(side_effect=[memory, KeyboardInterrupt, dns])
+        tables = {name: dataclasses.replace(bench.TABLES[name], measure=measure) for name in names}
+        with tempfile.TemporaryDirectory() as directory, mock.patch.dict(bench.TABLES, tables):
+            page = Path(directory, "page.md")
+            page.write_text(PAGE, encoding="utf-8")
+            plan = bench.Plan(Path("quorate"), Path("quorate-compare"), 5, 2, Path(directory, "data"))
+            with mock.patch.object(bench, "describe_setup", side_effect=[SETUP]):
+                with self.assertRaises(KeyboardInterrupt):
+                    bench.run(plan, names, page)
+                self.assertEqual(page.read_text(encoding="utf-8"), bench.rewrite(PAGE, SETUP, measured("memory")))
+                bench.run(plan, names, page)
+            self.assertEqual(page.read_text(encoding="utf-8"), bench.rewrite(PAGE, SETUP, measured(*names)))
+
+
+if __name__ == "__main__":
+    unittest.main()
