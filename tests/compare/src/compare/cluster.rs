@@ -383,7 +383,7 @@ impl LaunchPlan {
                 "server": true, "bootstrap_expect": members, "node_name": name, "data_dir": directory.join(&name),
                 "bind_addr": "127.0.0.1", "client_addr": "127.0.0.1", "retry_join": join, "retry_interval": "1s",
                 "ports": { "http": client, "server": peers[number], "serf_lan": gossip[number], "serf_wan": -1, "dns": -1 },
-                "limits": { "http_max_conns_per_client": 100_000 }, "disable_update_check": true,
+                "limits": { "http_max_conns_per_client": 4_000 }, "disable_update_check": true,
             });
             let file = directory.join(format!("{name}.json"));
             fs::write(&file, settings.to_string())?;

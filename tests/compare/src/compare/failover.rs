@@ -77,15 +77,12 @@ impl Failover<'_> {
             let written = target.caller(number)?.call(number as u64).await;
             written.map_err(Error::Target)?;
         }
-        let cut_off = (self.failure == Failure::Drop).then(|| Partition::prepare(&process));
-        let cut_off = cut_off.transpose()?;
-        // The gap includes the time that it takes to cause the failure: some milliseconds for the firewall rules.
         let failed = Instant::now();
-        let partition = cut_off.map(|install| install()).transpose()?;
+        let mut partition = None;
         match self.failure {
             Failure::Kill => process.kill()?,
             Failure::Stop => process.stop()?,
-            Failure::Drop => {}
+            Failure::Drop => partition = Some(Partition::around(&process)?),
         }
         let written = timeout_at(failed + RECOVERY_TIMEOUT, first_write(&target, self.followers.len())).await;
         let gap = failed.elapsed();

@@ -72,6 +72,11 @@ impl Member {
         pidfd_send_signal(&self.process, Signal::STOP).map_err(|error| self.error(error))
     }
 
+    /// Sends SIGCONT.
+    pub(super) fn resume(&self) -> Result<(), Error> {
+        pidfd_send_signal(&self.process, Signal::CONT).map_err(|error| self.error(error))
+    }
+
     /// Keeps the process from opening further files and sockets.
     pub(super) fn forbid_new_files(&self) -> Result<(), Error> {
         let none = Rlimit {

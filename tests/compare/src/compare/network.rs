@@ -56,20 +56,24 @@ fn namespace() -> Result<String, Error> {
 // === impl Partition ===
 
 impl Partition {
-    /// Prepares the rules for a member, and returns the function that installs them.
+    /// Cuts a member off.
     ///
     /// All members have the same address, so the rules name the ports of each socket of the member. The member cannot
     /// open further sockets from now on, because no rule could tell these from the sockets of other members.
-    pub(super) fn prepare(member: &Member) -> Result<impl FnOnce() -> Result<Self, Error> + use<>, Error> {
+    /// The member is stopped until the rules apply, so that its reaction to this limit cannot reach the followers.
+    pub(super) fn around(member: &Member) -> Result<Self, Error> {
         if !is_in_own_namespace()? {
             let problem = "packets are dropped only in a network namespace that the run has created";
             return Err(Error::Plan(problem.to_owned()));
         }
+        member.stop()?;
         member.forbid_new_files()?;
         let rules = rules(&member.sockets()?).map_err(|error| Error::Target(format!("no list of sockets: {error}")))?;
         // At the input hook, the sender receives no error, as with a packet that is lost on its way.
         let table = format!("table {TABLE} {{\nchain input {{\ntype filter hook input priority 0;\n{rules}}}\n}}");
-        Ok(move || execute("nft", &[&table]).map(|()| Self(())))
+        let partition = execute("nft", &[&table]).map(|()| Self(()))?;
+        member.resume()?;
+        Ok(partition)
     }
 }
 
