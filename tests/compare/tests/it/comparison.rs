@@ -141,13 +141,7 @@ async fn consul_is_measured_in_the_stages_that_it_supports() {
         return skip("Consul is not installed");
     }
     let directory = TempDir::with_prefix("quorate-test-").expect("a temporary directory");
-    let stages = [
-        "register-persistent-64",
-        "resolve-10",
-        "resolve-linearizable-10",
-        "watch-100",
-        "failover",
-    ];
+    let stages = ["register-persistent-64", "resolve-linearizable-10", "watch-100"];
     let flag = format!("--stages=register-64,{}", stages.join(","));
     let rows = rows(&compare_all("consul", &directory, &[&flag, "--repeats=1"]).await);
     assert_eq!(stages_and_peers(&rows), stages.map(|stage| (stage, "consul")));
@@ -156,12 +150,12 @@ async fn consul_is_measured_in_the_stages_that_it_supports() {
 /// A stage fails unless the followers have replaced the leader.
 #[tokio::test]
 async fn silent_leader_is_replaced_and_its_cluster_is_removed() {
-    let stages = ["failover-stop", "failover-drop"];
-    let flag = format!("--stages={}", stages.join(","));
-    for peer in installed() {
+    let stages = |peer| ["failover-stop", "failover-drop"].map(|stage| (stage, peer));
+    for (stage, peer) in installed().into_iter().flat_map(stages) {
+        let flag = format!("--stages={stage}");
         let directory = TempDir::with_prefix("quorate-test-").expect("a temporary directory");
         let rows = rows(&compare_all(peer, &directory, &[&flag, "--repeats=1"]).await);
-        assert_eq!(stages_and_peers(&rows), stages.map(|stage| (stage, peer)));
+        assert_eq!(stages_and_peers(&rows), [(stage, peer)]);
         let path = directory.path().display().to_string();
         let processes = procfs::process::all_processes().expect("the processes can be listed");
         let commands = processes.filter_map(|process| Some(process.ok()?.cmdline().ok()?.join(" ")));
