@@ -47,7 +47,7 @@ pub(crate) struct ComparePlan {
     pub(crate) members: u16,
     /// Preloaded idle instances.
     pub(crate) loaded: u64,
-    /// Storage engine of Quorate's raft log, as in `quorate dev --storage-engine`.
+    /// Storage engine of Quorate's raft log, as in its setting `storage_engine`.
     pub(crate) storage_engine: String,
     /// Directory for data, logs and results.
     pub(crate) directory: PathBuf,

@@ -42,18 +42,11 @@ const IDLE_FOR: Duration = Duration::from_millis(100);
 /// Longest wait for servers to become idle.
 const IDLE_WITHIN: Duration = Duration::from_secs(10);
 
-/// Distance from the client port of a member to its peer port with `quorate dev`. The client ports follow the base
-/// port.
-const QUORATE_PEER_PORTS: u16 = 100;
-
-/// Base ports of Quorate. These and [`OTHER_PORTS`] are below the ephemeral range.
-const QUORATE_BASE_PORTS: Range<u16> = 17_300..30_000;
-
-/// Ports of all other products.
-const OTHER_PORTS: Range<u16> = 10_000..17_000;
+/// Ports of the servers: below the ephemeral range.
+const PORTS: Range<u16> = 10_000..30_000;
 
 /// Distance between the first ports of two concurrent comparisons: more than a cluster of each product needs.
-const OTHER_PORTS_STEP: usize = 100;
+const PORTS_STEP: usize = 100;
 
 /// Command that starts ZooKeeper from the classes of its Debian package.
 const ZOOKEEPER: [&str; 4] = [
@@ -298,21 +291,28 @@ impl LaunchPlan {
         }
     }
 
-    /// Starts Quorate with `quorate dev`, as in the quick start.
+    /// Starts Quorate with its defaults: the first member bootstraps the cluster, and the others join it.
     fn quorate(plan: &ComparePlan, storage_engine: &str, directory: &Path) -> io::Result<Self> {
-        let members = plan.members;
-        let base = free_base(members)?;
-        let arguments = [
-            plan.program.display().to_string(),
-            "dev".to_owned(),
-            format!("--storage-engine={storage_engine}"),
-            format!("--nodes={members}"),
-            format!("--base-port={base}"),
-            format!("--data-dir={}", directory.join("data").display()),
-        ];
+        let (clients, peers) = (free_ports(plan.members)?, free_ports(plan.members)?);
+        let command = |(number, (client, peer)): (usize, (&u16, &u16))| {
+            vec![
+                "env".to_owned(),
+                format!("QUORATE_STORAGE_ENGINE={storage_engine}"),
+                plan.program.display().to_string(),
+                "server".to_owned(),
+                format!("--name=member-{number}"),
+                format!("--data-dir={}", directory.join(format!("member-{number}")).display()),
+                format!("--listen-client={}", address(*client)),
+                format!("--listen-peer={}", address(*peer)),
+                match number {
+                    1 => "--bootstrap".to_owned(),
+                    _ => format!("--join={}", address(peers[0])),
+                },
+            ]
+        };
         Ok(Self {
-            addresses: (1..=members).map(|number| address(base + number)).collect(),
-            commands: vec![arguments.into()],
+            addresses: clients.iter().copied().map(address).collect(),
+            commands: (1..).zip(clients.iter().zip(&peers)).map(command).collect(),
         })
     }
 
@@ -426,8 +426,8 @@ fn address(port: u16) -> MemberAddress {
 /// restart.
 fn free_ports(count: u16) -> io::Result<Vec<u16>> {
     static TRIED: AtomicUsize = AtomicUsize::new(0);
-    let ports: Vec<u16> = OTHER_PORTS.collect();
-    let first = start_index(ports.len() / OTHER_PORTS_STEP) * OTHER_PORTS_STEP;
+    let ports: Vec<u16> = PORTS.collect();
+    let first = start_index(ports.len() / PORTS_STEP) * PORTS_STEP;
     let next = || ports[(first + TRIED.fetch_add(1, Ordering::Relaxed)) % ports.len()];
     let tried = iter::repeat_with(next).take(ports.len());
     let free: Vec<u16> = tried.filter(|port| is_free(*port)).take(count.into()).collect();
@@ -435,18 +435,6 @@ fn free_ports(count: u16) -> io::Result<Vec<u16>> {
         return Err(none_free());
     }
     Ok(free)
-}
-
-/// Returns a base port above which all ports are free that `quorate dev` uses.
-fn free_base(members: u16) -> io::Result<u16> {
-    let all_free =
-        |base: &u16| (1..=members).all(|number| is_free(base + number) && is_free(base + QUORATE_PEER_PORTS + number));
-    let bases: Vec<u16> = QUORATE_BASE_PORTS
-        .step_by(usize::from(2 * QUORATE_PEER_PORTS))
-        .collect();
-    let first = start_index(bases.len());
-    let found = bases[first..].iter().chain(&bases[..first]).copied().find(all_free);
-    found.ok_or_else(none_free)
 }
 
 /// Index to begin the search with. Concurrent comparisons begin at different ones.

@@ -160,9 +160,7 @@ async fn silent_leader_is_replaced_and_its_cluster_is_removed() {
         let processes = procfs::process::all_processes().expect("the processes can be listed");
         let commands = processes.filter_map(|process| Some(process.ok()?.cmdline().ok()?.join(" ")));
         // The supervisor of Quorate has been killed, but not waited for.
-        let left: Vec<_> = commands
-            .filter(|line| line.contains(&path) && !line.contains(" dev "))
-            .collect();
+        let left: Vec<_> = commands.filter(|line| line.contains(&path)).collect();
         assert!(left.is_empty(), "members are left: {left:?}");
     }
 }
