@@ -1,4 +1,4 @@
-//! `bench load` against real servers, with few callers for a second. `docs/benchmarks.md` has the results of long runs.
+//! `bench load` against real servers, with few callers for a second.
 
 use futures::future::join_all;
 use quorate_tests::{Cluster, Finished, SETTLED_WITHIN, ensure, eventually};
