@@ -1,7 +1,7 @@
 //! Adapter between openraft and the replicated state: applies entries, publishes views to readers, and returns outcomes
 //! to proposers.
 
-use std::{io, sync::Arc};
+use std::{io, sync::Arc, time::Duration};
 
 use futures::{Stream, TryStreamExt as _};
 use openraft::{
@@ -12,6 +12,7 @@ use quorate_model::{Epoch, FeatureLevel, LogIndex};
 use quorate_state::{EntryPosition, Outcome, State, snapshot::Encoder};
 use quorate_storage::Log;
 use quorate_watch::{AppliedChange, Hub};
+use tokio::{task::yield_now, time::Instant};
 
 use crate::{
     acked_positions::AckedPositions,
@@ -28,9 +29,9 @@ use crate::{
 /// few enough that the first one does not wait long.
 const RESPONSES_MAX: usize = 256;
 
-/// Bytes of commands that are applied before the other tasks of the thread run, such as the task that sends pings: about
-/// a millisecond of work.
-const BYTES_PER_TURN: usize = 32 << 10;
+/// How long entries are applied before the other tasks of the thread run, such as the task that sends pings. The length
+/// of a command does not tell its cost: a few bytes can change ten thousand instances.
+const TURN: Duration = Duration::from_millis(2);
 
 /// Applies committed entries to the replicated state.
 ///
@@ -198,14 +199,11 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     where
         S: Stream<Item = Result<EntryResponder<TypeConfig>, io::Error>> + Unpin + OptionalSend,
     {
-        let (mut responses, mut bytes) = (Vec::new(), 0);
+        let (mut responses, mut turn_began) = (Vec::new(), Instant::now());
         while let Some((entry, responder)) = entries.try_next().await? {
-            if bytes >= BYTES_PER_TURN {
-                bytes = 0;
-                tokio::task::yield_now().await;
-            }
-            if let EntryPayload::Normal(command) = &entry.payload {
-                bytes += command.as_bytes().len();
+            if turn_began.elapsed() >= TURN {
+                yield_now().await;
+                turn_began = Instant::now();
             }
             let applied = self.apply_entry(entry)?;
             self.store_level(self.state.feature_level()).await?;

@@ -3,11 +3,8 @@
 //! A heartbeat waits for the response to the previous heartbeat, and that response waits for the disk of the follower.
 //! Pings are sent outside raft and have no response, so that they keep their interval with any disk and any round trip.
 
-use std::time::Duration;
-
 use futures::{future::join_all, stream};
 use openraft::{ServerState, async_runtime::WatchReceiver as _};
-use quorate_net::Backoff;
 use quorate_proto::peer as pb;
 use tokio::{sync::mpsc, time::sleep};
 
@@ -16,9 +13,6 @@ use crate::{
     network::vote_to_wire,
     type_config::{MemberInfo, Vote},
 };
-
-/// Longest delay before a failed stream is opened again: the member is down, or its version has no pings.
-const RETRY_MAX: Duration = Duration::from_secs(1);
 
 // === impl Consensus ===
 
@@ -48,7 +42,6 @@ impl Consensus {
     /// Pings one voter. Never returns.
     async fn ping(&self, id: u64, info: &MemberInfo, vote: Vote) {
         let interval = self.timing.ping_interval();
-        let mut backoff = Backoff::new(interval, RETRY_MAX);
         let ping = pb::PingRequest {
             vote: Some(vote_to_wire(&vote)),
         };
@@ -68,7 +61,8 @@ impl Consensus {
                 _ended = client.ping(queued) => {}
                 () = sending => {}
             }
-            backoff.wait().await;
+            // The member is down, or its version has no pings.
+            sleep(self.timing.heartbeat).await;
         }
     }
 }
