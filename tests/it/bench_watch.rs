@@ -1,5 +1,4 @@
-//! `bench watch` against real servers, with few watchers for two seconds. `docs/benchmarks.md` has the results at
-//! scale.
+//! `bench watch` against real servers, with few watchers for two seconds.
 
 use quorate_tests::{Cluster, Finished, Process, READY_WITHIN, SETTLED_WITHIN, ensure, eventually};
 use rustix::process::Signal;

@@ -12,8 +12,7 @@ const WORKERS: usize = 6;
 /// Acknowledged writes between two changes, so that each change happens under load.
 const WARM_UP_WRITES: usize = 30;
 
-/// The longest time without an acknowledged write when a leader shuts down. A crash takes longer; docs/benchmarks.md
-/// has the measured times.
+/// The longest time without an acknowledged write when a leader shuts down.
 const GRACEFUL_GAP_MAX: Duration = Duration::from_secs(1);
 
 /// Consecutive leader transfers. `members_change` has a test with more of them.

@@ -6,7 +6,7 @@ use std::time::Duration;
 use quorate_consensus::{Role, Timing};
 use tokio::time::{Instant, advance};
 
-use crate::cluster::{Cluster, eventually};
+use crate::cluster::{Cluster, DEADLINE, eventually};
 
 #[tokio::test]
 async fn leader_is_replaced_at_once_after_its_process_has_ended() {
@@ -119,4 +119,22 @@ async fn pause_of_all_members_causes_no_election() {
     advance(Duration::from_millis(700)).await;
     write_for(&cluster, leader, Duration::from_secs(1)).await;
     assert_eq!(cluster.node(leader).status().term, term);
+}
+
+#[tokio::test(start_paused = true)]
+async fn forwarded_reads_and_renewals_do_not_wait_for_a_replaced_leader() {
+    let (cluster, old) = pinged_cluster(3, Duration::ZERO).await;
+    for id in (1..=3).filter(|id| *id != old) {
+        cluster.network.mute(old, id);
+    }
+    let (follower, old, started) = (cluster.node(old % 3 + 1), old.try_into().unwrap(), Instant::now());
+    let (read, renewed) = tokio::join!(
+        follower.read_index(old, DEADLINE),
+        follower.request_renewals(old, &[], Duration::ZERO, DEADLINE)
+    );
+    assert!(read.is_err() && renewed.is_err(), "{read:?} {renewed:?}");
+    assert!(
+        started.elapsed() < Timing::default().election_min,
+        "{read:?} {renewed:?}"
+    );
 }

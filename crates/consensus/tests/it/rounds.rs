@@ -1,11 +1,13 @@
-//! Concurrent writes share rounds, and rounds overlap if the network is slow. The time is simulated.
+//! Concurrent writes share rounds, and rounds overlap if the network is slow.
 
 use std::time::Duration;
 
 use futures::future::join_all;
+use quorate_consensus::{ProposedCommand, Retention};
+use quorate_model::{LogIndex, MemberId};
 use tokio::time::{Instant, interval};
 
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, DEADLINE, allocate};
 
 /// Starts a write each millisecond, and returns the longest latency.
 async fn write_steadily(cluster: &Cluster, via: u64, count: u32) -> Duration {
@@ -48,4 +50,26 @@ async fn write_does_not_wait_for_the_round_trip_of_the_previous_round() {
     cluster.converge().await;
     let longest = write_steadily(&cluster, leader, 300).await;
     assert!(longest < round_trip * 3 / 2, "{longest:?}");
+}
+
+#[tokio::test]
+async fn other_tasks_run_while_a_long_round_is_applied() {
+    let cluster = Cluster::of(1, Retention::default()).await;
+    let node = cluster.node(1);
+    let first = node.view().applied().get() + 1;
+    let command = |nonce| ProposedCommand {
+        bytes: allocate(nonce),
+        trace: None,
+    };
+    // They share one sync, so that raft applies them in one call.
+    let round = node.propose_all(MemberId::FIRST, (0..1_000).map(command).collect(), DEADLINE);
+    let seen_first = async {
+        node.wait_applied(LogIndex::new(first)).await.unwrap();
+        node.view().applied().get()
+    };
+    let (_, seen_first) = tokio::join!(round, seen_first);
+    assert!(
+        seen_first < node.view().applied().get(),
+        "the round was applied in one turn"
+    );
 }
