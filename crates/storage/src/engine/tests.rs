@@ -87,7 +87,7 @@ proptest! {
         raised_at in 0..10_usize,
     ) {
         let disk = Directory::new(StorageEngine::Sled, FeatureLevel::ZERO);
-        let engines = [disk.open(), MemoryDisk::new().open()];
+        let engines = [disk.open(), Disk::open(&MemoryDisk::new())];
         let mut next = 0;
         for (number, (count, len, from, removed)) in steps.into_iter().enumerate() {
             let record = |index: u64| (index, Bytes::from(index.to_string().repeat(len / 3)));
