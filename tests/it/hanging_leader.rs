@@ -28,12 +28,13 @@ blocking, other = Quorate(leader, timeout=3600), AsyncQuorate(leader, timeout=36
 
 async def main():
     lease = await other.request("POST", "/v1/leases", {"owner": "test", "incarnation": 1, "ttlMs": 60000})
-    blocking.resolve("web")
+    registration = blocking.register("web", "10.0.0.2", 80, id="b")
     os.kill(process, signal.SIGSTOP)
     item = {"register": {"service": "web", "id": "a", "endpoints": [{"address": "10.0.0.1", "port": 80}]}}
     batch = {"items": [item], "key": {"leaseId": lease["leaseId"], "sequence": 1}}
     write = asyncio.create_task(other.request("POST", "/v1/batch", batch))
-    with await asyncio.to_thread(blocking.register, "web", "10.0.0.2", 80, id="b"):
+    with registration:
+        await asyncio.to_thread(registration.update, weight=5)
         await write
         print(*sorted(instance.id for instance in blocking.resolve("web", linearizable=True)))
 

@@ -24,6 +24,8 @@ logger = logging.getLogger("quorate")
 
 # The rejections that the cluster retains under a request key. Any other one proves nothing about an earlier attempt.
 _CATALOG_REJECTIONS = ("NOT_FOUND", "ALREADY_EXISTS", "STALE_GENERATION")
+# The rejections of a DELETE that finds nothing. The object is gone, whichever attempt removed it.
+_ABSENT = ("NOT_FOUND", "LEASE_NOT_FOUND")
 
 
 class Cluster:
@@ -72,6 +74,8 @@ class Cluster:
         member is followed by the given members, except for those that have timed out as well.
         """
         pending = sorted(self.members(), key=lambda member: member != first)
+        # The first member may fail because its leader hangs. Any other member forwards to a leader that works.
+        pending[1:] = sorted(pending[1:], key=self._leader.is_leader)
         while pending:
             member = pending.pop(0)
             yield member
@@ -94,8 +98,7 @@ class Cluster:
         silence = min(self._settings.timeout / 3, max(0.01, deadline - time.monotonic()))
         try:
             response = json.loads(self._connections.fetch(member, request, silence, deadline))
-            addresses = [listed["clientAddress"].rpartition(":") for listed in response["members"]]
-            self._discovered = tuple(Member(host.strip("[]"), int(port)) for host, _, port in addresses)
+            self._discovered = tuple(Member.of(listed["clientAddress"]) for listed in response["members"])
             self._members_index = header["membersIndex"]
         except (QuorateError, ValueError, KeyError, TypeError) as error:
             logger.debug("member %s did not list the members: %s", member, error)
@@ -137,6 +140,7 @@ class Cluster:
         if repeatable is None:
             repeatable = method in ("GET", "PUT", "DELETE") or _has_request_key(body)
         request = self._prepare(method, path, query, body, repeatable)
+        conclusive = _CATALOG_REJECTIONS if _has_request_key(body) else _ABSENT if method == "DELETE" else ()
 
         def fetch(member: Member, silence: float, deadline: float) -> dict[str, Any]:
             on_wait = self._supervise(member, request)
@@ -150,7 +154,7 @@ class Cluster:
             self.discover(member, header, deadline)
             return response
 
-        return self._fail_over(request, fetch, timeout or self._settings.timeout)
+        return self._fail_over(request, fetch, timeout or self._settings.timeout, conclusive)
 
     def stream(self, path: str, query: Query, headers: dict[str, str]) -> Exchange:
         """Opens a response that does not end."""
@@ -169,9 +173,17 @@ class Cluster:
         if parameters:
             target += ("&" if "?" in target else "?") + parameters
         content = None if body is None else json.dumps(body).encode()
-        return Request(method, target, self._settings.authorization(), content, repeatable)
+        may_arrive_late = repeatable and (method == "GET" or path == "/v1/leases/renew" or _has_request_key(body))
+        return Request(method, target, self._settings.authorization(), content, repeatable, may_arrive_late)
 
-    def _fail_over(self, request: Request, attempt: Callable[[Member, float, float], T], timeout: float) -> T:
+    def _fail_over(
+        self,
+        request: Request,
+        attempt: Callable[[Member, float, float], T],
+        timeout: float,
+        conclusive: tuple[str, ...] = (),
+    ) -> T:
+        """`conclusive` has the rejections that are also the outcome of an earlier attempt whose response was lost."""
         deadline = time.monotonic() + timeout - cancellation.queued()
         # The third member still gets the request in time if the first two do not respond.
         silence = timeout / 3
@@ -197,8 +209,8 @@ class Cluster:
                     if not (request.repeatable if is_unknown else error.retryable):
                         if is_unknown:
                             self.mark_failed(member, timed_out)
-                        elif may_have_effect:
-                            _check_repetition(error.reason, error.message)
+                        elif may_have_effect and error.reason not in conclusive:
+                            raise _rejected_repetition(error.reason, error.message) from error
                         raise
                     logger.debug("%s %s: member %s: %s", request.method, request.target, member, error)
                     may_have_effect |= is_unknown and request.method != "GET"
@@ -212,7 +224,8 @@ class Cluster:
                 else:
                     if may_have_effect and isinstance(result, dict):
                         for failed in filter(None, (item.get("failed") for item in result.get("outcomes", ()))):
-                            _check_repetition(failed["reason"], failed["message"])
+                            if failed["reason"] not in conclusive:
+                                raise _rejected_repetition(failed["reason"], failed["message"])
                     return result
             if reported_by:
                 continue
@@ -230,10 +243,8 @@ class Cluster:
         raise UnavailableError(reason, f"no member accepted the request within {timeout:g} s: {details}", True)
 
 
-def _check_repetition(reason: str, message: str) -> None:
-    """Raises `OutcomeUnknownError` if an earlier attempt may have had an effect despite this rejection."""
-    if reason not in _CATALOG_REJECTIONS:
-        raise unknown(f"the response to a write was lost, and its repetition was rejected with {reason}: {message}")
+def _rejected_repetition(reason: str, message: str) -> OutcomeUnknownError:
+    return unknown(f"the response to a write was lost, and its repetition was rejected with {reason}: {message}")
 
 
 def _has_request_key(body: dict[str, Any] | None) -> bool:

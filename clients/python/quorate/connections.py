@@ -25,6 +25,12 @@ class Member(NamedTuple):
     host: str
     port: int
 
+    @classmethod
+    def of(cls, address: str) -> Member:
+        """Parses an address in a response."""
+        host, _, port = address.rpartition(":")
+        return cls(host.strip("[]"), int(port))
+
     def __str__(self) -> str:
         return f"[{self.host}]:{self.port}" if ":" in self.host else f"{self.host}:{self.port}"
 
@@ -38,6 +44,8 @@ class Request(NamedTuple):
     body: bytes | None
     repeatable: bool
     """Whether the request can be sent again although it may have had an effect."""
+    may_arrive_late: bool = False
+    """Whether a copy does no harm if a member executes it after later requests, as a suspended member does."""
 
 
 class Exchange(NamedTuple):

@@ -94,7 +94,8 @@ class LeaderMonitor:
     ) -> OnWait | None:
         """Returns the function to call while an attempt waits for `member`, unless no leader is known.
 
-        The function raises `Abandoned` after another member has won an election, if the request can be sent again.
+        The function raises `Abandoned` after another member has won an election, unless the request has been sent and
+        must not arrive late.
 
         is_balancer: whether another connection to the address may lead to another member.
         others: returns all members, the most promising first.
@@ -115,7 +116,7 @@ class LeaderMonitor:
                 if is_balancer or not latest.was_won_by(member, member_id):
                     # A follower that works responds by itself soon.
                     leave_at = min(leave_at, now if was_leader else now + _PATIENCE)
-                    if now >= leave_at and (request.repeatable or not is_sent):
+                    if now >= leave_at and (request.may_arrive_late or not is_sent):
                         raise Abandoned(latest.reported_by)
                     return
                 was_leader = True
@@ -129,6 +130,11 @@ class LeaderMonitor:
 
         return on_wait
 
+    def is_leader(self, member: Member) -> bool:
+        """Whether the member has won the latest known election."""
+        known = self._election
+        return known is not None and known.was_won_by(member, self._ids.get(member))
+
     def _is_stalled(self, member: Member) -> bool:
         """Whether the member is silent although a request is overdue."""
         since = min(self._stalled_at.get(member, -math.inf), time.monotonic() - _SILENCE_MIN)
@@ -138,7 +144,9 @@ class LeaderMonitor:
         known = self._election
         if not found.leader_id or (known and known.history == found.history and known.term >= found.term):
             return
-        for member, member_id in self._ids.copy().items():
+        # The former leader may never have responded to this client.
+        former = {Member.of(known.leader_address): known.leader_id} if known and known.leader_address else {}
+        for member, member_id in (former | self._ids).items():
             was_leader = known and known.was_won_by(member, member_id)
             if was_leader and member != found.reported_by and not found.was_won_by(member, member_id):
                 if on_replaced := self._on_replaced():

@@ -27,6 +27,10 @@ _CLOSED, _KEEPER, _REGISTERED, _DRAINED = range(4)
 _RETRY_MAX = 2.5
 # The longest propagation barrier that members accept, in seconds.
 _WAIT_MAX = 300
+# The earlier writes whose outcomes the cluster retains. Enough for concurrent threads and workers, and little memory.
+_RETAINED_WRITES = 16
+# After these rejections, no copy of the write can take effect with its request key.
+_KEY_REJECTIONS = ("LEASE_NOT_FOUND", "SEQUENCE_TOO_OLD", "KEY_REUSED")
 
 
 @final
@@ -168,12 +172,12 @@ class Registration:
             self.close()
             return True
         path, body = f"{self._path}/drain", {"generation": self._state[GENERATION]}
-        self._cluster.request("POST", path, body=body, repeatable=True)
+        self._write("POST", path, body)
         self._shared[_DRAINED] = 1
         if wait:
             # A second request, because the first one has to leave a silent member quickly.
             barrier = {**body, "propagate": {"timeoutMs": round(timeout * 1000)}}
-            response = self._cluster.request("POST", path, body=barrier, repeatable=True, hold=timeout)
+            response = self._write("POST", path, barrier, hold=timeout)
             _check_propagation(response["propagation"])
         return True
 
@@ -196,11 +200,24 @@ class Registration:
         if not self._shared[_REGISTERED] and not self.closed and self._is_keeper():
             return
         try:
-            # Repeating this request is harmless, because it sets the same values again.
-            self._cluster.request("PATCH", self._path, body=patch, repeatable=True)
+            self._write("PATCH", self._path, patch)
         except (QuorateError, cancellation.Cancelled):
             self._content = previous
             raise
+
+    def _write(self, method: str, path: str, body: dict[str, Any], hold: float = 0) -> dict[str, Any]:
+        """Sends a write with a request key, so that a copy at a member that hangs cannot undo later writes."""
+        lease = self._state[LEASE]
+        if lease and (sequence := self._group.next_sequence()):
+            key = {"leaseId": lease, "sequence": sequence, "ackedBelow": max(1, sequence - _RETAINED_WRITES)}
+            try:
+                return self._cluster.request(method, path, body={**body, "key": key}, hold=hold)
+            except QuorateError as error:
+                rejection = error.__cause__ if isinstance(error.__cause__, QuorateError) else error
+                if rejection.reason not in _KEY_REJECTIONS:
+                    raise
+        # The lease ends with its instance. Without a key, the response tells what has happened to the instance.
+        return self._cluster.request(method, path, body=body, repeatable=True, hold=hold)
 
     def _register(self) -> None:
         while True:
@@ -213,8 +230,7 @@ class Registration:
                 # The previous workers have drained the instance, and have not deregistered it.
                 # If an operator has disabled it since, it stays disabled.
                 if self._cluster.read(self._path, linearizable=True)["instance"]["availability"] == "draining":
-                    body = {"generation": generation}
-                    self._cluster.request("POST", f"{self._path}/enable", body=body, repeatable=True)
+                    self._write("POST", f"{self._path}/enable", {"generation": generation})
                 self._state[DRAINED] = 0
             self._shared[_REGISTERED] = 1
             if self.closed:
@@ -230,7 +246,7 @@ class Registration:
         try:
             if generation := self._state[GENERATION]:
                 # With the generation, this does not remove a later registration of the same id.
-                self._cluster.request("DELETE", self._path, body={"generation": generation})
+                self._write("DELETE", self._path, {"generation": generation})
                 self._state[DRAINED] = 0
         except QuorateError as error:
             if error.reason != "STALE_GENERATION":

@@ -1,9 +1,9 @@
 """Coordination of the processes on one host that register the same instance, such as the workers of a web server.
 
 An instance has one lease and one generation, and the cluster does not count the processes behind them. So the
-processes form a group in a directory. The file `state` has the incarnation, generation and lease that all of them use.
-Each registration locks a file of its own. The kernel releases that lock when the process and all its forks have ended,
-also after SIGKILL.
+processes form a group in a directory. The file `state` has the incarnation, generation and lease that all of them use,
+and the sequence of their request keys. Each registration locks a file of its own. The kernel releases that lock when
+the process and all its forks have ended, also after SIGKILL.
 
 No process waits for the network while it blocks the group. A process that starts while the last worker deregisters
 forms a new group with a new incarnation, and the generation protects its registration from the old group.
@@ -28,8 +28,8 @@ from typing import BinaryIO
 logger = logging.getLogger("quorate")
 
 # The positions in `Group.state`. DRAINED outlasts a group, because a new registration keeps the availability.
-INCARNATION, GENERATION, LEASE, DRAINED = range(4)
-_STATE_BYTES = 4 * 8
+INCARNATION, GENERATION, LEASE, DRAINED, _SEQUENCE = range(5)
+_STATE_BYTES = 5 * 8
 
 # The lock of the directory covers a few file operations. Only a suspended process holds it for this many seconds.
 _LOCK_WAIT_MAX = 2.0
@@ -60,6 +60,14 @@ class Group:
     def is_member(self) -> bool:
         """Whether this process has joined a group, and has not left it."""
         return self._file is not None and not self._file.closed
+
+    def next_sequence(self) -> int | None:
+        """Returns a number that no thread or process of the group has used, or None without file locks."""
+        if self._path:
+            with contextlib.suppress(OSError), _exclusive(self._path.parent.parent):
+                self.state[_SEQUENCE] += 1
+                return self.state[_SEQUENCE]
+        return None
 
     def leave(self, draining: bool = False) -> bool:
         """Ends the membership, also for forked processes. Returns whether no other member is left."""

@@ -149,6 +149,11 @@ def error(reason: str, retryable: bool) -> dict[str, Any]:
     return {"reason": reason, "message": "a test", "retryable": retryable}
 
 
+def key(lease: int, sequence: int) -> dict[str, int]:
+    """The request key of an early write of a registration."""
+    return {"leaseId": lease, "sequence": sequence, "ackedBelow": 1}
+
+
 def instance(id: str, **fields: Any) -> dict[str, Any]:
     """An instance as in a response of a member."""
     return {

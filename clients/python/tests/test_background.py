@@ -2,7 +2,7 @@
 
 import threading
 
-from support import TestCase, error
+from support import TestCase, error, key
 
 from quorate import InvalidArgumentError, NotPropagatedError, Quorate, UnavailableError
 
@@ -68,4 +68,5 @@ class Drain(TestCase):
                 registration.drain(wait=True, timeout=0)
             with self.assertRaisesRegex(NotPropagatedError, "member 3: no response; client 10.0.0.7:4711 at member 1"):
                 registration.drain(wait=True, timeout=2)
-        self.assertEqual(member.received("POST")[-1].body, {"generation": 1, "propagate": {"timeoutMs": 2000}})
+        barrier = {"generation": 1, "propagate": {"timeoutMs": 2000}, "key": key(1, 2)}
+        self.assertEqual(member.received("POST")[-1].body, barrier)

@@ -64,6 +64,20 @@ class FailOver(TestCase):
         self.assertRaisesRegex(QuorateError, r"\[STALE_GENERATION\]", repeat, (409, stale))
         self.assertEqual(repeat({"outcomes": [{"failed": stale}]})["outcomes"], [{"failed": stale}])
 
+    def test_rejected_repetition_without_a_key_has_unknown_outcome_unless_a_delete_finds_nothing(self) -> None:
+        for method, reason, expected in (
+            ("PUT", "STALE_GENERATION", "OUTCOME_UNKNOWN"),
+            ("PUT", "NOT_FOUND", "OUTCOME_UNKNOWN"),
+            ("DELETE", "STALE_GENERATION", "OUTCOME_UNKNOWN"),
+            ("DELETE", "NOT_FOUND", "NOT_FOUND"),
+            ("DELETE", "LEASE_NOT_FOUND", "LEASE_NOT_FOUND"),
+        ):
+            with self.subTest(method=method, reason=reason):
+                registry = Quorate([self.member(CLOSE).address, self.member((409, error(reason, False))).address])
+                with self.assertRaises(QuorateError) as raised:
+                    registry.request(method, "/v1/services/web/instances/a", {"ifRevision": 0})
+                self.assertEqual(raised.exception.reason, expected)
+
     def test_unreachable_cluster_raises_retryable_error_at_the_deadline(self) -> None:
         address = unused_address()
         began = time.monotonic()

@@ -10,7 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 from http.client import HTTPConnection
 from unittest import mock
 
-from support import SILENCE, TestCase, instance
+from support import SILENCE, TestCase, error, instance
 
 from quorate import AsyncQuorate, OutcomeUnknownError, Quorate
 from quorate.cancellation import Scope
@@ -32,6 +32,9 @@ class HangingLeader(TestCase):
     def respond(self, index, call):
         if index == 0 and self.hangs:
             return SILENCE
+        if index == 1 and call.method == "PUT" and call.body.get("forwarded"):
+            self.elect(1)
+            return 504, error("OUTCOME_UNKNOWN", False)
         cluster, term, leader = self.reports[index]
         header = {"clusterId": cluster, "epoch": 1, "revision": 1, "membersIndex": 0, "memberId": index + 1}
         header |= {"term": term, "leaderId": leader + 1, "leaderAddress": self.addresses[leader]}
@@ -47,8 +50,8 @@ class HangingLeader(TestCase):
         self.hangs = True
         return registry
 
-    def elect(self):
-        self.reports[1:] = [("ours", 2, 2)] * 2
+    def elect(self, leader=2):
+        self.reports[1:] = [("ours", 2, leader)] * 2
 
     def start(self, call, *arguments):
         """Runs a call in a thread until the end of the test."""
@@ -101,6 +104,24 @@ class HangingLeader(TestCase):
         self.members[0].stop()
         self.assertIsInstance(write.exception(SOON), OutcomeUnknownError)
         self.assertEqual([call.body for member in self.members[1:] for call in member.received("POST")], [{}])
+
+    def test_put_without_a_key_stays_at_the_leader_that_received_it(self):
+        registry = self.connect()
+        self.elect()
+        write = self.start(registry.request, "PUT", "/v1/guards", {})
+        self.eventually(lambda: not repr(registry).startswith(f"<Quorate {self.addresses[0]},"), "another member")
+        # This attempt lasts many times as long as the first one needs to notice the election.
+        with self.assertRaises(OutcomeUnknownError):
+            Quorate(self.addresses[0], timeout=1.5).request("POST", "/v1/batch", {})
+        self.assertEqual([len(member.received("PUT")) for member in self.members], [1, 0, 0])
+        self.members[0].stop()
+        write.result(SOON)
+
+    def test_client_of_a_follower_that_is_elected_avoids_the_former_leader(self):
+        registry = self.connect([self.addresses[index] for index in (1, 0, 2)])
+        self.start(registry.request, "PUT", "/v1/guards", {"forwarded": True}).result(SOON)
+        self.start(registry.request, "PUT", "/v1/guards", {}).result(SOON)
+        self.assertEqual(self.members[0].calls, [])
 
     def test_write_without_a_key_leaves_a_leader_that_accepts_no_connection(self):
         registry, connect, ended = self.connect(), HTTPConnection.connect, threading.Event()

@@ -140,6 +140,33 @@ class Failures(TestCase):
                 self.eventually(watch.has(["a"], ["a", "b"], ["a"]), f"second change after {number.name}")
                 watch.close()
 
+    def test_writes_at_a_suspended_leader_do_not_undo_later_writes_when_it_resumes(self) -> None:
+        cluster, registry = self.start()
+        leader = self.eventually(lambda: self.leader(registry), "a leader")
+        # No attempt reaches its timeout.
+        updated, closed = (Quorate(leader, timeout=3600).register("web", "10.0.0.5", 80, id=id, ttl=600) for id in "ab")
+        self.addCleanup(updated.close)
+        cluster.signal(leader, signal.SIGSTOP)
+        self.addCleanup(cluster.signal, leader, signal.SIGCONT)
+
+        def write() -> None:
+            updated.update(weight=5)
+            updated.update(weight=9)
+
+        threads = [threading.Thread(target=target, daemon=True) for target in (write, closed.close)]
+        for thread in threads:
+            thread.start()
+        self.eventually(lambda: not any(thread.is_alive() for thread in threads), "writes at the new leader")
+        follower = Quorate([address for address in cluster.addresses if address != leader])
+        with follower.register("web", "10.0.0.5", 80, id="b", weight=7):
+            cluster.signal(leader, signal.SIGCONT)
+            # The former leader forwards these writes after the copies that it received during the pause.
+            resumed = Quorate(leader, timeout=60)
+            for _ in range(5):
+                resumed.register("other", "10.0.0.6", 80).close()
+            found = resumed.resolve("web", linearizable=True)
+            self.assertEqual([(instance.id, instance.weight) for instance in found], [("a", 9), ("b", 7)])
+
     def test_restart_of_the_whole_cluster(self) -> None:
         cluster, registry = self.start()
         registration = registry.register("web", "10.0.0.5", 8080, id="a")

@@ -5,7 +5,7 @@ import unittest
 from typing import Any
 
 import support
-from support import SILENCE, Call, Member, TestCase, error
+from support import CLOSE, SILENCE, Call, Member, TestCase, error, key
 
 from quorate import InvalidArgumentError, Quorate, QuorateError
 
@@ -41,7 +41,7 @@ class Registration(TestCase):
             self.assertEqual(registered.body["ttlMs"], 600)
             self.assertTrue(registered.body["owner"] and registered.body["incarnation"])
             self.assertEqual(self.wait_for(member, "RENEW", 2).body, {"leaseIds": [1]})
-        self.assertEqual(member.received("DELETE")[0].body, {"generation": 1})
+        self.assertEqual(member.received("DELETE")[0].body, {"generation": 1, "key": key(1, 1)})
         self.assertEqual(len(member.received("PUT")), 1)
 
     def test_error_of_the_first_registration_is_raised(self) -> None:
@@ -57,7 +57,7 @@ class Registration(TestCase):
             again = self.wait_for(member, "PUT", 2)
             self.assertEqual((again.body["tags"], again.body["takeover"]), (["new"], False))
             self.eventually(lambda: member.received("RENEW")[-1].body == {"leaseIds": [2]}, "renewal of the new lease")
-        self.assertEqual(member.received("DELETE")[0].body, {"generation": 2})
+        self.assertEqual(member.received("DELETE")[0].body, {"generation": 2, "key": key(2, 2)})
 
     def test_update_is_kept_if_it_is_made_during_another_registration(self) -> None:
         updated = threading.Event()
@@ -106,9 +106,22 @@ class Registration(TestCase):
             registration.drain()
             drained = member.received("POST")[0]
             self.assertTrue(drained.path.endswith("/drain"))
-            self.assertEqual(drained.body, {"generation": 1})
-            changed = {"generation": 1, "weight": 0, "metadata": {"entries": {}}}
+            self.assertEqual(drained.body, {"generation": 1, "key": key(1, 2)})
+            changed = {"generation": 1, "weight": 0, "metadata": {"entries": {}}, "key": key(1, 1)}
             self.assertEqual(member.received("PATCH")[0].body, changed)
+
+    def test_write_is_sent_without_its_key_after_the_lease_has_ended(self) -> None:
+        def respond(call: Call) -> object:
+            return (404, error("LEASE_NOT_FOUND", False)) if "key" in call.body else (404, error("NOT_FOUND", False))
+
+        for first in respond, lambda _: CLOSE:
+            members = [
+                self.member(lambda call, first=first: first(call) if call.method == "PATCH" else self.respond(call)),
+                self.member(lambda call: respond(call) if call.method == "PATCH" else self.respond(call)),
+            ]
+            with Quorate([member.address for member in members]).register("web", "10.0.0.5", 8080) as registration:
+                self.assertRaisesRegex(QuorateError, r"\[NOT_FOUND\]", registration.update, weight=1)
+            self.assertIn("key", members[0].received("PATCH")[0].body)
 
     def test_close_does_not_fail_without_a_cluster(self) -> None:
         member = self.member(self.respond)
