@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import os
 import socket
+import struct
 import time
 import weakref
 from http.client import HTTPConnection, HTTPException, HTTPResponse, HTTPSConnection
@@ -187,8 +188,15 @@ def _exchange(
     sock = connection.sock
     sock.settimeout(silence)
     cancellation.use(sock)
-    connection.request(request.method, request.target, request.body, request.headers)
-    return Exchange(member, connection, sock, waiting.response(connection, silence, on_wait))
+    try:
+        connection.request(request.method, request.target, request.body, request.headers)
+        return Exchange(member, connection, sock, waiting.response(connection, silence, on_wait))
+    except socket.timeout:
+        # Lets `close` reset the connection. Otherwise the kernel still delivers the request after a partition, and a
+        # suspended member executes it when it resumes. Both would undo later writes.
+        with contextlib.suppress(OSError):
+            sock.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+        raise
 
 
 def _text(error: Exception) -> str:

@@ -1,6 +1,7 @@
 """Fail-over between members, and which requests are repeated."""
 
 import threading
+import socket
 import time
 import unittest
 
@@ -30,6 +31,14 @@ class FailOver(TestCase):
     def test_silent_member_does_not_use_up_the_timeout(self) -> None:
         first, second = self.member(SILENCE), self.member(resolved)
         self.assertEqual(len(Quorate([first.address, second.address], timeout=3).resolve("web")), 1)
+
+    def test_connection_is_reset_after_a_timeout(self) -> None:
+        with socket.create_server(("127.0.0.1", 0)) as server:
+            registry = Quorate(f"127.0.0.1:{server.getsockname()[1]}", timeout=0.5)
+            self.assertRaises(OutcomeUnknownError, registry.request, "POST", "/v1/batch", {})
+            with server.accept()[0] as accepted, self.assertRaises(ConnectionResetError):
+                while accepted.recv(4096):
+                    pass
 
     def test_other_error_is_raised_without_another_attempt(self) -> None:
         first = self.member((409, error("ALREADY_EXISTS", False)))
