@@ -12,7 +12,7 @@ from unittest import mock
 import support
 from support import BINARY, RealCluster, TestCase
 
-from quorate import AccessDeniedError, NoInstanceError, Quorate, QuorateError, UnavailableError
+from quorate import AccessDeniedError, NoInstanceError, Quorate, QuorateError, Registration, UnavailableError
 
 needs_binary = unittest.skipUnless(BINARY, "QUORATE_BINARY does not name the program `quorate`")
 
@@ -143,29 +143,31 @@ class Failures(TestCase):
     def test_writes_at_a_suspended_leader_do_not_undo_later_writes_when_it_resumes(self) -> None:
         cluster, registry = self.start()
         leader = self.eventually(lambda: self.leader(registry), "a leader")
-        # No attempt reaches its timeout.
-        updated, closed = (Quorate(leader, timeout=3600).register("web", "10.0.0.5", 80, id=id, ttl=600) for id in "ab")
-        self.addCleanup(updated.close)
+        # A member does not execute every copy that it finds, so several clients write. None reaches its timeout.
+        updated = [Quorate(leader, timeout=3600).register("web", "10.0.0.5", 80, id=id, ttl=600) for id in "abcdef"]
+        # `register` has no request key, and moves after a timeout.
+        impatient = Quorate(leader, timeout=10)
+        impatient.resolve("web")
         cluster.signal(leader, signal.SIGSTOP)
         self.addCleanup(cluster.signal, leader, signal.SIGCONT)
 
-        def write() -> None:
-            updated.update(weight=5)
-            updated.update(weight=9)
+        def write(registration: Registration) -> None:
+            self.addCleanup(registration.close)
+            registration.update(weight=5)
+            registration.update(weight=9)
 
-        threads = [threading.Thread(target=target, daemon=True) for target in (write, closed.close)]
+        threads = [threading.Thread(target=write, args=(item,), daemon=True) for item in updated]
+        threads.append(threading.Thread(target=lambda: impatient.register("web", "10.0.0.6", 80).close(), daemon=True))
         for thread in threads:
             thread.start()
         self.eventually(lambda: not any(thread.is_alive() for thread in threads), "writes at the new leader")
-        follower = Quorate([address for address in cluster.addresses if address != leader])
-        with follower.register("web", "10.0.0.5", 80, id="b", weight=7):
-            cluster.signal(leader, signal.SIGCONT)
-            # The former leader forwards these writes after the copies that it received during the pause.
-            resumed = Quorate(leader, timeout=60)
-            for _ in range(5):
-                resumed.register("other", "10.0.0.6", 80).close()
-            found = resumed.resolve("web", linearizable=True)
-            self.assertEqual([(instance.id, instance.weight) for instance in found], [("a", 9), ("b", 7)])
+        cluster.signal(leader, signal.SIGCONT)
+        # The former leader forwards these writes after the copies that it received during the pause.
+        resumed = Quorate(leader, timeout=60)
+        for _ in range(5):
+            resumed.register("other", "10.0.0.6", 80).close()
+        found = resumed.resolve("web", linearizable=True)
+        self.assertEqual([(instance.id, instance.weight) for instance in found], [(id, 9) for id in "abcdef"])
 
     def test_restart_of_the_whole_cluster(self) -> None:
         cluster, registry = self.start()
