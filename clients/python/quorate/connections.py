@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import os
 import socket
+import struct
 import time
 import weakref
 from http.client import HTTPConnection, HTTPException, HTTPResponse, HTTPSConnection
@@ -25,6 +26,12 @@ class Member(NamedTuple):
     host: str
     port: int
 
+    @classmethod
+    def of(cls, address: str) -> Member:
+        """Parses an address in a response."""
+        host, _, port = address.rpartition(":")
+        return cls(host.strip("[]"), int(port))
+
     def __str__(self) -> str:
         return f"[{self.host}]:{self.port}" if ":" in self.host else f"{self.host}:{self.port}"
 
@@ -38,6 +45,8 @@ class Request(NamedTuple):
     body: bytes | None
     repeatable: bool
     """Whether the request can be sent again although it may have had an effect."""
+    may_arrive_late: bool = False
+    """Whether a copy does no harm if a member executes it after later requests, as a suspended member does."""
 
 
 class Exchange(NamedTuple):
@@ -179,8 +188,15 @@ def _exchange(
     sock = connection.sock
     sock.settimeout(silence)
     cancellation.use(sock)
-    connection.request(request.method, request.target, request.body, request.headers)
-    return Exchange(member, connection, sock, waiting.response(connection, silence, on_wait))
+    try:
+        connection.request(request.method, request.target, request.body, request.headers)
+        return Exchange(member, connection, sock, waiting.response(connection, silence, on_wait))
+    except socket.timeout:
+        # Lets `close` reset the connection. Otherwise the kernel still delivers the request after a partition, and a
+        # suspended member executes it when it resumes. Both would undo later writes.
+        with contextlib.suppress(OSError):
+            sock.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+        raise
 
 
 def _text(error: Exception) -> str:

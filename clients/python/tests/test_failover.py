@@ -1,6 +1,7 @@
 """Fail-over between members, and which requests are repeated."""
 
 import threading
+import socket
 import time
 import unittest
 
@@ -30,6 +31,14 @@ class FailOver(TestCase):
     def test_silent_member_does_not_use_up_the_timeout(self) -> None:
         first, second = self.member(SILENCE), self.member(resolved)
         self.assertEqual(len(Quorate([first.address, second.address], timeout=3).resolve("web")), 1)
+
+    def test_connection_is_reset_after_a_timeout(self) -> None:
+        with socket.create_server(("127.0.0.1", 0)) as server:
+            registry = Quorate(f"127.0.0.1:{server.getsockname()[1]}", timeout=0.5)
+            self.assertRaises(OutcomeUnknownError, registry.request, "POST", "/v1/batch", {})
+            with server.accept()[0] as accepted, self.assertRaises(ConnectionResetError):
+                while accepted.recv(4096):
+                    pass
 
     def test_other_error_is_raised_without_another_attempt(self) -> None:
         first = self.member((409, error("ALREADY_EXISTS", False)))
@@ -63,6 +72,20 @@ class FailOver(TestCase):
         self.assertRaises(OutcomeUnknownError, repeat, {"outcomes": [{"done": {}}, {"failed": lapsed}]})
         self.assertRaisesRegex(QuorateError, r"\[STALE_GENERATION\]", repeat, (409, stale))
         self.assertEqual(repeat({"outcomes": [{"failed": stale}]})["outcomes"], [{"failed": stale}])
+
+    def test_rejected_repetition_without_a_key_has_unknown_outcome_unless_a_delete_finds_nothing(self) -> None:
+        for method, reason, expected in (
+            ("PUT", "STALE_GENERATION", "OUTCOME_UNKNOWN"),
+            ("PUT", "NOT_FOUND", "OUTCOME_UNKNOWN"),
+            ("DELETE", "STALE_GENERATION", "OUTCOME_UNKNOWN"),
+            ("DELETE", "NOT_FOUND", "NOT_FOUND"),
+            ("DELETE", "LEASE_NOT_FOUND", "LEASE_NOT_FOUND"),
+        ):
+            with self.subTest(method=method, reason=reason):
+                registry = Quorate([self.member(CLOSE).address, self.member((409, error(reason, False))).address])
+                with self.assertRaises(QuorateError) as raised:
+                    registry.request(method, "/v1/services/web/instances/a", {"ifRevision": 0})
+                self.assertEqual(raised.exception.reason, expected)
 
     def test_unreachable_cluster_raises_retryable_error_at_the_deadline(self) -> None:
         address = unused_address()
