@@ -32,7 +32,7 @@ pub(crate) use acceptor::SURPLUS_MAX;
 pub(crate) use connection::Connection;
 pub use dns::DnsSockets;
 pub(crate) use dns::serve_dns_over_udp;
-pub(crate) use half_close::{HalfClose, LastRequest};
+pub(crate) use half_close::{HalfClose, LastRequest, Pauses};
 pub(crate) use handshakes::HANDSHAKES_MAX;
 
 /// Accepts connections. Injected, so that a simulated node can use a simulated network.

@@ -2,6 +2,8 @@
 
 #![expect(clippy::unwrap_used, reason = "a failure in a helper fails the test")]
 
+use std::time::Duration;
+
 use quorate_tests::{Cluster, READY_WITHIN, ensure, eventually};
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
@@ -44,6 +46,26 @@ async fn client_that_half_closes_gets_its_responses() {
         ensure(response.contains("10.0.0.1"), response)
     })
     .await;
+}
+
+#[tokio::test]
+async fn write_whose_client_gave_up_during_a_pause_of_the_member_has_no_effect() {
+    let cluster = Cluster::start(1).await;
+    let member = cluster.member(1);
+    member.pause_and_wait().await;
+    let mut connection = TcpStream::connect(member.addresses().client).await.unwrap();
+    let length = BODY.len();
+    let request =
+        format!("PUT /v1/services/web/instances/a HTTP/1.1\r\nHost: x\r\nContent-Length: {length}\r\n\r\n{BODY}");
+    connection.write_all(request.as_bytes()).await.unwrap();
+    assert!(timeout(Duration::from_secs(1), connection.read_u8()).await.is_err());
+    // For the member, this is the same as a closed connection, but it shows when the request has ended.
+    connection.shutdown().await.unwrap();
+    member.resume();
+    let _closed = timeout(READY_WITHIN, connection.read_to_end(&mut Vec::new()))
+        .await
+        .unwrap();
+    assert_eq!(member.wait_ready().await.value.instances, 0);
 }
 
 #[tokio::test]

@@ -4,6 +4,9 @@
 //! cases, or never looks for the end of the connection, so that abandoned watches and blocking queries would stay.
 //! So the server lets hyper allow half-closed connections, and [`HalfClose`] looks for the end instead. It does so when
 //! it is flushed, which hyper does each time that it polls the connection.
+//!
+//! After a pause of the process, a closed connection most likely belongs to a client that has given up, and has since
+//! written through other members. Its request is cancelled at once, so that it cannot undo those writes.
 
 use std::{
     io::{self, IoSlice},
@@ -16,7 +19,7 @@ use std::{
 use hyper::{Request, Version};
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
-    time::{Instant, Sleep, sleep_until},
+    time::{Instant, Sleep, sleep, sleep_until},
 };
 
 /// How long a read may take if its client has closed the connection. Longer reads usually wait for changes.
@@ -24,6 +27,25 @@ const READ_TIME_MAX: Duration = Duration::from_secs(1);
 
 /// The same for a write: enough for its default deadline and the default wait for its propagation.
 const WRITE_TIME_MAX: Duration = Duration::from_secs(15);
+
+/// The interval at which a server notes that it runs.
+const TICK: Duration = Duration::from_millis(200);
+
+/// A longer time between two ticks is a pause. Clients rarely give up sooner.
+const PAUSE_MIN: Duration = Duration::from_millis(700);
+
+/// How long after a pause a server may still read requests that arrived during the pause.
+const BACKLOG_TIME: Duration = Duration::from_secs(2);
+
+/// Detects that the process did not run for some time. Cheap to clone.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Pauses(Arc<Mutex<Ticks>>);
+
+#[derive(Debug, Default)]
+struct Ticks {
+    last: Option<Instant>,
+    resumed: Option<Instant>,
+}
 
 /// A connection that fails when its client has closed it, and the request takes too long.
 pub(crate) struct HalfClose<S> {
@@ -39,16 +61,39 @@ pub(crate) struct HalfClose<S> {
 #[derive(Debug, Clone, Default)]
 pub(crate) struct LastRequest(Arc<Mutex<Option<Instant>>>);
 
+// === impl Pauses ===
+
+impl Pauses {
+    /// Notes regularly that the process runs. Never returns.
+    pub(crate) async fn watch(&self) {
+        loop {
+            self.has_just_resumed();
+            sleep(TICK).await;
+        }
+    }
+
+    /// Notes that the process runs, and returns whether a pause has just ended.
+    pub(crate) fn has_just_resumed(&self) -> bool {
+        let (now, mut ticks) = (Instant::now(), self.0.lock().unwrap_or_else(PoisonError::into_inner));
+        if ticks.last.replace(now).is_some_and(|last| now - last > PAUSE_MIN) {
+            ticks.resumed = Some(now);
+        }
+        ticks.resumed.is_some_and(|resumed| now - resumed < BACKLOG_TIME)
+    }
+}
+
 // === impl LastRequest ===
 
 impl LastRequest {
     /// Notes the start of a request.
-    pub(crate) fn set<B>(&self, request: &Request<B>) {
+    pub(crate) fn set<B>(&self, request: &Request<B>, pauses: &Pauses) {
         if request.version() >= Version::HTTP_2 {
             return;
         }
         let time_max = if request.method().is_safe() {
             READ_TIME_MAX
+        } else if pauses.has_just_resumed() {
+            Duration::ZERO
         } else {
             WRITE_TIME_MAX
         };
@@ -89,8 +134,10 @@ impl<S: AsyncRead + Unpin> HalfClose<S> {
             cx.waker().wake_by_ref();
             return Poll::Pending;
         }
-        let deadline = self.deadline.insert(Box::pin(sleep_until(end)));
-        ready!(deadline.as_mut().poll(cx));
+        if Instant::now() < end {
+            let deadline = self.deadline.insert(Box::pin(sleep_until(end)));
+            ready!(deadline.as_mut().poll(cx));
+        }
         Poll::Ready(io::ErrorKind::UnexpectedEof.into())
     }
 }
@@ -150,7 +197,7 @@ mod tests {
             let (mut client, server) = tokio::io::duplex(64);
             let last = LastRequest::default();
             let mut connection = HalfClose::new(server, last.clone());
-            last.set(&Request::builder().method(method).body(()).unwrap());
+            last.set(&Request::builder().method(method).body(()).unwrap(), &Pauses::default());
             client.shutdown().await.unwrap();
             advance(time_max / 2).await;
             assert!(connection.flush().await.is_ok(), "{method}");

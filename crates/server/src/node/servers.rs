@@ -16,7 +16,7 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use tonic::{service::Routes, transport::server::Connected as _};
 use tower::ServiceExt as _;
 
-use crate::listener::{Connection, Connections, HalfClose, Incoming, LastRequest};
+use crate::listener::{Connection, Connections, HalfClose, Incoming, LastRequest, Pauses};
 
 /// The limit of connections from peers: a few per member, and some for nodes that want to join.
 pub(super) const PEER_CONNECTIONS_MAX: usize = 1_024;
@@ -99,6 +99,7 @@ struct Server {
     http: Builder<TokioExecutor>,
     routers: Routers,
     connection_age_max: Duration,
+    pauses: Pauses,
 }
 
 // === impl Server ===
@@ -123,6 +124,7 @@ impl Server {
             http,
             routers,
             connection_age_max,
+            pauses: Pauses::default(),
         }
     }
 
@@ -131,12 +133,14 @@ impl Server {
         tasks.spawn_finishing(task, TaskPolicy::Essential, async move {
             let open = TaskTracker::new();
             // The listener is closed at the end of this statement, so that new clients try another member at once.
-            (connections.take_until(stopping.cancelled()))
-                .for_each(|Ok(connection)| {
+            tokio::select! {
+                biased;
+                () = self.pauses.watch() => {}
+                () = connections.take_until(stopping.cancelled()).for_each(|Ok(connection)| {
                     open.spawn(self.clone().serve(connection, stopping.clone()));
                     async {}
-                })
-                .await;
+                }) => {}
+            }
             open.close();
             open.wait().await;
         });
@@ -145,10 +149,10 @@ impl Server {
     /// Serves a connection until it is closed. After `stopping`, it accepts no further requests.
     async fn serve(self, connection: Connection, stopping: CancellationToken) {
         let (client, router) = (connection.connect_info(), (self.routers)());
-        let last_request = LastRequest::default();
+        let (last_request, pauses) = (LastRequest::default(), self.pauses.clone());
         let connection = HalfClose::new(connection, last_request.clone());
         let service = service_fn(move |mut request: Request<body::Incoming>| {
-            last_request.set(&request);
+            last_request.set(&request, &pauses);
             request.extensions_mut().insert(client.clone());
             router.clone().oneshot(request)
         });
