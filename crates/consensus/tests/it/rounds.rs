@@ -9,7 +9,7 @@ use tokio::time::{Instant, interval};
 
 use crate::cluster::{Cluster, DEADLINE, allocate};
 
-/// Starts a write each millisecond, and returns the longest latency.
+/// Starts a write each millisecond, and returns the median latency.
 async fn write_steadily(cluster: &Cluster, via: u64, count: u32) -> Duration {
     let writes = (0..count).map(async |number| {
         let mut due = interval(Duration::from_millis(1));
@@ -20,7 +20,9 @@ async fn write_steadily(cluster: &Cluster, via: u64, count: u32) -> Duration {
         cluster.write(via, number.into()).await;
         started.elapsed()
     });
-    join_all(writes).await.into_iter().max().unwrap()
+    let mut latencies = join_all(writes).await;
+    latencies.sort();
+    latencies[latencies.len() / 2]
 }
 
 #[tokio::test(start_paused = true)]
@@ -48,8 +50,8 @@ async fn write_does_not_wait_for_the_round_trip_of_the_previous_round() {
     let cluster = Cluster::distant(3, round_trip / 2).await;
     let leader = cluster.leader().await;
     cluster.converge().await;
-    let longest = write_steadily(&cluster, leader, 300).await;
-    assert!(longest < round_trip * 3 / 2, "{longest:?}");
+    let latency = write_steadily(&cluster, leader, 300).await;
+    assert!(latency < round_trip * 13 / 10, "{latency:?}");
 }
 
 #[tokio::test]

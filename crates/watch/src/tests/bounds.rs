@@ -259,8 +259,9 @@ fn refused_subscription_counts_until_resubscribed_or_timeout() {
 #[test]
 fn progress_markers_have_the_epoch_while_changes_are_processed() {
     let mut hub = TestHub::new(Limits::default());
-    for id in ["a", "b", "c"] {
-        hub.apply(&[(key("web", id), Some(Availability::Enabled))]);
+    // More changes than the hub processes in one turn.
+    for id in 0..100 {
+        hub.apply(&[(key("web", &id.to_string()), Some(Availability::Enabled))]);
     }
     let mut run = Box::pin(hub.inner.clone().run());
     let mut context = std::task::Context::from_waker(std::task::Waker::noop());
