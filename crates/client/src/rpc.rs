@@ -230,7 +230,8 @@ impl RpcClient {
             let sent = send(channel, head.map(|()| request.clone()));
             Box::pin(async { Ok(sent.await?.map(erase::<M, T>)) })
         };
-        let outcome = self.call_members(deadline.into(), kind, &send).await?;
+        // Boxed, because the futures of applications contain this one.
+        let outcome = Box::pin(self.call_members(deadline.into(), kind, &send)).await?;
         let ClusterResponse { header, value } = outcome.response;
         let value = *value.downcast().expect("`send` has returned a value of this type");
         Ok(CallOutcome {
