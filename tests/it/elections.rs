@@ -2,13 +2,14 @@
 
 use std::{
     env,
-    process::{Child, Command},
+    process::{Child, Command, Stdio},
     thread::available_parallelism,
     time::Duration,
 };
 
 use quorate_tests::{
-    Cluster, Injection, Load, Proxy, SETTLED_WITHIN, Tracer, TrafficMode, missing, report_figure, seed, skip,
+    Cluster, Injection, Load, Proxy, SETTLED_WITHIN, Tracer, TrafficMode, binary_under_test, missing, report_figure,
+    seed, skip,
 };
 use rand::{RngExt as _, SeedableRng as _, rngs::SmallRng};
 use tokio::time::{Instant, interval};
@@ -19,17 +20,24 @@ const SPINNERS_PER_PROCESSOR: usize = 2;
 /// Changes of the delay are this far apart: as far as two pings.
 const JITTER_INTERVAL: Duration = Duration::from_millis(50);
 
-/// A program that uses a processor until it is dropped.
-struct Spinner(Child);
+/// Clients whose acknowledged writes show that the cluster works.
+const WRITERS: usize = 8;
 
-impl Spinner {
-    fn start() -> Self {
-        let spinner = Command::new("sh").args(["-c", "while :; do :; done"]).spawn();
-        Self(spinner.expect("a shell can be started"))
+/// A program that runs until it is dropped.
+struct Program(Child);
+
+impl Program {
+    fn start(command: &mut Command) -> Self {
+        Self(
+            command
+                .stdout(Stdio::null())
+                .spawn()
+                .expect("the program can be started"),
+        )
     }
 }
 
-impl Drop for Spinner {
+impl Drop for Program {
     fn drop(&mut self) {
         let _ = (self.0.kill(), self.0.wait());
     }
@@ -41,20 +49,20 @@ fn duration() -> Duration {
     Duration::from_secs(seconds)
 }
 
-/// Writes with `writers` clients for the whole duration, and checks that the term stays the same.
-async fn assert_no_election(cluster: &Cluster, writers: usize, condition: &str) {
+/// Writes for the whole duration, and checks that the term stays the same.
+async fn assert_no_election(cluster: &Cluster, condition: &str) {
     let term = async || cluster.leader().await.wait_ready().await.header.term;
     let (before, until) = (term().await, Instant::now() + duration());
-    let load = Load::start(cluster, writers, seed());
+    let load = Load::start(cluster, WRITERS, seed());
     while Instant::now() < until {
-        load.wait_for_acknowledged(writers, SETTLED_WITHIN).await;
+        load.wait_for_acknowledged(WRITERS, SETTLED_WITHIN).await;
     }
-    let writes = load.acknowledged();
+    let acknowledged = load.acknowledged();
     load.stop().await;
     let logs = cluster.members().iter().map(quorate_tests::Member::log);
     let releases: usize = logs.map(|log| log.matches("the leader is silent").count()).sum();
     report_figure(format_args!(
-        "{condition}: {writes} writes in {:?}, {releases} releases of the leader by mistake",
+        "{condition}: {acknowledged} writes in {:?}, {releases} releases of the leader by mistake",
         duration()
     ));
     assert_eq!(term().await, before, "an election happened {condition}");
@@ -65,8 +73,21 @@ async fn assert_no_election(cluster: &Cluster, writers: usize, condition: &str) 
 async fn leader_stays_while_the_processors_are_saturated() {
     let cluster = Cluster::start(3).await;
     let spinners = 0..SPINNERS_PER_PROCESSOR * available_parallelism().map_or(1, usize::from);
-    let _spinners: Vec<Spinner> = spinners.map(|_| Spinner::start()).collect();
-    assert_no_election(&cluster, 256, "with saturated processors").await;
+    let spin = |_| Program::start(Command::new("sh").args(["-c", "while :; do :; done"]));
+    let _spinners: Vec<Program> = spinners.map(spin).collect();
+    let endpoints = cluster
+        .members()
+        .iter()
+        .map(|member| member.addresses().client.to_string());
+    // Repeated registrations go through the log, and do not fill the catalog.
+    let mut flood = Program::start(
+        Command::new(binary_under_test())
+            .args(["bench", "load", "reregister", "--callers=256"])
+            .arg(format!("--seconds={}", duration().as_secs() + 120))
+            .arg(format!("--endpoints={}", endpoints.collect::<Vec<_>>().join(","))),
+    );
+    assert_no_election(&cluster, "with saturated processors").await;
+    assert!(matches!(flood.0.try_wait(), Ok(None)), "the flood has ended early");
 }
 
 #[tokio::test]
@@ -80,7 +101,7 @@ async fn leader_stays_while_all_syncs_take_300_ms() {
     for member in cluster.members() {
         tracers.push(Tracer::attach(member, Injection::SyncTakes(Duration::from_millis(300))).await);
     }
-    assert_no_election(&cluster, 8, "with syncs of 300 ms").await;
+    assert_no_election(&cluster, "with syncs of 300 ms").await;
     assert!(tracers.iter().all(|tracer| tracer.injected() > 0));
 }
 
@@ -110,7 +131,7 @@ async fn leader_stays_with_round_trips_of_200_to_400_ms() {
         }
     };
     tokio::select! {
-        () = assert_no_election(&cluster, 8, "with round trips of 200 to 400 ms") => {}
+        () = assert_no_election(&cluster, "with round trips of 200 to 400 ms") => {}
         () = jitter => {}
     }
     assert!(proxies.iter().all(|proxy| proxy.stats().delayed > 0));

@@ -71,13 +71,13 @@ async fn writes_of_rust_sessions_leave_a_hanging_leader_and_take_effect_once() {
     };
     let direct = Client::builder().endpoints([address(leader)]).deadline(READY_WITHIN);
     // With a single endpoint, the first attempt has the whole deadline. So no timeout can lead to a second one.
-    let balanced = Client::builder()
+    let proxied = Client::builder()
         .endpoints(["balancer.example:7300".parse().expect("a valid address")])
         .connector(Arc::new(balancer))
         .discover(false)
         .deadline(DEADLINE);
     let mut sessions = Vec::new();
-    for builder in [direct, balanced] {
+    for builder in [direct, proxied] {
         let client = builder.build().expect("a client with an endpoint");
         let session = client.open_session(SessionOptions::default()).await;
         sessions.push(session.expect("the cluster has a leader"));

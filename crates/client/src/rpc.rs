@@ -227,8 +227,8 @@ impl RpcClient {
     {
         check_len(request.encoded_len())?;
         let send = |channel, head: Request<()>| -> BoxFuture<'_, _> {
-            let sent = send(channel, head.map(|()| request.clone()));
-            Box::pin(async { Ok(sent.await?.map(erase::<M, T>)) })
+            let response = send(channel, head.map(|()| request.clone()));
+            Box::pin(async { Ok(response.await?.map(erase::<M, T>)) })
         };
         // Boxed, because the futures of applications contain this one.
         let outcome = Box::pin(self.call_members(deadline.into(), kind, &send)).await?;

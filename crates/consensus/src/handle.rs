@@ -159,12 +159,11 @@ impl Consensus {
             acked_positions: acked_positions.clone(),
             hub: hub.clone(),
         });
-        let sender = SenderInfo {
-            identity,
-            peer_address: process.addresses.peer.clone(),
-        };
+        let peer_address = process.addresses.peer.clone();
+        let sender = SenderInfo { identity, peer_address };
         let locator = Locator::new(identity, connector, process.configured_peers.clone());
-        let next_round = NextRound::new(log.log().clone());
+        let stored = log.log().clone();
+        let next_round = NextRound::new(stored.clone());
         let network = PeerNetwork::new(
             sender.clone(),
             locator.clone(),
@@ -173,7 +172,6 @@ impl Consensus {
             Arc::clone(&next_round),
             timing,
         );
-        let stored = log.log().clone();
         let raft = Raft::new(identity.member_id.get(), config, network, log, state_machine)
             .await
             .map_err(|error| StartError::Storage(error.to_string()))?;

@@ -100,13 +100,14 @@ impl<Q: ConsensusApi> Route<Q> {
                 Retry::NotIdempotent => std::future::pending().await,
             }
         };
-        let proposed = match &self.proposer {
-            Some(proposer) => proposer.propose(leader, command, time_left, replaced).await,
-            None => tokio::select! {
+        let proposed = if let Some(proposer) = &self.proposer {
+            proposer.propose(leader, command, time_left, replaced).await
+        } else {
+            tokio::select! {
                 biased;
                 proposed = self.consensus.propose(leader, command, time_left) => proposed,
                 () = replaced => Err(proposer::replaced_error(leader)),
-            },
+            }
         };
         proposed.map_err(|error| match error {
             ProposeError::NotLeader(next) => AttemptError::NotLeader(next),

@@ -196,7 +196,7 @@ impl MemberPool {
     /// Moves requests away from the leader of `old`, and streams as well if it hangs. `source` has reported `new`.
     fn replace_leader(&self, discovered: &mut Discovered, source: &MemberChannel, old: &Election, new: &Election) {
         let channels: Vec<_> = self.configured.iter().chain(&discovered.channels).cloned().collect();
-        for channel in channels.iter().filter(|channel| !ptr::eq(source, &***channel)) {
+        for channel in channels.iter().filter(|channel| !ptr::eq(source, Arc::as_ptr(channel))) {
             let (address, id, is_stalled) = (channel.address(), channel.member_id(), channel.is_stalled());
             if new.was_won_by(address, id) {
                 continue;
