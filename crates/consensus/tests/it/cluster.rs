@@ -285,10 +285,8 @@ impl Cluster {
         self.network.isolate(id);
         node.tasks.iter().for_each(JoinHandle::abort);
         node.disk.power_loss();
-        // A snapshot that the member is writing outlives its other tasks, and must not reach the disk.
-        let disk = node.disk.copy();
         node.consensus.shutdown().await;
-        disk
+        node.disk
     }
 
     /// Ends the process of a member. Its disk stays intact.

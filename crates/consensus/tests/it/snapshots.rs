@@ -108,7 +108,8 @@ async fn crash_during_a_snapshot_loses_no_write() {
             tokio::task::yield_now().await;
         }
         drop(writing);
-        let disk = cluster.crash(leader).await;
+        // A copy, because the task that writes the snapshot outlives the crash.
+        let disk = cluster.crash(leader).await.copy();
         cluster.restart(leader, disk).await;
         let via = cluster.leader().await;
         for nonce in 1..=20 {
