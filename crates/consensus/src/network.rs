@@ -9,6 +9,7 @@ mod identity;
 mod in_flight;
 mod locator;
 mod members;
+mod ping_stream;
 mod propagation;
 mod proposed_command;
 mod recall;
@@ -37,7 +38,6 @@ pub use renewals::{
 };
 pub use server::{JoinError, JoinHandler, peer_routes};
 pub use starting::{CallingMember, starting_routes};
-pub(crate) use wire::vote_to_wire;
 
 /// Maximum length of a message between members. The longest ones are appends, which the storage limits to one page of
 /// the log, and chunks of snapshots.

@@ -3,16 +3,12 @@
 //! A heartbeat waits for the response to the previous heartbeat, and that response waits for the disk of the follower.
 //! Pings are sent outside raft and have no response, so that they keep their interval with any disk and any round trip.
 
-use futures::{future::join_all, stream};
+use futures::future::join_all;
 use openraft::{ServerState, async_runtime::WatchReceiver as _};
-use quorate_proto::peer as pb;
-use tokio::{sync::mpsc, time::sleep};
+use tokio::time::sleep;
 
 use super::Consensus;
-use crate::{
-    network::vote_to_wire,
-    type_config::{MemberInfo, Vote},
-};
+use crate::type_config::{MemberInfo, Vote};
 
 // === impl Consensus ===
 
@@ -41,26 +37,9 @@ impl Consensus {
 
     /// Pings one voter. Never returns.
     async fn ping(&self, id: u64, info: &MemberInfo, vote: Vote) {
-        let interval = self.timing.ping_interval();
-        let ping = pb::PingRequest {
-            vote: Some(vote_to_wire(&vote)),
-        };
         loop {
-            // A ping that waits for the connection makes further pings needless. The stream ends with the sender.
-            let (pings, queued) = mpsc::channel(1);
-            let queued = stream::unfold(queued, async |mut queued| Some((queued.recv().await?, queued)));
-            let sending = async {
-                loop {
-                    let _is_full = pings.try_send(ping);
-                    sleep(interval).await;
-                }
-            };
-            let mut client = self.peer_channels.ping_client(id, info);
-            tokio::select! {
-                // Heartbeats report members that do not respond.
-                _ended = client.ping(queued) => {}
-                () = sending => {}
-            }
+            let interval = self.timing.ping_interval();
+            self.peer_channels.ping(id, info, vote, interval).await;
             // The member is down, or its version has no pings.
             sleep(self.timing.heartbeat).await;
         }

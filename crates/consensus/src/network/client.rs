@@ -40,7 +40,7 @@ use crate::{
 /// sync that a leader waits for. It sends the entries again afterwards.
 const REPLICATION_STALL_LIMIT: Duration = Duration::from_secs(5);
 
-pub(crate) type RaftClient = pb::raft_client::RaftClient<IdentifiedChannel>;
+pub(super) type RaftClient = pb::raft_client::RaftClient<IdentifiedChannel>;
 
 /// Creates the network clients of openraft, one for each peer and purpose, so that a snapshot or a slow disk never
 /// delays a heartbeat.

@@ -216,7 +216,7 @@ impl PeerChannels {
             .max_encoding_message_size(MESSAGE_LEN_MAX)
     }
 
-    pub(crate) fn ping_client(&self, target: u64, info: &MemberInfo) -> RaftClient {
+    pub(super) fn ping_client(&self, target: u64, info: &MemberInfo) -> RaftClient {
         RaftClient::new(self.identified(target, ChannelPurpose::Pings, info))
     }
 
