@@ -12,6 +12,7 @@ use std::{
     time::Duration,
 };
 
+use async_recursion::async_recursion as boxed;
 use prost::Message;
 use quorate_model::{ClusterId, MemberAddress, limits};
 use quorate_net::Backoff;
@@ -230,8 +231,7 @@ impl RpcClient {
             let response = send(channel, head.map(|()| request.clone()));
             Box::pin(async { Ok(response.await?.map(erase::<M, T>)) })
         };
-        // Boxed, because the futures of applications contain this one.
-        let outcome = Box::pin(self.call_members(deadline.into(), kind, &send)).await?;
+        let outcome = self.call_members(deadline.into(), kind, &send).await?;
         let ClusterResponse { header, value } = outcome.response;
         let value = *value.downcast().expect("`send` has returned a value of this type");
         Ok(CallOutcome {
@@ -241,6 +241,7 @@ impl RpcClient {
     }
 
     /// Sends a request to one member after the other. Not generic, so that it is compiled once and not for each method.
+    #[boxed]
     async fn call_members(
         &self,
         deadline: Deadline,

@@ -10,6 +10,7 @@ mod stopped;
 
 use std::io;
 
+use async_recursion::async_recursion as boxed;
 use bytes::Bytes;
 use quorate_state::{State, snapshot::Encoder};
 use quorate_storage::SnapshotFramer;
@@ -40,6 +41,7 @@ pub struct SnapshotPieces {
 
 impl Consensus {
     /// Captures the state at a moment after the call, with the raft metadata of a snapshot.
+    #[boxed]
     pub async fn capture(&self) -> Result<Capture, Stopping> {
         let builder = self.raft().with_state_machine(|machine| Box::pin(machine.builder()));
         let builder = builder.await.map_err(|_| Stopping)?;

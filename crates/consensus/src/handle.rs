@@ -2,10 +2,12 @@
 
 use std::{fmt, sync::Arc, time::Duration};
 
+use async_recursion::async_recursion as boxed;
 use openraft::{
-    AsyncRuntime as _, Instant as _, Raft,
+    AsyncRuntime as _, Instant as _, Raft, RaftState,
     alias::WatchReceiverOf,
     async_runtime::WatchReceiver as _,
+    errors::Fatal,
     metrics::{RaftMetrics, RaftServerMetrics},
 };
 use quorate_model::{
@@ -14,7 +16,7 @@ use quorate_model::{
 use quorate_state::State;
 use quorate_storage::{Log, SnapshotStore};
 use quorate_watch::Hub;
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, oneshot};
 
 use crate::{
     RaftLog,
@@ -133,6 +135,7 @@ pub struct Consensus {
 
 impl Consensus {
     /// Loads the stored data and starts to take part in the cluster. Its tasks run on the runtime of the caller.
+    #[boxed]
     pub async fn start(parts: ConsensusParts) -> Result<Self, StartError> {
         let ConsensusParts {
             identity,
@@ -372,6 +375,19 @@ impl Consensus {
         let others = status.members.iter().filter(|member| member.id != own_id);
         self.contacts
             .silent(others.map(Member::label), self.leader_contact.last_message_at())
+    }
+
+    /// Reads the state of raft, which is newer than its metrics. Cancel-safe: `Raft::with_raft_state` logs an error if
+    /// its caller has stopped waiting.
+    async fn read_raft_state<T: Send + 'static>(
+        &self,
+        read: impl FnOnce(&RaftState<TypeConfig>) -> T + Send + 'static,
+    ) -> Result<T, Fatal<TypeConfig>> {
+        let (sender, value) = oneshot::channel();
+        self.raft
+            .external_request(|state| drop(sender.send(read(state))))
+            .await?;
+        value.await.map_err(|_| Fatal::Stopped)
     }
 
     pub(crate) fn raft(&self) -> &QuorateRaft {

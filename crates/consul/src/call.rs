@@ -105,8 +105,7 @@ impl Call {
 
     /// Begins a read: waits for its barrier, and for the index.
     pub(crate) async fn read(&self, mode: ReadMode) -> Result<Read, Refusal> {
-        // Boxed, so that a waiting query does not retain the memory of this future.
-        let reading = Box::pin(self.registry().read_catalog(mode.into(), self.admitted.next_step()));
+        let reading = self.registry().read_catalog(mode.into(), self.admitted.next_step());
         let WithHeader { header, value } = reading.await?;
         self.shared.index.catch_up(value.revision()).await;
         let view = View(value, Arc::clone(&self.shared.datacenter));

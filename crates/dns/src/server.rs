@@ -7,6 +7,7 @@ use std::{
     time::Duration,
 };
 
+use async_recursion::async_recursion as boxed;
 use futures::{FutureExt as _, Stream, StreamExt as _, future::ready, stream::BoxStream};
 use tokio::{
     io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _},
@@ -55,7 +56,7 @@ where
 {
     let served = connections.for_each_concurrent(None, async |(mut connection, source)| {
         while let Ok(Some(query)) = timeout(IDLE_MAX, read_query(&mut connection)).await {
-            let Some(response) = dns.respond(&query, Transport::Tcp, source).await else {
+            let Some(response) = dns.respond_over_tcp(&query, source).await else {
                 return;
             };
             let sent = timeout(IDLE_MAX, send_response(&mut connection, &response)).await;
@@ -88,6 +89,11 @@ async fn send_response(connection: &mut (impl AsyncWrite + Unpin), response: &[u
 // === impl Dns ===
 
 impl Dns {
+    #[boxed]
+    async fn respond_over_tcp(&self, message: &[u8], source: SocketAddr) -> Option<Vec<u8>> {
+        self.respond(message, Transport::Tcp, source).await
+    }
+
     /// The response to a message; none if it is not answered.
     async fn respond(&self, message: &[u8], transport: Transport, source: SocketAddr) -> Option<Vec<u8>> {
         let responding = async {

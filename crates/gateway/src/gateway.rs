@@ -182,18 +182,15 @@ impl Gateway {
             && !has_valid_token(&registry)
             && let Some(permission) = operation.requirement.permission()
         {
-            // This succeeds only if the token is so new that this member had to catch up. Boxed, because it is rare.
-            Box::pin(registry.authorize(permission, Consistency::Stale, time_left)).await?;
+            // This succeeds only if the token is so new that this member had to catch up.
+            registry.authorize(permission, Consistency::Stale, time_left).await?;
             registry = self.identify(operation, credentials, &client);
         }
         let has_own_token = credentials.token.is_some() && has_valid_token(&registry);
         if let Err(problem) = self.check_browser(operation, credentials, &client, has_own_token) {
             let error = quorate_registry::Error::ForeignOrigin { problem };
-            return Err(
-                Box::pin(registry.refuse("a page and a host name of this member", error, time_left))
-                    .await
-                    .into(),
-            );
+            let refused = registry.refuse("a page and a host name of this member", error, time_left);
+            return Err(refused.await.into());
         }
         Ok(Admitted {
             registry,

@@ -2,6 +2,7 @@
 
 use std::{pin::pin, sync::Arc, time::Duration};
 
+use async_recursion::async_recursion as boxed;
 use bytes::Bytes;
 use http::{HeaderValue, Request, Response, header};
 use http_body_util::{BodyExt as _, Full, LengthLimitError, Limited};
@@ -29,6 +30,7 @@ impl InstanceClient {
 
     /// Sends a request to an endpoint, and returns the response with a body of at most `len_max` bytes. Uses TLS if the
     /// protocol of the endpoint is `https`. The error is a description for users.
+    #[boxed]
     pub async fn send(
         &self,
         endpoint: &Endpoint,

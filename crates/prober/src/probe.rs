@@ -5,6 +5,7 @@ mod http;
 
 use std::{panic::AssertUnwindSafe, sync::Arc, time::Duration};
 
+use async_recursion::async_recursion as boxed;
 use futures::FutureExt as _;
 use quorate_model::{CheckOutput, Clock, Endpoint, Probe, Tls, Verdict};
 use tokio::time::timeout;
@@ -63,6 +64,7 @@ impl ProbeClient {
     }
 
     /// Probes the target once, within the timeout of its check.
+    #[boxed]
     pub(crate) async fn probe(&self, target: &CheckTarget) -> ProbeResult {
         let time_max = target.timeout();
         // Responses are untrusted. If one makes a library panic, the probe fails. The panic must not stop this member,

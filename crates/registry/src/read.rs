@@ -6,6 +6,7 @@ mod read_index;
 
 use std::{pin::pin, sync::Arc, time::Duration};
 
+use async_recursion::async_recursion as boxed;
 use quorate_consensus::{ReadIndexError, Stopping};
 use quorate_model::{Clock, Consistency, Epoch, MaxStaleness, Revision};
 use quorate_state::State;
@@ -161,6 +162,7 @@ impl<Q: ConsensusApi> Reader<Q> {
     }
 
     /// Waits until the view contains everything that was acknowledged before the call.
+    #[boxed]
     pub(crate) async fn barrier(&self, deadline: &Deadline) -> Result<(), Error> {
         let confirmed = self.confirm_index(deadline).await?;
         let applied = deadline.wait_for(self.consensus.wait_applied(confirmed.index)).await?;
@@ -170,6 +172,7 @@ impl<Q: ConsensusApi> Reader<Q> {
     }
 
     /// Returns a read index that was requested after the call.
+    #[boxed]
     async fn confirm_index(&self, deadline: &Deadline) -> Result<ConfirmedIndex, Error> {
         let confirmed = self.retry_confirm_index(deadline).await;
         confirmed.map_err(|error| error.with_silent_members(&self.consensus.silent_members()))

@@ -63,7 +63,7 @@ impl Consensus {
                     () = self.wait_process_ended(&leader) => "the process of the leader has ended",
                     () = self.leader_contact.wait_silent(vote.leader_id, silence_max, step) => "the leader is silent",
                 };
-                tracing::info!(leader = %leader.id, name = leader.label().name(), "{failure}: starting an election");
+                tracing::info!(leader = %leader.id, name = leader.label().name(), "{failure}: starting a pre-vote");
                 self.replace_leader(vote).await
             };
             tokio::select! {
@@ -116,11 +116,7 @@ impl Consensus {
         let until = Instant::now() + self.timing.election_max;
         while Instant::now() < until && !self.leader_has_returned() {
             // Another pre-vote would abort a running election. The metrics show a new vote only after its sync.
-            if self
-                .raft
-                .with_raft_state(move |state| *state.vote_ref() != vote)
-                .await?
-            {
+            if self.read_raft_state(move |state| *state.vote_ref() != vote).await? {
                 break;
             }
             let response = self.contacts.next_response();

@@ -3,6 +3,7 @@
 //! openraft triggers a snapshot after a number of entries, and never builds two at once. It does not consider the size
 //! of the entries.
 
+use async_recursion::async_recursion as boxed;
 use quorate_model::LogIndex;
 use tokio::{sync::watch, time::sleep_until};
 
@@ -32,6 +33,7 @@ impl Consensus {
 
     /// Writes a snapshot of the applied state, or waits for the one that is being built already. Also returns if the
     /// snapshot was postponed because the disk is full.
+    #[boxed]
     pub async fn snapshot_now(&self) -> Result<(), Stopping> {
         let mut snapshots = self.snapshots.watch();
         self.raft.trigger().snapshot().await.map_err(|_| Stopping)?;

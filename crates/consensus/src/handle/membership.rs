@@ -9,6 +9,7 @@ use std::{
     time::Duration,
 };
 
+use async_recursion::async_recursion as boxed;
 use openraft::{
     ChangeMembers,
     async_runtime::WatchReceiver as _,
@@ -57,6 +58,7 @@ struct Plan {
 
 impl Consensus {
     /// Adds a learner, without waiting until it has caught up.
+    #[boxed]
     pub async fn add_learner(
         &self,
         id: MemberId,
@@ -69,6 +71,7 @@ impl Consensus {
     }
 
     /// Changes the membership, unless it has changed since this member last read it.
+    #[boxed]
     pub async fn change_membership(
         &self,
         change: MembershipChange,

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use async_recursion::async_recursion as boxed;
 use bytes::Bytes;
 use futures::FutureExt as _;
 use openraft::{ServerState, async_runtime::WatchReceiver as _};
@@ -46,15 +47,15 @@ impl Consensus {
         commands: Vec<ProposedCommand>,
         time_left: Duration,
     ) -> Vec<Result<Applied, ProposeError>> {
-        // Boxed, because the futures of the callers are large already.
         if leader == self.identity.member_id {
-            return Box::pin(self.propose_all_locally(commands, time_left)).await;
+            return self.propose_all_locally(commands, time_left).await;
         }
         let count = commands.len();
-        let proposed = Box::pin(self.forward_commands(leader, commands, time_left)).await;
+        let proposed = self.forward_commands(leader, commands, time_left).await;
         proposed.unwrap_or_else(|error| vec![Err(error); count])
     }
 
+    #[boxed]
     async fn forward_commands(
         &self,
         leader: MemberId,
@@ -72,6 +73,7 @@ impl Consensus {
         }
     }
 
+    #[boxed]
     pub(crate) async fn propose_all_locally(
         &self,
         commands: Vec<ProposedCommand>,

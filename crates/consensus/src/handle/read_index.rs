@@ -6,6 +6,7 @@
 
 use std::time::Duration;
 
+use async_recursion::async_recursion as boxed;
 use openraft::{
     RaftState, ReadPolicy, ServerState,
     errors::{LinearizableReadError, RaftError},
@@ -38,6 +39,7 @@ pub(crate) struct RaftPosition {
 impl Consensus {
     /// Returns the read index. `leader`, which is this member or one hop away, confirms it with a quorum after the
     /// call.
+    #[boxed]
     pub async fn read_index(&self, leader: MemberId, time_left: Duration) -> Result<LogIndex, ReadIndexError> {
         if leader == self.identity.member_id {
             return self.read_index_locally(None, time_left).await;
@@ -58,7 +60,7 @@ impl Consensus {
     async fn forward_read_index(&self, leader: MemberId) -> Result<LogIndex, ReadIndexError> {
         let member = self.member(leader).ok_or(ReadIndexError::NotLeader(None))?;
         // Read from raft itself: the metrics may be older than its last vote.
-        let position = self.raft.with_raft_state(RaftPosition::of).await;
+        let position = self.read_raft_state(RaftPosition::of).await;
         let position = position.map_err(|fatal| unconfirmed(fatal.to_string()))?;
         let (leader, disk) = (leader.get(), &self.disk_reports);
         self.peer_channels
@@ -107,9 +109,7 @@ impl Consensus {
             return None;
         }
         let own_id = self.identity.member_id.get();
-        let confirmed = self
-            .raft
-            .with_raft_state(move |state| confirmed_index(state, own_id, follower));
+        let confirmed = self.read_raft_state(move |state| confirmed_index(state, own_id, follower));
         confirmed.await.ok().flatten()
     }
 }

@@ -2,6 +2,7 @@
 
 use std::{cmp::Reverse, time::Duration};
 
+use async_recursion::async_recursion as boxed;
 use openraft::{ServerState, async_runtime::WatchReceiver as _};
 use quorate_model::MemberId;
 use tokio::time::timeout;
@@ -20,6 +21,7 @@ impl Consensus {
 
     /// Transfers leadership to the voter `to`, and returns the new leader; `None` if there is none in time. Writes fail
     /// in between, so `to` must be reachable and must not lag behind.
+    #[boxed]
     pub async fn transfer_leadership(&self, to: MemberId, time_left: Duration) -> Option<MemberId> {
         let label = self.label(to);
         tracing::info!(%to, name = label.name(), "transferring leadership");

@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
+use async_recursion::async_recursion as boxed;
 use futures::future::join_all;
 use quorate_model::{
     ClusterId, FeatureLevel, Identity, InvalidValue, LogIndex, MemberAddress, MemberId, MemberName, MemberNames, RunId,
@@ -64,6 +65,7 @@ pub struct BootstrapProgress {
 }
 
 /// Requests the report of the node at `address`.
+#[boxed]
 pub async fn identify(
     connector: &Arc<dyn Connector>,
     address: &MemberAddress,

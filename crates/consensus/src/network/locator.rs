@@ -275,6 +275,8 @@ impl Locator {
             return;
         };
         let (found, report) = result.map_or((None, None), |(found, report)| (found, Some(report.clone())));
+        // A member that has just started may respond at its recorded address only during the search.
+        let found = found.filter(|found| found != recorded);
         if location.found != found {
             let name = report.as_ref().or(location.report.as_ref()).and_then(name_in);
             if let Some(address) = &found {

@@ -3,6 +3,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use async_recursion::async_recursion as boxed;
 use futures::future::BoxFuture;
 use quorate_model::{Identity, InvalidValue, LogIndex, MemberAddress, MemberId, MemberName};
 use quorate_proto::peer as pb;
@@ -143,6 +144,7 @@ fn not_leader(leader: Option<MemberId>) -> pb::NotLeader {
 
 impl Consensus {
     /// Sends a membership operation to `leader`, which is another member.
+    #[boxed]
     pub async fn request_change(
         &self,
         leader: MemberId,
@@ -161,6 +163,7 @@ impl Consensus {
 
     /// Requests the list of members from `leader`, which is another member. If `leader` does not lead, the error
     /// contains the current leader, if it is known.
+    #[boxed]
     pub async fn request_list(&self, leader: MemberId, time_left: Duration) -> Result<MemberList, Option<MemberId>> {
         let member = self.member(leader).ok_or(None)?;
         self.peer_channels().list(leader, &member.info, time_left).await
@@ -258,6 +261,7 @@ pub(super) async fn is_removed(
 }
 
 /// Asks the member at `address` whether a quorum confirms that `own` was removed from the cluster.
+#[boxed]
 pub async fn request_removal_status(
     connector: &Arc<dyn Connector>,
     address: &MemberAddress,

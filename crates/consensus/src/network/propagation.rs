@@ -2,6 +2,7 @@
 
 use std::{fmt, sync::Arc, time::Duration};
 
+use async_recursion::async_recursion as boxed;
 use futures::future::BoxFuture;
 use quorate_model::{Epoch, MemberId, NamespaceName, Owner, Revision, ServiceKey, SessionId, WatchScope};
 use quorate_proto::peer as pb;
@@ -61,6 +62,7 @@ pub trait PropagationHandler: Send + Sync + 'static {
 impl Consensus {
     /// Asks `member` to wait for at most `wait_time` until a write has propagated there, and returns the status. The
     /// error is the reason why the status is unknown. `time_left` limits the whole call.
+    #[boxed]
     pub async fn await_propagation(
         &self,
         member: MemberId,

@@ -2,6 +2,7 @@
 
 use std::{fmt, pin::Pin, sync::Arc, time::Duration};
 
+use async_recursion::async_recursion as boxed;
 use futures::{Stream, StreamExt as _, future::BoxFuture, stream};
 use quorate_model::{Leadership, LeaseId, Load, MemberId, Renewal, Term};
 use quorate_proto::peer as pb;
@@ -105,6 +106,7 @@ pub struct RenewalSnapshot {
 impl Consensus {
     /// Forwards renewals to `leader`. `leases` are in ascending order, each with the load that its holder reports, if
     /// any.
+    #[boxed]
     pub async fn request_renewals(
         &self,
         leader: MemberId,
@@ -142,6 +144,7 @@ impl Consensus {
     }
 
     /// Replicates renewals to `member`. Returns `None` if it does not respond.
+    #[boxed]
     pub async fn replicate_renewals(
         &self,
         member: MemberId,
@@ -161,6 +164,7 @@ impl Consensus {
     }
 
     /// Requests all stored renewals of `member`. Returns `None` if it does not respond.
+    #[boxed]
     pub async fn pull_renewals(
         &self,
         member: MemberId,

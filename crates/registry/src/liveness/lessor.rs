@@ -31,6 +31,7 @@ use std::{
     time::Duration,
 };
 
+use async_recursion::async_recursion as boxed;
 use futures::future::BoxFuture;
 use quorate_consensus::{
     Consensus, RenewalError, RenewalHandler, RenewalReplication, RenewalSnapshot, ReplicationOutcome,
@@ -147,6 +148,7 @@ impl Lessor {
 
     /// Renews leases through the leader, each with the load that its holder reports, if any. Returns the result for
     /// each lease in the order of their ids.
+    #[boxed]
     pub(crate) async fn renew(
         &self,
         leases: Vec<(LeaseId, Option<Load>)>,

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use async_recursion::async_recursion as boxed;
 use quorate_model::Lifetime;
 use quorate_state::{AtomicBatch, Command, Condition, Effect, Mutation, MutationOutcome, Outcome, Rejection};
 
@@ -13,6 +14,7 @@ impl CallerRegistry {
     ///
     /// A condition on an instance needs no permission of its own, and reveals whether the instance exists. Front ends
     /// let clients set conditions only on the instances that they write.
+    #[boxed]
     pub async fn write_atomic(&self, batch: AtomicBatch, time_left: Duration) -> Result<WithHeader<Vec<Done>>, Error> {
         for mutation in batch.mutations() {
             if let Mutation::Register { spec, .. } = mutation {

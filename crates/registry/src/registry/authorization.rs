@@ -2,6 +2,7 @@
 
 use std::{future, slice, sync::Arc, time::Duration};
 
+use async_recursion::async_recursion as boxed;
 use quorate_model::{Clock, Consistency, FeatureLevel, LeaseId, Permission, Revision};
 use quorate_state::{Authorization, State};
 
@@ -61,6 +62,7 @@ impl Registry {
 
 impl CallerRegistry {
     /// Returns a view with the requested consistency by which the caller has `permission`, and all its permissions.
+    #[boxed]
     pub(crate) async fn authorize_read(
         &self,
         permission: Permission,
@@ -90,6 +92,7 @@ impl CallerRegistry {
     }
 
     /// The same for several writes, each with its own verdict.
+    #[boxed]
     pub(super) async fn authorize_each(
         &self,
         needs: &[Needs],

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use async_recursion::async_recursion as boxed;
 use quorate_model::RequestKey;
 use quorate_state::Mutation;
 
@@ -30,6 +31,7 @@ impl CallerRegistry {
     /// of one instance are applied in order.
     ///
     /// The header contains the revision of the last applied mutation, or that of the state if none was applied.
+    #[boxed]
     pub async fn write_batch(
         &self,
         mutations: Vec<(u32, Mutation)>,

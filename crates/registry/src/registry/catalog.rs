@@ -2,6 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use async_recursion::async_recursion as boxed;
 use quorate_model::{
     CheckName, Consistency, FeatureLevel, Filter, Incarnation, Include, InstanceKey, LeaseId, NamespaceName, Owner,
     Permission, ReadableServices, ResolvedInstance, Revision, ServiceAction, ServiceKey, ServiceName,
@@ -32,6 +33,7 @@ impl Registry {
 
 impl CallerRegistry {
     /// Refuses a caller without `permission` in a state of this consistency. For requests that take several writes.
+    #[boxed]
     pub async fn authorize(
         &self,
         permission: Permission,
@@ -44,6 +46,7 @@ impl CallerRegistry {
     }
 
     /// Records in the audit that the request is refused with `error`, and returns it. `target` is what it needed.
+    #[boxed]
     pub async fn refuse(&self, target: &str, error: Error, time_left: Duration) -> Error {
         let (now_ms, deadline) = (self.shared.clock.wall_ms(), self.deadline(time_left));
         let target = || vec![target.to_owned()];
@@ -57,6 +60,7 @@ impl CallerRegistry {
     }
 
     /// The state of this member with the requested consistency.
+    #[boxed]
     pub async fn read_catalog(
         &self,
         consistency: Consistency,

@@ -2,6 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use async_recursion::async_recursion as boxed;
 use quorate_consensus::{JoinHandler, MemberList, MemberOutcome, MemberRequest, MembershipHandler, RenewalHandler};
 use quorate_model::{ClusterAction, Consistency, FeatureLevel, Permission};
 use tokio::sync::watch;
@@ -63,6 +64,7 @@ impl Registry {
 impl CallerRegistry {
     /// Returns the members, as the leader sees them. Clients need their addresses, so that this requires no token.
     /// Without the permission to read the cluster, the progress of each member is missing.
+    #[boxed]
     pub async fn list_members(&self, time_left: Duration) -> Result<WithHeader<MemberList>, Error> {
         let mut value = self.shared.membership.list(&self.shared.deadline(time_left)).await?;
         if !self.may_read_cluster() {
@@ -95,6 +97,7 @@ impl CallerRegistry {
     }
 
     /// The feature level in use, and the software version of each member.
+    #[boxed]
     pub async fn upgrade_status(&self, time_left: Duration) -> Result<WithHeader<UpgradeStatus>, Error> {
         let permission = Permission::Cluster(ClusterAction::Read);
         let deadline = self.shared.deadline(time_left);
@@ -122,6 +125,7 @@ impl CallerRegistry {
     }
 
     /// Executes a membership change of an operator on the leader.
+    #[boxed]
     pub async fn change_members(
         &self,
         request: MemberRequest,

@@ -2,6 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use async_recursion::async_recursion as boxed;
 use quorate_consensus::{PropagationHandler, PropagationQuery};
 use quorate_model::WatchScope;
 
@@ -25,6 +26,7 @@ impl CallerRegistry {
     /// is the response header of the write, and `scope` the scope of its changes.
     ///
     /// It returns no error, because the write is done: members that cannot be reached are reported as laggards.
+    #[boxed]
     pub async fn await_propagation(
         &self,
         scope: WatchScope,

@@ -2,6 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use async_recursion::async_recursion as boxed;
 use bytes::Bytes;
 use quorate_consensus::{Capture, SnapshotPieces, Stopping};
 use quorate_model::{ClusterAction, Consistency, Permission, ServiceAction};
@@ -38,6 +39,7 @@ pub struct SnapshotStream {
 
 impl CallerRegistry {
     /// Streams the state at a time after the call, in the format of snapshot files.
+    #[boxed]
     pub async fn save_snapshot(&self, time_left: Duration) -> Result<WithHeader<SnapshotStream>, Error> {
         let deadline = self.shared.deadline(time_left);
         for permission in PERMISSIONS {

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use async_recursion::async_recursion as boxed;
 use bytes::Bytes;
 use quorate_consensus::Applied;
 use quorate_model::{
@@ -227,6 +228,17 @@ impl CallerRegistry {
         deadline: &Deadline,
         expected: impl FnOnce(Outcome) -> Option<T>,
     ) -> Result<WithHeader<T>, Error> {
+        let (revision, outcome) = self.commit(command, retry, deadline).await?;
+        let value = expected(outcome).ok_or_else(Error::outcome_mismatch)?;
+        let mut header = self.header(&self.shared.reader.current_view());
+        header.revision = revision;
+        header.staleness = None;
+        Ok(WithHeader { header, value })
+    }
+
+    /// Authorizes, admits, audits and proposes `command`. A rejection is an error.
+    #[boxed]
+    async fn commit(&self, command: &Command, retry: Retry, deadline: &Deadline) -> Result<(Revision, Outcome), Error> {
         let Shared { gate, audit, clock, .. } = &*self.shared;
         let CommandProperties { requirement, level, .. } = command.properties();
         let needs = Needs::of(requirement).ok_or_else(|| Error::Internal {
@@ -249,12 +261,7 @@ impl CallerRegistry {
             Ok((revision, outcome))
         });
         audit.finish(&audited(&applied));
-        let (revision, outcome) = applied?;
-        let value = expected(outcome).ok_or_else(Error::outcome_mismatch)?;
-        let mut header = self.header(&self.shared.reader.current_view());
-        header.revision = revision;
-        header.staleness = None;
-        Ok(WithHeader { header, value })
+        applied
     }
 
     /// Proposes an authorized command. If a caller has lost permissions since, authorizes it again.

@@ -113,6 +113,17 @@ async fn other_addresses_are_identified_only_while_the_recorded_one_fails() {
 }
 
 #[tokio::test]
+async fn connections_stay_open_if_the_search_finds_a_member_at_its_recorded_address() {
+    let nodes = Arc::new(Nodes::default());
+    nodes.start(&address(2), CLUSTER, 2, 1);
+    let locator = locator(&nodes);
+    let mut connection = locator.connector(2, &address(2)).connect(address(2)).await.unwrap();
+    let report = NodeReport::without_data(RunId::try_from(1).unwrap());
+    locator.record_result(2, &address(2), Some((Some(address(2)), &report)));
+    connection.write_all(b"PRI").await.unwrap();
+}
+
+#[tokio::test]
 async fn other_members_and_clusters_are_never_dialed_in_place_of_a_member() {
     let nodes = Arc::new(Nodes::default());
     nodes.start(&address(8), CLUSTER, 3, 1);
