@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import os
 import socket
+import ssl
 import struct
 import time
 import weakref
@@ -132,14 +133,16 @@ class Connections:
                 connection = idle.pop()
             except IndexError:  # Another thread took the last one.
                 break
+            if _is_closed(connection.sock):
+                connection.close()
+                continue
             try:
                 return _exchange(member, connection, request, silence, on_wait)
-            except socket.timeout as error:
+            except (OSError, HTTPException) as error:
                 connection.close()
-                raise unknown(_text(error)) from error
-            except (OSError, HTTPException):
-                # The member has closed the connection while it was idle.
-                connection.close()
+                # The member may have closed the connection before the request arrived, or after it executed a write.
+                if isinstance(error, socket.timeout) or request.method != "GET":
+                    raise unknown(_text(error)) from error
                 cancellation.check()
         try:
             connection = self._connect(member, silence, on_wait)
@@ -197,6 +200,16 @@ def _exchange(
         with contextlib.suppress(OSError):
             sock.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
         raise
+
+
+def _is_closed(sock: socket.socket) -> bool:
+    """Whether the member has closed an idle connection."""
+    try:
+        sock.settimeout(0)
+        sock.recv(1)
+    except OSError as error:
+        return not isinstance(error, (BlockingIOError, ssl.SSLWantReadError))
+    return True
 
 
 def _text(error: Exception) -> str:

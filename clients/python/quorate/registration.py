@@ -213,8 +213,9 @@ class Registration:
             try:
                 return self._cluster.request(method, path, body={**body, "key": key}, hold=hold)
             except QuorateError as error:
-                rejection = error.__cause__ if isinstance(error.__cause__, QuorateError) else error
-                if rejection.reason not in _KEY_REJECTIONS:
+                # An earlier attempt whose response was lost may have had an effect, unless that ended with the lease.
+                has_ended = isinstance(error.__cause__, QuorateError) and error.__cause__.reason == "LEASE_NOT_FOUND"
+                if error.reason not in _KEY_REJECTIONS and not has_ended:
                     raise
         # The lease ends with its instance. Without a key, the response tells what has happened to the instance.
         return self._cluster.request(method, path, body=body, repeatable=True, hold=hold)

@@ -3,9 +3,9 @@
 import threading
 from concurrent.futures import ThreadPoolExecutor
 
-from support import CLOSE, SILENCE, TestCase
+from support import CLOSE, SILENCE, TestCase, error
 
-from quorate import OutcomeUnknownError, Quorate
+from quorate import OutcomeUnknownError, Quorate, UnavailableError
 from quorate.connections import IDLE_MAX
 
 
@@ -39,6 +39,21 @@ class Connections(TestCase):
                 self.assertTrue(arrived.acquire(timeout=20))
             release.set()
         self.eventually(lambda: open_connections(member) < count, "closed connections")
+
+    def test_write_whose_idle_connection_fails_may_have_had_an_effect(self):
+        responses = iter([{}, CLOSE, (409, error("STALE_GENERATION", False))])
+        registry = Quorate(self.member(lambda _: next(responses)).address)
+        registry.request("GET", "/v1/services")
+        with self.assertRaises(OutcomeUnknownError):
+            registry.request("PUT", "/v1/services/web/instances/a", {"ifRevision": 0})
+
+    def test_write_is_not_sent_on_an_idle_connection_that_the_member_has_closed(self):
+        member = self.member({})
+        registry = Quorate(member.address, timeout=0.5)
+        registry.request("GET", "/v1/services")
+        member.stop()
+        with self.assertRaises(UnavailableError):
+            registry.request("PUT", "/v1/services/web/instances/a", {})
 
     def test_member_that_lost_a_write_is_tried_last_by_the_next_write(self):
         first, second = self.member(CLOSE), self.member({})

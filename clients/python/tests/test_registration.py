@@ -110,6 +110,13 @@ class Registration(TestCase):
             changed = {"generation": 1, "weight": 0, "metadata": {"entries": {}}, "key": key(1, 1)}
             self.assertEqual(member.received("PATCH")[0].body, changed)
 
+    def test_lost_write_is_not_sent_without_its_key_after_later_writes(self) -> None:
+        patches = iter([CLOSE, (409, error("SEQUENCE_TOO_OLD", False)), {}])
+        member = self.member(lambda call: next(patches) if call.method == "PATCH" else self.respond(call))
+        with Quorate(member.address).register("web", "10.0.0.5", 8080) as registration:
+            self.assertRaisesRegex(QuorateError, r"\[OUTCOME_UNKNOWN\]", registration.update, weight=1)
+        self.assertEqual(["key" in call.body for call in member.received("PATCH")], [True, True])
+
     def test_write_is_sent_without_its_key_after_the_lease_has_ended(self) -> None:
         def respond(call: Call) -> object:
             return (404, error("LEASE_NOT_FOUND", False)) if "key" in call.body else (404, error("NOT_FOUND", False))

@@ -27,7 +27,7 @@ const WIRES: [&str; 6] = [
     "responses of the followers",
 ];
 
-/// Bytes counted on 2026-12-19. The test prints the present counts: copy them from there when an operation has become
+/// The recorded bytes. The test prints the present counts: copy them from there when an operation has become
 /// cheaper, or has to cost more.
 const COUNTED: [(MeasuredOperation, Bytes); 6] = [
     (MeasuredOperation::Register, [130, 118, 157, 62, 356, 90]),
@@ -128,12 +128,18 @@ impl Wires {
     }
 
     /// A client that uses only this member, in a namespace of its own.
+    ///
+    /// During a slow request, a client asks its other endpoints for a new leader, or else its only one. The number of
+    /// these requests depends on the speed of the machine, so they get an endpoint without a server.
     fn client(&self, follower: &Member, namespace: &str) -> Client {
-        let address = MemberAddress::try_from(self.clients[proxy_index(follower)].address());
+        let endpoints = [
+            self.clients[proxy_index(follower)].address(),
+            self.cluster.addresses(4).client,
+        ];
+        let endpoints = endpoints.map(|address| MemberAddress::try_from(address).expect("a port that is not 0"));
         let namespace = namespace.to_lowercase().parse().expect("a valid name");
-        let client = Client::builder().endpoints([address.expect("a port that is not 0")]);
-        let client = client.namespace(namespace).discover(false).build();
-        client.expect("a client with an endpoint")
+        let client = Client::builder().endpoints(endpoints).namespace(namespace);
+        client.discover(false).build().expect("a client with an endpoint")
     }
 
     /// All bytes forwarded so far.

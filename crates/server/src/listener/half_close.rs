@@ -19,6 +19,7 @@ use std::{
 use hyper::{Request, Version};
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
+    task::yield_now,
     time::{Instant, Sleep, sleep, sleep_until},
 };
 
@@ -85,19 +86,26 @@ impl Pauses {
 // === impl LastRequest ===
 
 impl LastRequest {
-    /// Notes the start of a request.
-    pub(crate) fn set<B>(&self, request: &Request<B>, pauses: &Pauses) {
-        if request.version() >= Version::HTTP_2 {
-            return;
+    /// Notes the start of a request. Its handler has to wait for the result: hyper polls a handler before it flushes
+    /// the connection, and a write that is cancelled at once must not reach another thread in between.
+    pub(crate) fn begin<B>(&self, request: &Request<B>, pauses: &Pauses) -> impl Future<Output = ()> + use<B> {
+        let time_max = (request.version() < Version::HTTP_2).then(|| {
+            if request.method().is_safe() {
+                READ_TIME_MAX
+            } else if pauses.has_just_resumed() {
+                Duration::ZERO
+            } else {
+                WRITE_TIME_MAX
+            }
+        });
+        if let Some(time_max) = time_max {
+            *self.lock() = Some(Instant::now() + time_max);
         }
-        let time_max = if request.method().is_safe() {
-            READ_TIME_MAX
-        } else if pauses.has_just_resumed() {
-            Duration::ZERO
-        } else {
-            WRITE_TIME_MAX
-        };
-        *self.lock() = Some(Instant::now() + time_max);
+        async move {
+            if time_max == Some(Duration::ZERO) {
+                yield_now().await;
+            }
+        }
     }
 
     fn lock(&self) -> MutexGuard<'_, Option<Instant>> {
@@ -187,6 +195,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for HalfClose<S> {
 
 #[cfg(test)]
 mod tests {
+    use futures::FutureExt as _;
     use tokio::{io::AsyncWriteExt as _, time::advance};
 
     use super::*;
@@ -197,12 +206,22 @@ mod tests {
             let (mut client, server) = tokio::io::duplex(64);
             let last = LastRequest::default();
             let mut connection = HalfClose::new(server, last.clone());
-            last.set(&Request::builder().method(method).body(()).unwrap(), &Pauses::default());
+            let request = Request::builder().method(method).body(()).unwrap();
+            last.begin(&request, &Pauses::default()).await;
             client.shutdown().await.unwrap();
             advance(time_max / 2).await;
             assert!(connection.flush().await.is_ok(), "{method}");
             advance(time_max).await;
             assert!(connection.flush().await.is_err(), "{method}");
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn write_waits_for_a_flush_only_after_a_pause() {
+        let (last, pauses) = (LastRequest::default(), Pauses::default());
+        let request = Request::put("/").body(()).unwrap();
+        assert!(last.begin(&request, &pauses).now_or_never().is_some());
+        advance(2 * PAUSE_MIN).await;
+        assert!(last.begin(&request, &pauses).now_or_never().is_none());
     }
 }

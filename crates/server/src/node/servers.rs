@@ -3,7 +3,7 @@
 use std::{pin::pin, sync::Arc, time::Duration};
 
 use axum::Router;
-use futures::StreamExt as _;
+use futures::{FutureExt as _, StreamExt as _};
 use hyper::{Request, body, service::service_fn};
 use hyper_util::{
     rt::{TokioExecutor, TokioIo, TokioTimer},
@@ -152,9 +152,10 @@ impl Server {
         let (last_request, pauses) = (LastRequest::default(), self.pauses.clone());
         let connection = HalfClose::new(connection, last_request.clone());
         let service = service_fn(move |mut request: Request<body::Incoming>| {
-            last_request.set(&request, &pauses);
+            let begun = last_request.begin(&request, &pauses);
             request.extensions_mut().insert(client.clone());
-            router.clone().oneshot(request)
+            let response = router.clone().oneshot(request);
+            begun.then(|()| response)
         });
         let mut serving = pin!(self.http.serve_connection(TokioIo::new(connection), service));
         let served = timeout(self.connection_age_max, async {
