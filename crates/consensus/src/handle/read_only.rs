@@ -7,8 +7,11 @@ use crate::status::MemberRole;
 
 impl Consensus {
     /// Reports why the disk of this member must not be filled further, or `None` if it has enough space. If this member
-    /// is a voter, its leader rejects commands that make the state grow.
+    /// is a voter, its leader rejects commands that make the state grow. The end of a shortage resumes snapshots.
     pub fn report_disk(&self, reason: Option<String>) {
+        if reason.is_none() && self.disk_reports.own_report().is_some() {
+            self.snapshots.resume();
+        }
         self.disk_reports.report_own(reason);
     }
 

@@ -125,6 +125,15 @@ impl SnapshotCache {
         ends_at.is_some()
     }
 
+    /// Ends the cooldown because space was freed. A postponed snapshot is due at once.
+    pub(crate) fn resume(&self) {
+        self.cooldown.end();
+        self.retained.send_if_modified(|retained| {
+            retained.due_at = retained.due_at.map(|_| Instant::now());
+            retained.due_at.is_some()
+        });
+    }
+
     /// Returns the cooldown, which also applies to snapshots from peers.
     pub(crate) fn cooldown(&self) -> &FullDiskCooldown {
         &self.cooldown
@@ -162,7 +171,7 @@ impl SnapshotCache {
     /// That is not always the previously newest one, which may have been damaged.
     async fn note_written(&self, meta: &SnapshotMeta, file: SnapshotFile) -> io::Result<()> {
         let older = self.store.before(file.name()).await?;
-        self.cooldown.note_written();
+        self.cooldown.end();
         self.retained.send_modify(|retained| {
             retained.due_at = None;
             retained.add(meta, file, older);

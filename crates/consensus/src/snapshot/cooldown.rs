@@ -14,7 +14,7 @@ const COOLDOWN: Duration = Duration::from_secs(30);
 /// Postpones snapshots, built or received, while the disk is full. Cheap to clone.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct FullDiskCooldown {
-    /// End of the last cooldown; `None` once a snapshot was written.
+    /// End of the last cooldown; `None` once the disk had space again.
     until: Arc<Mutex<Option<Instant>>>,
 }
 
@@ -42,10 +42,10 @@ impl FullDiskCooldown {
         self.lock().filter(|until| *until > Instant::now())
     }
 
-    /// Records that a snapshot was written.
-    pub(crate) fn note_written(&self) {
+    /// Ends the cooldown, because a snapshot was written or space was freed.
+    pub(crate) fn end(&self) {
         if self.lock().take().is_some() {
-            tracing::info!("the disk has enough space for snapshots again");
+            tracing::info!("the disk has space for snapshots again");
         }
     }
 

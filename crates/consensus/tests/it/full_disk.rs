@@ -74,3 +74,25 @@ async fn member_with_a_full_disk_receives_the_snapshot_after_space_is_freed() {
     tokio::time::sleep(COOLDOWN).await;
     cluster.converge().await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn end_of_a_shortage_resumes_snapshots_at_once() {
+    const BRIEFLY: Duration = Duration::from_secs(5);
+    let mut cluster = Cluster::of(3, SHORT).await;
+    let leader = cluster.leader().await;
+    let away = (1..=3).find(|id| *id != leader).unwrap();
+    let disk = cluster.crash(away).await;
+    cluster.network.heal();
+    write(&cluster, leader, 1..300).await;
+    disk.set_free_bytes(0);
+    cluster.restart(away, disk).await;
+    tokio::time::sleep(BRIEFLY).await;
+    let applied = |id: u64| cluster.node(id).view().applied();
+    assert!(applied(away) < applied(leader));
+
+    cluster.node(away).report_disk(Some("the disk is full".to_owned()));
+    cluster.nodes[&away].disk.set_free_bytes(1 << 30);
+    cluster.node(away).report_disk(None);
+    tokio::time::sleep(BRIEFLY).await;
+    assert_eq!(applied(away), applied(leader));
+}
