@@ -172,7 +172,9 @@ impl Simulation<'_> {
             kind: FaultKind::FullDisk,
             hosts: vec![host],
             until: None,
-            end: FaultEnd::FreeDisk,
+            end: FaultEnd::FreeDisk {
+                noticed_at: self.sim.elapsed() + Duration::from_secs(3),
+            },
         })
     }
 

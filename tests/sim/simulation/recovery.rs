@@ -58,7 +58,11 @@ impl Simulation<'_> {
                 matches!(ended, Some(Err(_)))
             }
             FaultEnd::Stopped => ended.is_some(),
-            FaultEnd::FreeDisk => self.statuses.take_read_only(),
+            FaultEnd::FreeDisk { noticed_at } => {
+                // A member that needs a snapshot may not know the address of the leader, and cannot report its disk.
+                let is_cut_off = self.sim.elapsed() >= *noticed_at && host.is_some_and(|it| self.needs_snapshot(it));
+                self.statuses.take_read_only() || is_cut_off
+            }
             FaultEnd::Done(completion) => completion.is_done(),
             FaultEnd::Replaced { by } => self.votes(*by) == Some(true),
             FaultEnd::LearnerJoined { host } => self.votes(*host) == Some(false),
@@ -153,7 +157,7 @@ impl Simulation<'_> {
             FaultEnd::FastDisk => hosts.iter().for_each(|host| {
                 self.hosts[*host].disk.set_sync_time(self.plan.sync_times[*host]);
             }),
-            FaultEnd::FreeDisk => {
+            FaultEnd::FreeDisk { .. } => {
                 self.count(kind);
                 for host in &hosts {
                     self.hosts[*host].disk.set_free_bytes(FREE_BYTES);

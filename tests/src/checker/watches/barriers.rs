@@ -47,13 +47,16 @@ pub(super) fn check(watch_record: &WatchRecord) -> Result<usize, Violation> {
 /// State of a watcher at the time of the response.
 fn position(watcher: &Watcher, barrier: &Barrier) -> WatcherPosition {
     let mut revision = None;
-    let mut member = 0;
+    // A listed member stands for all sessions that it had during the wait. Another member that responded before such a
+    // session arrived cannot list it.
+    let (mut is_at_laggard, mut has_left_laggard) = (false, false);
     // When the stream broke, and whether the watcher is subscribed.
     let (mut disconnected, mut is_subscribed) = (None, false);
     for event in watcher.events.iter().take_while(|it| it.sequence < barrier.returned) {
         match &event.event {
-            WatcherEvent::Subscribed { member: of, .. } => {
-                member = *of;
+            WatcherEvent::Subscribed { member, .. } => {
+                has_left_laggard |= is_at_laggard && event.sequence > barrier.called;
+                is_at_laggard = barrier.members.contains(member);
             }
             WatcherEvent::Reset { at, .. } | WatcherEvent::Batch { at, .. } | WatcherEvent::Progress { at } => {
                 if at.epoch == barrier.at.epoch {
@@ -70,7 +73,7 @@ fn position(watcher: &Watcher, barrier: &Barrier) -> WatcherPosition {
     }
     let is_required = is_subscribed && disconnected.is_none_or(|event| is_recent(event, barrier));
     match revision {
-        Some(revision) if is_required && !barrier.members.contains(&member) => WatcherPosition::At(revision),
+        Some(revision) if is_required && !is_at_laggard && !has_left_laggard => WatcherPosition::At(revision),
         Some(_) | None => WatcherPosition::NotRequired,
     }
 }

@@ -352,6 +352,30 @@ fn early_propagation_report_is_detected() {
 }
 
 #[test]
+fn watcher_that_leaves_a_listed_member_is_exempt_only_during_the_wait() {
+    for (called, is_accepted) in [(2, true), (900, false)] {
+        let (mut watch_record, record) = sample(1);
+        let barrier = &mut watch_record.barriers[0];
+        let events = &mut watch_record.watchers[ALL].events;
+        events.truncate(2);
+        let subscribed = |sequence, member| RecordedEvent {
+            sequence,
+            at: barrier.returned_at,
+            event: WatcherEvent::Subscribed { member, from: None },
+        };
+        events[0] = subscribed(0, 7);
+        events[1].sequence = 1;
+        events.push(subscribed(500, 8));
+        (barrier.called, barrier.returned) = (called, 1_000);
+        barrier.members.insert(7);
+        watch_record.watchers.truncate(ALL + 1);
+        watch_record.final_revision = None;
+        let checked = watches(&watch_record, &record);
+        assert_eq!(checked.is_ok(), is_accepted, "{checked:?}");
+    }
+}
+
+#[test]
 fn invalid_message_is_detected() {
     assert_detects("invalid message", |watch_record| {
         insert(
