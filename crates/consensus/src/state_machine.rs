@@ -138,13 +138,16 @@ impl StateMachine {
             leadership: leadership(leader_id),
         };
         let applied = self.state.apply_with_changes(position, command.as_bytes());
-        let (outcome, changes) = applied.map_err(|error| {
+        let (outcome, changes, keys) = applied.map_err(|error| {
             tracing::error!(log_index = at.get(), %error, "stopping: a committed command cannot be decoded");
             io::Error::new(io::ErrorKind::InvalidData, error)
         })?;
         if !changes.is_empty() {
             self.unpublished
                 .push(AppliedChange::Changed(self.state.revision(), changes));
+        }
+        if !keys.is_empty() {
+            self.unpublished.push(AppliedChange::Keys(self.state.revision(), keys));
         }
         Ok(outcome)
     }

@@ -5,8 +5,10 @@ mod admission;
 mod cluster;
 mod error;
 mod health;
+mod keys;
 mod leases;
 mod limits;
+mod locks;
 mod methods;
 mod operator;
 mod plain_text;
@@ -18,7 +20,7 @@ mod watches;
 
 use quorate_proto::{
     cluster::{access_server::AccessServer, cluster_server::ClusterServer, operator_server::OperatorServer},
-    registry::{leases_server::LeasesServer, registry_server::RegistryServer},
+    registry::{keys_server::KeysServer, leases_server::LeasesServer, locks_server::LocksServer, registry_server::RegistryServer},
 };
 use quorate_registry::Registry;
 use tokio::sync::watch;
@@ -27,8 +29,10 @@ use tonic::service::Routes;
 
 use access::AccessService;
 use cluster::ClusterService;
+use keys::KeysService;
 use leases::LeasesService;
 use limits::Limits;
+use locks::LocksService;
 use operator::OperatorService;
 use registry::{RESOLVE_PATH, RegistryService, ResolveService};
 use watches::{WATCH_PATH, WatchService};
@@ -46,9 +50,18 @@ pub fn services(registry: &Registry, serving: watch::Receiver<bool>, stopping: &
     let limits = Limits::default();
     let len_max = limits.request_len_max;
     let leases = LeasesService::new(registry, limits, stopping.clone());
+    let keys = KeysService {
+        limits,
+        stopping: stopping.clone(),
+    };
+    let locks = LocksService {
+        stopping: stopping.clone(),
+    };
     let generated = Routes::default()
         .add_service(RegistryServer::new(RegistryService::new(limits)).max_decoding_message_size(len_max))
         .add_service(LeasesServer::new(leases).max_decoding_message_size(limits.lease_request_len_max))
+        .add_service(KeysServer::new(keys).max_decoding_message_size(len_max))
+        .add_service(LocksServer::new(locks).max_decoding_message_size(len_max))
         .add_service(ClusterServer::new(ClusterService).max_decoding_message_size(len_max))
         .add_service(OperatorServer::new(OperatorService).max_decoding_message_size(len_max))
         .add_service(AccessServer::new(AccessService).max_decoding_message_size(len_max))

@@ -13,6 +13,7 @@ mod health;
 mod json;
 mod openapi;
 mod parameters;
+mod raw;
 mod routes;
 mod rpc;
 mod simple;

@@ -23,7 +23,7 @@ use quorate_registry::{
     AuditStatus, CallerLimit, Header, LeaseStatus, Measurements, MemberMetrics, NamespaceCounts, NodeStatus,
     ProcessUsage, Role, SecurityStatus, Traffic,
 };
-use quorate_state::RaisedGuard;
+use quorate_state::{KeyCounts, RaisedGuard};
 use quorate_watch::HubStatus;
 
 use crate::http::{Endpoint, Failure, HttpRequest, exempt};
@@ -70,6 +70,7 @@ fn render(
         status,
         guards,
         namespaces,
+        keys,
         consensus,
     } = metrics;
     let recorder = PrometheusBuilder::new().build_recorder();
@@ -81,6 +82,7 @@ fn render(
             record_process(usage);
         }
         record_leases(&status.value.leases);
+        record_keys(keys);
         record_watches(&status.value.watches);
         record_security(&status.value.security);
         for (setting, status) in token_files {
@@ -247,6 +249,19 @@ fn record_leases(status: &LeaseStatus) {
         "Time since the member's start that did not count for leases: it was suspended, or no quorum confirmed a \
          leader",
         status.uncounted.as_secs_f64(),
+    );
+}
+
+fn record_keys(counts: &KeyCounts) {
+    set_gauge("quorate_keys", "Keys in all namespaces", float(counts.keys));
+    set_gauge("quorate_locks", "Keys that are held", float(counts.locks));
+    set_gauge("quorate_key_bytes", "Bytes of all keys, values and comments", float(counts.bytes));
+    set_gauge("quorate_key_bytes_limit", "The limit for the bytes of all keys", float(counts.bytes_max));
+    set_gauge("quorate_key_versions", "Earlier versions of keys", float(counts.versions));
+    set_gauge(
+        "quorate_key_history_bytes",
+        "Approximate memory of the earlier versions",
+        float(counts.history_bytes),
     );
 }
 

@@ -19,7 +19,7 @@ use tokio::{sync::oneshot, task::yield_now, time::Instant};
 use tracing::{Instrument as _, Span};
 
 use crate::{
-    BodyMemory, Error, Failure, Operation, ReadBody, Reason, RequestBody, UnreadResponses, Worker,
+    BodyMemory, Error, Failure, Operation, ReadBody, Reason, RequestBody, Requirement, UnreadResponses, Worker,
     bodies::DECODED_SMALL_LEN_MAX, deadline::Deadline, gateway::Shared, request_metrics::RequestMetrics,
     turns::Account,
 };
@@ -167,7 +167,9 @@ impl Call {
     /// Takes memory for a long body while it arrives. Refuses a caller that has no rule for the operation.
     pub async fn receive(&self, len: usize) -> Result<BodyMemory, Error> {
         let operation = self.0.record.operation;
-        if self.0.is_enforced {
+        if let (true, Requirement::Keys(action)) = (self.0.is_enforced, operation.requirement) {
+            self.registry().authorize_keys(action, self.time_left()).await?;
+        } else if self.0.is_enforced {
             let permission = operation.permission_for_long_body();
             let authorized = self
                 .registry()

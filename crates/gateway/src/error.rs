@@ -3,7 +3,7 @@
 use std::{fmt::Display, time::Duration};
 
 use quorate_registry as registry;
-use quorate_state::Rejection;
+use quorate_state::{KeyRejection, Rejection};
 use tonic::Status;
 
 use crate::Reason;
@@ -125,6 +125,12 @@ fn reason_of_rejection(rejection: &Rejection) -> Reason {
             Reason::StaleGeneration
         }
         Rejection::NotFound | Rejection::CheckNotFound => Reason::NotFound,
+        Rejection::Keys(rejection) => match rejection {
+            KeyRejection::NotFound(_) | KeyRejection::VersionGone(_) => Reason::NotFound,
+            KeyRejection::ConditionFailed { .. } => Reason::StaleGeneration,
+            KeyRejection::Held { .. } | KeyRejection::Delayed { .. } => Reason::AlreadyExists,
+            KeyRejection::Full(_) => Reason::LimitExceeded,
+        },
         Rejection::LimitExceeded { .. } => Reason::LimitExceeded,
         Rejection::LeaseNotFound => Reason::LeaseNotFound,
         Rejection::LeaseLapsed => Reason::LeaseLapsed,

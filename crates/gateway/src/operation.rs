@@ -1,6 +1,6 @@
 //! The properties of routes that the gateway needs.
 
-use quorate_model::{ClusterAction, Permission, ServiceAction};
+use quorate_model::{ClusterAction, Permission, ServiceAction, keys::KeyAction};
 
 /// What the gateway knows about a route before it reads a request.
 ///
@@ -61,6 +61,8 @@ pub enum Requirement {
     Service(ServiceAction),
     /// A rule that allows this action on the cluster.
     Cluster(ClusterAction),
+    /// A rule that allows this action on some key.
+    Keys(KeyAction),
 }
 
 /// Whether a request has an effect beside its response.
@@ -75,7 +77,7 @@ pub enum Effect {
 // === impl Operation ===
 
 impl Operation {
-    /// The permission without which a caller has no use for a long request.
+    /// The permission without which a caller has no use for a long request, unless the operation is about keys.
     pub(crate) fn permission_for_long_body(self) -> Permission {
         match self.requirement {
             Requirement::Service(action) => Permission::AnyService(action),
@@ -83,7 +85,7 @@ impl Operation {
             // Every token may renew leases.
             Requirement::Token if self.class == Class::Renewal => Permission::Token,
             // Only conditions on services make the other requests long.
-            Requirement::Nothing | Requirement::Token => Permission::AnyService(ServiceAction::Read),
+            Requirement::Nothing | Requirement::Token | Requirement::Keys(_) => Permission::AnyService(ServiceAction::Read),
         }
     }
 }
@@ -118,7 +120,7 @@ impl Requirement {
     pub(crate) const fn permission(self) -> Option<Permission> {
         match self {
             Self::Nothing => None,
-            Self::Token => Some(Permission::Token),
+            Self::Token | Self::Keys(_) => Some(Permission::Token),
             Self::Service(action) => Some(Permission::AnyService(action)),
             Self::Cluster(action) => Some(Permission::Cluster(action)),
         }

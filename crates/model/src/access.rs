@@ -1,11 +1,13 @@
 //! Access control: the permissions that requests need, the rules of roles that grant them, and tokens.
 
+mod key_rule;
 mod pattern;
 mod permission;
 mod readable;
 mod role;
 mod token;
 
+pub use key_rule::{KeyAction, KeyPattern, KeyPermission, KeyRule};
 pub use pattern::ServicePattern;
 pub use permission::{ClusterAction, Permission, ServiceAction};
 pub use readable::{ReadableServices, VisibleTarget};

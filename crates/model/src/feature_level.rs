@@ -27,6 +27,7 @@ impl FeatureLevel {
     /// | 3 | commands name their sender, and a lease records the `register` patterns of the caller that granted it |
     /// | 3 | atomic batches, and options of checks |
     /// | 3 | names of members |
+    /// | 3 | keys, locks and their rules; log entries above 64 KiB |
     pub const NEWEST: Self = Self(3);
 
     /// The level from which access can be controlled.
@@ -40,6 +41,9 @@ impl FeatureLevel {
 
     /// The level from which the membership contains the names of members.
     pub const MEMBER_NAMES: Self = Self(3);
+
+    /// The level from which there are keys and locks.
+    pub const KEYS: Self = Self(3);
 
     /// The level with this number, which may be higher than this version supports.
     pub const fn new(level: u8) -> Self {

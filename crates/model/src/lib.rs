@@ -44,6 +44,7 @@ mod watch;
 
 pub mod clock;
 pub mod envelope;
+pub mod keys;
 pub mod limits;
 
 pub use access::{

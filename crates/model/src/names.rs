@@ -7,7 +7,7 @@ use std::{fmt, str::FromStr};
 use ecow::EcoString;
 use serde::{Deserialize, Serialize};
 
-use crate::{FeatureLevel, InvalidValue, limits};
+use crate::{FeatureLevel, InvalidValue, keys, limits};
 
 /// Validation rule of a text type.
 struct Rule {
@@ -129,6 +129,18 @@ const CA_PEM: Rule = Rule {
     len_max: limits::PROBE_CA_LEN_MAX,
     allows: |c| c.is_ascii_graphic() || matches!(c, ' ' | '\t' | '\r' | '\n'),
     alphabet: "characters of PEM",
+};
+
+const KEY: Rule = Rule {
+    len_max: keys::limits::KEY_LEN_MAX,
+    ..BODY_TEXT
+};
+
+const KEY_PREFIX: Rule = Rule { len_min: 0, ..KEY };
+
+const COMMENT: Rule = Rule {
+    len_max: keys::limits::COMMENT_LEN_MAX,
+    ..DESCRIPTION
 };
 
 impl Rule {
@@ -377,6 +389,32 @@ name! {
 name! {
     /// Certificates in PEM. They are parsed only when they are used.
     CaPem, "certificates", CA_PEM
+}
+
+name! {
+    /// The name of a key within its namespace. It is never normalized, and a slash is an ordinary character.
+    KeyName, "key", KEY
+}
+
+name! {
+    /// The beginning of the names of keys. The empty prefix stands for all keys.
+    #[derive(Default)]
+    KeyPrefix, "prefix of keys", KEY_PREFIX
+}
+
+name! {
+    /// Why keys were changed. May be empty.
+    #[derive(Default)]
+    Comment, "comment", COMMENT
+}
+
+// === impl KeyPrefix ===
+
+impl KeyPrefix {
+    /// The lowest key in sort order that has this prefix.
+    pub(crate) fn lowest_key(&self) -> KeyName {
+        KeyName(if self.0.is_empty() { "\u{1}".into() } else { self.0.clone() })
+    }
 }
 
 // === impl CheckOutput ===

@@ -20,6 +20,7 @@ mod explanation;
 pub(crate) mod field;
 mod filter;
 mod guard;
+pub(crate) mod keys;
 mod instance;
 mod operator;
 #[cfg(test)]
@@ -31,6 +32,7 @@ pub use access::{rules, rules_to_wire, token_to_wire};
 pub use check::{checks, checks_to_wire};
 pub use field::FieldContext;
 pub use guard::{guard_cause, guard_cause_to_wire, guard_scope, guard_scope_to_wire};
+pub use keys::{key_range_to_wire, key_version};
 pub use operator::{override_target, override_target_to_token, override_target_to_wire, override_to_wire};
 pub(crate) use {
     check::{check_states, check_states_to_wire, verdict},

@@ -82,9 +82,9 @@ table! {
     InvalidArgument "INVALID_ARGUMENT" InvalidArgument 400 Never None,
         "A field of the request is invalid; the message names the field and the allowed values.";
     NotFound "NOT_FOUND" NotFound 404 Never None,
-        "The instance does not exist.";
+        "The instance or the key does not exist, or the history no longer has the version.";
     AlreadyExists "ALREADY_EXISTS" AlreadyExists 409 Never None,
-        "Another owner holds the instance id; to replace its registration, register with takeover.";
+        "Another owner holds the instance id, which a takeover replaces; or another lease has the lock on the key.";
     StaleGeneration "STALE_GENERATION" FailedPrecondition 412 Never None,
         "The generation of the request is outdated, or its condition does not hold; the request had no effect.";
     LeaseNotFound "LEASE_NOT_FOUND" NotFound 404 Never None,
@@ -100,7 +100,7 @@ table! {
     RevisionAhead "REVISION_AHEAD" FailedPrecondition 412 Never None,
         "The cluster has not reached the requested revision.";
     LimitExceeded "LIMIT_EXCEEDED" ResourceExhausted 422 Never None,
-        "The catalog would exceed one of its limits; the message names it.";
+        "The catalog or the keys would exceed a limit; the message names it.";
     RequestTooLarge "REQUEST_TOO_LARGE" ResourceExhausted 413 Never None,
         "The message exceeds the size limit.";
     ReadOnly "READ_ONLY" ResourceExhausted 507 AnyMember Some(5_000),

@@ -17,10 +17,12 @@ use prost_types::FileDescriptorSet;
 #[path = "generated/elements.rs"]
 mod elements;
 
-const FILES: [&str; 7] = [
+const FILES: [&str; 9] = [
     "quorate/registry/v1/registry.proto",
     "quorate/registry/v1/lease.proto",
     "quorate/registry/v1/watch.proto",
+    "quorate/registry/v1/keys.proto",
+    "quorate/registry/v1/locks.proto",
     "quorate/cluster/v1/cluster.proto",
     "quorate/cluster/v1/operator.proto",
     "quorate/cluster/v1/access.proto",
@@ -65,6 +67,8 @@ fn generate(descriptors: FileDescriptorSet, out: &Path) {
     tonic_prost_build::configure()
         .build_transport(false)
         .bytes(".quorate.peer.v1")
+        // The values of keys are shared, not copied.
+        .bytes("value")
         .codec_path("crate::codec::MessageCodec")
         .out_dir(out)
         .compile_fds(descriptors)

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use quorate_model::{InstanceSpec, envelope::EncodeError};
+use quorate_model::{InstanceSpec, envelope::EncodeError, keys::limits::TRANSACTION_LEN_MAX};
 use quorate_state::{Authorization, Command, Rejection};
 use tokio::sync::{Semaphore, SemaphorePermit};
 
@@ -50,7 +50,7 @@ impl Gate {
         Ok(Permit { _admission: admission })
     }
 
-    /// Waits until a command of a batch may be proposed. The bytes of batches in flight are limited, because every
+    /// Waits until a command of a batch or a transaction may be proposed. The bytes of batches in flight are limited, because every
     /// write waits for all earlier log entries.
     pub(crate) async fn enter_batch(
         &self,
@@ -77,7 +77,9 @@ impl Gate {
             problem: format!("a command cannot be encoded: {error}"),
         };
         let bytes = command.encode_authorized(access).map_err(refused)?;
-        let (len, max) = (bytes.len(), self.limits.command_len_max);
+        let is_transaction = matches!(command, Command::WriteKeys(_));
+        let max = if is_transaction { TRANSACTION_LEN_MAX } else { self.limits.command_len_max };
+        let len = bytes.len();
         if len > max {
             return Err(Error::TooLarge { len, max });
         }

@@ -62,9 +62,10 @@ pub use quorate_consensus::{
     TargetRole,
 };
 pub use quorate_tls::TlsMode;
+pub use quorate_watch::WrittenScope;
 pub use registry::{
     AccessStatus, AvailableInstances, CHECK_TIMER_OWNER, CallerRegistry, DiskSpace, FoundInstances, InstancesVersion,
-    NamespacePage, Parts, ReadableCatalog, Registry, ServiceState, ServiceVersion, SnapshotStream, UpgradeStatus,
+    KeyPage, KeyStoreStatus, NamespacePage, Parts, ReadableCatalog, Registry, ServiceState, ServiceVersion, SnapshotStream, UpgradeStatus,
 };
 pub use security::{ConnectionSecurity, ListenerSecurity, SecurityStatus, Traffic};
 pub use shares::{Admission, CallerLimit, FairQueue, LimitReached, LimitReports, Share, Shares};
@@ -74,4 +75,4 @@ pub use types::{
     NamespaceCounts, NodeStatus, OverridePage, Picked, ProcessUsage, Registered, Renewed, ServicePage, ServiceSummary,
     SettingsSet, Updated, WithHeader,
 };
-pub use watches::{LoadChange, LoadChanges, WatchStream, WatchUpdate, Watcher};
+pub use watches::{KeyWatch, KeyWatchUpdate, LoadChange, LoadChanges, WatchStream, WatchUpdate, Watcher};

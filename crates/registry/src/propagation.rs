@@ -16,8 +16,8 @@ mod tests;
 use std::time::Duration;
 
 use quorate_consensus::{Consensus, PropagationQuery, PropagationStatus};
-use quorate_model::{MemberId, Revision, SessionId, WatchScope};
-use quorate_watch::{AckStatus, Hub};
+use quorate_model::{MemberId, Revision, SessionId};
+use quorate_watch::{AckStatus, Hub, WrittenScope};
 use tokio::sync::watch;
 
 use crate::{consensus_api::ConsensusApi, deadline::Deadline};
@@ -33,12 +33,12 @@ pub(crate) trait WatchSessions: Clone + Send + Sync + 'static {
     fn reached(&self, revision: Revision) -> impl Future<Output = ()> + Send;
 
     /// Requests a progress marker for each session that watches any of `scope` and has not acknowledged `revision`.
-    fn request_progress(&self, scope: &WatchScope, revision: Revision);
+    fn request_progress(&self, scope: &WrittenScope, revision: Revision);
 
     /// The sessions that watch any of `scope`: which ones have acknowledged `revision`, and which have not. `elsewhere`
     /// contains sessions that have not acknowledged it at other members; those that have resumed here and acknowledged
     /// it are reported as well.
-    fn progress(&self, scope: &WatchScope, revision: Revision, elsewhere: &[SessionId]) -> AckStatus;
+    fn progress(&self, scope: &WrittenScope, revision: Revision, elsewhere: &[SessionId]) -> AckStatus;
 
     /// Changes when a session acknowledges a revision, opens, closes or disconnects.
     fn session_changes(&self) -> watch::Receiver<u64>;
@@ -91,11 +91,11 @@ impl WatchSessions for Hub {
         Hub::wait_processed(self, revision).await;
     }
 
-    fn request_progress(&self, scope: &WatchScope, revision: Revision) {
+    fn request_progress(&self, scope: &WrittenScope, revision: Revision) {
         self.request_progress(scope, revision);
     }
 
-    fn progress(&self, scope: &WatchScope, revision: Revision, elsewhere: &[SessionId]) -> AckStatus {
+    fn progress(&self, scope: &WrittenScope, revision: Revision, elsewhere: &[SessionId]) -> AckStatus {
         Hub::ack_status(self, scope, revision, elsewhere)
     }
 

@@ -136,6 +136,8 @@ pub struct MemberMetrics {
     pub guards: GuardList,
     /// The size of each namespace.
     pub namespaces: BTreeMap<NamespaceName, NamespaceCounts>,
+    /// The size of the key store.
+    pub keys: quorate_state::KeyCounts,
     /// The counters and durations of its raft node.
     pub consensus: Measurements,
 }

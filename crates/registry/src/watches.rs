@@ -2,6 +2,7 @@
 
 mod access;
 mod catch_up;
+mod keys;
 mod loads;
 mod pending;
 #[cfg(test)]
@@ -22,6 +23,7 @@ use catch_up::{CatchUp, FreshnessMark};
 use loads::LoadSubscriptions;
 use pending::{CompletedOperation, PendingOperations};
 
+pub use keys::{KeyWatch, KeyWatchUpdate};
 pub(crate) use loads::LoadTopics;
 pub use loads::{LoadChange, LoadChanges};
 pub use quorate_watch::Watcher;

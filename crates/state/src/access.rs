@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use imbl::OrdMap;
+use imbl::{OrdMap, OrdSet};
 use quorate_model::{
     FeatureLevel, Revision, Role, RoleName, Token, TokenId,
     limits::{ROLES_MAX, TOKENS_MAX},
@@ -38,6 +38,7 @@ pub struct Access {
     enforcement: Enforcement,
     roles: OrdMap<RoleName, Role>,
     tokens: OrdMap<TokenId, Arc<Token>>,
+    backup_tokens: OrdSet<TokenId>,
 }
 
 /// What a log entry contains about the permission for its command.
@@ -143,6 +144,11 @@ impl Access {
         self.tokens.range((start, Bound::Unbounded)).map(|(_, token)| token)
     }
 
+    /// The tokens that could save snapshots before the cluster had keys. They need no rule for the keys in a snapshot.
+    pub fn backup_tokens(&self) -> &OrdSet<TokenId> {
+        &self.backup_tokens
+    }
+
     /// Number of roles, without the built-in one.
     pub fn role_count(&self) -> usize {
         self.roles.len()
@@ -202,6 +208,14 @@ impl Access {
 
     pub(crate) fn put_token(&mut self, token: Arc<Token>) -> Option<Arc<Token>> {
         self.tokens.insert(token.id, token)
+    }
+
+    pub(crate) fn add_backup_token(&mut self, id: TokenId) -> bool {
+        self.tokens.contains_key(&id) && self.backup_tokens.insert(id).is_none()
+    }
+
+    pub(crate) fn remove_backup_token(&mut self, id: TokenId) -> bool {
+        self.backup_tokens.remove(&id).is_some()
     }
 
     pub(crate) fn remove_token(&mut self, id: TokenId) -> Option<Arc<Token>> {

@@ -16,6 +16,7 @@ mod drop_guard;
 mod expire_overrides;
 mod grant_lease;
 mod guard_rules;
+mod keys;
 mod lapse_leases;
 mod lease_rules;
 mod pass_time;
@@ -40,6 +41,8 @@ use std::sync::Arc;
 use quorate_model::{FeatureLevel, Generation, Instance, InstanceKey, InstanceParts, Leadership, LeaseId, Revision};
 
 use crate::{Command, Event, LeaseGrant, Mutation, MutationOutcome, Outcome, Rejection, Sender, State};
+
+pub(crate) use keys::{EXAMINED_MAX as EXAMINED_KEYS_MAX, LeaseEnd, end_lease as end_strict_lease};
 
 /// Outcome of a command, with all its changes of the catalog, the overrides and the guards.
 pub(crate) type Applied = Result<(Outcome, Vec<Event>), Rejection>;
@@ -113,6 +116,9 @@ pub(crate) fn dispatch(
         Command::DeleteRole { name } => delete_role::apply(state, name),
         Command::CreateToken { token } => create_token::apply(state, token),
         Command::RevokeToken { id } => Ok(revoke_token::apply(state, *id)),
+        Command::WriteKeys(write) => keys::apply(state, write, sender),
+        Command::GrantStrictLease(grant, lock_delay) => keys::grant(state, (grant, *lock_delay), sender),
+        Command::SetStoreSize(size) => Ok(keys::set_store_size(state, *size)),
     }
 }
 

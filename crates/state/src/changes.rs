@@ -9,7 +9,7 @@ use std::{
 
 use quorate_model::{
     Changes, GuardChange, GuardNotice, GuardScope, Instance, InstanceChange, InstanceKey, OverrideTarget,
-    ResolvedInstance, Resync, ServiceKey, WatchScope, envelope::DecodeError,
+    ResolvedInstance, Resync, ServiceKey, WatchScope, envelope::DecodeError, keys::KeyVersion,
 };
 
 use crate::{EffectiveStates, EntryPosition, Event, Guard, Outcome, Service, State, guards::scopes_of};
@@ -44,17 +44,29 @@ struct InstanceResolver<'a> {
 }
 
 impl State {
-    /// Like [`State::apply_encoded`], but returns the changes for watchers instead of events.
-    pub fn apply_with_changes(&mut self, at: EntryPosition, bytes: &[u8]) -> Result<(Outcome, Changes), DecodeError> {
+    /// Like [`State::apply_encoded`], but returns the changes for watchers instead of events: those of the catalog, and
+    /// those of keys in their order.
+    pub fn apply_with_changes(
+        &mut self,
+        at: EntryPosition,
+        bytes: &[u8],
+    ) -> Result<(Outcome, Changes, Vec<KeyVersion>), DecodeError> {
         let (command, sender) = match self.decode(bytes)? {
             Ok(decoded) => decoded,
-            Err(rejection) => return Ok((self.reject(at, rejection), Changes::default())),
+            Err(rejection) => return Ok((self.reject(at, rejection), Changes::default(), Vec::new())),
         };
         // While this clone exists, every change copies the nodes that it modifies. Most commands do not need the clone.
         let needs_clone = self.raised_guard_count() > 0 || command.properties().affects_other_instances;
         let before = needs_clone.then(|| self.clone());
-        let (outcome, events) = self.apply_from(at, &command, sender);
-        Ok((outcome, changes(before.as_ref(), self, &events)))
+        let (outcome, mut events) = self.apply_from(at, &command, sender);
+        let mut keys = Vec::new();
+        events.retain(|event| {
+            let Event::Key(version) = event else { return true };
+            keys.push(version.clone());
+            false
+        });
+        keys.sort_by(|one, other| one.key().cmp(other.key()));
+        Ok((outcome, changes(before.as_ref(), self, &events), keys))
     }
 }
 
@@ -115,7 +127,7 @@ fn guard_change(affected: &AffectedInstances<'_>, event: &Event) -> Option<Guard
     let (scope, raised) = match event {
         Event::GuardRaised { scope, guard } => (scope, Some(guard_notice(affected.after, scope, guard))),
         Event::GuardDropped { scope } => (scope, None),
-        Event::Put { .. } | Event::Delete { .. } | Event::OverrideSet { .. } | Event::OverrideCleared { .. } => {
+        Event::Put { .. } | Event::Delete { .. } | Event::OverrideSet { .. } | Event::OverrideCleared { .. } | Event::Key(_) => {
             return None;
         }
     };
@@ -196,6 +208,7 @@ impl<'a> AffectedInstances<'a> {
             Event::OverrideSet { current, .. } => self.add_target(current.spec.target()),
             Event::OverrideCleared { previous } => self.add_target(previous.spec.target()),
             Event::GuardRaised { scope, .. } | Event::GuardDropped { scope } => self.add_guarded(scope),
+            Event::Key(_) => {}
         }
     }
 

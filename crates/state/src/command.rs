@@ -9,10 +9,11 @@ use quorate_model::{
     OverrideTarget, Owner, RemoveAfter, RequestKey, Revision, Role, RoleName, ServiceKey, SettingsPatch, Token,
     TokenId, Verdict,
     envelope::{self, DecodeError, EncodeError, Kind},
+    keys::{LockDelay, StoreSize},
 };
 
 use crate::{
-    AtomicBatch, Authorization, Mutation,
+    AtomicBatch, Authorization, KeyWrite, LeaseGrant, Mutation,
     format::{CommandV1, SCHEMA, SCHEMA_AUTHORIZED, SCHEMA_WITH_SENDER, SenderV1},
 };
 
@@ -169,7 +170,7 @@ pub enum Command {
         /// Whether members refuse requests without the necessary permission.
         enforced: bool,
     },
-    /// Creates a role, or replaces its rules.
+    /// Creates a role, or replaces its rules. Its rules for keys stay unless the role sets them.
     SetRole {
         /// The role.
         role: Role,
@@ -189,6 +190,12 @@ pub enum Command {
         /// Its id.
         id: TokenId,
     },
+    /// Applies a transaction on keys.
+    WriteKeys(Box<KeyWrite>),
+    /// Grants a strict lease, which can hold locks.
+    GrantStrictLease(LeaseGrant, LockDelay),
+    /// Sets the limit for the size of all keys.
+    SetStoreSize(StoreSize),
 }
 
 /// Result of one check, run by a member.

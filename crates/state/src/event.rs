@@ -1,12 +1,12 @@
-//! Events: the changes of an applied command in the catalog, the overrides and the guards.
+//! Events: the changes of an applied command in the catalog, the overrides, the guards and the keys.
 
 use std::sync::Arc;
 
-use quorate_model::{GuardScope, Instance, InstanceKey, Override, OverrideTarget};
+use quorate_model::{GuardScope, Instance, InstanceKey, Override, OverrideTarget, keys::KeyVersion};
 
 use crate::Guard;
 
-/// A change of one instance, override or guard. All events of a log entry share its revision.
+/// A change of one instance, override, guard or key. All events of a log entry share its revision.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Event {
     /// An instance was created or changed.
@@ -45,6 +45,8 @@ pub enum Event {
         /// The scope of the guard.
         scope: GuardScope,
     },
+    /// A key was written or deleted.
+    Key(KeyVersion),
 }
 
 // === impl Event ===
@@ -58,7 +60,7 @@ impl Event {
             Self::OverrideSet { .. }
             | Self::OverrideCleared { .. }
             | Self::GuardRaised { .. }
-            | Self::GuardDropped { .. } => None,
+            | Self::GuardDropped { .. } | Self::Key(_) => None,
         }
     }
 
@@ -70,7 +72,7 @@ impl Event {
             Self::OverrideSet { .. }
             | Self::OverrideCleared { .. }
             | Self::GuardRaised { .. }
-            | Self::GuardDropped { .. } => None,
+            | Self::GuardDropped { .. } | Self::Key(_) => None,
         }
     }
 
@@ -82,14 +84,14 @@ impl Event {
             | Self::OverrideSet { .. }
             | Self::OverrideCleared { .. }
             | Self::GuardRaised { .. }
-            | Self::GuardDropped { .. } => None,
+            | Self::GuardDropped { .. } | Self::Key(_) => None,
         }
     }
 
     /// The target of the override that has changed, if the event is about one.
     pub fn override_target(&self) -> Option<&OverrideTarget> {
         match self {
-            Self::Put { .. } | Self::Delete { .. } | Self::GuardRaised { .. } | Self::GuardDropped { .. } => None,
+            Self::Put { .. } | Self::Delete { .. } | Self::GuardRaised { .. } | Self::GuardDropped { .. } | Self::Key(_) => None,
             Self::OverrideSet { current, .. } => Some(current.spec.target()),
             Self::OverrideCleared { previous } => Some(previous.spec.target()),
         }

@@ -8,6 +8,7 @@
 mod attached;
 mod grantor;
 mod record;
+mod strict;
 
 use std::{ops::Bound, sync::Arc};
 
@@ -22,6 +23,7 @@ use crate::{ItemOutcome, Limit, Rejection, guards::AgingCursor, is_timer};
 pub use grantor::Grantor;
 pub(crate) use grantor::may_register;
 pub use record::{LapseState, LeaseRecord};
+pub use strict::StrictLease;
 
 /// Key of a retained outcome.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -54,6 +56,8 @@ pub(crate) struct Leases {
     lapsed: OrdSet<LeaseId>,
     /// The lapsed leases by expiry.
     expiries: OrdSet<(LogTime, LeaseId)>,
+    /// The strict leases, including those that have ended.
+    strict: OrdSet<LeaseId>,
     limits: LeaseLimits,
 }
 
@@ -92,9 +96,17 @@ impl Leases {
         self.get_shared(id).map(Arc::as_ref)
     }
 
-    /// The same without the timers of checks.
+    /// The same for leases that can have instances: without the timers of checks, and without strict leases.
     pub(crate) fn of_client(&self, id: LeaseId) -> Option<&LeaseRecord> {
-        self.get(id).filter(|_| !is_timer(id))
+        self.get(id).filter(|record| !is_timer(id) && record.strict().is_none())
+    }
+
+    pub(crate) fn strict_ids(&self) -> &OrdSet<LeaseId> {
+        &self.strict
+    }
+
+    pub(crate) fn strict_mut(&mut self, id: LeaseId) -> Option<&mut StrictLease> {
+        self.get_mut(id)?.strict.as_mut().map(Arc::make_mut)
     }
 
     /// Whether so many more leases can be inserted.
@@ -146,6 +158,7 @@ impl Leases {
             self.lapsed.insert(id);
             self.expiries.insert((lapsed.expires_at, id));
         }
+        self.strict.extend(record.strict().map(|_| id));
         self.records.insert(id, Arc::new(record));
         Ok(())
     }
@@ -156,6 +169,7 @@ impl Leases {
         if let Some(key) = holder_index_key(record.lease()) {
             self.by_holder.remove(&key);
         }
+        self.strict.remove(&id);
         self.remove_lapse(id, record.lapsed());
         Some(record)
     }
@@ -277,7 +291,9 @@ impl Leases {
     /// Returns the lease of a write. Rejects the write if the lease does not exist, or if the outcome of the write may
     /// already have been removed.
     pub(crate) fn check_request_key(&self, key: &RequestKey) -> Result<&LeaseRecord, Rejection> {
-        let record = self.of_client(key.lease()).ok_or(Rejection::LeaseNotFound)?;
+        let is_usable = |record: &&LeaseRecord| !is_timer(key.lease()) && record.strict().is_none_or(|it| !it.has_ended);
+        let record = self.get(key.lease()).filter(is_usable);
+        let record = record.ok_or(Rejection::LeaseNotFound)?;
         let window_start = record.window_start();
         if key.sequence() < window_start {
             return Err(Rejection::SequenceTooOld { window_start });
@@ -312,10 +328,10 @@ impl Leases {
 
     /// Whether the outcomes of a lease can be evicted. Normally the window moves past them, which rejects later
     /// retries. No window can start after the highest sequence: then only the removal of the lease rejects retries,
-    /// which is not possible while it has instances.
+    /// which is not possible while it has instances, or if it is strict.
     fn can_evict(&self, id: LeaseId) -> bool {
         self.last_retained_sequence(id) != Some(Sequence::LAST)
-            || self.get(id).is_some_and(|record| record.instance_count() == 0)
+            || self.of_client(id).is_some_and(|record| record.instance_count() == 0)
     }
 
     pub(crate) fn outcome(&self, key: &OutcomeKey) -> Option<&RetainedOutcome> {

@@ -16,6 +16,7 @@
 //!   other validation. Afterwards, a retry is rejected.
 //! - Check results of members count only for the current set of probers and the current generation of the instance.
 //!   They have an event only if they change the health.
+//! - A key has at most one holder. It gets the next one only after a release, or after the lease of the last one lapsed.
 //! - Everything that depends on time uses the log time, which never decreases.
 
 mod access;
@@ -29,6 +30,7 @@ mod effective_states;
 mod event;
 mod format;
 mod guards;
+mod keys;
 mod leases;
 mod member_ids;
 mod mutation;
@@ -50,7 +52,8 @@ pub use command::{CheckReport, Command, CommandError, CommandProperties, Require
 pub use effective_states::EffectiveStates;
 pub use event::Event;
 pub use guards::{Guard, RaisedGuard};
-pub use leases::{Grantor, LapseState, LeaseRecord};
+pub use keys::{KeyCounts, KeyRejection, KeyStore, KeyWrite, PastVersion, TransactionOutcome};
+pub use leases::{Grantor, LapseState, LeaseRecord, StrictLease};
 pub use mutation::Mutation;
 pub use outcome::{Effect, ItemOutcome, MutationOutcome, Outcome, RegistrationChange};
 pub use position::EntryPosition;

@@ -7,7 +7,7 @@ use quorate_model::{
 };
 
 use crate::{
-    Rejection,
+    Rejection, TransactionOutcome,
     format::{OutcomeV1, SCHEMA},
 };
 
@@ -126,7 +126,7 @@ pub enum Outcome {
 /// Result of one item of a batch.
 pub type ItemOutcome = Result<MutationOutcome, Rejection>;
 
-/// Result of a successful mutation.
+/// Result of a successful mutation or transaction: of the writes whose outcomes can be retained.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum MutationOutcome {
     /// The instance is registered.
@@ -172,6 +172,8 @@ pub enum MutationOutcome {
         /// Whether this command changed the state of the check.
         effect: Effect,
     },
+    /// The transaction took effect.
+    Transacted(TransactionOutcome),
 }
 
 /// Effect of a registration.

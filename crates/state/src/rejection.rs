@@ -1,6 +1,8 @@
 //! Rejections: why a command has no effect.
 
-use quorate_model::{ClusterId, Generation, InvalidValue, Owner, RoleName, Sequence, limits};
+use quorate_model::{ClusterId, Generation, InvalidValue, Owner, RoleName, Sequence, keys, limits};
+
+use crate::{KeyRejection, apply::EXAMINED_KEYS_MAX};
 
 /// Why a command has no effect.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -95,6 +97,9 @@ pub enum Rejection {
     /// Another mutation of the atomic batch was rejected.
     #[error("another write of the atomic batch was rejected, nothing was done")]
     Aborted,
+    /// A transaction or a read of keys failed.
+    #[error(transparent)]
+    Keys(#[from] KeyRejection),
 }
 
 /// A limit of the state.
@@ -128,6 +133,18 @@ pub enum Limit {
     Roles,
     /// Tokens.
     Tokens,
+    /// Keys of the cluster.
+    Keys,
+    /// Keys that one transaction changes.
+    KeysPerTransaction,
+    /// Keys that one transaction examines.
+    ExaminedKeys,
+    /// Keys that one lease holds.
+    KeysPerLease,
+    /// Keys with a lock delay.
+    LockDelays,
+    /// Prefixes with a depth of their own.
+    HistoryDepths,
 }
 
 // === impl Rejection ===
@@ -167,6 +184,12 @@ impl Limit {
             Self::Guards => limits::GUARDS_MAX as u64,
             Self::Roles => limits::ROLES_MAX as u64,
             Self::Tokens => limits::TOKENS_MAX as u64,
+            Self::Keys => keys::limits::KEYS_MAX as u64,
+            Self::KeysPerTransaction => keys::limits::CHANGES_MAX as u64,
+            Self::ExaminedKeys => EXAMINED_KEYS_MAX as u64,
+            Self::KeysPerLease => keys::limits::KEYS_PER_LEASE_MAX as u64,
+            Self::LockDelays => keys::limits::DELAYS_MAX as u64,
+            Self::HistoryDepths => keys::limits::DEPTH_RULES_MAX as u64,
         }
     }
 }
@@ -188,6 +211,12 @@ impl std::fmt::Display for Limit {
             Self::Guards => "guards",
             Self::Roles => "roles",
             Self::Tokens => "tokens: revoke those that are not needed",
+            Self::Keys => "keys of the cluster: delete those that are not needed",
+            Self::KeysPerTransaction => "changes in one transaction: send the operation on the prefix alone",
+            Self::ExaminedKeys => "keys that one transaction examines: use longer prefixes",
+            Self::KeysPerLease => "locks of one lease: use another lease",
+            Self::LockDelays => "keys with a lock delay: release locks before their leases end",
+            Self::HistoryDepths => "prefixes with a depth of their own",
         })
     }
 }

@@ -1,5 +1,6 @@
 //! The replicated state, and how log entries change it.
 
+mod keys;
 mod objects;
 mod restore;
 mod views;
@@ -11,7 +12,7 @@ use quorate_model::{
 };
 
 use crate::{
-    Access, Command, CommandError, EntryPosition, Event, Outcome, Rejection, Sender, apply,
+    Access, Command, CommandError, EntryPosition, Event, KeyStore, Outcome, Rejection, Sender, apply,
     catalog::Catalog,
     check_deadlines::CheckDeadlines,
     guards::{AgingCursor, Guards},
@@ -42,7 +43,7 @@ pub struct Cluster {
 /// The whole replicated state.
 ///
 /// It owns everything that members must agree on: the catalog, leases and their retained outcomes, overrides, settings,
-/// guards, roles and tokens. Only the thread of consensus that applies committed entries changes it, with one
+/// guards, keys, roles and tokens. Only the thread of consensus that applies committed entries changes it, with one
 /// [`Command`] at a time. It reads no clock and does no IO, so members that apply the same entries have the same state,
 /// which [`State::hash`] verifies.
 ///
@@ -71,6 +72,8 @@ pub struct State {
     probed_count: usize,
     feature_level: FeatureLevel,
     access: Access,
+    keys: KeyStore,
+    /// Without the keys, which have their own.
     hash: StateHash,
 }
 
@@ -154,8 +157,8 @@ impl State {
     }
 
     /// Returns the initial state of a new cluster that is restored from this one. It has the same services, overrides,
-    /// leases and access control, another identity, only the first member, and an empty log. Its revisions are higher
-    /// than all those of the old cluster.
+    /// leases, keys and access control, another identity, only the first member, no locks, and an empty log. Its
+    /// revisions are higher than all those of the old cluster.
     #[must_use]
     pub fn into_restored(mut self, id: ClusterId, epoch: Epoch) -> Self {
         let base = Revision::new(self.revision().get().saturating_add(RESTORE_GAP));
@@ -163,6 +166,7 @@ impl State {
         self.clear_probers();
         self.bootstrap(Cluster { id, epoch, base }, MemberId::FIRST);
         self.applied = LogIndex::ZERO;
+        self.end_all_strict_leases();
         self
     }
 

@@ -8,6 +8,7 @@
 //! watermark    the durable end of the log, stored apart from it
 //! sled/        the raft log of the engine sled
 //! segments/    the raft log of the engine segments
+//! long/        the records of the raft log that are too long for its engine
 //! snapshots/   snapshots of the state machine
 //! ballast      reserved space, released when the disk is full
 //! REMOVED      marks that the member was removed from its cluster: no node starts from the directory again
@@ -52,6 +53,7 @@ const LOCK: &str = "LOCK";
 const FORMAT: &str = "FORMAT";
 const JOIN: &str = "JOIN";
 const WATERMARK: &str = "watermark";
+const LONG_RECORDS: &str = "long";
 const SNAPSHOTS: &str = "snapshots";
 const BALLAST: &str = "ballast";
 const REMOVED: &str = "REMOVED";
@@ -61,13 +63,14 @@ const LOCK_ATTEMPTS: u32 = 20;
 const LOCK_RETRY_DELAY: Duration = Duration::from_millis(10);
 
 /// The names of our files, and the directory that a new file system contains.
-const KNOWN_FILES: [&str; 10] = [
+const KNOWN_FILES: [&str; 11] = [
     LOCK,
     FORMAT,
     JOIN,
     WATERMARK,
     StorageEngine::Sled.name(),
     StorageEngine::Segments.name(),
+    LONG_RECORDS,
     SNAPSHOTS,
     BALLAST,
     REMOVED,

@@ -4,6 +4,7 @@
 //! engines. Its calls block. One thread writes to it, any thread may read.
 
 mod kind;
+mod long_records;
 pub mod memory;
 pub mod segments;
 pub mod sled;
@@ -16,6 +17,7 @@ use bytes::Bytes;
 use quorate_model::FeatureLevel;
 
 pub use kind::StorageEngine;
+pub(crate) use long_records::LongRecords;
 
 /// Maximum number of operations (records put or removed, slots saved) between two syncs. All writes between two syncs
 /// are called a unit.
@@ -27,11 +29,12 @@ pub const UNIT_OPERATIONS_MAX: usize = 1024;
 /// Maximum number of bytes (keys and values) between two syncs. See [`UNIT_OPERATIONS_MAX`].
 pub const UNIT_BYTES_MAX: usize = 512 << 10;
 
-/// Maximum length of a value: an entry of [`ENTRY_LEN_MAX`](crate::ENTRY_LEN_MAX) and its frame.
+/// Maximum length of a value: the longest command other than a transaction, with its log id and its frame. Longer
+/// records have files of their own.
 ///
 /// sled stores values that average more than a seventeenth of a quarter segment (123 KiB with 8 MiB segments) in
 /// separate files that it never syncs.
-pub const VALUE_LEN_MAX: usize = crate::ENTRY_LEN_MAX + 64;
+pub const VALUE_LEN_MAX: usize = quorate_model::limits::LOG_ENTRY_LEN_MAX + 1024 + 64;
 
 /// A single value that is stored beside the records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]

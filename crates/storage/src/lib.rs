@@ -72,4 +72,4 @@ pub use watermark::{FileWatermark, INTERVAL as WATERMARK_INTERVAL, WatermarkSlot
 pub use writer::{Step, WRITER_THREAD, Writer, is_storage_thread};
 
 /// Maximum length of an encoded entry: the longest command, and space for its log id.
-pub const ENTRY_LEN_MAX: usize = quorate_model::limits::LOG_ENTRY_LEN_MAX + 1024;
+pub const ENTRY_LEN_MAX: usize = quorate_model::keys::limits::TRANSACTION_LEN_MAX + 1024;

@@ -39,20 +39,20 @@ pub struct LaggingSession {
 
 /// The subscriptions of a disconnected session, or those that an open session was refused.
 #[derive(Debug)]
-pub(crate) struct DisconnectedSession {
+pub(crate) struct DisconnectedSession<S = WatchScope> {
     pub(crate) watcher: Watcher,
     /// The scopes, each with the last revision that the client had acknowledged.
-    pub(crate) watched: Vec<(WatchScope, Revision)>,
+    pub(crate) watched: Vec<(S, Revision)>,
     /// When it disconnected, or when its last subscription was refused, on the clock of the member.
     pub(crate) at: Duration,
 }
 
 /// Sessions that disconnected recently, the oldest first.
 #[derive(Debug)]
-pub(crate) struct DisconnectedSessions {
-    sessions: VecDeque<DisconnectedSession>,
+pub(crate) struct DisconnectedSessions<S = WatchScope> {
+    sessions: VecDeque<DisconnectedSession<S>>,
     /// Refused subscriptions of open sessions, by session number: their clients may still use the state that they have.
-    refused: BTreeMap<u64, DisconnectedSession>,
+    refused: BTreeMap<u64, DisconnectedSession<S>>,
     retention: Duration,
     /// The maximum number of recorded sessions: as many as may be open.
     sessions_max: usize,
@@ -60,9 +60,61 @@ pub(crate) struct DisconnectedSessions {
     incomplete_until: Option<Duration>,
 }
 
+/// The lagging sessions that receive nothing from this member.
+#[derive(Debug)]
+pub(crate) struct Absent {
+    disconnected: Vec<LaggingSession>,
+    refused: Vec<LaggingSession>,
+    may_be_incomplete: bool,
+}
+
+// === impl AckStatus ===
+
+impl AckStatus {
+    /// `connected` are the open sessions, each with the revision that it has acknowledged.
+    pub(crate) fn new<'a>(
+        connected: impl Iterator<Item = (&'a Watcher, Revision)>,
+        absent: Absent,
+        revision: Revision,
+        lagging_elsewhere: &[SessionId],
+    ) -> Self {
+        let mut status = Self {
+            may_be_incomplete: absent.may_be_incomplete,
+            ..Self::default()
+        };
+        let mut sessions_here: BTreeMap<SessionId, bool> = BTreeMap::new();
+        for (watcher, acknowledged) in connected {
+            let has_acknowledged = acknowledged >= revision;
+            if let Some(id) = watcher.session {
+                *sessions_here.entry(id).or_insert(true) &= has_acknowledged;
+            }
+            if has_acknowledged {
+                status.acknowledged += 1;
+            } else {
+                status.lagging.push(LaggingSession::of(watcher, acknowledged, true));
+            }
+        }
+        for session in absent.refused {
+            // A refused subscription receives nothing, even if the other subscriptions of the session have
+            // acknowledged.
+            if let Some(has_acknowledged) = session.session.and_then(|id| sessions_here.get_mut(&id)) {
+                *has_acknowledged = false;
+            }
+            status.lagging.push(session);
+        }
+        // A session that has resumed here is represented by its open stream.
+        let has_resumed = |session: &LaggingSession| session.session.is_some_and(|id| sessions_here.contains_key(&id));
+        let disconnected = absent.disconnected.into_iter();
+        status.lagging.extend(disconnected.filter(|session| !has_resumed(session)));
+        let resumed = lagging_elsewhere.iter().filter(|id| sessions_here.get(id) == Some(&true));
+        status.resumed = resumed.copied().collect();
+        status
+    }
+}
+
 // === impl DisconnectedSessions ===
 
-impl DisconnectedSessions {
+impl<S: PartialEq> DisconnectedSessions<S> {
     pub(crate) fn new(retention: Duration, sessions_max: usize) -> Self {
         Self {
             sessions: VecDeque::new(),
@@ -78,12 +130,7 @@ impl DisconnectedSessions {
         self.incomplete_until = Some(now + self.retention);
     }
 
-    /// Returns whether sessions may have disconnected recently without being recorded.
-    pub(crate) fn may_be_incomplete(&self, now: Duration) -> bool {
-        self.incomplete_until.is_some_and(|until| now <= until)
-    }
-
-    pub(crate) fn add(&mut self, session: DisconnectedSession) {
+    pub(crate) fn add(&mut self, session: DisconnectedSession<S>) {
         self.drop_expired(session.at);
         if self.sessions.len() >= self.sessions_max
             && let Some(oldest) = self.sessions.pop_front()
@@ -98,7 +145,7 @@ impl DisconnectedSessions {
         &mut self,
         session_number: u64,
         watcher: &Watcher,
-        subscription: (WatchScope, Revision),
+        subscription: (S, Revision),
         now: Duration,
     ) {
         let before = self.take_refused(session_number, now);
@@ -117,7 +164,7 @@ impl DisconnectedSessions {
     }
 
     /// Removes refused subscriptions with this scope: the session has subscribed to it again.
-    pub(crate) fn clear_refused(&mut self, session_number: u64, scope: &WatchScope) {
+    pub(crate) fn clear_refused(&mut self, session_number: u64, scope: &S) {
         let Some(refused) = self.refused.get_mut(&session_number) else {
             return;
         };
@@ -127,27 +174,25 @@ impl DisconnectedSessions {
     }
 
     /// Removes and returns the recently refused subscriptions of a session.
-    pub(crate) fn take_refused(&mut self, session_number: u64, now: Duration) -> Option<DisconnectedSession> {
+    pub(crate) fn take_refused(&mut self, session_number: u64, now: Duration) -> Option<DisconnectedSession<S>> {
         let refused = self.refused.remove(&session_number)?;
         (!refused.is_expired(now, self.retention)).then_some(refused)
     }
 
-    /// Returns the open sessions with a refused subscription in `scope` that had not acknowledged the revision.
-    pub(crate) fn lagging_refused(&self, scope: &WatchScope, revision: Revision, now: Duration) -> Vec<LaggingSession> {
-        let refused = self.refused.values();
-        let refused = refused.filter(|refused| !refused.is_expired(now, self.retention));
-        refused.filter_map(|refused| refused.lagging(scope, revision)).collect()
-    }
-
-    /// Returns the disconnected sessions that watched `scope` and had not acknowledged the revision.
-    pub(crate) fn lagging(&mut self, scope: &WatchScope, revision: Revision, now: Duration) -> Vec<LaggingSession> {
+    /// Returns the recorded sessions with an affected scope that had not acknowledged the revision.
+    pub(crate) fn lagging(&mut self, is_affected: impl Fn(&S) -> bool, revision: Revision, now: Duration) -> Absent {
         self.drop_expired(now);
-        let waiting = self.sessions.iter();
-        waiting.filter_map(|session| session.lagging(scope, revision)).collect()
+        let lagging = |session: &DisconnectedSession<S>| session.lagging(&is_affected, revision);
+        let refused = self.refused.values().filter(|it| !it.is_expired(now, self.retention));
+        Absent {
+            disconnected: self.sessions.iter().filter_map(lagging).collect(),
+            refused: refused.filter_map(lagging).collect(),
+            may_be_incomplete: self.incomplete_until.is_some_and(|until| now <= until),
+        }
     }
 
     fn drop_expired(&mut self, now: Duration) {
-        let is_over = |session: &DisconnectedSession| session.is_expired(now, self.retention);
+        let is_over = |session: &DisconnectedSession<S>| session.is_expired(now, self.retention);
         while self.sessions.front().is_some_and(is_over) {
             self.sessions.pop_front();
         }
@@ -156,14 +201,14 @@ impl DisconnectedSessions {
 
 // === impl DisconnectedSession ===
 
-impl DisconnectedSession {
+impl<S> DisconnectedSession<S> {
     fn is_expired(&self, now: Duration, retention: Duration) -> bool {
         now.saturating_sub(self.at) > retention
     }
 
-    /// Returns the session if it watched `scope` and had not acknowledged the revision.
-    fn lagging(&self, scope: &WatchScope, revision: Revision) -> Option<LaggingSession> {
-        let watched = self.watched.iter().filter(|(watched, _)| watched.overlaps(scope));
+    /// Returns the session if it watched an affected scope and had not acknowledged the revision.
+    fn lagging(&self, is_affected: impl Fn(&S) -> bool, revision: Revision) -> Option<LaggingSession> {
+        let watched = self.watched.iter().filter(|(watched, _)| is_affected(watched));
         let acknowledged = watched.map(|(_, acknowledged)| *acknowledged).min()?;
         (acknowledged < revision).then(|| LaggingSession::of(&self.watcher, acknowledged, false))
     }

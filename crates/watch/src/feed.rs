@@ -6,10 +6,10 @@ use std::{
     sync::{Mutex, MutexGuard, PoisonError},
 };
 
-use quorate_model::{Changes, Epoch, Revision};
+use quorate_model::{Changes, Epoch, Revision, keys::KeyVersion};
 use tokio::sync::Notify;
 
-use crate::{Limits, batch::INSTANCE_OVERHEAD_LEN};
+use crate::{Limits, batch::INSTANCE_OVERHEAD_LEN, keys};
 
 /// How much larger than the history the queue may be, in bytes. The hub drops queued changes as soon as it has sorted
 /// them, and changes of new instances take more memory than those in the history.
@@ -20,6 +20,8 @@ const QUEUED_LEN_FACTOR: usize = 8;
 pub enum AppliedChange {
     /// A log entry has changed something.
     Changed(Revision, Changes),
+    /// A log entry has changed these keys, which are in order.
+    Keys(Revision, Vec<KeyVersion>),
     /// The whole state was replaced by that of this revision.
     Replaced(Revision),
 }
@@ -31,6 +33,7 @@ pub(crate) struct Feed {
     not_empty: Notify,
     changes_max: usize,
     len_max: usize,
+    keys_len_max: usize,
 }
 
 /// All changes since the hub last took them.
@@ -42,6 +45,9 @@ pub(crate) struct QueuedChanges {
     pub(crate) reached: Option<(Epoch, Revision)>,
     /// Whether changes were dropped because the hub was too slow. It then ignores the others, and resets all watchers.
     pub(crate) has_gap: bool,
+    /// The same for keys and their watchers alone.
+    pub(crate) has_key_gap: bool,
+    keys_len: usize,
     changes: usize,
     /// The approximate size of the changes in bytes.
     len: usize,
@@ -57,21 +63,28 @@ impl Feed {
             not_empty: Notify::new(),
             changes_max: limits.ring_changes_max,
             len_max: limits.ring_bytes_max.saturating_mul(QUEUED_LEN_FACTOR),
+            keys_len_max: limits.key_bytes_max.saturating_mul(QUEUED_LEN_FACTOR),
         }
     }
 
     /// Adds the changes up to the revision `reached`. If the hub cannot keep up, further changes are dropped, and every
     /// watcher receives the whole state. The hub then frees the queued changes, because that would delay the sender.
-    pub(crate) fn push(&self, epoch: Epoch, applied: Vec<AppliedChange>, reached: Revision) {
+    pub(crate) fn push(&self, epoch: Epoch, mut applied: Vec<AppliedChange>, reached: Revision) {
         let (changes, len) = applied
             .iter()
             .map(AppliedChange::size)
             .fold((0, 0), |all, one| (all.0 + one.0, all.1 + one.1));
+        let keys_len: usize = applied.iter().map(AppliedChange::keys_len).sum();
         let mut queue = self.queue();
         queue.reached = Some((epoch, reached));
         queue.changes += changes;
         queue.len += len;
         queue.has_gap |= queue.changes > self.changes_max || queue.len > self.len_max;
+        queue.keys_len += keys_len;
+        queue.has_key_gap |= queue.keys_len > self.keys_len_max;
+        if queue.has_key_gap {
+            applied.retain(|change| change.keys_len() == 0);
+        }
         if !queue.has_gap {
             queue.applied.extend(applied);
         }
@@ -98,6 +111,11 @@ impl Feed {
 // === impl AppliedChange ===
 
 impl AppliedChange {
+    fn keys_len(&self) -> usize {
+        let Self::Keys(_, changes) = self else { return 0 };
+        keys::len_of(changes)
+    }
+
     /// Returns the number of changes and their approximate size in bytes.
     fn size(&self) -> (usize, usize) {
         let Self::Changed(_, changes) = self else {

@@ -16,11 +16,12 @@ use tokio::{
 };
 
 use crate::{
-    Delivery, Limits, StateSnapshot,
+    Delivery, Limits, StateSnapshot, WrittenScope,
     counters::{Counters, HubStatus},
     delivery::Deliveries,
-    disconnected::{AckStatus, DisconnectedSession, DisconnectedSessions, LaggingSession},
+    disconnected::{AckStatus, DisconnectedSession, DisconnectedSessions},
     feed::{AppliedChange, Feed, QueuedChanges},
+    keys::KeyWatches,
     ring::{EntryChanges, Ring},
     session::{Session, WatchSession, Watcher},
     state_snapshot::WAITING_LEN_MAX,
@@ -53,6 +54,8 @@ struct Shared {
     clock: Arc<dyn Clock>,
     feed: Feed,
     core: Mutex<Core>,
+    /// Locked for the changes of one log entry or for one update, never across an await.
+    keys: Mutex<KeyWatches>,
     position: watch::Sender<(Epoch, Revision)>,
     counters: Arc<Counters>,
     deliveries: Deliveries,
@@ -120,6 +123,7 @@ impl Hub {
                 next_topic: 0,
                 counters: Arc::clone(&counters),
             }),
+            keys: Mutex::new(KeyWatches::new(limits)),
             position: watch::Sender::new((Epoch::ZERO, Revision::ZERO)),
             counters,
             deliveries: Deliveries::new(Arc::clone(&clock)),
@@ -136,6 +140,7 @@ impl Hub {
     pub fn note_restart(&self) {
         let now = self.shared.clock.now();
         self.core().disconnected.mark_incomplete(now);
+        self.keys().note_restart(now);
     }
 
     /// Queues changes of the state that readers see, which are complete up to the revision `reached`. Never waits.
@@ -158,12 +163,20 @@ impl Hub {
 
     /// Opens a session for a stream. `None` if the limit of sessions is reached.
     pub fn open_session(&self, watcher: Watcher) -> Option<WatchSession> {
-        let limit = self.shared.limits.sessions_max;
-        let increment = |open: usize| (open < limit).then_some(open + 1);
-        let open = &self.shared.counters.sessions;
-        open.fetch_update(Ordering::Relaxed, Ordering::Relaxed, increment)
-            .ok()?;
+        self.count_session()?;
         Some(self.new_session(watcher, true))
+    }
+
+    /// `None` if the limit of sessions is reached.
+    pub(crate) fn count_session(&self) -> Option<usize> {
+        let increment = |open: usize| (open < self.shared.limits.sessions_max).then_some(open + 1);
+        let open = &self.shared.counters.sessions;
+        open.fetch_update(Ordering::Relaxed, Ordering::Relaxed, increment).ok()
+    }
+
+    pub(crate) fn uncount_session(&self) {
+        self.shared.counters.sessions.fetch_sub(1, Ordering::Relaxed);
+        self.notify_ack_waiters();
     }
 
     /// Opens a session for an index of this member. Limits, the status and the propagation barrier count only clients.
@@ -237,8 +250,11 @@ impl Hub {
 
     /// Requests a progress marker for each subscription in `scope` that has not acknowledged the revision. The marker
     /// is at the revision or later if the topics are complete up to it: see [`Hub::wait_processed`].
-    pub fn request_progress(&self, scope: &WatchScope, revision: Revision) {
-        let subscribers = self.core().subscribers(scope);
+    pub fn request_progress(&self, scope: &WrittenScope, revision: Revision) {
+        let subscribers = match scope {
+            WrittenScope::Services(scope) => self.core().subscribers(scope),
+            WrittenScope::Keys(scopes) => return self.keys().request_progress(scopes, revision),
+        };
         for subscription in subscribers.iter().flat_map(|subscribers| subscribers.values()) {
             if subscription.progress().acknowledged < revision {
                 subscription.request_progress();
@@ -248,53 +264,31 @@ impl Hub {
 
     /// Returns which sessions in `scope` have acknowledged a revision. `lagging_elsewhere` are sessions that had not
     /// acknowledged it on another member, see [`AckStatus::resumed`].
-    pub fn ack_status(&self, scope: &WatchScope, revision: Revision, lagging_elsewhere: &[SessionId]) -> AckStatus {
+    pub fn ack_status(&self, scope: &WrittenScope, revision: Revision, lagging_elsewhere: &[SessionId]) -> AckStatus {
         let now = self.shared.clock.now();
+        let scope = match scope {
+            WrittenScope::Services(scope) => scope,
+            WrittenScope::Keys(scopes) => return self.keys().ack_status(scopes, revision, lagging_elsewhere, now),
+        };
         // Read under one lock, so that a session that disconnects at this moment is in one of the lists. They are
         // evaluated without the lock.
         let mut core = self.core();
         let subscribers = core.subscribers(scope);
         let closing = core.closing.clone();
-        let disconnected = core.disconnected.lagging(scope, revision, now);
-        let refused = core.disconnected.lagging_refused(scope, revision, now);
-        let mut status = AckStatus {
-            may_be_incomplete: core.disconnected.may_be_incomplete(now),
-            ..AckStatus::default()
-        };
+        let absent = core.disconnected.lagging(|it| it.overlaps(scope), revision, now);
         drop(core);
-        let mut sessions_here: BTreeMap<SessionId, bool> = BTreeMap::new();
         let sessions = least_acknowledged(&subscribers)
             .filter(|(session, _)| session.has_client && !closing.contains(&session.number));
-        for (session, acknowledged) in sessions {
-            let has_acknowledged = acknowledged >= revision;
-            if let Some(id) = session.watcher.session {
-                *sessions_here.entry(id).or_insert(true) &= has_acknowledged;
-            }
-            if has_acknowledged {
-                status.acknowledged += 1;
-            } else {
-                let session = LaggingSession::of(&session.watcher, acknowledged, true);
-                status.lagging.push(session);
-            }
-        }
-        for session in refused {
-            // A refused subscription receives nothing, even if the other subscriptions of the session have
-            // acknowledged.
-            if let Some(has_acknowledged) = session.session.and_then(|id| sessions_here.get_mut(&id)) {
-                *has_acknowledged = false;
-            }
-            status.lagging.push(session);
-        }
-        // A session that has resumed here is represented by its open stream.
-        let has_resumed = |session: &LaggingSession| session.session.is_some_and(|id| sessions_here.contains_key(&id));
-        status
-            .lagging
-            .extend(disconnected.into_iter().filter(|session| !has_resumed(session)));
-        let resumed = lagging_elsewhere
-            .iter()
-            .filter(|id| sessions_here.get(id) == Some(&true));
-        status.resumed = resumed.copied().collect();
-        status
+        let connected = sessions.map(|(session, acknowledged)| (&session.watcher, acknowledged));
+        AckStatus::new(connected, absent, revision, lagging_elsewhere)
+    }
+
+    pub(crate) fn keys(&self) -> MutexGuard<'_, KeyWatches> {
+        self.shared.keys.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn now(&self) -> Duration {
+        self.shared.clock.now()
     }
 
     pub(crate) fn limits(&self) -> Limits {
@@ -410,6 +404,10 @@ impl Hub {
             }
         }
         self.core().processed = reached;
+        if queue.has_gap || queue.has_key_gap {
+            self.keys().reset_all(reached, ResetReason::Compacted);
+        }
+        self.keys().advance(epoch, reached, self.now());
         self.shared.position.send_replace((epoch, reached));
         // Frees changes that are no longer needed without blocking other tasks.
         while applied.pop_front().is_some() {
@@ -424,7 +422,15 @@ impl Hub {
                 let entry = Arc::new(EntryChanges::new(epoch, revision, changes));
                 self.core().apply_changes(&entry);
             }
-            AppliedChange::Replaced(revision) => self.core().reset_all(revision, ResetReason::Installed),
+            AppliedChange::Keys(revision, changes) => {
+                Counters::add(&self.shared.counters.changes, changes.len());
+                let woken = self.keys().apply(epoch, revision, changes);
+                Counters::add(&self.shared.counters.wakes, woken);
+            }
+            AppliedChange::Replaced(revision) => {
+                self.core().reset_all(revision, ResetReason::Installed);
+                self.keys().reset_all(revision, ResetReason::Installed);
+            }
         }
     }
 

@@ -10,6 +10,8 @@ pub struct Limits {
     pub ring_changes_max: usize,
     /// The approximate size of the history in bytes.
     pub ring_bytes_max: usize,
+    /// The approximate size of the history of keys in bytes: some dozens of the largest values.
+    pub key_bytes_max: usize,
     /// Open streams. Each also costs its transport some KiB.
     pub sessions_max: usize,
     /// Subscriptions of one stream. A client that needs more can watch prefixes or the namespace.
@@ -37,6 +39,7 @@ impl Default for Limits {
         Self {
             ring_changes_max: 100_000,
             ring_bytes_max: 16 << 20,
+            key_bytes_max: 32 << 20,
             sessions_max: 10_000,
             subscriptions_max: quorate_model::limits::SUBSCRIPTIONS_PER_STREAM_MAX,
             topics_max: 50_000,

@@ -6,7 +6,7 @@ use async_recursion::async_recursion as boxed;
 use bytes::Bytes;
 use futures::FutureExt as _;
 use openraft::{ServerState, async_runtime::WatchReceiver as _};
-use quorate_model::{LogTime, MemberId, limits::LOG_ENTRY_LEN_MAX};
+use quorate_model::{LogTime, MemberId, keys::limits::TRANSACTION_LEN_MAX, limits::LOG_ENTRY_LEN_MAX};
 use quorate_state::{Command, CommandError};
 use quorate_trace::TraceContext;
 use tokio::time::{Instant, sleep, timeout_at};
@@ -153,13 +153,15 @@ impl Consensus {
     /// able to decode each command, from any sender. Commands that make the state grow are rejected while a voter is
     /// short of disk.
     async fn check(&self, command: &Bytes, deadline: Instant) -> Result<(), ProposeError> {
-        if command.len() > LOG_ENTRY_LEN_MAX {
+        let decoded = Command::decode(command);
+        let is_transaction = matches!(decoded, Ok(Command::WriteKeys(_)));
+        if command.len() > if is_transaction { TRANSACTION_LEN_MAX } else { LOG_ENTRY_LEN_MAX } {
             let len = command.len();
             return Err(ProposeError::Refused(format!(
                 "a command of {len} bytes does not fit a log entry"
             )));
         }
-        match Command::decode(command) {
+        match decoded {
             Ok(command) if command.properties().grows => match self.leader_read_only_reason() {
                 Some(reason) if !self.is_duplicate(&command, deadline).await => Err(ProposeError::ReadOnly(reason)),
                 Some(_) | None => Ok(()),

@@ -4,9 +4,9 @@ use std::{fmt, sync::Arc, time::Duration};
 
 use async_recursion::async_recursion as boxed;
 use futures::future::BoxFuture;
-use quorate_model::{Epoch, MemberId, NamespaceName, Owner, Revision, ServiceKey, SessionId, WatchScope};
+use quorate_model::{Epoch, MemberId, NamespaceName, Owner, Revision, ServiceKey, SessionId, WatchScope, keys::{KeyRange, KeyScope}};
 use quorate_proto::peer as pb;
-use quorate_watch::LaggingSession;
+use quorate_watch::{LaggingSession, WrittenScope};
 use tokio::time::timeout;
 use tonic::{Request, Response, Status};
 
@@ -30,8 +30,8 @@ pub struct PropagationQuery {
     pub epoch: Epoch,
     /// The revision that the sessions have to acknowledge.
     pub revision: Revision,
-    /// The scope of the write: a service or a namespace.
-    pub scope: WatchScope,
+    /// The scope of the write.
+    pub scope: WrittenScope,
     /// Sessions that have not acknowledged the revision at other members. They may have resumed at this one.
     pub waiting_elsewhere: Vec<SessionId>,
 }
@@ -119,16 +119,26 @@ fn malformed(problem: impl fmt::Display) -> Malformed {
 }
 
 fn query_to_wire(query: &PropagationQuery, wait_time: Duration) -> pb::AwaitRequest {
-    let service = match &query.scope {
-        WatchScope::Service(key) => key.service.to_string(),
-        WatchScope::Prefix(..) | WatchScope::Namespace(_) => String::new(),
+    let (namespace, service, keys) = match &query.scope {
+        WrittenScope::Services(WatchScope::Service(key)) => (key.namespace.to_string(), key.service.to_string(), None),
+        WrittenScope::Services(scope) => (scope.namespace().to_string(), String::new(), None),
+        WrittenScope::Keys(scopes) => {
+            let namespace = scopes.first().map(|scope| scope.namespace.clone()).unwrap_or_default();
+            let texts = |is_prefix| {
+                let ranges = scopes.iter().filter(|scope| scope.range.is_prefix() == is_prefix);
+                ranges.map(|scope| scope.range.as_str().to_owned()).collect()
+            };
+            let (names, prefixes) = (texts(false), texts(true));
+            (namespace.into(), String::new(), Some(pb::await_request::Keys { names, prefixes }))
+        }
     };
     let elsewhere = query.waiting_elsewhere.iter().take(QUERIED_SESSIONS_MAX);
     pb::AwaitRequest {
         epoch: query.epoch.get(),
         revision: query.revision.get(),
-        namespace: query.scope.namespace().to_string(),
+        namespace,
         service,
+        keys,
         timeout_ms: u32::try_from(wait_time.as_millis()).unwrap_or(u32::MAX),
         waiting_sessions: elsewhere.map(|session| session.get()).collect(),
     }
@@ -136,11 +146,20 @@ fn query_to_wire(query: &PropagationQuery, wait_time: Duration) -> pb::AwaitRequ
 
 fn query_from_wire(message: pb::AwaitRequest) -> Result<PropagationQuery, Malformed> {
     let namespace: NamespaceName = message.namespace.try_into().map_err(malformed)?;
-    let scope = if message.service.is_empty() {
-        WatchScope::Namespace(namespace)
+    let scope = if let Some(keys) = message.keys {
+        if keys.names.len() + keys.prefixes.len() > WrittenScope::KEY_SCOPES_MAX {
+            return Err(malformed("more keys than fit one query"));
+        }
+        let names = keys.names.into_iter().map(|name| name.try_into().map(KeyRange::Key));
+        let prefixes = keys.prefixes.into_iter().map(|it| it.try_into().map(KeyRange::Prefix));
+        let scopes = names.chain(prefixes);
+        let scopes = scopes.map(|range| range.map(|range| KeyScope::new(namespace.clone(), range)));
+        WrittenScope::Keys(scopes.collect::<Result<_, _>>().map_err(malformed)?)
+    } else if message.service.is_empty() {
+        WatchScope::Namespace(namespace).into()
     } else {
         let service = message.service.try_into().map_err(malformed)?;
-        WatchScope::Service(ServiceKey { namespace, service })
+        WatchScope::Service(ServiceKey { namespace, service }).into()
     };
     Ok(PropagationQuery {
         epoch: Epoch::new(message.epoch),

@@ -29,6 +29,7 @@ impl access_server::Access for AccessService {
             token,
             roles,
             rules,
+            key_rules,
             token_problem,
             peer_ports,
         } = value;
@@ -38,6 +39,7 @@ impl access_server::Access for AccessService {
             token_id: token.as_ref().map(TokenId::to_string).unwrap_or_default(),
             roles: roles.iter().map(RoleName::to_string).collect(),
             rules,
+            key_rules,
             token_problem: token_problem.unwrap_or_default(),
             members: peer_ports.into_iter().map(peer_security).collect(),
         }))

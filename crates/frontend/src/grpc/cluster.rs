@@ -146,6 +146,7 @@ impl cluster_server::Cluster for ClusterService {
             header: Some(response::header(header)),
             feature_level: level.get().into(),
             changed,
+            backup_token_ids: registry.backup_tokens().iter().map(ToString::to_string).collect(),
         }))
     }
 

@@ -10,7 +10,7 @@ use quorate_proto::{
     registry::{self as pb, leases_server},
     request::{GetLease, GrantLease, ListLeases, Renew, RevokeLease},
 };
-use quorate_registry::{LeaseView, Registry, Renewed};
+use quorate_registry::{Granted, LeaseView, Registry, Renewed, WithHeader};
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status, Streaming};
 
@@ -48,15 +48,7 @@ impl leases_server::Leases for LeasesService {
             remove_after,
         } = message.try_into()?;
         let call = registry.grant_lease(owner, incarnation, ttl, remove_after, time_left);
-        let result = call.await.map_err(|error| status(&error))?;
-        Ok(Response::new(pb::GrantLeaseResponse {
-            header: Some(response::header(result.header)),
-            lease_id: result.value.id.get(),
-            ttl_ms: result.value.ttl.as_ms(),
-            created: response::changed(result.value.effect),
-            remove_after_ms: result.value.remove_after.as_ms(),
-            renew_after_ms: response::ms(result.value.renew_after),
-        }))
+        Ok(granted(call.await.map_err(|error| status(&error))?))
     }
 
     type KeepAliveStream = keep_alive::Responses;
@@ -129,6 +121,17 @@ impl leases_server::Leases for LeasesService {
     }
 }
 
+pub(super) fn granted(WithHeader { header, value }: WithHeader<Granted>) -> Response<pb::GrantLeaseResponse> {
+    Response::new(pb::GrantLeaseResponse {
+        header: Some(response::header(header)),
+        lease_id: value.id.get(),
+        ttl_ms: value.ttl.as_ms(),
+        created: response::changed(value.effect),
+        remove_after_ms: value.remove_after.as_ms(),
+        renew_after_ms: response::ms(value.renew_after),
+    })
+}
+
 fn lease(view: &LeaseView) -> pb::Lease {
     let LeaseView {
         record,
@@ -161,6 +164,8 @@ fn lease(view: &LeaseView) -> pb::Lease {
         renewed_ago_ms: timing.map(|timing| response::ms(timing.renewed_ago)),
         remaining_ms: if lapsed { Some(0) } else { remaining_ms },
         own: *kind == LeaseKind::Own,
+        strict: record.strict().is_some(),
+        locks: response::count(record.key_count()),
     }
 }
 

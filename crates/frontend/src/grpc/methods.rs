@@ -5,7 +5,7 @@ use quorate_gateway::{
     Effect::{Changes, Reads},
     Operation, Protocol, Requirement,
 };
-use quorate_model::{ClusterAction, ServiceAction};
+use quorate_model::{ClusterAction, ServiceAction, keys::KeyAction};
 
 /// A method.
 #[derive(Debug, Clone, Copy)]
@@ -24,6 +24,8 @@ const READ: Requirement = Requirement::Service(ServiceAction::Read);
 const REGISTER: Requirement = Requirement::Service(ServiceAction::Register);
 const REGISTER_OR_OPERATE: Requirement = Requirement::Service(ServiceAction::SetAvailability);
 const OPERATE: Requirement = Requirement::Service(ServiceAction::Operate);
+const KEY_READ: Requirement = Requirement::Keys(KeyAction::Read);
+const KEY_WRITE: Requirement = Requirement::Keys(KeyAction::Write);
 const CLUSTER_READ: Requirement = Requirement::Cluster(ClusterAction::Read);
 const CLUSTER_MANAGE: Requirement = Requirement::Cluster(ClusterAction::Manage);
 const ACCESS_MANAGE: Requirement = Requirement::Cluster(ClusterAction::ManageAccess);
@@ -72,6 +74,25 @@ const REGISTRY: &[Method] = methods! {
     Leases.GetLease          one    Unary   TOKEN               Reads;
     Leases.ListLeases        one    Unary   CLUSTER_READ        Reads;
     Watches.Watch            stream Stream  TOKEN               Reads;
+};
+
+const KEYS: &[Method] = methods! {
+    "quorate.registry.v1", for_operators: false;
+    Keys.GetKey            one    Unary  KEY_READ       Reads;
+    Keys.PutKey            one    Unary  KEY_WRITE      Changes;
+    Keys.Transact          one    Unary  KEY_WRITE      Changes;
+    Keys.ListKeys          one    Unary  KEY_READ       Reads;
+    Keys.DeleteKey         one    Unary  KEY_WRITE      Changes;
+    Keys.DeletePrefix      one    Unary  KEY_WRITE      Changes;
+    Keys.ListVersions      one    Unary  KEY_READ       Reads;
+    Keys.Rollback          one    Unary  KEY_WRITE      Changes;
+    Keys.Purge             one    Unary  KEY_WRITE      Changes;
+    Keys.GetKeyStore       one    Unary  KEY_READ       Reads;
+    Keys.SetKeyStoreSize   one    Unary  CLUSTER_MANAGE Changes;
+    Keys.WatchKeys         stream Stream KEY_READ       Reads;
+    Locks.GrantStrictLease one    Unary  KEY_WRITE      Changes;
+    Locks.AcquireLock      one    Unary  KEY_WRITE      Changes;
+    Locks.ReleaseLock      one    Unary  KEY_WRITE      Changes;
 };
 
 const CLUSTER: &[Method] = methods! {
@@ -149,7 +170,7 @@ impl Method {
 
 /// All methods, the most frequent ones first.
 pub fn methods() -> impl Iterator<Item = &'static Method> {
-    [REGISTRY, CLUSTER, HEALTH, REFLECTION, OLD_REFLECTION]
+    [REGISTRY, KEYS, CLUSTER, HEALTH, REFLECTION, OLD_REFLECTION]
         .into_iter()
         .flatten()
 }

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use quorate_gateway::Call;
-use quorate_model::{Propagate, SessionId, WatchScope};
+use quorate_model::{Propagate, SessionId};
 use quorate_proto::registry::{self as pb, propagation as parts};
-use quorate_registry::{CallerRegistry, Header, Laggard, LaggingSession, Propagation};
+use quorate_registry::{CallerRegistry, Header, Laggard, LaggingSession, Propagation, WrittenScope};
 
 use super::response::count;
 
@@ -34,10 +34,10 @@ impl<'a> PropagationWait<'a> {
     }
 
     /// Waits for the propagation of the write. `written` is its response header, and `scope` the scope of its changes.
-    pub(super) async fn finish(self, scope: WatchScope, written: &Header) -> Option<pb::Propagation> {
+    pub(super) async fn finish(self, scope: impl Into<WrittenScope>, written: &Header) -> Option<pb::Propagation> {
         let (wait, until) = self.requested?;
         let time_left = until.saturating_sub(self.registry.clock().now());
-        let propagation = self.registry.await_propagation(scope, written, wait, time_left).await;
+        let propagation = self.registry.await_propagation(scope.into(), written, wait, time_left).await;
         Some(to_wire(propagation))
     }
 }

@@ -20,7 +20,7 @@ use super::{
     Endpoint, HttpRequest, conditions,
     error::{Failure, JSON},
     json::{self, RecentJson},
-    parameters,
+    parameters, raw,
     routes::{Kind, Route, Verb, routes},
     rpc::Rpc,
     watch,
@@ -75,9 +75,15 @@ impl Translation {
             method,
             descriptor,
         } = self;
-        let mut fields = request.take_fields().await?;
+        let is_raw = route.may_be_raw && raw::is_requested(request.head.uri.query())?;
+        let has_value = route.may_be_raw && route.verb == Verb::Put;
+        let fields = request.take_fields_with(is_raw && has_value).await;
+        let mut fields = fields.map_err(|failure| if has_value && !is_raw { raw::advise(failure) } else { failure })?;
+        if route.may_be_raw {
+            fields.remove(raw::PARAMETER);
+        }
         if route.kind == Kind::Events {
-            return watch::events(&request, method, fields).await;
+            return watch::events(&request, (method, route.is_about_keys()), fields).await;
         }
         if let Some((name, value)) = route.fixed {
             fields.insert(name.to_owned(), value.into());
@@ -95,7 +101,12 @@ impl Translation {
         let (text, entity_tag) = if route.verb == Verb::Get {
             let key = RecentJson::key(method.path, &message);
             let response = request.rpc.unary(method, message).await?;
-            let entity_tag = conditions::has_entity_tag(&route).then(|| conditions::entity_tag(&response));
+            let entity_tag = conditions::has_entity_tag(&route).then(|| conditions::entity_tag(&route, &response));
+            if is_raw {
+                let mut response = raw::response(request.call(), response)?;
+                response.headers_mut().extend(entity_tag.flatten().map(|tag| (ETAG, tag)));
+                return Ok(response);
+            }
             let text = request.shared.recent.to_json(key, descriptor.output(), &response);
             (text, entity_tag.flatten())
         } else {

@@ -1,5 +1,6 @@
-//! Conditional requests. The entity tag of an instance is the revision of its last change.
+//! Conditional requests. The entity tag of an instance or a key is the revision of its last change.
 
+use bytes::Bytes;
 use http::{
     HeaderMap, HeaderValue,
     header::{IF_MATCH, IF_NONE_MATCH},
@@ -7,7 +8,7 @@ use http::{
 use prost::Message as _;
 use prost_reflect::MessageDescriptor;
 use quorate_model::InvalidValue;
-use quorate_proto::{convert::InvalidField, registry::GetInstanceResponse};
+use quorate_proto::{convert::InvalidField, registry::{GetInstanceResponse, GetKeyResponse}};
 use serde_json::{Map, Value as Json};
 
 use super::routes::Route;
@@ -22,13 +23,17 @@ pub(super) fn is_conditional(request: &MessageDescriptor) -> bool {
 
 /// Whether the responses of a route have an entity tag.
 pub(super) fn has_entity_tag(route: &Route) -> bool {
-    route.rpc == "registry.v1.Registry/GetInstance"
+    matches!(route.rpc, "registry.v1.Registry/GetInstance" | "registry.v1.Keys/GetKey")
 }
 
 /// The entity tag for the encoded response of such a route.
-pub(super) fn entity_tag(response: &[u8]) -> Option<HeaderValue> {
-    let instance = GetInstanceResponse::decode(response).ok()?.instance?;
-    format!("\"{}\"", instance.modify_revision).try_into().ok()
+pub(super) fn entity_tag(route: &Route, response: &Bytes) -> Option<HeaderValue> {
+    let revision = if route.is_about_keys() {
+        GetKeyResponse::decode(response.clone()).ok()?.entry?.revision
+    } else {
+        GetInstanceResponse::decode(response.clone()).ok()?.instance?.modify_revision
+    };
+    format!("\"{revision}\"").try_into().ok()
 }
 
 /// Adds the condition of `If-Match` or `If-None-Match` to the fields of a write.
@@ -61,11 +66,11 @@ fn if_match(value: &HeaderValue) -> Result<(&'static str, Json), &'static str> {
     let revision = digits.and_then(|digits| digits.parse::<u64>().ok());
     let revision = revision.filter(|revision| *revision > 0);
     let field = revision.map(|revision| ("ifRevision", revision.into()));
-    field.ok_or("expected *, or one ETag of the instance with its quotes, such as \"42\"")
+    field.ok_or("expected *, or one ETag with its quotes, such as \"42\"")
 }
 
 fn if_none_match(value: &HeaderValue) -> Result<(&'static str, Json), &'static str> {
     let is_any = value.as_bytes().trim_ascii() == b"*";
     let field = is_any.then(|| ("ifRevision", 0.into()));
-    field.ok_or("a write supports only *, which means that the instance must not exist")
+    field.ok_or("a write supports only *, which means that the instance or the key must not exist")
 }

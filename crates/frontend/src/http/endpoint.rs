@@ -8,6 +8,7 @@ use axum::{
     response::{IntoResponse as _, Response},
     routing::{MethodFilter, on},
 };
+use base64::prelude::{BASE64_STANDARD, Engine as _};
 use futures::{FutureExt as _, future::BoxFuture};
 use http::{Method, request::Parts};
 use quorate_gateway::{
@@ -91,9 +92,11 @@ impl Endpoint {
     pub(super) fn add_to(self, router: Router, shared: &Arc<Shared>) -> Router {
         let filters = self.methods.iter().filter_map(|method| method.clone().try_into().ok());
         let methods = filters.reduce(MethodFilter::or).expect("a route has a usual method");
-        let mut paths = vec![self.path.clone()];
+        // A key may contain slashes, and may end with one.
+        let mut paths = vec![self.path.replace("{key}", "{*key}")];
         // Clients and people add a slash at the end now and then.
-        paths.extend((self.operation.class != Class::Exempt).then(|| format!("{}/", self.path)));
+        let accepts_slash = self.operation.class != Class::Exempt && paths[0] == self.path;
+        paths.extend(accepts_slash.then(|| format!("{}/", self.path)));
         let (endpoint, shared) = (Arc::new(self), Arc::clone(shared));
         let handler = async move |parameters: PathParameters, request: Request| {
             let responded = endpoint.respond(shared, parameters, request).await;
@@ -143,6 +146,11 @@ impl HttpRequest {
 
     /// Takes the fields of the body, the query and the path. Their memory counts until the request ends.
     pub(super) async fn take_fields(&mut self) -> Result<Map<String, Json>, Failure> {
+        self.take_fields_with(false).await
+    }
+
+    /// The same. With `is_raw`, the body is the field `value`.
+    pub(super) async fn take_fields_with(&mut self, is_raw: bool) -> Result<Map<String, Json>, Failure> {
         let (call, query) = (&self.rpc.call, self.head.uri.query());
         let body = match self.body.get_mut().unwrap_or_else(PoisonError::into_inner).take() {
             Some(body) => call.read(body).await?,
@@ -150,9 +158,13 @@ impl HttpRequest {
         };
         // Editors on Windows begin files with a byte-order mark.
         let text = body.bytes().strip_prefix("\u{feff}".as_bytes()).unwrap_or(body.bytes());
-        let tree_memory = json_memory(text).max(text.len() * MEMORY_PER_BYTE);
+        let tree_memory = if is_raw { 0 } else { json_memory(text) }.max(text.len() * MEMORY_PER_BYTE);
         call.decode(tree_memory + parameters::query_memory(query)).await?;
-        let mut fields = parse_object(text)?;
+        let mut fields = if is_raw {
+            Map::from_iter([("value".to_owned(), BASE64_STANDARD.encode(body.bytes()).into())])
+        } else {
+            parse_object(text)?
+        };
         parameters::add_query(&mut fields, query)?;
         if let Some(path_parameters) = self.path_parameters.take() {
             parameters::add_path(&mut fields, path_parameters)?;

@@ -40,6 +40,10 @@ impl Failure {
         Self { mark, ..self }
     }
 
+    pub(super) fn message(&self) -> &str {
+        self.status.message()
+    }
+
     /// The error object.
     pub(super) fn value(&self) -> Json {
         let mut error = json!({

@@ -45,6 +45,11 @@ pub(super) fn only_list(message: &MessageDescriptor) -> Option<FieldDescriptor> 
     first.filter(|_| fields.next().is_none())
 }
 
+/// Whether a field is written as base64: it contains the value of a key. Other bytes are text.
+pub(super) fn is_base64(field: &FieldDescriptor) -> bool {
+    field.name() == "value" && field.kind() == prost_reflect::Kind::Bytes
+}
+
 /// The word for a value of an enum; absent for "not specified" and for unknown values.
 pub(super) fn enum_word(kind: &EnumDescriptor, number: i32) -> Option<&'static str> {
     ENUM_WORDS.get(kind.full_name())?.get(&number).map(String::as_str)

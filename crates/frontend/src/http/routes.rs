@@ -12,10 +12,12 @@ pub(super) struct Route {
     pub(super) rpc: &'static str,
     /// A field that the route sets, with its value.
     pub(super) fixed: Option<(&'static str, &'static str)>,
-    /// A field that the request must have, because a missing one would widen access.
+    /// A field that the request must have, because a missing one would widen access or destroy data.
     pub(super) required: Option<&'static str>,
     /// The field of the request with all fields that the request itself does not have.
     pub(super) nested: Option<&'static str>,
+    /// Whether the parameter `raw` makes the value of a key the body.
+    pub(super) may_be_raw: bool,
     pub(super) kind: Kind,
 }
 
@@ -40,9 +42,8 @@ pub(super) enum Kind {
     File,
 }
 
-/// The beginning of paths in the default namespace, and in any namespace.
-const SERVICES: &str = "/v1/services";
-const NAMESPACE_SERVICES: &str = "/v1/namespaces/{namespace}/services";
+/// The beginnings of the paths that also exist below a namespace, without `/v1`.
+const IN_NAMESPACES: [&str; 6] = ["/services", "/keys", "/history", "/rollback", "/transaction", "/locks"];
 
 const REGISTRY: [Route; 19] = [
     get("/v1/namespaces", "registry.v1.Registry/ListNamespaces"),
@@ -89,6 +90,26 @@ const LEASES: [Route; 5] = [
     delete("/v1/leases/{leaseId}", "registry.v1.Leases/RevokeLease"),
 ];
 
+const KEYS: [Route; 17] = [
+    get("/v1/keys", "registry.v1.Keys/ListKeys"),
+    delete("/v1/keys", "registry.v1.Keys/DeletePrefix").required("prefix"),
+    get("/v1/keys/{key}", "registry.v1.Keys/GetKey").raw(),
+    put("/v1/keys/{key}", "registry.v1.Keys/PutKey").raw().required("value"),
+    delete("/v1/keys/{key}", "registry.v1.Keys/DeleteKey"),
+    post("/v1/transaction", "registry.v1.Keys/Transact"),
+    get("/v1/history/{key}", "registry.v1.Keys/ListVersions"),
+    delete("/v1/history", "registry.v1.Keys/Purge"),
+    post("/v1/rollback", "registry.v1.Keys/Rollback"),
+    get("/v1/key-store", "registry.v1.Keys/GetKeyStore"),
+    patch("/v1/key-store", "registry.v1.Keys/SetKeyStoreSize"),
+    get("/v1/watch/keys", "registry.v1.Keys/WatchKeys").kind(Kind::Events),
+    post("/v1/strict-leases", "registry.v1.Locks/GrantStrictLease"),
+    held("/v1/locks", "registry.v1.Keys/ListKeys"),
+    held("/v1/locks/{key}", "registry.v1.Keys/GetKey").raw(),
+    put("/v1/locks/{key}", "registry.v1.Locks/AcquireLock").raw(),
+    delete("/v1/locks/{key}", "registry.v1.Locks/ReleaseLock"),
+];
+
 const OPERATOR: [Route; 6] = [
     get("/v1/overrides", "cluster.v1.Operator/ListOverrides"),
     put("/v1/overrides", "cluster.v1.Operator/SetOverride").nested("target"),
@@ -129,7 +150,7 @@ const ACCESS: [Route; 9] = [
 
 /// All routes.
 pub(super) fn routes() -> impl Iterator<Item = Route> {
-    let tables: [&[Route]; 5] = [&REGISTRY, &LEASES, &OPERATOR, &CLUSTER, &ACCESS];
+    let tables: [&[Route]; 6] = [&REGISTRY, &LEASES, &KEYS, &OPERATOR, &CLUSTER, &ACCESS];
     tables.into_iter().flatten().copied()
 }
 
@@ -141,6 +162,7 @@ const fn route(verb: Verb, path: &'static str, rpc: &'static str) -> Route {
         fixed: None,
         required: None,
         nested: None,
+        may_be_raw: false,
         kind: Kind::Object,
     }
 }
@@ -172,6 +194,13 @@ const fn availability(path: &'static str, value: &'static str) -> Route {
     }
 }
 
+const fn held(path: &'static str, rpc: &'static str) -> Route {
+    Route {
+        fixed: Some(("held", "true")),
+        ..get(path, rpc)
+    }
+}
+
 // === impl Route ===
 
 impl Route {
@@ -189,6 +218,18 @@ impl Route {
         }
     }
 
+    const fn raw(self) -> Self {
+        Self {
+            may_be_raw: true,
+            ..self
+        }
+    }
+
+    /// Whether the route belongs to the service for keys or to that for locks.
+    pub(super) fn is_about_keys(&self) -> bool {
+        self.rpc.starts_with("registry.v1.Keys/") || self.rpc.starts_with("registry.v1.Locks/")
+    }
+
     const fn kind(self, kind: Kind) -> Self {
         Self { kind, ..self }
     }
@@ -198,10 +239,11 @@ impl Route {
         format!("quorate.{}", self.rpc)
     }
 
-    /// The path, and the same path for any namespace if it belongs to a service.
+    /// The path, and the same path for any namespace if it belongs to a service or to keys.
     pub(super) fn paths(&self) -> impl Iterator<Item = String> + use<> {
-        let with_namespace = self.path.strip_prefix(SERVICES);
-        let with_namespace = with_namespace.map(|rest| format!("{NAMESPACE_SERVICES}{rest}"));
+        let rest = self.path.strip_prefix("/v1");
+        let rest = rest.filter(|rest| IN_NAMESPACES.iter().any(|start| rest.starts_with(start)));
+        let with_namespace = rest.map(|rest| format!("/v1/namespaces/{{namespace}}{rest}"));
         std::iter::once(self.path.to_owned()).chain(with_namespace)
     }
 }

@@ -20,7 +20,7 @@ use quorate_model::InvalidValue;
 use quorate_proto::{
     convert::InvalidField,
     registry::{
-        WatchRequest,
+        WatchKeysRequest, WatchRequest, watch_keys_request,
         watch_request::{Acknowledge, AskProgress, Request},
     },
     status::Reason,
@@ -60,43 +60,38 @@ pub(super) const OPEN_FIELDS: [&str; 3] = ["clientId", "sessionId", "progressInt
 /// A watch that sends its messages as events.
 struct EventStream {
     messages: Streaming<Bytes>,
-    requests: mpsc::Sender<WatchRequest>,
+    requests: mpsc::Sender<Vec<u8>>,
+    is_of_keys: bool,
     /// The revision to acknowledge as soon as its event has been sent.
     sent: Option<u64>,
     call: Call,
     recent: RecentEvents,
 }
 
-/// Starts a watch, and responds with its events.
+/// Starts a watch of services or of keys, and responds with its events.
 pub(super) async fn events(
     http: &HttpRequest,
-    method: &'static Method,
-    fields: Map<String, Json>,
+    (method, is_of_keys): (&'static Method, bool),
+    mut fields: Map<String, Json>,
 ) -> Result<Response, Failure> {
-    // As in all requests, `client_id` is another spelling.
-    let is_of_open = |name: &str| {
-        let name = name.replace('_', "");
-        OPEN_FIELDS.iter().any(|field| field.eq_ignore_ascii_case(&name))
+    add_resume_point(&http.head.headers, &mut fields)?;
+    let requests = if is_of_keys {
+        let start = json::typed("WatchKeysRequest.Start", fields)?;
+        vec![key_request(watch_keys_request::Request::Start(start))]
+    } else {
+        service_requests(fields)?
     };
-    let (open, fields): (Map<_, _>, Map<_, _>) = fields.into_iter().partition(|(name, _)| is_of_open(name));
-    let requests = [
-        json::watch_request("open", open)?,
-        json::watch_request("subscribe", subscription(&http.head.headers, fields)?)?,
-        // The first message arrives at once, even if nothing changes.
-        request(Request::AskProgress(AskProgress {
-            subscription_id: SUBSCRIPTION,
-        })),
-    ];
     let (sender, receiver) = mpsc::channel(ACKNOWLEDGEMENTS_MAX);
     let later = stream::unfold(receiver, |mut receiver| async move {
         Some((receiver.recv().await?, receiver))
     });
     let requests = stream::iter(requests)
         .chain(later)
-        .map(|request: WatchRequest| request.encode_to_vec().into());
+        .map(Bytes::from);
     let mut events = EventStream {
         messages: http.rpc.open(method, requests).await?,
         requests: sender,
+        is_of_keys,
         sent: None,
         call: http.call().clone(),
         recent: http.shared.recent_events.clone(),
@@ -116,12 +111,38 @@ pub(super) async fn events(
     Ok(response)
 }
 
-fn request(request: Request) -> WatchRequest {
-    WatchRequest { request: Some(request) }
+fn request(request: Request) -> Vec<u8> {
+    WatchRequest { request: Some(request) }.encode_to_vec()
 }
 
-/// The fields of the subscription. Without a service or a prefix, it contains the whole namespace.
-fn subscription(headers: &HeaderMap, mut fields: Map<String, Json>) -> Result<Map<String, Json>, Failure> {
+fn key_request(request: watch_keys_request::Request) -> Vec<u8> {
+    WatchKeysRequest { request: Some(request) }.encode_to_vec()
+}
+
+/// The first requests of a watch of services. Without a service or a prefix, it contains the whole namespace.
+fn service_requests(fields: Map<String, Json>) -> Result<Vec<Vec<u8>>, Failure> {
+    // As in all requests, `client_id` is another spelling.
+    let is_of_open = |name: &str| {
+        let name = name.replace('_', "");
+        OPEN_FIELDS.iter().any(|field| field.eq_ignore_ascii_case(&name))
+    };
+    let (open, mut fields): (Map<_, _>, Map<_, _>) = fields.into_iter().partition(|(name, _)| is_of_open(name));
+    if !fields.contains_key("service") && !fields.contains_key("prefix") {
+        fields.insert("all".to_owned(), json!({}));
+    }
+    fields.insert("subscriptionId".to_owned(), SUBSCRIPTION.into());
+    Ok(vec![
+        json::watch_request("open", open)?.encode_to_vec(),
+        json::watch_request("subscribe", fields)?.encode_to_vec(),
+        // The first message arrives at once, even if nothing changes.
+        request(Request::AskProgress(AskProgress {
+            subscription_id: SUBSCRIPTION,
+        })),
+    ])
+}
+
+/// Replaces the id of an event, in the header or in the field `from`, with its epoch and revision.
+fn add_resume_point(headers: &HeaderMap, fields: &mut Map<String, Json>) -> Result<(), Failure> {
     let resumed = headers
         .get(LAST_EVENT_ID)
         .map(|id| id.to_str().unwrap_or("invalid").to_owned());
@@ -133,11 +154,7 @@ fn subscription(headers: &HeaderMap, mut fields: Map<String, Json>) -> Result<Ma
     if let Some(id) = resumed.or(from).filter(|id| !id.is_empty()) {
         fields.insert("from".to_owned(), resume_point(&id)?);
     }
-    if !fields.contains_key("service") && !fields.contains_key("prefix") {
-        fields.insert("all".to_owned(), json!({}));
-    }
-    fields.insert("subscriptionId".to_owned(), SUBSCRIPTION.into());
-    Ok(fields)
+    Ok(())
 }
 
 /// Parses the id of an event: epoch and revision.
@@ -162,7 +179,7 @@ impl EventStream {
             let Some(message) = message? else {
                 break;
             };
-            let parsed = parse(&message)?;
+            let parsed = parse(&message, self.is_of_keys)?;
             if let Some(failure) = parsed.refusal() {
                 return Err(failure);
             }
@@ -181,12 +198,16 @@ impl EventStream {
             let mut events = events?;
             // The connection has taken the last event.
             if let Some(revision) = events.sent.take() {
-                let acknowledge = Acknowledge {
-                    subscription_id: SUBSCRIPTION,
-                    revision,
+                let acknowledge = if events.is_of_keys {
+                    key_request(watch_keys_request::Request::Acknowledge(revision))
+                } else {
+                    request(Request::Acknowledge(Acknowledge {
+                        subscription_id: SUBSCRIPTION,
+                        revision,
+                    }))
                 };
                 // If the channel is full, a later one includes it.
-                let _full = events.requests.try_send(request(Request::Acknowledge(acknowledge)));
+                let _full = events.requests.try_send(acknowledge);
             }
             let event = match events.messages.message().await {
                 Ok(None) => return None,
@@ -204,7 +225,7 @@ impl EventStream {
         let event = self.recent.get_or_translate(message, || {
             let clock = self.call.registry().clock();
             let started = clock.now();
-            let event = parse(message).map(|parsed| event(&parsed));
+            let event = parse(message, self.is_of_keys).map(|parsed| event(&parsed));
             self.call.charge(clock.now().saturating_sub(started));
             event
         })?;
@@ -213,8 +234,8 @@ impl EventStream {
     }
 }
 
-fn parse(message: &Bytes) -> Result<WatchMessage, Failure> {
-    WatchMessage::parse(message).ok_or_else(|| Failure::new(Reason::Internal, "the watch has sent an invalid message"))
+fn parse(message: &Bytes, is_of_keys: bool) -> Result<WatchMessage, Failure> {
+    WatchMessage::parse(message, is_of_keys).ok_or_else(|| Failure::new(Reason::Internal, "the watch has sent an invalid message"))
 }
 
 fn event(message: &WatchMessage) -> Event {

@@ -16,7 +16,7 @@ pub struct ServicePattern {
 
 /// Matches one name, or all names with a prefix.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
-struct NamePattern {
+pub(super) struct NamePattern {
     text: EcoString,
     is_prefix: bool,
 }
@@ -26,13 +26,9 @@ struct NamePattern {
 impl ServicePattern {
     /// Matches all services.
     pub fn all() -> Self {
-        let all = NamePattern {
-            text: EcoString::new(),
-            is_prefix: true,
-        };
         Self {
-            namespace: all.clone(),
-            service: all,
+            namespace: NamePattern::all(),
+            service: NamePattern::all(),
         }
     }
 
@@ -110,7 +106,14 @@ impl fmt::Display for ServicePattern {
 // === impl NamePattern ===
 
 impl NamePattern {
-    fn parse(text: &str, check: impl FnOnce(&str) -> Result<(), InvalidValue>) -> Result<Self, InvalidValue> {
+    pub(super) fn all() -> Self {
+        Self {
+            text: EcoString::new(),
+            is_prefix: true,
+        }
+    }
+
+    pub(super) fn parse(text: &str, check: impl FnOnce(&str) -> Result<(), InvalidValue>) -> Result<Self, InvalidValue> {
         let (name, is_prefix) = match text.strip_suffix('*') {
             Some(prefix) => (prefix, true),
             None => (text, false),
@@ -125,7 +128,7 @@ impl NamePattern {
         })
     }
 
-    fn matches(&self, name: &str) -> bool {
+    pub(super) fn matches(&self, name: &str) -> bool {
         if self.is_prefix {
             name.starts_with(self.text.as_str())
         } else {
@@ -133,7 +136,7 @@ impl NamePattern {
         }
     }
 
-    fn intersects(&self, other: &Self) -> bool {
+    pub(super) fn intersects(&self, other: &Self) -> bool {
         self.matches(&other.text) || other.matches(&self.text)
     }
 

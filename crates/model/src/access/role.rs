@@ -2,7 +2,7 @@
 
 use std::{fmt, str::FromStr, sync::Arc};
 
-use super::{ClusterAction, Permission, ServiceAction, ServicePattern};
+use super::{ClusterAction, KeyPermission, KeyRule, Permission, ServiceAction, ServicePattern};
 use crate::{InvalidValue, RoleName, error::check_count, limits::RULES_PER_ROLE_MAX};
 
 /// The actions on services that a rule allows.
@@ -33,6 +33,7 @@ pub enum Rule {
 pub struct Role {
     name: RoleName,
     rules: Arc<[Rule]>,
+    key_rules: Option<Arc<[KeyRule]>>,
 }
 
 // === impl RuleAction ===
@@ -125,7 +126,25 @@ impl Role {
         Ok(Self {
             name,
             rules: rules.into(),
+            key_rules: None,
         })
+    }
+
+    /// Sets the rules for keys. They are sorted, and duplicates removed.
+    pub fn with_key_rules(mut self, mut rules: Vec<KeyRule>) -> Result<Self, InvalidValue> {
+        rules.sort();
+        rules.dedup();
+        check_count("rules for keys of a role", rules.len(), RULES_PER_ROLE_MAX)?;
+        self.key_rules = Some(rules.into());
+        Ok(self)
+    }
+
+    /// The role as it is stored when it replaces `current`: unless it sets rules for keys, it keeps those of `current`.
+    #[must_use]
+    pub fn replacing(mut self, current: Option<&Self>) -> Self {
+        let key_rules = self.key_rules.or_else(|| current?.key_rules.clone());
+        self.key_rules = key_rules.filter(|rules| !rules.is_empty());
+        self
     }
 
     /// The role `admin`, which is built in and allows everything.
@@ -140,6 +159,7 @@ impl Role {
         Self {
             name: RoleName::admin(),
             rules: rules.into(),
+            key_rules: Some([KeyRule::everything()].into()),
         }
     }
 
@@ -151,6 +171,21 @@ impl Role {
     /// The rules, sorted.
     pub fn rules(&self) -> &[Rule] {
         &self.rules
+    }
+
+    /// The rules for keys, sorted.
+    pub fn key_rules(&self) -> &[KeyRule] {
+        self.key_rules.as_deref().unwrap_or_default()
+    }
+
+    /// Whether the role sets the rules for keys, if only to none.
+    pub fn sets_key_rules(&self) -> bool {
+        self.key_rules.is_some()
+    }
+
+    /// Whether one of the rules for keys grants a permission.
+    pub fn allows_keys(&self, permission: &KeyPermission) -> bool {
+        self.key_rules().iter().any(|rule| rule.allows(permission))
     }
 
     /// Whether one of the rules grants a permission.

@@ -40,6 +40,9 @@ impl From<&Role> for pb::AccessRole {
         Self {
             name: role.name().to_string(),
             rules: rules_to_wire(role.rules()),
+            key_rules: role.sets_key_rules().then(|| pb::KeyRules {
+                rules: role.key_rules().iter().map(ToString::to_string).collect(),
+            }),
         }
     }
 }
@@ -48,6 +51,12 @@ impl TryFrom<pb::AccessRole> for Role {
     type Error = InvalidField;
 
     fn try_from(message: pb::AccessRole) -> Result<Self, InvalidField> {
-        Self::new(text("name", message.name)?, rules(&message.rules)?).field("rules")
+        let role = Self::new(text("name", message.name)?, rules(&message.rules)?).field("rules")?;
+        let Some(key_rules) = message.key_rules else {
+            return Ok(role);
+        };
+        let parse = |(index, text): (usize, &String)| text.parse().field(&format!("key_rules[{index}]"));
+        let parsed: Result<_, _> = key_rules.rules.iter().enumerate().map(parse).collect();
+        role.with_key_rules(parsed?).field("key_rules")
     }
 }

@@ -55,6 +55,11 @@ keyed! {
 }
 
 pub(super) fn from_wire(message: pb::RequestKey) -> Result<RequestKey, InvalidField> {
+    parse(message, "key")
+}
+
+/// Parses the request key in the field `name`.
+pub(super) fn parse(message: pb::RequestKey, name: &str) -> Result<RequestKey, InvalidField> {
     let parse = || {
         let lease = lease_id(message.lease_id)?;
         let sequence: Sequence = message.sequence.try_into().field("sequence")?;
@@ -62,7 +67,7 @@ pub(super) fn from_wire(message: pb::RequestKey) -> Result<RequestKey, InvalidFi
         let acked_below = message.acked_below.max(1).try_into().field("acked_below")?;
         RequestKey::new(lease, sequence, acked_below).field("acked_below")
     };
-    parse().map_err(|error: InvalidField| error.within("key"))
+    parse().map_err(|error: InvalidField| error.within(name))
 }
 
 pub(super) fn to_wire(key: RequestKey) -> pb::RequestKey {

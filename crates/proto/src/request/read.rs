@@ -226,7 +226,7 @@ pub(super) fn service_key(namespace: String, service: String) -> Result<ServiceK
     })
 }
 
-fn page<K>(size: u32, token: String) -> Result<PageRequest<K>, InvalidField>
+pub(super) fn page<K>(size: u32, token: String) -> Result<PageRequest<K>, InvalidField>
 where
     K: TryFrom<String, Error = InvalidValue>,
 {

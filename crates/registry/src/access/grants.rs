@@ -2,7 +2,7 @@
 
 use std::cell::LazyCell;
 
-use quorate_model::{ClusterAction, Permission, ReadableServices, Role, Rule};
+use quorate_model::{ClusterAction, Permission, ReadableServices, Role, Rule, keys::{KeyPermission, KeyScope}};
 use quorate_state::{LeaseRecord, RaisedGuard};
 
 /// The permissions of a caller in one view.
@@ -24,6 +24,26 @@ impl Grants {
             Self::Roles(_) if *permission == Permission::Token => true,
             Self::Roles(roles) => roles.iter().any(|role| role.allows(permission)),
         }
+    }
+
+    pub(crate) fn allows_keys(&self, permission: &KeyPermission) -> bool {
+        match self {
+            Self::Everything => true,
+            Self::Roles(roles) => roles.iter().any(|role| role.allows_keys(permission)),
+        }
+    }
+
+    /// The parts of a scope that the caller may read: in order, and without overlaps.
+    pub(crate) fn visible_keys(&self, scope: &KeyScope) -> Vec<KeyScope> {
+        let Self::Roles(roles) = self else {
+            return vec![scope.clone()];
+        };
+        let all_rules = roles.iter().flat_map(Role::key_rules);
+        let mut parts: Vec<KeyScope> = all_rules.filter_map(|rule| rule.pattern().restrict(scope)).collect();
+        // A prefix comes before all that it covers.
+        parts.sort_by(|a, b| (a.range.as_str(), b.range.is_prefix()).cmp(&(b.range.as_str(), a.range.is_prefix())));
+        parts.dedup_by(|next, previous| previous.range.covers(&next.range));
+        parts
     }
 
     /// Whether the caller may use a lease, see [`LeaseRecord::may_be_used_by`].
@@ -71,12 +91,21 @@ impl Grants {
 
     /// The rules, as text.
     pub(crate) fn rules(&self) -> Vec<String> {
+        self.texts(Role::rules)
+    }
+
+    /// The rules for keys, as text.
+    pub(crate) fn key_rules(&self) -> Vec<String> {
+        self.texts(Role::key_rules)
+    }
+
+    fn texts<R: Ord + ToString>(&self, rules_of: fn(&Role) -> &[R]) -> Vec<String> {
         let admin = [Role::admin()];
         let granted = match self {
             Self::Everything => admin.as_slice(),
             Self::Roles(roles) => roles,
         };
-        let mut rules: Vec<&Rule> = granted.iter().flat_map(Role::rules).collect();
+        let mut rules: Vec<&R> = granted.iter().flat_map(rules_of).collect();
         rules.sort();
         rules.dedup();
         rules.into_iter().map(ToString::to_string).collect()

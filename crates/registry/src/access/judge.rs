@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, fmt};
 
-use quorate_model::{LeaseId, Permission};
+use quorate_model::{LeaseId, Permission, keys::{KeyAction, KeyPermission}};
 use quorate_state::State;
 
 use super::{Caller, Grants, Needs, TokenProblem};
@@ -25,6 +25,10 @@ pub(crate) enum Refusal {
     Permission(Permission),
     /// The caller may not use this lease.
     Lease(LeaseId),
+    /// The caller lacks a permission for keys.
+    Keys(KeyPermission),
+    /// The caller may not use this strict lease.
+    StrictLease(LeaseId),
 }
 
 // === impl Refusal ===
@@ -32,18 +36,21 @@ pub(crate) enum Refusal {
 impl Refusal {
     /// The permission that a request needed: the missing one if it is known, or else its first.
     pub(crate) fn describe(&self, needs: &Needs) -> String {
-        match (self, needs.permissions.first()) {
-            (Self::Token(_), Some(first)) => first.to_string(),
-            (Self::Token(_) | Self::Permission(_) | Self::Lease(_), _) => self.to_string(),
+        match (self, needs.permissions.first(), needs.keys.first()) {
+            (Self::Token(_), Some(first), _) => first.to_string(),
+            (Self::Token(_), None, Some(first)) => first.to_string(),
+            _ => self.to_string(),
         }
     }
 
     /// The missing permission, as the only need of a request.
     pub(crate) fn missing(&self, needs: &Needs) -> Needs {
         match self {
+            Self::Token(_) if !needs.keys.is_empty() => needs.keys[0].clone().into(),
+            Self::Keys(permission) => permission.clone().into(),
             Self::Token(_) => needs.permissions.first().cloned().unwrap_or(Permission::Token).into(),
             Self::Permission(permission) => permission.clone().into(),
-            Self::Lease(lease) => Needs {
+            Self::Lease(lease) | Self::StrictLease(lease) => Needs {
                 leases: vec![*lease],
                 ..Needs::default()
             },
@@ -66,16 +73,25 @@ impl<'a> Judge<'a> {
     /// Checks all needs of a request.
     pub(crate) fn check(&mut self, needs: &Needs) -> Result<(), Refusal> {
         let grants = self.grants.as_ref().map_err(|problem| Refusal::Token(*problem))?;
-        if let Some(missing) = needs.permissions.iter().find(|permission| !grants.allows(permission)) {
+        let state = self.state;
+        let may_be_strict = |lease: &LeaseId| state.lease(*lease).is_none_or(|record| record.strict().is_some());
+        let is_about_locks = needs.accepts_strict_leases
+            && needs.leases.iter().all(may_be_strict)
+            && grants.allows_keys(&KeyPermission::Any(KeyAction::Write));
+        let missing = needs.permissions.iter().find(|permission| !grants.allows(permission));
+        if let Some(missing) = missing.filter(|_| !is_about_locks) {
             return Err(Refusal::Permission(missing.clone()));
         }
-        let state = self.state;
+        if let Some(missing) = needs.keys.iter().find(|permission| !grants.allows_keys(permission)) {
+            return Err(Refusal::Keys(missing.clone()));
+        }
         let holder = needs.holder.as_ref();
         let granted = holder.and_then(|(owner, incarnation)| state.lease_used_by_grant(owner.as_ref(), *incarnation));
         for lease in needs.leases.iter().copied().chain(granted) {
             let may_use = || state.lease(lease).is_none_or(|record| grants.may_use(record));
             if !*self.leases.entry(lease).or_insert_with(may_use) {
-                return Err(Refusal::Lease(lease));
+                let refusal = if state.is_strict(lease) { Refusal::StrictLease } else { Refusal::Lease };
+                return Err(refusal(lease));
             }
         }
         Ok(())
@@ -94,6 +110,8 @@ impl fmt::Display for Refusal {
             Self::Token(_) => f.write_str("a valid token"),
             Self::Permission(permission) => permission.fmt(f),
             Self::Lease(lease) => write!(f, "register on the services of lease {lease}"),
+            Self::Keys(permission) => permission.fmt(f),
+            Self::StrictLease(lease) => write!(f, "key-write on the keys of lease {lease}"),
         }
     }
 }
@@ -104,7 +122,7 @@ impl From<Refusal> for Error {
             Refusal::Token(problem) => Self::Unauthenticated {
                 problem: problem.to_string(),
             },
-            Refusal::Permission(_) | Refusal::Lease(_) => Self::PermissionDenied {
+            Refusal::Permission(_) | Refusal::Lease(_) | Refusal::Keys(_) | Refusal::StrictLease(_) => Self::PermissionDenied {
                 permission: refusal.to_string(),
             },
         }

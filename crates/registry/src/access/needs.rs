@@ -1,12 +1,15 @@
 //! The permissions that commands need.
 
-use quorate_model::{Incarnation, LeaseId, Owner, Permission, ServiceAction};
+use quorate_model::{Incarnation, LeaseId, Owner, Permission, ServiceAction, keys::{KeyAction, KeyPermission, KeyScope}};
 use quorate_state::{Command, Mutation, Requirement};
 
 /// The permissions that a request needs.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Needs {
     pub(crate) permissions: Vec<Permission>,
+    pub(crate) keys: Vec<KeyPermission>,
+    /// Whether `permissions` are needed only for leases that have or can have instances.
+    pub(crate) accepts_strict_leases: bool,
     /// Leases that the request uses.
     pub(crate) leases: Vec<LeaseId>,
     /// The holder for which it requests a lease, and which may have one already.
@@ -25,19 +28,31 @@ impl Needs {
                 holder: Some((owner.cloned(), incarnation)),
                 ..Permission::AnyService(ServiceAction::Register).into()
             },
-            Requirement::Lease(lease) => Self::of_lease(lease),
+            Requirement::StrictGrant(owner, incarnation) => Self {
+                holder: Some((owner.cloned(), incarnation)),
+                ..KeyPermission::Any(KeyAction::Write).into()
+            },
+            Requirement::Keys(write) => Self {
+                keys: write.transaction.permissions().collect(),
+                leases: write.leases().collect(),
+                ..Self::default()
+            },
+            Requirement::Lease(lease) => Self {
+                accepts_strict_leases: true,
+                ..Self::of_lease(lease)
+            },
             Requirement::Mutation(mutation) => Self::of_mutation(mutation),
             Requirement::Atomic(batch) => Self {
                 permissions: batch.mutations().map(Mutation::permission).collect(),
                 leases: batch.leases().collect(),
-                holder: None,
+                ..Self::default()
             },
             Requirement::Batch(lease, items) => {
                 let mutations = items.iter().map(|(_, mutation)| mutation);
                 Self {
                     permissions: mutations.clone().map(Mutation::permission).collect(),
                     leases: lease.into_iter().chain(mutations.filter_map(Mutation::lease)).collect(),
-                    holder: None,
+                    ..Self::default()
                 }
             }
         })
@@ -49,6 +64,15 @@ impl Needs {
             leases: vec![lease],
             ..Permission::AnyService(ServiceAction::Register).into()
         }
+    }
+
+    /// The needs of a read of the keys in a scope. The result for a prefix is filtered, but a caller without any rule
+    /// for keys must not take it for empty.
+    pub(crate) fn to_list(scope: &KeyScope) -> Self {
+        if scope.range.is_prefix() {
+            return KeyPermission::Any(KeyAction::Read).into();
+        }
+        KeyPermission::Scope(KeyAction::Read, scope.clone()).into()
     }
 
     /// The needs of one mutation.
@@ -69,7 +93,16 @@ impl From<Permission> for Needs {
     }
 }
 
-/// The objects that a caller's command changes, for the audit.
+impl From<KeyPermission> for Needs {
+    fn from(permission: KeyPermission) -> Self {
+        Self {
+            keys: vec![permission],
+            ..Self::default()
+        }
+    }
+}
+
+/// The objects that a caller's command changes, for the audit. Values of keys are never among them.
 pub(crate) fn target_of(command: &Command) -> String {
     match command {
         Command::Mutate(mutation) => mutation.key().to_string(),
@@ -93,6 +126,14 @@ pub(crate) fn target_of(command: &Command) -> String {
         Command::CreateToken { token } => format!("token {}", token.id),
         Command::RevokeToken { id } => format!("token {id}"),
         Command::GrantLease { owner, .. } => owner.as_ref().map(ToString::to_string).unwrap_or_default(),
+        Command::GrantStrictLease(grant, _) => grant.owner.as_ref().map(ToString::to_string).unwrap_or_default(),
+        Command::WriteKeys(write) => {
+            let operations = write.transaction.operations.iter().zip(write.transaction.written());
+            let force = if write.transaction.force { "force " } else { "" };
+            let targets = operations.map(|(operation, scope)| format!("{force}{} {scope}", operation.as_str()));
+            targets.collect::<Vec<_>>().join(",")
+        }
+        Command::SetStoreSize(size) => format!("key store of {} bytes", size.get()),
         Command::Bootstrap { .. }
         | Command::AllocateMember { .. }
         | Command::ClaimMember { .. }

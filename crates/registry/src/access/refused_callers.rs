@@ -72,10 +72,7 @@ impl RefusedCallers {
     pub(crate) fn note(&self, caller: &Caller, needs: &Needs, refusal: &Refusal, now: Duration) {
         let address = caller.source().address.map(|address| address.ip().to_canonical());
         // Without a valid token, a caller lacks all permissions that it needs.
-        let needed = needs
-            .permissions
-            .first()
-            .filter(|_| matches!(refusal, Refusal::Token(_)));
+        let needed = matches!(refusal, Refusal::Token(_)).then(|| (needs.permissions.first(), needs.keys.first()));
         let hash = self.hasher.hash_one((address, caller.token_id(), refusal, needed));
         let mut records = self.records();
         if let Some(record) = records.by_hash.get_mut(&hash) {

@@ -27,6 +27,8 @@ pub struct AccessStatus {
     pub roles: Vec<RoleName>,
     /// The rules that apply to the caller, as text. None without a valid token.
     pub rules: Vec<String>,
+    /// The same for keys.
+    pub key_rules: Vec<String>,
     /// The problem with the caller's token, if it has an invalid one.
     pub token_problem: Option<String>,
     /// Whether the peer port of each member accepts only members, or the error of the query. Empty if the caller may
@@ -78,6 +80,7 @@ impl CallerRegistry {
             token: self.caller.token_id().filter(|_| grants.is_ok()),
             roles: grants.as_ref().map(|_| self.caller.roles(access)).unwrap_or_default(),
             rules: grants.as_ref().map(Grants::rules).unwrap_or_default(),
+            key_rules: grants.as_ref().map(Grants::key_rules).unwrap_or_default(),
             token_problem: problem.map(ToString::to_string),
             peer_ports: if self.may_read_cluster() {
                 self.peer_ports().await

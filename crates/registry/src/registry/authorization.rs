@@ -62,16 +62,24 @@ impl Registry {
 
 impl CallerRegistry {
     /// Returns a view with the requested consistency by which the caller has `permission`, and all its permissions.
-    #[boxed]
     pub(crate) async fn authorize_read(
         &self,
-        permission: Permission,
+        permission: impl Into<Needs>,
+        consistency: Consistency,
+        deadline: &Deadline,
+    ) -> Result<(ReadView, Grants), Error> {
+        self.authorized_view([permission.into()], consistency, deadline).await
+    }
+
+    #[boxed]
+    async fn authorized_view(
+        &self,
+        needs: [Needs; 1],
         consistency: Consistency,
         deadline: &Deadline,
     ) -> Result<(ReadView, Grants), Error> {
         self.ensure_caught_up_once(deadline).await?;
         let mut view = self.shared.reader.read(consistency, deadline).await?;
-        let needs = [Needs::from(permission)];
         let mut judged = self.judge(&needs, &view.state);
         if judged.has_refusal() && self.confirm(deadline).await {
             view = self.shared.reader.current_view();
@@ -132,14 +140,14 @@ impl CallerRegistry {
     }
 
     /// Judges the caller by the current view of this member.
-    pub(crate) fn judge_current(&self, permission: Permission) -> Result<Grants, Error> {
+    pub(crate) fn judge_current(&self, permission: impl Into<Needs>) -> Result<Grants, Error> {
         let judged = self.judge(&[permission.into()], &self.shared.consensus.view());
         let refusal = judged.refusals.into_iter().flatten().next();
         refusal.map_or(Ok(judged.grants), |refusal| Err(refusal.into()))
     }
 
     /// Fails if access is enforced, and the caller of an open stream has lost `permission`.
-    pub(crate) fn check_still_allowed(&self, permission: Permission) -> Result<(), Error> {
+    pub(crate) fn check_still_allowed(&self, permission: impl Into<Needs>) -> Result<(), Error> {
         if self.shared.consensus.view().access().is_enforced() {
             self.judge_current(permission)?;
         }

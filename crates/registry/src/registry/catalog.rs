@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use async_recursion::async_recursion as boxed;
-use quorate_model::{
+use quorate_model::{keys::{KeyAction, KeyPermission}, 
     CheckName, Consistency, FeatureLevel, Filter, Incarnation, Include, InstanceKey, LeaseId, NamespaceName, Owner,
     Permission, ReadableServices, ResolvedInstance, Revision, ServiceAction, ServiceKey, ServiceName,
 };
@@ -41,6 +41,15 @@ impl CallerRegistry {
         time_left: Duration,
     ) -> Result<(), Error> {
         self.authorize_read(permission, consistency, &self.deadline(time_left))
+            .await
+            .map(drop)
+    }
+
+    /// Refuses a caller that may not perform `action` on any key.
+    #[boxed]
+    pub async fn authorize_keys(&self, action: KeyAction, time_left: Duration) -> Result<(), Error> {
+        let permission = KeyPermission::Any(action);
+        self.authorize_read(permission, Consistency::Stale, &self.deadline(time_left))
             .await
             .map(drop)
     }

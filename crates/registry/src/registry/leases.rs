@@ -44,15 +44,21 @@ impl CallerRegistry {
         remove_after: RemoveAfter,
         time_left: Duration,
     ) -> Result<WithHeader<Granted>, Error> {
-        let is_reserved = owner.as_ref().is_some_and(|owner| owner.as_str() == CHECK_TIMER_OWNER);
+        self.check_owner(owner.as_ref(), time_left).await?;
+        self.grant_own_lease(owner, incarnation, ttl, remove_after, time_left)
+            .await
+    }
+
+    /// Refuses [`CHECK_TIMER_OWNER`] while access is enforced.
+    pub(super) async fn check_owner(&self, owner: Option<&Owner>, time_left: Duration) -> Result<(), Error> {
+        let is_reserved = owner.is_some_and(|owner| owner.as_str() == CHECK_TIMER_OWNER);
         if is_reserved && self.shared.reader.current_view().state.access().is_enforced() {
             let problem = format!("the owner {CHECK_TIMER_OWNER} is reserved for the Consul API: choose another one");
             return Err(self
                 .refuse(CHECK_TIMER_OWNER, Error::Forbidden { problem }, time_left)
                 .await);
         }
-        self.grant_own_lease(owner, incarnation, ttl, remove_after, time_left)
-            .await
+        Ok(())
     }
 
     /// The same with an owner that a front end has chosen, which may be [`CHECK_TIMER_OWNER`].
@@ -71,8 +77,12 @@ impl CallerRegistry {
             remove_after,
             granted_at_ms: self.shared.clock.wall_ms(),
         };
+        self.grant(&command, time_left).await
+    }
+
+    pub(super) async fn grant(&self, command: &Command, time_left: Duration) -> Result<WithHeader<Granted>, Error> {
         self.write(
-            &command,
+            command,
             Retry::Idempotent,
             &self.shared.deadline(time_left),
             |outcome| {
@@ -99,7 +109,7 @@ impl CallerRegistry {
     }
 
     /// Renews leases, and returns the results in the same order. A renewal may report the load of the lease's holder;
-    /// without one, the last reported load stays. Any valid token may renew a lease. The load is ignored unless the
+    /// without one, the last reported load stays. Any valid token may renew a lease that is not strict. The load is ignored unless the
     /// caller may also use the lease.
     pub async fn renew_leases(
         &self,
@@ -116,6 +126,7 @@ impl CallerRegistry {
             retry_after: RENEWAL_RETRY_AFTER,
         })?;
         if matches!(grants, Grants::Roles(_)) {
+            self.authorize_strict_renewals(leases.iter().map(|(id, _)| *id), &view.state, &deadline).await?;
             self.drop_refused_loads(&mut leases, &grants, view, &deadline).await;
         }
         let renewals = self.shared.lessor.renew(leases.clone(), &deadline).await?;
@@ -169,7 +180,7 @@ impl CallerRegistry {
         self.shared.lessor.load_changes()
     }
 
-    /// Revokes a lease and removes its instances. Returns whether the lease existed.
+    /// Revokes a lease, and removes its instances or breaks its locks. Returns whether the lease existed.
     pub async fn revoke_lease(&self, id: LeaseId, time_left: Duration) -> Result<WithHeader<bool>, Error> {
         let command = Command::RevokeLease { id };
         self.write(
@@ -195,7 +206,7 @@ impl CallerRegistry {
         time_left: Duration,
     ) -> Result<WithHeader<LeaseView>, Error> {
         let read_lease = |state: &State, grants: &Grants| {
-            let record = state.lease(id).filter(|_| !is_timer(id))?;
+            let record = state.lease(id).filter(|_| !is_timer(id) && !state.has_ended(id))?;
             let may_read = if record.instance_count() == 0 {
                 grants.may_use(record)
             } else {
@@ -230,7 +241,8 @@ impl CallerRegistry {
                 Box::new(state.leases_after(page.after))
             };
             // Timers have the highest ids.
-            let mut matching = matching.take_while(|record| !is_timer(record.lease().id));
+            let matching = matching.take_while(|record| !is_timer(record.lease().id));
+            let mut matching = matching.filter(|record| !state.has_ended(record.lease().id));
             let leases: Vec<_> = matching
                 .by_ref()
                 .take(size)

@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use async_recursion::async_recursion as boxed;
 use quorate_consensus::{JoinHandler, MemberList, MemberOutcome, MemberRequest, MembershipHandler, RenewalHandler};
-use quorate_model::{ClusterAction, Consistency, FeatureLevel, Permission};
+use quorate_model::{TokenId, ClusterAction, Consistency, FeatureLevel, Permission};
 use tokio::sync::watch;
 
 use super::{CallerRegistry, Registry};
@@ -109,6 +109,14 @@ impl CallerRegistry {
             members,
         };
         Ok(self.with_leader_header(value))
+    }
+
+    /// The tokens that may save snapshots without a rule for the keys in them. Empty unless the caller manages the cluster.
+    pub fn backup_tokens(&self) -> Vec<TokenId> {
+        let state = self.shared.consensus.view();
+        let is_allowed = self.grants(&state).allows(&Permission::Cluster(ClusterAction::Manage));
+        let tokens = state.access().backup_tokens().iter().copied();
+        tokens.filter(|_| is_allowed).collect()
     }
 
     /// Raises the feature level to the newest one. Returns the level, and whether it changed.

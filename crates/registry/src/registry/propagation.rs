@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use async_recursion::async_recursion as boxed;
 use quorate_consensus::{PropagationHandler, PropagationQuery};
-use quorate_model::WatchScope;
+use quorate_watch::WrittenScope;
 
 use super::{CallerRegistry, Registry};
 use crate::{Header, Propagation, propagation::PropagationService};
@@ -29,7 +29,7 @@ impl CallerRegistry {
     #[boxed]
     pub async fn await_propagation(
         &self,
-        scope: WatchScope,
+        scope: WrittenScope,
         written: &Header,
         wait: Duration,
         time_left: Duration,

@@ -235,6 +235,7 @@ impl CallerRegistry {
             guards,
             namespaces,
             consensus: self.shared.consensus.measurements(),
+            keys: self.shared.consensus.view().keys().counts(),
         })
     }
 

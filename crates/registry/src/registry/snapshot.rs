@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use async_recursion::async_recursion as boxed;
 use bytes::Bytes;
 use quorate_consensus::{Capture, SnapshotPieces, Stopping};
-use quorate_model::{ClusterAction, Consistency, Permission, ServiceAction};
+use quorate_model::{ClusterAction, Consistency, Permission, ServiceAction, keys::{KeyAction, KeyPermission}};
 use tokio::{
     sync::{OwnedSemaphorePermit, mpsc},
     time::timeout,
@@ -33,6 +33,8 @@ pub struct SnapshotStream {
     /// `None` marks the end of the file, so that an aborted stream differs from a complete one.
     pieces: mpsc::Receiver<Option<Bytes>>,
     ended: bool,
+    /// The permission for the keys in the snapshot, if the caller needs one.
+    for_keys: Option<KeyPermission>,
 }
 
 // === impl CallerRegistry ===
@@ -48,6 +50,12 @@ impl CallerRegistry {
         let permit = Arc::clone(&self.shared.snapshot_permits).try_acquire_owned();
         let permit = permit.map_err(|_| self.too_many_streams())?;
         let (capture, mut header) = self.capture(&deadline).await?;
+        let (state, token) = (capture.state(), self.caller.token_id());
+        let is_backup_token = token.is_some_and(|id| state.access().backup_tokens().contains(&id));
+        let for_keys = (!state.keys().is_empty() && !is_backup_token).then_some(KeyPermission::All(KeyAction::Read));
+        if let Some(permission) = for_keys.clone() {
+            self.authorize_read(permission, Consistency::Stale, &deadline).await?;
+        }
         header.revision = capture.state().revision();
         header.staleness = None;
         let (sender, pieces) = mpsc::channel(PIECES_AHEAD);
@@ -59,6 +67,7 @@ impl CallerRegistry {
             caller: self.clone(),
             pieces,
             ended: false,
+            for_keys,
         };
         Ok(WithHeader { header, value })
     }
@@ -114,6 +123,9 @@ impl SnapshotStream {
         }
         let piece = self.pieces.recv().await;
         for permission in PERMISSIONS {
+            self.caller.check_still_allowed(permission)?;
+        }
+        if let Some(permission) = self.for_keys.clone() {
             self.caller.check_still_allowed(permission)?;
         }
         match piece {

@@ -1,44 +1,65 @@
 //! Opens watch streams.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
+
+use async_recursion::async_recursion as boxed;
+use quorate_model::{FeatureLevel, ResumePoint, keys::KeyScope};
 
 use super::{CallerRegistry, Shared};
 use crate::{
     Error, Header,
-    watches::{Parts, WatchStream, Watcher},
+    watches::{KeyWatch, Parts, WatchStream, Watcher},
 };
+
+/// How long a member may take to confirm that the cluster has no keys yet.
+const LEVEL_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl CallerRegistry {
     /// Opens a watch stream for a client.
     pub fn watch(&self, watcher: Watcher) -> Result<(Header, WatchStream), Error> {
+        let (parts, hub) = (self.watch_parts()?, self.shared.consensus.hub());
+        let session = hub.open_session(watcher);
+        let session = session.ok_or_else(|| self.too_many(format!("{} watch streams", hub.status().sessions)))?;
+        let header = self.header(&self.shared.reader.current_view());
+        Ok((header, WatchStream::new(session, parts)))
+    }
+
+    /// Opens a watch of the keys in a scope that the caller may read. `client` has the interval of progress markers.
+    #[boxed]
+    pub async fn watch_keys(
+        &self,
+        client: (Watcher, Duration),
+        scope: KeyScope,
+        from: Option<ResumePoint>,
+    ) -> Result<(Header, KeyWatch), Error> {
+        let parts = self.watch_parts()?;
+        self.check_level(FeatureLevel::KEYS, &self.deadline(LEVEL_TIMEOUT)).await?;
+        let watch = KeyWatch::open(parts, client, scope, from).await?;
+        Ok((self.header(&self.shared.reader.current_view()), watch))
+    }
+
+    fn watch_parts(&self) -> Result<Parts, Error> {
         let Shared {
             consensus,
             reader,
             clock,
-            limits,
             loads,
             watch_streams,
             ..
         } = &*self.shared;
-        let overloaded = |what| Error::Overloaded {
-            what,
-            retry_after: limits.overload_retry_after,
-        };
         let share = watch_streams.acquire(self.caller_key(), 1);
-        let share = share.map_err(|reached| overloaded(reached.to_string()))?;
-        let session = consensus.hub().open_session(watcher).ok_or_else(|| {
-            let open = consensus.hub().status().sessions;
-            overloaded(format!("{open} watch streams"))
-        })?;
-        let header = self.header(&reader.current_view());
-        let parts = Parts {
+        Ok(Parts {
             consensus: consensus.clone(),
             reader: reader.clone(),
             clock: Arc::clone(clock),
             loads: Arc::clone(loads),
             caller: self.clone(),
-            share,
-        };
-        Ok((header, WatchStream::new(session, parts)))
+            share: share.map_err(|reached| self.too_many(reached.to_string()))?,
+        })
+    }
+
+    fn too_many(&self, what: String) -> Error {
+        let retry_after = self.shared.limits.overload_retry_after;
+        Error::Overloaded { what, retry_after }
     }
 }

@@ -8,7 +8,7 @@ use quorate_state::Rejection;
 use crate::{CallerRegistry, Error};
 
 /// How long the authorization of a subscription may take, if this member has to catch up for it.
-const TIMEOUT: Duration = Duration::from_secs(5);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The permissions of a watcher.
 #[derive(Debug)]

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use quorate_model::{GuardScope, Lapse, LeaseId, Revision, limits};
 
-use super::{check_rules, guard_rules};
+use super::{LeaseEnd, end_strict_lease, check_rules, guard_rules};
 use crate::{Event, LapseState, LeaseRecord, Outcome, State, guards::scopes_of, is_timer};
 
 /// Marks the leases that have not changed since the leader examined them, as many as fit into one entry. If so many
@@ -25,15 +25,19 @@ pub(super) fn apply(state: &mut State, leases: &[(LeaseId, Revision)]) -> (Outco
         let new_scopes = instances.iter().flat_map(|instance| scopes_of(instance));
         let new_scopes: BTreeSet<GuardScope> = new_scopes.filter(|scope| !scopes.contains(scope)).collect();
         // Each scope may need an event of its own, for its guard, and each timer one for its check.
-        let needed = instances.len() + new_scopes.len() + usize::from(is_timer(*id));
+        let needed = instances.len() + record.key_count() + new_scopes.len() + usize::from(is_timer(*id));
         if events.len() + scopes.len() + timers.len() + needed > limits::EVENTS_PER_ENTRY_MAX {
+            continue;
+        }
+        count += 1;
+        if record.strict().is_some() {
+            events.extend(end_strict_lease(state, *id, LeaseEnd::Lapse));
             continue;
         }
         let lapsed = lapse_state(state, record);
         scopes.extend(new_scopes);
         events.extend(state.set_lapsed(*id, Some(lapsed)));
         timers.extend(Some(*id).filter(|id| is_timer(*id)));
-        count += 1;
     }
     raise_guards(state, &scopes, &mut events);
     events.extend(timers.into_iter().filter_map(|timer| check_rules::expire(state, timer)));

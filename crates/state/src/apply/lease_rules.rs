@@ -27,7 +27,8 @@ pub(super) fn check_use(state: &State, requirement: &Requirement<'_>, sender: Se
 fn leases_of(state: &State, requirement: &Requirement<'_>) -> BTreeSet<LeaseId> {
     match *requirement {
         Requirement::Member | Requirement::Permission(_) => BTreeSet::new(),
-        Requirement::Grant(owner, incarnation) => state.lease_used_by_grant(owner, incarnation).into_iter().collect(),
+        Requirement::Keys(write) => write.leases().collect(),
+        Requirement::Grant(owner, incarnation) | Requirement::StrictGrant(owner, incarnation) => state.lease_used_by_grant(owner, incarnation).into_iter().collect(),
         Requirement::Lease(lease) => [lease].into(),
         Requirement::Mutation(mutation) => mutation.lease().into_iter().collect(),
         Requirement::Atomic(batch) => batch.leases().collect(),

@@ -2,11 +2,15 @@
 
 use quorate_model::LeaseId;
 
-use super::guard_rules;
+use super::{LeaseEnd, end_strict_lease, guard_rules};
 use crate::{Event, Outcome, State};
 
-/// Removes the lease and its instances. Succeeds if it does not exist.
+/// Removes the lease and its instances, or frees its keys. Succeeds if it does not exist.
 pub(super) fn apply(state: &mut State, id: LeaseId) -> (Outcome, Vec<Event>) {
+    if state.strict_lease(id).is_some() {
+        let events = end_strict_lease(state, id, LeaseEnd::Revocation);
+        return (Outcome::LeaseRevoked { existed: true }, events);
+    }
     let existed = state.leases().of_client(id).is_some();
     let mut events = if existed { state.end_lease(id) } else { Vec::new() };
     guard_rules::drop_recovered(state, &mut events);

@@ -10,12 +10,16 @@ pub(super) fn apply(state: &mut State, role: &Role) -> Applied {
         return Err(Rejection::BuiltInRole);
     }
     let current = state.access().role(role.name());
+    let role = &role.clone().replacing(current.as_ref());
     if current.as_ref() == Some(role) {
         let effect = Effect::Unchanged;
         return Ok((Outcome::AccessChanged { effect }, Vec::new()));
     }
     state.access().check_role_capacity(role.name())?;
-    let loses_rule = current.is_some_and(|current| current.rules().iter().any(|rule| !role.rules().contains(rule)));
+    let loses_rule = current.is_some_and(|current| {
+        current.rules().iter().any(|rule| !role.rules().contains(rule))
+            || current.key_rules().iter().any(|rule| !role.key_rules().contains(rule))
+    });
     state.put_role(role.clone());
     if loses_rule {
         state.record_narrowed_access();

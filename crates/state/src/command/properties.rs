@@ -4,7 +4,7 @@ use quorate_model::{
     ClusterAction, FeatureLevel, Incarnation, LeaseId, OverrideTarget, Owner, Permission, RequestKey, ServiceAction,
 };
 
-use crate::{AtomicBatch, Command, Mutation};
+use crate::{AtomicBatch, Command, KeyWrite, Mutation};
 
 /// The properties of a command, which members need before they apply it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -33,7 +33,7 @@ pub enum Requirement<'a> {
     Permission(Permission),
     /// The permission to register any service, and the use of the lease that this holder may have already.
     Grant(Option<&'a Owner>, Incarnation),
-    /// The permission to register any service, and the use of this lease.
+    /// The use of this lease. Unless it is strict, also the permission to register any service.
     Lease(LeaseId),
     /// The permission and the lease of this mutation.
     Mutation(&'a Mutation),
@@ -41,6 +41,10 @@ pub enum Requirement<'a> {
     Batch(Option<LeaseId>, &'a [(u32, Mutation)]),
     /// The permissions of all mutations, and the use of all leases.
     Atomic(&'a AtomicBatch),
+    /// The permissions for all keys of a transaction, and the use of its leases.
+    Keys(&'a KeyWrite),
+    /// The permission to write any key, and the use of the lease that this holder may have already.
+    StrictGrant(Option<&'a Owner>, Incarnation),
 }
 
 // === impl Command ===
@@ -76,6 +80,17 @@ impl Command {
             }
             Self::RaiseGuard { scope, .. } => caller(Permission::to_guard(scope)).growing().affecting_others(),
             Self::DropGuard { scope } => caller(Permission::to_guard(scope)).affecting_others(),
+            Self::WriteKeys(write) => CommandProperties {
+                grows: write.transaction.grows(),
+                ..CommandProperties::new(Requirement::Keys(write)).at(FeatureLevel::KEYS)
+            },
+            // Programs have to elect their leaders while a disk is full, too.
+            Self::GrantStrictLease(grant, _) => {
+                let requirement = Requirement::StrictGrant(grant.owner.as_ref(), grant.incarnation);
+                CommandProperties::new(requirement).at(FeatureLevel::KEYS)
+            }
+            Self::SetStoreSize(_) => caller(Permission::Cluster(ClusterAction::Manage)).at(FeatureLevel::KEYS),
+            Self::SetRole { role } if role.sets_key_rules() => access().growing().at(FeatureLevel::KEYS),
             Self::SetRole { .. } | Self::CreateToken { .. } => access().growing(),
             Self::SetEnforcement { .. } | Self::DeleteRole { .. } | Self::RevokeToken { .. } => access(),
             Self::ExpireOverrides | Self::LapseLeases { .. } | Self::PassTime => member().affecting_others(),

@@ -51,6 +51,19 @@ impl TryFrom<RoleV1> for Role {
     }
 }
 
+/// The rules for keys of a role, if it sets them.
+pub(super) fn key_rules_v1(role: &Role) -> Option<Vec<Text>> {
+    let rules = role.key_rules().iter().map(|rule| rule.to_string().into());
+    role.sets_key_rules().then(|| rules.collect())
+}
+
+impl RoleV1 {
+    pub(super) fn with_key_rules(self, rules: &[Text]) -> Result<Role, InvalidValue> {
+        let rules: Result<Vec<_>, _> = rules.iter().map(|rule| rule.parse()).collect();
+        Role::try_from(self)?.with_key_rules(rules?)
+    }
+}
+
 // === impl TokenV1 ===
 
 impl From<&Token> for TokenV1 {

@@ -2,12 +2,13 @@
 
 use quorate_model::{
     ClusterId, Epoch, ExpiresAfter, FeatureLevel, GuardScope, GuardTime, InvalidValue, JoinNonce, Leadership, LeaseId,
-    LeaseTtl, MemberId, RemoveAfter, RequestKey, Revision, Term,
+    LeaseTtl, MemberId, RemoveAfter, RequestKey, Revision, Role, Term, keys::LockDelay,
 };
 use serde::{Deserialize, Serialize};
 
 use super::{
-    access::{RoleV1, TokenV1},
+    access::{RoleV1, TokenV1, key_rules_v1},
+    keys::KeyWriteV1,
     atomic::AtomicBatchV1,
     check::{CheckOptionsV1, CheckReportV1},
     guard::GuardScopeV1,
@@ -19,7 +20,7 @@ use super::{
     settings::SettingsPatchV1,
     value::{ServiceKeyV1, Text, optional_text, parse_optional},
 };
-use crate::{CheckReport, Command, Mutation};
+use crate::{CheckReport, Command, LeaseGrant, Mutation};
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum CommandV1 {
@@ -111,6 +112,11 @@ pub(crate) enum CommandV1 {
     },
     RegisterWithOptions(RegisterCheckedV1, Vec<CheckOptionsV1>),
     Atomic(AtomicBatchV1),
+    WriteKeys(KeyWriteV1),
+    /// With the lock delay in milliseconds.
+    GrantStrictLease(GrantV1, u64),
+    SetStoreSize(u64),
+    SetRoleWithKeys(RoleV1, Vec<Text>),
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -207,10 +213,13 @@ impl From<&Command> for CommandV1 {
             } => Self::ReportChecks(ReportChecksV1::new(*probers, *reporter, items)),
             Command::RaiseFeatureLevel { by, level } => raise_v1(*by, *level),
             Command::SetEnforcement { enforced } => Self::SetEnforcement { enforced: *enforced },
-            Command::SetRole { role } => Self::SetRole(role.into()),
+            Command::SetRole { role } => set_role_v1(role),
             Command::DeleteRole { name } => Self::DeleteRole(name.as_str().into()),
             Command::CreateToken { token } => Self::CreateToken(token.into()),
             Command::RevokeToken { id } => Self::RevokeToken { id: id.get() },
+            Command::WriteKeys(write) => Self::WriteKeys(write.as_ref().into()),
+            Command::GrantStrictLease(grant, lock_delay) => Self::GrantStrictLease(grant.into(), lock_delay.as_ms()),
+            Command::SetStoreSize(size) => Self::SetStoreSize(size.get()),
         }
     }
 }
@@ -286,6 +295,10 @@ impl TryFrom<CommandV1> for Command {
             CommandV1::DeleteRole(name) => name.as_str().try_into().map(|name| Self::DeleteRole { name })?,
             CommandV1::CreateToken(token) => token.try_into().map(|token| Self::CreateToken { token })?,
             CommandV1::RevokeToken { id } => id.try_into().map(|id| Self::RevokeToken { id })?,
+            CommandV1::WriteKeys(write) => Self::WriteKeys(Box::new(write.try_into()?)),
+            CommandV1::GrantStrictLease(grant, lock_delay_ms) => grant.parse_strict(lock_delay_ms)?,
+            CommandV1::SetStoreSize(size) => Self::SetStoreSize(size.try_into()?),
+            CommandV1::SetRoleWithKeys(role, rules) => role.with_key_rules(&rules).map(|role| Self::SetRole { role })?,
         })
     }
 }
@@ -309,6 +322,13 @@ fn parse_bootstrap(cluster_id: u128, epoch: u64, level: u8) -> Command {
         cluster_id: ClusterId::new(cluster_id),
         epoch: Epoch::new(epoch),
         level: FeatureLevel::new(level),
+    }
+}
+
+fn set_role_v1(role: &Role) -> CommandV1 {
+    match key_rules_v1(role) {
+        Some(rules) => CommandV1::SetRoleWithKeys(role.into(), rules),
+        None => CommandV1::SetRole(role.into()),
     }
 }
 
@@ -372,7 +392,31 @@ fn parse_leases(leases: Vec<(u64, u64)>) -> Vec<(LeaseId, Revision)> {
 
 // === impl GrantV1 ===
 
+impl From<&LeaseGrant> for GrantV1 {
+    fn from(grant: &LeaseGrant) -> Self {
+        Self {
+            owner: optional_text(grant.owner.as_ref()),
+            incarnation: grant.incarnation.get(),
+            ttl_ms: grant.ttl.as_ms(),
+            granted_at_ms: grant.granted_at_ms,
+        }
+    }
+}
+
 impl GrantV1 {
+    /// A strict lease is removed when it lapses, so its `remove_after` is not stored.
+    fn parse_strict(self, lock_delay_ms: u64) -> Result<Command, InvalidValue> {
+        let ttl = LeaseTtl::from_ms(self.ttl_ms)?;
+        let grant = LeaseGrant {
+            owner: parse_optional(self.owner)?,
+            incarnation: self.incarnation.try_into()?,
+            ttl,
+            remove_after: RemoveAfter::default_for(ttl),
+            granted_at_ms: self.granted_at_ms,
+        };
+        Ok(Command::GrantStrictLease(grant, LockDelay::from_ms(lock_delay_ms)?))
+    }
+
     fn into_command(self, ttl: LeaseTtl, remove_after: RemoveAfter) -> CommandV1 {
         if remove_after == RemoveAfter::default_for(ttl) {
             return CommandV1::GrantLease(self);

@@ -4,13 +4,14 @@ use bincode::Options as _;
 use quorate_model::{
     CheckState, Checks, ClusterId, Epoch, FeatureLevel, Generation, GuardScope, Instance, InstanceParts, InvalidValue,
     JoinNonce, Lapse, Lease, LeaseId, LeaseKind, LeaseTtl, LogTime, MemberId, Override, RemoveAfter, Revision, Role,
-    ServiceKey, ServicePattern, ServiceSettings, Token, limits,
+    ServiceKey, ServicePattern, ServiceSettings, Token, TokenId, limits,
 };
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_128;
 
 use super::{
-    access::{RoleV1, TokenV1},
+    access::{RoleV1, TokenV1, key_rules_v1},
+    keys::{KeyObjectV1, StrictLeaseV1},
     check::{CheckOptionsV1, CheckStateV1, CheckV1, checks_v1, options_v1, parse_checks},
     guard::{GuardScopeV1, GuardStateV1},
     outcome::ItemOutcomeV1,
@@ -23,6 +24,7 @@ use crate::{
     access::Enforcement,
     check_deadlines::{CheckKey, Deadlines},
     guards::{AgingCursor, GuardState},
+    keys::KeyObject,
     leases::{OutcomeKey, RetainedOutcome},
     probers::Probers,
 };
@@ -95,6 +97,13 @@ pub(crate) enum ObjectV1 {
     /// An instance with options of its checks.
     InstanceWithOptions(CheckedInstanceV1, Vec<CheckOptionsV1>),
     Deadlines(DeadlinesV1),
+    Keys(KeyObjectV1),
+    StrictLease(LeaseV1, StrictLeaseV1),
+    RoleWithKeys(RoleV1, Vec<Text>),
+    /// A token that may save snapshots with keys.
+    BackupToken {
+        id: u64,
+    },
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -199,6 +208,8 @@ pub(crate) enum Object {
     Role(Role),
     Token(Token),
     Deadlines(CheckKey, Deadlines),
+    Keys(KeyObject),
+    BackupToken(TokenId),
 }
 
 /// Hash of an object, which is part of the state hash.
@@ -313,6 +324,9 @@ impl From<&LeaseRecord> for ObjectV1 {
         let own = lease.kind == LeaseKind::Own;
         let changed = record.changed_at().get();
         let v1 = LeaseV1::from(record);
+        if let Some(strict) = record.strict() {
+            return Self::StrictLease(v1, strict.into());
+        }
         if !own
             && changed == v1.id
             && record.lapsed().is_none()
@@ -338,7 +352,10 @@ impl From<&LeaseRecord> for ObjectV1 {
 
 impl From<&Role> for ObjectV1 {
     fn from(role: &Role) -> Self {
-        Self::Role(role.into())
+        match key_rules_v1(role) {
+            Some(rules) => Self::RoleWithKeys(role.into(), rules),
+            None => Self::Role(role.into()),
+        }
     }
 }
 
@@ -422,6 +439,10 @@ impl TryFrom<ObjectV1> for Object {
             ObjectV1::CheckedInstance(checked) => Self::Instance(checked.parse(Vec::new())?),
             ObjectV1::InstanceWithOptions(checked, options) => Self::Instance(checked.parse(options)?),
             ObjectV1::Deadlines(deadlines) => deadlines.parse()?,
+            ObjectV1::Keys(object) => Self::Keys(object.try_into()?),
+            ObjectV1::StrictLease(lease, strict) => Self::Lease(lease.parse(None, false)?.with_strict(strict.try_into()?)),
+            ObjectV1::RoleWithKeys(role, rules) => Self::Role(role.with_key_rules(&rules)?),
+            ObjectV1::BackupToken { id } => Self::BackupToken(id.try_into()?),
             ObjectV1::Probers { revision, members } => Self::Probers(parse_probers(revision, members)?),
             ObjectV1::AgingCursor { until_ms, revision } => parse_cursor(until_ms, revision),
             ObjectV1::ExtendedLease(extended) => Self::Lease(extended.parse()?),

@@ -3,7 +3,7 @@
 use quorate_model::{FeatureLevel, Generation, InvalidValue, LeaseId, LeaseTtl, MemberId, RemoveAfter, Revision};
 use serde::{Deserialize, Serialize};
 
-use super::{mirror::mirror, rejection::RejectionV1, settings::SettingsV1};
+use super::{keys::TransactionOutcomeV1, mirror::mirror, rejection::RejectionV1, settings::SettingsV1};
 use crate::{Effect, ItemOutcome, MutationOutcome, Outcome, RegistrationChange};
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -84,6 +84,7 @@ pub(crate) enum OutcomeV1 {
     AccessRemoved {
         existed: bool,
     },
+    Transacted(TransactionOutcomeV1),
 }
 
 /// Separate from [`OutcomeV1`], so that neither contains itself: hostile bytes cannot nest without limit.
@@ -96,6 +97,7 @@ pub(crate) enum ItemOutcomeV1 {
     Rejected(RejectionV1),
     RegisteredWithLease(RegisteredWithLeaseV1),
     CheckReported(ChangedV1),
+    Transacted(TransactionOutcomeV1),
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -246,6 +248,7 @@ impl TryFrom<OutcomeV1> for Outcome {
             OutcomeV1::ProbersSet { effect } => Self::ProbersSet { effect: effect.into() },
             OutcomeV1::ChecksReported { count } => Self::ChecksReported { count },
             OutcomeV1::CheckReported(changed) => of_item(ItemOutcomeV1::CheckReported(changed))?,
+            OutcomeV1::Transacted(outcome) => of_item(ItemOutcomeV1::Transacted(outcome))?,
             OutcomeV1::LeaseRevoked { existed } => Self::LeaseRevoked { existed },
             OutcomeV1::OverrideSet { revision, effect } => Self::OverrideSet {
                 revision: Revision::new(revision),
@@ -277,6 +280,7 @@ impl From<ItemOutcomeV1> for OutcomeV1 {
             ItemOutcomeV1::Deregistered { existed } => Self::Deregistered { existed },
             ItemOutcomeV1::AvailabilitySet(set) => Self::AvailabilitySet(set),
             ItemOutcomeV1::CheckReported(changed) => Self::CheckReported(changed),
+            ItemOutcomeV1::Transacted(outcome) => Self::Transacted(outcome),
             ItemOutcomeV1::Rejected(rejection) => Self::Rejected(rejection),
         }
     }
@@ -313,6 +317,7 @@ impl From<MutationOutcome> for ItemOutcomeV1 {
                 revision,
                 effect,
             } => Self::Updated(changed(generation, revision, effect)),
+            MutationOutcome::Transacted(outcome) => Self::Transacted(outcome.into()),
             MutationOutcome::Deregistered { existed } => Self::Deregistered { existed },
             MutationOutcome::AvailabilitySet {
                 generation,
@@ -363,6 +368,7 @@ impl TryFrom<ItemOutcomeV1> for ItemOutcome {
                 revision: Revision::new(changed.revision),
                 effect: changed.effect.into(),
             },
+            ItemOutcomeV1::Transacted(outcome) => MutationOutcome::Transacted(outcome.into()),
             ItemOutcomeV1::Rejected(rejection) => return Ok(Err(rejection.try_into()?)),
         }))
     }

@@ -4,6 +4,7 @@ use quorate_model::{ClusterId, Generation, InvalidValue};
 use serde::{Deserialize, Serialize};
 
 use super::{
+    keys::KeyRejectionV1,
     mirror::mirror,
     value::{Text, optional_text, parse_optional},
 };
@@ -31,6 +32,7 @@ pub(crate) enum RejectionV1 {
     TokenExists,
     ConditionFailed { index: u32 },
     Aborted,
+    Keys(KeyRejectionV1),
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -49,6 +51,12 @@ pub(crate) enum LimitV1 {
     Guards,
     Roles,
     Tokens,
+    Keys,
+    KeysPerTransaction,
+    ExaminedKeys,
+    KeysPerLease,
+    LockDelays,
+    HistoryDepths,
 }
 
 // === impl RejectionV1 ===
@@ -86,6 +94,7 @@ impl From<&Rejection> for RejectionV1 {
             Rejection::TokenExists => Self::TokenExists,
             Rejection::ConditionFailed { index } => Self::ConditionFailed { index: *index },
             Rejection::Aborted => Self::Aborted,
+            Rejection::Keys(rejection) => Self::Keys(rejection.into()),
         }
     }
 }
@@ -127,6 +136,7 @@ impl TryFrom<RejectionV1> for Rejection {
             RejectionV1::TokenExists => Self::TokenExists,
             RejectionV1::ConditionFailed { index } => Self::ConditionFailed { index },
             RejectionV1::Aborted => Self::Aborted,
+            RejectionV1::Keys(rejection) => Self::Keys(rejection.into()),
         })
     }
 }
@@ -148,5 +158,11 @@ mirror!(
     InstancesPerLease,
     Guards,
     Roles,
-    Tokens
+    Tokens,
+    Keys,
+    KeysPerTransaction,
+    ExaminedKeys,
+    KeysPerLease,
+    LockDelays,
+    HistoryDepths
 );

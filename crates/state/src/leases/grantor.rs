@@ -49,6 +49,9 @@ impl LeaseRecord {
     /// Whether a caller with these roles may use the lease. It must be allowed to register all instances of the lease.
     /// While there are none, one of its `register` patterns must overlap one of the grantor, if that is recorded.
     pub fn may_be_used_by(&self, roles: &[Role]) -> bool {
+        if let Some(strict) = self.strict() {
+            return strict.may_be_used_by(roles);
+        }
         if self.instance_count() == 0 {
             return self.grantor().is_none_or(|grantor| {
                 register_patterns(roles).any(|own| grantor.patterns().iter().any(|other| own.intersects(other)))

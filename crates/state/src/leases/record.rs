@@ -1,8 +1,10 @@
 //! A lease with its state.
 
+use std::sync::Arc;
+
 use quorate_model::{Lapse, Lease, LogTime, Revision, Sequence};
 
-use super::{Grantor, attached::AttachedInstances};
+use super::{Grantor, StrictLease, attached::AttachedInstances};
 use crate::lease_revision;
 
 /// A lease with its lapse, its outcome window and its instances.
@@ -15,6 +17,7 @@ pub struct LeaseRecord {
     /// Boxed as well. Absent until an outcome is retained or the window moves.
     window: Option<Box<OutcomeWindow>>,
     grantor: Option<Grantor>,
+    pub(super) strict: Option<Arc<StrictLease>>,
     pub(super) instances: AttachedInstances,
 }
 
@@ -55,6 +58,7 @@ impl LeaseRecord {
             lapsed: None,
             window: (window != OutcomeWindow::unused(granted)).then(|| Box::new(window)),
             grantor: None,
+            strict: None,
             instances: AttachedInstances::default(),
         }
     }
@@ -62,6 +66,12 @@ impl LeaseRecord {
     #[must_use]
     pub(crate) fn with_grantor(self, grantor: Option<Grantor>) -> Self {
         Self { grantor, ..self }
+    }
+
+    #[must_use]
+    pub(crate) fn with_strict(self, strict: StrictLease) -> Self {
+        let strict = Some(Arc::new(strict));
+        Self { strict, ..self }
     }
 
     /// Sets the revision of the last grant, lapse or revival, and the lapse.
@@ -108,6 +118,16 @@ impl LeaseRecord {
     /// Number of attached instances.
     pub fn instance_count(&self) -> usize {
         self.instances.len()
+    }
+
+    /// The properties of a strict lease.
+    pub fn strict(&self) -> Option<&StrictLease> {
+        self.strict.as_deref()
+    }
+
+    /// Number of held keys.
+    pub fn key_count(&self) -> usize {
+        self.strict().map_or(0, |strict| strict.keys.len())
     }
 
     /// The lease, as it was granted.

@@ -33,7 +33,11 @@ const OBJECTS_MAX: u64 = (6
     + GUARDS_MAX
     + 1
     + ROLES_MAX
-    + TOKENS_MAX) as u64;
+    + 2 * TOKENS_MAX
+    + KEY_OBJECTS_MAX) as u64;
+
+/// The keys, deletions, delays and pieces of values, and a history of the smallest versions, with ample reserve.
+const KEY_OBJECTS_MAX: usize = 4 << 20;
 
 /// Decodes a snapshot chunk by chunk. Needs little more memory than the decoded state, whose size is limited.
 #[derive(Debug, Default)]
@@ -62,6 +66,8 @@ struct PartialState {
     object_count: u64,
     chunk_count: u64,
     checksum: Xxh3,
+    /// The beginning of the value of the next key.
+    pieces: Vec<u8>,
 }
 
 // === impl Decoder ===
@@ -130,6 +136,7 @@ impl PartialState {
             object_count: 0,
             chunk_count: 0,
             checksum,
+            pieces: Vec::new(),
         })
     }
 
@@ -149,7 +156,12 @@ impl PartialState {
         if self.object_count > self.header.object_count {
             return Err(Error::Contradiction("there are more objects than the header announces"));
         }
-        for object in objects {
+        for mut object in objects {
+            if let ObjectV1::Keys(part) = &mut object
+                && !part.join(&mut self.pieces)
+            {
+                continue;
+            }
             let object = object.try_into()?;
             if let Object::FeatureLevel(level) = &object
                 && !level.is_supported()

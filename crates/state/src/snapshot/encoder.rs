@@ -19,8 +19,8 @@ use crate::{
     format::{ObjectV1, SCHEMA, object_len},
 };
 
-/// Maximum length of the objects in a chunk, without the envelope and the number of objects. The largest object takes a
-/// quarter of it.
+/// Maximum length of the objects in a chunk, without the envelope and the number of objects. The largest object, a
+/// role, takes half of it.
 const OBJECTS_LEN_MAX: usize = SNAPSHOT_CHUNK_LEN_MAX - HEADER_LEN - 5;
 
 /// Encodes a state chunk by chunk. It uses a clone of the state, so that the state machine can apply further entries

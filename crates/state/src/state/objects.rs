@@ -391,7 +391,7 @@ impl State {
         }
     }
 
-    fn change_lease(&mut self, id: LeaseId, change: impl FnOnce(&mut Leases)) {
+    pub(super) fn change_lease(&mut self, id: LeaseId, change: impl FnOnce(&mut Leases)) {
         if let Some(before) = self.leases.get(id).map(ObjectV1::from) {
             self.remove_from_hash(&before);
         }
@@ -514,6 +514,9 @@ impl State {
 
     /// Deletes a token. Returns whether it existed.
     pub(crate) fn remove_token(&mut self, id: TokenId) -> bool {
+        if self.access.remove_backup_token(id) {
+            self.remove_from_hash(&ObjectV1::BackupToken { id: id.get() });
+        }
         let removed = self.access.remove_token(id);
         if let Some(token) = &removed {
             self.remove_from_hash(&ObjectV1::from(&**token));

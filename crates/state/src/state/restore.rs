@@ -34,6 +34,7 @@ impl State {
         let overrides = self.overrides.clone().into_iter();
         let settings = self.settings.clone().into_iter();
         let deadlines = self.check_deadlines.clone().into_entries();
+        let backup_tokens = self.access.backup_tokens().clone().into_iter();
         let (roles, tokens) = self.access.clone().into_parts();
         cluster
             .into_iter()
@@ -53,6 +54,8 @@ impl State {
             .chain(roles.into_iter().map(|(_, role)| ObjectV1::from(&role)))
             .chain(tokens.into_iter().map(|(_, token)| ObjectV1::from(&*token)))
             .chain(deadlines.filter_map(|(check, deadlines)| ObjectV1::deadlines(&check, deadlines)))
+            .chain(backup_tokens.map(|id| ObjectV1::BackupToken { id: id.get() }))
+            .chain(self.keys.clone().into_objects())
     }
 
     /// Number of objects that [`State::objects`] returns.
@@ -76,6 +79,8 @@ impl State {
             + self.access.role_count()
             + self.access.token_count()
             + self.check_deadlines.len()
+            + self.access.backup_tokens().len()
+            + self.keys.object_count()
     }
 
     /// Restores an object from a snapshot. Returns false if it exists already, if it comes before an object that it
@@ -136,6 +141,8 @@ impl State {
                 let is_valid = self.supports_access() && has_roles && self.access.check_token_capacity().is_ok();
                 is_valid && self.put_token(token)
             }
+            Object::BackupToken(id) => self.feature_level >= FeatureLevel::KEYS && self.add_backup_token(id),
+            Object::Keys(object) => self.restore_key_object(object),
             Object::Deadlines(check, deadlines) => self.restore_deadlines(&check, deadlines),
             Object::Lease(record) => self.bootstrapped.is_some() && self.restore_lease(record),
             Object::RetainedOutcome { key, outcome } => self.restore_outcome(key, outcome),
@@ -205,7 +212,9 @@ impl State {
         );
         let lapse = record.lapsed().map(|lapsed| lapsed.lapse);
         let in_order = granted <= used && granted <= changed && used.max(changed) <= self.revision().get();
-        let is_supported = (record.grantor().is_none() && !is_timer(id)) || self.feature_level >= FeatureLevel::SENDERS;
+        let is_plain = record.grantor().is_none() && record.strict().is_none() && !is_timer(id);
+        let is_supported = (is_plain || self.feature_level >= FeatureLevel::SENDERS)
+            && (record.strict().is_none() || lapse.is_none() && !is_timer(id));
         let is_valid = in_order && is_supported && lapse.is_none_or(|lapse| lapse.revision == record.changed_at());
         let inserted = is_valid && self.insert_lease(record).is_ok();
         if let Some(lapse) = lapse.filter(|_| inserted) {

@@ -46,7 +46,7 @@ impl State {
     /// Sum of the hashes of all replicated objects. Members compare it at equal revisions. It does not include the log
     /// index.
     pub fn hash(&self) -> StateHash {
-        self.hash
+        self.hash.plus(self.keys.hash())
     }
 
     /// The same sum, computed from all objects. Differs from [`State::hash`] only if memory is damaged.
@@ -157,7 +157,7 @@ impl State {
     /// that may register gets a lease again whose grantor is not recorded.
     pub fn lease_used_by_grant(&self, owner: Option<&Owner>, incarnation: Incarnation) -> Option<LeaseId> {
         let record = self.lease_of_holder(owner, incarnation)?;
-        record.grantor().map(|_| record.lease().id)
+        (record.grantor().is_some() || record.strict().is_some()).then(|| record.lease().id)
     }
 
     /// The lease that was granted to an incarnation of an owner.
@@ -260,6 +260,10 @@ impl State {
     pub fn is_retry(&self, command: &Command) -> bool {
         if let Command::GrantLease { owner, incarnation, .. } = command {
             return self.leases.find_by_holder(owner.as_ref(), *incarnation).is_some();
+        }
+        if let Command::WriteKeys(write) = command {
+            let key = write.key.map(|key| OutcomeKey::new(&key, write.step.unwrap_or(0)));
+            return key.is_some_and(|key| self.leases.outcome(&key).is_some());
         }
         if let Command::Atomic(batch) = command {
             return batch

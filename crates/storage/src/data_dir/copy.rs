@@ -8,7 +8,7 @@ use std::{
 
 use quorate_model::Identity;
 
-use super::{DataDir, DataDirError, FORMAT, LOCK, SNAPSHOTS, WATERMARK, inspect, lock_file};
+use super::{DataDir, DataDirError, FORMAT, LOCK, LONG_RECORDS, SNAPSHOTS, WATERMARK, inspect, lock_file};
 use crate::StorageEngine;
 
 /// A copy of the data directory of a stopped member, which can be opened without changing the original.
@@ -32,7 +32,7 @@ impl DataDirCopy {
             return Err(DataDirError::foreign(source, &format!("it contains no {FORMAT}")));
         };
         let lock = lock_for_reading(source)?;
-        for name in [FORMAT, WATERMARK]
+        for name in [FORMAT, WATERMARK, LONG_RECORDS]
             .into_iter()
             .chain(StorageEngine::ALL.map(StorageEngine::name))
         {

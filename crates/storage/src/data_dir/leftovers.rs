@@ -8,7 +8,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use super::{DataDirError, SNAPSHOTS, WATERMARK};
+use super::{DataDirError, LONG_RECORDS, SNAPSHOTS, WATERMARK};
 use crate::{StorageEngine, engine, files, watermark::LogEnd};
 
 /// Describes the data in `dir`, if there is any. Reads no more than necessary, and changes nothing.
@@ -23,8 +23,10 @@ pub(super) fn find_data(dir: &Path) -> Result<Option<String>, DataDirError> {
             return Ok(Some(format!("{engine} contains a raft log with data")));
         }
     }
-    if found(dir.join(SNAPSHOTS), has_snapshots)? {
-        return Ok(Some(format!("{SNAPSHOTS} contains files")));
+    for name in [SNAPSHOTS, LONG_RECORDS] {
+        if found(dir.join(name), has_files)? {
+            return Ok(Some(format!("{name} contains files")));
+        }
     }
     if found(dir.join(WATERMARK), has_advanced)? {
         return Ok(Some(format!(
@@ -58,7 +60,7 @@ fn if_present(removed: io::Result<()>) -> io::Result<()> {
 }
 
 /// Any file counts, except unfinished ones: a user may have put it there.
-fn has_snapshots(dir: &Path) -> io::Result<bool> {
+fn has_files(dir: &Path) -> io::Result<bool> {
     for entry in fs::read_dir(dir)? {
         if !files::is_unfinished(&entry?.path()) {
             return Ok(true);

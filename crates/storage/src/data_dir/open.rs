@@ -8,12 +8,12 @@ use std::{
     sync::Arc,
 };
 
-use super::{DataDir, DataDirError, FORMAT, Format, JOIN, SNAPSHOTS, WATERMARK, leftovers};
+use super::{DataDir, DataDirError, FORMAT, Format, JOIN, LONG_RECORDS, SNAPSHOTS, WATERMARK, leftovers};
 use crate::{
     Clock, Damage, FileFormat, FileWatermark, Log, LogOpenError, LogParts, LogPosition, LogStore, OnFatal,
     SnapshotStore, Storage, StorageEngine, Writer,
     engine::{
-        self, EngineOpenError, Slot,
+        self, EngineOpenError, LongRecords, Slot,
         segments::SegmentStore,
         sled::{self, SledStore},
     },
@@ -189,6 +189,8 @@ fn open_engine(dir: &DataDir, format: Format, engine: StorageEngine) -> Result<A
         StorageEngine::Segments => SegmentStore::open(&path, format.segment_bytes, format.feature_level, lock)
             .map(|store| Arc::new(store) as _),
     };
+    let opened = opened.and_then(|engine| Ok(LongRecords::open(engine, dir.path.join(LONG_RECORDS))?));
+    let opened = opened.map(|store| Arc::new(store) as Arc<dyn LogStore>);
     opened.map_err(|error| match error {
         EngineOpenError::Io(error) if is_refused_write(&error) => dir.unwritable(engine.name(), error),
         EngineOpenError::Io(error) => dir.unreadable(engine.name(), error),

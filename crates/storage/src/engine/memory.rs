@@ -15,7 +15,7 @@ use std::{
 use bytes::Bytes;
 use quorate_model::{FeatureLevel, Identity, JoinNonce};
 
-use super::{LogStore, Slot, UnitMeter, take_bytes, take_range};
+use super::{LogStore, Slot, UnitMeter, VALUE_LEN_MAX, take_bytes, take_range};
 use crate::{data_dir::Format, format_slot::FormatSlot, position::LogPosition, watermark::WatermarkSlot};
 
 /// The disk of one node, in memory: log, watermark and snapshots.
@@ -385,7 +385,9 @@ impl LogStore for MemoryStore {
 
     fn append(&self, records: &[(u64, Bytes)]) -> io::Result<()> {
         let mut disk = self.disk()?;
-        disk.unit.count(records.iter().map(|(_, value)| value.len()))?;
+        // On a real disk, a long record has a file of its own.
+        let stored_len = |value: &Bytes| value.len().min(VALUE_LEN_MAX);
+        disk.unit.count(records.iter().map(|(_, value)| stored_len(value)))?;
         for (index, value) in records {
             disk.write(Write::Put(*index, value.clone()));
         }

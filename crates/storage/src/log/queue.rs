@@ -6,7 +6,7 @@ use bytes::Bytes;
 use quorate_model::FeatureLevel;
 
 use crate::{
-    engine::{UNIT_BYTES_MAX, UNIT_OPERATIONS_MAX},
+    engine::{UNIT_BYTES_MAX, UNIT_OPERATIONS_MAX, VALUE_LEN_MAX},
     error::FatalError,
     position::LogPosition,
     record::Record,
@@ -110,7 +110,8 @@ impl Queue {
         {
             while let Some((_, record)) = queued.front() {
                 let len = record.framed().len();
-                let more = bytes + len + size_of::<u64>();
+                // The engine stores only a reference to a longer record.
+                let more = bytes + len.min(VALUE_LEN_MAX) + size_of::<u64>();
                 // Leaves one operation, and its bytes, for the committed position, which may be saved with the same
                 // unit.
                 if records.len() + 1 >= UNIT_OPERATIONS_MAX || more + COMMITTED_BYTES > UNIT_BYTES_MAX {

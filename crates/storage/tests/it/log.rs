@@ -157,7 +157,7 @@ fn append_that_would_leave_a_gap_is_rejected() {
 #[test]
 fn append_waits_while_the_queue_is_full() {
     let Storage { log, mut writer, .. } = open_memory(&MemoryDisk::new());
-    let batch = vec![Bytes::from(vec![1; ENTRY_LEN_MAX]); 100];
+    let batch = vec![Bytes::from(vec![1; 64 << 10]); 100];
     let mut next = 0;
     loop {
         let mut append = std::pin::pin!(log.append(next, batch.clone(), Acks::default().callback(next)));

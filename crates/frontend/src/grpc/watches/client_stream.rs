@@ -143,7 +143,7 @@ fn filter_memory(filter: &pb::WatchFilter) -> usize {
     2 * filter.encoded_len() + MEMORY_PER_CONDITION * (filter.tags.len() + filter.selectors.len())
 }
 
-fn member_stopping() -> Status {
+pub(in crate::grpc) fn member_stopping() -> Status {
     Reason::Stopping.status("this member is shutting down: resume at another member from the last received revision")
 }
 

@@ -187,7 +187,7 @@ fn guard(change: &GuardChange) -> event::Change {
     }
 }
 
-const fn reset_reason(reason: ResetReason) -> pb::ResetReason {
+pub(in crate::grpc) const fn reset_reason(reason: ResetReason) -> pb::ResetReason {
     match reason {
         ResetReason::New => pb::ResetReason::New,
         ResetReason::Compacted => pb::ResetReason::Compacted,

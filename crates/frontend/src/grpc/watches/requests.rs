@@ -6,20 +6,36 @@ use futures::{
     FutureExt as _, StreamExt as _,
     stream::{self, BoxStream, Stream},
 };
-use quorate_gateway::StreamPermit;
-use quorate_proto::{registry as pb, status::Reason};
+use quorate_gateway::{ClientConnection, StreamPermit};
+use quorate_proto::status::Reason;
 use tokio::time::timeout;
 use tonic::Status;
 
-type Message = Result<pb::WatchRequest, Status>;
+use crate::grpc::Limits;
+
+/// Takes a place among the watch streams of a connection. A request in the same process has no connection.
+pub(in crate::grpc) fn stream_permit(
+    connection: Option<&ClientConnection>,
+    limits: Limits,
+) -> Result<Option<StreamPermit>, Status> {
+    let max = limits.watch_streams_per_connection_max;
+    let too_many = || {
+        Reason::Overloaded.status(format!(
+            "this connection has reached its limit of {max} watch streams: watch many services over one stream, or \
+             open another connection"
+        ))
+    };
+    let permit = connection.map(|connection| connection.watch_permit(max).ok_or_else(too_many));
+    permit.transpose()
+}
 
 /// The requests of a client, with the permit of the stream. If none arrives for `wait_max`, the stream ends with the
 /// reason: idle streams would take the capacity of others.
-pub(super) fn requests(
-    messages: impl Stream<Item = Message> + Send + Unpin + 'static,
+pub(in crate::grpc) fn requests<M: Send + 'static>(
+    messages: impl Stream<Item = Result<M, Status>> + Send + Unpin + 'static,
     wait_max: Duration,
     permit: Option<StreamPermit>,
-) -> BoxStream<'static, Message> {
+) -> BoxStream<'static, Result<M, Status>> {
     let mut messages = messages.inspect(move |_| {
         let _held = &permit;
     });

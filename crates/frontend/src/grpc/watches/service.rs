@@ -9,7 +9,7 @@ use std::{
 use futures::future::BoxFuture;
 use http::{Request, Response};
 use quorate_gateway::ClientConnection;
-use quorate_proto::{registry as pb, status::Reason};
+use quorate_proto::registry as pb;
 use tokio_util::sync::CancellationToken;
 use tonic::{
     Status, Streaming,
@@ -22,7 +22,7 @@ use tower::Service;
 use super::{
     client_stream::{self, Frames},
     frame::{Frame, FrameCodec},
-    requests::requests,
+    requests::{requests, stream_permit},
 };
 use crate::grpc::{Limits, admission::accept_call};
 
@@ -83,9 +83,7 @@ impl StreamingService<pb::WatchRequest> for WatchCall {
         let (call, messages) = accept_call(request);
         let address = call.address().map(|address| address.to_string()).unwrap_or_default();
         let service = &self.0;
-        let max = service.limits.watch_streams_per_connection_max;
-        let permit = connection.map(|connection| connection.watch_permit(max).ok_or_else(|| too_many(max)));
-        let frames = permit.transpose().map(|permit| {
+        let frames = stream_permit(connection.as_ref(), service.limits).map(|permit| {
             let requests = requests(messages, service.limits.watch_open_timeout, permit);
             // A token for each stream: polling a token takes its lock, which thousands of streams would share.
             let stopping = service.stopping.child_token();
@@ -93,11 +91,4 @@ impl StreamingService<pb::WatchRequest> for WatchCall {
         });
         Box::pin(async move { frames.map(tonic::Response::new) })
     }
-}
-
-fn too_many(max: usize) -> Status {
-    Reason::Overloaded.status(format!(
-        "this connection has reached its limit of {max} watch streams: watch many services over one stream, or open \
-         another connection"
-    ))
 }

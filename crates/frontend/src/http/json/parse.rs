@@ -1,6 +1,7 @@
 //! Parses JSON into messages.
 #![expect(clippy::wildcard_enum_match_arm, reason = "values of all other kinds are refused")]
 
+use base64::prelude::{BASE64_STANDARD, Engine as _};
 use prost_reflect::{DynamicMessage, EnumDescriptor, FieldDescriptor, Kind, MapKey, MessageDescriptor, Value};
 use quorate_model::InvalidValue;
 use quorate_proto::convert::{FieldContext as _, InvalidField};
@@ -124,6 +125,11 @@ fn field_value(field: &FieldDescriptor, json: Json) -> Result<Value, InvalidFiel
     let name = field.json_name();
     if field.is_map() {
         return map_value(json).field(name);
+    }
+    if super::is_base64(field) {
+        let bytes = json.as_str().and_then(|text| BASE64_STANDARD.decode(text).ok());
+        let bytes = bytes.ok_or_else(|| invalid("expected base64 with padding, such as \"ODA4MA==\" for 8080"));
+        return bytes.map(|bytes| Value::Bytes(bytes.into())).field(name);
     }
     let kind = field.kind();
     if !field.is_list() {

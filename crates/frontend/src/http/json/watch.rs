@@ -9,6 +9,7 @@ use super::{convert, message_from, write};
 use crate::{contract::message, http::error::Failure};
 
 const MESSAGE: &str = "quorate.registry.v1.WatchResponse";
+const KEYS_MESSAGE: &str = "quorate.registry.v1.WatchKeysResponse";
 
 /// A message to a watching client.
 pub(in crate::http) struct WatchMessage {
@@ -33,8 +34,8 @@ pub(in crate::http) fn watch_request(kind: &str, fields: Map<String, Json>) -> R
 
 impl WatchMessage {
     /// Decodes a message. Returns `None` if it is not valid.
-    pub(in crate::http) fn parse(bytes: &Bytes) -> Option<Self> {
-        let descriptor = message(MESSAGE)?;
+    pub(in crate::http) fn parse(bytes: &Bytes, is_of_keys: bool) -> Option<Self> {
+        let descriptor = message(if is_of_keys { KEYS_MESSAGE } else { MESSAGE })?;
         let mut decoded = DynamicMessage::decode(descriptor, bytes.as_ref()).ok()?;
         let (field, mut told) = decoded.take_fields().find(|(_, value)| value.as_message().is_some())?;
         Some(Self {

@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 
+use base64::prelude::{BASE64_STANDARD, Engine as _};
 use prost_reflect::{DynamicMessage, FieldDescriptor, Kind, MapKey, MessageDescriptor, ReflectMessage as _, Value};
 use serde::{Serialize, Serializer, ser::SerializeMap as _};
 
@@ -61,6 +62,7 @@ fn serialize_field<M: serde::ser::SerializeMap>(
     }
     let (kind, value) = (field.kind(), message.get_field(field));
     match &*value {
+        Value::Bytes(bytes) if super::is_base64(field) => object.serialize_entry(name, &BASE64_STANDARD.encode(bytes)),
         Value::List(values) => object.serialize_entry(name, &Entries { kind: &kind, values }),
         // Sorted, so that equal messages have equal JSON.
         Value::Map(entries) => {

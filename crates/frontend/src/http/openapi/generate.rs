@@ -28,6 +28,10 @@ const WATCH: &str = "Sends the instances of a service, and then each change, as 
                      prefix, those of the whole namespace. A client that sends the id of its last event as \
                      `Last-Event-ID` continues from there, on any member.";
 
+const WATCH_KEYS: &str = "Sends a key or the keys with a prefix, and then the changes of each transaction, as server-sent \
+                          events. A client that sends the id of its last event as `Last-Event-ID` continues from \
+                          there, on any member.";
+
 const TARGETS: &str = "Returns all instances as targets for the HTTP service discovery of Prometheus.";
 
 #[test]
@@ -48,6 +52,7 @@ fn contract() -> DescriptorPool {
     let files = [
         "registry/v1/watch",
         "registry/v1/lease",
+        "registry/v1/locks",
         "cluster/v1/cluster",
         "cluster/v1/operator",
         "cluster/v1/access",
@@ -132,6 +137,7 @@ fn probe(path: &str, about: &str) -> Json {
 
 fn operation(route: &Route, path: &str, method: &MethodDescriptor, schemas: &mut Schemas) -> Json {
     let about = match route.kind {
+        Kind::Events if route.is_about_keys() => WATCH_KEYS.to_owned(),
         Kind::Events => WATCH.to_owned(),
         Kind::Object | Kind::File => comment(&method.parent_file(), method.path()),
     };
@@ -139,7 +145,7 @@ fn operation(route: &Route, path: &str, method: &MethodDescriptor, schemas: &mut
         .split_once(". ")
         .map_or(about.as_str(), |(first, _)| first)
         .trim_end_matches('.');
-    let fixed = route.fixed.map(|(_, value)| value);
+    let fixed = route.fixed.map(|(name, value)| if value == "true" { name } else { value });
     let mut operation = json!({
         "operationId": operation_id(path, method.name(), fixed),
         "tags": [method.parent_service().name()],
@@ -157,7 +163,7 @@ fn operation(route: &Route, path: &str, method: &MethodDescriptor, schemas: &mut
         let field = fields.iter().find(|field| field.json_name() == *name).unwrap();
         parameters.push(json!({
             "name": name, "in": "path", "required": true, "description": field_comment(field),
-            "schema": path_schema(&field.kind()),
+            "schema": path_schema(field),
         }));
     }
     let omitted: Vec<&str> = in_path.into_iter().chain(route.fixed.map(|(name, _)| name)).collect();
@@ -175,8 +181,14 @@ fn operation(route: &Route, path: &str, method: &MethodDescriptor, schemas: &mut
     if route.kind == Kind::Events {
         parameters.extend(resume_parameters());
     }
+    if route.may_be_raw {
+        let about = "Makes the value itself the body, instead of JSON.";
+        parameters.push(json!({ "name": "raw", "in": "query", "description": about, "schema": { "type": "boolean" } }));
+        let body = if route.verb == Verb::Get { "/responses/200/content" } else { "/requestBody/content" };
+        operation.pointer_mut(body).unwrap()["application/octet-stream"] = json!({});
+    }
     if conditions::has_entity_tag(route) {
-        let about = "The revision of the last change of the instance, in quotes, for `If-Match`.";
+        let about = "The revision of the last change of the instance or the key, in quotes, for `If-Match`.";
         operation["responses"]["200"]["headers"] =
             json!({ "ETag": { "description": about, "schema": { "type": "string" } } });
     }
@@ -197,19 +209,22 @@ fn condition_headers() -> [Json; 2] {
     [
         json!({
             "name": "If-Match", "in": "header", "schema": { "type": "string", "pattern": r#"^(\*|"[1-9][0-9]*")$"# },
-            "description": "The `ETag` that the instance must have, or `*` if it must exist. Otherwise the status is 412.",
+            "description": "The `ETag` that the instance or the key must have, or `*` if it must exist. Otherwise the status is 412.",
         }),
         json!({
             "name": "If-None-Match", "in": "header", "schema": { "type": "string", "enum": ["*"] },
-            "description": "The instance must not exist. Otherwise the status is 412.",
+            "description": "The instance or the key must not exist. Otherwise the status is 412.",
         }),
     ]
 }
 
 /// Numbers, and names with the characters that they may have.
-fn path_schema(kind: &FieldKind) -> Json {
-    if *kind == FieldKind::Uint64 {
+fn path_schema(field: &FieldDescriptor) -> Json {
+    if field.kind() == FieldKind::Uint64 {
         return integer();
+    }
+    if field.name() == "key" {
+        return json!({ "type": "string", "minLength": 1, "maxLength": 1024 });
     }
     json!({ "type": "string", "pattern": "^[A-Za-z0-9._:-]{1,128}$" })
 }
@@ -238,6 +253,10 @@ fn fields(route: &Route, method: &MethodDescriptor) -> Vec<FieldDescriptor> {
                 .unwrap()
                 .clone()
         };
+        if route.is_about_keys() {
+            let start = inner(&method.input(), "start");
+            return start.fields().filter(|field| field.name() != "from").collect();
+        }
         let (open, subscribe) = (inner(&method.input(), "open"), inner(&method.input(), "subscribe"));
         let filter = inner(&subscribe, "filter");
         let identity = open.fields().filter(|field| OPEN_FIELDS.contains(&field.json_name()));

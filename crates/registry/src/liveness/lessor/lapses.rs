@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use quorate_consensus::ProposeError;
 use quorate_model::{Leadership, LeaseId, Revision, limits};
-use quorate_state::{Command, LeaseRecord, Outcome};
+use quorate_state::{Command, Outcome};
 use tokio::time::{Instant, sleep};
 
 use super::{Lessor, Shared, lease_clock::TICK};
@@ -78,7 +78,7 @@ impl Shared {
             let record = view.lease(*id).filter(|record| record.lapsed().is_none())?;
             Some((*id, record.changed_at()))
         };
-        let instance_count = |id: LeaseId| view.lease(id).map_or(0, LeaseRecord::instance_count);
+        let instance_count = |id: LeaseId| view.lease(id).map_or(0, |it| it.instance_count() + it.key_count());
         for leases in pack_entries(leases.iter().filter_map(live), instance_count) {
             let count = leases.len();
             let command = Command::LapseLeases { by: leadership, leases };

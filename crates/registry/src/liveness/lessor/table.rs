@@ -325,6 +325,11 @@ impl LeaseTable {
         let is_synced = state.revision() == self.synced_revision;
         let mut classified = ClassifiedLeases::default();
         for &(id, load) in leases {
+            // The lease stays in the table, so that it lapses a TTL after the last renewal that its holder knows of.
+            if state.has_ended(id) {
+                classified.unknown.push(id);
+                continue;
+            }
             if is_synced && self.renew_known_lease(id, renewed_ms, load, &mut classified) {
                 continue;
             }

@@ -1,0 +1,182 @@
+//! The service for keys.
+
+mod watch;
+
+use quorate_gateway::Call;
+use quorate_model::keys::{KeyEntry, StoreSize};
+use quorate_proto::{
+    convert::{FieldContext as _, InvalidField},
+    registry::{self as pb, keys_server},
+    request::{GetKey, ListKeys, ListVersions, WriteKeys},
+};
+use quorate_registry::{KeyStoreStatus, WithHeader, WrittenScope};
+use quorate_state::TransactionOutcome;
+use tokio_util::sync::CancellationToken;
+use tonic::{Request, Response, Status, Streaming};
+
+use super::{
+    Limits,
+    admission::{accept, accept_call},
+    error::status,
+    propagation::PropagationWait,
+    response,
+};
+
+pub(super) type Written = Result<Response<pb::WriteKeysResponse>, Status>;
+
+/// Implements the service for keys.
+#[derive(Debug, Clone)]
+pub(super) struct KeysService {
+    pub(super) limits: Limits,
+    /// Ends the streams.
+    pub(super) stopping: CancellationToken,
+}
+
+#[tonic::async_trait]
+impl keys_server::Keys for KeysService {
+    async fn get_key(&self, request: Request<pb::GetKeyRequest>) -> Result<Response<pb::GetKeyResponse>, Status> {
+        let (registry, message, time_left) = accept(request);
+        let get = GetKey::try_from(message)?;
+        let result = registry.get_key(&get.key, get.selection, get.consistency, time_left);
+        let WithHeader { header, value } = result.await.map_err(|error| status(&error))?;
+        Ok(Response::new(pb::GetKeyResponse {
+            header: Some(response::header(header)),
+            entry: Some(value.as_ref().into()),
+        }))
+    }
+
+    async fn list_keys(&self, request: Request<pb::ListKeysRequest>) -> Result<Response<pb::ListKeysResponse>, Status> {
+        let (registry, message, time_left) = accept(request);
+        let list = ListKeys::try_from(message)?;
+        let selected = (list.selection, list.with_values);
+        let result = registry.list_keys(&list.scope, selected, &list.page, list.consistency, time_left);
+        let WithHeader { header, value } = result.await.map_err(|error| status(&error))?;
+        let entries = value.entries.iter().map(|entry| listed(entry, list.with_values));
+        Ok(Response::new(pb::ListKeysResponse {
+            header: Some(response::header(header)),
+            entries: entries.collect(),
+            next_page_token: value.next.map(String::from).unwrap_or_default(),
+        }))
+    }
+
+    async fn put_key(&self, request: Request<pb::PutKeyRequest>) -> Written {
+        write(request).await
+    }
+
+    async fn delete_key(&self, request: Request<pb::DeleteKeyRequest>) -> Written {
+        write(request).await
+    }
+
+    async fn delete_prefix(&self, request: Request<pb::DeletePrefixRequest>) -> Written {
+        write(request).await
+    }
+
+    async fn transact(&self, request: Request<pb::TransactRequest>) -> Written {
+        write(request).await
+    }
+
+    async fn rollback(&self, request: Request<pb::RollbackRequest>) -> Written {
+        write(request).await
+    }
+
+    async fn purge(&self, request: Request<pb::PurgeRequest>) -> Written {
+        write(request).await
+    }
+
+    async fn list_versions(
+        &self,
+        request: Request<pb::ListVersionsRequest>,
+    ) -> Result<Response<pb::ListVersionsResponse>, Status> {
+        let (registry, message, time_left) = accept(request);
+        let ListVersions { key, consistency, page } = message.try_into()?;
+        let result = registry.list_versions(&key, &page, consistency, time_left).await;
+        let WithHeader { header, value } = result.map_err(|error| status(&error))?;
+        let (versions, next) = value;
+        Ok(Response::new(pb::ListVersionsResponse {
+            header: Some(response::header(header)),
+            versions: versions.iter().map(Into::into).collect(),
+            next_page_token: next.map(|revision| revision.to_string()).unwrap_or_default(),
+        }))
+    }
+
+    async fn get_key_store(
+        &self,
+        request: Request<pb::GetKeyStoreRequest>,
+    ) -> Result<Response<pb::GetKeyStoreResponse>, Status> {
+        let (registry, _, time_left) = accept(request);
+        let WithHeader { header, value } = registry.key_store(time_left).await.map_err(|error| status(&error))?;
+        let KeyStoreStatus { counts, depths } = value;
+        let depths = depths.into_iter().map(|(scope, depth)| pb::get_key_store_response::Depth {
+            namespace: scope.namespace.into(),
+            prefix: scope.range.as_str().to_owned(),
+            depth: depth.get().into(),
+        });
+        Ok(Response::new(pb::GetKeyStoreResponse {
+            header: Some(response::header(header)),
+            keys: counts.keys as u64,
+            locks: counts.locks as u64,
+            bytes: counts.bytes,
+            max_bytes: counts.bytes_max,
+            versions: counts.versions as u64,
+            history_bytes: counts.history_bytes,
+            depths: depths.collect(),
+        }))
+    }
+
+    async fn set_key_store_size(&self, request: Request<pb::SetKeyStoreSizeRequest>) -> Written {
+        let (registry, message, time_left) = accept(request);
+        let size = StoreSize::try_from(message.max_bytes).field("max_bytes")?;
+        let result = registry.set_store_size(size, time_left).await;
+        Ok(written(result.map_err(|error| status(&error))?, None))
+    }
+
+    type WatchKeysStream = watch::Responses;
+
+    async fn watch_keys(
+        &self,
+        request: Request<Streaming<pb::WatchKeysRequest>>,
+    ) -> Result<Response<Self::WatchKeysStream>, Status> {
+        watch::responses(request, self.limits, self.stopping.child_token()).map(Response::new)
+    }
+}
+
+/// Executes a request that stands for a transaction.
+pub(super) async fn write<M: TryInto<WriteKeys, Error = InvalidField>>(request: Request<M>) -> Written {
+    let (call, message) = accept_call(request);
+    execute(&call, message.try_into()?).await
+}
+
+async fn execute(call: &Call, write: WriteKeys) -> Written {
+    let time_left = call.time_left();
+    let wait = PropagationWait::new(call, write.propagate);
+    let scope = write.propagate.map(|_| WrittenScope::from(&write.transaction));
+    let result = (call.registry()).write_keys(write.transaction, write.key, write.in_steps, time_left);
+    let result = result.await.map_err(|error| status(&error))?;
+    let propagation = match scope {
+        Some(scope) => wait.finish(scope, &result.header).await,
+        None => None,
+    };
+    Ok(written(result, propagation))
+}
+
+pub(super) fn written(
+    WithHeader { header, value }: WithHeader<TransactionOutcome>,
+    propagation: Option<pb::Propagation>,
+) -> Response<pb::WriteKeysResponse> {
+    Response::new(pb::WriteKeysResponse {
+        header: Some(response::header(header)),
+        revision: value.revision.get(),
+        changed: value.changed,
+        skipped: value.skipped,
+        token: value.token.get(),
+        propagation,
+    })
+}
+
+fn listed(entry: &KeyEntry, with_value: bool) -> pb::KeyEntry {
+    let mut message = pb::KeyEntry::from(entry);
+    if !with_value {
+        message.value.clear();
+    }
+    message
+}

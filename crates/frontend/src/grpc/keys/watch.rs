@@ -1,0 +1,155 @@
+//! The stream of a client that watches keys.
+
+use futures::{
+    StreamExt as _, TryStreamExt as _,
+    stream::{self, BoxStream},
+};
+use quorate_gateway::{Call, ClientConnection};
+use quorate_model::Revision;
+use quorate_proto::{
+    registry::{
+        self as pb,
+        watch_keys_request::Request as Message,
+        watch_keys_response::{Part, Update},
+    },
+    request::WatchKeys,
+    status::Reason,
+};
+use quorate_registry::{KeyWatch, KeyWatchUpdate, Watcher};
+use tokio_util::sync::CancellationToken;
+use tonic::{Request, Status, Streaming};
+
+use crate::grpc::{
+    Limits,
+    admission::accept_call,
+    error::status,
+    response,
+    watches::{member_stopping, requests, reset_reason, stream_permit},
+};
+
+/// The responses of a stream.
+pub(super) type Responses = BoxStream<'static, Result<pb::WatchKeysResponse, Status>>;
+
+type Requests = BoxStream<'static, Result<pb::WatchKeysRequest, Status>>;
+
+/// A stream, after its first message.
+struct ClientStream {
+    requests: Requests,
+    /// Whether the stream ends when the client half-closes it.
+    has_session: bool,
+    is_half_closed: bool,
+    watch: KeyWatch,
+    stopping: CancellationToken,
+}
+
+/// The responses to the requests of a client. They end when the client closes the stream, or at `stopping`.
+pub(super) fn responses(
+    request: Request<Streaming<pb::WatchKeysRequest>>,
+    limits: Limits,
+    stopping: CancellationToken,
+) -> Result<Responses, Status> {
+    let permit = stream_permit(request.extensions().get::<ClientConnection>(), limits)?;
+    let (call, messages) = accept_call(request);
+    let requests = requests(messages, limits.watch_open_timeout, permit);
+    let opened = stream::once(open(call, requests, stopping));
+    let updates = opened.map_ok(|(first, stream)| {
+        // Boxed, because it is moved for each message.
+        stream::iter([Ok(first)]).chain(stream::try_unfold(Box::new(stream), ClientStream::next))
+    });
+    let messages = updates.try_flatten().map_ok(|update| pb::WatchKeysResponse { update: Some(update) });
+    Ok(messages.boxed())
+}
+
+async fn open(call: Call, mut requests: Requests, stopping: CancellationToken) -> Result<(Update, ClientStream), Status> {
+    let first = stopping.run_until_cancelled(requests.next()).await;
+    let first = first.ok_or_else(member_stopping)?.transpose()?;
+    let Some(Message::Start(start)) = first.and_then(|first| first.request) else {
+        return Err(Reason::InvalidArgument.status("the first message of the stream must be start"));
+    };
+    let WatchKeys { scope, from, open } = start.try_into()?;
+    let has_session = open.session.is_some();
+    let watcher = Watcher {
+        client: open.client,
+        session: open.session,
+        address: call.address().map(|address| address.to_string()).unwrap_or_default(),
+    };
+    let opened = (call.registry()).watch_keys((watcher, open.progress_interval.as_duration()), scope, from);
+    let (header, watch) = opened.await.map_err(|error| status(&error))?;
+    let header = Some(response::header(header));
+    let stream = ClientStream {
+        requests,
+        has_session,
+        is_half_closed: false,
+        watch,
+        stopping,
+    };
+    Ok((Update::Opened(pb::Opened { header }), stream))
+}
+
+impl ClientStream {
+    async fn next(mut self: Box<Self>) -> Result<Option<(Update, Box<Self>)>, Status> {
+        loop {
+            // Yields after a while, even if the client sends many requests, or reads a large state.
+            tokio::task::consume_budget().await;
+            let request = tokio::select! {
+                biased;
+                () = self.stopping.cancelled() => return Err(member_stopping()),
+                request = self.requests.next(), if !self.is_half_closed => request.transpose()?,
+                update = self.watch.next() => {
+                    return Ok(Some((to_wire(update.map_err(|error| status(&error))?), self)));
+                }
+            };
+            match request.map(|request| request.request) {
+                Some(Some(Message::Acknowledge(revision))) => self.acknowledge(Revision::new(revision))?,
+                Some(Some(Message::Start(_)) | None) => {
+                    return Err(Reason::InvalidArgument.status("only acknowledgements may follow the first message"));
+                }
+                None if self.has_session => {
+                    self.watch.close();
+                    return Ok(None);
+                }
+                None => {
+                    self.is_half_closed = true;
+                    self.watch.continue_one_way();
+                }
+            }
+        }
+    }
+
+    fn acknowledge(&self, revision: Revision) -> Result<(), Status> {
+        self.watch.acknowledge(revision).map_err(|not_sent| {
+            Reason::InvalidArgument.status(format!(
+                "revision {revision} was acknowledged, but the last sent one is {}: acknowledge received revisions only",
+                not_sent.sent
+            ))
+        })
+    }
+}
+
+fn to_wire(update: KeyWatchUpdate) -> Update {
+    match update {
+        KeyWatchUpdate::Part(part) => {
+            let message = Part {
+                epoch: part.epoch.get(),
+                revision: part.revision.get(),
+                part: part.number,
+                more: part.has_more,
+                entries: part.versions.iter().map(Into::into).collect(),
+                reason: part.reset.map(reset_reason).unwrap_or_default().into(),
+            };
+            match part.reset {
+                Some(_) => Update::Reset(message),
+                None => Update::Batch(message),
+            }
+        }
+        KeyWatchUpdate::Progress {
+            epoch,
+            revision,
+            staleness,
+        } => Update::Progress(pb::Progress {
+            epoch: epoch.get(),
+            revision: revision.get(),
+            staleness_ms: staleness.map(response::ms),
+        }),
+    }
+}

@@ -1,0 +1,19 @@
+//! Keys: the configuration store, and locks.
+
+mod entry;
+mod lease;
+mod scope;
+mod transaction;
+
+pub mod limits;
+
+pub use crate::{
+    access::{KeyAction, KeyPattern, KeyPermission, KeyRule},
+    names::{Comment, KeyName, KeyPrefix},
+};
+pub use entry::{Author, Deletion, KeyEntry, KeyHolder, KeyVersion, Stamp, Value};
+pub use lease::LockDelay;
+pub use scope::{Key, KeyRange, KeyScope, KeySelection};
+pub use transaction::{HistoryDepth, Requires, StoreSize, Transaction};
+#[doc(hidden)]
+pub use transaction::{Operation, TransactionParts};

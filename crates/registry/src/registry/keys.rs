@@ -1,0 +1,255 @@
+//! Reads and writes of keys.
+
+use std::{sync::Arc, time::Duration};
+
+use async_recursion::async_recursion as boxed;
+use quorate_model::{
+    Consistency, FeatureLevel, PageRequest, RequestKey, Revision,
+    keys::{
+        HistoryDepth, Key, KeyAction, KeyEntry, KeyName, KeyPermission, KeyScope, KeySelection, KeyVersion, Operation, StoreSize,
+        TransactionParts,
+    },
+};
+use quorate_state::{
+    Command, KeyCounts, KeyRejection, KeyStore, KeyWrite, MutationOutcome, Outcome, PastVersion, Rejection, State,
+    TransactionOutcome,
+};
+
+use super::CallerRegistry;
+use crate::{
+    Error, WithHeader,
+    access::{Grants, Needs},
+    deadline::Deadline,
+    route::Retry,
+};
+
+/// The size at which a page ends, in bytes. With one more value, it is still far below 4 MiB, the default limit of gRPC
+/// clients.
+const PAGE_LEN: usize = 1 << 20;
+
+/// The keys that one page of an earlier revision examines. Most of them may not have existed then.
+const EXAMINED_PER_PAGE_MAX: usize = 10_000;
+
+/// A page of keys.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct KeyPage {
+    /// The keys, in order. There may be none although more pages follow.
+    pub entries: Vec<Arc<KeyEntry>>,
+    /// The key after which the next page begins, if there is one.
+    pub next: Option<KeyName>,
+}
+
+/// The size and the settings of the store.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct KeyStoreStatus {
+    /// The size of the whole store.
+    pub counts: KeyCounts,
+    /// The prefixes with a depth of their own that apply to keys which the caller may read.
+    pub depths: Vec<(KeyScope, HistoryDepth)>,
+}
+
+impl CallerRegistry {
+    /// Returns a key, as it is now or as it was at a revision.
+    pub async fn get_key(
+        &self,
+        key: &Key,
+        selection: KeySelection,
+        consistency: Consistency,
+        time_left: Duration,
+    ) -> Result<WithHeader<Arc<KeyEntry>>, Error> {
+        let needs = Needs::to_list(&key.clone().into());
+        let query = |state: &State, _: &Grants| {
+            let entry = match selection {
+                KeySelection::All => state.keys().get(key),
+                KeySelection::Held => state.keys().get(key).filter(|entry| entry.holder.is_some()),
+                KeySelection::At(revision) => entry_at(state.keys(), key, revision)?,
+            };
+            entry.cloned().ok_or_else(|| KeyRejection::not_found(&key.name))
+        };
+        self.read_keys(needs, (selection, consistency), time_left, query).await
+    }
+
+    /// Lists the keys of a scope that the caller may read. Unless `with_values` is set, their values do not limit a page.
+    pub async fn list_keys(
+        &self,
+        scope: &KeyScope,
+        (selection, with_values): (KeySelection, bool),
+        page: &PageRequest<KeyName>,
+        consistency: Consistency,
+        time_left: Duration,
+    ) -> Result<WithHeader<KeyPage>, Error> {
+        let query = |state: &State, grants: &Grants| {
+            let (store, visible, after) = (state.keys(), grants.visible_keys(scope), page.after.as_ref());
+            let visible = visible.iter();
+            let limits = (page.size, with_values);
+            match selection {
+                KeySelection::All => page_of(visible.flat_map(|it| store.list(it, after)).map(found), limits),
+                KeySelection::Held => page_of(visible.flat_map(|it| store.list_held(it, after)).map(found), limits),
+                KeySelection::At(revision) if store.knows_keys_at(revision) => {
+                    let names = visible.flat_map(|scope| store.names(scope, after));
+                    page_of(names.map(|key| Ok((key, entry_at(store, key, revision)?))), limits)
+                }
+                KeySelection::At(_) => Err(KeyRejection::VersionGone(KeyRejection::name(scope.range.as_str()))),
+            }
+        };
+        self.read_keys(Needs::to_list(scope), (selection, consistency), time_left, query)
+            .await
+    }
+
+    /// Lists the versions of a key, the newest first. Also returns the last revision of the page, if more follow.
+    pub async fn list_versions(
+        &self,
+        key: &Key,
+        page: &PageRequest<Revision>,
+        consistency: Consistency,
+        time_left: Duration,
+    ) -> Result<WithHeader<(Vec<KeyVersion>, Option<Revision>)>, Error> {
+        let query = |state: &State, _: &Grants| {
+            let mut versions = state.keys().versions(key);
+            if versions.is_empty() {
+                return Err(KeyRejection::not_found(&key.name));
+            }
+            versions.retain(|version| page.after.is_none_or(|after| version.stamp().revision < after));
+            let mut len = 0;
+            let fitting = versions.iter().take(page.size).take_while(|version| {
+                len += version.size();
+                len - version.size() < PAGE_LEN
+            });
+            let rest = versions.split_off(fitting.count());
+            let next = rest.first().and(versions.last()).map(|last| last.stamp().revision);
+            Ok((versions, next))
+        };
+        let needs = Needs::to_list(&key.clone().into());
+        self.read_keys(needs, (KeySelection::All, consistency), time_left, query)
+            .await
+    }
+
+    /// Returns the size and the settings of the store.
+    pub async fn key_store(&self, time_left: Duration) -> Result<WithHeader<KeyStoreStatus>, Error> {
+        let query = |state: &State, grants: &Grants| {
+            let depths = (state.keys().depths()).filter(|(scope, _)| !grants.visible_keys(scope).is_empty());
+            Ok(KeyStoreStatus {
+                counts: state.keys().counts(),
+                depths: depths.map(|(scope, depth)| (scope.clone(), depth)).collect(),
+            })
+        };
+        let mode = (KeySelection::All, Consistency::Linearizable);
+        self.read_keys(KeyPermission::Any(KeyAction::Read).into(), mode, time_left, query)
+            .await
+    }
+
+    /// Sets the limit for the size of all keys.
+    pub async fn set_store_size(
+        &self,
+        size: StoreSize,
+        time_left: Duration,
+    ) -> Result<WithHeader<TransactionOutcome>, Error> {
+        let (command, deadline) = (Command::SetStoreSize(size), self.shared.deadline(time_left));
+        self.write(&command, Retry::NotIdempotent, &deadline, transacted).await
+    }
+
+    /// Applies a transaction. With `in_steps`, its only operation may change more keys than one log entry can.
+    #[boxed]
+    pub async fn write_keys(
+        &self,
+        transaction: TransactionParts,
+        key: Option<RequestKey>,
+        in_steps: bool,
+        time_left: Duration,
+    ) -> Result<WithHeader<TransactionOutcome>, Error> {
+        let deadline = self.shared.deadline(time_left);
+        let retry = key.map_or(Retry::NotIdempotent, |_| Retry::Idempotent);
+        let is_range = |operation: &Operation| operation.range().is_prefix();
+        let mut write = KeyWrite {
+            step: (in_steps && transaction.operations.iter().all(is_range)).then_some(0),
+            transaction,
+            key,
+            written_at_ms: self.shared.clock.wall_ms(),
+        };
+        let mut done = self.write_step(&write, retry, &deadline).await?;
+        while done.value.has_more {
+            write.step = write.step.map(|step| step + 1);
+            let changed = done.value.changed;
+            let next = self.write_step(&write, retry, &deadline).await;
+            // No error may claim that nothing was done.
+            let mut next = next.map_err(|error| Error::OutcomeUnknown {
+                problem: format!("{changed} changes were made before a step failed ({error}); repeat it for the rest"),
+            })?;
+            next.value.changed = next.value.changed.saturating_add(changed);
+            next.value.revision = next.value.revision.max(done.value.revision);
+            done = next;
+        }
+        Ok(done)
+    }
+
+    async fn write_step(
+        &self,
+        write: &KeyWrite,
+        retry: Retry,
+        deadline: &Deadline,
+    ) -> Result<WithHeader<TransactionOutcome>, Error> {
+        let command = Command::WriteKeys(Box::new(write.clone()));
+        self.write(&command, retry, deadline, transacted).await
+    }
+
+    /// Reads a view by which the caller has `needs`, and which contains the revision of `selection`.
+    async fn read_keys<T>(
+        &self,
+        needs: Needs,
+        (selection, consistency): (KeySelection, Consistency),
+        time_left: Duration,
+        query: impl FnOnce(&State, &Grants) -> Result<T, KeyRejection>,
+    ) -> Result<WithHeader<T>, Error> {
+        let deadline = self.shared.deadline(time_left);
+        self.check_level(FeatureLevel::KEYS, &deadline).await?;
+        if let KeySelection::At(revision) = selection {
+            let reached = Consistency::AtLeast { epoch: None, revision };
+            self.shared.reader.read(reached, &deadline).await?;
+        }
+        let (view, grants) = self.authorize_read(needs, consistency, &deadline).await?;
+        let value = query(&view.state, &grants).map_err(Rejection::from)?;
+        let header = self.header(&view);
+        Ok(WithHeader { header, value })
+    }
+}
+
+/// A key that a list examines, with its entry if it has one.
+type Examined<'a> = Result<(&'a Key, Option<&'a Arc<KeyEntry>>), KeyRejection>;
+
+#[expect(clippy::unnecessary_wraps, reason = "the items of all lists have this type")]
+fn found(entry: &Arc<KeyEntry>) -> Examined<'_> {
+    Ok((&entry.key, Some(entry)))
+}
+
+fn page_of<'a>(
+    keys: impl Iterator<Item = Examined<'a>>,
+    (size, with_values): (usize, bool),
+) -> Result<KeyPage, KeyRejection> {
+    let (mut page, mut len, mut last) = (KeyPage::default(), 0, None);
+    for (count, examined) in keys.enumerate() {
+        if page.entries.len() >= size.max(1) || len >= PAGE_LEN || count >= EXAMINED_PER_PAGE_MAX {
+            page.next = last.map(|key: &Key| key.name.clone());
+            break;
+        }
+        let (key, entry) = examined?;
+        len += entry.map_or(0, |it| it.size() - if with_values { 0 } else { it.value.len() });
+        page.entries.extend(entry.cloned());
+        last = Some(key);
+    }
+    Ok(page)
+}
+
+fn entry_at<'a>(store: &'a KeyStore, key: &Key, revision: Revision) -> Result<Option<&'a Arc<KeyEntry>>, KeyRejection> {
+    match store.get_at(key, revision) {
+        PastVersion::Known(entry) => Ok(entry),
+        PastVersion::Held(_) | PastVersion::Gone => Err(KeyRejection::VersionGone(KeyRejection::name(key.name.as_str()))),
+    }
+}
+
+#[expect(clippy::needless_pass_by_value, reason = "passed to `write`")]
+fn transacted(outcome: Outcome) -> Option<TransactionOutcome> {
+    let Outcome::Mutated(MutationOutcome::Transacted(outcome)) = outcome else {
+        return None;
+    };
+    Some(outcome)
+}

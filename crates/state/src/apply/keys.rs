@@ -1,0 +1,65 @@
+//! `WriteKeys`: applies a transaction.
+
+mod locks;
+mod operations;
+mod plan;
+
+use quorate_model::keys::{Author, Stamp, StoreSize};
+
+use super::Applied;
+use crate::{
+    Event, ItemOutcome, KeyWrite, MutationOutcome, Outcome, Rejection, Sender, State, TransactionOutcome,
+    format::transaction_digest,
+    leases::{OutcomeKey, RetainedOutcome},
+};
+
+pub(crate) use locks::{LeaseEnd, end_lease};
+pub(super) use locks::grant;
+pub(crate) use operations::EXAMINED_MAX;
+
+/// With a request key, looks the outcome up before any validation: the state has changed since the first attempt.
+pub(super) fn apply(state: &mut State, write: &KeyWrite, sender: Option<Sender>) -> Applied {
+    write.transaction.check_counts()?;
+    let mut events = Vec::new();
+    let Some(key) = &write.key else {
+        return Ok((execute(state, write, sender, &mut events).into(), events));
+    };
+    state.leases().check_request_key(key)?;
+    state.move_window(key.lease(), key.window_start());
+    let (digest, outcome_key) = (transaction_digest(write), OutcomeKey::new(key, write.step.unwrap_or(0)));
+    if let Some(retained) = state.leases().outcome(&outcome_key) {
+        let outcome = (retained.digest == digest).then(|| retained.outcome.clone());
+        return Ok((outcome.ok_or(Rejection::KeyReused)?.into(), events));
+    }
+    // A transaction is not applied if its outcome cannot be retained: a retry would apply it again.
+    state.ensure_outcome_capacity(key.lease())?;
+    let outcome = execute(state, write, sender, &mut events);
+    let retained = RetainedOutcome {
+        digest,
+        outcome: outcome.clone(),
+    };
+    state.retain_outcome(outcome_key, retained);
+    state.record_lease_use(key.lease());
+    Ok((outcome.into(), events))
+}
+
+/// `SetStoreSize`. A store that is above the new limit keeps its keys.
+pub(super) fn set_store_size(state: &mut State, size: StoreSize) -> (Outcome, Vec<Event>) {
+    let outcome = TransactionOutcome {
+        changed: state.keys_mut().set_size_max(size).into(),
+        ..TransactionOutcome::default()
+    };
+    (Outcome::Mutated(MutationOutcome::Transacted(outcome)), Vec::new())
+}
+
+fn execute(state: &mut State, write: &KeyWrite, sender: Option<Sender>, events: &mut Vec<Event>) -> ItemOutcome {
+    let author = sender.map(|sender| match sender {
+        Sender::Token(id) => Author::Token(id),
+        Sender::Administrator => Author::Administrator,
+    });
+    let comment = write.transaction.comment.clone();
+    let stamp = Stamp::new(state.revision(), Some(write.written_at_ms), author, comment);
+    locks::remove_past_delays(state);
+    let plan = operations::plan(state, write, stamp)?;
+    Ok(MutationOutcome::Transacted(plan.commit(state, events)))
+}

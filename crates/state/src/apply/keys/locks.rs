@@ -1,0 +1,180 @@
+//! The rules of locks and of their strict leases. See docs/adr/0035-locks.md.
+
+use quorate_model::{
+    Lease, LeaseId, LeaseKind, Sequence,
+    keys::{
+        Key, KeyEntry, KeyHolder, LockDelay, Stamp, Value,
+        limits::{DELAYS_MAX, KEYS_PER_LEASE_MAX},
+    },
+    limits::EVENTS_PER_ENTRY_MAX,
+};
+
+use super::plan::Plan;
+use crate::{
+    Effect, Event, KeyRejection, LeaseGrant, LeaseRecord, Limit, Outcome, Rejection, Sender, State, StrictLease,
+    apply::Applied, keys::Delay,
+};
+
+/// Why a strict lease ends.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum LeaseEnd {
+    /// It was not renewed in time, so its holder has given up its locks already.
+    Lapse,
+    /// A caller has revoked it, which need not be its holder.
+    Revocation,
+    /// The cluster is restored from a snapshot.
+    Restore,
+}
+
+/// `GrantStrictLease`. Idempotent: the same incarnation of the same owner gets its existing lease.
+pub(in crate::apply) fn grant(
+    state: &mut State,
+    (requested, lock_delay): (&LeaseGrant, LockDelay),
+    sender: Option<Sender>,
+) -> Applied {
+    let (lease, effect) = if let Some(record) = state.lease_of_holder(requested.owner.as_ref(), requested.incarnation) {
+        if state.strict_lease(record.lease().id).is_none() {
+            let reason = "the owner and the incarnation were used for another lease: choose another incarnation".to_owned();
+            return Err(Rejection::Invalid { reason });
+        }
+        (record.lease().clone(), Effect::Unchanged)
+    } else {
+        let lease = Lease {
+            id: state.revision().into(),
+            owner: requested.owner.clone(),
+            incarnation: requested.incarnation,
+            ttl: requested.ttl,
+            remove_after: requested.remove_after,
+            kind: LeaseKind::Granted,
+            granted_at_ms: requested.granted_at_ms,
+        };
+        let roles = sender.map(|sender| state.access().roles_of(sender));
+        let strict = StrictLease::new(lock_delay, &roles.unwrap_or_default());
+        state.insert_lease(LeaseRecord::new(lease.clone(), Sequence::FIRST, state.revision()).with_strict(strict))?;
+        (lease, Effect::Changed)
+    };
+    let outcome = Outcome::LeaseGranted {
+        id: lease.id,
+        ttl: lease.ttl,
+        remove_after: lease.remove_after,
+        effect,
+    };
+    Ok((outcome, Vec::new()))
+}
+
+/// Ends a strict lease, and frees its keys.
+pub(crate) fn end_lease(state: &mut State, id: LeaseId, end: LeaseEnd) -> Vec<Event> {
+    let comment = match end {
+        LeaseEnd::Lapse => "the lease has lapsed",
+        LeaseEnd::Revocation => "the lease was revoked",
+        LeaseEnd::Restore => "the cluster was restored",
+    };
+    let comment = comment.parse().unwrap_or_default();
+    let mut plan = Plan::new(Stamp::new(state.revision(), None, None, comment));
+    let holds_keys = state.lease(id).is_some_and(|record| record.key_count() > 0);
+    plan.free_all(state, id, end == LeaseEnd::Lapse);
+    let mut events = Vec::new();
+    plan.commit(state, &mut events);
+    if end == LeaseEnd::Lapse || !holds_keys && end == LeaseEnd::Revocation {
+        state.remove_lease(id);
+    }
+    events
+}
+
+/// Removes some of the delays that are over. Only an acquisition can lead to a new one, so they do not accumulate.
+pub(super) fn remove_past_delays(state: &mut State) {
+    let over = state.keys().delays_over(state.log_time()).take(EVENTS_PER_ENTRY_MAX);
+    let over: Vec<Key> = over.filter(|key| state.lock_delay(key).is_none()).cloned().collect();
+    for key in over {
+        state.keys_mut().set_delay(&key, None);
+    }
+}
+
+impl Plan {
+    /// Acquires a key. A lease that holds it already keeps its token.
+    pub(super) fn acquire(
+        &mut self,
+        state: &State,
+        key: Key,
+        lease: LeaseId,
+        (value, keep): (Option<&Value>, bool),
+    ) -> Result<(), Rejection> {
+        if state.strict_lease(lease).is_none() || self.ended.contains(&lease) {
+            return Err(Rejection::LeaseNotFound);
+        }
+        let current = self.get(state, &key);
+        let holder = match current.as_ref().and_then(|entry| entry.holder) {
+            Some(holder) if holder.lease == lease => holder,
+            Some(holder) => return Err(held(&key, holder)),
+            None => {
+                self.check_acquirable(state, &key, lease)?;
+                KeyHolder::new(lease, self.stamp.revision, current.is_none() && !keep)
+            }
+        };
+        let new = || KeyEntry::new(key.clone(), Value::default(), self.stamp.clone());
+        let mut entry = current.as_deref().cloned().unwrap_or_else(new);
+        entry.holder = Some(holder);
+        entry.value = value.cloned().unwrap_or(entry.value);
+        self.outcome.token = holder.token;
+        self.set(state, key, Some(entry));
+        Ok(())
+    }
+
+    fn check_acquirable(&self, state: &State, key: &Key, lease: LeaseId) -> Result<(), Rejection> {
+        let planned = self.delays.get(key).map(|delay| delay.until.ms_since(state.log_time()));
+        if let Some(remaining_ms) = planned.or_else(|| state.lock_delay(key)) {
+            let key = KeyRejection::name(key.name.as_str());
+            return Err(KeyRejection::Delayed { key, remaining_ms }.into());
+        }
+        let limit = if state.keys().delay_count() >= DELAYS_MAX {
+            Limit::LockDelays
+        } else if self.keys_of(state, lease).len() >= KEYS_PER_LEASE_MAX {
+            Limit::KeysPerLease
+        } else {
+            return Ok(());
+        };
+        Err(Rejection::LimitExceeded { limit })
+    }
+
+    /// Removes the holder of a key. An ephemeral key is deleted.
+    pub(super) fn free(&mut self, state: &State, key: Key) {
+        let lasting = self.get(state, &key).filter(|entry| !entry.is_ephemeral());
+        let entry = lasting.map(|entry| {
+            let mut entry = KeyEntry::clone(&entry);
+            entry.holder = None;
+            entry
+        });
+        self.set(state, key, entry);
+    }
+
+    /// Ends a strict lease, and frees and delays its keys.
+    ///
+    /// Unless the lease has lapsed, its holder relies on the locks for a TTL after its last acknowledged renewal. That
+    /// renewal may be later than the log time of this entry, so the delay also lasts until the lessor lets the lease
+    /// lapse.
+    pub(super) fn free_all(&mut self, state: &State, id: LeaseId, has_lapsed: bool) {
+        let Some((record, strict)) = state.lease(id).zip(state.strict_lease(id)) else {
+            return;
+        };
+        let (lease, least_ms) = if has_lapsed {
+            (None, 0)
+        } else {
+            (Some(id), (record.lease().ttl.as_ms() * 21).div_ceil(20))
+        };
+        let delay_ms = strict.lock_delay.as_ms().max(least_ms);
+        let until = state.log_time().plus_ms(delay_ms);
+        for key in self.keys_of(state, id) {
+            if delay_ms > 0 {
+                self.delays.insert(key.clone(), Delay { until, lease });
+            }
+            self.free(state, key);
+        }
+        self.ended.insert(id);
+    }
+}
+
+/// The rejection of a write to a held key.
+pub(super) fn held(key: &Key, holder: KeyHolder) -> Rejection {
+    let (key, lease) = (KeyRejection::name(key.name.as_str()), holder.lease);
+    KeyRejection::Held { key, lease }.into()
+}

@@ -1,0 +1,264 @@
+//! Plans the operations of a transaction, and checks its conditions and the limits.
+
+use std::collections::BTreeSet;
+
+use quorate_model::{
+    Revision,
+    keys::{
+        Key, KeyEntry, KeyName, KeyScope, Operation, Requires, Stamp, TransactionParts, Value,
+        limits::{CHANGES_MAX, DEPTH_RULES_MAX, KEYS_MAX},
+    },
+};
+
+use super::{locks::held, plan::Plan};
+use crate::{KeyRejection, KeyWrite, Limit, PastVersion, Rejection, State};
+
+/// The keys that the operations on prefixes of one transaction may examine. A value counts once more for each
+/// [`COMPARED_LEN_PER_KEY`] bytes.
+pub(crate) const EXAMINED_MAX: usize = 200_000;
+
+/// Comparing so many bytes takes about as long as looking up a version.
+const COMPARED_LEN_PER_KEY: usize = 8 << 10;
+
+/// What small locks may add to a full store: enough for the elections of a large cluster.
+const RESERVED_KEYS: usize = 10_000;
+const RESERVED_LEN: u64 = 16 << 20;
+
+/// A transaction that is being planned.
+struct Planner<'a> {
+    state: &'a State,
+    transaction: &'a TransactionParts,
+    may_stop_early: bool,
+    /// The held keys for which the transaction has given the token.
+    owned: BTreeSet<&'a KeyName>,
+    examined: usize,
+    purged: usize,
+    plan: Plan,
+}
+
+/// Returns the changes of a transaction.
+pub(super) fn plan(state: &State, write: &KeyWrite, stamp: Stamp) -> Result<Plan, Rejection> {
+    let mut planner = Planner {
+        state,
+        transaction: &write.transaction,
+        may_stop_early: write.step.is_some() && write.transaction.operations.len() == 1,
+        owned: BTreeSet::new(),
+        examined: 0,
+        purged: 0,
+        plan: Plan::new(stamp),
+    };
+    planner.check_conditions()?;
+    for operation in &write.transaction.operations {
+        planner.add(operation)?;
+    }
+    planner.check_capacity()?;
+    Ok(planner.plan)
+}
+
+impl Planner<'_> {
+    fn key(&self, name: &KeyName) -> Key {
+        Key::new(self.transaction.namespace.clone(), name.clone())
+    }
+
+    fn check_conditions(&mut self) -> Result<(), Rejection> {
+        for (index, (name, required)) in (0..).zip(&self.transaction.conditions) {
+            let entry = self.state.keys().get(&self.key(name));
+            let holds = match *required {
+                Requires::Absent => entry.is_none(),
+                Requires::Exists => entry.is_some(),
+                Requires::Revision(revision) => entry.is_some_and(|entry| entry.revision() == revision),
+                Requires::Token(token) => {
+                    self.owned.insert(name);
+                    entry.and_then(|entry| entry.holder).is_some_and(|it| it.token == token)
+                }
+            };
+            if !holds {
+                let key = KeyRejection::name(name.as_str());
+                return Err(KeyRejection::ConditionFailed { index, key }.into());
+            }
+        }
+        Ok(())
+    }
+
+    fn add(&mut self, operation: &Operation) -> Result<(), Rejection> {
+        if self.must_stop()? {
+            return Ok(());
+        }
+        let (state, scope) = (self.state, KeyScope::new(self.transaction.namespace.clone(), operation.range()));
+        let holder = |plan: &Plan| plan.get(state, &scope.first()).and_then(|entry| entry.holder);
+        match operation {
+            Operation::Put { value, flags, .. } => {
+                let key = scope.first();
+                self.break_foreign_lock(&key, self.transaction.force)?;
+                let stored = state.keys().get(&key).map(|entry| entry.revision());
+                self.plan.outcome.revision = self.plan.outcome.revision.max(stored.unwrap_or_default());
+                self.put(key, value, *flags);
+            }
+            Operation::Delete(_) => self.delete(&scope)?,
+            Operation::Rollback { to, .. } => self.rollback(&scope, *to)?,
+            Operation::Purge(_) => self.purge(scope)?,
+            Operation::Acquire { lease, value, keep, .. } => {
+                self.plan.acquire(state, scope.first(), *lease, (value.as_ref(), *keep))?;
+            }
+            Operation::Release { token, .. } => {
+                if holder(&self.plan).is_some_and(|holder| holder.token == *token) {
+                    self.plan.free(state, scope.first());
+                }
+            }
+            Operation::Break(_) => {
+                if let Some(holder) = holder(&self.plan) {
+                    self.plan.free_all(state, holder.lease, false);
+                }
+            }
+            Operation::SetHistoryDepth { depth, .. } => {
+                self.plan.depths.insert(scope, *depth);
+            }
+        }
+        Ok(())
+    }
+
+    fn put(&mut self, key: Key, value: &Value, flags: u64) {
+        let new = || KeyEntry::new(key.clone(), Value::default(), self.plan.stamp.clone());
+        let current = self.plan.get(self.state, &key);
+        let mut entry = current.as_deref().cloned().unwrap_or_else(new);
+        (entry.value, entry.flags) = (value.clone(), flags);
+        self.plan.set(self.state, key, Some(entry));
+    }
+
+    /// Before a write: ends the lease of another caller that holds the key, or rejects the write.
+    fn break_foreign_lock(&mut self, key: &Key, may_break: bool) -> Result<(), Rejection> {
+        let holder = self.plan.get(self.state, key).and_then(|entry| entry.holder);
+        let is_own = |token| token == self.plan.stamp.revision || self.owned.contains(&key.name);
+        match holder.filter(|holder| !is_own(holder.token)) {
+            Some(holder) if may_break => self.plan.free_all(self.state, holder.lease, false),
+            Some(holder) => return Err(held(key, holder)),
+            None => {}
+        }
+        Ok(())
+    }
+
+    fn delete(&mut self, scope: &KeyScope) -> Result<(), Rejection> {
+        let (store, may_break) = (self.state.keys(), self.transaction.force || scope.range.is_prefix());
+        let stored = store.list(scope, None).map(|entry| entry.key.clone());
+        for key in self.planned_in(scope).into_iter().chain(stored) {
+            self.examine(0)?;
+            if self.must_stop()? {
+                break;
+            }
+            self.break_foreign_lock(&key, may_break)?;
+            self.plan.set(self.state, key, None);
+        }
+        Ok(())
+    }
+
+    /// Examines all keys even if the step is full, so that the first step finds a version that is gone.
+    fn rollback(&mut self, scope: &KeyScope, to: Revision) -> Result<(), Rejection> {
+        let store = self.state.keys();
+        if to >= self.plan.stamp.revision {
+            let reason = format!("the cluster has not reached revision {to}: choose one from the history");
+            return Err(Rejection::Invalid { reason });
+        }
+        let gone = |text: &str| Rejection::from(KeyRejection::VersionGone(KeyRejection::name(text)));
+        if scope.range.is_prefix() && !store.knows_keys_at(to) {
+            return Err(gone(scope.range.as_str()));
+        }
+        let mut others = self.planned_in(scope);
+        others.extend((!scope.range.is_prefix()).then(|| scope.first()));
+        let stored = store.names(scope, None).filter(|key| !others.contains(key));
+        for key in others.iter().chain(stored) {
+            let current = self.plan.get(self.state, key);
+            self.examine(current.as_ref().map_or(0, |entry| entry.value.len()))?;
+            if current.as_ref().is_some_and(|entry| entry.holder.is_some()) {
+                self.plan.outcome.skipped += 1;
+                continue;
+            }
+            let (PastVersion::Known(wanted) | PastVersion::Held(wanted)) = store.get_at(key, to) else {
+                return Err(gone(key.name.as_str()));
+            };
+            let wanted = wanted.filter(|entry| !entry.is_ephemeral());
+            let is_current = current.as_ref().map(|it| (it.flags, &it.value)) == wanted.map(|it| (it.flags, &it.value));
+            if is_current || self.must_stop()? {
+                continue;
+            }
+            match wanted {
+                Some(wanted) => self.put(key.clone(), &wanted.value, wanted.flags),
+                None => self.plan.set(self.state, key.clone(), None),
+            }
+        }
+        Ok(())
+    }
+
+    fn purge(&mut self, scope: KeyScope) -> Result<(), Rejection> {
+        let left = CHANGES_MAX.saturating_sub(self.purged);
+        let count = self.state.keys().history_of(&scope).take(left + 1).count();
+        self.purged += count;
+        if count > left {
+            self.stop_early()?;
+        }
+        self.plan.purges.push((scope, if count > left { left } else { usize::MAX }));
+        Ok(())
+    }
+
+    /// The keys of a scope that earlier operations have changed.
+    fn planned_in(&self, scope: &KeyScope) -> BTreeSet<Key> {
+        let rest = self.plan.writes.range(scope.first()..).map(|(key, _)| key);
+        rest.take_while(|key| scope.contains(key)).cloned().collect()
+    }
+
+    fn examine(&mut self, value_len: usize) -> Result<(), Rejection> {
+        self.examined += 1 + value_len / COMPARED_LEN_PER_KEY;
+        let limit = Limit::ExaminedKeys;
+        (self.examined <= EXAMINED_MAX)
+            .then_some(())
+            .ok_or(Rejection::LimitExceeded { limit })
+    }
+
+    /// Whether the next change belongs to another step. Without steps, it is rejected.
+    fn must_stop(&mut self) -> Result<bool, Rejection> {
+        let is_full = self.plan.writes.len() >= CHANGES_MAX;
+        if is_full {
+            self.stop_early()?;
+        }
+        Ok(is_full)
+    }
+
+    fn stop_early(&mut self) -> Result<(), Rejection> {
+        self.plan.outcome.has_more = true;
+        let limit = Limit::KeysPerTransaction;
+        (self.may_stop_early)
+            .then_some(())
+            .ok_or(Rejection::LimitExceeded { limit })
+    }
+
+    /// Rejects a transaction that leaves the store above a limit, and larger than before.
+    fn check_capacity(&self) -> Result<(), Rejection> {
+        let store = self.state.keys();
+        let before = store.counts();
+        let (mut keys, mut bytes) = (before.keys, before.bytes);
+        for (key, new) in &self.plan.writes {
+            let old = store.get(key);
+            keys = keys + usize::from(new.is_some()) - usize::from(old.is_some());
+            bytes = bytes + new.as_ref().map_or(0, |it| it.size() as u64) - old.map_or(0, |it| it.size() as u64);
+        }
+        let acquires = self.transaction.leases().next().is_some();
+        let (keys_max, bytes_max) = match (self.transaction.grows(), acquires) {
+            (true, _) => (KEYS_MAX, before.bytes_max),
+            (false, true) => (KEYS_MAX + RESERVED_KEYS, before.bytes_max + RESERVED_LEN),
+            // The comment of a release may be longer than that of the acquisition.
+            (false, false) => (usize::MAX, u64::MAX),
+        };
+        if bytes > bytes_max.max(before.bytes) {
+            return Err(KeyRejection::Full(before.bytes_max).into());
+        }
+        let is_new_rule = |(scope, depth): &(&KeyScope, &Option<_>)| depth.is_some() && store.depth_rule(scope).is_none();
+        let new_rules = self.plan.depths.iter().filter(is_new_rule).count();
+        let limit = if keys > keys_max.max(before.keys) {
+            Limit::Keys
+        } else if new_rules > 0 && store.depths().count() + new_rules > DEPTH_RULES_MAX {
+            Limit::HistoryDepths
+        } else {
+            return Ok(());
+        };
+        Err(Rejection::LimitExceeded { limit })
+    }
+}

@@ -1,0 +1,118 @@
+//! The changes of one entry in the store. They are collected first, so that a rejection leaves nothing to undo.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use quorate_model::{
+    LeaseId,
+    keys::{HistoryDepth, Key, KeyEntry, KeyScope, Stamp},
+};
+
+use crate::{Event, State, StrictLease, TransactionOutcome, keys::Delay};
+
+/// Changes that have not been made yet.
+#[derive(Debug)]
+pub(super) struct Plan {
+    pub(super) stamp: Stamp,
+    /// The new entry of each key that differs from the stored one; none for a deletion.
+    pub(super) writes: BTreeMap<Key, Option<Arc<KeyEntry>>>,
+    pub(super) delays: BTreeMap<Key, Delay>,
+    /// The keys among `writes` that a lease holds, or held earlier in this plan.
+    held: BTreeMap<LeaseId, BTreeSet<Key>>,
+    /// Strict leases that end before they have lapsed.
+    pub(super) ended: BTreeSet<LeaseId>,
+    /// Each with the most versions to erase.
+    pub(super) purges: Vec<(KeyScope, usize)>,
+    pub(super) depths: BTreeMap<KeyScope, Option<HistoryDepth>>,
+    pub(super) outcome: TransactionOutcome,
+}
+
+impl Plan {
+    pub(super) fn new(stamp: Stamp) -> Self {
+        Self {
+            stamp,
+            writes: BTreeMap::new(),
+            delays: BTreeMap::new(),
+            held: BTreeMap::new(),
+            ended: BTreeSet::new(),
+            purges: Vec::new(),
+            depths: BTreeMap::new(),
+            outcome: TransactionOutcome::default(),
+        }
+    }
+
+    /// A key as the changes so far leave it.
+    pub(super) fn get(&self, state: &State, key: &Key) -> Option<Arc<KeyEntry>> {
+        match self.writes.get(key) {
+            Some(planned) => planned.clone(),
+            None => state.keys().get(key).cloned(),
+        }
+    }
+
+    /// Plans a new entry for a key. If it has the content of the stored one, the key keeps its version.
+    pub(super) fn set(&mut self, state: &State, key: Key, entry: Option<KeyEntry>) {
+        let is_same = match (state.keys().get(&key), &entry) {
+            (Some(old), Some(new)) => (old.flags, old.holder) == (new.flags, new.holder) && old.value == new.value,
+            (None, None) => true,
+            (Some(_), None) | (None, Some(_)) => false,
+        };
+        if is_same {
+            self.writes.remove(&key);
+            return;
+        }
+        if let Some(holder) = entry.as_ref().and_then(|entry| entry.holder) {
+            self.held.entry(holder.lease).or_default().insert(key.clone());
+        }
+        let entry = entry.map(|mut entry| {
+            entry.stamp = self.stamp.clone();
+            Arc::new(entry)
+        });
+        self.writes.insert(key, entry);
+    }
+
+    /// The keys that a lease holds after the changes so far.
+    pub(super) fn keys_of(&self, state: &State, lease: LeaseId) -> Vec<Key> {
+        let stored = state.strict_lease(lease).into_iter().flat_map(StrictLease::keys);
+        let unchanged = stored.filter(|key| !self.writes.contains_key(key));
+        let changed = self.held.get(&lease).into_iter().flatten().filter(|key| {
+            let entry = self.writes.get(key).and_then(Option::as_ref);
+            entry.and_then(|entry| entry.holder).is_some_and(|it| it.lease == lease)
+        });
+        unchanged.chain(changed).cloned().collect()
+    }
+
+    /// Makes the changes, and adds an event for each changed key.
+    pub(super) fn commit(self, state: &mut State, events: &mut Vec<Event>) -> TransactionOutcome {
+        let mut outcome = self.outcome;
+        if !self.writes.is_empty() {
+            outcome.revision = self.stamp.revision;
+        }
+        let mut changed = self.writes.len();
+        for (scope, depth) in self.depths {
+            changed += usize::from(state.keys().depth_rule(&scope) != depth);
+            state.keys_mut().set_depth(&scope, depth);
+        }
+        for (key, entry) in self.writes {
+            events.push(state.write_key(key, entry, &self.stamp));
+        }
+        for id in self.ended {
+            state.end_strict_lease(id);
+        }
+        let store = state.keys_mut();
+        for (key, delay) in self.delays {
+            store.set_delay(&key, Some(delay));
+        }
+        for (scope, max) in self.purges {
+            let purged: Vec<_> = store.history_of(&scope).take(max).cloned().collect();
+            changed += purged.len();
+            for id in &purged {
+                store.remove_version(id);
+            }
+        }
+        store.enforce_history_limits();
+        outcome.changed = u32::try_from(changed).unwrap_or(u32::MAX);
+        outcome
+    }
+}

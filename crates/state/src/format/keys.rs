@@ -1,0 +1,549 @@
+//! Stored format of transactions, of their results, and of the objects of the store.
+
+use std::sync::Arc;
+
+use bincode::Options as _;
+use bytes::Bytes;
+use quorate_model::{
+    InvalidValue, LeaseId, LogTime, Revision,
+    keys::{
+        Author, Deletion, HistoryDepth, Key, KeyEntry, KeyHolder, KeyPattern, KeyRange, KeyScope, KeyVersion,
+        LockDelay, Operation, Requires, Stamp, TransactionParts, Value, limits::VALUE_LEN_MAX,
+    },
+    limits::PATTERNS_PER_LEASE_MAX,
+};
+use serde::{Deserialize, Serialize};
+use xxhash_rust::xxh3::xxh3_64;
+
+use super::{
+    ObjectV1, SenderV1,
+    command::RequestKeyV1,
+    value::{Text, text},
+};
+use crate::{
+    KeyRejection, KeyWrite, StrictLease, TransactionOutcome,
+    keys::{Delay, KeyObject, Place, Settings},
+};
+
+/// The length of the pieces of a long value. A piece fits into a chunk of a snapshot.
+const PIECE_LEN: usize = 16 << 10;
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct KeyWriteV1 {
+    key: Option<RequestKeyV1>,
+    step: Option<u32>,
+    written_at_ms: u64,
+    namespace: Text,
+    comment: Text,
+    force: bool,
+    conditions: Vec<(Text, RequiresV1)>,
+    operations: Vec<OperationV1>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+enum RequiresV1 {
+    Absent,
+    Exists,
+    Revision(u64),
+    Token(u64),
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+enum OperationV1 {
+    Put { name: Text, value: Bytes, flags: u64 },
+    Delete(RangeV1),
+    Rollback { range: RangeV1, to: u64 },
+    Purge(RangeV1),
+    Acquire { name: Text, lease: u64, value: Option<Bytes>, keep: bool },
+    Release { name: Text, token: u64 },
+    Break(Text),
+    SetHistoryDepth { prefix: Text, depth: Option<u8> },
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum RangeV1 {
+    Key(Text),
+    Prefix(Text),
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct TransactionOutcomeV1 {
+    revision: u64,
+    changed: u32,
+    skipped: u32,
+    token: u64,
+    has_more: bool,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum KeyRejectionV1 {
+    NotFound(String),
+    ConditionFailed { index: u32, key: String },
+    Held { key: String, lease: u64 },
+    Delayed { key: String, remaining_ms: u64 },
+    VersionGone(String),
+    Full(u64),
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct StrictLeaseV1 {
+    lock_delay_ms: u64,
+    grantor: Vec<Text>,
+    has_ended: bool,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum KeyObjectV1 {
+    Settings { size_max: u64, floor: u64 },
+    Depth { namespace: Text, range: RangeV1, depth: u8 },
+    /// The next bytes of the value of the version that follows. The version itself has the last ones.
+    Piece(Bytes),
+    Version(VersionV1),
+    Delay { namespace: Text, name: Text, until_ms: u64, lease: Option<u64> },
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct VersionV1 {
+    namespace: Text,
+    name: Text,
+    place: PlaceV1,
+    revision: u64,
+    at_ms: Option<u64>,
+    author: Option<SenderV1>,
+    comment: Text,
+    /// Absent for a deletion.
+    content: Option<ContentV1>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+enum PlaceV1 {
+    Latest { since: u64 },
+    Replaced { at: u64 },
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+struct ContentV1 {
+    value: Bytes,
+    flags: u64,
+    create_revision: u64,
+    /// The lease, the token, and whether the key is ephemeral.
+    holder: Option<(u64, u64, bool)>,
+}
+
+/// Hash that identifies a retry of a transaction. Ignores the request key, and the timestamp, which is for display only.
+pub(crate) fn transaction_digest(write: &KeyWrite) -> u64 {
+    let timeless = KeyWriteV1 {
+        key: None,
+        written_at_ms: 0,
+        ..write.into()
+    };
+    let bytes = bincode::DefaultOptions::new().serialize(&timeless);
+    xxh3_64(&bytes.expect("a transaction has neither a size limit here nor values that do not serialize"))
+}
+
+/// The stored objects for a part of the store: one, unless it has a long value.
+pub(crate) fn key_objects(object: KeyObject) -> impl Iterator<Item = ObjectV1> + Send {
+    let mut last = KeyObjectV1::from(object);
+    let mut pieces = Vec::new();
+    if let Some(value) = last.value_mut() {
+        while value.len() > PIECE_LEN {
+            pieces.push(KeyObjectV1::Piece(value.split_to(PIECE_LEN)));
+        }
+    }
+    pieces.into_iter().chain([last]).map(ObjectV1::Keys)
+}
+
+fn parse_key(namespace: Text, name: Text) -> Result<Key, InvalidValue> {
+    Ok(Key::new(namespace.try_into()?, name.try_into()?))
+}
+
+fn parse_depth(depth: u8) -> Result<HistoryDepth, InvalidValue> {
+    u32::from(depth).try_into()
+}
+
+// === impl KeyWriteV1 ===
+
+impl From<&KeyWrite> for KeyWriteV1 {
+    fn from(write: &KeyWrite) -> Self {
+        let transaction = &write.transaction;
+        let conditions = transaction.conditions.iter().map(|(name, required)| {
+            let required = match *required {
+                Requires::Absent => RequiresV1::Absent,
+                Requires::Exists => RequiresV1::Exists,
+                Requires::Revision(revision) => RequiresV1::Revision(revision.get()),
+                Requires::Token(token) => RequiresV1::Token(token.get()),
+            };
+            (text(name), required)
+        });
+        Self {
+            key: write.key.as_ref().map(Into::into),
+            step: write.step,
+            written_at_ms: write.written_at_ms,
+            namespace: text(&transaction.namespace),
+            comment: text(&transaction.comment),
+            force: transaction.force,
+            conditions: conditions.collect(),
+            operations: transaction.operations.iter().map(Into::into).collect(),
+        }
+    }
+}
+
+impl TryFrom<KeyWriteV1> for KeyWrite {
+    type Error = InvalidValue;
+
+    fn try_from(write: KeyWriteV1) -> Result<Self, InvalidValue> {
+        let conditions = write.conditions.into_iter().map(|(name, required)| {
+            let required = match required {
+                RequiresV1::Absent => Requires::Absent,
+                RequiresV1::Exists => Requires::Exists,
+                RequiresV1::Revision(revision) => Requires::Revision(Revision::new(revision)),
+                RequiresV1::Token(token) => Requires::Token(Revision::new(token)),
+            };
+            Ok((name.try_into()?, required))
+        });
+        let operations = write.operations.into_iter().map(TryInto::try_into);
+        Ok(Self {
+            transaction: TransactionParts {
+                namespace: write.namespace.try_into()?,
+                conditions: conditions.collect::<Result<_, InvalidValue>>()?,
+                operations: operations.collect::<Result<_, _>>()?,
+                comment: write.comment.try_into()?,
+                force: write.force,
+            },
+            key: write.key.map(TryInto::try_into).transpose()?,
+            step: write.step,
+            written_at_ms: write.written_at_ms,
+        })
+    }
+}
+
+// === impl OperationV1 ===
+
+impl From<&Operation> for OperationV1 {
+    fn from(operation: &Operation) -> Self {
+        match operation {
+            Operation::Put { name, value, flags } => Self::Put {
+                name: text(name),
+                value: value.bytes().clone(),
+                flags: *flags,
+            },
+            Operation::Delete(range) => Self::Delete(range.into()),
+            Operation::Rollback { range, to } => Self::Rollback {
+                range: range.into(),
+                to: to.get(),
+            },
+            Operation::Purge(range) => Self::Purge(range.into()),
+            Operation::Acquire {
+                name,
+                lease,
+                value,
+                keep,
+            } => Self::Acquire {
+                name: text(name),
+                lease: lease.get(),
+                value: value.as_ref().map(|value| value.bytes().clone()),
+                keep: *keep,
+            },
+            Operation::Release { name, token } => Self::Release {
+                name: text(name),
+                token: token.get(),
+            },
+            Operation::Break(name) => Self::Break(text(name)),
+            Operation::SetHistoryDepth { prefix, depth } => Self::SetHistoryDepth {
+                prefix: text(prefix),
+                depth: depth.map(HistoryDepth::get),
+            },
+        }
+    }
+}
+
+impl TryFrom<OperationV1> for Operation {
+    type Error = InvalidValue;
+
+    fn try_from(operation: OperationV1) -> Result<Self, InvalidValue> {
+        Ok(match operation {
+            OperationV1::Put { name, value, flags } => Self::Put {
+                name: name.try_into()?,
+                value: Value::new(value)?,
+                flags,
+            },
+            OperationV1::Delete(range) => Self::Delete(range.try_into()?),
+            OperationV1::Rollback { range, to } => Self::Rollback {
+                range: range.try_into()?,
+                to: Revision::new(to),
+            },
+            OperationV1::Purge(range) => Self::Purge(range.try_into()?),
+            OperationV1::Acquire {
+                name,
+                lease,
+                value,
+                keep,
+            } => Self::Acquire {
+                name: name.try_into()?,
+                lease: LeaseId::new(lease),
+                value: value.map(Value::new).transpose()?,
+                keep,
+            },
+            OperationV1::Release { name, token } => Self::Release {
+                name: name.try_into()?,
+                token: Revision::new(token),
+            },
+            OperationV1::Break(name) => Self::Break(name.try_into()?),
+            OperationV1::SetHistoryDepth { prefix, depth } => Self::SetHistoryDepth {
+                prefix: prefix.try_into()?,
+                depth: depth.map(parse_depth).transpose()?,
+            },
+        })
+    }
+}
+
+// === impl RangeV1 ===
+
+impl From<&KeyRange> for RangeV1 {
+    fn from(range: &KeyRange) -> Self {
+        match range {
+            KeyRange::Key(name) => Self::Key(text(name)),
+            KeyRange::Prefix(prefix) => Self::Prefix(text(prefix)),
+        }
+    }
+}
+
+impl TryFrom<RangeV1> for KeyRange {
+    type Error = InvalidValue;
+
+    fn try_from(range: RangeV1) -> Result<Self, InvalidValue> {
+        match range {
+            RangeV1::Key(name) => name.try_into().map(Self::Key),
+            RangeV1::Prefix(prefix) => prefix.try_into().map(Self::Prefix),
+        }
+    }
+}
+
+// === impl TransactionOutcomeV1, KeyRejectionV1 ===
+
+impl From<TransactionOutcome> for TransactionOutcomeV1 {
+    fn from(outcome: TransactionOutcome) -> Self {
+        Self {
+            revision: outcome.revision.get(),
+            changed: outcome.changed,
+            skipped: outcome.skipped,
+            token: outcome.token.get(),
+            has_more: outcome.has_more,
+        }
+    }
+}
+
+impl From<TransactionOutcomeV1> for TransactionOutcome {
+    fn from(outcome: TransactionOutcomeV1) -> Self {
+        Self {
+            revision: Revision::new(outcome.revision),
+            changed: outcome.changed,
+            skipped: outcome.skipped,
+            token: Revision::new(outcome.token),
+            has_more: outcome.has_more,
+        }
+    }
+}
+
+impl From<&KeyRejection> for KeyRejectionV1 {
+    fn from(rejection: &KeyRejection) -> Self {
+        match rejection.clone() {
+            KeyRejection::NotFound(key) => Self::NotFound(key.into()),
+            KeyRejection::ConditionFailed { index, key } => Self::ConditionFailed { index, key: key.into() },
+            KeyRejection::Held { key, lease } => Self::Held {
+                key: key.into(),
+                lease: lease.get(),
+            },
+            KeyRejection::Delayed { key, remaining_ms } => Self::Delayed {
+                key: key.into(),
+                remaining_ms,
+            },
+            KeyRejection::VersionGone(key) => Self::VersionGone(key.into()),
+            KeyRejection::Full(max) => Self::Full(max),
+        }
+    }
+}
+
+impl From<KeyRejectionV1> for KeyRejection {
+    fn from(rejection: KeyRejectionV1) -> Self {
+        match rejection {
+            KeyRejectionV1::NotFound(key) => Self::NotFound(Self::name(&key)),
+            KeyRejectionV1::ConditionFailed { index, key } => Self::ConditionFailed {
+                index,
+                key: Self::name(&key),
+            },
+            KeyRejectionV1::Held { key, lease } => Self::Held {
+                key: Self::name(&key),
+                lease: LeaseId::new(lease),
+            },
+            KeyRejectionV1::Delayed { key, remaining_ms } => Self::Delayed {
+                key: Self::name(&key),
+                remaining_ms,
+            },
+            KeyRejectionV1::VersionGone(key) => Self::VersionGone(Self::name(&key)),
+            KeyRejectionV1::Full(max) => Self::Full(max),
+        }
+    }
+}
+
+// === impl StrictLeaseV1 ===
+
+impl From<&StrictLease> for StrictLeaseV1 {
+    fn from(lease: &StrictLease) -> Self {
+        Self {
+            lock_delay_ms: lease.lock_delay.as_ms(),
+            grantor: lease.grantor.iter().map(|pattern| pattern.to_string().into()).collect(),
+            has_ended: lease.has_ended,
+        }
+    }
+}
+
+impl TryFrom<StrictLeaseV1> for StrictLease {
+    type Error = InvalidValue;
+
+    fn try_from(lease: StrictLeaseV1) -> Result<Self, InvalidValue> {
+        let grantor = lease.grantor.iter().take(PATTERNS_PER_LEASE_MAX);
+        Ok(Self {
+            grantor: grantor.map(|text| text.parse::<KeyPattern>()).collect::<Result<_, _>>()?,
+            has_ended: lease.has_ended,
+            ..Self::new(LockDelay::from_ms(lease.lock_delay_ms)?, &[])
+        })
+    }
+}
+
+// === impl KeyObjectV1 ===
+
+impl KeyObjectV1 {
+    /// Collects a piece in `pieces`, or moves those into the value of a version. Returns whether the object is whole.
+    pub(crate) fn join(&mut self, pieces: &mut Vec<u8>) -> bool {
+        match self {
+            Self::Piece(piece) if pieces.len() < VALUE_LEN_MAX => {
+                pieces.extend_from_slice(piece);
+                return false;
+            }
+            Self::Piece(_) | Self::Settings { .. } | Self::Depth { .. } | Self::Version(_) | Self::Delay { .. } => {}
+        }
+        if let Some(value) = self.value_mut().filter(|_| !pieces.is_empty()) {
+            *value = [pieces, &value[..]].concat().into();
+        }
+        pieces.clear();
+        true
+    }
+
+    fn value_mut(&mut self) -> Option<&mut Bytes> {
+        let Self::Version(version) = self else { return None };
+        Some(&mut version.content.as_mut()?.value)
+    }
+}
+
+impl From<KeyObject> for KeyObjectV1 {
+    fn from(object: KeyObject) -> Self {
+        match object {
+            KeyObject::Settings(Settings { size_max, floor }) => Self::Settings {
+                size_max: size_max.get(),
+                floor: floor.get(),
+            },
+            KeyObject::Depth(scope, depth) => Self::Depth {
+                range: (&scope.range).into(),
+                namespace: scope.namespace.into(),
+                depth: depth.get(),
+            },
+            KeyObject::Version(version, place) => Self::Version(VersionV1::new(&version, place)),
+            KeyObject::Delay(key, delay) => Self::Delay {
+                namespace: key.namespace.into(),
+                name: key.name.into(),
+                until_ms: delay.until.as_ms(),
+                lease: delay.lease.map(LeaseId::get),
+            },
+        }
+    }
+}
+
+impl TryFrom<KeyObjectV1> for KeyObject {
+    type Error = InvalidValue;
+
+    fn try_from(object: KeyObjectV1) -> Result<Self, InvalidValue> {
+        Ok(match object {
+            KeyObjectV1::Settings { size_max, floor } => Self::Settings(Settings {
+                size_max: size_max.try_into()?,
+                floor: Revision::new(floor),
+            }),
+            KeyObjectV1::Depth {
+                namespace,
+                range,
+                depth,
+            } => Self::Depth(
+                KeyScope::new(namespace.try_into()?, KeyRange::try_from(range)?),
+                parse_depth(depth)?,
+            ),
+            KeyObjectV1::Piece(_) => return Err(InvalidValue::new("value", "it has too many pieces")),
+            KeyObjectV1::Version(version) => version.parse()?,
+            KeyObjectV1::Delay {
+                namespace,
+                name,
+                until_ms,
+                lease,
+            } => {
+                let (until, lease) = (LogTime::from_ms(until_ms), lease.map(LeaseId::new));
+                Self::Delay(parse_key(namespace, name)?, Delay { until, lease })
+            }
+        })
+    }
+}
+
+// === impl VersionV1 ===
+
+impl VersionV1 {
+    fn new(version: &KeyVersion, place: Place) -> Self {
+        let (key, stamp) = (version.key(), version.stamp());
+        Self {
+            namespace: text(&key.namespace),
+            name: text(&key.name),
+            place: match place {
+                Place::Latest { since } => PlaceV1::Latest { since: since.get() },
+                Place::Replaced { at } => PlaceV1::Replaced { at: at.get() },
+            },
+            revision: stamp.revision.get(),
+            at_ms: stamp.at_ms,
+            author: stamp.author.map(|author| match author {
+                Author::Token(id) => SenderV1::Token(id.get()),
+                Author::Administrator => SenderV1::Administrator,
+            }),
+            comment: text(&stamp.comment),
+            content: version.entry().map(|entry| ContentV1 {
+                value: entry.value.bytes().clone(),
+                flags: entry.flags,
+                create_revision: entry.create_revision.get(),
+                holder: (entry.holder).map(|it| (it.lease.get(), it.token.get(), it.is_ephemeral)),
+            }),
+        }
+    }
+
+    fn parse(self) -> Result<KeyObject, InvalidValue> {
+        let author = self.author.map(|author| match author {
+            SenderV1::Token(id) => id.try_into().map(Author::Token),
+            SenderV1::Administrator => Ok(Author::Administrator),
+        });
+        let revision = Revision::new(self.revision);
+        let stamp = Stamp::new(revision, self.at_ms, author.transpose()?, self.comment.try_into()?);
+        let key = parse_key(self.namespace, self.name)?;
+        let version = match self.content {
+            None => KeyVersion::Deleted(Arc::new(Deletion { key, stamp })),
+            Some(content) => {
+                let mut entry = KeyEntry::new(key, Value::new(content.value)?, stamp);
+                (entry.flags, entry.create_revision) = (content.flags, Revision::new(content.create_revision));
+                entry.holder = content.holder.map(|(lease, token, is_ephemeral)| {
+                    KeyHolder::new(LeaseId::new(lease), Revision::new(token), is_ephemeral)
+                });
+                KeyVersion::Put(Arc::new(entry))
+            }
+        };
+        let place = match self.place {
+            PlaceV1::Latest { since } => Place::Latest {
+                since: Revision::new(since),
+            },
+            PlaceV1::Replaced { at } => Place::Replaced { at: Revision::new(at) },
+        };
+        Ok(KeyObject::Version(version, place))
+    }
+}

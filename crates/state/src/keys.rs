@@ -1,0 +1,176 @@
+//! The configuration store: keys, their history, and the delays of locks.
+//!
+//! See docs/adr/0034-keys.md.
+
+mod history;
+mod objects;
+mod write;
+
+use std::{ops::Bound, sync::Arc};
+
+use imbl::{OrdMap, OrdSet};
+use quorate_model::{
+    LeaseId, LogTime, Revision,
+    keys::{Deletion, HistoryDepth, Key, KeyEntry, KeyName, KeyScope, KeyVersion, StoreSize},
+};
+
+pub use history::PastVersion;
+pub(crate) use objects::{KeyObject, Place};
+pub use write::{KeyRejection, KeyWrite, TransactionOutcome};
+
+/// All keys. A clone costs O(1).
+///
+/// The *latest* version of a key is its entry, or its deletion. The versions that it has replaced are in the history.
+/// Ephemeral entries, which exist only while they are held, are neither: they leave no trace.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct KeyStore {
+    entries: OrdMap<Key, Latest<KeyEntry>>,
+    held: OrdSet<Key>,
+    deletions: OrdMap<Key, Latest<Deletion>>,
+    deletions_by_age: OrdSet<(Revision, Key)>,
+    /// By key and revision, each with the revision that replaced it.
+    history: OrdMap<(Key, Revision), (KeyVersion, Revision)>,
+    /// By the revision that replaced them: an old value is needed most just after it was overwritten.
+    history_by_age: OrdSet<(Revision, Key, Revision)>,
+    delays: OrdMap<Key, Delay>,
+    delays_by_end: OrdSet<(LogTime, Key)>,
+    depths: OrdMap<KeyScope, HistoryDepth>,
+    settings: Settings,
+    len: u64,
+    history_len: u64,
+    /// The number of objects in a snapshot, and the sum of their hashes.
+    object_count: usize,
+    hash: u128,
+}
+
+/// The latest version of a key.
+#[derive(Debug, Clone, PartialEq, Eq)]
+struct Latest<T> {
+    version: Arc<T>,
+    /// The revision of the first version, whether or not the history still has it.
+    since: Revision,
+}
+
+/// Why a free key cannot be acquired yet.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Delay {
+    pub(crate) until: LogTime,
+    /// The lease of a holder that did not release the key. The delay also lasts until that lease has lapsed.
+    pub(crate) lease: Option<LeaseId>,
+}
+
+/// The values that exist once. The default is not stored.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct Settings {
+    pub(crate) size_max: StoreSize,
+    /// The revision of the last deletion that was forgotten. Which keys existed before it is unknown.
+    pub(crate) floor: Revision,
+}
+
+/// The size of the store.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct KeyCounts {
+    /// Keys.
+    pub keys: usize,
+    /// Keys that are held.
+    pub locks: usize,
+    /// Bytes of the keys, their values and their comments.
+    pub bytes: u64,
+    /// The limit for those bytes.
+    pub bytes_max: u64,
+    /// Earlier versions.
+    pub versions: usize,
+    /// The approximate memory of the earlier versions, in bytes.
+    pub history_bytes: u64,
+}
+
+impl KeyStore {
+    /// A key, if it exists.
+    pub fn get(&self, key: &Key) -> Option<&Arc<KeyEntry>> {
+        self.entries.get(key).map(|latest| &latest.version)
+    }
+
+    /// The keys of a scope that follow `after`, in order.
+    pub fn list<'a>(
+        &'a self,
+        scope: &'a KeyScope,
+        after: Option<&KeyName>,
+    ) -> impl Iterator<Item = &'a Arc<KeyEntry>> + use<'a> {
+        within(&self.entries, scope, after).map(|(_, latest)| &latest.version)
+    }
+
+    /// The same for the keys that are held. The cost does not depend on the number of other keys.
+    pub fn list_held<'a>(
+        &'a self,
+        scope: &'a KeyScope,
+        after: Option<&KeyName>,
+    ) -> impl Iterator<Item = &'a Arc<KeyEntry>> + use<'a> {
+        let held = self.held.range::<_, Key>((start(scope, after), Bound::Unbounded));
+        held.take_while(|key| scope.contains(key)).filter_map(|key| self.get(key))
+    }
+
+    /// The prefixes with a depth of their own, in order.
+    pub fn depths(&self) -> impl Iterator<Item = (&KeyScope, HistoryDepth)> {
+        self.depths.iter().map(|(scope, depth)| (scope, *depth))
+    }
+
+    /// The size of the store.
+    pub fn counts(&self) -> KeyCounts {
+        KeyCounts {
+            keys: self.entries.len(),
+            locks: self.held.len(),
+            bytes: self.len,
+            bytes_max: self.settings.size_max.get(),
+            versions: self.history.len(),
+            history_bytes: self.history_len,
+        }
+    }
+
+    /// Whether the store contains no key, and no trace of one.
+    pub fn is_empty(&self) -> bool {
+        self.entries.is_empty() && self.deletions.is_empty() && self.history.is_empty()
+    }
+
+    /// Returns whether the limit has changed.
+    pub(crate) fn set_size_max(&mut self, size_max: StoreSize) -> bool {
+        let before = self.settings;
+        self.set_settings(Settings { size_max, ..before });
+        before.size_max != size_max
+    }
+
+    pub(crate) fn depth_rule(&self, scope: &KeyScope) -> Option<HistoryDepth> {
+        self.depths.get(scope).copied()
+    }
+
+    pub(crate) fn delay(&self, key: &Key) -> Option<Delay> {
+        self.delays.get(key).copied()
+    }
+
+    pub(crate) fn delay_count(&self) -> usize {
+        self.delays.len()
+    }
+
+    /// The delays whose time is over at `now`, the oldest first.
+    pub(crate) fn delays_over(&self, now: LogTime) -> impl Iterator<Item = &Key> {
+        let over = self.delays_by_end.iter().take_while(move |(until, _)| *until <= now);
+        over.map(|(_, key)| key)
+    }
+}
+
+/// The part of a map that is in a scope, and follows `after`.
+fn within<'a, T: Clone>(
+    map: &'a OrdMap<Key, T>,
+    scope: &'a KeyScope,
+    after: Option<&KeyName>,
+) -> impl Iterator<Item = (&'a Key, &'a T)> + use<'a, T> {
+    let rest = map.range::<_, Key>((start(scope, after), Bound::Unbounded));
+    rest.take_while(|(key, _)| scope.contains(key))
+}
+
+fn start(scope: &KeyScope, after: Option<&KeyName>) -> Bound<Key> {
+    let first = scope.first();
+    match after {
+        Some(after) if *after >= first.name => Bound::Excluded(Key::new(first.namespace, after.clone())),
+        Some(_) | None => Bound::Included(first),
+    }
+}

@@ -1,0 +1,175 @@
+//! The history of keys: how a change adds to it, and what it tells about earlier revisions.
+
+use std::{cmp::Ordering, iter, sync::Arc};
+
+use quorate_model::{
+    Revision,
+    keys::{
+        Deletion, HistoryDepth, Key, KeyEntry, KeyName, KeyScope, KeyVersion, Stamp,
+        limits::{CHANGES_MAX, DELETIONS_MAX, HISTORY_LEN_MAX},
+    },
+};
+
+use super::{KeyStore, Settings, within};
+
+/// Vault stores its keyrings here. Old ones must disappear when it rotates them.
+const WITHOUT_HISTORY: &str = "vault/";
+
+/// A key at an earlier revision.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum PastVersion<'a> {
+    /// Its entry at that time; none if it did not exist.
+    Known(Option<&'a Arc<KeyEntry>>),
+    /// It was held, and the history has no versions of held keys. This is its entry before the acquisition.
+    Held(Option<&'a Arc<KeyEntry>>),
+    /// The version was dropped.
+    Gone,
+}
+
+impl KeyStore {
+    /// A key as it was at a revision.
+    pub fn get_at(&self, key: &Key, revision: Revision) -> PastVersion<'_> {
+        let entry = self.entries.get(key);
+        if let Some(entry) = entry.filter(|entry| entry.version.revision() <= revision) {
+            return PastVersion::Known(Some(&entry.version));
+        }
+        let deletion = self.deletions.get(key);
+        if deletion.is_some_and(|deletion| deletion.version.stamp.revision <= revision) {
+            return PastVersion::Known(None);
+        }
+        // Versions are dropped in their order, so only a time with a holder is missing between two of them.
+        if let Some(((found, _), (version, replaced_at))) = self.history.get_prev(&(key.clone(), revision))
+            && found == key
+        {
+            return if revision < *replaced_at {
+                PastVersion::Known(version.entry())
+            } else {
+                PastVersion::Held(version.entry())
+            };
+        }
+        let since = deletion.map(|it| it.since).or(entry.map(|it| it.since));
+        if since.is_some_and(|since| since <= revision) || !self.knows_keys_at(revision) {
+            return PastVersion::Gone;
+        }
+        PastVersion::Known(None)
+    }
+
+    /// Whether [`KeyStore::names`] contains all keys that existed at a revision.
+    pub fn knows_keys_at(&self, revision: Revision) -> bool {
+        revision >= self.settings.floor
+    }
+
+    /// The existing and the deleted keys of a scope that follow `after`, in order.
+    pub fn names<'a>(&'a self, scope: &'a KeyScope, after: Option<&KeyName>) -> impl Iterator<Item = &'a Key> + use<'a> {
+        let mut existing = within(&self.entries, scope, after).map(|(key, _)| key).peekable();
+        let mut deleted = within(&self.deletions, scope, after).map(|(key, _)| key).peekable();
+        iter::from_fn(move || match existing.peek().zip(deleted.peek()).map(|(a, b)| a.cmp(b)) {
+            Some(Ordering::Greater) => deleted.next(),
+            Some(Ordering::Equal) => deleted.next().and(existing.next()),
+            Some(Ordering::Less) | None => existing.next().or_else(|| deleted.next()),
+        })
+    }
+
+    /// All versions of a key, the newest first.
+    pub fn versions(&self, key: &Key) -> Vec<KeyVersion> {
+        let entry = self.get(key).cloned().map(KeyVersion::Put);
+        let deletion = self.deletions.get(key).map(|latest| Arc::clone(&latest.version));
+        let earlier = self.earlier_versions(key).rev().map(|(_, (version, _))| version.clone());
+        let latest = entry.into_iter().chain(deletion.map(KeyVersion::Deleted));
+        latest.chain(earlier).collect()
+    }
+
+    /// The keys and revisions of the earlier versions in a scope, in order.
+    pub(crate) fn history_of<'a>(&'a self, scope: &'a KeyScope) -> impl Iterator<Item = &'a (Key, Revision)> {
+        let rest = self.history.range((scope.first(), Revision::ZERO)..);
+        rest.map(|(id, _)| id).take_while(|(key, _)| scope.contains(key))
+    }
+
+    /// Writes or deletes a key, at most once for each revision. Returns the change for watchers.
+    pub(crate) fn write(&mut self, key: Key, entry: Option<Arc<KeyEntry>>, stamp: &Stamp) -> KeyVersion {
+        let now = stamp.revision;
+        let replaced = self.remove_entry(&key).filter(|old| !old.version.is_ephemeral());
+        let is_lasting = entry.as_ref().is_some_and(|entry| !entry.is_ephemeral());
+        let previous = match replaced {
+            Some(old) => Some((KeyVersion::Put(old.version), old.since)),
+            None if is_lasting => (self.remove_deletion(&key)).map(|old| (KeyVersion::Deleted(old.version), old.since)),
+            None => None,
+        };
+        let deletion = || {
+            let (key, stamp) = (key.clone(), stamp.clone());
+            Arc::new(Deletion { key, stamp })
+        };
+        let mut since = now;
+        if let Some((version, first)) = previous {
+            self.add_to_history(&key, version, now);
+            if is_lasting {
+                since = first;
+            } else {
+                self.insert_deletion(deletion(), first);
+            }
+        }
+        let Some(entry) = entry else {
+            return KeyVersion::Deleted(deletion());
+        };
+        self.insert_entry(Arc::clone(&entry), since);
+        KeyVersion::Put(entry)
+    }
+
+    /// Drops the oldest deletions and versions that exceed their limits. The work is limited to twice what a transaction
+    /// can add, and the next transactions continue it.
+    pub(crate) fn enforce_history_limits(&mut self) {
+        let mut dropped = 0;
+        while dropped < 2 * CHANGES_MAX
+            && self.deletions.len() > DELETIONS_MAX
+            && let Some((floor, key)) = self.deletions_by_age.get_min().cloned()
+        {
+            self.remove_deletion(&key);
+            dropped += 1 + self.trim_history(&key, HistoryDepth::NONE);
+            self.set_settings(Settings { floor, ..self.settings });
+        }
+        while dropped < 2 * CHANGES_MAX
+            && self.history_len > HISTORY_LEN_MAX
+            && let Some((_, key, revision)) = self.history_by_age.get_min().cloned()
+        {
+            self.remove_version(&(key, revision));
+            dropped += 1;
+        }
+    }
+
+    fn add_to_history(&mut self, key: &Key, version: KeyVersion, now: Revision) {
+        let depth = self.depth_of(key);
+        if depth > HistoryDepth::NONE && version.entry().is_none_or(|entry| entry.holder.is_none()) {
+            self.insert_version(version, now);
+        }
+        self.trim_history(key, depth);
+    }
+
+    /// Returns the number of dropped versions.
+    fn trim_history(&mut self, key: &Key, depth: HistoryDepth) -> usize {
+        let excess = self.earlier_versions(key).rev().skip(depth.get().into());
+        let excess: Vec<(Key, Revision)> = excess.map(|(id, _)| id.clone()).collect();
+        for id in &excess {
+            self.remove_version(id);
+        }
+        excess.len()
+    }
+
+    fn earlier_versions(
+        &self,
+        key: &Key,
+    ) -> impl DoubleEndedIterator<Item = (&(Key, Revision), &(KeyVersion, Revision))> + use<'_> {
+        let (first, last) = (Revision::ZERO, Revision::new(u64::MAX));
+        self.history.range((key.clone(), first)..=(key.clone(), last))
+    }
+
+    /// The depth of the longest prefix that has one.
+    fn depth_of(&self, key: &Key) -> HistoryDepth {
+        let is_secret = key.name.as_str().starts_with(WITHOUT_HISTORY);
+        let built_in = is_secret.then_some((WITHOUT_HISTORY.len(), HistoryDepth::NONE));
+        let rules = self.depths().filter(|(scope, _)| scope.contains(key));
+        let rules = rules.map(|(scope, depth)| (scope.range.as_str().len(), depth));
+        // Of equal lengths, the last one wins.
+        let longest = built_in.into_iter().chain(rules).max_by_key(|(len, _)| *len);
+        longest.map(|(_, depth)| depth).unwrap_or_default()
+    }
+}

@@ -1,0 +1,198 @@
+//! The objects that make up the store. Each change also updates the indexes, the sizes and the hash.
+
+use std::sync::Arc;
+
+use quorate_model::{
+    Revision,
+    keys::{
+        Deletion, HistoryDepth, Key, KeyEntry, KeyScope, KeyVersion,
+        limits::{DEPTH_RULES_MAX, STORE_LEN_MAX},
+    },
+};
+
+use super::{Delay, KeyStore, Latest, Settings};
+use crate::format::{ObjectV1, key_objects, object_hash};
+
+/// A part of the store.
+#[derive(Debug)]
+pub(crate) enum KeyObject {
+    Settings(Settings),
+    Depth(KeyScope, HistoryDepth),
+    Version(KeyVersion, Place),
+    Delay(Key, Delay),
+}
+
+/// The place of a version among those of its key.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Place {
+    Latest { since: Revision },
+    Replaced { at: Revision },
+}
+
+impl KeyStore {
+    /// The sum of the hashes of all objects.
+    pub(crate) fn hash(&self) -> u128 {
+        self.hash
+    }
+
+    /// The number of objects that [`KeyStore::into_objects`] returns.
+    pub(crate) fn object_count(&self) -> usize {
+        self.object_count
+    }
+
+    /// All objects, as they are stored.
+    pub(crate) fn into_objects(self) -> impl Iterator<Item = ObjectV1> + Send {
+        let settings = (self.settings != Settings::default()).then_some(KeyObject::Settings(self.settings));
+        let depths = self.depths.into_iter().map(|(scope, depth)| KeyObject::Depth(scope, depth));
+        let entries = self.entries.into_iter().map(|(_, latest)| latest.object(KeyVersion::Put));
+        let deletions = self.deletions.into_iter().map(|(_, it)| it.object(KeyVersion::Deleted));
+        let history = self.history.into_iter();
+        let history = history.map(|(_, (version, at))| KeyObject::Version(version, Place::Replaced { at }));
+        let delays = self.delays.into_iter().map(|(key, delay)| KeyObject::Delay(key, delay));
+        let all = settings.into_iter().chain(depths).chain(entries).chain(deletions);
+        all.chain(history).chain(delays).flat_map(key_objects)
+    }
+
+    /// Restores an object from a snapshot of the revision `now`. Returns false if it exists already, is newer than the
+    /// snapshot, or exceeds a limit.
+    pub(crate) fn restore(&mut self, object: KeyObject, now: Revision) -> bool {
+        match object {
+            KeyObject::Settings(settings) if self.settings == Settings::default() => self.set_settings(settings),
+            KeyObject::Depth(scope, depth) if !self.depths.contains_key(&scope) => self.set_depth(&scope, Some(depth)),
+            KeyObject::Delay(key, delay) if !self.delays.contains_key(&key) => self.set_delay(&key, Some(delay)),
+            KeyObject::Version(version, place) if self.is_free(&version, place, now) => match (version, place) {
+                (KeyVersion::Put(entry), Place::Latest { since }) => self.insert_entry(entry, since),
+                (KeyVersion::Deleted(deletion), Place::Latest { since }) => self.insert_deletion(deletion, since),
+                (version, Place::Replaced { at }) => self.insert_version(version, at),
+            },
+            KeyObject::Settings(_) | KeyObject::Depth(..) | KeyObject::Delay(..) | KeyObject::Version(..) => {
+                return false;
+            }
+        }
+        // The history exceeds its limit for a while after the whole store was deleted.
+        self.depths.len() <= DEPTH_RULES_MAX && self.len + self.history_len <= 2 * STORE_LEN_MAX
+    }
+
+    fn is_free(&self, version: &KeyVersion, place: Place, now: Revision) -> bool {
+        let (key, revision) = (version.key(), version.stamp().revision);
+        let exists = match (version, place) {
+            (KeyVersion::Put(_), Place::Latest { .. }) => self.entries.contains_key(key),
+            (KeyVersion::Deleted(_), Place::Latest { .. }) => self.deletions.contains_key(key),
+            (_, Place::Replaced { .. }) => self.history.contains_key(&(key.clone(), revision)),
+        };
+        !exists && revision <= now
+    }
+
+    pub(super) fn insert_entry(&mut self, version: Arc<KeyEntry>, since: Revision) {
+        let key = version.key.clone();
+        self.len += version.size() as u64;
+        if version.holder.is_some() {
+            self.held.insert(key.clone());
+        }
+        let latest = Latest { version, since };
+        self.add(latest.object(KeyVersion::Put));
+        self.entries.insert(key, latest);
+    }
+
+    pub(super) fn remove_entry(&mut self, key: &Key) -> Option<Latest<KeyEntry>> {
+        let latest = self.entries.remove(key)?;
+        self.len -= latest.version.size() as u64;
+        if latest.version.holder.is_some() {
+            self.held.remove(key);
+        }
+        self.subtract(latest.object(KeyVersion::Put));
+        Some(latest)
+    }
+
+    pub(super) fn insert_deletion(&mut self, version: Arc<Deletion>, since: Revision) {
+        let key = version.key.clone();
+        self.deletions_by_age.insert((version.stamp.revision, key.clone()));
+        let latest = Latest { version, since };
+        self.add(latest.object(KeyVersion::Deleted));
+        if let Some(replaced) = self.deletions.insert(key, latest) {
+            self.forget_deletion(&replaced);
+        }
+    }
+
+    pub(super) fn remove_deletion(&mut self, key: &Key) -> Option<Latest<Deletion>> {
+        let latest = self.deletions.remove(key)?;
+        self.forget_deletion(&latest);
+        Some(latest)
+    }
+
+    fn forget_deletion(&mut self, latest: &Latest<Deletion>) {
+        let Deletion { key, stamp } = &*latest.version;
+        self.deletions_by_age.remove(&(stamp.revision, key.clone()));
+        self.subtract(latest.object(KeyVersion::Deleted));
+    }
+
+    pub(super) fn insert_version(&mut self, version: KeyVersion, at: Revision) {
+        let id = (version.key().clone(), version.stamp().revision);
+        // Only a damaged snapshot can contain the version already.
+        self.remove_version(&id);
+        self.history_len += version.size() as u64;
+        self.history_by_age.insert((at, id.0.clone(), id.1));
+        self.add(KeyObject::Version(version.clone(), Place::Replaced { at }));
+        self.history.insert(id, (version, at));
+    }
+
+    pub(crate) fn remove_version(&mut self, id: &(Key, Revision)) {
+        if let Some((version, at)) = self.history.remove(id) {
+            self.history_len -= version.size() as u64;
+            self.history_by_age.remove(&(at, id.0.clone(), id.1));
+            self.subtract(KeyObject::Version(version, Place::Replaced { at }));
+        }
+    }
+
+    pub(crate) fn set_delay(&mut self, key: &Key, delay: Option<Delay>) {
+        if let Some(previous) = self.delays.remove(key) {
+            self.delays_by_end.remove(&(previous.until, key.clone()));
+            self.subtract(KeyObject::Delay(key.clone(), previous));
+        }
+        if let Some(delay) = delay {
+            self.delays.insert(key.clone(), delay);
+            self.delays_by_end.insert((delay.until, key.clone()));
+            self.add(KeyObject::Delay(key.clone(), delay));
+        }
+    }
+
+    pub(crate) fn set_depth(&mut self, scope: &KeyScope, depth: Option<HistoryDepth>) {
+        if let Some(previous) = self.depths.remove(scope) {
+            self.subtract(KeyObject::Depth(scope.clone(), previous));
+        }
+        if let Some(depth) = depth {
+            self.depths.insert(scope.clone(), depth);
+            self.add(KeyObject::Depth(scope.clone(), depth));
+        }
+    }
+
+    pub(super) fn set_settings(&mut self, settings: Settings) {
+        let previous = std::mem::replace(&mut self.settings, settings);
+        if previous != Settings::default() {
+            self.subtract(KeyObject::Settings(previous));
+        }
+        if settings != Settings::default() {
+            self.add(KeyObject::Settings(settings));
+        }
+    }
+
+    fn add(&mut self, object: KeyObject) {
+        for stored in key_objects(object) {
+            self.hash = self.hash.wrapping_add(object_hash(&stored));
+            self.object_count += 1;
+        }
+    }
+
+    fn subtract(&mut self, object: KeyObject) {
+        for stored in key_objects(object) {
+            self.hash = self.hash.wrapping_sub(object_hash(&stored));
+            self.object_count -= 1;
+        }
+    }
+}
+
+impl<T> Latest<T> {
+    fn object(&self, wrap: fn(Arc<T>) -> KeyVersion) -> KeyObject {
+        KeyObject::Version(wrap(Arc::clone(&self.version)), Place::Latest { since: self.since })
+    }
+}

@@ -1,0 +1,57 @@
+//! Strict leases, which hold locks.
+
+use std::collections::BTreeSet;
+
+use quorate_model::{
+    Role,
+    keys::{Key, KeyAction, KeyPattern, KeyPermission, LockDelay},
+    limits::PATTERNS_PER_LEASE_MAX,
+};
+
+/// What distinguishes a strict lease from others. It holds keys instead of instances, and its lapse is final.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct StrictLease {
+    pub(crate) lock_delay: LockDelay,
+    /// The `key-write` patterns that the caller had when it granted the lease, sorted. Empty if it had none.
+    pub(crate) grantor: Vec<KeyPattern>,
+    /// Whether the lease has lost its keys before it lapsed. It is no longer renewed, and remains only so that the
+    /// lessor measures when its holder must have noticed that.
+    pub(crate) has_ended: bool,
+    pub(crate) keys: BTreeSet<Key>,
+}
+
+fn write_patterns(roles: &[Role]) -> impl Iterator<Item = &KeyPattern> {
+    let rules = roles.iter().flat_map(Role::key_rules);
+    rules.filter_map(|rule| (rule.action() == KeyAction::Write).then(|| rule.pattern()))
+}
+
+impl StrictLease {
+    /// A lease without keys, granted by a caller with these roles.
+    pub(crate) fn new(lock_delay: LockDelay, roles: &[Role]) -> Self {
+        let sorted: BTreeSet<&KeyPattern> = write_patterns(roles).collect();
+        Self {
+            lock_delay,
+            grantor: sorted.into_iter().take(PATTERNS_PER_LEASE_MAX).cloned().collect(),
+            has_ended: false,
+            keys: BTreeSet::new(),
+        }
+    }
+
+    /// The keys that the lease holds, in order.
+    pub fn keys(&self) -> impl ExactSizeIterator<Item = &Key> {
+        self.keys.iter()
+    }
+
+    /// Whether a caller with these roles may use the lease. It must be allowed to write all its keys. While there are
+    /// none, one of its `key-write` patterns must overlap one of the grantor, if those are recorded.
+    pub(super) fn may_be_used_by(&self, roles: &[Role]) -> bool {
+        if self.keys.is_empty() {
+            let overlaps = |own: &KeyPattern| self.grantor.iter().any(|other| own.intersects(other));
+            return write_patterns(roles).any(|own| self.grantor.is_empty() || overlaps(own));
+        }
+        self.keys.iter().all(|key| {
+            let permission = KeyPermission::Scope(KeyAction::Write, key.clone().into());
+            roles.iter().any(|role| role.allows_keys(&permission))
+        })
+    }
+}

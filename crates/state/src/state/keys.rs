@@ -1,0 +1,124 @@
+//! The keys of the state, and their connection to leases and tokens.
+
+use std::sync::Arc;
+
+use quorate_model::{
+    ClusterAction, FeatureLevel, LeaseId, Permission, ServiceAction, TokenId,
+    keys::{Key, KeyAction, KeyEntry, KeyPermission, KeyVersion, Stamp, limits::KEYS_PER_LEASE_MAX},
+};
+
+use super::State;
+use crate::{
+    Event, KeyStore, Sender, StrictLease,
+    apply::{LeaseEnd, end_strict_lease},
+    format::ObjectV1,
+    keys::{KeyObject, Place},
+};
+
+impl State {
+    /// The keys.
+    pub fn keys(&self) -> &KeyStore {
+        &self.keys
+    }
+
+    /// A strict lease, unless it has ended.
+    pub fn strict_lease(&self, id: LeaseId) -> Option<&StrictLease> {
+        self.leases.get(id)?.strict().filter(|strict| !strict.has_ended)
+    }
+
+    /// Whether a lease is strict. That is quicker than a lookup among all leases.
+    pub fn is_strict(&self, id: LeaseId) -> bool {
+        self.leases.strict_ids().contains(&id)
+    }
+
+    /// Whether a lease has lost its locks, and only waits for its lapse. It must not be renewed.
+    pub fn has_ended(&self, id: LeaseId) -> bool {
+        self.is_strict(id) && self.strict_lease(id).is_none()
+    }
+
+    /// The milliseconds of log time until a free key can be acquired, if it is delayed. With 0, the delay ends when the
+    /// lease of the last holder lapses.
+    pub fn lock_delay(&self, key: &Key) -> Option<u64> {
+        let delay = self.keys.delay(key)?;
+        let is_delayed = delay.until > self.log_time || self.awaits_lapse(key);
+        is_delayed.then(|| delay.until.ms_since(self.log_time))
+    }
+
+    /// Whether a key was taken from a lease that has not lapsed yet.
+    pub fn awaits_lapse(&self, key: &Key) -> bool {
+        let lease = self.keys.delay(key).and_then(|delay| delay.lease);
+        lease.is_some_and(|id| self.is_strict(id))
+    }
+
+    pub(crate) fn keys_mut(&mut self) -> &mut KeyStore {
+        &mut self.keys
+    }
+
+    /// Writes or deletes a key, and records which lease holds it.
+    pub(crate) fn write_key(&mut self, key: Key, entry: Option<Arc<KeyEntry>>, stamp: &Stamp) -> Event {
+        let lease_of = |entry: Option<&Arc<KeyEntry>>| Some(entry?.holder?.lease);
+        let (old, new) = (lease_of(self.keys.get(&key)), lease_of(entry.as_ref()));
+        if let Some(strict) = old.filter(|_| old != new).and_then(|id| self.leases.strict_mut(id)) {
+            strict.keys.remove(&key);
+        }
+        if let Some(strict) = new.filter(|_| old != new).and_then(|id| self.leases.strict_mut(id)) {
+            strict.keys.insert(key.clone());
+        }
+        Event::Key(self.keys.write(key, entry, stamp))
+    }
+
+    pub(crate) fn end_strict_lease(&mut self, id: LeaseId) {
+        self.change_lease(id, |leases| {
+            if let Some(strict) = leases.strict_mut(id) {
+                strict.has_ended = true;
+            }
+        });
+    }
+
+    /// The holders of the old cluster may still be working, and its later tokens are unknown here.
+    pub(super) fn end_all_strict_leases(&mut self) {
+        for id in self.leases.strict_ids().clone() {
+            end_strict_lease(self, id, LeaseEnd::Restore);
+        }
+    }
+
+    /// Rejects a held key if its lease does not exist or has too many keys.
+    pub(super) fn restore_key_object(&mut self, object: KeyObject) -> bool {
+        if let KeyObject::Version(KeyVersion::Put(entry), Place::Latest { .. }) = &object
+            && let Some(holder) = entry.holder
+        {
+            let lease = self.leases.strict_mut(holder.lease);
+            let Some(lease) = lease.filter(|lease| !lease.has_ended && lease.keys.len() < KEYS_PER_LEASE_MAX) else {
+                return false;
+            };
+            lease.keys.insert(entry.key.clone());
+        }
+        let now = self.revision();
+        self.feature_level >= FeatureLevel::KEYS && self.keys.restore(object, now)
+    }
+
+    /// Lets the tokens that may save snapshots now do so when those contain keys, so that no backup stops.
+    pub(crate) fn record_backup_tokens(&mut self) {
+        let needs_exception = |id: &TokenId| {
+            let roles = self.access.roles_of(Sender::Token(*id));
+            let allows = |permission| roles.iter().any(|role| role.allows(&permission));
+            let all_keys = KeyPermission::All(KeyAction::Read);
+            allows(Permission::Cluster(ClusterAction::Read))
+                && allows(Permission::AllServices(ServiceAction::Read))
+                && !roles.iter().any(|role| role.allows_keys(&all_keys))
+        };
+        let tokens = self.access.tokens_after(None).map(|token| token.id);
+        for id in tokens.filter(needs_exception).collect::<Vec<_>>() {
+            self.add_backup_token(id);
+        }
+    }
+
+    /// Returns false if the token does not exist, or is recorded already.
+    pub(super) fn add_backup_token(&mut self, id: TokenId) -> bool {
+        let is_new = self.access.add_backup_token(id);
+        if is_new {
+            self.add_to_hash(&ObjectV1::BackupToken { id: id.get() });
+        }
+        is_new
+    }
+}

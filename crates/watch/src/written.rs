@@ -1,0 +1,41 @@
+//! The scope of a write, for the wait for its propagation.
+
+use quorate_model::{
+    WatchScope,
+    keys::{KeyPrefix, KeyScope, TransactionParts},
+};
+
+/// The watchers that have to receive a write.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum WrittenScope {
+    /// Those of these services.
+    Services(WatchScope),
+    /// Those of these keys: at most [`WrittenScope::KEY_SCOPES_MAX`] scopes of one namespace.
+    Keys(Vec<KeyScope>),
+}
+
+impl WrittenScope {
+    /// Each scope is compared with each watcher, whenever some of them acknowledge.
+    pub const KEY_SCOPES_MAX: usize = 16;
+}
+
+impl From<WatchScope> for WrittenScope {
+    fn from(scope: WatchScope) -> Self {
+        Self::Services(scope)
+    }
+}
+
+/// The keys of the operations, or their common prefix if they are many.
+impl From<&TransactionParts> for WrittenScope {
+    fn from(transaction: &TransactionParts) -> Self {
+        let scopes: Vec<KeyScope> = transaction.written().collect();
+        let texts = scopes.iter().map(|scope| scope.range.as_str());
+        let extremes = texts.clone().min().zip(texts.max());
+        let Some((first, last)) = extremes.filter(|_| scopes.len() > Self::KEY_SCOPES_MAX) else {
+            return Self::Keys(scopes);
+        };
+        let common = first.chars().zip(last.chars()).take_while(|(a, b)| a == b);
+        let prefix: KeyPrefix = common.map(|(a, _)| a).collect::<String>().try_into().unwrap_or_default();
+        Self::Keys(vec![KeyScope::new(transaction.namespace.clone(), prefix)])
+    }
+}
