@@ -20,7 +20,10 @@ mod watches;
 
 use quorate_proto::{
     cluster::{access_server::AccessServer, cluster_server::ClusterServer, operator_server::OperatorServer},
-    registry::{keys_server::KeysServer, leases_server::LeasesServer, locks_server::LocksServer, registry_server::RegistryServer},
+    registry::{
+        keys_server::KeysServer, leases_server::LeasesServer, locks_server::LocksServer,
+        registry_server::RegistryServer,
+    },
 };
 use quorate_registry::Registry;
 use tokio::sync::watch;

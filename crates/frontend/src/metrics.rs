@@ -255,9 +255,21 @@ fn record_leases(status: &LeaseStatus) {
 fn record_keys(counts: &KeyCounts) {
     set_gauge("quorate_keys", "Keys in all namespaces", float(counts.keys));
     set_gauge("quorate_locks", "Keys that are held", float(counts.locks));
-    set_gauge("quorate_key_bytes", "Bytes of all keys, values and comments", float(counts.bytes));
-    set_gauge("quorate_key_bytes_limit", "The limit for the bytes of all keys", float(counts.bytes_max));
-    set_gauge("quorate_key_versions", "Earlier versions of keys", float(counts.versions));
+    set_gauge(
+        "quorate_key_bytes",
+        "Bytes of all keys, values and comments",
+        float(counts.bytes),
+    );
+    set_gauge(
+        "quorate_key_bytes_limit",
+        "The limit for the bytes of all keys",
+        float(counts.bytes_max),
+    );
+    set_gauge(
+        "quorate_key_versions",
+        "Earlier versions of keys",
+        float(counts.versions),
+    );
     set_gauge(
         "quorate_key_history_bytes",
         "Approximate memory of the earlier versions",

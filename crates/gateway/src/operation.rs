@@ -85,7 +85,9 @@ impl Operation {
             // Every token may renew leases.
             Requirement::Token if self.class == Class::Renewal => Permission::Token,
             // Only conditions on services make the other requests long.
-            Requirement::Nothing | Requirement::Token | Requirement::Keys(_) => Permission::AnyService(ServiceAction::Read),
+            Requirement::Nothing | Requirement::Token | Requirement::Keys(_) => {
+                Permission::AnyService(ServiceAction::Read)
+            }
         }
     }
 }

@@ -413,7 +413,11 @@ name! {
 impl KeyPrefix {
     /// The lowest key in sort order that has this prefix.
     pub(crate) fn lowest_key(&self) -> KeyName {
-        KeyName(if self.0.is_empty() { "\u{1}".into() } else { self.0.clone() })
+        KeyName(if self.0.is_empty() {
+            "\u{1}".into()
+        } else {
+            self.0.clone()
+        })
     }
 }
 

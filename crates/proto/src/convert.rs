@@ -20,8 +20,8 @@ mod explanation;
 pub(crate) mod field;
 mod filter;
 mod guard;
-pub(crate) mod keys;
 mod instance;
+pub(crate) mod keys;
 mod operator;
 #[cfg(test)]
 pub(crate) mod strategies;

@@ -78,7 +78,11 @@ impl Gate {
         };
         let bytes = command.encode_authorized(access).map_err(refused)?;
         let is_transaction = matches!(command, Command::WriteKeys(_));
-        let max = if is_transaction { TRANSACTION_LEN_MAX } else { self.limits.command_len_max };
+        let max = if is_transaction {
+            TRANSACTION_LEN_MAX
+        } else {
+            self.limits.command_len_max
+        };
         let len = bytes.len();
         if len > max {
             return Err(Error::TooLarge { len, max });

@@ -80,6 +80,11 @@ impl Done {
                 change: None,
                 lease: None,
             },
+            // No batch contains a transaction.
+            MutationOutcome::Transacted(outcome) => {
+                let existed = outcome.changed > 0;
+                Self::new(MutationOutcome::Deregistered { existed }, at)
+            }
             MutationOutcome::Deregistered { existed } => Self {
                 revision: at,
                 generation: None,

@@ -65,7 +65,8 @@ pub use quorate_tls::TlsMode;
 pub use quorate_watch::WrittenScope;
 pub use registry::{
     AccessStatus, AvailableInstances, CHECK_TIMER_OWNER, CallerRegistry, DiskSpace, FoundInstances, InstancesVersion,
-    KeyPage, KeyStoreStatus, NamespacePage, Parts, ReadableCatalog, Registry, ServiceState, ServiceVersion, SnapshotStream, UpgradeStatus,
+    KeyPage, KeyStoreStatus, NamespacePage, Parts, ReadableCatalog, Registry, ServiceState, ServiceVersion,
+    SnapshotStream, UpgradeStatus,
 };
 pub use security::{ConnectionSecurity, ListenerSecurity, SecurityStatus, Traffic};
 pub use shares::{Admission, CallerLimit, FairQueue, LimitReached, LimitReports, Share, Shares};

@@ -177,7 +177,13 @@ fn is_final_rejection(rejection: &Rejection) -> bool {
             | Limit::BatchItems
             | Limit::Guards
             | Limit::Roles
-            | Limit::Tokens => true,
+            | Limit::Tokens
+            | Limit::Keys
+            | Limit::KeysPerTransaction
+            | Limit::ExaminedKeys
+            | Limit::KeysPerLease
+            | Limit::LockDelays
+            | Limit::HistoryDepths => true,
         },
         Rejection::Invalid { .. }
         | Rejection::AlreadyExists { .. }
@@ -194,6 +200,7 @@ fn is_final_rejection(rejection: &Rejection) -> bool {
         | Rejection::BuiltInRole
         | Rejection::ConditionFailed { .. }
         | Rejection::Aborted
+        | Rejection::Keys(_)
         | Rejection::TokenExists => true,
     }
 }

@@ -127,7 +127,11 @@ fn guard_change(affected: &AffectedInstances<'_>, event: &Event) -> Option<Guard
     let (scope, raised) = match event {
         Event::GuardRaised { scope, guard } => (scope, Some(guard_notice(affected.after, scope, guard))),
         Event::GuardDropped { scope } => (scope, None),
-        Event::Put { .. } | Event::Delete { .. } | Event::OverrideSet { .. } | Event::OverrideCleared { .. } | Event::Key(_) => {
+        Event::Put { .. }
+        | Event::Delete { .. }
+        | Event::OverrideSet { .. }
+        | Event::OverrideCleared { .. }
+        | Event::Key(_) => {
             return None;
         }
     };

@@ -60,7 +60,8 @@ impl Event {
             Self::OverrideSet { .. }
             | Self::OverrideCleared { .. }
             | Self::GuardRaised { .. }
-            | Self::GuardDropped { .. } | Self::Key(_) => None,
+            | Self::GuardDropped { .. }
+            | Self::Key(_) => None,
         }
     }
 
@@ -72,7 +73,8 @@ impl Event {
             Self::OverrideSet { .. }
             | Self::OverrideCleared { .. }
             | Self::GuardRaised { .. }
-            | Self::GuardDropped { .. } | Self::Key(_) => None,
+            | Self::GuardDropped { .. }
+            | Self::Key(_) => None,
         }
     }
 
@@ -84,14 +86,19 @@ impl Event {
             | Self::OverrideSet { .. }
             | Self::OverrideCleared { .. }
             | Self::GuardRaised { .. }
-            | Self::GuardDropped { .. } | Self::Key(_) => None,
+            | Self::GuardDropped { .. }
+            | Self::Key(_) => None,
         }
     }
 
     /// The target of the override that has changed, if the event is about one.
     pub fn override_target(&self) -> Option<&OverrideTarget> {
         match self {
-            Self::Put { .. } | Self::Delete { .. } | Self::GuardRaised { .. } | Self::GuardDropped { .. } | Self::Key(_) => None,
+            Self::Put { .. }
+            | Self::Delete { .. }
+            | Self::GuardRaised { .. }
+            | Self::GuardDropped { .. }
+            | Self::Key(_) => None,
             Self::OverrideSet { current, .. } => Some(current.spec.target()),
             Self::OverrideCleared { previous } => Some(previous.spec.target()),
         }

@@ -106,7 +106,8 @@ impl KeyStore {
         after: Option<&KeyName>,
     ) -> impl Iterator<Item = &'a Arc<KeyEntry>> + use<'a> {
         let held = self.held.range::<_, Key>((start(scope, after), Bound::Unbounded));
-        held.take_while(|key| scope.contains(key)).filter_map(|key| self.get(key))
+        held.take_while(|key| scope.contains(key))
+            .filter_map(|key| self.get(key))
     }
 
     /// The prefixes with a depth of their own, in order.

@@ -291,7 +291,8 @@ impl Leases {
     /// Returns the lease of a write. Rejects the write if the lease does not exist, or if the outcome of the write may
     /// already have been removed.
     pub(crate) fn check_request_key(&self, key: &RequestKey) -> Result<&LeaseRecord, Rejection> {
-        let is_usable = |record: &&LeaseRecord| !is_timer(key.lease()) && record.strict().is_none_or(|it| !it.has_ended);
+        let is_usable =
+            |record: &&LeaseRecord| !is_timer(key.lease()) && record.strict().is_none_or(|it| !it.has_ended);
         let record = self.get(key.lease()).filter(is_usable);
         let record = record.ok_or(Rejection::LeaseNotFound)?;
         let window_start = record.window_start();

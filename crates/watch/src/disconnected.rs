@@ -105,8 +105,12 @@ impl AckStatus {
         // A session that has resumed here is represented by its open stream.
         let has_resumed = |session: &LaggingSession| session.session.is_some_and(|id| sessions_here.contains_key(&id));
         let disconnected = absent.disconnected.into_iter();
-        status.lagging.extend(disconnected.filter(|session| !has_resumed(session)));
-        let resumed = lagging_elsewhere.iter().filter(|id| sessions_here.get(id) == Some(&true));
+        status
+            .lagging
+            .extend(disconnected.filter(|session| !has_resumed(session)));
+        let resumed = lagging_elsewhere
+            .iter()
+            .filter(|id| sessions_here.get(id) == Some(&true));
         status.resumed = resumed.copied().collect();
         status
     }

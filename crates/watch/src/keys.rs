@@ -157,7 +157,9 @@ impl KeyWatches {
     fn add(&mut self, mut watcher: KeyWatcher, from: Result<ResumePoint, ResetReason>) -> u64 {
         match from {
             Err(reason) => watcher.reset(reason),
-            Ok(from) if from.epoch.is_some_and(|epoch| epoch != self.history.epoch) => watcher.reset(ResetReason::Epoch),
+            Ok(from) if from.epoch.is_some_and(|epoch| epoch != self.history.epoch) => {
+                watcher.reset(ResetReason::Epoch)
+            }
             Ok(from) if from.revision < self.history.floor => watcher.reset(ResetReason::Compacted),
             Ok(from) => watcher.resume(from.revision, self.history.processed),
         }

@@ -25,7 +25,7 @@ use crate::{
 const EPOCH: Epoch = Epoch::new(7);
 
 #[derive(Debug, Default)]
-struct ManualClock(AtomicU64);
+pub(crate) struct ManualClock(pub(crate) AtomicU64);
 
 impl Clock for ManualClock {
     fn now(&self) -> Duration {
@@ -510,7 +510,7 @@ fn subscription_ids_are_unique_and_their_number_is_limited() {
 /// the number of sessions that have acknowledged it.
 fn lagging(hub: &TestHub) -> (Vec<(String, bool)>, usize) {
     let scope = WatchScope::Service(service("web"));
-    let status = hub.inner.ack_status(&scope, revision(hub.revision), &[]);
+    let status = hub.inner.ack_status(&scope.clone().into(), revision(hub.revision), &[]);
     let name = |lagging: &crate::LaggingSession| {
         let client = lagging.client.as_ref().map(ToString::to_string);
         (client.unwrap_or_default(), lagging.connected)
@@ -528,7 +528,8 @@ fn progress_marker_can_be_acknowledged_without_a_matching_change() {
         .unwrap();
     hub.receive(&session, &mut cache);
     hub.put("other", "a");
-    hub.inner.request_progress(&scope, revision(hub.revision));
+    hub.inner
+        .request_progress(&scope.clone().into(), revision(hub.revision));
     assert_eq!(lagging(&hub).0, [("client-1".to_owned(), true)]);
     hub.receive(&session, &mut cache);
     assert_eq!(cache.revision, hub.revision, "the progress marker was not received");
@@ -549,7 +550,9 @@ fn disconnected_session_counts_until_resume_or_timeout() {
     let elsewhere = [1.try_into().unwrap()];
     let scope = WatchScope::Service(service("web"));
     let resumed_sessions = |hub: &TestHub| {
-        let status = hub.inner.ack_status(&scope, revision(hub.revision), &elsewhere);
+        let status = hub
+            .inner
+            .ack_status(&scope.clone().into(), revision(hub.revision), &elsewhere);
         status.resumed.len()
     };
     assert_eq!(resumed_sessions(&hub), 0);

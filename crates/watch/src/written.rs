@@ -35,7 +35,11 @@ impl From<&TransactionParts> for WrittenScope {
             return Self::Keys(scopes);
         };
         let common = first.chars().zip(last.chars()).take_while(|(a, b)| a == b);
-        let prefix: KeyPrefix = common.map(|(a, _)| a).collect::<String>().try_into().unwrap_or_default();
+        let prefix: KeyPrefix = common
+            .map(|(a, _)| a)
+            .collect::<String>()
+            .try_into()
+            .unwrap_or_default();
         Self::Keys(vec![KeyScope::new(transaction.namespace.clone(), prefix)])
     }
 }

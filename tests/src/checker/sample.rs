@@ -286,6 +286,7 @@ fn mutation(key: Key, op: WriteOp) -> Mutation {
 fn effect(mutated: MutationOutcome) -> Effect {
     let is_changed = |effect| matches!(effect, quorate_state::Effect::Changed);
     match mutated {
+        MutationOutcome::Transacted(_) => unreachable!("the sample has no transactions"),
         MutationOutcome::Registered { generation, change, .. } => Effect::Registered {
             generation: generation.get(),
             change: match change {

@@ -155,7 +155,13 @@ impl Consensus {
     async fn check(&self, command: &Bytes, deadline: Instant) -> Result<(), ProposeError> {
         let decoded = Command::decode(command);
         let is_transaction = matches!(decoded, Ok(Command::WriteKeys(_)));
-        if command.len() > if is_transaction { TRANSACTION_LEN_MAX } else { LOG_ENTRY_LEN_MAX } {
+        if command.len()
+            > if is_transaction {
+                TRANSACTION_LEN_MAX
+            } else {
+                LOG_ENTRY_LEN_MAX
+            }
+        {
             let len = command.len();
             return Err(ProposeError::Refused(format!(
                 "a command of {len} bytes does not fit a log entry"

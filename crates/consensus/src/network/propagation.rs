@@ -4,7 +4,10 @@ use std::{fmt, sync::Arc, time::Duration};
 
 use async_recursion::async_recursion as boxed;
 use futures::future::BoxFuture;
-use quorate_model::{Epoch, MemberId, NamespaceName, Owner, Revision, ServiceKey, SessionId, WatchScope, keys::{KeyRange, KeyScope}};
+use quorate_model::{
+    Epoch, MemberId, NamespaceName, Owner, Revision, ServiceKey, SessionId, WatchScope,
+    keys::{KeyRange, KeyScope},
+};
 use quorate_proto::peer as pb;
 use quorate_watch::{LaggingSession, WrittenScope};
 use tokio::time::timeout;
@@ -129,7 +132,11 @@ fn query_to_wire(query: &PropagationQuery, wait_time: Duration) -> pb::AwaitRequ
                 ranges.map(|scope| scope.range.as_str().to_owned()).collect()
             };
             let (names, prefixes) = (texts(false), texts(true));
-            (namespace.into(), String::new(), Some(pb::await_request::Keys { names, prefixes }))
+            (
+                namespace.into(),
+                String::new(),
+                Some(pb::await_request::Keys { names, prefixes }),
+            )
         }
     };
     let elsewhere = query.waiting_elsewhere.iter().take(QUERIED_SESSIONS_MAX);
@@ -280,7 +287,7 @@ mod tests {
             let query = PropagationQuery {
                 epoch: Epoch::new(epoch),
                 revision: Revision::new(revision),
-                scope,
+                scope: scope.into(),
                 waiting_elsewhere,
             };
             (query, Duration::from_millis(ms.into()))

@@ -69,7 +69,7 @@ async fn propagation_query_needs_identity_and_valid_fields() {
     let query = PropagationQuery {
         epoch: Epoch::new(1),
         revision: Revision::new(7),
-        scope: WatchScope::Namespace("shop".parse().unwrap()),
+        scope: WatchScope::Namespace("shop".parse().unwrap()).into(),
         waiting_elsewhere: vec![9.try_into().unwrap()],
     };
     let response = cluster

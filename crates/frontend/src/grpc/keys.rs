@@ -106,11 +106,13 @@ impl keys_server::Keys for KeysService {
         let (registry, _, time_left) = accept(request);
         let WithHeader { header, value } = registry.key_store(time_left).await.map_err(|error| status(&error))?;
         let KeyStoreStatus { counts, depths } = value;
-        let depths = depths.into_iter().map(|(scope, depth)| pb::get_key_store_response::Depth {
-            namespace: scope.namespace.into(),
-            prefix: scope.range.as_str().to_owned(),
-            depth: depth.get().into(),
-        });
+        let depths = depths
+            .into_iter()
+            .map(|(scope, depth)| pb::get_key_store_response::Depth {
+                namespace: scope.namespace.into(),
+                prefix: scope.range.as_str().to_owned(),
+                depth: depth.get().into(),
+            });
         Ok(Response::new(pb::GetKeyStoreResponse {
             header: Some(response::header(header)),
             keys: counts.keys as u64,

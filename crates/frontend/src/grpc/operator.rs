@@ -1,5 +1,6 @@
 //! The operator service.
 
+use quorate_model::WatchScope;
 use quorate_proto::{
     cluster::{self as pb, operator_server},
     convert,
@@ -35,7 +36,10 @@ impl operator_server::Operator for OperatorService {
             expires_after,
             propagate,
         } = message.try_into()?;
-        let (wait, scope) = (PropagationWait::new(&admitted, propagate), spec.target().into());
+        let (wait, scope) = (
+            PropagationWait::new(&admitted, propagate),
+            WatchScope::from(spec.target()),
+        );
         let call = registry.set_override(spec, expires_after, time_left);
         let result = call.await.map_err(|error| status(&error))?;
         let propagation = wait.finish(scope, &result.header).await;
@@ -53,7 +57,7 @@ impl operator_server::Operator for OperatorService {
         let (admitted, message) = accept_call(request);
         let (registry, time_left) = (admitted.registry(), admitted.time_left());
         let ClearOverride { target, propagate } = message.try_into()?;
-        let (wait, scope) = (PropagationWait::new(&admitted, propagate), (&target).into());
+        let (wait, scope) = (PropagationWait::new(&admitted, propagate), WatchScope::from(&target));
         let call = registry.clear_override(target, time_left);
         let result = call.await.map_err(|error| status(&error))?;
         let propagation = wait.finish(scope, &result.header).await;

@@ -37,7 +37,10 @@ impl<'a> PropagationWait<'a> {
     pub(super) async fn finish(self, scope: impl Into<WrittenScope>, written: &Header) -> Option<pb::Propagation> {
         let (wait, until) = self.requested?;
         let time_left = until.saturating_sub(self.registry.clock().now());
-        let propagation = self.registry.await_propagation(scope.into(), written, wait, time_left).await;
+        let propagation = self
+            .registry
+            .await_propagation(scope.into(), written, wait, time_left)
+            .await;
         Some(to_wire(propagation))
     }
 }

@@ -78,7 +78,13 @@ impl Translation {
         let is_raw = route.may_be_raw && raw::is_requested(request.head.uri.query())?;
         let has_value = route.may_be_raw && route.verb == Verb::Put;
         let fields = request.take_fields_with(is_raw && has_value).await;
-        let mut fields = fields.map_err(|failure| if has_value && !is_raw { raw::advise(failure) } else { failure })?;
+        let mut fields = fields.map_err(|failure| {
+            if has_value && !is_raw {
+                raw::advise(failure)
+            } else {
+                failure
+            }
+        })?;
         if route.may_be_raw {
             fields.remove(raw::PARAMETER);
         }
@@ -104,7 +110,9 @@ impl Translation {
             let entity_tag = conditions::has_entity_tag(&route).then(|| conditions::entity_tag(&route, &response));
             if is_raw {
                 let mut response = raw::response(request.call(), response)?;
-                response.headers_mut().extend(entity_tag.flatten().map(|tag| (ETAG, tag)));
+                response
+                    .headers_mut()
+                    .extend(entity_tag.flatten().map(|tag| (ETAG, tag)));
                 return Ok(response);
             }
             let text = request.shared.recent.to_json(key, descriptor.output(), &response);

@@ -8,7 +8,10 @@ use http::{
 use prost::Message as _;
 use prost_reflect::MessageDescriptor;
 use quorate_model::InvalidValue;
-use quorate_proto::{convert::InvalidField, registry::{GetInstanceResponse, GetKeyResponse}};
+use quorate_proto::{
+    convert::InvalidField,
+    registry::{GetInstanceResponse, GetKeyResponse},
+};
 use serde_json::{Map, Value as Json};
 
 use super::routes::Route;
@@ -23,7 +26,10 @@ pub(super) fn is_conditional(request: &MessageDescriptor) -> bool {
 
 /// Whether the responses of a route have an entity tag.
 pub(super) fn has_entity_tag(route: &Route) -> bool {
-    matches!(route.rpc, "registry.v1.Registry/GetInstance" | "registry.v1.Keys/GetKey")
+    matches!(
+        route.rpc,
+        "registry.v1.Registry/GetInstance" | "registry.v1.Keys/GetKey"
+    )
 }
 
 /// The entity tag for the encoded response of such a route.
@@ -31,7 +37,10 @@ pub(super) fn entity_tag(route: &Route, response: &Bytes) -> Option<HeaderValue>
     let revision = if route.is_about_keys() {
         GetKeyResponse::decode(response.clone()).ok()?.entry?.revision
     } else {
-        GetInstanceResponse::decode(response.clone()).ok()?.instance?.modify_revision
+        GetInstanceResponse::decode(response.clone())
+            .ok()?
+            .instance?
+            .modify_revision
     };
     format!("\"{revision}\"").try_into().ok()
 }

@@ -30,7 +30,10 @@ pub(super) fn advise(failure: Failure) -> Failure {
     if failure.reason() != Reason::InvalidArgument {
         return failure;
     }
-    let message = format!("{}; to send the value itself as the body, add ?{PARAMETER}", failure.message());
+    let message = format!(
+        "{}; to send the value itself as the body, add ?{PARAMETER}",
+        failure.message()
+    );
     Failure::new(Reason::InvalidArgument, message)
 }
 

@@ -85,9 +85,7 @@ pub(super) async fn events(
     let later = stream::unfold(receiver, |mut receiver| async move {
         Some((receiver.recv().await?, receiver))
     });
-    let requests = stream::iter(requests)
-        .chain(later)
-        .map(Bytes::from);
+    let requests = stream::iter(requests).chain(later).map(Bytes::from);
     let mut events = EventStream {
         messages: http.rpc.open(method, requests).await?,
         requests: sender,
@@ -235,7 +233,8 @@ impl EventStream {
 }
 
 fn parse(message: &Bytes, is_of_keys: bool) -> Result<WatchMessage, Failure> {
-    WatchMessage::parse(message, is_of_keys).ok_or_else(|| Failure::new(Reason::Internal, "the watch has sent an invalid message"))
+    WatchMessage::parse(message, is_of_keys)
+        .ok_or_else(|| Failure::new(Reason::Internal, "the watch has sent an invalid message"))
 }
 
 fn event(message: &WatchMessage) -> Event {
@@ -268,7 +267,7 @@ mod tests {
             let id = HeaderValue::from_bytes(id);
             id.is_ok_and(|id| {
                 let headers = HeaderMap::from_iter([(LAST_EVENT_ID, id)]);
-                subscription(&headers, Map::new()).is_ok()
+                add_resume_point(&headers, &mut Map::new()).is_ok()
             })
         });
     }

@@ -228,7 +228,14 @@ mod tests {
 
     #[test]
     fn invalid_rules_are_rejected() {
-        for text in ["key-read", "read a/*", "key-read app", "key-read a/", "key-read a/*/b", "key-read a/\u{7}"] {
+        for text in [
+            "key-read",
+            "read a/*",
+            "key-read app",
+            "key-read a/",
+            "key-read a/*/b",
+            "key-read a/\u{7}",
+        ] {
             assert!(text.parse::<KeyRule>().is_err(), "{text:?}");
         }
     }

@@ -113,7 +113,10 @@ impl NamePattern {
         }
     }
 
-    pub(super) fn parse(text: &str, check: impl FnOnce(&str) -> Result<(), InvalidValue>) -> Result<Self, InvalidValue> {
+    pub(super) fn parse(
+        text: &str,
+        check: impl FnOnce(&str) -> Result<(), InvalidValue>,
+    ) -> Result<Self, InvalidValue> {
         let (name, is_prefix) = match text.strip_suffix('*') {
             Some(prefix) => (prefix, true),
             None => (text, false),

@@ -207,8 +207,13 @@ impl TransactionParts {
             let scope = KeyScope::new(self.namespace.clone(), name.clone());
             KeyPermission::Scope(KeyAction::Read, scope)
         });
-        let written = self.written().map(|scope| KeyPermission::Scope(KeyAction::Write, scope));
-        let any = self.operations.is_empty().then_some(KeyPermission::Any(KeyAction::Write));
+        let written = self
+            .written()
+            .map(|scope| KeyPermission::Scope(KeyAction::Write, scope));
+        let any = self
+            .operations
+            .is_empty()
+            .then_some(KeyPermission::Any(KeyAction::Write));
         written.chain(any).chain(read)
     }
 

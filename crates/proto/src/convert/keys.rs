@@ -128,8 +128,8 @@ impl TryFrom<wire::Condition> for (KeyName, Requires) {
 }
 
 impl From<(KeyName, Requires)> for wire::Condition {
-    fn from((name, required): (KeyName, Requires)) -> Self {
-        let requires = match required {
+    fn from((name, needed): (KeyName, Requires)) -> Self {
+        let requires = match needed {
             Requires::Absent => condition::Requires::Exists(false),
             Requires::Exists => condition::Requires::Exists(true),
             Requires::Revision(revision) => condition::Requires::Revision(revision.get()),

@@ -5,18 +5,24 @@ pub(crate) const REQUESTS: &[(fn() -> std::any::TypeId, &[Field])] = &[
     (std::any::TypeId::of::<crate::generated::cluster::v1::CreateTokenRequest>, CLUSTER_V1_CREATE_TOKEN_REQUEST),
     (std::any::TypeId::of::<crate::generated::cluster::v1::SetRoleRequest>, CLUSTER_V1_SET_ROLE_REQUEST),
     (std::any::TypeId::of::<crate::generated::peer::v1::AppendRequest>, PEER_V1_APPEND_REQUEST),
+    (std::any::TypeId::of::<crate::generated::peer::v1::AwaitRequest>, PEER_V1_AWAIT_REQUEST),
     (std::any::TypeId::of::<crate::generated::peer::v1::ProposeRequest>, PEER_V1_PROPOSE_REQUEST),
     (std::any::TypeId::of::<crate::generated::registry::v1::PickRequest>, REGISTRY_V1_PICK_REQUEST),
     (std::any::TypeId::of::<crate::generated::registry::v1::RegisterRequest>, REGISTRY_V1_REGISTER_REQUEST),
     (std::any::TypeId::of::<crate::generated::registry::v1::ResolveRequest>, REGISTRY_V1_RESOLVE_REQUEST),
+    (std::any::TypeId::of::<crate::generated::registry::v1::TransactRequest>, REGISTRY_V1_TRANSACT_REQUEST),
     (std::any::TypeId::of::<crate::generated::registry::v1::UpdateRequest>, REGISTRY_V1_UPDATE_REQUEST),
     (std::any::TypeId::of::<crate::generated::registry::v1::WatchRequest>, REGISTRY_V1_WATCH_REQUEST),
     (std::any::TypeId::of::<crate::generated::registry::v1::WriteBatchRequest>, REGISTRY_V1_WRITE_BATCH_REQUEST),
 ];
 const CLUSTER_V1_ACCESS_ROLE: &[Field] = &[
     Field::repeated::<String>(2, &[]),
+    Field::single(3, CLUSTER_V1_KEY_RULES),
 ];
 const CLUSTER_V1_CREATE_TOKEN_REQUEST: &[Field] = &[
+    Field::repeated::<String>(1, &[]),
+];
+const CLUSTER_V1_KEY_RULES: &[Field] = &[
     Field::repeated::<String>(1, &[]),
 ];
 const CLUSTER_V1_SET_ROLE_REQUEST: &[Field] = &[
@@ -24,6 +30,13 @@ const CLUSTER_V1_SET_ROLE_REQUEST: &[Field] = &[
 ];
 const PEER_V1_APPEND_REQUEST: &[Field] = &[
     Field::repeated::<crate::generated::peer::v1::Entry>(3, PEER_V1_ENTRY),
+];
+const PEER_V1_AWAIT_REQUEST: &[Field] = &[
+    Field::single(7, PEER_V1_AWAIT_REQUEST_KEYS),
+];
+const PEER_V1_AWAIT_REQUEST_KEYS: &[Field] = &[
+    Field::repeated::<String>(1, &[]),
+    Field::repeated::<String>(2, &[]),
 ];
 const PEER_V1_ENTRY: &[Field] = &[
     Field::single(4, PEER_V1_MEMBERSHIP),
@@ -54,6 +67,10 @@ const REGISTRY_V1_REGISTER_REQUEST: &[Field] = &[
 const REGISTRY_V1_RESOLVE_REQUEST: &[Field] = &[
     Field::repeated::<String>(4, &[]),
     Field::repeated::<String>(5, &[]),
+];
+const REGISTRY_V1_TRANSACT_REQUEST: &[Field] = &[
+    Field::repeated::<crate::generated::registry::v1::transact_request::Condition>(2, &[]),
+    Field::repeated::<crate::generated::registry::v1::transact_request::Operation>(3, &[]),
 ];
 const REGISTRY_V1_UPDATE_REQUEST: &[Field] = &[
     Field::single(6, REGISTRY_V1_UPDATE_REQUEST_ENDPOINT_LIST),

@@ -413,6 +413,9 @@ pub struct FinishUpgradeResponse {
     /// Whether the level was lower before.
     #[prost(bool, tag = "3")]
     pub changed: bool,
+    /// The ids of the tokens that could save snapshots before feature level 3. They still can, and so read all keys.
+    #[prost(string, repeated, tag = "4")]
+    pub backup_token_ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// See `Cluster.SaveSnapshot`.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2860,6 +2863,9 @@ pub struct CheckAccessResponse {
     /// The members, ordered by id. Empty without the permission `cluster-read`.
     #[prost(message, repeated, tag = "7")]
     pub members: ::prost::alloc::vec::Vec<PeerSecurity>,
+    /// The rules for keys that apply to the caller.
+    #[prost(string, repeated, tag = "8")]
+    pub key_rules: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// The protection of a member's peer port.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2941,6 +2947,17 @@ pub struct AccessRole {
     /// Its permissions: `read`, `register` or `operate` with a pattern, such as `read default/*`, `cluster-read`,
     /// `cluster-manage` or `access-manage`. At most 50.
     #[prost(string, repeated, tag = "2")]
+    pub rules: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Its permissions for keys, which need feature level 3. Absent in a response if there are none. If it is absent in a
+    /// request, the role keeps those that it has.
+    #[prost(message, optional, tag = "3")]
+    pub key_rules: ::core::option::Option<KeyRules>,
+}
+/// See `AccessRole.key_rules`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct KeyRules {
+    /// `key-read` or `key-write` with a pattern, such as `key-read default/app/*`. At most 50.
+    #[prost(string, repeated, tag = "1")]
     pub rules: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// See `Access.SetRole`.

@@ -936,6 +936,22 @@ pub struct AwaitRequest {
     /// this member and acknowledged it.
     #[prost(fixed64, repeated, tag = "6")]
     pub waiting_sessions: ::prost::alloc::vec::Vec<u64>,
+    /// The keys that the write affected, instead of services.
+    #[prost(message, optional, tag = "7")]
+    pub keys: ::core::option::Option<await_request::Keys>,
+}
+/// Nested message and enum types in `AwaitRequest`.
+pub mod await_request {
+    /// See `keys`: at most 16 texts.
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Keys {
+        /// Single keys.
+        #[prost(string, repeated, tag = "1")]
+        pub names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+        /// Prefixes of keys.
+        #[prost(string, repeated, tag = "2")]
+        pub prefixes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    }
 }
 /// See `Propagation.Await`.
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -3098,6 +3098,12 @@ pub struct Lease {
     /// Whether a registration with a TTL created it. Such a lease is removed together with its instance.
     #[prost(bool, tag = "14")]
     pub own: bool,
+    /// Whether it is a strict lease, which holds locks instead of instances: see `Locks`.
+    #[prost(bool, tag = "15")]
+    pub strict: bool,
+    /// The number of its locks.
+    #[prost(uint32, tag = "16")]
+    pub locks: u32,
 }
 /// Nested message and enum types in `Lease`.
 pub mod lease {
@@ -4579,6 +4585,2304 @@ pub mod watches_server {
     /// Generated gRPC service name
     pub const SERVICE_NAME: &str = "quorate.registry.v1.Watches";
     impl<T> tonic::server::NamedService for WatchesServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
+/// A version of a key.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct KeyEntry {
+    /// The key: 1 to 1,024 bytes of UTF-8 without NUL. It is never normalized.
+    #[prost(string, tag = "1")]
+    pub key: ::prost::alloc::string::String,
+    /// The value: at most 524,288 bytes. Empty in a list without values.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub value: ::prost::bytes::Bytes,
+    /// The length of the value in bytes.
+    #[prost(uint32, tag = "3")]
+    pub size: u32,
+    /// A number that clients store beside the value.
+    #[prost(uint64, tag = "4")]
+    pub flags: u64,
+    /// The revision at which the key was created; 0 for a deletion.
+    #[prost(uint64, tag = "5")]
+    pub create_revision: u64,
+    /// The revision of this version.
+    #[prost(uint64, tag = "6")]
+    pub revision: u64,
+    /// Whether this version is a deletion. Only the history and watches contain those.
+    #[prost(bool, tag = "7")]
+    pub deleted: bool,
+    /// The holder, while the key is a lock.
+    #[prost(message, optional, tag = "8")]
+    pub holder: ::core::option::Option<key_entry::Holder>,
+    /// Wall-clock milliseconds since the Unix epoch at which it was written. Absent if the end of a lease wrote it.
+    #[prost(uint64, optional, tag = "9")]
+    pub written_at_ms: ::core::option::Option<u64>,
+    /// The id of the token that wrote it, or "administrator"; empty without a token.
+    #[prost(string, tag = "10")]
+    pub author: ::prost::alloc::string::String,
+    /// The comment of its transaction.
+    #[prost(string, tag = "11")]
+    pub comment: ::prost::alloc::string::String,
+}
+/// Nested message and enum types in `KeyEntry`.
+pub mod key_entry {
+    /// See `holder`.
+    #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Holder {
+        /// Its strict lease.
+        #[prost(uint64, tag = "1")]
+        pub lease_id: u64,
+        /// The fencing token: the revision of the acquisition. Each later holder has a higher one.
+        #[prost(uint64, tag = "2")]
+        pub token: u64,
+        /// Whether the key is deleted when it becomes free.
+        #[prost(bool, tag = "3")]
+        pub ephemeral: bool,
+    }
+}
+/// The result of a write of keys or locks.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct WriteKeysResponse {
+    /// Response header.
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    /// The revision of the new versions. If no key has changed: the highest revision of the keys that were put, or 0.
+    #[prost(uint64, tag = "2")]
+    pub revision: u64,
+    /// The number of changed keys and settings, and of purged versions.
+    #[prost(uint32, tag = "3")]
+    pub changed: u32,
+    /// The number of held keys that a rollback has skipped.
+    #[prost(uint32, tag = "4")]
+    pub skipped: u32,
+    /// The fencing token of the last lock that the request acquired; 0 without one.
+    #[prost(uint64, tag = "5")]
+    pub token: u64,
+    /// The result of `propagate`, if that was set.
+    #[prost(message, optional, tag = "6")]
+    pub propagation: ::core::option::Option<Propagation>,
+}
+/// See `Keys.GetKey`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetKeyRequest {
+    /// The namespace; empty means "default".
+    #[prost(string, tag = "1")]
+    pub namespace: ::prost::alloc::string::String,
+    /// The key.
+    #[prost(string, tag = "2")]
+    pub key: ::prost::alloc::string::String,
+    /// Returns the key as it was at this revision; 0 means now.
+    #[prost(uint64, tag = "3")]
+    pub revision: u64,
+    /// Returns the key only if it is held. Not together with `revision`.
+    #[prost(bool, tag = "4")]
+    pub held: bool,
+    /// The required consistency; absent means stale.
+    #[prost(message, optional, tag = "5")]
+    pub consistency: ::core::option::Option<Consistency>,
+}
+/// See `Keys.GetKey`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetKeyResponse {
+    /// Response header.
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    /// The key.
+    #[prost(message, optional, tag = "2")]
+    pub entry: ::core::option::Option<KeyEntry>,
+}
+/// See `Keys.ListKeys`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListKeysRequest {
+    /// The namespace; empty means "default".
+    #[prost(string, tag = "1")]
+    pub namespace: ::prost::alloc::string::String,
+    /// The beginning of the keys; empty means all keys.
+    #[prost(string, tag = "2")]
+    pub prefix: ::prost::alloc::string::String,
+    /// Lists the keys as they were at this revision; 0 means now, so that pages may be of different revisions.
+    #[prost(uint64, tag = "3")]
+    pub revision: u64,
+    /// Lists only the keys that are held. Not together with `revision`.
+    #[prost(bool, tag = "4")]
+    pub held: bool,
+    /// Leaves the values out.
+    #[prost(bool, tag = "5")]
+    pub without_values: bool,
+    /// The required consistency; absent means stale.
+    #[prost(message, optional, tag = "6")]
+    pub consistency: ::core::option::Option<Consistency>,
+    /// The maximum number of keys: at most 1,000, which is also the default. A page ends earlier after 1 MiB.
+    #[prost(uint32, tag = "7")]
+    pub page_size: u32,
+    /// The `next_page_token` of the previous page; empty for the first page.
+    #[prost(string, tag = "8")]
+    pub page_token: ::prost::alloc::string::String,
+}
+/// See `Keys.ListKeys`.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListKeysResponse {
+    /// Response header.
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    /// The keys. There may be none although more pages follow.
+    #[prost(message, repeated, tag = "2")]
+    pub entries: ::prost::alloc::vec::Vec<KeyEntry>,
+    /// The token for the next page; empty if this is the last one.
+    #[prost(string, tag = "3")]
+    pub next_page_token: ::prost::alloc::string::String,
+}
+/// See `Keys.PutKey`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PutKeyRequest {
+    /// The namespace; empty means "default".
+    #[prost(string, tag = "1")]
+    pub namespace: ::prost::alloc::string::String,
+    /// The key.
+    #[prost(string, tag = "2")]
+    pub key: ::prost::alloc::string::String,
+    /// The value: at most 524,288 bytes.
+    #[prost(bytes = "bytes", tag = "3")]
+    pub value: ::prost::bytes::Bytes,
+    /// A number to store beside the value.
+    #[prost(uint64, tag = "4")]
+    pub flags: u64,
+    /// The revision that the key must have; 0 requires that it does not exist.
+    #[prost(uint64, optional, tag = "5")]
+    pub if_revision: ::core::option::Option<u64>,
+    /// Requires that the key exists.
+    #[prost(bool, tag = "6")]
+    pub if_exists: bool,
+    /// The fencing token with which the key must be held; 0 for none. A held key needs it, or `force`.
+    #[prost(uint64, tag = "7")]
+    pub token: u64,
+    /// Breaks the lock if the key is held.
+    #[prost(bool, tag = "8")]
+    pub force: bool,
+    /// A comment for the history: at most 256 bytes.
+    #[prost(string, tag = "9")]
+    pub comment: ::prost::alloc::string::String,
+    /// Makes a repetition safe.
+    #[prost(message, optional, tag = "10")]
+    pub request_key: ::core::option::Option<RequestKey>,
+    /// Waits until all members and watchers have the change.
+    #[prost(message, optional, tag = "11")]
+    pub propagate: ::core::option::Option<Propagate>,
+}
+/// See `Keys.DeleteKey`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeleteKeyRequest {
+    /// The namespace; empty means "default".
+    #[prost(string, tag = "1")]
+    pub namespace: ::prost::alloc::string::String,
+    /// The key.
+    #[prost(string, tag = "2")]
+    pub key: ::prost::alloc::string::String,
+    /// The revision that the key must have; 0 requires that it does not exist.
+    #[prost(uint64, optional, tag = "3")]
+    pub if_revision: ::core::option::Option<u64>,
+    /// Requires that the key exists.
+    #[prost(bool, tag = "4")]
+    pub if_exists: bool,
+    /// The fencing token with which the key must be held; 0 for none. A held key needs it, or `force`.
+    #[prost(uint64, tag = "5")]
+    pub token: u64,
+    /// Breaks the lock if the key is held.
+    #[prost(bool, tag = "6")]
+    pub force: bool,
+    /// A comment for the history: at most 256 bytes.
+    #[prost(string, tag = "7")]
+    pub comment: ::prost::alloc::string::String,
+    /// Makes a repetition safe.
+    #[prost(message, optional, tag = "8")]
+    pub request_key: ::core::option::Option<RequestKey>,
+    /// Waits until all members and watchers have the change.
+    #[prost(message, optional, tag = "9")]
+    pub propagate: ::core::option::Option<Propagate>,
+}
+/// See `Keys.DeletePrefix`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeletePrefixRequest {
+    /// The namespace; empty means "default".
+    #[prost(string, tag = "1")]
+    pub namespace: ::prost::alloc::string::String,
+    /// The beginning of the keys. It must end with a slash, so that `app/` spares `apple`, unless `any_prefix` is set.
+    #[prost(string, tag = "2")]
+    pub prefix: ::prost::alloc::string::String,
+    /// Accepts any prefix. The empty one deletes all keys of the namespace.
+    #[prost(bool, tag = "3")]
+    pub any_prefix: bool,
+    /// A comment for the history: at most 256 bytes.
+    #[prost(string, tag = "4")]
+    pub comment: ::prost::alloc::string::String,
+    /// Makes a repetition safe.
+    #[prost(message, optional, tag = "5")]
+    pub request_key: ::core::option::Option<RequestKey>,
+    /// Waits until all members and watchers have the change.
+    #[prost(message, optional, tag = "6")]
+    pub propagate: ::core::option::Option<Propagate>,
+}
+/// See `Keys.Transact`. The request has at most 1 MiB, and changes at most 10,000 keys.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct TransactRequest {
+    /// The namespace of all keys; empty means "default".
+    #[prost(string, tag = "1")]
+    pub namespace: ::prost::alloc::string::String,
+    /// At most 1,000 conditions on the state before the first operation.
+    #[prost(message, repeated, tag = "2")]
+    pub conditions: ::prost::alloc::vec::Vec<transact_request::Condition>,
+    /// At most 1,000 operations. Each sees the effects of the earlier ones.
+    #[prost(message, repeated, tag = "3")]
+    pub operations: ::prost::alloc::vec::Vec<transact_request::Operation>,
+    /// Breaks the locks of held keys that are written without a condition on their token.
+    #[prost(bool, tag = "4")]
+    pub force: bool,
+    /// A comment for the history: at most 256 bytes.
+    #[prost(string, tag = "5")]
+    pub comment: ::prost::alloc::string::String,
+    /// Makes a repetition safe.
+    #[prost(message, optional, tag = "6")]
+    pub request_key: ::core::option::Option<RequestKey>,
+    /// Waits until all members and watchers have the changes.
+    #[prost(message, optional, tag = "7")]
+    pub propagate: ::core::option::Option<Propagate>,
+}
+/// Nested message and enum types in `TransactRequest`.
+pub mod transact_request {
+    /// See `conditions`.
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Condition {
+        /// The key.
+        #[prost(string, tag = "1")]
+        pub key: ::prost::alloc::string::String,
+        /// What it requires.
+        #[prost(oneof = "condition::Requires", tags = "2, 3, 4")]
+        pub requires: ::core::option::Option<condition::Requires>,
+    }
+    /// Nested message and enum types in `Condition`.
+    pub mod condition {
+        /// What it requires.
+        #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Oneof)]
+        pub enum Requires {
+            /// The revision that the key must have; 0 requires that it does not exist.
+            #[prost(uint64, tag = "2")]
+            Revision(u64),
+            /// Whether the key must exist, or must not.
+            #[prost(bool, tag = "3")]
+            Exists(bool),
+            /// The fencing token with which the key must be held. It also allows the transaction to write that key.
+            #[prost(uint64, tag = "4")]
+            Token(u64),
+        }
+    }
+    /// See `operations`.
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Operation {
+        /// The operation.
+        #[prost(oneof = "operation::Operation", tags = "1, 2, 3, 4, 5, 6, 7")]
+        pub operation: ::core::option::Option<operation::Operation>,
+    }
+    /// Nested message and enum types in `Operation`.
+    pub mod operation {
+        /// The operation.
+        #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+        pub enum Operation {
+            /// See `Keys.PutKey`.
+            #[prost(message, tag = "1")]
+            Put(super::Put),
+            /// See `Keys.DeleteKey` and `Keys.DeletePrefix`. Any prefix is accepted.
+            #[prost(message, tag = "2")]
+            Delete(super::Range),
+            /// See `Keys.Rollback`.
+            #[prost(message, tag = "3")]
+            Rollback(super::RollbackTo),
+            /// See `Keys.Purge`. It includes the versions that the transaction replaces.
+            #[prost(message, tag = "4")]
+            Purge(super::Range),
+            /// See `Locks.AcquireLock`.
+            #[prost(message, tag = "5")]
+            Acquire(super::Acquire),
+            /// See `Locks.ReleaseLock`.
+            #[prost(message, tag = "6")]
+            Release(super::Release),
+            /// Sets how many earlier versions the keys with a prefix keep, from their next change on.
+            #[prost(message, tag = "7")]
+            SetHistoryDepth(super::HistoryDepth),
+        }
+    }
+    /// See `put`.
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Put {
+        /// The key.
+        #[prost(string, tag = "1")]
+        pub key: ::prost::alloc::string::String,
+        /// The value.
+        #[prost(bytes = "bytes", tag = "2")]
+        pub value: ::prost::bytes::Bytes,
+        /// A number to store beside the value.
+        #[prost(uint64, tag = "3")]
+        pub flags: u64,
+    }
+    /// Either a key or a prefix.
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Range {
+        /// One key.
+        #[prost(string, tag = "1")]
+        pub key: ::prost::alloc::string::String,
+        /// The beginning of the keys; empty means all keys.
+        #[prost(string, optional, tag = "2")]
+        pub prefix: ::core::option::Option<::prost::alloc::string::String>,
+    }
+    /// See `rollback`. It has either a key or a prefix.
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct RollbackTo {
+        /// One key.
+        #[prost(string, tag = "1")]
+        pub key: ::prost::alloc::string::String,
+        /// The beginning of the keys; empty means all keys.
+        #[prost(string, optional, tag = "2")]
+        pub prefix: ::core::option::Option<::prost::alloc::string::String>,
+        /// The revision.
+        #[prost(uint64, tag = "3")]
+        pub revision: u64,
+    }
+    /// See `acquire`, and `AcquireLockRequest`.
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Acquire {
+        /// The key.
+        #[prost(string, tag = "1")]
+        pub key: ::prost::alloc::string::String,
+        /// The strict lease.
+        #[prost(uint64, tag = "2")]
+        pub lease_id: u64,
+        /// The new value; absent keeps the current one.
+        #[prost(bytes = "bytes", optional, tag = "3")]
+        pub value: ::core::option::Option<::prost::bytes::Bytes>,
+        /// Keeps a key that the acquisition creates when it becomes free.
+        #[prost(bool, tag = "4")]
+        pub keep: bool,
+    }
+    /// See `release`, and `ReleaseLockRequest`.
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Release {
+        /// The key.
+        #[prost(string, tag = "1")]
+        pub key: ::prost::alloc::string::String,
+        /// The fencing token.
+        #[prost(uint64, tag = "2")]
+        pub token: u64,
+        /// Breaks the lock instead, without a token.
+        #[prost(bool, tag = "3")]
+        pub force: bool,
+    }
+    /// See `set_history_depth`.
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct HistoryDepth {
+        /// The beginning of the keys. The longest prefix with a depth applies to a key.
+        #[prost(string, tag = "1")]
+        pub prefix: ::prost::alloc::string::String,
+        /// 0 to 100; absent removes the setting. The default is 10, and 0 for `vault/`.
+        #[prost(uint32, optional, tag = "2")]
+        pub depth: ::core::option::Option<u32>,
+    }
+}
+/// See `Keys.ListVersions`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListVersionsRequest {
+    /// The namespace; empty means "default".
+    #[prost(string, tag = "1")]
+    pub namespace: ::prost::alloc::string::String,
+    /// The key.
+    #[prost(string, tag = "2")]
+    pub key: ::prost::alloc::string::String,
+    /// The required consistency; absent means stale.
+    #[prost(message, optional, tag = "3")]
+    pub consistency: ::core::option::Option<Consistency>,
+    /// The maximum number of versions; 0 means all. A page ends earlier after 1 MiB.
+    #[prost(uint32, tag = "4")]
+    pub page_size: u32,
+    /// The `next_page_token` of the previous page; empty for the first page.
+    #[prost(string, tag = "5")]
+    pub page_token: ::prost::alloc::string::String,
+}
+/// See `Keys.ListVersions`.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListVersionsResponse {
+    /// Response header.
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    /// The versions, beginning with the current one or the deletion.
+    #[prost(message, repeated, tag = "2")]
+    pub versions: ::prost::alloc::vec::Vec<KeyEntry>,
+    /// The token for the next page; empty if this is the last one.
+    #[prost(string, tag = "3")]
+    pub next_page_token: ::prost::alloc::string::String,
+}
+/// See `Keys.Rollback`. It has either a key or a prefix.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RollbackRequest {
+    /// The namespace; empty means "default".
+    #[prost(string, tag = "1")]
+    pub namespace: ::prost::alloc::string::String,
+    /// One key.
+    #[prost(string, tag = "2")]
+    pub key: ::prost::alloc::string::String,
+    /// The beginning of the keys; empty means all keys.
+    #[prost(string, optional, tag = "3")]
+    pub prefix: ::core::option::Option<::prost::alloc::string::String>,
+    /// The revision to return to. Keys that did not exist then are deleted.
+    #[prost(uint64, tag = "4")]
+    pub revision: u64,
+    /// A comment for the history: at most 256 bytes.
+    #[prost(string, tag = "5")]
+    pub comment: ::prost::alloc::string::String,
+    /// Makes a repetition safe.
+    #[prost(message, optional, tag = "6")]
+    pub request_key: ::core::option::Option<RequestKey>,
+    /// Waits until all members and watchers have the changes.
+    #[prost(message, optional, tag = "7")]
+    pub propagate: ::core::option::Option<Propagate>,
+}
+/// See `Keys.Purge`. It has either a key or a prefix.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PurgeRequest {
+    /// The namespace; empty means "default".
+    #[prost(string, tag = "1")]
+    pub namespace: ::prost::alloc::string::String,
+    /// One key.
+    #[prost(string, tag = "2")]
+    pub key: ::prost::alloc::string::String,
+    /// The beginning of the keys; empty means all keys.
+    #[prost(string, optional, tag = "3")]
+    pub prefix: ::core::option::Option<::prost::alloc::string::String>,
+    /// Makes a repetition safe.
+    #[prost(message, optional, tag = "4")]
+    pub request_key: ::core::option::Option<RequestKey>,
+}
+/// See `Keys.GetKeyStore`.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetKeyStoreRequest {}
+/// See `Keys.GetKeyStore`.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct GetKeyStoreResponse {
+    /// Response header.
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    /// The keys of all namespaces.
+    #[prost(uint64, tag = "2")]
+    pub keys: u64,
+    /// The keys that are held.
+    #[prost(uint64, tag = "3")]
+    pub locks: u64,
+    /// The bytes of all keys, values and comments.
+    #[prost(uint64, tag = "4")]
+    pub bytes: u64,
+    /// The limit for those bytes.
+    #[prost(uint64, tag = "5")]
+    pub max_bytes: u64,
+    /// The earlier versions.
+    #[prost(uint64, tag = "6")]
+    pub versions: u64,
+    /// The approximate memory of the earlier versions, in bytes.
+    #[prost(uint64, tag = "7")]
+    pub history_bytes: u64,
+    /// The prefixes with a depth of their own, as far as the caller may read keys below them.
+    #[prost(message, repeated, tag = "8")]
+    pub depths: ::prost::alloc::vec::Vec<get_key_store_response::Depth>,
+}
+/// Nested message and enum types in `GetKeyStoreResponse`.
+pub mod get_key_store_response {
+    /// See `depths`.
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Depth {
+        /// The namespace.
+        #[prost(string, tag = "1")]
+        pub namespace: ::prost::alloc::string::String,
+        /// The beginning of the keys.
+        #[prost(string, tag = "2")]
+        pub prefix: ::prost::alloc::string::String,
+        /// The number of earlier versions that each key keeps.
+        #[prost(uint32, tag = "3")]
+        pub depth: u32,
+    }
+}
+/// See `Keys.SetKeyStoreSize`.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SetKeyStoreSizeRequest {
+    /// The limit for the bytes of all keys, values and comments: 1 MiB to 2 GiB. The default is 256 MiB.
+    #[prost(uint64, tag = "1")]
+    pub max_bytes: u64,
+}
+/// A message of a client that watches keys.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct WatchKeysRequest {
+    /// The message.
+    #[prost(oneof = "watch_keys_request::Request", tags = "1, 2")]
+    pub request: ::core::option::Option<watch_keys_request::Request>,
+}
+/// Nested message and enum types in `WatchKeysRequest`.
+pub mod watch_keys_request {
+    /// See `start`. It has either a key or a prefix.
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Start {
+        /// The namespace; empty means "default".
+        #[prost(string, tag = "1")]
+        pub namespace: ::prost::alloc::string::String,
+        /// One key, which need not exist.
+        #[prost(string, tag = "2")]
+        pub key: ::prost::alloc::string::String,
+        /// The beginning of the keys; empty means all keys.
+        #[prost(string, optional, tag = "3")]
+        pub prefix: ::core::option::Option<::prost::alloc::string::String>,
+        /// The state to resume from; absent: the watch starts with the whole state.
+        #[prost(message, optional, tag = "4")]
+        pub from: ::core::option::Option<super::watch_request::subscribe::From>,
+        /// The name of the client for operators: at most 64 bytes; may be empty.
+        #[prost(string, tag = "5")]
+        pub client_id: ::prost::alloc::string::String,
+        /// A random number that the client uses for the consecutive streams of this watch, and for no other one. A write that
+        /// waits for its propagation then accepts the acknowledgement on the new stream. 0 if not specified.
+        #[prost(uint64, tag = "6")]
+        pub session_id: u64,
+        /// The interval of progress markers, in milliseconds: 100 to 600,000; 0 means 10,000.
+        #[prost(uint64, tag = "7")]
+        pub progress_interval_ms: u64,
+    }
+    /// The message.
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Request {
+        /// The first message.
+        #[prost(message, tag = "1")]
+        Start(Start),
+        /// Acknowledges that the client has applied everything up to this revision. The client must acknowledge each
+        /// `progress`, and the last part of each `reset`.
+        #[prost(uint64, tag = "2")]
+        Acknowledge(u64),
+    }
+}
+/// A message to a client that watches keys. Its field numbers differ from those of `WatchResponse`.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct WatchKeysResponse {
+    /// The message.
+    #[prost(oneof = "watch_keys_response::Update", tags = "11, 12, 13, 14")]
+    pub update: ::core::option::Option<watch_keys_response::Update>,
+}
+/// Nested message and enum types in `WatchKeysResponse`.
+pub mod watch_keys_response {
+    /// The client applies the parts of a revision together, when it has the last one. A part with the number 0 discards
+    /// the parts before it that were not complete.
+    #[derive(Clone, PartialEq, ::prost::Message)]
+    pub struct Part {
+        /// The epoch.
+        #[prost(uint64, tag = "1")]
+        pub epoch: u64,
+        /// The revision.
+        #[prost(uint64, tag = "2")]
+        pub revision: u64,
+        /// The number of parts before this one.
+        #[prost(uint32, tag = "3")]
+        pub part: u32,
+        /// Whether more parts follow.
+        #[prost(bool, tag = "4")]
+        pub more: bool,
+        /// The keys, in order.
+        #[prost(message, repeated, tag = "5")]
+        pub entries: ::prost::alloc::vec::Vec<super::KeyEntry>,
+        /// Why the whole state is sent; not specified for changes.
+        #[prost(enumeration = "super::ResetReason", tag = "6")]
+        pub reason: i32,
+    }
+    /// The message.
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
+    pub enum Update {
+        /// The first message of the stream.
+        #[prost(message, tag = "11")]
+        Opened(super::watch_response::Opened),
+        /// A part of the whole state, which replaces all keys that the client has.
+        #[prost(message, tag = "12")]
+        Reset(Part),
+        /// A part of the changes of one transaction.
+        #[prost(message, tag = "13")]
+        Batch(Part),
+        /// All changes up to this revision have been sent.
+        #[prost(message, tag = "14")]
+        Progress(super::Progress),
+    }
+}
+/// Generated client implementations.
+pub mod keys_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// The configuration store: keys with values and a history, in namespaces. It needs feature level 3.
+    ///
+    /// Every write is a transaction, and takes effect at one revision. A write that changes nothing creates no version. A
+    /// condition that does not hold is STALE_GENERATION. A write to a key that another lease holds is ALREADY_EXISTS.
+    ///
+    /// While access is enforced, reads need `key-read` and writes `key-write` for all keys that they may affect. Lists and
+    /// watches contain the keys that the caller may read.
+    #[derive(Debug, Clone)]
+    pub struct KeysClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl<T> KeysClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> KeysClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            KeysClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Returns a key. NOT_FOUND if it does not exist, or if the history no longer has the requested version.
+        pub async fn get_key(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GetKeyRequest>,
+        ) -> std::result::Result<tonic::Response<super::GetKeyResponse>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::MessageCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/quorate.registry.v1.Keys/GetKey",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("quorate.registry.v1.Keys", "GetKey"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Lists the keys with a prefix, in the order of their bytes.
+        pub async fn list_keys(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListKeysRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListKeysResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::MessageCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/quorate.registry.v1.Keys/ListKeys",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("quorate.registry.v1.Keys", "ListKeys"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Creates or replaces a key.
+        pub async fn put_key(
+            &mut self,
+            request: impl tonic::IntoRequest<super::PutKeyRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::WriteKeysResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::MessageCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/quorate.registry.v1.Keys/PutKey",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("quorate.registry.v1.Keys", "PutKey"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Deletes a key. Succeeds if it does not exist.
+        pub async fn delete_key(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DeleteKeyRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::WriteKeysResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::MessageCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/quorate.registry.v1.Keys/DeleteKey",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("quorate.registry.v1.Keys", "DeleteKey"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Deletes all keys with a prefix, and breaks their locks. More than 10,000 keys are deleted in steps.
+        pub async fn delete_prefix(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DeletePrefixRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::WriteKeysResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::MessageCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/quorate.registry.v1.Keys/DeletePrefix",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("quorate.registry.v1.Keys", "DeletePrefix"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Applies all operations if all conditions hold, or none.
+        pub async fn transact(
+            &mut self,
+            request: impl tonic::IntoRequest<super::TransactRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::WriteKeysResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::MessageCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/quorate.registry.v1.Keys/Transact",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("quorate.registry.v1.Keys", "Transact"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Lists the versions of a key, the newest first. NOT_FOUND if there is none.
+        pub async fn list_versions(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListVersionsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListVersionsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::MessageCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/quorate.registry.v1.Keys/ListVersions",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("quorate.registry.v1.Keys", "ListVersions"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Writes a key or all keys with a prefix as they were at a revision, as a new version. Skips held keys. NOT_FOUND if
+        /// the history no longer has a needed version. More than 10,000 keys are changed in steps.
+        pub async fn rollback(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RollbackRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::WriteKeysResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::MessageCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/quorate.registry.v1.Keys/Rollback",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("quorate.registry.v1.Keys", "Rollback"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Erases the earlier versions of a key or of all keys with a prefix.
+        pub async fn purge(
+            &mut self,
+            request: impl tonic::IntoRequest<super::PurgeRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::WriteKeysResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::MessageCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/quorate.registry.v1.Keys/Purge",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("quorate.registry.v1.Keys", "Purge"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Returns the size and the settings of the store.
+        pub async fn get_key_store(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GetKeyStoreRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::GetKeyStoreResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::MessageCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/quorate.registry.v1.Keys/GetKeyStore",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("quorate.registry.v1.Keys", "GetKeyStore"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Sets the limit for the size of the store. Needs `cluster-manage`.
+        pub async fn set_key_store_size(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SetKeyStoreSizeRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::WriteKeysResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::MessageCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/quorate.registry.v1.Keys/SetKeyStoreSize",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("quorate.registry.v1.Keys", "SetKeyStoreSize"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Sends a key or all keys with a prefix, and then the changes of each transaction. A client that has received a
+        /// revision resumes from it on any member. It receives each change once and in order, or else the whole state again.
+        ///
+        /// Half-close the stream to end the watch. Without a `session_id`, the stream continues after the half-close until the
+        /// client cancels it, and `Propagate` does not wait for the client.
+        pub async fn watch_keys(
+            &mut self,
+            request: impl tonic::IntoStreamingRequest<Message = super::WatchKeysRequest>,
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::WatchKeysResponse>>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::MessageCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/quorate.registry.v1.Keys/WatchKeys",
+            );
+            let mut req = request.into_streaming_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("quorate.registry.v1.Keys", "WatchKeys"));
+            self.inner.streaming(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod keys_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with KeysServer.
+    #[async_trait]
+    pub trait Keys: std::marker::Send + std::marker::Sync + 'static {
+        /// Returns a key. NOT_FOUND if it does not exist, or if the history no longer has the requested version.
+        async fn get_key(
+            &self,
+            request: tonic::Request<super::GetKeyRequest>,
+        ) -> std::result::Result<tonic::Response<super::GetKeyResponse>, tonic::Status>;
+        /// Lists the keys with a prefix, in the order of their bytes.
+        async fn list_keys(
+            &self,
+            request: tonic::Request<super::ListKeysRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListKeysResponse>,
+            tonic::Status,
+        >;
+        /// Creates or replaces a key.
+        async fn put_key(
+            &self,
+            request: tonic::Request<super::PutKeyRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::WriteKeysResponse>,
+            tonic::Status,
+        >;
+        /// Deletes a key. Succeeds if it does not exist.
+        async fn delete_key(
+            &self,
+            request: tonic::Request<super::DeleteKeyRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::WriteKeysResponse>,
+            tonic::Status,
+        >;
+        /// Deletes all keys with a prefix, and breaks their locks. More than 10,000 keys are deleted in steps.
+        async fn delete_prefix(
+            &self,
+            request: tonic::Request<super::DeletePrefixRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::WriteKeysResponse>,
+            tonic::Status,
+        >;
+        /// Applies all operations if all conditions hold, or none.
+        async fn transact(
+            &self,
+            request: tonic::Request<super::TransactRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::WriteKeysResponse>,
+            tonic::Status,
+        >;
+        /// Lists the versions of a key, the newest first. NOT_FOUND if there is none.
+        async fn list_versions(
+            &self,
+            request: tonic::Request<super::ListVersionsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListVersionsResponse>,
+            tonic::Status,
+        >;
+        /// Writes a key or all keys with a prefix as they were at a revision, as a new version. Skips held keys. NOT_FOUND if
+        /// the history no longer has a needed version. More than 10,000 keys are changed in steps.
+        async fn rollback(
+            &self,
+            request: tonic::Request<super::RollbackRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::WriteKeysResponse>,
+            tonic::Status,
+        >;
+        /// Erases the earlier versions of a key or of all keys with a prefix.
+        async fn purge(
+            &self,
+            request: tonic::Request<super::PurgeRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::WriteKeysResponse>,
+            tonic::Status,
+        >;
+        /// Returns the size and the settings of the store.
+        async fn get_key_store(
+            &self,
+            request: tonic::Request<super::GetKeyStoreRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::GetKeyStoreResponse>,
+            tonic::Status,
+        >;
+        /// Sets the limit for the size of the store. Needs `cluster-manage`.
+        async fn set_key_store_size(
+            &self,
+            request: tonic::Request<super::SetKeyStoreSizeRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::WriteKeysResponse>,
+            tonic::Status,
+        >;
+        /// Server streaming response type for the WatchKeys method.
+        type WatchKeysStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<super::WatchKeysResponse, tonic::Status>,
+            >
+            + std::marker::Send
+            + 'static;
+        /// Sends a key or all keys with a prefix, and then the changes of each transaction. A client that has received a
+        /// revision resumes from it on any member. It receives each change once and in order, or else the whole state again.
+        ///
+        /// Half-close the stream to end the watch. Without a `session_id`, the stream continues after the half-close until the
+        /// client cancels it, and `Propagate` does not wait for the client.
+        async fn watch_keys(
+            &self,
+            request: tonic::Request<tonic::Streaming<super::WatchKeysRequest>>,
+        ) -> std::result::Result<tonic::Response<Self::WatchKeysStream>, tonic::Status>;
+    }
+    /// The configuration store: keys with values and a history, in namespaces. It needs feature level 3.
+    ///
+    /// Every write is a transaction, and takes effect at one revision. A write that changes nothing creates no version. A
+    /// condition that does not hold is STALE_GENERATION. A write to a key that another lease holds is ALREADY_EXISTS.
+    ///
+    /// While access is enforced, reads need `key-read` and writes `key-write` for all keys that they may affect. Lists and
+    /// watches contain the keys that the caller may read.
+    #[derive(Debug)]
+    pub struct KeysServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> KeysServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for KeysServer<T>
+    where
+        T: Keys,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/quorate.registry.v1.Keys/GetKey" => {
+                    #[allow(non_camel_case_types)]
+                    struct GetKeySvc<T: Keys>(pub Arc<T>);
+                    impl<T: Keys> tonic::server::UnaryService<super::GetKeyRequest>
+                    for GetKeySvc<T> {
+                        type Response = super::GetKeyResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GetKeyRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Keys>::get_key(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = GetKeySvc(inner);
+                        let codec = crate::codec::MessageCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/quorate.registry.v1.Keys/ListKeys" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListKeysSvc<T: Keys>(pub Arc<T>);
+                    impl<T: Keys> tonic::server::UnaryService<super::ListKeysRequest>
+                    for ListKeysSvc<T> {
+                        type Response = super::ListKeysResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListKeysRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Keys>::list_keys(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListKeysSvc(inner);
+                        let codec = crate::codec::MessageCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/quorate.registry.v1.Keys/PutKey" => {
+                    #[allow(non_camel_case_types)]
+                    struct PutKeySvc<T: Keys>(pub Arc<T>);
+                    impl<T: Keys> tonic::server::UnaryService<super::PutKeyRequest>
+                    for PutKeySvc<T> {
+                        type Response = super::WriteKeysResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::PutKeyRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Keys>::put_key(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = PutKeySvc(inner);
+                        let codec = crate::codec::MessageCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/quorate.registry.v1.Keys/DeleteKey" => {
+                    #[allow(non_camel_case_types)]
+                    struct DeleteKeySvc<T: Keys>(pub Arc<T>);
+                    impl<T: Keys> tonic::server::UnaryService<super::DeleteKeyRequest>
+                    for DeleteKeySvc<T> {
+                        type Response = super::WriteKeysResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DeleteKeyRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Keys>::delete_key(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DeleteKeySvc(inner);
+                        let codec = crate::codec::MessageCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/quorate.registry.v1.Keys/DeletePrefix" => {
+                    #[allow(non_camel_case_types)]
+                    struct DeletePrefixSvc<T: Keys>(pub Arc<T>);
+                    impl<T: Keys> tonic::server::UnaryService<super::DeletePrefixRequest>
+                    for DeletePrefixSvc<T> {
+                        type Response = super::WriteKeysResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DeletePrefixRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Keys>::delete_prefix(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DeletePrefixSvc(inner);
+                        let codec = crate::codec::MessageCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/quorate.registry.v1.Keys/Transact" => {
+                    #[allow(non_camel_case_types)]
+                    struct TransactSvc<T: Keys>(pub Arc<T>);
+                    impl<T: Keys> tonic::server::UnaryService<super::TransactRequest>
+                    for TransactSvc<T> {
+                        type Response = super::WriteKeysResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::TransactRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Keys>::transact(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = TransactSvc(inner);
+                        let codec = crate::codec::MessageCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/quorate.registry.v1.Keys/ListVersions" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListVersionsSvc<T: Keys>(pub Arc<T>);
+                    impl<T: Keys> tonic::server::UnaryService<super::ListVersionsRequest>
+                    for ListVersionsSvc<T> {
+                        type Response = super::ListVersionsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListVersionsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Keys>::list_versions(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListVersionsSvc(inner);
+                        let codec = crate::codec::MessageCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/quorate.registry.v1.Keys/Rollback" => {
+                    #[allow(non_camel_case_types)]
+                    struct RollbackSvc<T: Keys>(pub Arc<T>);
+                    impl<T: Keys> tonic::server::UnaryService<super::RollbackRequest>
+                    for RollbackSvc<T> {
+                        type Response = super::WriteKeysResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RollbackRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Keys>::rollback(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RollbackSvc(inner);
+                        let codec = crate::codec::MessageCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/quorate.registry.v1.Keys/Purge" => {
+                    #[allow(non_camel_case_types)]
+                    struct PurgeSvc<T: Keys>(pub Arc<T>);
+                    impl<T: Keys> tonic::server::UnaryService<super::PurgeRequest>
+                    for PurgeSvc<T> {
+                        type Response = super::WriteKeysResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::PurgeRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Keys>::purge(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = PurgeSvc(inner);
+                        let codec = crate::codec::MessageCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/quorate.registry.v1.Keys/GetKeyStore" => {
+                    #[allow(non_camel_case_types)]
+                    struct GetKeyStoreSvc<T: Keys>(pub Arc<T>);
+                    impl<T: Keys> tonic::server::UnaryService<super::GetKeyStoreRequest>
+                    for GetKeyStoreSvc<T> {
+                        type Response = super::GetKeyStoreResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GetKeyStoreRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Keys>::get_key_store(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = GetKeyStoreSvc(inner);
+                        let codec = crate::codec::MessageCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/quorate.registry.v1.Keys/SetKeyStoreSize" => {
+                    #[allow(non_camel_case_types)]
+                    struct SetKeyStoreSizeSvc<T: Keys>(pub Arc<T>);
+                    impl<
+                        T: Keys,
+                    > tonic::server::UnaryService<super::SetKeyStoreSizeRequest>
+                    for SetKeyStoreSizeSvc<T> {
+                        type Response = super::WriteKeysResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::SetKeyStoreSizeRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Keys>::set_key_store_size(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = SetKeyStoreSizeSvc(inner);
+                        let codec = crate::codec::MessageCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/quorate.registry.v1.Keys/WatchKeys" => {
+                    #[allow(non_camel_case_types)]
+                    struct WatchKeysSvc<T: Keys>(pub Arc<T>);
+                    impl<
+                        T: Keys,
+                    > tonic::server::StreamingService<super::WatchKeysRequest>
+                    for WatchKeysSvc<T> {
+                        type Response = super::WatchKeysResponse;
+                        type ResponseStream = T::WatchKeysStream;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<
+                                tonic::Streaming<super::WatchKeysRequest>,
+                            >,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Keys>::watch_keys(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = WatchKeysSvc(inner);
+                        let codec = crate::codec::MessageCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for KeysServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "quorate.registry.v1.Keys";
+    impl<T> tonic::server::NamedService for KeysServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
+/// See `Locks.GrantStrictLease`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GrantStrictLeaseRequest {
+    /// A name of the client for operators, at most 64 bytes; may be empty.
+    #[prost(string, tag = "1")]
+    pub owner: ::prost::alloc::string::String,
+    /// A random number other than 0, for each lease another one. Used to detect repeated requests.
+    #[prost(uint64, tag = "2")]
+    pub incarnation: u64,
+    /// The TTL in milliseconds: 2,000 to 86,400,000; 0 means 15,000.
+    #[prost(uint64, tag = "3")]
+    pub ttl_ms: u64,
+    /// How long the keys of the lease cannot be acquired after it has lapsed, in milliseconds: 0 to 60,000.
+    #[prost(uint64, tag = "4")]
+    pub lock_delay_ms: u64,
+}
+/// See `Locks.AcquireLock`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AcquireLockRequest {
+    /// The namespace; empty means "default".
+    #[prost(string, tag = "1")]
+    pub namespace: ::prost::alloc::string::String,
+    /// The key. If it does not exist, it is created, and deleted when it becomes free.
+    #[prost(string, tag = "2")]
+    pub key: ::prost::alloc::string::String,
+    /// The strict lease. It holds at most 256 keys.
+    #[prost(uint64, tag = "3")]
+    pub lease_id: u64,
+    /// The new value; absent keeps the current one.
+    #[prost(bytes = "bytes", optional, tag = "4")]
+    pub value: ::core::option::Option<::prost::bytes::Bytes>,
+    /// Keeps a key that the acquisition creates when it becomes free.
+    #[prost(bool, tag = "5")]
+    pub keep: bool,
+    /// How long to wait for the lock, in milliseconds: at most 60,000. Renew the lease meanwhile. Waiting requests get the
+    /// lock in no particular order.
+    #[prost(uint64, tag = "6")]
+    pub wait_ms: u64,
+    /// A comment that is stored with the key: at most 256 bytes.
+    #[prost(string, tag = "7")]
+    pub comment: ::prost::alloc::string::String,
+}
+/// See `Locks.ReleaseLock`. It has either a token or `force`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReleaseLockRequest {
+    /// The namespace; empty means "default".
+    #[prost(string, tag = "1")]
+    pub namespace: ::prost::alloc::string::String,
+    /// The key.
+    #[prost(string, tag = "2")]
+    pub key: ::prost::alloc::string::String,
+    /// The fencing token of the holder. The key can be acquired again at once.
+    #[prost(uint64, tag = "3")]
+    pub token: u64,
+    /// Breaks the lock: ends the lease of the holder, and frees all its keys. They can be acquired when the holder must have
+    /// noticed that, after 1.05 times its TTL or later.
+    #[prost(bool, tag = "4")]
+    pub force: bool,
+    /// Makes a repetition safe.
+    #[prost(message, optional, tag = "5")]
+    pub request_key: ::core::option::Option<RequestKey>,
+}
+/// Generated client implementations.
+pub mod locks_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// Locks and elections. A lock is a key that a strict lease holds; in an election, its value names the leader.
+    ///
+    /// A strict lease is renewed and revoked with the service `Leases`, which needs `key-write` for its keys. Its lapse is
+    /// final, and frees its keys. The holder must give up its locks one TTL after it *sent* the grant or the last renewal that
+    /// was acknowledged, and at once if a renewal reports the lease as unknown. No other lease gets them before that.
+    ///
+    /// A paused process cannot notice that it has lost a lock. So it passes the fencing token with each write: as a condition
+    /// of a transaction, or to a resource that refuses tokens below the highest one that it has seen.
+    #[derive(Debug, Clone)]
+    pub struct LocksClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl<T> LocksClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> LocksClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            LocksClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Grants a strict lease. A repeated request with the same owner and incarnation returns the same lease.
+        pub async fn grant_strict_lease(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GrantStrictLeaseRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::GrantLeaseResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::MessageCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/quorate.registry.v1.Locks/GrantStrictLease",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("quorate.registry.v1.Locks", "GrantStrictLease"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// Acquires a lock, and returns its fencing token. A lease that holds the key already gets the same token.
+        /// ALREADY_EXISTS if another lease holds the key, or if the last holder may not have noticed its loss yet.
+        pub async fn acquire_lock(
+            &mut self,
+            request: impl tonic::IntoRequest<super::AcquireLockRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::WriteKeysResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::MessageCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/quorate.registry.v1.Locks/AcquireLock",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("quorate.registry.v1.Locks", "AcquireLock"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Releases or breaks a lock. Changes nothing if the key is not held, or with another token.
+        pub async fn release_lock(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ReleaseLockRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::WriteKeysResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::MessageCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/quorate.registry.v1.Locks/ReleaseLock",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("quorate.registry.v1.Locks", "ReleaseLock"));
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod locks_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with LocksServer.
+    #[async_trait]
+    pub trait Locks: std::marker::Send + std::marker::Sync + 'static {
+        /// Grants a strict lease. A repeated request with the same owner and incarnation returns the same lease.
+        async fn grant_strict_lease(
+            &self,
+            request: tonic::Request<super::GrantStrictLeaseRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::GrantLeaseResponse>,
+            tonic::Status,
+        >;
+        /// Acquires a lock, and returns its fencing token. A lease that holds the key already gets the same token.
+        /// ALREADY_EXISTS if another lease holds the key, or if the last holder may not have noticed its loss yet.
+        async fn acquire_lock(
+            &self,
+            request: tonic::Request<super::AcquireLockRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::WriteKeysResponse>,
+            tonic::Status,
+        >;
+        /// Releases or breaks a lock. Changes nothing if the key is not held, or with another token.
+        async fn release_lock(
+            &self,
+            request: tonic::Request<super::ReleaseLockRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::WriteKeysResponse>,
+            tonic::Status,
+        >;
+    }
+    /// Locks and elections. A lock is a key that a strict lease holds; in an election, its value names the leader.
+    ///
+    /// A strict lease is renewed and revoked with the service `Leases`, which needs `key-write` for its keys. Its lapse is
+    /// final, and frees its keys. The holder must give up its locks one TTL after it *sent* the grant or the last renewal that
+    /// was acknowledged, and at once if a renewal reports the lease as unknown. No other lease gets them before that.
+    ///
+    /// A paused process cannot notice that it has lost a lock. So it passes the fencing token with each write: as a condition
+    /// of a transaction, or to a resource that refuses tokens below the highest one that it has seen.
+    #[derive(Debug)]
+    pub struct LocksServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> LocksServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for LocksServer<T>
+    where
+        T: Locks,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/quorate.registry.v1.Locks/GrantStrictLease" => {
+                    #[allow(non_camel_case_types)]
+                    struct GrantStrictLeaseSvc<T: Locks>(pub Arc<T>);
+                    impl<
+                        T: Locks,
+                    > tonic::server::UnaryService<super::GrantStrictLeaseRequest>
+                    for GrantStrictLeaseSvc<T> {
+                        type Response = super::GrantLeaseResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GrantStrictLeaseRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Locks>::grant_strict_lease(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = GrantStrictLeaseSvc(inner);
+                        let codec = crate::codec::MessageCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/quorate.registry.v1.Locks/AcquireLock" => {
+                    #[allow(non_camel_case_types)]
+                    struct AcquireLockSvc<T: Locks>(pub Arc<T>);
+                    impl<T: Locks> tonic::server::UnaryService<super::AcquireLockRequest>
+                    for AcquireLockSvc<T> {
+                        type Response = super::WriteKeysResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::AcquireLockRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Locks>::acquire_lock(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = AcquireLockSvc(inner);
+                        let codec = crate::codec::MessageCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/quorate.registry.v1.Locks/ReleaseLock" => {
+                    #[allow(non_camel_case_types)]
+                    struct ReleaseLockSvc<T: Locks>(pub Arc<T>);
+                    impl<T: Locks> tonic::server::UnaryService<super::ReleaseLockRequest>
+                    for ReleaseLockSvc<T> {
+                        type Response = super::WriteKeysResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ReleaseLockRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Locks>::release_lock(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ReleaseLockSvc(inner);
+                        let codec = crate::codec::MessageCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for LocksServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "quorate.registry.v1.Locks";
+    impl<T> tonic::server::NamedService for LocksServer<T> {
         const NAME: &'static str = SERVICE_NAME;
     }
 }

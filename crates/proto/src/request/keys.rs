@@ -208,7 +208,10 @@ impl TryFrom<pb::TransactRequest> for WriteKeys {
         Ok(Self {
             transaction,
             in_steps: false,
-            key: message.request_key.map(|it| key::parse(it, "request_key")).transpose()?,
+            key: message
+                .request_key
+                .map(|it| key::parse(it, "request_key"))
+                .transpose()?,
             propagate: propagation::from_wire(message.propagate)?,
         })
     }
@@ -283,7 +286,10 @@ impl TryFrom<pb::RollbackRequest> for WriteKeys {
     fn try_from(message: pb::RollbackRequest) -> Result<Self, InvalidField> {
         let (key, prefix, revision) = (message.key, message.prefix, message.revision);
         let rest = rest!(message: namespace, comment, request_key, propagate);
-        Self::single(WireOperation::Rollback(wire::RollbackTo { key, prefix, revision }), rest)
+        Self::single(
+            WireOperation::Rollback(wire::RollbackTo { key, prefix, revision }),
+            rest,
+        )
     }
 }
 
@@ -314,7 +320,10 @@ impl TryFrom<pb::AcquireLockRequest> for AcquireLock {
 
     fn try_from(message: pb::AcquireLockRequest) -> Result<Self, InvalidField> {
         if message.wait_ms > LOCK_WAIT_MS_MAX {
-            let problem = format!("{} ms is over {LOCK_WAIT_MS_MAX}: repeat the request instead", message.wait_ms);
+            let problem = format!(
+                "{} ms is over {LOCK_WAIT_MS_MAX}: repeat the request instead",
+                message.wait_ms
+            );
             return Err(InvalidValue::new("wait", problem)).field("wait_ms");
         }
         let name = text("key", message.key.clone())?;

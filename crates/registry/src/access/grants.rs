@@ -2,7 +2,10 @@
 
 use std::cell::LazyCell;
 
-use quorate_model::{ClusterAction, Permission, ReadableServices, Role, Rule, keys::{KeyPermission, KeyScope}};
+use quorate_model::{
+    ClusterAction, Permission, ReadableServices, Role, Rule,
+    keys::{KeyPermission, KeyScope},
+};
 use quorate_state::{LeaseRecord, RaisedGuard};
 
 /// The permissions of a caller in one view.

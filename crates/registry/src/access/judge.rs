@@ -2,7 +2,10 @@
 
 use std::{collections::BTreeMap, fmt};
 
-use quorate_model::{LeaseId, Permission, keys::{KeyAction, KeyPermission}};
+use quorate_model::{
+    LeaseId, Permission,
+    keys::{KeyAction, KeyPermission},
+};
 use quorate_state::State;
 
 use super::{Caller, Grants, Needs, TokenProblem};
@@ -90,7 +93,11 @@ impl<'a> Judge<'a> {
         for lease in needs.leases.iter().copied().chain(granted) {
             let may_use = || state.lease(lease).is_none_or(|record| grants.may_use(record));
             if !*self.leases.entry(lease).or_insert_with(may_use) {
-                let refusal = if state.is_strict(lease) { Refusal::StrictLease } else { Refusal::Lease };
+                let refusal = if state.is_strict(lease) {
+                    Refusal::StrictLease
+                } else {
+                    Refusal::Lease
+                };
                 return Err(refusal(lease));
             }
         }
@@ -122,9 +129,11 @@ impl From<Refusal> for Error {
             Refusal::Token(problem) => Self::Unauthenticated {
                 problem: problem.to_string(),
             },
-            Refusal::Permission(_) | Refusal::Lease(_) | Refusal::Keys(_) | Refusal::StrictLease(_) => Self::PermissionDenied {
-                permission: refusal.to_string(),
-            },
+            Refusal::Permission(_) | Refusal::Lease(_) | Refusal::Keys(_) | Refusal::StrictLease(_) => {
+                Self::PermissionDenied {
+                    permission: refusal.to_string(),
+                }
+            }
         }
     }
 }

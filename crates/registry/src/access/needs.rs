@@ -1,6 +1,9 @@
 //! The permissions that commands need.
 
-use quorate_model::{Incarnation, LeaseId, Owner, Permission, ServiceAction, keys::{KeyAction, KeyPermission, KeyScope}};
+use quorate_model::{
+    Incarnation, LeaseId, Owner, Permission, ServiceAction,
+    keys::{KeyAction, KeyPermission, KeyScope},
+};
 use quorate_state::{Command, Mutation, Requirement};
 
 /// The permissions that a request needs.

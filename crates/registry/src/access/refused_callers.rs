@@ -86,7 +86,11 @@ impl RefusedCallers {
         }
         let token_problem = match refusal {
             Refusal::Token(problem) if caller.has_credential() => problem.to_string(),
-            Refusal::Token(_) | Refusal::Permission(_) | Refusal::Lease(_) => String::new(),
+            Refusal::Token(_)
+            | Refusal::Permission(_)
+            | Refusal::Lease(_)
+            | Refusal::Keys(_)
+            | Refusal::StrictLease(_) => String::new(),
         };
         let shown = RefusedCaller {
             address,

@@ -9,7 +9,7 @@ use std::{
 };
 
 use quorate_consensus::PropagationHandler as _;
-use quorate_model::{Epoch, ServiceKey};
+use quorate_model::{Epoch, ServiceKey, WatchScope};
 use tokio::time::{Instant, sleep};
 
 use super::*;
@@ -26,7 +26,7 @@ const LONG: Duration = Duration::from_secs(60);
 /// Watch sessions that the test controls.
 #[derive(Debug, Clone)]
 struct FakeSessions {
-    all: Arc<Mutex<Vec<(WatchScope, LaggingSession)>>>,
+    all: Arc<Mutex<Vec<(WrittenScope, LaggingSession)>>>,
     changes: Arc<watch::Sender<u64>>,
     checks: Arc<AtomicUsize>,
     progress_requests: Arc<Mutex<Vec<Revision>>>,
@@ -99,7 +99,7 @@ impl FakeSessions {
         });
     }
 
-    fn change(&self, action: impl FnOnce(&mut Vec<(WatchScope, LaggingSession)>)) {
+    fn change(&self, action: impl FnOnce(&mut Vec<(WrittenScope, LaggingSession)>)) {
         action(&mut self.all.lock().unwrap());
         self.changes.send_modify(|count| *count += 1);
     }
@@ -111,7 +111,7 @@ impl WatchSessions for FakeSessions {
         reached.wait_for(|reached| *reached >= revision).await.unwrap();
     }
 
-    fn request_progress(&self, _: &WatchScope, revision: Revision) {
+    fn request_progress(&self, _: &WrittenScope, revision: Revision) {
         assert!(
             *self.reached.borrow() >= revision,
             "progress markers would contain an older revision"
@@ -119,10 +119,12 @@ impl WatchSessions for FakeSessions {
         self.progress_requests.lock().unwrap().push(revision);
     }
 
-    fn progress(&self, scope: &WatchScope, revision: Revision, elsewhere: &[SessionId]) -> AckStatus {
+    fn progress(&self, scope: &WrittenScope, revision: Revision, elsewhere: &[SessionId]) -> AckStatus {
         self.checks.fetch_add(1, Ordering::Relaxed);
         let all = self.all.lock().unwrap();
-        let affected = all.iter().filter(|(watched, _)| watched.overlaps(scope));
+        let affected = all.iter().filter(|(watched, _)| {
+            matches!((watched, scope), (WrittenScope::Services(a), WrittenScope::Services(b)) if a.overlaps(b))
+        });
         let (done, waiting): (Vec<_>, Vec<_>) = affected
             .map(|(_, session)| session.clone())
             .partition(|session| session.acknowledged >= revision);
@@ -238,11 +240,11 @@ impl Member {
     }
 }
 
-fn scope() -> WatchScope {
-    WatchScope::Service(ServiceKey {
+fn scope() -> WrittenScope {
+    WrittenScope::from(WatchScope::Service(ServiceKey {
         namespace: "default".parse().unwrap(),
         service: "web".parse().unwrap(),
-    })
+    }))
 }
 
 fn query() -> PropagationQuery {
@@ -315,7 +317,7 @@ async fn session_that_does_not_acknowledge_is_listed() {
 async fn session_that_watches_another_scope_is_ignored() {
     let peers = FakePeers::new(1);
     peers.sessions(1).watch(1);
-    let other = WatchScope::Namespace("lab".parse().unwrap());
+    let other = WrittenScope::from(WatchScope::Namespace("lab".parse().unwrap()));
     peers.sessions(1).change(|all| all[0].0 = other);
     assert_eq!(peers.wait(WAIT, LONG).await.0, Propagation::default());
 }

@@ -3,7 +3,7 @@
 use std::{future, slice, sync::Arc, time::Duration};
 
 use async_recursion::async_recursion as boxed;
-use quorate_model::{Clock, Consistency, FeatureLevel, LeaseId, Permission, Revision};
+use quorate_model::{Clock, Consistency, FeatureLevel, LeaseId, Revision};
 use quorate_state::{Authorization, State};
 
 use super::{Registry, Shared};

@@ -3,9 +3,10 @@
 use std::{sync::Arc, time::Duration};
 
 use async_recursion::async_recursion as boxed;
-use quorate_model::{keys::{KeyAction, KeyPermission}, 
+use quorate_model::{
     CheckName, Consistency, FeatureLevel, Filter, Incarnation, Include, InstanceKey, LeaseId, NamespaceName, Owner,
     Permission, ReadableServices, ResolvedInstance, Revision, ServiceAction, ServiceKey, ServiceName,
+    keys::{KeyAction, KeyPermission},
 };
 use quorate_state::{LeaseRecord, State};
 

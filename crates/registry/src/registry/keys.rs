@@ -6,8 +6,8 @@ use async_recursion::async_recursion as boxed;
 use quorate_model::{
     Consistency, FeatureLevel, PageRequest, RequestKey, Revision,
     keys::{
-        HistoryDepth, Key, KeyAction, KeyEntry, KeyName, KeyPermission, KeyScope, KeySelection, KeyVersion, Operation, StoreSize,
-        TransactionParts,
+        HistoryDepth, Key, KeyAction, KeyEntry, KeyName, KeyPermission, KeyScope, KeySelection, KeyVersion, Operation,
+        StoreSize, TransactionParts,
     },
 };
 use quorate_state::{
@@ -242,7 +242,9 @@ fn page_of<'a>(
 fn entry_at<'a>(store: &'a KeyStore, key: &Key, revision: Revision) -> Result<Option<&'a Arc<KeyEntry>>, KeyRejection> {
     match store.get_at(key, revision) {
         PastVersion::Known(entry) => Ok(entry),
-        PastVersion::Held(_) | PastVersion::Gone => Err(KeyRejection::VersionGone(KeyRejection::name(key.name.as_str()))),
+        PastVersion::Held(_) | PastVersion::Gone => {
+            Err(KeyRejection::VersionGone(KeyRejection::name(key.name.as_str())))
+        }
     }
 }
 

@@ -126,7 +126,8 @@ impl CallerRegistry {
             retry_after: RENEWAL_RETRY_AFTER,
         })?;
         if matches!(grants, Grants::Roles(_)) {
-            self.authorize_strict_renewals(leases.iter().map(|(id, _)| *id), &view.state, &deadline).await?;
+            self.authorize_strict_renewals(leases.iter().map(|(id, _)| *id), &view.state, &deadline)
+                .await?;
             self.drop_refused_loads(&mut leases, &grants, view, &deadline).await;
         }
         let renewals = self.shared.lessor.renew(leases.clone(), &deadline).await?;

@@ -36,19 +36,23 @@ impl CallerRegistry {
             remove_after: RemoveAfter::default_for(ttl),
             granted_at_ms: self.shared.clock.wall_ms(),
         };
-        self.grant(&Command::GrantStrictLease(grant, lock_delay), time_left).await
+        self.grant(&Command::GrantStrictLease(grant, lock_delay), time_left)
+            .await
     }
 
     /// If `refusal` means that another lease has the lock, returns a future that completes when the next attempt of
     /// `lease` may have another result.
-    pub fn lock_may_be_free(&self, key: &Key, lease: LeaseId, refusal: &Error) -> Option<impl Future<Output = ()> + use<>> {
-        let delay = match refusal {
-            Error::Rejected(Rejection::Keys(KeyRejection::Held { .. })) => Duration::ZERO,
-            // Only an entry advances the log time, so no view shows the end of the delay.
-            Error::Rejected(Rejection::Keys(KeyRejection::Delayed { remaining_ms, .. })) => {
-                Duration::from_millis(*remaining_ms)
-            }
-            _other => return None,
+    pub fn lock_may_be_free(
+        &self,
+        key: &Key,
+        lease: LeaseId,
+        refusal: &Error,
+    ) -> Option<impl Future<Output = ()> + use<>> {
+        // Only an entry advances the log time, so no view shows the end of a delay.
+        let delay = if let Error::Rejected(Rejection::Keys(KeyRejection::Delayed { remaining_ms, .. })) = refusal {
+            Duration::from_millis(*remaining_ms)
+        } else {
+            matches!(refusal, Error::Rejected(Rejection::Keys(KeyRejection::Held { .. }))).then_some(Duration::ZERO)?
         };
         let (registry, key) = (self.clone(), key.clone());
         Some(async move { registry.wait_until_free(&key, lease, delay).await })
@@ -80,7 +84,9 @@ impl CallerRegistry {
         state: &State,
         deadline: &Deadline,
     ) -> Result<(), Error> {
-        let leases: Vec<LeaseId> = leases.filter(|id| state.is_strict(*id) && !state.has_ended(*id)).collect();
+        let leases: Vec<LeaseId> = leases
+            .filter(|id| state.is_strict(*id) && !state.has_ended(*id))
+            .collect();
         if !leases.is_empty() {
             let needs = Needs {
                 leases,

@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use async_recursion::async_recursion as boxed;
 use quorate_consensus::{JoinHandler, MemberList, MemberOutcome, MemberRequest, MembershipHandler, RenewalHandler};
-use quorate_model::{TokenId, ClusterAction, Consistency, FeatureLevel, Permission};
+use quorate_model::{ClusterAction, Consistency, FeatureLevel, Permission, TokenId};
 use tokio::sync::watch;
 
 use super::{CallerRegistry, Registry};

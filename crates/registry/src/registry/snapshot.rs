@@ -5,7 +5,10 @@ use std::{sync::Arc, time::Duration};
 use async_recursion::async_recursion as boxed;
 use bytes::Bytes;
 use quorate_consensus::{Capture, SnapshotPieces, Stopping};
-use quorate_model::{ClusterAction, Consistency, Permission, ServiceAction, keys::{KeyAction, KeyPermission}};
+use quorate_model::{
+    ClusterAction, Consistency, Permission, ServiceAction,
+    keys::{KeyAction, KeyPermission},
+};
 use tokio::{
     sync::{OwnedSemaphorePermit, mpsc},
     time::timeout,

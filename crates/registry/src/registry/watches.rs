@@ -33,7 +33,8 @@ impl CallerRegistry {
         from: Option<ResumePoint>,
     ) -> Result<(Header, KeyWatch), Error> {
         let parts = self.watch_parts()?;
-        self.check_level(FeatureLevel::KEYS, &self.deadline(LEVEL_TIMEOUT)).await?;
+        self.check_level(FeatureLevel::KEYS, &self.deadline(LEVEL_TIMEOUT))
+            .await?;
         let watch = KeyWatch::open(parts, client, scope, from).await?;
         Ok((self.header(&self.shared.reader.current_view()), watch))
     }

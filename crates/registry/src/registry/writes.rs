@@ -252,7 +252,11 @@ impl CallerRegistry {
         let encoded = gate.encode(command, access)?;
         let _permit = gate.enter(self.caller_key(), 1, deadline).await?;
         let is_transaction = matches!(command, Command::WriteKeys(_));
-        let _bytes = if is_transaction { gate.enter_batch(&encoded, deadline).await? } else { None };
+        let _bytes = if is_transaction {
+            gate.enter_batch(&encoded, deadline).await?
+        } else {
+            None
+        };
         let target = || vec![target_of(command)];
         let audit = audit.begin(&self.caller, clock.wall_ms(), target, deadline).await?;
         let applied = self.propose(command, &needs, encoded, retry, deadline).await;

@@ -82,7 +82,11 @@ impl KeyWatch {
         let (view, grants) = authorized.await?;
         // The client may have keys that it can no longer read.
         let narrowed_at = view.state.access().narrowed_at();
-        let start = start.and_then(|from| (from.revision >= narrowed_at).then_some(from).ok_or(ResetReason::Compacted));
+        let start = start.and_then(|from| {
+            (from.revision >= narrowed_at)
+                .then_some(from)
+                .ok_or(ResetReason::Compacted)
+        });
         let visible = grants.visible_keys(&scope);
         let target = Arc::new(KeyTarget { scope, visible });
         let session = hub.watch_keys(watcher, Arc::clone(&target), start);
@@ -182,7 +186,9 @@ impl KeyWatch {
 
 impl fmt::Debug for KeyWatch {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("KeyWatch").field("target", &self.target).finish_non_exhaustive()
+        f.debug_struct("KeyWatch")
+            .field("target", &self.target)
+            .finish_non_exhaustive()
     }
 }
 

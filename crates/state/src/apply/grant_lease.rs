@@ -26,7 +26,8 @@ pub(super) fn grant(
 ) -> Result<(Lease, Effect), Rejection> {
     if let Some(record) = state.lease_of_holder(requested.owner.as_ref(), requested.incarnation) {
         if record.strict().is_some() {
-            let reason = "the owner and the incarnation belong to a strict lease: choose another incarnation".to_owned();
+            let reason =
+                "the owner and the incarnation belong to a strict lease: choose another incarnation".to_owned();
             return Err(Rejection::Invalid { reason });
         }
         return Ok((record.lease().clone(), Effect::Unchanged));

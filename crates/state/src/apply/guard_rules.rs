@@ -88,7 +88,8 @@ fn affected_scopes(event: &Event) -> Vec<GuardScope> {
         Event::OverrideSet { .. }
         | Event::OverrideCleared { .. }
         | Event::GuardRaised { .. }
-        | Event::GuardDropped { .. } => Vec::new(),
+        | Event::GuardDropped { .. }
+        | Event::Key(_) => Vec::new(),
     }
 }
 

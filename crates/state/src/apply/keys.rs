@@ -13,8 +13,8 @@ use crate::{
     leases::{OutcomeKey, RetainedOutcome},
 };
 
-pub(crate) use locks::{LeaseEnd, end_lease};
 pub(super) use locks::grant;
+pub(crate) use locks::{LeaseEnd, end_lease};
 pub(crate) use operations::EXAMINED_MAX;
 
 /// With a request key, looks the outcome up before any validation: the state has changed since the first attempt.

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use quorate_model::{GuardScope, Lapse, LeaseId, Revision, limits};
 
-use super::{LeaseEnd, end_strict_lease, check_rules, guard_rules};
+use super::{LeaseEnd, check_rules, end_strict_lease, guard_rules};
 use crate::{Event, LapseState, LeaseRecord, Outcome, State, guards::scopes_of, is_timer};
 
 /// Marks the leases that have not changed since the leader examined them, as many as fit into one entry. If so many

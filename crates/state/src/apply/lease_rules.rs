@@ -28,7 +28,9 @@ fn leases_of(state: &State, requirement: &Requirement<'_>) -> BTreeSet<LeaseId> 
     match *requirement {
         Requirement::Member | Requirement::Permission(_) => BTreeSet::new(),
         Requirement::Keys(write) => write.leases().collect(),
-        Requirement::Grant(owner, incarnation) | Requirement::StrictGrant(owner, incarnation) => state.lease_used_by_grant(owner, incarnation).into_iter().collect(),
+        Requirement::Grant(owner, incarnation) | Requirement::StrictGrant(owner, incarnation) => {
+            state.lease_used_by_grant(owner, incarnation).into_iter().collect()
+        }
         Requirement::Lease(lease) => [lease].into(),
         Requirement::Mutation(mutation) => mutation.lease().into_iter().collect(),
         Requirement::Atomic(batch) => batch.leases().collect(),

@@ -8,10 +8,10 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     access::{RoleV1, TokenV1, key_rules_v1},
-    keys::KeyWriteV1,
     atomic::AtomicBatchV1,
     check::{CheckOptionsV1, CheckReportV1},
     guard::GuardScopeV1,
+    keys::KeyWriteV1,
     mutation::{
         DeregisterV1, DrainV1, MutationV1, RegisterCheckedV1, RegisterV1, RegisterWithLeaseV1, ReportCheckV1,
         SetAvailabilityV1, UpdateV1,
@@ -245,9 +245,7 @@ impl TryFrom<CommandV1> for Command {
             CommandV1::RegisterWithLease(register) => mutate(MutationV1::RegisterWithLease(register))?,
             CommandV1::Drain(drain) => mutate(MutationV1::Drain(drain))?,
             CommandV1::RegisterChecked(checked) => mutate(MutationV1::RegisterChecked(checked))?,
-            CommandV1::RegisterWithOptions(checked, options) => {
-                mutate(MutationV1::RegisterWithOptions(checked, options))?
-            }
+            CommandV1::RegisterWithOptions(base, options) => mutate(MutationV1::RegisterWithOptions(base, options))?,
             CommandV1::Atomic(batch) => Self::Atomic(Box::new(batch.try_into()?)),
             CommandV1::ReportCheck(report) => mutate(MutationV1::ReportCheck(report))?,
             CommandV1::Batch { key, items } => Self::Batch {
@@ -298,7 +296,9 @@ impl TryFrom<CommandV1> for Command {
             CommandV1::WriteKeys(write) => Self::WriteKeys(Box::new(write.try_into()?)),
             CommandV1::GrantStrictLease(grant, lock_delay_ms) => grant.parse_strict(lock_delay_ms)?,
             CommandV1::SetStoreSize(size) => Self::SetStoreSize(size.try_into()?),
-            CommandV1::SetRoleWithKeys(role, rules) => role.with_key_rules(&rules).map(|role| Self::SetRole { role })?,
+            CommandV1::SetRoleWithKeys(role, rules) => {
+                role.with_key_rules(&rules).map(|role| Self::SetRole { role })?
+            }
         })
     }
 }

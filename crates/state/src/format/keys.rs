@@ -50,14 +50,32 @@ enum RequiresV1 {
 
 #[derive(Debug, Serialize, Deserialize)]
 enum OperationV1 {
-    Put { name: Text, value: Bytes, flags: u64 },
+    Put {
+        name: Text,
+        value: Bytes,
+        flags: u64,
+    },
     Delete(RangeV1),
-    Rollback { range: RangeV1, to: u64 },
+    Rollback {
+        range: RangeV1,
+        to: u64,
+    },
     Purge(RangeV1),
-    Acquire { name: Text, lease: u64, value: Option<Bytes>, keep: bool },
-    Release { name: Text, token: u64 },
+    Acquire {
+        name: Text,
+        lease: u64,
+        value: Option<Bytes>,
+        keep: bool,
+    },
+    Release {
+        name: Text,
+        token: u64,
+    },
     Break(Text),
-    SetHistoryDepth { prefix: Text, depth: Option<u8> },
+    SetHistoryDepth {
+        prefix: Text,
+        depth: Option<u8>,
+    },
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -94,12 +112,24 @@ pub(crate) struct StrictLeaseV1 {
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum KeyObjectV1 {
-    Settings { size_max: u64, floor: u64 },
-    Depth { namespace: Text, range: RangeV1, depth: u8 },
+    Settings {
+        size_max: u64,
+        floor: u64,
+    },
+    Depth {
+        namespace: Text,
+        range: RangeV1,
+        depth: u8,
+    },
     /// The next bytes of the value of the version that follows. The version itself has the last ones.
     Piece(Bytes),
     Version(VersionV1),
-    Delay { namespace: Text, name: Text, until_ms: u64, lease: Option<u64> },
+    Delay {
+        namespace: Text,
+        name: Text,
+        until_ms: u64,
+        lease: Option<u64>,
+    },
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -404,7 +434,9 @@ impl TryFrom<StrictLeaseV1> for StrictLease {
     fn try_from(lease: StrictLeaseV1) -> Result<Self, InvalidValue> {
         let grantor = lease.grantor.iter().take(PATTERNS_PER_LEASE_MAX);
         Ok(Self {
-            grantor: grantor.map(|text| text.parse::<KeyPattern>()).collect::<Result<_, _>>()?,
+            grantor: grantor
+                .map(|text| text.parse::<KeyPattern>())
+                .collect::<Result<_, _>>()?,
             has_ended: lease.has_ended,
             ..Self::new(LockDelay::from_ms(lease.lock_delay_ms)?, &[])
         })

@@ -11,9 +11,9 @@ use xxhash_rust::xxh3::xxh3_128;
 
 use super::{
     access::{RoleV1, TokenV1, key_rules_v1},
-    keys::{KeyObjectV1, StrictLeaseV1},
     check::{CheckOptionsV1, CheckStateV1, CheckV1, checks_v1, options_v1, parse_checks},
     guard::{GuardScopeV1, GuardStateV1},
+    keys::{KeyObjectV1, StrictLeaseV1},
     outcome::ItemOutcomeV1,
     overrides::OverrideV1,
     settings::SettingsV1,
@@ -440,7 +440,9 @@ impl TryFrom<ObjectV1> for Object {
             ObjectV1::InstanceWithOptions(checked, options) => Self::Instance(checked.parse(options)?),
             ObjectV1::Deadlines(deadlines) => deadlines.parse()?,
             ObjectV1::Keys(object) => Self::Keys(object.try_into()?),
-            ObjectV1::StrictLease(lease, strict) => Self::Lease(lease.parse(None, false)?.with_strict(strict.try_into()?)),
+            ObjectV1::StrictLease(lease, strict) => {
+                Self::Lease(lease.parse(None, false)?.with_strict(strict.try_into()?))
+            }
             ObjectV1::RoleWithKeys(role, rules) => Self::Role(role.with_key_rules(&rules)?),
             ObjectV1::BackupToken { id } => Self::BackupToken(id.try_into()?),
             ObjectV1::Probers { revision, members } => Self::Probers(parse_probers(revision, members)?),

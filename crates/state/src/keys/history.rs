@@ -60,21 +60,30 @@ impl KeyStore {
     }
 
     /// The existing and the deleted keys of a scope that follow `after`, in order.
-    pub fn names<'a>(&'a self, scope: &'a KeyScope, after: Option<&KeyName>) -> impl Iterator<Item = &'a Key> + use<'a> {
+    pub fn names<'a>(
+        &'a self,
+        scope: &'a KeyScope,
+        after: Option<&KeyName>,
+    ) -> impl Iterator<Item = &'a Key> + use<'a> {
         let mut existing = within(&self.entries, scope, after).map(|(key, _)| key).peekable();
         let mut deleted = within(&self.deletions, scope, after).map(|(key, _)| key).peekable();
-        iter::from_fn(move || match existing.peek().zip(deleted.peek()).map(|(a, b)| a.cmp(b)) {
-            Some(Ordering::Greater) => deleted.next(),
-            Some(Ordering::Equal) => deleted.next().and(existing.next()),
-            Some(Ordering::Less) | None => existing.next().or_else(|| deleted.next()),
-        })
+        iter::from_fn(
+            move || match existing.peek().zip(deleted.peek()).map(|(a, b)| a.cmp(b)) {
+                Some(Ordering::Greater) => deleted.next(),
+                Some(Ordering::Equal) => deleted.next().and(existing.next()),
+                Some(Ordering::Less) | None => existing.next().or_else(|| deleted.next()),
+            },
+        )
     }
 
     /// All versions of a key, the newest first.
     pub fn versions(&self, key: &Key) -> Vec<KeyVersion> {
         let entry = self.get(key).cloned().map(KeyVersion::Put);
         let deletion = self.deletions.get(key).map(|latest| Arc::clone(&latest.version));
-        let earlier = self.earlier_versions(key).rev().map(|(_, (version, _))| version.clone());
+        let earlier = self
+            .earlier_versions(key)
+            .rev()
+            .map(|(_, (version, _))| version.clone());
         let latest = entry.into_iter().chain(deletion.map(KeyVersion::Deleted));
         latest.chain(earlier).collect()
     }
@@ -86,13 +95,13 @@ impl KeyStore {
     }
 
     /// Writes or deletes a key, at most once for each revision. Returns the change for watchers.
-    pub(crate) fn write(&mut self, key: Key, entry: Option<Arc<KeyEntry>>, stamp: &Stamp) -> KeyVersion {
+    pub(crate) fn write(&mut self, key: &Key, entry: Option<Arc<KeyEntry>>, stamp: &Stamp) -> KeyVersion {
         let now = stamp.revision;
-        let replaced = self.remove_entry(&key).filter(|old| !old.version.is_ephemeral());
+        let replaced = self.remove_entry(key).filter(|old| !old.version.is_ephemeral());
         let is_lasting = entry.as_ref().is_some_and(|entry| !entry.is_ephemeral());
         let previous = match replaced {
             Some(old) => Some((KeyVersion::Put(old.version), old.since)),
-            None if is_lasting => (self.remove_deletion(&key)).map(|old| (KeyVersion::Deleted(old.version), old.since)),
+            None if is_lasting => (self.remove_deletion(key)).map(|old| (KeyVersion::Deleted(old.version), old.since)),
             None => None,
         };
         let deletion = || {
@@ -101,7 +110,7 @@ impl KeyStore {
         };
         let mut since = now;
         if let Some((version, first)) = previous {
-            self.add_to_history(&key, version, now);
+            self.add_to_history(key, version, now);
             if is_lasting {
                 since = first;
             } else {

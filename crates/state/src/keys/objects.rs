@@ -43,8 +43,14 @@ impl KeyStore {
     /// All objects, as they are stored.
     pub(crate) fn into_objects(self) -> impl Iterator<Item = ObjectV1> + Send {
         let settings = (self.settings != Settings::default()).then_some(KeyObject::Settings(self.settings));
-        let depths = self.depths.into_iter().map(|(scope, depth)| KeyObject::Depth(scope, depth));
-        let entries = self.entries.into_iter().map(|(_, latest)| latest.object(KeyVersion::Put));
+        let depths = self
+            .depths
+            .into_iter()
+            .map(|(scope, depth)| KeyObject::Depth(scope, depth));
+        let entries = self
+            .entries
+            .into_iter()
+            .map(|(_, latest)| latest.object(KeyVersion::Put));
         let deletions = self.deletions.into_iter().map(|(_, it)| it.object(KeyVersion::Deleted));
         let history = self.history.into_iter();
         let history = history.map(|(_, (version, at))| KeyObject::Version(version, Place::Replaced { at }));

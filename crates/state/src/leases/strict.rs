@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use quorate_model::{
     Role,
-    keys::{Key, KeyAction, KeyPattern, KeyPermission, LockDelay},
+    keys::{Key, KeyAction, KeyPattern, KeyPermission, KeyRule, LockDelay},
     limits::PATTERNS_PER_LEASE_MAX,
 };
 
@@ -21,8 +21,9 @@ pub struct StrictLease {
 }
 
 fn write_patterns(roles: &[Role]) -> impl Iterator<Item = &KeyPattern> {
-    let rules = roles.iter().flat_map(Role::key_rules);
-    rules.filter_map(|rule| (rule.action() == KeyAction::Write).then(|| rule.pattern()))
+    let all = roles.iter().flat_map(Role::key_rules);
+    all.filter(|rule| rule.action() == KeyAction::Write)
+        .map(KeyRule::pattern)
 }
 
 impl StrictLease {

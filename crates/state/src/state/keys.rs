@@ -55,11 +55,11 @@ impl State {
     }
 
     /// Writes or deletes a key, and records which lease holds it.
-    pub(crate) fn write_key(&mut self, key: Key, entry: Option<Arc<KeyEntry>>, stamp: &Stamp) -> Event {
+    pub(crate) fn write_key(&mut self, key: &Key, entry: Option<Arc<KeyEntry>>, stamp: &Stamp) -> Event {
         let lease_of = |entry: Option<&Arc<KeyEntry>>| Some(entry?.holder?.lease);
-        let (old, new) = (lease_of(self.keys.get(&key)), lease_of(entry.as_ref()));
+        let (old, new) = (lease_of(self.keys.get(key)), lease_of(entry.as_ref()));
         if let Some(strict) = old.filter(|_| old != new).and_then(|id| self.leases.strict_mut(id)) {
-            strict.keys.remove(&key);
+            strict.keys.remove(key);
         }
         if let Some(strict) = new.filter(|_| old != new).and_then(|id| self.leases.strict_mut(id)) {
             strict.keys.insert(key.clone());

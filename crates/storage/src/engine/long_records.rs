@@ -55,7 +55,9 @@ impl LongRecords {
         let mut files = Files::default();
         if directory.exists() {
             for entry in fs::read_dir(&directory)? {
-                files.doubtful.extend(entry?.file_name().to_str().and_then(FileName::parse));
+                files
+                    .doubtful
+                    .extend(entry?.file_name().to_str().and_then(FileName::parse));
             }
         }
         Ok(Self {
@@ -137,7 +139,10 @@ impl LogStore for LongRecords {
             index: range.start,
             checksum: 0,
         };
-        let removed = files.referenced.range(first..).take_while(|name| name.index < range.end);
+        let removed = files
+            .referenced
+            .range(first..)
+            .take_while(|name| name.index < range.end);
         for name in removed.copied().collect::<Vec<_>>() {
             files.referenced.remove(&name);
             files.doubtful.insert(name);

@@ -59,7 +59,9 @@ impl Hub {
     ) -> Option<KeySession> {
         self.count_session()?;
         let woken = Arc::<Notify>::default();
-        let number = self.keys().add(KeyWatcher::new(client, target, Arc::clone(&woken)), from);
+        let number = self
+            .keys()
+            .add(KeyWatcher::new(client, target, Arc::clone(&woken)), from);
         Some(KeySession {
             hub: self.clone(),
             number,

@@ -188,7 +188,9 @@ fn status_may_be_incomplete_after_a_restart_or_too_many_disconnects() {
     let scope = WatchScope::Service(service("web"));
     let may_be_incomplete = |hub: &TestHub, at_ms: u64| {
         hub.clock.0.store(at_ms, Ordering::Relaxed);
-        hub.inner.ack_status(&scope, revision(0), &[]).may_be_incomplete
+        hub.inner
+            .ack_status(&scope.clone().into(), revision(0), &[])
+            .may_be_incomplete
     };
     let hub = TestHub::new(limits);
     assert!(!may_be_incomplete(&hub, 0), "a new member never had sessions");
@@ -232,7 +234,9 @@ fn refused_subscription_counts_until_resubscribed_or_timeout() {
     );
     let scope = WatchScope::Service(service("web"));
     let elsewhere = [1.try_into().unwrap()];
-    let status = hub.inner.ack_status(&scope, revision(hub.revision), &elsewhere);
+    let status = hub
+        .inner
+        .ack_status(&scope.clone().into(), revision(hub.revision), &elsewhere);
     assert_eq!(status.resumed, []);
 
     // The client subscribes again.

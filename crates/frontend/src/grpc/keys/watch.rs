@@ -56,11 +56,17 @@ pub(super) fn responses(
         // Boxed, because it is moved for each message.
         stream::iter([Ok(first)]).chain(stream::try_unfold(Box::new(stream), ClientStream::next))
     });
-    let messages = updates.try_flatten().map_ok(|update| pb::WatchKeysResponse { update: Some(update) });
+    let messages = updates
+        .try_flatten()
+        .map_ok(|update| pb::WatchKeysResponse { update: Some(update) });
     Ok(messages.boxed())
 }
 
-async fn open(call: Call, mut requests: Requests, stopping: CancellationToken) -> Result<(Update, ClientStream), Status> {
+async fn open(
+    call: Call,
+    mut requests: Requests,
+    stopping: CancellationToken,
+) -> Result<(Update, ClientStream), Status> {
     let first = stopping.run_until_cancelled(requests.next()).await;
     let first = first.ok_or_else(member_stopping)?.transpose()?;
     let Some(Message::Start(start)) = first.and_then(|first| first.request) else {
@@ -83,7 +89,7 @@ async fn open(call: Call, mut requests: Requests, stopping: CancellationToken) -
         watch,
         stopping,
     };
-    Ok((Update::Opened(pb::Opened { header }), stream))
+    Ok((Update::Opened(pb::watch_response::Opened { header }), stream))
 }
 
 impl ClientStream {

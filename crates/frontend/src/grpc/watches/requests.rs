@@ -77,7 +77,9 @@ mod tests {
             assert!(stream.next().now_or_never().is_none());
             assert!(connection.watch_permit(1).is_none(), "the stream holds the permit");
             if sends_request {
-                sender.send(Ok(pb::WatchRequest::default())).unwrap();
+                sender
+                    .send(Ok(quorate_proto::registry::WatchRequest::default()))
+                    .unwrap();
                 assert!(matches!(stream.next().await, Some(Ok(_))));
                 assert!(stream.next().now_or_never().is_none());
             }

@@ -145,7 +145,9 @@ fn operation(route: &Route, path: &str, method: &MethodDescriptor, schemas: &mut
         .split_once(". ")
         .map_or(about.as_str(), |(first, _)| first)
         .trim_end_matches('.');
-    let fixed = route.fixed.map(|(name, value)| if value == "true" { name } else { value });
+    let fixed = route
+        .fixed
+        .map(|(name, value)| if value == "true" { name } else { value });
     let mut operation = json!({
         "operationId": operation_id(path, method.name(), fixed),
         "tags": [method.parent_service().name()],
@@ -184,7 +186,11 @@ fn operation(route: &Route, path: &str, method: &MethodDescriptor, schemas: &mut
     if route.may_be_raw {
         let about = "Makes the value itself the body, instead of JSON.";
         parameters.push(json!({ "name": "raw", "in": "query", "description": about, "schema": { "type": "boolean" } }));
-        let body = if route.verb == Verb::Get { "/responses/200/content" } else { "/requestBody/content" };
+        let body = if route.verb == Verb::Get {
+            "/responses/200/content"
+        } else {
+            "/requestBody/content"
+        };
         operation.pointer_mut(body).unwrap()["application/octet-stream"] = json!({});
     }
     if conditions::has_entity_tag(route) {

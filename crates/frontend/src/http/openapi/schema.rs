@@ -12,7 +12,7 @@ use serde_json::{Map, Value as Json, json};
 use crate::http::json::{enum_word, only_list};
 
 /// The numbers that clients choose. Responses have them as texts above 2^53, which no other number reaches.
-const CHOSEN_BY_CLIENTS: [&str; 3] = ["incarnation", "session_id", "window_start"];
+const CHOSEN_BY_CLIENTS: [&str; 4] = ["flags", "incarnation", "session_id", "window_start"];
 
 /// The schemas that others refer to, by name.
 #[derive(Default)]
@@ -101,6 +101,9 @@ impl Schemas {
             return json!({ "type": "object", "additionalProperties": { "type": "string" } });
         }
         let mut value = self.value(&field.kind(), direction);
+        if crate::http::json::is_base64(field) {
+            value["contentEncoding"] = "base64".into();
+        }
         if direction == Direction::Response && CHOSEN_BY_CLIENTS.contains(&field.name()) {
             value = json!({ "anyOf": [value, { "type": "string", "pattern": "^[0-9]+$" }] });
         }

@@ -34,7 +34,8 @@ pub(in crate::apply) fn grant(
 ) -> Applied {
     let (lease, effect) = if let Some(record) = state.lease_of_holder(requested.owner.as_ref(), requested.incarnation) {
         if state.strict_lease(record.lease().id).is_none() {
-            let reason = "the owner and the incarnation were used for another lease: choose another incarnation".to_owned();
+            let reason =
+                "the owner and the incarnation were used for another lease: choose another incarnation".to_owned();
             return Err(Rejection::Invalid { reason });
         }
         (record.lease().clone(), Effect::Unchanged)

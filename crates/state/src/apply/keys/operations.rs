@@ -84,7 +84,10 @@ impl Planner<'_> {
         if self.must_stop()? {
             return Ok(());
         }
-        let (state, scope) = (self.state, KeyScope::new(self.transaction.namespace.clone(), operation.range()));
+        let (state, scope) = (
+            self.state,
+            KeyScope::new(self.transaction.namespace.clone(), operation.range()),
+        );
         let holder = |plan: &Plan| plan.get(state, &scope.first()).and_then(|entry| entry.holder);
         match operation {
             Operation::Put { value, flags, .. } => {
@@ -98,7 +101,8 @@ impl Planner<'_> {
             Operation::Rollback { to, .. } => self.rollback(&scope, *to)?,
             Operation::Purge(_) => self.purge(scope)?,
             Operation::Acquire { lease, value, keep, .. } => {
-                self.plan.acquire(state, scope.first(), *lease, (value.as_ref(), *keep))?;
+                self.plan
+                    .acquire(state, scope.first(), *lease, (value.as_ref(), *keep))?;
             }
             Operation::Release { token, .. } => {
                 if holder(&self.plan).is_some_and(|holder| holder.token == *token) {
@@ -195,7 +199,9 @@ impl Planner<'_> {
         if count > left {
             self.stop_early()?;
         }
-        self.plan.purges.push((scope, if count > left { left } else { usize::MAX }));
+        self.plan
+            .purges
+            .push((scope, if count > left { left } else { usize::MAX }));
         Ok(())
     }
 
@@ -250,7 +256,8 @@ impl Planner<'_> {
         if bytes > bytes_max.max(before.bytes) {
             return Err(KeyRejection::Full(before.bytes_max).into());
         }
-        let is_new_rule = |(scope, depth): &(&KeyScope, &Option<_>)| depth.is_some() && store.depth_rule(scope).is_none();
+        let is_new_rule =
+            |(scope, depth): &(&KeyScope, &Option<_>)| depth.is_some() && store.depth_rule(scope).is_none();
         let new_rules = self.plan.depths.iter().filter(is_new_rule).count();
         let limit = if keys > keys_max.max(before.keys) {
             Limit::Keys

@@ -95,7 +95,7 @@ impl Plan {
             state.keys_mut().set_depth(&scope, depth);
         }
         for (key, entry) in self.writes {
-            events.push(state.write_key(key, entry, &self.stamp));
+            events.push(state.write_key(&key, entry, &self.stamp));
         }
         for id in self.ended {
             state.end_strict_lease(id);
