@@ -43,6 +43,8 @@ pub(crate) struct KeyWatches {
     index: ScopeIndex,
     disconnected: DisconnectedSessions<KeyScope>,
     next_watcher: u64,
+    /// The revision of the last purge. No watcher resumes from before it, because the history has the purged values.
+    purged_at: Revision,
     /// The versions in state snapshots that were waiting at the last check, and those that were added since.
     waiting: usize,
     checked_at: Duration,
@@ -81,6 +83,7 @@ impl KeyWatches {
             index: ScopeIndex::default(),
             disconnected: DisconnectedSessions::new(limits.reconnect_timeout, limits.sessions_max),
             next_watcher: 0,
+            purged_at: Revision::ZERO,
             waiting: 0,
             checked_at: Duration::ZERO,
         }
@@ -126,6 +129,10 @@ impl KeyWatches {
         }
     }
 
+    pub(crate) fn note_purge(&mut self, revision: Revision) {
+        self.purged_at = revision;
+    }
+
     pub(crate) fn note_restart(&mut self, now: Duration) {
         self.disconnected.mark_incomplete(now);
     }
@@ -158,9 +165,9 @@ impl KeyWatches {
         match from {
             Err(reason) => watcher.reset(reason),
             Ok(from) if from.epoch.is_some_and(|epoch| epoch != self.history.epoch) => {
-                watcher.reset(ResetReason::Epoch)
+                watcher.reset(ResetReason::Epoch);
             }
-            Ok(from) if from.revision < self.history.floor => watcher.reset(ResetReason::Compacted),
+            Ok(from) if from.revision < self.history.floor.max(self.purged_at) => watcher.reset(ResetReason::Compacted),
             Ok(from) => watcher.resume(from.revision, self.history.processed),
         }
         self.next_watcher += 1;

@@ -117,7 +117,7 @@ fn metrics(scopes: impl IntoIterator<Item = GuardScope>) -> MemberMetrics {
     };
     MemberMetrics {
         status: status(),
-        keys: quorate_state::KeyCounts::default(),
+        keys: KeyCounts::default(),
         guards: guards(scopes),
         namespaces: [("default".parse().unwrap(), counts)].into(),
         consensus: Measurements {

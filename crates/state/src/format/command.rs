@@ -296,9 +296,7 @@ impl TryFrom<CommandV1> for Command {
             CommandV1::WriteKeys(write) => Self::WriteKeys(Box::new(write.try_into()?)),
             CommandV1::GrantStrictLease(grant, lock_delay_ms) => grant.parse_strict(lock_delay_ms)?,
             CommandV1::SetStoreSize(size) => Self::SetStoreSize(size.try_into()?),
-            CommandV1::SetRoleWithKeys(role, rules) => {
-                role.with_key_rules(&rules).map(|role| Self::SetRole { role })?
-            }
+            CommandV1::SetRoleWithKeys(role, keys) => role.with_key_rules(&keys).map(|role| Self::SetRole { role })?,
         })
     }
 }
