@@ -3,12 +3,15 @@
 import logging
 from pkgutil import extend_path
 
-from .aio import AsyncQuorate, AsyncRegistration, AsyncServiceCache, AsyncWatch
+from .aio import AsyncKeyCache, AsyncKeys, AsyncLock, AsyncQuorate, AsyncRegistration, AsyncServiceCache, AsyncWatch
 from .cache import CachedInstances, ServiceCache
 from .client import Quorate
+from .entry import Holder, KeyEntry, Written
 from .errors import (
     AccessDeniedError,
+    ConditionFailedError,
     InvalidArgumentError,
+    LockHeldError,
     NoInstanceError,
     NotPropagatedError,
     OutcomeUnknownError,
@@ -16,19 +19,34 @@ from .errors import (
     UnavailableError,
 )
 from .instance import Endpoint, Instance
+from .key_cache import CachedKeys, KeyCache
+from .keys import Keys
+from .lock import Lock
 from .registration import Registration
+from .transaction import Transaction
 from .watch import Watch
 
 __all__ = [
     "AccessDeniedError",
+    "AsyncKeyCache",
+    "AsyncKeys",
+    "AsyncLock",
     "AsyncQuorate",
     "AsyncRegistration",
     "AsyncServiceCache",
     "AsyncWatch",
     "CachedInstances",
+    "CachedKeys",
+    "ConditionFailedError",
     "Endpoint",
+    "Holder",
     "Instance",
     "InvalidArgumentError",
+    "KeyCache",
+    "KeyEntry",
+    "Keys",
+    "Lock",
+    "LockHeldError",
     "NoInstanceError",
     "NotPropagatedError",
     "OutcomeUnknownError",
@@ -36,8 +54,10 @@ __all__ = [
     "QuorateError",
     "Registration",
     "ServiceCache",
+    "Transaction",
     "UnavailableError",
     "Watch",
+    "Written",
 ]
 
 # Code that is generated from the gRPC API is in the same package, such as `quorate.registry`.

@@ -11,17 +11,21 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Gener
 from concurrent.futures import Future, ThreadPoolExecutor
 from typing import TYPE_CHECKING, Any, Generic, TypeVar, final
 
-from .cache import CachedInstances, ServiceCache
+from .cache import BaseCache, CachedInstances, ServiceCache
 from .cancellation import Scope
 from .client import Quorate
 from .connections import IDLE_MAX
 from .instance import Instance
+from .key_cache import CachedKeys, KeyCache
+from .keys import Keys
+from .lock import Lock
 from .registration import Registration
 from .watch import Watch
 
 T = TypeVar("T")
 R = TypeVar("R")
 S = TypeVar("S")
+A = TypeVar("A", bound="AsyncRegistration | AsyncLock")
 
 if TYPE_CHECKING:
     # Only type checkers import this package: Python 3.9 has no `ParamSpec`.
@@ -100,7 +104,9 @@ def _coroutine(
 
     @functools.wraps(method, assigned=("__name__", "__doc__"))
     async def delegated(self: Any, /, *args: P.args, **kwargs: P.kwargs) -> T:
-        return await _cancellable(lambda: method(self._blocking, *args, **kwargs), pooled=pooled)
+        # A write that waits for its propagation would occupy a thread of the pool for a long time.
+        is_short = pooled and not kwargs.get("wait")
+        return await _cancellable(lambda: method(self._blocking, *args, **kwargs), pooled=is_short)
 
     return delegated
 
@@ -145,13 +151,13 @@ class AsyncRegistration:
 
 
 @final
-class _Registering(Coroutine[Any, Any, AsyncRegistration]):
-    """The result of `AsyncQuorate.register`, for `await`, `async with` and `asyncio.create_task`."""
+class _Opening(Coroutine[Any, Any, A]):
+    """The result of `register` and `lock`, for `await`, `async with` and `asyncio.create_task`."""
 
-    def __init__(self, register: Callable[[], Registration]) -> None:
-        self._coroutine = self._register(register)
+    def __init__(self, coroutine: Coroutine[Any, Any, A]) -> None:
+        self._coroutine = coroutine
 
-    def __await__(self) -> Generator[Any, None, AsyncRegistration]:
+    def __await__(self) -> Generator[Any, None, A]:
         return self._coroutine.__await__()
 
     def send(self, value: Any) -> Any:
@@ -163,28 +169,33 @@ class _Registering(Coroutine[Any, Any, AsyncRegistration]):
     def close(self) -> None:
         self._coroutine.close()
 
-    async def __aenter__(self) -> AsyncRegistration:
-        self._registration = await self._coroutine
-        return self._registration
+    async def __aenter__(self) -> A:
+        self._opened = await self._coroutine
+        return self._opened
 
     def __aexit__(self, *_: object) -> Awaitable[None]:
-        return self._registration.__aexit__()
+        return self._opened.__aexit__()
 
-    @staticmethod
-    async def _register(register: Callable[[], Registration]) -> AsyncRegistration:
-        def undo(future: Future[Registration]) -> None:
-            if future.exception() is None:
-                _in_thread(future.result().close)
 
-        # The deregistration needs the response to a request in flight.
-        scope = Scope(interrupt=False)
-        job = _Job(lambda: scope.run(register))
-        try:
-            return AsyncRegistration(await job.result())
-        except asyncio.CancelledError:
-            scope.cancel()
-            job.future.add_done_callback(undo)
-            raise
+async def _undoable(call: Callable[[], T], undo: Callable[[T], object], scope: Scope) -> T:
+    """Runs a call, and undoes it if it succeeds although the task is cancelled."""
+
+    def undo_result(future: Future[T]) -> None:
+        if future.exception() is None:
+            _in_thread(lambda: undo(future.result()))
+
+    job = _Job(lambda: scope.run(call))
+    try:
+        return await job.result()
+    except asyncio.CancelledError:
+        scope.cancel()
+        job.future.add_done_callback(undo_result)
+        raise
+
+
+async def _register(register: Callable[[], Registration]) -> AsyncRegistration:
+    # The deregistration needs the response to a request in flight.
+    return AsyncRegistration(await _undoable(register, Registration.close, Scope(interrupt=False)))
 
 
 @final
@@ -242,12 +253,138 @@ class AsyncServiceCache:
 
     async def resolve(self) -> CachedInstances:
         """Does the same as `ServiceCache.resolve`."""
-        now = asyncio.get_running_loop().time
-        deadline = now() + self._blocking._timeout
-        # Polling lasts only until the first list, and needs no thread for each of the waiting tasks.
-        while not self._blocking._is_settled() and now() < deadline:  # noqa: ASYNC110
-            await asyncio.sleep(0.01)
+        await _settled(self._blocking)
         return self._blocking._current()
+
+
+@final
+class AsyncKeyCache:
+    """A `KeyCache` for asyncio."""
+
+    def __init__(self, blocking: KeyCache) -> None:
+        self._blocking = blocking
+
+    async def __aenter__(self) -> AsyncKeyCache:
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self.close()
+
+    async def close(self) -> None:
+        """Stops watching the keys."""
+        self._blocking.close()
+
+    async def snapshot(self) -> CachedKeys:
+        """Does the same as `KeyCache.snapshot`."""
+        await _settled(self._blocking)
+        return self._blocking._current()
+
+
+async def _settled(cache: BaseCache[Any]) -> None:
+    now = asyncio.get_running_loop().time
+    deadline = now() + cache._timeout
+    # Polling lasts only until the first state, and needs no thread for each of the waiting tasks.
+    while not cache._is_settled() and now() < deadline:  # noqa: ASYNC110
+        await asyncio.sleep(0.01)
+
+
+@final
+class AsyncLock:
+    """A `Lock` for the event loop that acquired it. A thread renews the lease, also while the loop is busy."""
+
+    def __init__(self, blocking: Lock, ended: asyncio.Event) -> None:
+        self._blocking = blocking
+        self._ended = ended
+        self.key = blocking.key
+        """The key of the lock."""
+        self.token = blocking.token
+        """The fencing token. Each later holder has a higher one."""
+
+    def __repr__(self) -> str:
+        return repr(self._blocking).replace("<", "<Async", 1)
+
+    async def __aenter__(self) -> AsyncLock:
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self.release()
+
+    @property
+    def held(self) -> bool:
+        """The same as `Lock.held`."""
+        return not self._ended.is_set() and self._blocking.held
+
+    async def wait_lost(self, timeout: float | None = None) -> bool:
+        """Does the same as `Lock.wait_lost`."""
+        if self.held:
+            with contextlib.suppress(asyncio.TimeoutError):
+                await asyncio.wait_for(self._ended.wait(), timeout)
+        return not self.held
+
+    async def release(self) -> None:
+        """Does the same as `Lock.release`. The release continues if the task is cancelled."""
+        self._ended.set()
+        await _Job(self._blocking.release).result()
+
+
+async def _lock(acquire: Callable[..., Lock], on_lost: Callable[[], object] | None) -> AsyncLock:
+    loop, ended = asyncio.get_running_loop(), asyncio.Event()
+
+    def report_loss() -> None:
+        if not ended.is_set():
+            ended.set()
+            if on_lost:
+                on_lost()
+
+    def forward_loss() -> None:
+        with contextlib.suppress(RuntimeError):  # The loop is closed.
+            loop.call_soon_threadsafe(report_loss)
+
+    try:
+        return AsyncLock(await _undoable(lambda: acquire(on_lost=forward_loss), Lock.release, Scope()), ended)
+    except asyncio.CancelledError:
+        ended.set()
+        raise
+
+
+@final
+class AsyncKeys:
+    """`Keys` for asyncio. A cancelled write may still have an effect."""
+
+    def __init__(self, blocking: Keys) -> None:
+        self._blocking = blocking
+
+    get = _coroutine(Keys.get, pooled=True)
+    list = _coroutine(Keys.list, pooled=True)
+    history = _coroutine(Keys.history, pooled=True)
+    put = _coroutine(Keys.put, pooled=True)
+    delete = _coroutine(Keys.delete, pooled=True)
+    delete_prefix = _coroutine(Keys.delete_prefix, pooled=True)
+    transact = _coroutine(Keys.transact, pooled=True)
+    rollback = _coroutine(Keys.rollback, pooled=True)
+    purge = _coroutine(Keys.purge, pooled=True)
+    break_lock = _coroutine(Keys.break_lock, pooled=True)
+    cache = _delegate(Keys.cache, lambda create: AsyncKeyCache(create()))
+
+    def lock(
+        self,
+        key: str,
+        *,
+        value: bytes | str | None = None,
+        ttl: float = 15.0,
+        timeout: float | None = None,
+        lock_delay: float = 0.0,
+        owner: str | None = None,
+        on_lost: Callable[[], object] | None = None,
+    ) -> _Opening[AsyncLock]:
+        """Does the same as `Keys.lock`, for `await` and `async with`. A cancelled call does not keep the lock.
+
+        on_lost: called in the event loop, so it can be the method `cancel` of a task.
+        """
+        acquire = functools.partial(
+            self._blocking.lock, key, value=value, ttl=ttl, timeout=timeout, lock_delay=lock_delay, owner=owner
+        )
+        return _Opening(_lock(acquire, on_lost))
 
 
 @final
@@ -285,9 +422,10 @@ class AsyncQuorate:
     def __repr__(self) -> str:
         return repr(self._blocking).replace("<", "<Async", 1)
 
-    register = _delegate(Quorate.register, _Registering)
+    register = _delegate(Quorate.register, lambda register: _Opening(_register(register)))
     resolve = _coroutine(Quorate.resolve, pooled=True)
     pick = _coroutine(Quorate.pick, pooled=True)
     request = _coroutine(Quorate.request, pooled=True)
     watch = _delegate(Quorate.watch, lambda create: AsyncWatch(create()))
     cache = _delegate(Quorate.cache, lambda create: AsyncServiceCache(create()))
+    keys = _delegate(Quorate.keys, lambda get: AsyncKeys(get()))

@@ -7,13 +7,16 @@ import os
 import threading
 import time
 import weakref
-from collections.abc import Iterable, Mapping
-from typing import NamedTuple, final
+from collections.abc import Callable, Iterable, Mapping
+from dataclasses import dataclass, replace
+from typing import Any, Generic, TypeVar, final
 
 from .cluster import Cluster, Query
 from .errors import QuorateError, UnavailableError, invalid
 from .instance import Instance
-from .watch import Watch
+from .watch import BaseWatch, Observer, Watch
+
+V = TypeVar("V")
 
 logger = logging.getLogger("quorate")
 
@@ -33,31 +36,66 @@ class CachedInstances(list[Instance]):
         """The seconds since the cluster last confirmed this list."""
 
 
+class BaseCache(Generic[V]):
+    """The part that the caches of instances and of keys share."""
+
+    _CONTENT: str
+    """The name of the cached items in error messages."""
+
+    def __init__(self, cluster: Cluster, watch: Callable[[Observer], BaseWatch[V]], max_age: float) -> None:
+        if not max_age >= _FRESH_MAX:
+            raise invalid(f"max_age: give at least {_FRESH_MAX:g} seconds")
+        self._timeout = cluster.timeout
+        self._max_age = max_age
+        self._feed = _Feed(watch)
+        weakref.finalize(self, self._feed.close)
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    def close(self) -> None:
+        """Stops watching."""
+        self._feed.close()
+
+    def _is_settled(self) -> bool:
+        """Whether a read returns without waiting."""
+        return self._feed.settled.is_set()
+
+    def _state(self) -> tuple[V, bool, float]:
+        """Returns the items, whether they are stale, and their age."""
+        feed = self._feed
+        snapshot, error = feed.snapshot, feed.error
+        if feed.closed.is_set():
+            raise invalid("the cache is closed: create a new cache")
+        if snapshot is None:
+            if error:
+                # A copy, because each `raise` of the same object would extend its traceback.
+                raise type(error)(*error.args)
+            message = f"no member sent the {self._CONTENT} within {self._timeout:g} s"
+            raise UnavailableError("UNAVAILABLE", message, True)
+        age = time.monotonic() - snapshot.confirmed_at
+        if age > self._max_age:
+            message = f"the cluster last confirmed the cached {self._CONTENT} {age:.0f} s ago, which exceeds max_age"
+            raise UnavailableError("UNAVAILABLE", f"{message}: {error}" if error else message, True)
+        return snapshot.items, not snapshot.is_followed or age > _FRESH_MAX, age
+
+
 @final
-class ServiceCache:
+class ServiceCache(BaseCache[list[Instance]]):
     """Resolves one service from memory, also while the cluster is down.
 
     It can be used from several threads, and after a fork. Its thread and its connection end with `close`, or when the
     program drops the cache.
     """
 
+    _CONTENT = "instances"
+
     def __init__(self, cluster: Cluster, query: Query, max_age: float) -> None:
-        if not max_age >= _FRESH_MAX:
-            raise invalid(f"max_age: give at least {_FRESH_MAX:g} seconds")
-        self._timeout = cluster.timeout
-        self._max_age = max_age
-        self._feed = _Feed(cluster, query)
-        weakref.finalize(self, self._feed.close)
+        parameters = list(query)
+        super().__init__(cluster, lambda feed: Watch(cluster, parameters, feed), max_age)
 
     def __enter__(self) -> ServiceCache:
         return self
-
-    def __exit__(self, *_: object) -> None:
-        self.close()
-
-    def close(self) -> None:
-        """Stops watching the service."""
-        self._feed.close()
 
     def resolve(self) -> CachedInstances:
         """Returns the last known instances, with `stale` and `age`.
@@ -68,44 +106,27 @@ class ServiceCache:
         self._feed.settled.wait(self._timeout)
         return self._current()
 
-    def _is_settled(self) -> bool:
-        """Whether `resolve` returns without waiting."""
-        return self._feed.settled.is_set()
-
     def _current(self) -> CachedInstances:
-        feed = self._feed
-        snapshot, error = feed.snapshot, feed.error
-        if feed.closed.is_set():
-            raise invalid("the cache is closed: create a new cache")
-        if snapshot is None:
-            if error:
-                # A copy, because each `raise` of the same object would extend its traceback.
-                raise type(error)(*error.args)
-            raise UnavailableError("UNAVAILABLE", f"no member sent the instances within {self._timeout:g} s", True)
-        age = time.monotonic() - snapshot.confirmed_at
-        if age > self._max_age:
-            message = f"the cluster last confirmed the cached instances {age:.0f} s ago, which exceeds max_age"
-            raise UnavailableError("UNAVAILABLE", f"{message}: {error}" if error else message, True)
-        return CachedInstances(snapshot.instances, not snapshot.is_followed or age > _FRESH_MAX, age)
+        return CachedInstances(*self._state())
 
 
-class _Snapshot(NamedTuple):
-    instances: list[Instance]
+@dataclass(frozen=True)
+class _Snapshot(Generic[V]):
+    items: V
     confirmed_at: float
     is_followed: bool
-    """Whether the current connection has confirmed the instances."""
+    """Whether the current connection has confirmed the items."""
 
 
-class _Feed:
+class _Feed(Generic[V]):
     """The thread of a cache. It has no reference to the cache, so that an unused cache is collected."""
 
-    def __init__(self, cluster: Cluster, query: Query) -> None:
+    def __init__(self, watch: Callable[[Observer], BaseWatch[V]]) -> None:
         # Replaced as a whole, so that threads and forked processes need no lock.
-        self.snapshot: _Snapshot | None = None
+        self.snapshot: _Snapshot[V] | None = None
         self.error: QuorateError | None = None
-        self._cluster = cluster
-        self._query = list(query)
-        self._source: Mapping[str, Instance] | None = None
+        self._create_watch = watch
+        self._source: Mapping[str, Any] | None = None
         self.start()
 
     def start(self) -> None:
@@ -116,7 +137,7 @@ class _Feed:
         if self.snapshot:
             self.settled.set()
         self.disconnected()
-        self._watch = Watch(self._cluster, self._query, self)
+        self._watch = self._create_watch(self)
         _running.add(self)
         threading.Thread(target=self._run, name="quorate cache", daemon=True).start()
 
@@ -126,20 +147,20 @@ class _Feed:
         self.settled.set()
         self._watch.close()
 
-    def received(self, instances: Mapping[str, Instance], confirmed_at: float | None) -> None:
-        previous = self.snapshot or _Snapshot([], time.monotonic(), False)
-        listed = previous.instances if instances is self._source else [instances[id] for id in sorted(instances)]
+    def received(self, instances: Mapping[str, Any], confirmed_at: float | None) -> None:
+        previous = self.snapshot
+        items = previous.items if previous and instances is self._source else self._watch.arrange(instances)
         self._source = instances
         if confirmed_at is None:
-            self.snapshot = previous._replace(instances=listed)
+            self.snapshot = replace(previous, items=items) if previous else _Snapshot(items, time.monotonic(), False)
         else:
-            self.snapshot = _Snapshot(listed, confirmed_at, True)
+            self.snapshot = _Snapshot(items, confirmed_at, True)
         self.error = None
         self.settled.set()
 
     def disconnected(self) -> None:
         if self.snapshot:
-            self.snapshot = self.snapshot._replace(is_followed=False)
+            self.snapshot = replace(self.snapshot, is_followed=False)
 
     def _run(self) -> None:
         # The watch limits the rate of its connections.
@@ -154,7 +175,7 @@ class _Feed:
                 self.settled.set()
 
 
-_running: set[_Feed] = set()
+_running: set[_Feed[Any]] = set()
 
 
 def _after_fork() -> None:

@@ -12,6 +12,7 @@ from .cache import ServiceCache
 from .cluster import Cluster
 from .errors import NoInstanceError, invalid
 from .instance import Instance
+from .keys import Keys
 from .registration import Registration, content
 from .watch import Watch
 
@@ -42,12 +43,13 @@ class Quorate:
         token, token_file: the token, or a file that contains it.
         ca_file: certificate authorities to trust instead of those of the system. Implies TLS.
         cert_file, key_file: a client certificate, for proxies that require one. Implies TLS.
-        namespace: the namespace of all services.
+        namespace: the namespace of all services and keys.
         timeout: the time limit of each call in seconds, including all attempts.
         """
         loaded = settings.load(endpoints, token, token_file, ca_file, cert_file, key_file, namespace, timeout)
         self._cluster = Cluster(loaded)
         self._namespace = loaded.namespace
+        self._keys = Keys(self._cluster, loaded.namespace)
 
     def __repr__(self) -> str:
         return f"<Quorate {', '.join(map(str, self._cluster.members()))}>"
@@ -184,6 +186,10 @@ class Quorate:
         """
         query = self._watch_query(service, _filter(version, zone, tags, selectors, any_state))
         return ServiceCache(self._cluster, query, max_age)
+
+    def keys(self) -> Keys:
+        """Returns the configuration store and the locks of the namespace."""
+        return self._keys
 
     def request(self, method: str, path: str, body: dict[str, Any] | None = None) -> dict[str, Any]:
         """Sends any other request of the HTTP API, such as `request("GET", "/v1/services")`, and returns its response.

@@ -130,12 +130,13 @@ class Cluster:
         timeout: float | None = None,
         repeatable: bool | None = None,
         hold: float = 0,
+        supervised: bool = True,
     ) -> dict[str, Any]:
         """Sends a request, and returns the JSON object of the response.
 
         `repeatable` tells whether the request may be sent again after an attempt that may have had an effect. The
         default depends on the method and on a request key. `hold` is the time for which the request asks a member to
-        delay its response.
+        delay its response. `supervised` tells whether a late response starts the search for a new leader.
         """
         if repeatable is None:
             repeatable = method in ("GET", "PUT", "DELETE") or _has_request_key(body)
@@ -143,7 +144,7 @@ class Cluster:
         conclusive = _CATALOG_REJECTIONS if _has_request_key(body) else _ABSENT if method == "DELETE" else ()
 
         def fetch(member: Member, silence: float, deadline: float) -> dict[str, Any]:
-            on_wait = self._supervise(member, request)
+            on_wait = self._supervise(member, request) if supervised else None
             text = self._connections.fetch(member, request, silence + hold, deadline + hold, on_wait)
             try:
                 response: dict[str, Any] = json.loads(text)
@@ -173,7 +174,8 @@ class Cluster:
         if parameters:
             target += ("&" if "?" in target else "?") + parameters
         content = None if body is None else json.dumps(body).encode()
-        may_arrive_late = repeatable and (method == "GET" or path == "/v1/leases/renew" or _has_request_key(body))
+        is_harmless = method == "GET" or path in ("/v1/leases/renew", "/v1/strict-leases")
+        may_arrive_late = repeatable and (is_harmless or _has_request_key(body))
         return Request(method, target, self._settings.authorization(), content, repeatable, may_arrive_late)
 
     def _fail_over(
@@ -249,5 +251,5 @@ def _rejected_repetition(reason: str, message: str) -> OutcomeUnknownError:
 
 def _has_request_key(body: dict[str, Any] | None) -> bool:
     """Whether the body is that of a write which takes effect once, however often it is sent."""
-    key = body.get("key") if isinstance(body, dict) else None
+    key = body.get("requestKey", body.get("key")) if isinstance(body, dict) else None
     return isinstance(key, dict) and bool(key.get("sequence"))

@@ -44,7 +44,15 @@ class OutcomeUnknownError(QuorateError):
 
 
 class NotPropagatedError(QuorateError):
-    """The instance is drained, but the members or clients in the message have not confirmed that in time."""
+    """The drain or write has taken effect, but the members or clients in the message have not confirmed it in time."""
+
+
+class ConditionFailedError(QuorateError):
+    """A condition of a write of keys does not hold. The write had no effect."""
+
+
+class LockHeldError(QuorateError):
+    """Another lease holds the key, or its last holder may not have noticed the loss yet."""
 
 
 _CLASSES: dict[str, type[QuorateError]] = {

@@ -178,7 +178,9 @@ class Registration:
             # A second request, because the first one has to leave a silent member quickly.
             barrier = {**body, "propagate": {"timeoutMs": round(timeout * 1000)}}
             response = self._write("POST", path, barrier, hold=timeout)
-            _check_propagation(response["propagation"])
+            _check_propagation(
+                response["propagation"], "the instance is drained, but {} of the members and clients may still use it"
+            )
         return True
 
     def update(
@@ -326,7 +328,7 @@ class Registration:
         return multiprocessing.parent_process() is not self._parent
 
 
-def _check_propagation(propagation: dict[str, Any]) -> None:
+def _check_propagation(propagation: dict[str, Any], summary: str) -> None:
     if not (count := int(propagation["laggardCount"])):
         return
     # Ten examples keep the message readable.
@@ -335,7 +337,7 @@ def _check_propagation(propagation: dict[str, Any]) -> None:
         + f"member {laggard['memberId']}: {laggard['problem']}"
         for laggard in propagation["laggards"][:10]
     ]
-    message = f"the instance is drained, but {count} of the members and clients may still use it: {'; '.join(laggards)}"
+    message = f"{summary.format(count)}: {'; '.join(laggards)}"
     raise NotPropagatedError("NOT_PROPAGATED", message)
 
 

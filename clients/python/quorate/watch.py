@@ -12,12 +12,14 @@ import time
 from collections.abc import Iterable, Iterator, Mapping
 from http.client import HTTPException
 from types import TracebackType
-from typing import Any, NamedTuple, Protocol, final
+from typing import Any, NamedTuple, Protocol, TypeVar, final
 
 from .cluster import Cluster, Query
 from .connections import Exchange, Member
 from .errors import UnavailableError
 from .instance import Instance
+
+V = TypeVar("V")
 
 logger = logging.getLogger("quorate")
 
@@ -33,7 +35,7 @@ _STALENESS_MAX = 15.0
 class Observer(Protocol):
     """Learns how current the instances of a watch are."""
 
-    def received(self, instances: Mapping[str, Instance], confirmed_at: float | None) -> None:
+    def received(self, instances: Mapping[str, Any], confirmed_at: float | None) -> None:
         """The instances include all changes before this monotonic time; None if the member did not report it."""
 
     def disconnected(self) -> None:
@@ -66,20 +68,19 @@ def parse_events(lines: Iterable[bytes]) -> Iterator[Event]:
             kind, id, data = "", None, []
 
 
-@final
-class Watch(Iterator[list[Instance]]):
-    """Iterates over the lists of instances of a service: the current one, and then one after each change.
+class BaseWatch(Iterator[V]):
+    """The connection and the resumption of a watch. A subclass decodes its items: instances or keys."""
 
-    The iteration continues on another member if one fails. It ends after `close`, which any thread may call.
-    """
-
-    def __init__(self, cluster: Cluster, query: Query, observer: Observer | None = None) -> None:
+    def __init__(
+        self, cluster: Cluster, query: Query, observer: Observer | None = None, path: str = "/v1/watch"
+    ) -> None:
         self._cluster = cluster
+        self._path = path
         self._observer = observer
         self._opened_confirmed_at: float | None = None
         self._query = [*query, ("progressIntervalMs", _PROGRESS_MS)]
         self._session = secrets.randbelow(2**53)
-        self._instances: dict[str, Instance] | None = None
+        self._instances: dict[str, Any] | None = None
         self._last_id: str | None = None
         self._parts: list[dict[str, Any]] = []
         self._exchange: Exchange | None = None
@@ -88,8 +89,13 @@ class Watch(Iterator[list[Instance]]):
         self._process = os.getpid()
         self._closed = False
 
-    def __enter__(self) -> Watch:
-        return self
+    def arrange(self, items: Mapping[str, Any]) -> V:
+        """Returns the items as the iteration yields them. The watch does not change this mapping afterwards."""
+        raise NotImplementedError
+
+    def _merge(self, items: dict[str, Any], part: dict[str, Any]) -> None:
+        """Applies a part of a state or of a batch."""
+        raise NotImplementedError
 
     def __exit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
@@ -108,7 +114,7 @@ class Watch(Iterator[list[Instance]]):
                 # Wakes up a thread that reads. Closing the connection would wait for that thread.
                 socket.socket.shutdown(exchange.socket, socket.SHUT_RDWR)
 
-    def __next__(self) -> list[Instance]:
+    def __next__(self) -> V:
         """Waits for the next change.
 
         Raises an error if no member responds before the first list, or if the cluster refuses the watch.
@@ -125,7 +131,7 @@ class Watch(Iterator[list[Instance]]):
                 if event is None or event.kind == "ended":
                     raise ConnectionError(event.data if event else "the member closed the connection")
                 if self._apply(self._exchange.member, event) and self._instances is not None:
-                    return sorted(self._instances.values(), key=lambda instance: instance.id)
+                    return self.arrange(self._instances)
             except (OSError, HTTPException, ValueError, KeyError) as error:
                 if not self._closed:
                     logger.info("watch on member %s ended: %r", self._exchange.member, error)
@@ -143,7 +149,7 @@ class Watch(Iterator[list[Instance]]):
         query = [*self._query, ("sessionId", self._session + self._process)]
         headers = {"Last-Event-ID": self._last_id} if self._last_id else {}
         try:
-            self._exchange = self._cluster.stream("/v1/watch", query, headers)
+            self._exchange = self._cluster.stream(self._path, query, headers)
         except UnavailableError as error:
             if self._instances is None:
                 raise
@@ -174,19 +180,15 @@ class Watch(Iterator[list[Instance]]):
                 raise ConnectionError("the member has no contact with a quorum")
         if event.kind not in ("reset", "batch"):
             return False
+        if data.get("part") == 0:
+            self._parts = []
         self._parts.append(data)
         if data["more"]:
             return False
         previous = self._instances
         instances = {} if event.kind == "reset" else dict(previous or {})
         for part in self._parts:
-            for value in part.get("instances", ()):
-                instances[value["id"]] = Instance.from_json(value)
-            for change in part.get("events", ()):
-                if change.get("put"):
-                    instances[change["put"]["id"]] = Instance.from_json(change["put"])
-                elif change.get("deleted"):
-                    instances.pop(change["deleted"]["id"], None)
+            self._merge(instances, part)
         self._parts = []
         self._instances = instances
         self._last_id = event.id
@@ -195,6 +197,29 @@ class Watch(Iterator[list[Instance]]):
             # Batches after a reconnection may be old. The progress that follows them confirms the instances.
             self._observer.received(instances, self._opened_confirmed_at if event.kind == "reset" else None)
         return instances != previous
+
+
+@final
+class Watch(BaseWatch[list[Instance]]):
+    """Iterates over the lists of instances of a service: the current one, and then one after each change.
+
+    The iteration continues on another member if one fails. It ends after `close`, which any thread may call.
+    """
+
+    def __enter__(self) -> Watch:
+        return self
+
+    def arrange(self, items: Mapping[str, Instance]) -> list[Instance]:
+        return sorted(items.values(), key=lambda instance: instance.id)
+
+    def _merge(self, instances: dict[str, Instance], part: dict[str, Any]) -> None:
+        for value in part.get("instances", ()):
+            instances[value["id"]] = Instance.from_json(value)
+        for change in part.get("events", ()):
+            if change.get("put"):
+                instances[change["put"]["id"]] = Instance.from_json(change["put"])
+            elif change.get("deleted"):
+                instances.pop(change["deleted"]["id"], None)
 
 
 def _confirmed_at(fields: dict[str, Any]) -> float | None:
