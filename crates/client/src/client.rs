@@ -11,6 +11,7 @@ use tonic::{Request, Response, Status};
 
 use crate::{
     Builder, ClusterResponse, Error, Reason,
+    keys::RequestLeases,
     lease_keeper::LeaseKeeper,
     rpc::{Deadline, MemberService, RequestKind, RpcClient},
     watch_multiplexer::{self, WatchMultiplexer},
@@ -44,12 +45,14 @@ pub struct Client {
     pub(crate) lease_keeper: Arc<LeaseKeeper>,
     /// Watches services until the last clone and the last watcher are dropped.
     pub(crate) watches: Arc<WatchMultiplexer>,
+    /// The lease for the request keys of writes of keys.
+    pub(crate) request_leases: Arc<RequestLeases>,
     pub(crate) namespace: NamespaceName,
     /// The consistency of reads. If absent, reads return at least the newest revision that the client has seen.
     consistency: Option<Consistency>,
     /// How long some writes wait for their propagation, see [`with_propagation`](Self::with_propagation). If absent,
     /// they do not wait.
-    propagate: Option<Propagate>,
+    pub(crate) propagate: Option<Propagate>,
     /// The condition of single writes, see [`with_precondition`](Self::with_precondition).
     condition: Option<Precondition>,
 }
@@ -72,6 +75,7 @@ impl Client {
             rpc: Arc::new(rpc),
             lease_keeper: Arc::default(),
             watches: Arc::new(WatchMultiplexer::new(watches)),
+            request_leases: Arc::default(),
             namespace,
             consistency,
             propagate: None,

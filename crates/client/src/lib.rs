@@ -7,6 +7,7 @@
 //! | receive each change of a service | [`Watcher`] |
 //! | register an instance for the lifetime of the process | [`Registration`] |
 //! | write exactly once, even if requests are repeated | [`Session`] |
+//! | read, write and watch configuration, or hold a lock | [`keys::Keys`] |
 //! | send any other request | [`Client`] |
 //!
 //! # Connect
@@ -192,8 +193,8 @@
 //! # Runtime
 //!
 //! Requests run on the tokio runtime of the caller, with timers and IO enabled. The client starts background tasks for
-//! connections, one task that renews leases, one that runs watches, and one for each [`Registration`] and
-//! [`ServiceCache`]. They start on demand, on the runtime of the first caller, and end with the last handle. If that
+//! connections, one task that renews leases, one that runs watches, and one for each [`Registration`], cache, lock and
+//! watcher of keys. They start on demand, on the runtime of the first caller, and end with the last handle. If that
 //! runtime ends, the client no longer renews existing leases, only those that it is granted afterwards. Connections are
 //! reopened on the new runtime.
 
@@ -204,6 +205,7 @@ mod cooldown;
 mod credentials;
 mod environment;
 mod error;
+pub mod keys;
 mod lease_keeper;
 mod register_options;
 mod registration;
@@ -240,13 +242,14 @@ pub use registration::{LostReason, Registration, RegistrationBuilder, Registrati
 #[expect(deprecated, reason = "they are re-exported for users of the first release")]
 pub use renamed::{Added, Answer, Calling, Change, Changed, Lost, Removed, Transferred, Vitality};
 pub use response::{
-    AccessStatus, CheckReported, ClusterResponse, Deregistered, EnforcementSet, Explained, GuardDropped, GuardRaised,
-    GuardState, Header, InstanceUpdated, Instances, Laggard, LaggingSession, Leader, LeaderTransferred, LeaseGranted,
-    LeaseRevoked, LeaseState, LeaseStatus, ListenerSecurity, Member, MemberAdded, MemberList, MemberRemoved,
-    MemberVersion, NamespaceSummary, OverrideCleared, OverrideSet, OverrideState, PeerSecurity, Picked, ProcessStatus,
-    Propagation, RefusedCaller, RefusedCallers, RegisterChange, Registered, Renewed, Role, RoleDeleted, RoleSet,
-    SecurityStatus, ServiceSummary, SettingsSet, SettingsState, SilentMember, Status, StatusReport, TargetRole,
-    TokenCreated, TokenRevoked, TokenState, UpgradeFinished, UpgradeStatus,
+    AccessReport, AccessStatus, CheckReported, ClusterResponse, Deregistered, EnforcementSet, Explained, GuardDropped,
+    GuardRaised, GuardState, Header, InstanceUpdated, Instances, Laggard, LaggingSession, Leader, LeaderTransferred,
+    LeaseGranted, LeaseReport, LeaseRevoked, LeaseState, LeaseStatus, ListenerSecurity, Member, MemberAdded,
+    MemberList, MemberRemoved, MemberVersion, NamespaceSummary, OverrideCleared, OverrideSet, OverrideState,
+    PeerSecurity, Picked, ProcessStatus, Propagation, RefusedCaller, RefusedCallers, RegisterChange, Registered,
+    Renewed, Role, RoleDeleted, RoleSet, SecurityStatus, ServiceSummary, SettingsSet, SettingsState, SilentMember,
+    Status, StatusReport, TargetRole, TokenCreated, TokenRevoked, TokenState, UpgradeFinished, UpgradeReport,
+    UpgradeStatus,
 };
 pub use service_cache::{CacheBuilder, CacheState, ServiceCache};
 pub use service_channel::{ChannelBuilder, INSTANCE_WAIT_DEFAULT, ServiceChannel, ServiceUri};

@@ -23,20 +23,20 @@ mod security;
 mod upgrade;
 
 pub use access::{
-    AccessStatus, EnforcementSet, PeerSecurity, RefusedCaller, RefusedCallers, RoleDeleted, RoleSet, TokenCreated,
-    TokenRevoked, TokenState,
+    AccessReport, AccessStatus, EnforcementSet, PeerSecurity, RefusedCaller, RefusedCallers, RoleDeleted, RoleSet,
+    TokenCreated, TokenRevoked, TokenState,
 };
 pub(crate) use batch::ItemOutcomes;
 pub use explain::Explained;
 pub use guard::{GuardDropped, GuardRaised, GuardState};
-pub use lease::{LeaseGranted, LeaseRevoked, LeaseState, Renewed};
+pub use lease::{LeaseGranted, LeaseReport, LeaseRevoked, LeaseState, Renewed};
 pub use members::{LeaderTransferred, MemberAdded, MemberList, MemberRemoved, TargetRole};
 pub use operator::{OverrideCleared, OverrideSet, OverrideState, SettingsSet, SettingsState};
-pub(crate) use parse::{ResponsePage, parse_list};
+pub(crate) use parse::{ResponsePage, parse_list, parse_optional};
 pub use pick::Picked;
 pub use propagation::{Laggard, LaggingSession, Propagation};
 pub use security::{ListenerSecurity, SecurityStatus};
-pub use upgrade::{MemberVersion, UpgradeFinished, UpgradeStatus};
+pub use upgrade::{MemberVersion, UpgradeFinished, UpgradeReport, UpgradeStatus};
 
 /// A response of the cluster: the requested value, with a header that identifies the member and the state.
 #[derive(Debug, Clone, PartialEq, Eq)]

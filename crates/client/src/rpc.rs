@@ -51,7 +51,7 @@ use member_pool::MemberPool;
 pub(crate) use member_service::MemberService;
 pub(crate) use retry_state::Deadline;
 use retry_state::RetryState;
-pub(crate) use services::{RESPONSE_LEN_MAX, leases_client, operator_client, registry_client};
+pub(crate) use services::{RESPONSE_LEN_MAX, keys_client, leases_client, operator_client, registry_client};
 pub(crate) use stream::OpenError;
 
 /// Delays between rounds over all members: from a few round trips to longer than an election.

@@ -19,7 +19,7 @@ mod task;
 mod tests;
 
 use pick_tracker::PickGuard;
-pub(crate) use task::CacheStatus;
+pub(crate) use task::{CacheStatus, REJECTED_DELAY_MAX, REJECTED_DELAY_MIN};
 use task::{CacheTask, Shared};
 
 /// Configures a [`ServiceCache`]. Created by [`Client::cache`].

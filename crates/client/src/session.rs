@@ -24,7 +24,7 @@ mod tests;
 mod window;
 mod writes;
 
-use window::Window;
+pub(crate) use window::Window;
 
 /// Options of a new session.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -24,7 +24,7 @@ use tokio::{
 
 use crate::{Error, WatchPosition, rpc::RpcClient};
 
-mod abort_on_drop;
+pub(crate) mod abort_on_drop;
 mod entry;
 mod queue;
 mod resume_state;
@@ -33,10 +33,14 @@ mod task;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use entry::FIRST_MESSAGE_TIMEOUT_MIN;
 use queue::EventQueue;
 pub(crate) use queue::{AckPosition, QueuedEvent};
 pub(crate) use stream::CLOSE_TIMEOUT;
 use task::Task;
+pub(crate) use task::{
+    OPEN_TIMEOUT, RETRY_AFTER_MAX, STABLE_AFTER, STALENESS_MAX, new_backoff, rejection, unavailable,
+};
 
 /// Settings for the watches of a client.
 #[derive(Debug, Clone)]
@@ -50,7 +54,7 @@ pub(crate) struct WatchOptions {
 /// Multiplexes all watches of a client over one stream.
 #[derive(Debug)]
 pub(crate) struct WatchMultiplexer {
-    options: WatchOptions,
+    pub(crate) options: WatchOptions,
     running: Mutex<Option<Running>>,
     next_token: AtomicU64,
 }

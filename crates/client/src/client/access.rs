@@ -12,8 +12,8 @@ use quorate_proto::{
 
 use super::Client;
 use crate::{
-    AccessStatus, ClusterResponse, EnforcementSet, Error, RefusedCallers, RoleDeleted, RoleSet, TokenCreated,
-    TokenRevoked, TokenState, rpc::RequestKind,
+    AccessReport, AccessStatus, ClusterResponse, EnforcementSet, Error, RefusedCallers, RoleDeleted, RoleSet,
+    TokenCreated, TokenRevoked, TokenState, rpc::RequestKind,
 };
 
 // === impl Client ===
@@ -22,6 +22,12 @@ impl Client {
     /// Returns whether access is enforced, the permissions of this client, and the members without a protected peer
     /// port. Needs no permission.
     pub async fn check_access(&self) -> Result<ClusterResponse<AccessStatus>, Error> {
+        let send = |channel, request| async move { AccessClient::new(channel).check_access(request).await };
+        self.rpc.call(RequestKind::Read, pb::CheckAccessRequest {}, send).await
+    }
+
+    /// Like [`check_access`](Self::check_access), with the rules for keys.
+    pub async fn access_report(&self) -> Result<ClusterResponse<AccessReport>, Error> {
         let send = |channel, request| async move { AccessClient::new(channel).check_access(request).await };
         self.rpc.call(RequestKind::Read, pb::CheckAccessRequest {}, send).await
     }
@@ -46,7 +52,7 @@ impl Client {
         self.rpc.call(RequestKind::Write, request, send).await
     }
 
-    /// Creates a role, or replaces its rules.
+    /// Creates a role, or replaces its rules. It keeps its rules for keys: see [`put_role`](Self::put_role).
     ///
     /// ```no_run
     /// # async fn example(client: quorate_client::Client) -> Result<(), Box<dyn std::error::Error>> {
@@ -66,6 +72,11 @@ impl Client {
         let role = Role::new(name, rules).map_err(|problem| Error::InvalidArgument {
             message: problem.to_string(),
         })?;
+        self.put_role(role).await
+    }
+
+    /// Like [`set_role`](Self::set_role). Also replaces the rules for keys, if [`Role::with_key_rules`] has set them.
+    pub async fn put_role(&self, role: Role) -> Result<ClusterResponse<RoleSet>, Error> {
         let request = pb::SetRoleRequest::from(SetRole { role });
         let send = |channel, request| async move { AccessClient::new(channel).set_role(request).await };
         self.rpc.call(RequestKind::Write, request, send).await

@@ -5,10 +5,11 @@ use quorate_proto::{
     registry as pb,
     request::{GetLease, GrantLease, ListLeases, Renew, Renewals, RevokeLease},
 };
+use tokio::time::Instant;
 
 use super::Client;
 use crate::{
-    ClusterResponse, Error, LeaseGranted, LeaseRevoked, LeaseState, Renewed,
+    ClusterResponse, Error, LeaseGranted, LeaseReport, LeaseRevoked, LeaseState, Renewed,
     rpc::{RequestKind, leases_client},
 };
 
@@ -59,13 +60,21 @@ impl Client {
         &self,
         leases: Vec<(LeaseId, Option<Load>)>,
     ) -> Result<ClusterResponse<Vec<Renewed>>, Error> {
+        self.renew_until(leases, self.rpc.deadline()).await
+    }
+
+    pub(crate) async fn renew_until(
+        &self,
+        leases: Vec<(LeaseId, Option<Load>)>,
+        deadline: Instant,
+    ) -> Result<ClusterResponse<Vec<Renewed>>, Error> {
         let leases = Renewals::try_from(leases).map_err(|problem| Error::InvalidArgument {
             message: problem.to_string(),
         })?;
         let request = pb::RenewRequest::from(Renew { leases });
         let send = |channel, request| async move { leases_client(channel).renew(request).await };
         // Any member accepts renewals. As a `Read` the request is not sent to the leader first.
-        self.rpc.call(RequestKind::Read, request, send).await
+        self.rpc.call_until(deadline, RequestKind::Read, &request, &send).await
     }
 
     /// Revokes a lease, and deregisters its instances. Succeeds if the lease does not exist.
@@ -85,6 +94,11 @@ impl Client {
     ///
     /// [`Error::Refused`] with `LEASE_NOT_FOUND` if it does not exist.
     pub async fn get_lease(&self, id: LeaseId) -> Result<ClusterResponse<LeaseState>, Error> {
+        Ok(self.lease_report(id).await?.map(|report| report.state))
+    }
+
+    /// Like [`get_lease`](Self::get_lease), with whether the lease is strict, and the number of its locks.
+    pub async fn lease_report(&self, id: LeaseId) -> Result<ClusterResponse<LeaseReport>, Error> {
         let request = |consistency| pb::GetLeaseRequest::from(GetLease { id, consistency });
         let send = |channel, request| async move { leases_client(channel).get_lease(request).await };
         self.read(request, send).await
@@ -93,6 +107,12 @@ impl Client {
     /// Lists the leases of all namespaces, ordered by id: all of them, or only lapsed ones. Requests several pages if
     /// necessary, each with its own deadline. The header is that of the last page.
     pub async fn list_leases(&self, lapsed_only: bool) -> Result<ClusterResponse<Vec<LeaseState>>, Error> {
+        let response = self.list_lease_reports(lapsed_only).await?;
+        Ok(response.map(|reports| reports.into_iter().map(|report| report.state).collect()))
+    }
+
+    /// Like [`list_leases`](Self::list_leases), with whether each lease is strict, and the number of its locks.
+    pub async fn list_lease_reports(&self, lapsed_only: bool) -> Result<ClusterResponse<Vec<LeaseReport>>, Error> {
         let request = |consistency, page_token| pb::ListLeasesRequest {
             page_token,
             ..ListLeases {

@@ -10,7 +10,7 @@ use quorate_proto::cluster::{self as pb, cluster_client::ClusterClient};
 use super::Client;
 use crate::{
     ClusterResponse, Error, LeaderTransferred, MemberAdded, MemberList, MemberRemoved, TargetRole, UpgradeFinished,
-    UpgradeStatus, rpc::RequestKind,
+    UpgradeReport, UpgradeStatus, rpc::RequestKind,
 };
 
 // === impl Client ===
@@ -98,6 +98,11 @@ impl Client {
     /// Raises the cluster to the newest feature level, once every member supports it. Afterwards, members cannot be
     /// downgraded to an older version.
     pub async fn finish_upgrade(&self) -> Result<ClusterResponse<UpgradeFinished>, Error> {
+        Ok(self.finish_upgrade_report().await?.map(|report| report.finished))
+    }
+
+    /// Like [`finish_upgrade`](Self::finish_upgrade), with the tokens that can read all keys through snapshots.
+    pub async fn finish_upgrade_report(&self) -> Result<ClusterResponse<UpgradeReport>, Error> {
         let send = |channel, request| async move { ClusterClient::new(channel).finish_upgrade(request).await };
         self.rpc
             .call(RequestKind::Write, pb::FinishUpgradeRequest {}, send)

@@ -2,7 +2,9 @@
 
 use std::{net::IpAddr, time::Duration};
 
-use quorate_model::{InvalidValue, MemberId, Role, RoleName, Rule, TokenDescription, TokenId, TokenText};
+use quorate_model::{
+    InvalidValue, MemberId, Role, RoleName, Rule, TokenDescription, TokenId, TokenText, keys::KeyRule,
+};
 use quorate_proto::{
     cluster as pb,
     convert::{self, FieldContext as _, InvalidField},
@@ -25,6 +27,16 @@ pub struct AccessStatus {
     pub token_problem: Option<String>,
     /// The members, ordered by id. Empty without the permission `cluster-read`.
     pub members: Vec<PeerSecurity>,
+}
+
+/// The permissions of the client, with those for keys.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct AccessReport {
+    /// The status.
+    pub status: AccessStatus,
+    /// The rules for keys that apply to the client.
+    pub key_rules: Vec<KeyRule>,
 }
 
 /// The protection of a member's peer port, which is not subject to access control.
@@ -145,6 +157,17 @@ impl TryFrom<pb::CheckAccessResponse> for ClusterResponse<AccessStatus> {
             members: parse_list("members", message.members)?,
         };
         Self::new(message.header, value)
+    }
+}
+
+impl TryFrom<pb::CheckAccessResponse> for ClusterResponse<AccessReport> {
+    type Error = InvalidField;
+
+    fn try_from(message: pb::CheckAccessResponse) -> Result<Self, InvalidField> {
+        let key_rules: Result<_, InvalidValue> = message.key_rules.iter().map(|rule| rule.parse()).collect();
+        let key_rules = key_rules.field("key_rules")?;
+        let response = ClusterResponse::<AccessStatus>::try_from(message)?;
+        Ok(response.map(|status| AccessReport { status, key_rules }))
     }
 }
 

@@ -3,16 +3,19 @@
 use proptest::prelude::*;
 use prost::Message;
 use quorate_fuzz::Fuzz;
-use quorate_model::{Address, Endpoint, Endpoints, Instance, InstanceParts, InstanceSpec, ResolvedInstance, SpecParts};
+use quorate_model::{
+    Address, Endpoint, Endpoints, Instance, InstanceParts, InstanceSpec, NamespaceName, ResolvedInstance, SpecParts,
+};
 use quorate_proto::{cluster, registry as pb};
 
 use super::{
-    AccessStatus, CheckReported, ClusterResponse, Deregistered, EnforcementSet, Explained, GuardDropped, GuardRaised,
-    GuardState, InstanceUpdated, Instances, ItemOutcomes, LeaderTransferred, LeaseGranted, LeaseRevoked, LeaseState,
-    MemberAdded, MemberList, MemberRemoved, OverrideCleared, OverrideSet, OverrideState, Picked, RefusedCallers,
-    Registered, Renewed, ResponsePage, RoleDeleted, RoleSet, ServiceSummary, SettingsSet, SettingsState, Status,
-    TokenCreated, TokenRevoked, TokenState, UpgradeFinished, UpgradeStatus,
+    AccessReport, CheckReported, ClusterResponse, Deregistered, EnforcementSet, Explained, GuardDropped, GuardRaised,
+    GuardState, InstanceUpdated, Instances, ItemOutcomes, LeaderTransferred, LeaseGranted, LeaseReport, LeaseRevoked,
+    LeaseState, MemberAdded, MemberList, MemberRemoved, OverrideCleared, OverrideSet, OverrideState, Picked,
+    RefusedCallers, Registered, Renewed, ResponsePage, RoleDeleted, RoleSet, ServiceSummary, SettingsSet,
+    SettingsState, Status, TokenCreated, TokenRevoked, TokenState, UpgradeReport, UpgradeStatus,
 };
+use crate::keys::{KeyPage, KeyStore, Written};
 
 /// Feeds mutations of `valid` messages of type `M` to the parser of `T`.
 fn fuzz<T, M>(name: &'static str, valid: impl Strategy<Value = M>)
@@ -199,7 +202,7 @@ fn lease_responses_reject_damaged_messages() {
     let several = messages!(pb::ListLeasesResponse {
         leases: vec![lease(); 3]
     });
-    fuzz::<ClusterResponse<ResponsePage<Vec<LeaseState>>>, _>("ListLeasesResponse", several);
+    fuzz::<ClusterResponse<ResponsePage<Vec<LeaseReport>>>, _>("ListLeasesResponse", several);
 }
 
 #[test]
@@ -330,11 +333,12 @@ fn cluster_responses_reject_damaged_messages() {
         members: vec![version.clone(); 3]
     });
     fuzz::<ClusterResponse<UpgradeStatus>, _>("GetUpgradeResponse", upgrade);
-    fuzz::<ClusterResponse<UpgradeFinished>, _>(
+    fuzz::<ClusterResponse<UpgradeReport>, _>(
         "FinishUpgradeResponse",
         messages!(cluster::FinishUpgradeResponse {
             feature_level: 1,
-            changed: true
+            changed: true,
+            backup_token_ids: vec!["00000000000a".to_owned()]
         }),
     );
     fuzz::<ClusterResponse<MemberAdded>, _>(
@@ -368,10 +372,50 @@ fn security() -> cluster::SecurityStatus {
 }
 
 #[test]
+fn key_responses_reject_damaged_messages() {
+    fn in_default<M>(message: M) -> (NamespaceName, M) {
+        (NamespaceName::default(), message)
+    }
+    let entry = || pb::KeyEntry {
+        key: "app/port".to_owned(),
+        value: "8080".into(),
+        revision: 7,
+        author: "00000000000a".to_owned(),
+        holder: Some(pb::key_entry::Holder::default()),
+        ..pb::KeyEntry::default()
+    };
+    let page = messages!(pb::ListKeysResponse {
+        entries: vec![entry(); 3],
+        next_page_token: entry().key
+    });
+    Fuzz::new("ListKeysResponse", page.prop_map(|message| message.encode_to_vec())).decodes(|bytes| {
+        let message = pb::ListKeysResponse::decode(bytes).map(in_default);
+        message.is_ok_and(|message| ClusterResponse::<KeyPage>::try_from(message).is_ok())
+    });
+    let written = messages!(pb::WriteKeysResponse {
+        token: 7,
+        propagation: Some(propagation())
+    });
+    fuzz::<ClusterResponse<Written>, _>("WriteKeysResponse", written);
+    let depth = pb::get_key_store_response::Depth {
+        namespace: "shop".to_owned(),
+        prefix: "app/".to_owned(),
+        depth: 3,
+    };
+    let store = messages!(pb::GetKeyStoreResponse {
+        depths: vec![depth.clone(); 3]
+    });
+    fuzz::<ClusterResponse<KeyStore>, _>("GetKeyStoreResponse", store);
+}
+
+#[test]
 fn access_responses_reject_damaged_messages() {
     let role = cluster::AccessRole {
         name: "payments".to_owned(),
         rules: vec!["register shop/pay*".to_owned(), "cluster-read".to_owned()],
+        key_rules: Some(cluster::KeyRules {
+            rules: vec!["key-read shop/app/*".to_owned()],
+        }),
     };
     let peer = cluster::PeerSecurity {
         member_id: 2,
@@ -382,9 +426,10 @@ fn access_responses_reject_damaged_messages() {
         token_id: "00000000000a".to_owned(),
         roles: vec![role.name.clone()],
         rules: role.rules.clone(),
+        key_rules: vec!["key-write shop/app/port".to_owned()],
         members: vec![peer.clone(); 3]
     });
-    fuzz::<ClusterResponse<AccessStatus>, _>("CheckAccessResponse, PeerSecurity", access);
+    fuzz::<ClusterResponse<AccessReport>, _>("CheckAccessResponse, PeerSecurity", access);
     let caller = cluster::RefusedCaller {
         address: "10.0.0.1".to_owned(),
         token_id: "00000000000a".to_owned(),

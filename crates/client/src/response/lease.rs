@@ -35,6 +35,18 @@ pub struct LeaseState {
     pub remaining: Option<Duration>,
 }
 
+/// A lease with its locks.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct LeaseReport {
+    /// The lease.
+    pub state: LeaseState,
+    /// Whether it is a strict lease, which holds locks instead of instances.
+    pub strict: bool,
+    /// The number of its locks.
+    pub locks: u32,
+}
+
 /// A lease that was granted, by this request or an earlier attempt of it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LeaseGranted {
@@ -117,25 +129,43 @@ impl TryFrom<pb::Renewed> for Renewed {
     }
 }
 
-impl TryFrom<pb::GetLeaseResponse> for ClusterResponse<LeaseState> {
+impl TryFrom<pb::GetLeaseResponse> for ClusterResponse<LeaseReport> {
     type Error = InvalidField;
 
     fn try_from(message: pb::GetLeaseResponse) -> Result<Self, InvalidField> {
         let lease = message
             .lease
             .ok_or_else(|| InvalidField::missing("lease", "the lease"))?;
-        let state = LeaseState::try_from(lease).map_err(|error| error.within("lease"))?;
-        Self::new(message.header, state)
+        let report = LeaseReport::try_from(lease).map_err(|error| error.within("lease"))?;
+        Self::new(message.header, report)
     }
 }
 
-impl TryFrom<pb::ListLeasesResponse> for ClusterResponse<super::ResponsePage<Vec<LeaseState>>> {
+impl TryFrom<pb::GetLeaseResponse> for ClusterResponse<LeaseState> {
+    type Error = InvalidField;
+
+    fn try_from(message: pb::GetLeaseResponse) -> Result<Self, InvalidField> {
+        Ok(ClusterResponse::<LeaseReport>::try_from(message)?.map(|report| report.state))
+    }
+}
+
+impl TryFrom<pb::ListLeasesResponse> for ClusterResponse<super::ResponsePage<Vec<LeaseReport>>> {
     type Error = InvalidField;
 
     fn try_from(message: pb::ListLeasesResponse) -> Result<Self, InvalidField> {
         let items = parse_list("leases", message.leases)?;
         let next_page_token = message.next_page_token;
         Self::new(message.header, super::ResponsePage { items, next_page_token })
+    }
+}
+
+impl TryFrom<pb::Lease> for LeaseReport {
+    type Error = InvalidField;
+
+    fn try_from(message: pb::Lease) -> Result<Self, InvalidField> {
+        let (strict, locks) = (message.strict, message.locks);
+        let state = message.try_into()?;
+        Ok(Self { state, strict, locks })
     }
 }
 

@@ -29,6 +29,11 @@ impl<T> ClusterResponse<T> {
         let header = Header::try_from(message).map_err(|error| error.within("header"))?;
         Ok(Self { header, value })
     }
+
+    pub(crate) fn map<U>(self, convert: impl FnOnce(T) -> U) -> ClusterResponse<U> {
+        let (header, value) = (self.header, convert(self.value));
+        ClusterResponse { header, value }
+    }
 }
 
 impl TryFrom<pb::ResponseHeader> for Header {
@@ -348,7 +353,7 @@ pub(super) fn unknown_value(field: &'static str, number: i32) -> InvalidField {
 }
 
 /// Parses an optional message. An error contains the name of the field.
-pub(super) fn parse_optional<M, T>(field: &str, message: Option<M>) -> Result<Option<T>, InvalidField>
+pub(crate) fn parse_optional<M, T>(field: &str, message: Option<M>) -> Result<Option<T>, InvalidField>
 where
     T: TryFrom<M, Error = InvalidField>,
 {

@@ -1,6 +1,6 @@
 //! Responses about upgrades of the cluster.
 
-use quorate_model::{FeatureLevel, MemberAddress, MemberId};
+use quorate_model::{FeatureLevel, InvalidValue, MemberAddress, MemberId, TokenId};
 use quorate_proto::{
     cluster as pb,
     convert::{FieldContext as _, InvalidField},
@@ -45,6 +45,16 @@ pub struct UpgradeFinished {
     pub changed: bool,
 }
 
+/// The result of finishing an upgrade, with its effect on tokens.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct UpgradeReport {
+    /// The result.
+    pub finished: UpgradeFinished,
+    /// The tokens that could save snapshots before feature level 3. They still can, and so read all keys.
+    pub backup_tokens: Vec<TokenId>,
+}
+
 /// Converts a feature level. Levels above 255, of later versions, are shown as 255.
 fn level(number: u32) -> FeatureLevel {
     FeatureLevel::new(u8::try_from(number).unwrap_or(u8::MAX))
@@ -87,5 +97,19 @@ impl TryFrom<pb::FinishUpgradeResponse> for ClusterResponse<UpgradeFinished> {
             changed: message.changed,
         };
         Self::new(message.header, value)
+    }
+}
+
+impl TryFrom<pb::FinishUpgradeResponse> for ClusterResponse<UpgradeReport> {
+    type Error = InvalidField;
+
+    fn try_from(message: pb::FinishUpgradeResponse) -> Result<Self, InvalidField> {
+        let ids: Result<_, InvalidValue> = message.backup_token_ids.iter().map(|id| id.parse()).collect();
+        let backup_tokens = ids.field("backup_token_ids")?;
+        let response = ClusterResponse::<UpgradeFinished>::try_from(message)?;
+        Ok(response.map(|finished| UpgradeReport {
+            finished,
+            backup_tokens,
+        }))
     }
 }

@@ -2,7 +2,7 @@
 
 use quorate_proto::{
     cluster::operator_client::OperatorClient,
-    registry::{leases_client::LeasesClient, registry_client::RegistryClient},
+    registry::{keys_client::KeysClient, leases_client::LeasesClient, registry_client::RegistryClient},
 };
 
 use super::MemberService;
@@ -13,6 +13,10 @@ pub(crate) const RESPONSE_LEN_MAX: usize = 64 << 20;
 
 pub(crate) fn registry_client(channel: MemberService) -> RegistryClient<MemberService> {
     RegistryClient::new(channel).max_decoding_message_size(RESPONSE_LEN_MAX)
+}
+
+pub(crate) fn keys_client(channel: MemberService) -> KeysClient<MemberService> {
+    KeysClient::new(channel).max_decoding_message_size(RESPONSE_LEN_MAX)
 }
 
 pub(crate) fn leases_client(channel: MemberService) -> LeasesClient<MemberService> {

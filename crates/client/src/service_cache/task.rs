@@ -28,10 +28,10 @@ use crate::{
 const WAITING_MAX: usize = 64;
 
 /// The first delay after a rejected watch. By then, the client has tried all members several times.
-const REJECTED_DELAY_MIN: Duration = Duration::from_secs(1);
+pub(crate) const REJECTED_DELAY_MIN: Duration = Duration::from_secs(1);
 
 /// The longest delay after a rejected watch. The cause, such as a proxy, may be fixed at any time.
-const REJECTED_DELAY_MAX: Duration = Duration::from_secs(30);
+pub(crate) const REJECTED_DELAY_MAX: Duration = Duration::from_secs(30);
 
 /// State shared by the clones of a cache and its task.
 #[derive(Debug)]

@@ -11,7 +11,7 @@ use tokio::sync::Notify;
 /// The writes of a session that are in flight. The cluster retains the outcomes of the last [`OUTCOME_WINDOW`]
 /// sequences, so the sequences in flight must not be further apart.
 #[derive(Debug)]
-pub(super) struct Window {
+pub(crate) struct Window {
     sequences: Mutex<Sequences>,
     /// Notified when the lowest sequence in flight is released.
     moved: Notify,
@@ -26,7 +26,7 @@ struct Sequences {
 /// The reserved sequence of a write. It is released when the write completes or is dropped: then its outcome is not
 /// needed any more.
 #[derive(Debug)]
-pub(super) struct SequenceSlot<'a> {
+pub(crate) struct SequenceSlot<'a> {
     window: &'a Window,
     sequence: Sequence,
     acked_below: Sequence,
@@ -48,7 +48,7 @@ impl Default for Window {
 
 impl Window {
     /// Reserves the next sequence. Waits while the window is full.
-    pub(super) async fn reserve(&self) -> SequenceSlot<'_> {
+    pub(crate) async fn reserve(&self) -> SequenceSlot<'_> {
         loop {
             let mut moved = std::pin::pin!(self.moved.notified());
             // Registers before the check, so that no notification is missed.
@@ -85,7 +85,7 @@ impl Window {
 
 impl SequenceSlot<'_> {
     /// Returns the request key of the write.
-    pub(super) fn key(&self, lease: LeaseId) -> RequestKey {
+    pub(crate) fn key(&self, lease: LeaseId) -> RequestKey {
         RequestKey::new(lease, self.sequence, self.acked_below)
             .expect("the lowest sequence in flight is not above this one")
     }

@@ -19,11 +19,11 @@ use tower::Service;
 use crate::rpc::MemberService;
 
 /// Aborts the request stream when dropped, unless the stream has already ended.
-pub(super) type AbortGuard = oneshot::Sender<Infallible>;
+pub(crate) type AbortGuard = oneshot::Sender<Infallible>;
 
 /// A channel for one request stream that can be aborted.
 #[derive(Debug)]
-pub(super) struct AbortOnDrop {
+pub(crate) struct AbortOnDrop {
     channel: MemberService,
     aborted: Option<oneshot::Receiver<Infallible>>,
 }
@@ -36,7 +36,7 @@ struct AbortableBody {
 }
 
 /// Creates the channel for one request stream. It is aborted when the sender of `aborted` is dropped.
-pub(super) fn service(channel: MemberService, aborted: oneshot::Receiver<Infallible>) -> AbortOnDrop {
+pub(crate) fn service(channel: MemberService, aborted: oneshot::Receiver<Infallible>) -> AbortOnDrop {
     AbortOnDrop {
         channel,
         aborted: Some(aborted),

@@ -22,7 +22,7 @@ const VIOLATIONS_MAX: u32 = 8;
 
 /// The shortest timeout for the first message of a subscription. A member that lags behind first waits up to 5 s to
 /// catch up.
-const FIRST_MESSAGE_TIMEOUT_MIN: Duration = Duration::from_secs(7);
+pub(crate) const FIRST_MESSAGE_TIMEOUT_MIN: Duration = Duration::from_secs(7);
 
 /// A watch.
 #[derive(Debug)]

@@ -23,10 +23,10 @@ use crate::{
 
 mod messages;
 
-use messages::unavailable;
+pub(crate) use messages::{STALENESS_MAX, rejection, unavailable};
 
 /// The timeout for opening a stream.
-const OPEN_TIMEOUT: Duration = Duration::from_secs(2);
+pub(crate) const OPEN_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The first delay after all members have failed. The shortest one is half of it.
 const DELAY_MIN: Duration = Duration::from_millis(500);
@@ -35,11 +35,11 @@ const DELAY_MIN: Duration = Duration::from_millis(500);
 const DELAY_MAX: Duration = Duration::from_secs(5);
 
 /// The longest delay that a member can request.
-const RETRY_AFTER_MAX: Duration = Duration::from_secs(30);
+pub(crate) const RETRY_AFTER_MAX: Duration = Duration::from_secs(30);
 
 /// A stream that lasted this long and delivered an event does not count as a failure: all members are worth another
 /// attempt.
-const STABLE_AFTER: Duration = Duration::from_secs(1);
+pub(crate) const STABLE_AFTER: Duration = Duration::from_secs(1);
 
 /// Consecutive rounds in which all members reject the stream, before the watches fail.
 const REFUSED_ROUNDS_MAX: u32 = 3;
@@ -407,7 +407,7 @@ impl Drop for Task {
     }
 }
 
-fn new_backoff() -> Backoff {
+pub(crate) fn new_backoff() -> Backoff {
     Backoff::new(DELAY_MIN, DELAY_MAX)
 }
 

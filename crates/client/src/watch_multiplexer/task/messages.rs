@@ -16,7 +16,7 @@ use super::{Task, new_backoff};
 use crate::{Error, revision_tracker::SeenRevision, rpc::MemberChannel, watch_multiplexer::entry::Delivery};
 
 /// The maximum staleness of a member while there are others.
-const STALENESS_MAX: Duration = Duration::from_secs(15);
+pub(crate) const STALENESS_MAX: Duration = Duration::from_secs(15);
 
 // === impl Task ===
 
@@ -160,7 +160,7 @@ impl Task {
 }
 
 /// Converts the reason for an end to an error.
-fn rejection(reason: Reason, message: String) -> Error {
+pub(crate) fn rejection(reason: Reason, message: String) -> Error {
     match reason.retry() {
         Retry::Never => Error::refused(reason, message),
         Retry::AnyMember | Retry::SameKeyOnly => Error::Unavailable {
@@ -183,7 +183,7 @@ fn ended_error(ended: Ended) -> (Option<Reason>, Error) {
     }
 }
 
-pub(super) fn unavailable(message: &str) -> Error {
+pub(crate) fn unavailable(message: &str) -> Error {
     Error::Unavailable {
         reason: None,
         message: message.to_owned(),
