@@ -47,7 +47,8 @@ pub struct KeyStore {
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Latest<T> {
     version: Arc<T>,
-    /// The revision of the first version, whether or not the history still has it.
+    /// The revision of the first version without a holder, whether or not the history still has it. While there was
+    /// none, the revision of this version.
     since: Revision,
 }
 

@@ -26,6 +26,10 @@ pub enum PastVersion<'a> {
     Gone,
 }
 
+fn is_held(version: &KeyVersion) -> bool {
+    version.entry().is_some_and(|entry| entry.holder.is_some())
+}
+
 impl KeyStore {
     /// A key as it was at a revision.
     pub fn get_at(&self, key: &Key, revision: Revision) -> PastVersion<'_> {
@@ -110,6 +114,12 @@ impl KeyStore {
         };
         let mut since = now;
         if let Some((version, first)) = previous {
+            // Until its first release, a key that a lock has created has no version that the history could lose.
+            let first = if is_held(&version) && first == version.stamp().revision {
+                now
+            } else {
+                first
+            };
             self.add_to_history(key, version, now);
             if is_lasting {
                 since = first;
@@ -146,8 +156,14 @@ impl KeyStore {
     }
 
     fn add_to_history(&mut self, key: &Key, version: KeyVersion, now: Revision) {
-        let depth = self.depth_of(key);
-        if depth > HistoryDepth::NONE && version.entry().is_none_or(|entry| entry.holder.is_none()) {
+        // One entry can replace far more bytes than it may drop afterwards.
+        let is_overfull = self.history_len > 2 * HISTORY_LEN_MAX;
+        let depth = if is_overfull {
+            HistoryDepth::NONE
+        } else {
+            self.depth_of(key)
+        };
+        if depth > HistoryDepth::NONE && !is_held(&version) {
             self.insert_version(version, now);
         }
         self.trim_history(key, depth);

@@ -75,7 +75,7 @@ impl KeyStore {
                 return false;
             }
         }
-        // The history exceeds its limit for a while after the whole store was deleted.
+        // Both may exceed their limits: the store by its locks, and the history for a few entries.
         self.depths.len() <= DEPTH_RULES_MAX && self.len + self.history_len <= 2 * STORE_LEN_MAX
     }
 

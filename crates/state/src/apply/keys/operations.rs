@@ -241,13 +241,17 @@ impl Planner<'_> {
         let store = self.state.keys();
         let before = store.counts();
         let (mut keys, mut bytes) = (before.keys, before.bytes);
+        let grows = self.transaction.grows();
+        // A store that is far above a lowered limit has no reserve left, but elections must go on.
+        let is_exempt = |entry: &KeyEntry| !grows && entry.is_ephemeral() && before.locks < RESERVED_KEYS;
         for (key, new) in &self.plan.writes {
             let old = store.get(key);
             keys = keys + usize::from(new.is_some()) - usize::from(old.is_some());
-            bytes = bytes + new.as_ref().map_or(0, |it| it.size() as u64) - old.map_or(0, |it| it.size() as u64);
+            let counted = new.as_ref().filter(|entry| !is_exempt(entry));
+            bytes = bytes + counted.map_or(0, |it| it.size() as u64) - old.map_or(0, |it| it.size() as u64);
         }
         let acquires = self.transaction.leases().next().is_some();
-        let (keys_max, bytes_max) = match (self.transaction.grows(), acquires) {
+        let (keys_max, bytes_max) = match (grows, acquires) {
             (true, _) => (KEYS_MAX, before.bytes_max),
             (false, true) => (KEYS_MAX + RESERVED_KEYS, before.bytes_max + RESERVED_LEN),
             // The comment of a release may be longer than that of the acquisition.
