@@ -22,7 +22,9 @@ mod context;
 mod dev;
 mod duration;
 mod guard;
+mod key;
 mod lease;
+mod lock;
 mod member;
 mod operator;
 mod paths;
@@ -47,7 +49,12 @@ pub(crate) use connection::TOKEN as TOKEN_VARIABLE;
 pub(crate) use context::{ContextArgs, ContextNameArgs, ContextSetArgs, ContextVerb};
 pub(crate) use dev::DevArgs;
 pub(crate) use guard::{GuardArgs, GuardDropArgs, GuardRaiseArgs, GuardVerb};
+pub(crate) use key::{
+    KeyArgs, KeyDeleteArgs, KeyDiffArgs, KeyEditArgs, KeyExportArgs, KeyGetArgs, KeyImportArgs, KeyListArgs,
+    KeyPutArgs, KeyStoreArgs, KeyVerb, KeyWatchArgs, KeyWriteArgs,
+};
 pub(crate) use lease::{LeaseArgs, LeaseListArgs, LeaseShowArgs, LeaseVerb};
+pub(crate) use lock::{LockArgs, LockBreakArgs, LockListArgs, LockRunArgs, LockVerb};
 pub(crate) use member::{
     AddArgs, MemberArgs, MemberRefArgs, MemberVerb, PromoteArgs, ReplaceArgs, TransferLeaderArgs, UpdateArgs,
 };
@@ -70,7 +77,7 @@ pub(crate) use watch::WatchArgs;
 const GLOBAL: &str = "Global options";
 
 const EXIT_CODES: &str = "Exit codes: 0 success, 1 rejected or failed, 2 invalid usage, 3 not found, \
-                          4 unavailable or timed out, 5 outcome unknown.";
+                          4 unavailable or timed out, 5 outcome unknown, 6 lock lost.";
 
 /// A clustered service registry.
 #[derive(Debug, Parser)]
@@ -99,7 +106,7 @@ pub(crate) struct GlobalArgs {
         default_value = "127.0.0.1:7300,127.0.0.1:7301,127.0.0.1:7302,127.0.0.1:7303"
     )]
     endpoints: Vec<Box<[MemberUrl]>>,
-    /// The namespace of the service.
+    /// The namespace of the service or key.
     #[arg(long, short, global = true, help_heading = GLOBAL, env = "QUORATE_NAMESPACE", value_name = "NS", default_value_t)]
     pub(crate) namespace: NamespaceName,
     /// Use the options of this context instead of the variables: see `quorate context`.
@@ -217,6 +224,10 @@ pub(crate) enum ClientVerb {
     Lease(LeaseArgs),
     /// List, raise or drop guards, which keep instances available when many leases lapse at once.
     Guard(GuardArgs),
+    /// Read and write the keys of the configuration store, and their history.
+    Key(Box<KeyArgs>),
+    /// Run a command under a lock, or list or break locks.
+    Lock(Box<LockArgs>),
     /// Show the status of all members, and details of the first one that responds.
     Status(StatusArgs),
     /// List, add, remove or change the members of the cluster.

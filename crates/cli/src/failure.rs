@@ -23,6 +23,12 @@ pub(crate) enum Failure {
     /// A write was sent, and its outcome is unknown.
     #[error("{0}")]
     OutcomeUnknown(String),
+    /// `lock run` has lost its lock.
+    #[error("{0}")]
+    LockLost(String),
+    /// The command of `lock run` cannot be started. The exit codes are those of shells.
+    #[error("{message}")]
+    NotStarted { message: String, is_missing: bool },
 }
 
 // === impl Failure ===
@@ -69,6 +75,9 @@ impl Failure {
             Self::NotFound(_) => 3,
             Self::Unavailable(_) => 4,
             Self::OutcomeUnknown(_) => 5,
+            Self::LockLost(_) => 6,
+            Self::NotStarted { is_missing: false, .. } => 126,
+            Self::NotStarted { is_missing: true, .. } => 127,
         }
     }
 }

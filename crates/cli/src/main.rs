@@ -6,11 +6,14 @@ mod dev;
 mod failure;
 mod output;
 mod signals;
+mod supervisor;
 mod tls;
 mod usage;
 mod verbs;
 
-use std::process::ExitCode;
+use std::{ffi::OsString, process::ExitCode};
+
+use failure::Failure;
 
 /// Members allocate many small objects on one thread and free them on another, which mimalloc does faster than glibc
 /// and jemalloc: 10 % more registrations and 17 % more resolves per second than with glibc. See
@@ -20,15 +23,20 @@ use std::process::ExitCode;
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
-    let result = match contexts::parse_command_line(std::env::args_os().collect()) {
-        Ok(Ok(cli)) => verbs::run(cli),
-        Ok(Err(failure)) => Err(failure),
-        Err(error) => usage::handle_parse_error(&error),
-    };
-    result.unwrap_or_else(|failure| {
+    run(std::env::args_os().collect()).unwrap_or_else(|failure| {
         output::print_message(one_line(&failure.to_string()));
         failure.exit_code()
     })
+}
+
+fn run(arguments: Vec<OsString>) -> Result<ExitCode, Failure> {
+    if arguments.first().is_some_and(|name| name == supervisor::NAME) {
+        return supervisor::run(&arguments[1..]);
+    }
+    match contexts::parse_command_line(arguments) {
+        Ok(cli) => verbs::run(cli?),
+        Err(error) => usage::handle_parse_error(&error),
+    }
 }
 
 /// Joins the lines of an error message, which may quote a member or a file name with line breaks.

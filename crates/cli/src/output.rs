@@ -2,10 +2,11 @@
 
 use std::{
     fmt::Display,
-    io::{self, Write},
+    io::{self, IsTerminal as _, Write},
     os::fd::AsFd as _,
 };
 
+use serde::Serialize;
 use tokio::{io::Interest, net::unix::pipe::Sender};
 
 use crate::{args::OutputFormat, failure::Failure};
@@ -24,6 +25,7 @@ mod header;
 mod hold_figures;
 mod instance;
 mod json_id;
+mod key;
 mod lease;
 mod load_figures;
 mod member_names;
@@ -52,11 +54,14 @@ pub(crate) use catalog::{
 };
 pub(crate) use cluster::MemberStatuses;
 pub(crate) use contexts::ContextsView;
-use escape::{escape_invisible, escape_invisible_json};
+use escape::{escape_bytes, escape_invisible, escape_invisible_json};
 pub(crate) use explain::ExplainedView;
 pub(crate) use format::{count_text, shell_word};
 pub(crate) use guard::{GuardDroppedView, GuardRaisedView, GuardsView};
 pub(crate) use hold_figures::{FindMaxView, HoldFiguresView};
+pub(crate) use key::{
+    DiffView, KeyChange, KeyStoreView, KeyView, KeyWatchView, KeysView, KeysWrittenView, VersionsView,
+};
 pub(crate) use lease::{KeepAliveView, LeaseView, LeasesView};
 pub(crate) use load_figures::LoadFiguresView;
 pub(crate) use member_names::{has_member_names, member_label, set_member_names};
@@ -88,9 +93,29 @@ pub(crate) fn text(view: &impl View, detail: Detail) -> String {
     escape_invisible(&view.text(detail)).into_owned()
 }
 
-fn json(view: &impl View) -> String {
+/// The JSON of a result, indented.
+pub(crate) fn json(view: &impl Serialize) -> String {
     let json = serde_json::to_string_pretty(view).expect("a view has text keys and plain values only");
     escape_invisible_json(&json).into_owned()
+}
+
+/// The JSON of a result as one line.
+pub(crate) fn json_line(view: &impl Serialize) -> String {
+    let json = serde_json::to_string(view).expect("a view has text keys and plain values only");
+    escape_invisible_json(&json).into_owned()
+}
+
+/// Prints bytes of clients on stdout: unchanged, or on a terminal as escaped and complete lines.
+pub(crate) fn print_bytes(bytes: &[u8]) -> Result<(), Failure> {
+    let mut stdout = io::stdout();
+    if !stdout.is_terminal() {
+        return write(&mut stdout, bytes);
+    }
+    let mut text = escape_bytes(bytes);
+    if !text.is_empty() && !text.ends_with('\n') {
+        text.push('\n');
+    }
+    write(&mut stdout, text.as_bytes())
 }
 
 /// Writes all bytes.

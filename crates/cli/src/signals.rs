@@ -18,10 +18,6 @@ pub(crate) struct Signals {
 
 impl Signals {
     pub(crate) fn install() -> Result<Self, Failure> {
-        let install = |kind| {
-            let message = |error| format!("cannot install a signal handler: {error}");
-            signal(kind).map_err(|error| Failure::Failed(message(error)))
-        };
         let hangup = Some(SignalKind::hangup()).filter(|kind| !is_ignored(*kind));
         Ok(Self {
             interrupt: install(SignalKind::interrupt())?,
@@ -46,9 +42,14 @@ impl Signals {
     }
 }
 
+/// Installs a handler for one signal.
+pub(crate) fn install(kind: SignalKind) -> Result<Signal, Failure> {
+    signal(kind).map_err(|error| Failure::Failed(format!("cannot install a signal handler: {error}")))
+}
+
 /// Whether this process ignores a signal.
 #[cfg(target_os = "linux")]
-fn is_ignored(kind: SignalKind) -> bool {
+pub(crate) fn is_ignored(kind: SignalKind) -> bool {
     let status = procfs::process::Process::myself().and_then(|process| process.status());
     // Bit 0 represents signal 1.
     status.is_ok_and(|status| status.sigign >> (kind.as_raw_value() - 1) & 1 == 1)
@@ -56,7 +57,7 @@ fn is_ignored(kind: SignalKind) -> bool {
 
 /// Other operating systems do not report it without `unsafe` code.
 #[cfg(not(target_os = "linux"))]
-fn is_ignored(_kind: SignalKind) -> bool {
+pub(crate) fn is_ignored(_kind: SignalKind) -> bool {
     false
 }
 

@@ -6,7 +6,9 @@ mod change;
 mod context;
 mod guard;
 mod host;
+mod key;
 mod lease;
+mod lock;
 mod member;
 mod operator;
 mod read;
@@ -19,7 +21,7 @@ mod watch;
 use std::{future::Future, io, path::Path, process::ExitCode, time::Duration};
 
 use clap::CommandFactory as _;
-use quorate_client::{Builder, Client, ClusterResponse, Error, StatusReport};
+use quorate_client::{Builder, Client, ClusterResponse, Error, StatusReport, keys::Keys};
 use quorate_model::{Availability, InstanceId, MemberAddress, NamespaceName, ServiceName};
 use tokio::time::timeout;
 
@@ -52,11 +54,10 @@ pub(crate) fn run(cli: Cli) -> Result<ExitCode, Failure> {
 /// Runs a client command on the calling thread: there is only one request at a time.
 fn run_client_verb(global: GlobalArgs, verb: ClientVerb) -> Result<ExitCode, Failure> {
     let context = Context::open(global)?;
-    run_on_this_thread(context.run(verb))?;
-    Ok(ExitCode::SUCCESS)
+    run_on_this_thread(context.run(verb))
 }
 
-fn run_on_this_thread(work: impl Future<Output = Result<(), Failure>>) -> Result<(), Failure> {
+pub(crate) fn run_on_this_thread<T>(work: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_io()
         .enable_time()
@@ -97,8 +98,8 @@ impl Context {
         })
     }
 
-    async fn run(&self, verb: ClientVerb) -> Result<(), Failure> {
-        match verb {
+    async fn run(&self, verb: ClientVerb) -> Result<ExitCode, Failure> {
+        let result = match verb {
             ClientVerb::Register(args) => change::register(self, &args).await,
             ClientVerb::Deregister(args) => change::deregister(self, &args).await,
             ClientVerb::Report(args) => change::report(self, &args).await,
@@ -118,6 +119,8 @@ impl Context {
             ClientVerb::Service(args) => operator::service(self, &args).await,
             ClientVerb::Lease(args) => lease::run(self, &args).await,
             ClientVerb::Guard(args) => guard::run(self, &args).await,
+            ClientVerb::Key(args) => Box::pin(key::run(self, &args)).await,
+            ClientVerb::Lock(args) => return Box::pin(lock::run(self, &args)).await,
             ClientVerb::Status(args) => read::status(self, &args).await,
             ClientVerb::Member(args) => member::run(self, &args).await,
             ClientVerb::TransferLeader(args) => member::transfer_leader(self, &args).await,
@@ -125,7 +128,13 @@ impl Context {
             ClientVerb::Token(args) => access::token(self, &args).await,
             ClientVerb::Role(args) => access::role(self, &args).await,
             ClientVerb::Access(args) => access::access(self, &args).await,
-        }
+        };
+        result.map(|()| ExitCode::SUCCESS)
+    }
+
+    /// The keys of the namespace.
+    fn keys(&self) -> Keys {
+        self.client.keys(self.namespace.clone())
     }
 
     /// A client for a write that waits for propagation, if requested.

@@ -3,7 +3,7 @@
 use std::{path::PathBuf, time::Duration};
 
 use clap::{Args, Subcommand};
-use quorate_model::{RoleName, Rule, TokenDescription, TokenId};
+use quorate_model::{InvalidValue, Role, RoleName, Rule, TokenDescription, TokenId, keys::KeyRule};
 
 use super::duration;
 use crate::failure::Failure;
@@ -78,6 +78,9 @@ pub(crate) enum RoleVerb {
     ///
     /// A rule is an action with a pattern of services, such as "read default/*". `register` and `operate` include
     /// `read`. The rules `cluster-read`, `cluster-manage` and `access-manage` have no pattern.
+    ///
+    /// `key-read` and `key-write` have a pattern of keys, such as "key-write default/shop/*". Without any of them, the
+    /// role keeps the rules for keys that it has.
     Set(RoleSetArgs),
     /// List the roles with their rules.
     List,
@@ -91,10 +94,20 @@ pub(crate) enum RoleVerb {
 #[derive(Debug, Args)]
 pub(crate) struct RoleSetArgs {
     /// The name of the role.
-    pub(crate) name: RoleName,
+    name: RoleName,
     /// The rules, each as one argument, such as "read default/*".
-    #[arg(required = true, value_name = "RULE")]
-    pub(crate) rules: Vec<Rule>,
+    #[arg(required = true, value_name = "RULE", value_parser = any_rule)]
+    rules: Vec<AnyRule>,
+    /// Remove the rules for keys that the role has.
+    #[arg(long)]
+    no_key_rules: bool,
+}
+
+/// A rule of either kind.
+#[derive(Debug, Clone)]
+enum AnyRule {
+    Keys(KeyRule),
+    Other(Rule),
 }
 
 /// See [`RoleVerb::Delete`].
@@ -156,6 +169,35 @@ impl TokenRevokeArgs {
     pub(crate) fn timeout(&self) -> Option<Duration> {
         self.wait.then_some(self.wait_timeout)
     }
+}
+
+// === impl RoleSetArgs ===
+
+impl RoleSetArgs {
+    /// The role. It sets rules for keys only if the command has some, or removes them.
+    pub(crate) fn role(&self) -> Result<Role, Failure> {
+        let (mut key_rules, mut rules) = (Vec::new(), Vec::new());
+        for rule in self.rules.iter().cloned() {
+            match rule {
+                AnyRule::Keys(rule) => key_rules.push(rule),
+                AnyRule::Other(rule) => rules.push(rule),
+            }
+        }
+        let role = Role::new(self.name.clone(), rules);
+        let role = match (key_rules.is_empty(), self.no_key_rules) {
+            (true, false) => role,
+            (false, true) => return Err(Failure::Usage("--no-key-rules contradicts a rule for keys".to_owned())),
+            (true, true) | (false, false) => role.and_then(|role| role.with_key_rules(key_rules)),
+        };
+        role.map_err(|problem| Failure::Usage(problem.to_string()))
+    }
+}
+
+fn any_rule(text: &str) -> Result<AnyRule, InvalidValue> {
+    if text.trim_start().starts_with("key") {
+        return text.parse().map(AnyRule::Keys);
+    }
+    text.parse().map(AnyRule::Other)
 }
 
 #[cfg(test)]

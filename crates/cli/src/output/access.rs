@@ -4,7 +4,7 @@ use quorate_client::{
     AccessStatus, ClusterResponse, EnforcementSet, PeerSecurity, RefusedCaller, RefusedCallers, RoleDeleted, RoleSet,
     SetEnforcement, TokenCreated, TokenRevoked, TokenState,
 };
-use quorate_model::{Role, TokenId};
+use quorate_model::{Role, TokenId, keys::KeyRule};
 use serde::Serialize;
 
 use super::{
@@ -24,6 +24,7 @@ pub(crate) struct AccessView {
     token_id: String,
     roles: Vec<String>,
     rules: Vec<String>,
+    key_rules: Vec<String>,
     token_problem: String,
     members: Vec<PeerView>,
     /// Only with `--callers`.
@@ -91,6 +92,7 @@ pub(crate) struct RolesView {
 struct RoleView {
     name: String,
     rules: Vec<String>,
+    key_rules: Vec<String>,
 }
 
 /// A rule, with the name of its role.
@@ -177,7 +179,7 @@ impl View for AccessView {
             },
             self.caller(),
         ];
-        lines.extend(self.rules.iter().map(|rule| format!("  {rule}")));
+        lines.extend(self.rules.iter().chain(&self.key_rules).map(|rule| format!("  {rule}")));
         lines.extend(self.unprotected_peers());
         if let Some(refused) = &self.refused {
             lines.extend([
@@ -248,7 +250,11 @@ impl View for TokenRevokedView {
 // === impl AccessView ===
 
 impl AccessView {
-    pub(crate) fn new(response: &ClusterResponse<AccessStatus>, refused: Option<&RefusedCallers>) -> Self {
+    pub(crate) fn new(
+        response: &ClusterResponse<AccessStatus>,
+        key_rules: &[KeyRule],
+        refused: Option<&RefusedCallers>,
+    ) -> Self {
         let access = &response.value;
         Self {
             header: (&response.header).into(),
@@ -256,6 +262,7 @@ impl AccessView {
             token_id: text_or_empty(access.token.as_ref()),
             roles: access.roles.iter().map(ToString::to_string).collect(),
             rules: access.rules.iter().map(ToString::to_string).collect(),
+            key_rules: key_rules.iter().map(ToString::to_string).collect(),
             token_problem: access.token_problem.clone().unwrap_or_default(),
             members: access.members.iter().map(PeerView::from).collect(),
             refused: refused.map(RefusedView::from),
@@ -356,6 +363,7 @@ impl From<&ClusterResponse<Vec<Role>>> for RolesView {
         let role = |role: &Role| RoleView {
             name: role.name().to_string(),
             rules: role.rules().iter().map(ToString::to_string).collect(),
+            key_rules: role.key_rules().iter().map(ToString::to_string).collect(),
         };
         Self {
             header: (&response.header).into(),
@@ -373,10 +381,10 @@ impl RoleView {
             role: self.name.clone(),
             rule: rule.to_owned(),
         };
-        if self.rules.is_empty() {
+        if self.rules.is_empty() && self.key_rules.is_empty() {
             return vec![row("")];
         }
-        self.rules.iter().map(|rule| row(rule)).collect()
+        self.rules.iter().chain(&self.key_rules).map(|rule| row(rule)).collect()
     }
 }
 

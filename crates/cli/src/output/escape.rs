@@ -8,6 +8,16 @@ pub(super) fn escape_invisible(text: &str) -> Cow<'_, str> {
     escaped(text, |c| c.escape_unicode().to_string())
 }
 
+/// The same for bytes that need not be UTF-8, such as `\xff`.
+pub(super) fn escape_bytes(bytes: &[u8]) -> String {
+    let mut text = String::with_capacity(bytes.len());
+    for chunk in bytes.utf8_chunks() {
+        text.push_str(&escape_invisible(chunk.valid()));
+        text.extend(chunk.invalid().escape_ascii().map(char::from));
+    }
+    text
+}
+
 /// Escapes invisible characters in JSON, such as `\u202e`. The parsed text stays the same: outside of strings, JSON has
 /// no invisible characters except line breaks.
 pub(super) fn escape_invisible_json(json: &str) -> Cow<'_, str> {

@@ -1,6 +1,6 @@
 //! Leases and their instances.
 
-use quorate_client::{ClusterResponse, LeaseState};
+use quorate_client::{ClusterResponse, LeaseReport, LeaseState};
 use quorate_model::{Generation, InstanceId, InstanceKey, LeaseId, LeaseKind, NamespaceName, Owner, ServiceName};
 use serde::Serialize;
 
@@ -63,6 +63,8 @@ struct LeaseStateView {
     renewed_ago_ms: Option<u64>,
     remaining_ms: Option<u64>,
     own: bool,
+    strict: bool,
+    locks: u32,
 }
 
 /// An instance that a lease keeps registered.
@@ -105,8 +107,12 @@ const LIST_COLUMNS: &[Column<LeaseStateView>] = &[
     STATE,
     Column::wide("RENEWED", LeaseStateView::renewed_text),
     LAPSES_IN,
-    Column::brief("INSTANCES", LeaseStateView::instance_count),
-    Column::wide("INSTANCES", LeaseStateView::instance_names),
+    Column::brief("INSTANCES", |lease| {
+        lease.lock_count().unwrap_or_else(|| lease.instance_count())
+    }),
+    Column::wide("INSTANCES", |lease| {
+        lease.lock_count().unwrap_or_else(|| lease.instance_names())
+    }),
 ];
 
 const INSTANCE_COLUMNS: &[Column<LeasedInstanceView>] = &[Column::new("INSTANCE", LeasedInstanceView::path)];
@@ -147,6 +153,9 @@ impl View for KeepAliveView {
 impl View for LeaseView {
     fn text(&self, detail: Detail) -> String {
         let lease = table(LEASE_COLUMNS, [&self.lease], detail);
+        if let Some(locks) = self.lease.lock_count() {
+            return format!("{lease}\n\nstrict, {locks}; {}", self.header.line());
+        }
         let instances = table(INSTANCE_COLUMNS, &self.lease.instances, detail);
         let count = count_text(self.lease.instances.len() as u64, "instance");
         format!("{lease}\n\n{instances}\n\n{count}; {}", self.header.line())
@@ -166,6 +175,11 @@ impl View for LeasesView {
 impl LeaseStateView {
     fn renewed_text(&self) -> String {
         value_or_dash(self.renewed_ago_ms.map(|ms| format!("{} ago", duration_text(ms))))
+    }
+
+    /// The number of locks of a strict lease, which has no instances.
+    fn lock_count(&self) -> Option<String> {
+        self.strict.then(|| count_text(self.locks.into(), "lock"))
     }
 
     /// The number of instances in a list of leases, such as `3`, or `16+` if there may be more.
@@ -191,8 +205,8 @@ impl LeasedInstanceView {
     }
 }
 
-impl From<&ClusterResponse<LeaseState>> for LeaseView {
-    fn from(response: &ClusterResponse<LeaseState>) -> Self {
+impl From<&ClusterResponse<LeaseReport>> for LeaseView {
+    fn from(response: &ClusterResponse<LeaseReport>) -> Self {
         Self {
             header: (&response.header).into(),
             lease: (&response.value).into(),
@@ -200,11 +214,21 @@ impl From<&ClusterResponse<LeaseState>> for LeaseView {
     }
 }
 
-impl From<&ClusterResponse<Vec<LeaseState>>> for LeasesView {
-    fn from(response: &ClusterResponse<Vec<LeaseState>>) -> Self {
+impl From<&ClusterResponse<Vec<LeaseReport>>> for LeasesView {
+    fn from(response: &ClusterResponse<Vec<LeaseReport>>) -> Self {
         Self {
             header: (&response.header).into(),
             leases: response.value.iter().map(LeaseStateView::from).collect(),
+        }
+    }
+}
+
+impl From<&LeaseReport> for LeaseStateView {
+    fn from(report: &LeaseReport) -> Self {
+        Self {
+            strict: report.strict,
+            locks: report.locks,
+            ..(&report.state).into()
         }
     }
 }
@@ -227,6 +251,8 @@ impl From<&LeaseState> for LeaseStateView {
             renewed_ago_ms: state.renewed_ago.map(milliseconds),
             remaining_ms: state.remaining.map(milliseconds),
             own: lease.kind == LeaseKind::Own,
+            strict: false,
+            locks: 0,
         }
     }
 }
@@ -293,20 +319,30 @@ mod tests {
         }
     }
 
+    fn shown(state: &LeaseState) -> LeaseView {
+        let (header, lease) = ((&response(()).header).into(), state.into());
+        LeaseView { header, lease }
+    }
+
+    fn listed(states: &[LeaseState]) -> LeasesView {
+        let (header, leases) = ((&response(()).header).into(), states.iter().map(Into::into).collect());
+        LeasesView { header, leases }
+    }
+
     #[test]
     fn lease_show_prints_the_lease_and_its_instances() {
-        check("lease-show", &LeaseView::from(&response(live())));
+        check("lease-show", &shown(&live()));
     }
 
     #[test]
     fn lease_list_prints_one_line_per_lease() {
-        let view = LeasesView::from(&response(vec![live(), lapsed()]));
+        let view = listed(&[live(), lapsed()]);
         check("lease-list", &view);
         let mut pod = live();
         pod.lease.owner = Some("payments-7d9f8b6c5-x2k4q".parse().unwrap());
         pod.lease.id = LeaseId::new(4_294_967_338);
-        check_width(&LeasesView::from(&response(vec![pod.clone()])));
-        check_width(&LeaseView::from(&response(pod)));
+        check_width(&shown(&pod));
+        check_width(&listed(&[pod]));
     }
 
     #[test]

@@ -551,7 +551,7 @@ fn watch_prints_one_line_per_event() {
         .iter()
         .map(|event| WatchView::from_event(event).unwrap())
         .collect();
-    let lines: Vec<String> = views.iter().map(WatchView::line).collect();
+    let lines: Vec<String> = views.iter().map(json_line).collect();
     assert!(lines.iter().all(|line| !line.contains('\n')));
     check_file("watch.json", &lines.join("\n"));
     let lines: Vec<String> = views.iter().map(|view| view.text(Detail::Brief)).collect();

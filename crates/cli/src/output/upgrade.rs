@@ -1,6 +1,6 @@
 //! Upgrades of the cluster.
 
-use quorate_client::{ClusterResponse, MemberVersion, UpgradeFinished, UpgradeStatus};
+use quorate_client::{ClusterResponse, MemberVersion, UpgradeReport, UpgradeStatus};
 use quorate_model::FeatureLevel;
 use semver::Version;
 use serde::Serialize;
@@ -43,6 +43,7 @@ pub(crate) struct UpgradeFinishedView {
     header: HeaderView,
     feature_level: u8,
     changed: bool,
+    backup_token_ids: Vec<String>,
 }
 
 const COLUMNS: &[Column<MemberVersionView>] = &[
@@ -82,12 +83,13 @@ impl From<&MemberVersion> for MemberVersionView {
     }
 }
 
-impl From<&ClusterResponse<UpgradeFinished>> for UpgradeFinishedView {
-    fn from(response: &ClusterResponse<UpgradeFinished>) -> Self {
+impl From<&ClusterResponse<UpgradeReport>> for UpgradeFinishedView {
+    fn from(response: &ClusterResponse<UpgradeReport>) -> Self {
         Self {
             header: (&response.header).into(),
-            feature_level: response.value.level.get(),
-            changed: response.value.changed,
+            feature_level: response.value.finished.level.get(),
+            changed: response.value.finished.changed,
+            backup_token_ids: response.value.backup_tokens.iter().map(ToString::to_string).collect(),
         }
     }
 }
@@ -107,7 +109,12 @@ impl View for UpgradeStatusView {
 impl View for UpgradeFinishedView {
     fn text(&self, _detail: Detail) -> String {
         let change = if self.changed { "finished" } else { "already finished" };
-        format!("{change}, feature level {}; {}", self.feature_level, self.header.line())
+        let result = format!("{change}, feature level {}; {}", self.feature_level, self.header.line());
+        if self.backup_token_ids.is_empty() {
+            return result;
+        }
+        let tokens = self.backup_token_ids.join("\n  ");
+        format!("{result}\nthese tokens can still save snapshots, and so read all keys:\n  {tokens}")
     }
 }
 
@@ -188,7 +195,7 @@ impl MemberVersionView {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::output::tests::response;
+    use crate::output::tests::{check, response};
 
     /// The next step for members with these versions. A silent member has none. Member 1 is the leader.
     fn next_step<const N: usize>(versions: [Option<&str>; N], level: u8) -> String {
@@ -206,6 +213,17 @@ mod tests {
             members: members.collect(),
         };
         UpgradeStatusView::from(&response(status)).next_step("0.2.0")
+    }
+
+    #[test]
+    fn finish_lists_the_tokens_that_can_save_snapshots() {
+        let view = UpgradeFinishedView {
+            header: (&response(()).header).into(),
+            feature_level: 3,
+            changed: true,
+            backup_token_ids: vec!["00000000000a".to_owned(), "00000000000b".to_owned()],
+        };
+        check("upgrade-finish", &view);
     }
 
     #[test]

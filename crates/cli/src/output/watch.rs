@@ -5,7 +5,6 @@ use quorate_model::{InstanceKey, Load};
 use serde::Serialize;
 
 use super::{
-    escape::escape_invisible_json,
     format::{count_text, milliseconds},
     guard::{GuardScopeView, GuardView},
     instance::InstanceView,
@@ -126,12 +125,6 @@ impl WatchView {
             _ => return None,
         }
         Some(view)
-    }
-
-    /// JSON in one line.
-    pub(crate) fn line(&self) -> String {
-        let json = serde_json::to_string(self).expect("a view has text keys and plain values only");
-        escape_invisible_json(&json).into_owned()
     }
 }
 

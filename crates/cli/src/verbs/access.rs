@@ -3,10 +3,10 @@
 mod members;
 mod token_file;
 
-use quorate_client::SetEnforcement;
+use quorate_client::{ClusterResponse, SetEnforcement};
 use quorate_model::MemberId;
 
-use super::Context;
+use super::{Context, change::require_atomic_level};
 use crate::{
     args::{
         AccessArgs, AccessCheckArgs, AccessVerb, OutputFormat, RoleArgs, RoleVerb, TokenArgs, TokenCreateArgs,
@@ -79,8 +79,11 @@ async fn revoke_token(context: &Context, args: &TokenRevokeArgs) -> Result<(), F
 pub(super) async fn role(context: &Context, args: &RoleArgs) -> Result<(), Failure> {
     match &args.verb {
         RoleVerb::Set(args) => {
-            let setting = context.client.set_role(args.name.clone(), args.rules.clone());
-            let response = context.send(setting).await?;
+            let role = args.role()?;
+            if role.sets_key_rules() {
+                require_atomic_level(context).await?;
+            }
+            let response = context.send(context.client.put_role(role)).await?;
             context.print(&RoleSetView::from(&response))
         }
         RoleVerb::List => {
@@ -113,12 +116,16 @@ pub(super) async fn access(context: &Context, args: &AccessArgs) -> Result<(), F
 }
 
 async fn check(context: &Context, args: &AccessCheckArgs) -> Result<(), Failure> {
-    let response = context.send(context.client.check_access()).await?;
+    let ClusterResponse { header, value: report } = context.send(context.client.access_report()).await?;
+    let response = ClusterResponse {
+        header,
+        value: report.status,
+    };
     if !args.callers {
-        return context.print(&AccessView::new(&response, None));
+        return context.print(&AccessView::new(&response, &report.key_rules, None));
     }
     let refused = members::refused_callers(context).await?;
-    context.print(&AccessView::new(&response, Some(&refused.callers)))?;
+    context.print(&AccessView::new(&response, &report.key_rules, Some(&refused.callers)))?;
     if refused.missing.is_empty() {
         return Ok(());
     }

@@ -16,12 +16,12 @@ pub(super) async fn run(context: &Context, args: &LeaseArgs) -> Result<(), Failu
 
 async fn list(context: &Context, args: &LeaseListArgs) -> Result<(), Failure> {
     let client = context.client.with_consistency(args.read.consistency);
-    let response = context.send(client.list_leases(args.lapsed)).await?;
+    let response = context.send(client.list_lease_reports(args.lapsed)).await?;
     context.print(&LeasesView::from(&response))
 }
 
 async fn show(context: &Context, args: &LeaseShowArgs) -> Result<(), Failure> {
     let client = context.client.with_consistency(args.read.consistency);
-    let response = context.send(client.get_lease(args.id)).await?;
+    let response = context.send(client.lease_report(args.id)).await?;
     context.print(&LeaseView::from(&response))
 }

@@ -17,7 +17,7 @@ pub(super) async fn run(context: &Context, args: &UpgradeArgs) -> Result<(), Fai
             context.print(&UpgradeStatusView::from(&response))
         }
         UpgradeVerb::Finish => {
-            let response = explain_unimplemented(context, context.client.finish_upgrade().await)?;
+            let response = explain_unimplemented(context, context.client.finish_upgrade_report().await)?;
             context.print(&UpgradeFinishedView::from(&response))
         }
     }

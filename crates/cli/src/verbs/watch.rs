@@ -9,7 +9,7 @@ use super::Context;
 use crate::{
     args::{OutputFormat, WatchArgs},
     failure::Failure,
-    output::{self, Detail, WatchView},
+    output::{self, Detail, View, WatchView},
     signals::Signals,
 };
 
@@ -85,14 +85,7 @@ impl EventPrinter<'_> {
         let Some(view) = WatchView::from_event(event).filter(|_| self.progress || !is_progress) else {
             return Ok(true);
         };
-        let mut text = match self.context.output {
-            OutputFormat::Table | OutputFormat::Wide => output::text(&view, Detail::Brief),
-            OutputFormat::Json => view.line(),
-        };
-        text.push('\n');
-        // Runs on another thread, so that signals are handled while a slow reader blocks the write.
-        let written = spawn_blocking(move || output::write_unless_closed(&mut io::stdout(), text.as_bytes())).await;
-        if !written.map_err(|error| Failure::Failed(error.to_string()))?? {
+        if !print_line(self.context, &view).await? {
             return Ok(false);
         }
         if let (WatchEvent::Batch { .. }, Some(left)) = (event, &mut self.batches_left) {
@@ -100,6 +93,18 @@ impl EventPrinter<'_> {
         }
         Ok(self.batches_left != Some(0))
     }
+}
+
+/// Prints an event of a watch. Returns false if the reader has closed stdout.
+pub(super) async fn print_line(context: &Context, view: &impl View) -> Result<bool, Failure> {
+    let mut text = match context.output {
+        OutputFormat::Table | OutputFormat::Wide => output::text(view, Detail::Brief),
+        OutputFormat::Json => output::json_line(view),
+    };
+    text.push('\n');
+    // Runs on another thread, so that signals are handled while a slow reader blocks the write.
+    let written = spawn_blocking(move || output::write_unless_closed(&mut io::stdout(), text.as_bytes())).await;
+    written.map_err(|error| Failure::Failed(error.to_string()))?
 }
 
 /// Waits for the next event. Prints a message if none arrives for a while, and another one when updates continue.

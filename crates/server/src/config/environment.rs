@@ -27,6 +27,9 @@ const CLIENT_KEYS: [&str; 10] = [
     "token_file",
 ];
 
+/// Keys that `quorate lock run` sets for its command.
+const LOCK_KEYS: [&str; 2] = ["lock_key", "lock_token"];
+
 /// Name parts that occur only in variables set by Kubernetes. Kubernetes describes every service to the containers of
 /// its namespace: for a service named `quorate` with `QUORATE_SERVICE_HOST`, `QUORATE_PORT_7300_TCP_ADDR` and others.
 const KUBERNETES_NAMES: [&str; 5] = ["service_host", "service_port", "_tcp_", "_udp_", "_sctp_"];
@@ -108,10 +111,9 @@ impl Environment {
     /// The variables that neither match a key nor are set by Kubernetes.
     pub(super) fn unknown(&self, defaults: &Dict) -> Vec<UnknownVariable> {
         let known = || defaults.keys().map(String::as_str).chain(CLIENT_KEYS);
-        let unknown = self
-            .0
-            .iter()
-            .filter(|(key, value)| known().all(|known| known != *key) && !is_set_by_kubernetes(key, value));
+        let unknown = self.0.iter().filter(|(key, value)| {
+            known().chain(LOCK_KEYS).all(|known| known != *key) && !is_set_by_kubernetes(key, value)
+        });
         let unknown = unknown.map(|(key, _)| UnknownVariable {
             name: variable_name(key),
             suggestion: closest(key, known()).map(str::to_owned),

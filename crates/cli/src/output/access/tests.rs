@@ -49,8 +49,9 @@ fn access_check_prints_the_token_and_unprotected_members() {
         incomplete: true,
     };
     let first = response(status);
-    check("access-check", &AccessView::new(&first, None));
-    let with_callers = AccessView::new(&first, Some(&refused));
+    let key_rules = ["key-read shop/payments/*".parse().unwrap()];
+    check("access-check", &AccessView::new(&first, &key_rules, None));
+    let with_callers = AccessView::new(&first, &[], Some(&refused));
     check("access-check-callers", &with_callers);
     check_width(&with_callers);
 }
@@ -66,7 +67,7 @@ fn access_check_describes_each_kind_of_caller() {
             token_problem: problem.map(str::to_owned),
             members: Vec::new(),
         };
-        AccessView::new(&response(status), None).text(Detail::Brief)
+        AccessView::new(&response(status), &[], None).text(Detail::Brief)
     };
     assert!(text(None, None, &[]).contains("has no token"));
     assert!(text(None, None, &["cluster-read"]).contains("administrator token"));

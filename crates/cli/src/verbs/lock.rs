@@ -1,0 +1,102 @@
+//! Lock commands.
+
+use std::process::{self, ExitCode};
+
+use quorate_client::keys::{Lock, LockOptions};
+use quorate_model::{Owner, keys::KeySelection};
+
+use super::Context;
+use crate::{
+    args::{LockArgs, LockBreakArgs, LockListArgs, LockRunArgs, LockVerb},
+    failure::Failure,
+    output::{self, KeyChange, KeysView, KeysWrittenView},
+    supervisor::{self, ForwardedSignals, ProcessTree},
+};
+
+pub(super) async fn run(context: &Context, args: &LockArgs) -> Result<ExitCode, Failure> {
+    match &args.verb {
+        LockVerb::Run(args) => return run_command(context, args).await,
+        LockVerb::List(args) => list(context, args).await?,
+        LockVerb::Break(args) => break_lock(context, args).await?,
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+async fn run_command(context: &Context, args: &LockRunArgs) -> Result<ExitCode, Failure> {
+    let mut signals = ForwardedSignals::install()?;
+    let keys = context.discovering_client()?.keys(context.namespace.clone());
+    let lock = tokio::select! {
+        lock = keys.lock(args.key.clone(), options(args)) => lock.map_err(|error| context.failure(&error))?,
+        signal = signals.next() => return Ok(supervisor::signal_code(signal.as_raw())),
+    };
+    let result = run_while_held(&lock, args, &mut signals).await;
+    // Also after a loss: the lease may not have lapsed yet. A signal skips the release.
+    let is_held = lock.is_held();
+    tokio::select! {
+        released = lock.release() => if let Err(error) = released && is_held {
+            output::print_message(format_args!("cannot release the lock, which lapses after its TTL: {error}"));
+        },
+        _ = signals.next() => {}
+    }
+    result
+}
+
+fn options(args: &LockRunArgs) -> LockOptions {
+    let mut options = LockOptions::default()
+        .ttl(args.ttl)
+        .lock_delay(args.lock_delay)
+        .wait(args.wait());
+    if let Some(value) = &args.value {
+        options = options.value(value.clone());
+    }
+    // Lets `lease show` name the process that holds the lock.
+    let system = rustix::system::uname();
+    let owner = format!("{}:{}", system.nodename().to_string_lossy(), process::id());
+    match owner.parse::<Owner>() {
+        Ok(owner) => options.owner(owner),
+        Err(_) => options,
+    }
+}
+
+async fn run_while_held(lock: &Lock, args: &LockRunArgs, signals: &mut ForwardedSignals) -> Result<ExitCode, Failure> {
+    let lost = |when: &str| Failure::LockLost(format!("lost the lock {:?} {when}", args.key.as_str()));
+    if !lock.is_held() {
+        return Err(lost("before the command was started"));
+    }
+    let mut command = supervisor::supervised(&args.command);
+    command.env("QUORATE_LOCK_KEY", args.key.as_str());
+    command.env("QUORATE_LOCK_TOKEN", lock.token().to_string());
+    let mut tree = ProcessTree::spawn(&mut command)?;
+    let code = tokio::select! {
+        code = tree.wait(signals) => Some(code),
+        () = lock.lost() => None,
+    };
+    // If this process was paused, the command may have exited long after the loss.
+    if let Some(code) = code.filter(|_| lock.is_held()) {
+        return Ok(code);
+    }
+    tree.end().await;
+    Err(lost(
+        "while the command ran: it was broken, or not renewed within its TTL",
+    ))
+}
+
+async fn list(context: &Context, args: &LockListArgs) -> Result<(), Failure> {
+    let keys = context.keys().consistency(args.read.consistency);
+    let response = context.send(keys.list(&args.prefix, KeySelection::Held)).await?;
+    context.print(&KeysView::of_locks(&response))
+}
+
+async fn break_lock(context: &Context, args: &LockBreakArgs) -> Result<(), Failure> {
+    let keys = context.keys().comment(args.comment.clone());
+    let transaction = keys.transaction().break_lock(args.key.clone());
+    let response = context.send(keys.transact(transaction)).await?;
+    context.print(&KeysWrittenView::new(&response, KeyChange::Freed))?;
+    if response.value.changed == 0 {
+        return Err(Failure::NotFound(format!(
+            "the key {:?} is not held",
+            args.key.as_str()
+        )));
+    }
+    Ok(())
+}
