@@ -146,8 +146,12 @@ impl StateMachine {
             self.unpublished
                 .push(AppliedChange::Changed(self.state.revision(), changes));
         }
-        if !keys.is_empty() {
-            self.unpublished.push(AppliedChange::Keys(self.state.revision(), keys));
+        if keys.has_purged {
+            self.unpublished.push(AppliedChange::Purged(self.state.revision()));
+        }
+        if !keys.versions.is_empty() {
+            self.unpublished
+                .push(AppliedChange::Keys(self.state.revision(), keys.versions));
         }
         Ok(outcome)
     }

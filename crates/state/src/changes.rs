@@ -9,10 +9,12 @@ use std::{
 
 use quorate_model::{
     Changes, GuardChange, GuardNotice, GuardScope, Instance, InstanceChange, InstanceKey, OverrideTarget,
-    ResolvedInstance, Resync, ServiceKey, WatchScope, envelope::DecodeError, keys::KeyVersion,
+    ResolvedInstance, Resync, ServiceKey, WatchScope,
+    envelope::DecodeError,
+    keys::{KeyVersion, Operation},
 };
 
-use crate::{EffectiveStates, EntryPosition, Event, Guard, Outcome, Service, State, guards::scopes_of};
+use crate::{Command, EffectiveStates, EntryPosition, Event, Guard, Outcome, Service, State, guards::scopes_of};
 
 /// Maximum number of instances that one override or guard changes one by one. Finding them delays the next entry, and
 /// watchers of so many instances are better served by the whole state.
@@ -43,17 +45,26 @@ struct InstanceResolver<'a> {
     last: Option<(ServiceKey, EffectiveStates)>,
 }
 
+/// What an entry has done to keys.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct KeyChanges {
+    /// The new versions, in the order of their keys.
+    pub versions: Vec<KeyVersion>,
+    /// Whether the entry erases earlier versions, which watches must not send any more.
+    pub has_purged: bool,
+}
+
 impl State {
     /// Like [`State::apply_encoded`], but returns the changes for watchers instead of events: those of the catalog, and
-    /// those of keys in their order.
+    /// those of keys.
     pub fn apply_with_changes(
         &mut self,
         at: EntryPosition,
         bytes: &[u8],
-    ) -> Result<(Outcome, Changes, Vec<KeyVersion>), DecodeError> {
+    ) -> Result<(Outcome, Changes, KeyChanges), DecodeError> {
         let (command, sender) = match self.decode(bytes)? {
             Ok(decoded) => decoded,
-            Err(rejection) => return Ok((self.reject(at, rejection), Changes::default(), Vec::new())),
+            Err(rejection) => return Ok((self.reject(at, rejection), Changes::default(), KeyChanges::default())),
         };
         // While this clone exists, every change copies the nodes that it modifies. Most commands do not need the clone.
         let needs_clone = self.raised_guard_count() > 0 || command.properties().affects_other_instances;
@@ -66,6 +77,12 @@ impl State {
             false
         });
         keys.sort_by(|one, other| one.key().cmp(other.key()));
+        let is_purge = |operation: &Operation| matches!(operation, Operation::Purge(_));
+        let keys = KeyChanges {
+            versions: keys,
+            has_purged: !matches!(outcome, Outcome::Rejected(_))
+                && matches!(&command, Command::WriteKeys(write) if write.transaction.operations.iter().any(is_purge)),
+        };
         Ok((outcome, changes(before.as_ref(), self, &events), keys))
     }
 }

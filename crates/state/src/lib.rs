@@ -47,6 +47,7 @@ pub mod snapshot;
 pub use access::{Access, Authorization, Sender};
 pub use atomic::{AtomicBatch, Condition, InstanceSet, LeaseGrant, Operation};
 pub use catalog::Service;
+pub use changes::KeyChanges;
 pub use check_deadlines::{is_timer, lease_revision};
 pub use command::{CheckReport, Command, CommandError, CommandProperties, Requirement};
 pub use effective_states::EffectiveStates;

@@ -22,6 +22,8 @@ pub enum AppliedChange {
     Changed(Revision, Changes),
     /// A log entry has changed these keys, which are in order.
     Keys(Revision, Vec<KeyVersion>),
+    /// A log entry has erased earlier versions of keys.
+    Purged(Revision),
     /// The whole state was replaced by that of this revision.
     Replaced(Revision),
 }

@@ -427,6 +427,7 @@ impl Hub {
                 let woken = self.keys().apply(epoch, revision, changes);
                 Counters::add(&self.shared.counters.wakes, woken);
             }
+            AppliedChange::Purged(revision) => self.keys().note_purge(revision),
             AppliedChange::Replaced(revision) => {
                 self.core().reset_all(revision, ResetReason::Installed);
                 self.keys().reset_all(revision, ResetReason::Installed);

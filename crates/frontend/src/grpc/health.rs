@@ -6,7 +6,7 @@ use futures::{
 };
 use quorate_proto::{
     cluster::{access_server, cluster_server, operator_server},
-    registry::{leases_server, registry_server, watches_server},
+    registry::{keys_server, leases_server, locks_server, registry_server, watches_server},
     status::Reason,
 };
 use tokio::sync::watch;
@@ -24,6 +24,8 @@ pub(super) const SERVICES: &[&str] = &[
     registry_server::SERVICE_NAME,
     leases_server::SERVICE_NAME,
     watches_server::SERVICE_NAME,
+    keys_server::SERVICE_NAME,
+    locks_server::SERVICE_NAME,
     cluster_server::SERVICE_NAME,
     operator_server::SERVICE_NAME,
     access_server::SERVICE_NAME,

@@ -77,14 +77,14 @@ impl Translation {
         } = self;
         let is_raw = route.may_be_raw && raw::is_requested(request.head.uri.query())?;
         let has_value = route.may_be_raw && route.verb == Verb::Put;
-        let fields = request.take_fields_with(is_raw && has_value).await;
-        let mut fields = fields.map_err(|failure| {
+        let advise = |failure| {
             if has_value && !is_raw {
                 raw::advise(failure)
             } else {
                 failure
             }
-        })?;
+        };
+        let mut fields = request.take_fields_with(is_raw && has_value).await.map_err(advise)?;
         if route.may_be_raw {
             fields.remove(raw::PARAMETER);
         }
@@ -95,7 +95,7 @@ impl Translation {
             fields.insert(name.to_owned(), value.into());
         }
         if let Some(name) = route.required {
-            parameters::require(&fields, name, route.nested)?;
+            parameters::require(&fields, name, route.nested).map_err(|missing| advise(missing.into()))?;
         }
         if conditions::is_conditional(&descriptor.input()) {
             conditions::add_condition(&mut fields, &request.head.headers)?;

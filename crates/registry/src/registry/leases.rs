@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use quorate_model::{
     ClusterAction, Consistency, Incarnation, LeaseId, LeaseTtl, Load, Owner, PageRequest, Permission, RemoveAfter,
+    Renewal,
 };
 use quorate_state::{Command, LeaseRecord, Outcome, Rejection, State, is_timer};
 use tokio::sync::watch;
@@ -125,12 +126,18 @@ impl CallerRegistry {
             what: reached.to_string(),
             retry_after: RENEWAL_RETRY_AFTER,
         })?;
+        let mut refused = Vec::new();
         if matches!(grants, Grants::Roles(_)) {
-            self.authorize_strict_renewals(leases.iter().map(|(id, _)| *id), &view.state, &deadline)
-                .await?;
+            refused = self.refused_renewals(&leases, &view.state, &deadline).await?;
             self.drop_refused_loads(&mut leases, &grants, view, &deadline).await;
         }
-        let renewals = self.shared.lessor.renew(leases.clone(), &deadline).await?;
+        let mut allowed = leases.clone();
+        allowed.retain(|(id, _)| refused.binary_search(id).is_err());
+        let mut renewals = self.shared.lessor.renew(allowed, &deadline).await?;
+        if !refused.is_empty() {
+            renewals.extend(refused.into_iter().map(|id| (id, Renewal::Unknown)));
+            renewals.sort_by_key(|(id, _)| *id);
+        }
         let view = self.shared.reader.current_view();
         let mut records = AscendingLookup::new(|id: LeaseId| {
             let records = view.state.leases_after(id.get().checked_sub(1).map(LeaseId::new));
@@ -138,10 +145,12 @@ impl CallerRegistry {
         });
         let renewed = leases.into_iter().filter_map(|(id, _)| {
             let index = renewals.binary_search_by_key(&id, |(id, _)| *id).ok()?;
-            let ttl = records.get(id).map(|record| record.lease().ttl);
+            let renewal = renewals.get(index)?.1;
+            let record = records.get(id).filter(|_| renewal != Renewal::Unknown);
+            let ttl = record.map(|record| record.lease().ttl);
             Some(Renewed {
                 id,
-                renewal: renewals.get(index)?.1,
+                renewal,
                 ttl,
                 renew_after: ttl.map(|ttl| self.renew_after(ttl)).unwrap_or_default(),
             })

@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use async_recursion::async_recursion as boxed;
 use quorate_model::{
-    Incarnation, LeaseId, LeaseTtl, Owner, RemoveAfter,
+    Incarnation, LeaseId, LeaseTtl, Load, Owner, RemoveAfter, Renewal,
     keys::{Key, LockDelay},
 };
-use quorate_state::{Command, KeyRejection, LeaseGrant, Rejection, State};
+use quorate_state::{Command, Effect, KeyRejection, LeaseGrant, Rejection, State};
 use tokio::time::sleep;
 
 use super::CallerRegistry;
@@ -21,6 +21,8 @@ const CHECK_INTERVAL_MAX: Duration = Duration::from_millis(100);
 
 impl CallerRegistry {
     /// Grants a strict lease. The same owner and incarnation get the same lease again, if the caller may use it.
+    ///
+    /// A repetition renews the lease, because the holder counts its TTL from the request that was acknowledged.
     pub async fn grant_strict_lease(
         &self,
         (owner, incarnation): (Option<Owner>, Incarnation),
@@ -36,8 +38,22 @@ impl CallerRegistry {
             remove_after: RemoveAfter::default_for(ttl),
             granted_at_ms: self.shared.clock.wall_ms(),
         };
-        self.grant(&Command::GrantStrictLease(grant, lock_delay), time_left)
-            .await
+        let (command, deadline) = (
+            Command::GrantStrictLease(grant, lock_delay),
+            self.shared.deadline(time_left),
+        );
+        let granted = self.grant(&command, time_left).await?;
+        if granted.value.effect == Effect::Unchanged {
+            let renewals = self
+                .shared
+                .lessor
+                .renew(vec![(granted.value.id, None)], &deadline)
+                .await?;
+            if renewals.iter().any(|(_, renewal)| *renewal == Renewal::Unknown) {
+                return Err(Rejection::LeaseNotFound.into());
+            }
+        }
+        Ok(granted)
     }
 
     /// If `refusal` means that another lease has the lock, returns a future that completes when the next attempt of
@@ -77,23 +93,31 @@ impl CallerRegistry {
         }
     }
 
-    /// Refuses renewals of strict leases that the caller may not use: they would keep the locks of a dead process.
-    pub(super) async fn authorize_strict_renewals(
+    /// Returns the strict leases that the caller may not renew, in order: it would keep the locks of a dead process.
+    /// Fails only if there is no other lease, so that the loss of a rule for keys lets no instance lapse.
+    pub(super) async fn refused_renewals(
         &self,
-        leases: impl Iterator<Item = LeaseId>,
+        leases: &[(LeaseId, Option<Load>)],
         state: &State,
         deadline: &Deadline,
-    ) -> Result<(), Error> {
-        let leases: Vec<LeaseId> = leases
-            .filter(|id| state.is_strict(*id) && !state.has_ended(*id))
-            .collect();
-        if !leases.is_empty() {
-            let needs = Needs {
-                leases,
-                ..Needs::default()
-            };
-            self.authorize_write(&needs, deadline).await?;
+    ) -> Result<Vec<LeaseId>, Error> {
+        let ids = leases.iter().map(|(id, _)| *id);
+        let strict: Vec<LeaseId> = ids.filter(|id| state.is_strict(*id) && !state.has_ended(*id)).collect();
+        if strict.is_empty() {
+            return Ok(Vec::new());
         }
-        Ok(())
+        let needs_of = |id: &LeaseId| Needs {
+            leases: vec![*id],
+            ..Needs::default()
+        };
+        let needs: Vec<Needs> = strict.iter().map(needs_of).collect();
+        let (mut verdicts, _) = self.authorize_each(&needs, deadline).await?;
+        let judged = strict.into_iter().zip(&verdicts);
+        let mut refused: Vec<LeaseId> = judged.filter_map(|(id, it)| it.is_err().then_some(id)).collect();
+        if refused.len() == leases.len() {
+            verdicts.pop().transpose()?;
+        }
+        refused.sort_unstable();
+        Ok(refused)
     }
 }

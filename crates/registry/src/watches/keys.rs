@@ -19,6 +19,9 @@ use super::{
 };
 use crate::{CallerRegistry, Error, Share, access::Needs};
 
+/// The most keys that a stream collects on the runtime. That takes a fraction of a millisecond.
+const SMALL_STATE_KEYS_MAX: usize = 2_000;
+
 /// A message for a client that watches keys.
 #[derive(Debug)]
 pub enum KeyWatchUpdate {
@@ -33,6 +36,8 @@ pub enum KeyWatchUpdate {
         /// The maximum staleness of that revision, if it is known.
         staleness: Option<Duration>,
     },
+    /// No message yet: the front end has to call [`KeyWatch::load_state`] before it asks for the next one.
+    NeedsLargeState(ResetReason),
 }
 
 /// The stream of a client that watches keys. Dropping it without [`KeyWatch::close`] counts as a disconnect.
@@ -117,7 +122,10 @@ impl KeyWatch {
             // After the pull: a change that follows the loss of a permission must not be sent.
             self.check_access()?;
             match update {
-                Some(KeyUpdate::NeedsState(reason)) => self.send_state(reason)?,
+                Some(KeyUpdate::NeedsState(reason)) if self.has_large_state() => {
+                    return Ok(KeyWatchUpdate::NeedsLargeState(reason));
+                }
+                Some(KeyUpdate::NeedsState(reason)) => self.load_state(reason)?,
                 Some(KeyUpdate::Part(part)) => return Ok(KeyWatchUpdate::Part(part)),
                 Some(KeyUpdate::Progress(epoch, revision)) => return Ok(self.progress(epoch, revision)),
                 None => tokio::select! {
@@ -160,7 +168,14 @@ impl KeyWatch {
         Ok(())
     }
 
-    fn send_state(&self, reason: ResetReason) -> Result<(), Error> {
+    fn has_large_state(&self) -> bool {
+        let state = self.consensus.view();
+        let mut entries = (self.target.visible.iter()).flat_map(|scope| state.keys().list(scope, None));
+        entries.nth(SMALL_STATE_KEYS_MAX).is_some()
+    }
+
+    /// Collects all watched keys for the next messages. The time for that depends on their number.
+    pub fn load_state(&self, reason: ResetReason) -> Result<(), Error> {
         let state = self.consensus.view();
         let epoch = state.cluster().map_or(Epoch::ZERO, |cluster| cluster.epoch);
         let entries = (self.target.visible.iter()).flat_map(|scope| state.keys().list(scope, None));

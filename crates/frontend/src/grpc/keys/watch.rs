@@ -1,11 +1,13 @@
 //! The stream of a client that watches keys.
 
+use std::time::Duration;
+
 use futures::{
     StreamExt as _, TryStreamExt as _,
     stream::{self, BoxStream},
 };
 use quorate_gateway::{Call, ClientConnection};
-use quorate_model::Revision;
+use quorate_model::{Epoch, ResetReason, Revision};
 use quorate_proto::{
     registry::{
         self as pb,
@@ -16,6 +18,7 @@ use quorate_proto::{
     status::Reason,
 };
 use quorate_registry::{KeyWatch, KeyWatchUpdate, Watcher};
+use quorate_watch::KeyPart;
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Status, Streaming};
 
@@ -34,6 +37,7 @@ type Requests = BoxStream<'static, Result<pb::WatchKeysRequest, Status>>;
 
 /// A stream, after its first message.
 struct ClientStream {
+    call: Call,
     requests: Requests,
     /// Whether the stream ends when the client half-closes it.
     has_session: bool,
@@ -80,9 +84,11 @@ async fn open(
         address: call.address().map(|address| address.to_string()).unwrap_or_default(),
     };
     let opened = (call.registry()).watch_keys((watcher, open.progress_interval.as_duration()), scope, from);
-    let (header, watch) = opened.await.map_err(|error| status(&error))?;
+    let opened = stopping.run_until_cancelled(opened).await.ok_or_else(member_stopping)?;
+    let (header, watch) = opened.map_err(|error| status(&error))?;
     let header = Some(response::header(header));
     let stream = ClientStream {
+        call,
         requests,
         has_session,
         is_half_closed: false,
@@ -102,7 +108,14 @@ impl ClientStream {
                 () = self.stopping.cancelled() => return Err(member_stopping()),
                 request = self.requests.next(), if !self.is_half_closed => request.transpose()?,
                 update = self.watch.next() => {
-                    return Ok(Some((to_wire(update.map_err(|error| status(&error))?), self)));
+                    match update.map_err(|error| status(&error))? {
+                        KeyWatchUpdate::Part(part) => return Ok(Some((part_to_wire(&part), self))),
+                        KeyWatchUpdate::Progress { epoch, revision, staleness } => {
+                            return Ok(Some((progress_to_wire(epoch, revision, staleness), self)));
+                        }
+                        KeyWatchUpdate::NeedsLargeState(reason) => self = self.load_state(reason).await?,
+                    }
+                    continue;
                 }
             };
             match request.map(|request| request.request) {
@@ -122,6 +135,14 @@ impl ClientStream {
         }
     }
 
+    /// Collects the keys on another thread, so that no number of watches delays renewals.
+    async fn load_state(self: Box<Self>, reason: ResetReason) -> Result<Box<Self>, Status> {
+        self.call.next_step();
+        let worker = self.call.worker().await?;
+        let loaded = worker.run(move || self.watch.load_state(reason).map(|()| self));
+        loaded.await?.map_err(|error| status(&error))
+    }
+
     fn acknowledge(&self, revision: Revision) -> Result<(), Status> {
         self.watch.acknowledge(revision).map_err(|not_sent| {
             Reason::InvalidArgument.status(format!(
@@ -132,30 +153,25 @@ impl ClientStream {
     }
 }
 
-fn to_wire(update: KeyWatchUpdate) -> Update {
-    match update {
-        KeyWatchUpdate::Part(part) => {
-            let message = Part {
-                epoch: part.epoch.get(),
-                revision: part.revision.get(),
-                part: part.number,
-                more: part.has_more,
-                entries: part.versions.iter().map(Into::into).collect(),
-                reason: part.reset.map(reset_reason).unwrap_or_default().into(),
-            };
-            match part.reset {
-                Some(_) => Update::Reset(message),
-                None => Update::Batch(message),
-            }
-        }
-        KeyWatchUpdate::Progress {
-            epoch,
-            revision,
-            staleness,
-        } => Update::Progress(pb::Progress {
-            epoch: epoch.get(),
-            revision: revision.get(),
-            staleness_ms: staleness.map(response::ms),
-        }),
+fn part_to_wire(part: &KeyPart) -> Update {
+    let message = Part {
+        epoch: part.epoch.get(),
+        revision: part.revision.get(),
+        part: part.number,
+        more: part.has_more,
+        entries: part.versions.iter().map(Into::into).collect(),
+        reason: part.reset.map(reset_reason).unwrap_or_default().into(),
+    };
+    match part.reset {
+        Some(_) => Update::Reset(message),
+        None => Update::Batch(message),
     }
+}
+
+fn progress_to_wire(epoch: Epoch, revision: Revision, staleness: Option<Duration>) -> Update {
+    Update::Progress(pb::Progress {
+        epoch: epoch.get(),
+        revision: revision.get(),
+        staleness_ms: staleness.map(response::ms),
+    })
 }
