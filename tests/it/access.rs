@@ -8,4 +8,4 @@ mod dns_clients;
 mod matrix;
 mod revoked;
 mod rights;
-mod setup;
+pub(crate) mod setup;

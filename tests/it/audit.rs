@@ -137,6 +137,7 @@ async fn writes_items_of_batches_and_refusals_are_recorded() {
     let role = access::AccessRole {
         name: "reader".to_owned(),
         rules: vec!["read default/*".to_owned()],
+        key_rules: None,
     };
     let role = access::SetRoleRequest { role: Some(role) };
     admin.set_role(with_token(ADMIN_TOKEN, role)).await.unwrap();

@@ -11,6 +11,8 @@ use crate::wire;
 const REGISTRY: &str = "quorate.registry.v1.Registry";
 const LEASES: &str = "quorate.registry.v1.Leases";
 const WATCHES: &str = "quorate.registry.v1.Watches";
+const KEYS: &str = "quorate.registry.v1.Keys";
+const LOCKS: &str = "quorate.registry.v1.Locks";
 const CLUSTER: &str = "quorate.cluster.v1.Cluster";
 const OPERATOR: &str = "quorate.cluster.v1.Operator";
 const ACCESS: &str = "quorate.cluster.v1.Access";
@@ -79,7 +81,9 @@ async fn reflection_lists_the_services_in_both_versions() {
                 ACCESS,
                 CLUSTER,
                 OPERATOR,
+                KEYS,
                 LEASES,
+                LOCKS,
                 REGISTRY,
                 WATCHES
             ],
@@ -91,7 +95,7 @@ async fn reflection_lists_the_services_in_both_versions() {
 #[tokio::test]
 async fn member_is_serving_only_while_it_is_ready() {
     let cluster = Cluster::start(3).await;
-    for service in ["", REGISTRY, LEASES, WATCHES, CLUSTER, OPERATOR, ACCESS] {
+    for service in ["", REGISTRY, LEASES, WATCHES, KEYS, LOCKS, CLUSTER, OPERATOR, ACCESS] {
         assert_eq!(
             health(cluster.member(1), service).await,
             Ok(ServingStatus::Serving),

@@ -36,6 +36,7 @@ mod hanging_leader;
 mod image;
 mod json_api;
 mod keep_alive;
+mod keys;
 mod leases;
 mod links;
 mod log_pipe;

@@ -111,8 +111,13 @@ impl Api {
         opened.expect("the member opens the stream").into_inner()
     }
 
+    /// The connection, for a generated client.
+    pub(crate) fn channel(&self) -> Channel {
+        self.channel.clone()
+    }
+
     /// A request with the token of the caller.
-    fn request<T>(&self, message: T) -> Request<T> {
+    pub(crate) fn request<T>(&self, message: T) -> Request<T> {
         let mut request = Request::new(message);
         if let Some(token) = &self.token {
             let value: MetadataValue<Ascii> = format!("Bearer {token}").parse().expect("a token is ASCII");

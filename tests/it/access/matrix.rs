@@ -3,6 +3,7 @@
 
 mod cluster;
 mod interface;
+mod keys;
 mod objects;
 mod registry;
 
@@ -16,6 +17,7 @@ use serde_json::{Value, json};
 use self::{
     cluster::{access_rows, cluster_rows, operator_rows},
     interface::{Caller, Interface, Outcome},
+    keys::{key_rows, lock_rows},
     objects::{Objects, prepare},
     registry::{lease_rows, registry_rows},
 };
@@ -32,6 +34,23 @@ const CALLERS: [&str; 8] = [
     "token for another namespace",
     "token that may only read",
     "right token",
+];
+
+/// The roles of the valid tokens before the right one.
+const OTHER_ROLES: [(&str, &[&str]); 3] = [
+    (
+        "other-service",
+        &[
+            "register default/orders",
+            "operate default/orders",
+            "key-write default/orders/*",
+        ],
+    ),
+    (
+        "other-namespace",
+        &["register elsewhere/*", "operate elsewhere/*", "key-write elsewhere/*"],
+    ),
+    ("reader", &["read default/payments", "key-read default/payments/*"]),
 ];
 
 /// The reasons of refusals. A lease of others appears not to exist.
@@ -157,12 +176,7 @@ async fn check_all_methods(interface: Interface) {
     let objects = prepare(&open).await;
     let admin = enforce(&cluster).await;
 
-    let rules: [(&str, &[&str]); 3] = [
-        ("other-service", &["register default/orders", "operate default/orders"]),
-        ("other-namespace", &["register elsewhere/*", "operate elsewhere/*"]),
-        ("reader", &["read default/payments"]),
-    ];
-    for (name, rules) in rules {
+    for (name, rules) in OTHER_ROLES {
         set_role(&admin, name, rules).await;
     }
     set_role(&admin, "right", &[]).await;
@@ -181,6 +195,8 @@ async fn check_all_methods(interface: Interface) {
 
     let mut rows = registry_rows();
     rows.extend(lease_rows(&objects));
+    rows.extend(key_rows());
+    rows.extend(lock_rows(&objects));
     rows.extend(operator_rows());
     rows.extend(cluster_rows(&objects, unused));
     rows.extend(access_rows(&objects));

@@ -6,13 +6,13 @@ use quorate_tests::Cluster;
 use crate::wire::{Api, reason};
 
 /// A service that only some callers may use.
-pub(super) const SERVICE: &str = "payments";
+pub(crate) const SERVICE: &str = "payments";
 
 /// The address of its instances, which appears in no request.
-pub(super) const ADDRESS: &str = "10.9.8.7";
+pub(crate) const ADDRESS: &str = "10.9.8.7";
 
 /// An administrator of a cluster that enforces access, by its first member.
-pub(super) async fn enforce(cluster: &Cluster) -> Api {
+pub(crate) async fn enforce(cluster: &Cluster) -> Api {
     let open = Api::of(cluster.member(1)).await;
     let admin = open.with_token(&create_token(&open, &["admin"], 0).await.secret);
     let request = pb::SetEnforcementRequest {
@@ -28,7 +28,7 @@ pub(super) async fn enforce(cluster: &Cluster) -> Api {
 }
 
 /// Creates a token that expires after this time in milliseconds; 0 for never.
-pub(super) async fn create_token(admin: &Api, roles: &[&str], expires_after_ms: u64) -> pb::CreateTokenResponse {
+pub(crate) async fn create_token(admin: &Api, roles: &[&str], expires_after_ms: u64) -> pb::CreateTokenResponse {
     let request = pb::CreateTokenRequest {
         roles: roles.iter().map(ToString::to_string).collect(),
         description: format!("with {}", roles.join(", ")),
@@ -38,11 +38,14 @@ pub(super) async fn create_token(admin: &Api, roles: &[&str], expires_after_ms: 
     created.expect("the administrator creates a token")
 }
 
-/// Creates a role, or replaces its rules.
-pub(super) async fn set_role(admin: &Api, name: &str, rules: &[&str]) {
+/// Creates a role, or replaces its rules and those for keys.
+pub(crate) async fn set_role(admin: &Api, name: &str, rules: &[&str]) {
+    let texts = rules.iter().map(ToString::to_string);
+    let (for_keys, others) = texts.partition(|rule| rule.starts_with("key-"));
     let role = pb::AccessRole {
         name: name.to_owned(),
-        rules: rules.iter().map(ToString::to_string).collect(),
+        rules: others,
+        key_rules: Some(pb::KeyRules { rules: for_keys }),
     };
     let request = pb::SetRoleRequest { role: Some(role) };
     let set: Result<pb::SetRoleResponse, _> = admin.ask("cluster.v1.Access/SetRole", &request).await;
@@ -50,13 +53,13 @@ pub(super) async fn set_role(admin: &Api, name: &str, rules: &[&str]) {
 }
 
 /// A caller with a role of its own that has these rules.
-pub(super) async fn caller(admin: &Api, name: &str, rules: &[&str]) -> Api {
+pub(crate) async fn caller(admin: &Api, name: &str, rules: &[&str]) -> Api {
     set_role(admin, name, rules).await;
     admin.with_token(&create_token(admin, &[name], 0).await.secret)
 }
 
 /// Revokes a token.
-pub(super) async fn revoke(admin: &Api, token: &pb::CreateTokenResponse) {
+pub(crate) async fn revoke(admin: &Api, token: &pb::CreateTokenResponse) {
     let id = token.token.clone().expect("the response contains the token").id;
     let request = pb::RevokeTokenRequest { id };
     let revoked: pb::RevokeTokenResponse = admin
@@ -67,7 +70,7 @@ pub(super) async fn revoke(admin: &Api, token: &pb::CreateTokenResponse) {
 }
 
 /// A registration without checks.
-pub(super) fn registration(service: &str, id: &str, lease_id: u64) -> reg::RegisterRequest {
+pub(crate) fn registration(service: &str, id: &str, lease_id: u64) -> reg::RegisterRequest {
     reg::RegisterRequest {
         service: service.to_owned(),
         id: id.to_owned(),
@@ -82,7 +85,7 @@ pub(super) fn registration(service: &str, id: &str, lease_id: u64) -> reg::Regis
 }
 
 /// Registers an instance. An error contains the reason.
-pub(super) async fn register(api: &Api, registration: &reg::RegisterRequest) -> Result<reg::RegisterResponse, String> {
+pub(crate) async fn register(api: &Api, registration: &reg::RegisterRequest) -> Result<reg::RegisterResponse, String> {
     let registered = api.ask("registry.v1.Registry/Register", registration).await;
     registered.map_err(|status| reason(&status).to_owned())
 }

@@ -6,7 +6,7 @@ use serde_json::Value;
 use super::client::HttpApi;
 
 /// Fields that a route sets itself, or whose own fields are its parameters.
-const IMPLIED: [(&str, &str); 9] = [
+const IMPLIED: [(&str, &str); 11] = [
     ("/watch", "subscriptionId"),
     ("/watch", "filter"),
     ("/pick", "among"),
@@ -16,6 +16,8 @@ const IMPLIED: [(&str, &str); 9] = [
     ("/enable", "availability"),
     ("/disable", "availability"),
     ("/roles/{name}", "role"),
+    ("/locks", "held"),
+    ("/locks/{key}", "held"),
 ];
 
 #[tokio::test]
@@ -30,7 +32,7 @@ async fn member_serves_the_description_health_and_the_web_interface() {
         .iter()
         .filter(|(path, operations)| !path.contains('{') && !operations["get"].is_null());
     let mut count = 0;
-    for (path, _) in readable.filter(|(path, _)| *path != "/v1/watch") {
+    for (path, _) in readable.filter(|(path, _)| !path.starts_with("/v1/watch")) {
         let reply = http.get(path).await;
         assert!(reply.status.is_success(), "{path}: {reply:?}");
         count += 1;
@@ -70,6 +72,8 @@ async fn description_has_all_parameters_that_routes_accept() {
             match (method.as_str(), path.as_str()) {
                 ("put", "/v1/access") => target += "&enforced=false",
                 ("put", "/v1/roles/{name}") => target += "&rules.permission=read",
+                ("put", _) if path.ends_with("/keys/{key}") => target += "&value=",
+                ("delete", _) if path.ends_with("/keys") => target += "&prefix=a/",
                 _ => {}
             }
             let reply = http.send(&method.to_uppercase(), &target, "").await.json();

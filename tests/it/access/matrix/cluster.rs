@@ -87,6 +87,7 @@ pub(super) fn operator_rows() -> Vec<Row> {
     ]
 }
 
+#[expect(clippy::too_many_lines, reason = "a table")]
 pub(super) fn cluster_rows(objects: &Objects, unused: MemberAddresses) -> Vec<Row> {
     let (read, manage): (&[_], &[_]) = (&["cluster-read"], &["cluster-manage"]);
     let member_id = objects.next_member;
@@ -129,7 +130,7 @@ pub(super) fn cluster_rows(objects: &Objects, unused: MemberAddresses) -> Vec<Ro
         ),
         row(
             "cluster.v1.Cluster/SaveSnapshot",
-            &["cluster-read", "read */*"],
+            &["cluster-read", "read */*", "key-read */*"],
             ".......x",
             responds(),
             cl::SaveSnapshotRequest {},
@@ -200,6 +201,7 @@ pub(super) fn access_rows(objects: &Objects) -> Vec<Row> {
     let role = cl::AccessRole {
         name: "new".to_owned(),
         rules: Vec::new(),
+        key_rules: None,
     };
     vec![
         row(

@@ -12,6 +12,8 @@ use crate::{
     wire::{Answer, Api, reason},
 };
 
+const WATCH_KEYS: &str = "registry.v1.Keys/WatchKeys";
+
 static CONTRACT: LazyLock<DescriptorPool> =
     LazyLock::new(|| DescriptorPool::decode(DESCRIPTORS).expect("the descriptors are valid"));
 
@@ -68,12 +70,12 @@ impl Interface {
 impl Caller {
     /// Sends an encoded request to a method. Reads at most two messages of a watch.
     pub(super) async fn call(&self, method: &str, request: &[u8]) -> Outcome {
-        let is_watch = method == "registry.v1.Watches/Watch";
+        let is_watch = method == "registry.v1.Watches/Watch" || method == WATCH_KEYS;
         match self {
             // Closing the requests would end the subscription.
             Self::Grpc(api) if is_watch => Outcome::of_grpc(method, api.open(method, request.to_vec(), 2).await),
             Self::Grpc(api) => Outcome::of_grpc(method, api.call(method, request.to_vec()).await),
-            Self::Http(api) if is_watch => watch(api).await,
+            Self::Http(api) if is_watch => watch(api, method).await,
             Self::Http(api) => {
                 let request = json_of(&method_of(method).input(), request);
                 let (verb, path) = route(method, &request);
@@ -120,9 +122,13 @@ impl Outcome {
     }
 }
 
-/// Watches the service of the expected results.
-async fn watch(api: &HttpApi) -> Outcome {
-    let path = format!("/v1/watch?service={}&all", super::SERVICE);
+/// Watches the service or the keys of the expected results.
+async fn watch(api: &HttpApi, method: &str) -> Outcome {
+    let path = if method == WATCH_KEYS {
+        "/v1/watch/keys?prefix=".to_owned()
+    } else {
+        format!("/v1/watch?service={}&all", super::SERVICE)
+    };
     match api.try_events(&path).await {
         Ok(mut events) => Outcome::message(events.next_of("reset").await.data),
         Err(refused) => Outcome::refused(&refused.json()),

@@ -4,7 +4,7 @@ use quorate_proto::{cluster as cl, registry as reg};
 
 use super::{
     super::setup::{self, create_token, set_role},
-    SERVICE,
+    SERVICE, keys,
 };
 use crate::wire::Api;
 
@@ -12,6 +12,7 @@ use crate::wire::Api;
 pub(super) struct Objects {
     pub(super) lease: u64,
     pub(super) doomed_lease: u64,
+    pub(super) strict_lease: u64,
     pub(super) doomed_token: String,
     /// The id that the next member gets.
     pub(super) next_member: u64,
@@ -58,6 +59,7 @@ pub(super) async fn prepare(api: &Api) -> Objects {
     Objects {
         lease,
         doomed_lease,
+        strict_lease: keys::prepare(api).await,
         doomed_token,
         next_member: last_member + 1,
     }

@@ -1,0 +1,10 @@
+//! Keys and locks.
+
+mod access;
+mod api;
+mod calls;
+mod client;
+mod command;
+mod http;
+mod lock_run;
+mod watches;

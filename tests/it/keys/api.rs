@@ -1,0 +1,264 @@
+//! Reads and writes of keys over gRPC.
+
+mod large;
+mod locks;
+mod upgrade;
+
+use quorate_proto::registry::{self as pb, transact_request::condition::Requires};
+use quorate_tests::Cluster;
+
+use super::calls::{
+    Store, VALUE_LEN_MAX, binary, condition, delete_operation, delete_prefix, get, list, outcome, put, put_operation,
+    request_key, rollback, texts, transaction,
+};
+
+#[tokio::test]
+async fn key_has_its_value_flags_and_revisions_and_an_equal_write_changes_nothing() {
+    let cluster = Cluster::start(1).await;
+    let store = Store::of(cluster.member(1)).await;
+    assert_eq!(outcome(store.get_key(get("a")).await), "NOT_FOUND");
+    let created = store.put("a", "").await;
+    let request = pb::PutKeyRequest {
+        flags: u64::MAX,
+        comment: "second".to_owned(),
+        ..put("a", binary(300, 0))
+    };
+    let changed = store.put_key(request.clone()).await.unwrap();
+    let repeated = store.put_key(request).await.unwrap();
+    assert_eq!(
+        (changed.changed, repeated.changed, repeated.revision),
+        (1, 0, changed.revision)
+    );
+
+    let entry = store.entry("a").await;
+    let expected = pb::KeyEntry {
+        key: "a".to_owned(),
+        value: binary(300, 0),
+        size: 300,
+        flags: u64::MAX,
+        create_revision: created,
+        revision: changed.revision,
+        written_at_ms: Some(entry.written_at_ms.unwrap()),
+        comment: "second".to_owned(),
+        ..Default::default()
+    };
+    assert_eq!(entry, expected);
+    let at = async |revision| store.get_key(pb::GetKeyRequest { revision, ..get("a") }).await;
+    assert_eq!(at(created).await.unwrap().entry.unwrap().size, 0);
+    assert_eq!(outcome(at(created - 1).await), "NOT_FOUND");
+    assert_eq!(outcome(at(u64::MAX).await), "REVISION_AHEAD");
+
+    let elsewhere = pb::PutKeyRequest {
+        namespace: "shop".to_owned(),
+        ..put("a", "other")
+    };
+    store.put_key(elsewhere).await.unwrap();
+    let listed = store
+        .pages(pb::ListKeysRequest {
+            namespace: "shop".to_owned(),
+            ..list("")
+        })
+        .await;
+    assert_eq!(texts(&listed.concat()), ["a=other"]);
+    assert_eq!(store.entry("a").await, expected);
+}
+
+#[tokio::test]
+async fn pages_end_at_their_size_or_at_1_mib_and_contain_each_key_once() {
+    let cluster = Cluster::start(1).await;
+    let store = Store::of(cluster.member(1)).await;
+    let names = ["app", "app/", "app/a", "app/b", "app/é", "apple", "apq"];
+    let written = store
+        .transact(transaction(names.map(|name| put_operation(name, "1"))))
+        .await;
+    let revision = written.unwrap().revision;
+    let small = |prefix| pb::ListKeysRequest {
+        page_size: 2,
+        ..list(prefix)
+    };
+    let pages: Vec<_> = store
+        .pages(small("app/"))
+        .await
+        .iter()
+        .map(|page| texts(page))
+        .collect();
+    assert_eq!(pages, [["app/=1", "app/a=1"], ["app/b=1", "app/é=1"]]);
+    let before = store.listed("app").await;
+    assert_eq!(before.len(), 6);
+
+    store.delete_prefix(delete_prefix("app/")).await.unwrap();
+    store.put("app/new", "2").await;
+    assert_eq!(store.listed("app").await, ["app=1", "app/new=2", "apple=1"]);
+    let earlier = store
+        .pages(pb::ListKeysRequest {
+            revision,
+            ..small("app")
+        })
+        .await;
+    assert_eq!(texts(&earlier.concat()), before);
+
+    for seed in 0..3 {
+        store.put(&format!("large/{seed}"), binary(VALUE_LEN_MAX, seed)).await;
+    }
+    let pages = store.pages(list("large/")).await;
+    assert_eq!(pages.iter().map(Vec::len).collect::<Vec<_>>(), [2, 1]);
+    let pages = store
+        .pages(pb::ListKeysRequest {
+            without_values: true,
+            ..list("large/")
+        })
+        .await;
+    let sizes: Vec<_> = pages[0].iter().map(|it| (it.value.len(), it.size)).collect();
+    assert_eq!(sizes, [(0, 512 << 10); 3]);
+}
+
+#[tokio::test]
+async fn write_with_a_failed_condition_has_no_effect() {
+    let cluster = Cluster::start(1).await;
+    let store = Store::of(cluster.member(1)).await;
+    let revision = store.put("a", "1").await;
+    for (key, if_revision, if_exists) in [
+        ("a", Some(0), false),
+        ("a", Some(revision + 1), false),
+        ("b", None, true),
+    ] {
+        let refused = store
+            .put_key(pb::PutKeyRequest {
+                if_revision,
+                if_exists,
+                ..put(key, "2")
+            })
+            .await;
+        assert_eq!(outcome(refused), "STALE_GENERATION", "{key} {if_revision:?}");
+        let request = pb::DeleteKeyRequest {
+            key: key.to_owned(),
+            if_revision,
+            if_exists,
+            ..Default::default()
+        };
+        assert_eq!(outcome(store.delete_key(request).await), "STALE_GENERATION");
+    }
+    let conditional = |exists| pb::TransactRequest {
+        conditions: vec![
+            condition("a", Requires::Revision(revision)),
+            condition("b", Requires::Exists(exists)),
+        ],
+        ..transaction([delete_operation(""), put_operation("b", "2")])
+    };
+    let refused = store.transact(conditional(true)).await.unwrap_err();
+    assert!(refused.message().contains("condition 1"), "{refused}");
+    assert_eq!(store.listed("").await, ["a=1"]);
+    assert_eq!(store.transact(conditional(false)).await.unwrap().changed, 2);
+    assert_eq!(store.listed("").await, ["b=2"]);
+}
+
+#[tokio::test]
+async fn invalid_writes_are_rejected_with_the_name_of_the_field() {
+    let cluster = Cluster::start(1).await;
+    let store = Store::of(cluster.member(1)).await;
+    store.put("apple", "1").await;
+    let commented = pb::PutKeyRequest {
+        comment: "c".repeat(257),
+        ..put("a", "")
+    };
+    let many = transaction((0..1_001).map(|_| put_operation("a", "")));
+    let second = transaction([put_operation("a", ""), put_operation("", "")]);
+    for (field, result) in [
+        ("key", store.put_key(put("", "")).await),
+        ("key", store.put_key(put("a\0b", "")).await),
+        ("key", store.put_key(put(&"k".repeat(1_025), "")).await),
+        ("value", store.put_key(put("a", binary(VALUE_LEN_MAX + 1, 0))).await),
+        ("comment", store.put_key(commented).await),
+        ("prefix", store.delete_prefix(delete_prefix("app")).await),
+        ("prefix", store.delete_prefix(delete_prefix("")).await),
+        ("revision", store.rollback(rollback("", 0)).await),
+        ("revision", store.rollback(rollback("", u64::MAX)).await),
+        ("key", store.purge(pb::PurgeRequest::default()).await),
+        ("operations", store.transact(many).await),
+        ("operations[1].key", store.transact(second).await),
+        ("token", store.release("a", Some(0)).await),
+    ] {
+        let message = format!("{result:?}");
+        assert_eq!(outcome(result), "INVALID_ARGUMENT", "{field}");
+        assert!(message.contains(field), "{field}: {message}");
+    }
+    assert_eq!(store.listed("").await, ["apple=1"]);
+}
+
+#[tokio::test]
+async fn repeated_write_with_a_request_key_returns_its_first_result() {
+    let cluster = Cluster::start(1).await;
+    let store = Store::of(cluster.member(1)).await;
+    let key = request_key(store.lease(1).await, 1);
+    let keyed = |value: &'static str| pb::PutKeyRequest {
+        request_key: Some(key),
+        if_revision: Some(0),
+        ..put("a", value)
+    };
+    let first = store.put_key(keyed("first")).await.unwrap();
+    store.put("a", "later").await;
+    let second = store.put_key(keyed("first")).await.unwrap();
+    assert_eq!((second.revision, second.changed), (first.revision, 1));
+    assert_eq!(outcome(store.put_key(keyed("other")).await), "KEY_REUSED");
+    assert_eq!(store.listed("").await, ["a=later"]);
+}
+
+#[tokio::test]
+async fn history_has_deletions_and_rollbacks_until_it_is_purged() {
+    let cluster = Cluster::start(1).await;
+    let store = Store::of(cluster.member(1)).await;
+    let first = store.put("app/a", "1").await;
+    store.put("app/a", "2").await;
+    store.delete_prefix(delete_prefix("app/")).await.unwrap();
+    store.put("app/b", "new").await;
+    assert_eq!(store.rollback(rollback("app/", first)).await.unwrap().changed, 2);
+    assert_eq!(store.listed("").await, ["app/a=1"]);
+
+    let versions = async |page_token| {
+        let request = pb::ListVersionsRequest {
+            key: "app/a".to_owned(),
+            page_size: 3,
+            page_token,
+            ..Default::default()
+        };
+        store.list_versions(request).await.unwrap()
+    };
+    let page = versions(String::new()).await;
+    assert_eq!(texts(&page.versions), ["app/a=1", "-app/a", "app/a=2"]);
+    let page = versions(page.next_page_token).await;
+    assert_eq!((page.versions[0].revision, page.next_page_token.as_str()), (first, ""));
+
+    let purge = pb::PurgeRequest {
+        key: "app/a".to_owned(),
+        ..Default::default()
+    };
+    assert_eq!(store.purge(purge).await.unwrap().changed, 3);
+    assert_eq!(texts(&versions(String::new()).await.versions), ["app/a=1"]);
+    assert_eq!(outcome(store.rollback(rollback("app/", first)).await), "NOT_FOUND");
+}
+
+#[tokio::test]
+async fn full_store_rejects_values_and_accepts_locks_and_deletions() {
+    let cluster = Cluster::start(1).await;
+    let store = Store::of(cluster.member(1)).await;
+    for key in ["large/a", "large/b"] {
+        store.put(key, binary(VALUE_LEN_MAX, 0)).await;
+    }
+    let size = pb::SetKeyStoreSizeRequest { max_bytes: 1 << 20 };
+    store.set_key_store_size(size).await.unwrap();
+    assert_eq!(outcome(store.put_key(put("a", "1")).await), "LIMIT_EXCEEDED");
+    store.acquire("lock", store.lease(1).await, 0).await.unwrap();
+    store.delete_prefix(delete_prefix("large/")).await.unwrap();
+    store.put("a", "1").await;
+    let status = store.status().await;
+    assert_eq!(
+        (
+            status.keys,
+            status.locks,
+            status.bytes,
+            status.max_bytes,
+            status.versions
+        ),
+        (2, 1, 6, 1 << 20, 2)
+    );
+}

@@ -1,0 +1,217 @@
+//! Locks and their strict leases over gRPC.
+
+use quorate_proto::registry::{
+    self as pb,
+    RenewalState::{Live, Unknown},
+    transact_request::condition::Requires,
+};
+use quorate_tests::{Cluster, READY_WITHIN, ensure, eventually, run};
+
+use crate::{
+    access::setup::{register, registration},
+    keys::calls::{
+        LONG_TTL_MS, Store, condition, delete_prefix, get, grant, list, outcome, put, put_operation, rollback, texts,
+        transaction,
+    },
+};
+
+/// Long enough to acquire a lock on a busy machine.
+const SHORT_TTL_MS: u64 = 3_000;
+
+const WAIT_MS_MAX: u64 = 60_000;
+
+/// A write of another key by the holder of `lock`.
+fn fenced(token: u64) -> pb::TransactRequest {
+    pb::TransactRequest {
+        conditions: vec![condition("lock", Requires::Token(token))],
+        ..transaction([put_operation("result", token.to_string())])
+    }
+}
+
+#[tokio::test]
+async fn waiting_request_gets_the_released_lock_with_a_higher_token() {
+    let cluster = Cluster::start(1).await;
+    let store = Store::of(cluster.member(1)).await;
+    let (first, second) = (store.lease(1).await, store.lease(2).await);
+    let old = store.acquire("lock", first, 0).await.unwrap();
+    assert_eq!(store.acquire("lock", first, 0).await.unwrap(), old);
+    for wait_ms in [0, 30] {
+        assert_eq!(outcome(store.acquire("lock", second, wait_ms).await), "ALREADY_EXISTS");
+    }
+    assert_eq!(
+        outcome(store.acquire("lock", second, WAIT_MS_MAX + 1).await),
+        "INVALID_ARGUMENT"
+    );
+    let before = store.transact(fenced(old)).await.unwrap().revision;
+
+    let release = async {
+        eventually(READY_WITHIN, "the first attempt is rejected", async || {
+            ensure(
+                store.status().await.header.unwrap().revision > before,
+                "it is not in the log",
+            )
+        })
+        .await;
+        store.release("lock", Some(old)).await.unwrap()
+    };
+    let (new, released) = tokio::join!(store.acquire("lock", second, WAIT_MS_MAX), release);
+    let new = new.unwrap();
+    assert!(new > released.revision && released.revision > old);
+
+    assert_eq!(outcome(store.transact(fenced(old)).await), "STALE_GENERATION");
+    assert_eq!(store.release("lock", Some(old)).await.unwrap().changed, 0);
+    let holder = store.entry("lock").await.holder.unwrap();
+    assert_eq!((holder.lease_id, holder.token, holder.ephemeral), (second, new, true));
+    store.release("lock", Some(new)).await.unwrap();
+    assert_eq!(outcome(store.get_key(get("lock")).await), "NOT_FOUND");
+}
+
+#[tokio::test]
+async fn held_key_is_written_only_with_its_token() {
+    let cluster = Cluster::start(1).await;
+    let store = Store::of(cluster.member(1)).await;
+    let (before, lease_id) = (store.put("leader", "none").await, store.lease(1).await);
+    store.put("other", "1").await;
+    let token = store.acquire("leader", lease_id, 0).await.unwrap();
+    for (token, expected) in [(0, "ALREADY_EXISTS"), (token - 1, "STALE_GENERATION"), (token, "ok")] {
+        let request = pb::PutKeyRequest {
+            token,
+            ..put("leader", "a")
+        };
+        assert_eq!(outcome(store.put_key(request).await), expected);
+    }
+    let held = store.pages(pb::ListKeysRequest { held: true, ..list("") }).await;
+    assert_eq!(texts(&held.concat()), ["leader=a"]);
+    let rolled_back = store.rollback(rollback("", before)).await.unwrap();
+    assert_eq!((rolled_back.changed, rolled_back.skipped), (1, 1));
+
+    let lease = store
+        .get_lease(pb::GetLeaseRequest {
+            lease_id,
+            consistency: None,
+        })
+        .await;
+    assert_eq!(lease.unwrap().lease.map(|it| (it.strict, it.locks)), Some((true, 1)));
+    let registered = register(&store.0, &registration("web", "a", lease_id)).await;
+    assert_eq!(registered.map(drop), Err("LEASE_NOT_FOUND".to_owned()));
+    // The key existed before, so it stays.
+    store.release("leader", Some(token)).await.unwrap();
+    assert_eq!(store.listed("").await, ["leader=a"]);
+}
+
+#[tokio::test]
+async fn lock_passes_to_a_waiting_request_when_its_lease_lapses_also_after_a_break() {
+    let cluster = Cluster::start(1).await;
+    let store = Store::of(cluster.member(1)).await;
+    let next = store.lease(1).await;
+    let pass = async |key: &str, incarnation, is_broken: bool| {
+        let granted = store.grant_strict_lease(grant(incarnation, SHORT_TTL_MS)).await;
+        let lease = granted.unwrap().lease_id;
+        let old = store.acquire(key, lease, 0).await.unwrap();
+        if is_broken {
+            store.release(key, None).await.unwrap();
+        }
+        assert!(store.acquire(key, next, WAIT_MS_MAX).await.unwrap() > old);
+        assert_eq!(store.renewals(&[lease]).await.unwrap(), [Unknown]);
+        assert_eq!(outcome(store.acquire("free", lease, 0).await), "LEASE_NOT_FOUND");
+    };
+    tokio::join!(pass("lapsed", 2, false), pass("broken", 3, true));
+}
+
+#[tokio::test]
+async fn lock_that_its_holder_did_not_release_ends_the_lease_and_delays_all_its_keys() {
+    let cluster = Cluster::start(1).await;
+    let store = Store::of(cluster.member(1)).await;
+    let next = store.lease(1).await;
+    for (incarnation, way) in (2..).zip(["break", "force", "prefix", "revoke"]) {
+        let (lease_id, keys) = (
+            store.lease(incarnation).await,
+            [format!("{way}/lock"), format!("second/{way}")],
+        );
+        for key in &keys {
+            store.acquire(key, lease_id, 0).await.unwrap();
+        }
+        assert_eq!(store.renewals(&[lease_id]).await.unwrap(), [Live]);
+        let revoke = pb::RevokeLeaseRequest { lease_id };
+        let forced = pb::PutKeyRequest {
+            force: true,
+            ..put(&keys[0], "taken")
+        };
+        let ended = match way {
+            "break" => outcome(store.release(&keys[0], None).await),
+            "force" => outcome(store.put_key(forced).await),
+            "prefix" => outcome(store.delete_prefix(delete_prefix("prefix/")).await),
+            _ => outcome(store.revoke_lease(revoke).await),
+        };
+        assert_eq!((ended.as_str(), store.status().await.locks), ("ok", 0), "{way}");
+        assert_eq!(store.renewals(&[lease_id]).await.unwrap(), [Unknown], "{way}");
+        // Neither of these shortens the delay, or revives the lease.
+        assert!(!store.revoke_lease(revoke).await.unwrap().existed, "{way}");
+        store
+            .grant_strict_lease(grant(incarnation, LONG_TTL_MS))
+            .await
+            .unwrap_err();
+        for key in &keys {
+            let refused = store.acquire(key, next, 20).await.unwrap_err();
+            assert!(refused.message().contains("may still be working"), "{key}: {refused}");
+        }
+    }
+}
+
+/// The holder counts its TTL from the request that was acknowledged.
+#[tokio::test]
+async fn repeated_grant_renews_the_strict_lease() {
+    let cluster = Cluster::start(1).await;
+    let store = Store::of(cluster.member(1)).await;
+    let lease_id = store.lease(1).await;
+    let is_old = async || {
+        let found = store
+            .get_lease(pb::GetLeaseRequest {
+                lease_id,
+                consistency: None,
+            })
+            .await;
+        found.unwrap().lease.unwrap().renewed_ago_ms >= Some(200)
+    };
+    eventually(READY_WITHIN, "the lease ages", async || {
+        ensure(is_old().await, "it is new")
+    })
+    .await;
+    eventually(READY_WITHIN, "a grant renews the lease", async || {
+        assert_eq!(store.lease(1).await, lease_id);
+        ensure(!is_old().await, "it is old")
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn restore_keeps_keys_ends_strict_leases_and_continues_with_higher_tokens() {
+    let old = Cluster::start(1).await;
+    let store = Store::of(old.member(1)).await;
+    let first = store.put("app/a", "1").await;
+    store.put("app/a", "2").await;
+    let holder = store.lease(1).await;
+    store.acquire("lock", holder, 0).await.unwrap();
+    let file = old.files().join("saved.snap").display().to_string();
+    old.run_ok(&["snapshot", "save", &file]).await;
+    let unsaved = store.acquire("later", holder, 0).await.unwrap();
+
+    let mut new = Cluster::empty();
+    let flags = [
+        format!("--data-dir={}", new.files().join("member-1").display()),
+        format!("--advertise-client={}", new.addresses(1).client),
+        format!("--advertise-peer={}", new.addresses(1).peer),
+    ];
+    run(["snapshot", "restore", &file, &flags[0], &flags[1], &flags[2]])
+        .await
+        .exited_with(0);
+    new.add(&[]).wait_ready().await;
+    let store = Store::of(new.member(1)).await;
+    assert_eq!(store.listed("").await, ["app/a=2"]);
+    assert_eq!(store.renewals(&[holder]).await.unwrap(), [Unknown]);
+    let next = store.lease(2).await;
+    assert_eq!(outcome(store.acquire("lock", next, 0).await), "ALREADY_EXISTS");
+    assert!(store.acquire("later", next, 0).await.unwrap() > unsaved);
+    store.rollback(rollback("app/", first)).await.unwrap();
+    assert_eq!(store.listed("app/").await, ["app/a=1"]);
+}
