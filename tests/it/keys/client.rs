@@ -2,7 +2,10 @@
 
 #![expect(clippy::unwrap_used, reason = "a failure in a helper fails the test")]
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use quorate_client::{
     Client, Error, LeaseReport, Propagation, Reason, ResetReason, SetEnforcement,
@@ -263,10 +266,7 @@ async fn barrier_waits_for_each_watcher_until_it_acknowledges_or_ends() {
     let cache = keys.cache(prefix("app/")).await.unwrap();
     let late = propagated(&keys, "1", 500).await;
     let sessions = late.laggards.iter().filter_map(|it| it.session.as_ref()?.session);
-    assert!(
-        sessions.collect::<std::collections::BTreeSet<_>>().len() >= 3,
-        "{late:?}"
-    );
+    assert!(sessions.collect::<BTreeSet<_>>().len() >= 3, "{late:?}");
 
     let [mut reading, closed, dropped] = watchers;
     closed.close().await;
@@ -409,7 +409,9 @@ async fn token_with_only_key_rules_writes_and_locks_and_its_cache_recovers_from_
     let cluster = Cluster::start(1).await;
     let open = cluster.client();
     let with_role = async |role: RoleName| {
-        let created = open.create_token([role], "test".parse::<TokenDescription>().unwrap(), None).await;
+        let created = open
+            .create_token([role], "test".parse::<TokenDescription>().unwrap(), None)
+            .await;
         let builder = cluster.client_builder(0).token(created.unwrap().value.text.reveal());
         builder.build().unwrap()
     };
@@ -440,11 +442,12 @@ async fn token_with_only_key_rules_writes_and_locks_and_its_cache_recovers_from_
     assert_eq!(reason(keys.put(name("other"), value("1")).await), denied);
     assert_eq!(reason(keys.get(&name("j")).await), denied);
     assert_eq!(reason(in_time(keys.lock(name("other"), long_ttl())).await), denied);
-    assert_eq!(reason(in_time(keys.cache(prefix("other/"))).await), denied);
+    assert_eq!(reason(in_time(keys.watch(name("other").into()).next()).await), denied);
 
     set_rules(&[]).await;
     assert_eq!(reason(in_time(cache.changed()).await), denied);
     assert_eq!(cache.entries().len(), 1);
+    assert_eq!(reason(in_time(keys.cache(prefix("jobs/"))).await), denied);
     keys_of(&admin).delete(name("jobs/a")).await.unwrap();
     set_rules(&rules).await;
     in_time(cache.changed()).await.unwrap();
