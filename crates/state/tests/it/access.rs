@@ -45,7 +45,7 @@ fn enforced() -> Node {
 /// Applies the next entry. The state and its clone for watchers must have the same outcome.
 fn apply_bytes(state: &mut State, bytes: &[u8]) -> Outcome {
     let at = position(state.applied().get() + 1);
-    let (expected, _) = state.clone().apply_with_changes(at, bytes).expect("readable");
+    let (expected, ..) = state.clone().apply_with_changes(at, bytes).expect("readable");
     let (outcome, _) = state.apply_encoded(at, bytes).expect("readable");
     assert_eq!(outcome, expected);
     outcome

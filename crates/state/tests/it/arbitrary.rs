@@ -82,6 +82,9 @@ impl Step {
             | Command::DeleteRole { .. }
             | Command::CreateToken { .. }
             | Command::Atomic(_)
+            | Command::WriteKeys(_)
+            | Command::GrantStrictLease(..)
+            | Command::SetStoreSize(_)
             | Command::RevokeToken { .. } => {}
             // 0 is a placeholder here, too.
             Command::ReportChecks { probers, items, .. } => {

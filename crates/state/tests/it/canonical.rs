@@ -62,6 +62,7 @@ pub(crate) fn hash(naive: &Naive) -> StateHash {
         .chain(enforcement)
         .chain(naive.roles.iter().map(role))
         .chain(naive.tokens.iter().map(token))
+        .chain(naive.backup_tokens.iter().map(|id| Canonical::of(24).number(id.get())))
         .fold(StateHash::EMPTY, |sum, object| sum.plus(xxh3_128(&object.0)))
 }
 
@@ -488,6 +489,7 @@ impl Canonical {
                 let bytes = self.number(6_u64).number(generation.get()).number(revision.get());
                 bytes.number(effect_of(effect))
             }
+            Ok(MutationOutcome::Transacted(outcome)) => panic!("the model has no keys: {outcome:?}"),
             Err(rejection) => self.number(4_u64).rejection(rejection),
         }
     }
@@ -517,6 +519,7 @@ impl Canonical {
             | Rejection::BuiltInRole
             | Rejection::ConditionFailed { .. }
             | Rejection::Aborted
+            | Rejection::Keys(_)
             | Rejection::TokenExists => panic!("an unexpected rejection: {rejection}"),
         }
     }

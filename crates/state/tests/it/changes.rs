@@ -80,7 +80,7 @@ fn run(steps: &[Step]) {
         naive.apply(index, step.stamp_ms(), &command);
         let bytes = command.encode().expect("it is small");
         let mut same = state.clone();
-        let (outcome, changes) = state
+        let (outcome, changes, _) = state
             .apply_with_changes(step.at(index), &bytes)
             .expect("it can be read");
         let expected = same.apply_encoded(step.at(index), &bytes).expect("it can be read");
@@ -113,7 +113,7 @@ proptest! {
 fn rejected_command_has_no_changes() {
     let mut state = State::new();
     let bytes = Command::PassTime.encode().expect("it is small");
-    let (_, changes) = state
+    let (_, changes, _) = state
         .apply_with_changes(crate::samples::position(1), &bytes)
         .expect("it can be read");
     assert!(changes.is_empty(), "the cluster is not bootstrapped");
@@ -157,7 +157,7 @@ fn service_guard_needs_no_resync_with_many_lapses_elsewhere() {
     }
     let bytes = raise_guard(web_scope(), 1_000).encode().expect("it is small");
     let at = crate::samples::position(node.state.applied().get() + 1);
-    let (_, changes) = node.state.apply_with_changes(at, &bytes).expect("it can be read");
+    let (_, changes, _) = node.state.apply_with_changes(at, &bytes).expect("it can be read");
     assert_eq!(changes.anew, []);
     let keys: Vec<_> = changes.instances.iter().map(InstanceChange::key).collect();
     assert_eq!(keys, [&key("a")]);

@@ -2,6 +2,7 @@
 //!
 //! If one of these tests fails, the format has changed. Do not update the golden file. Add a new schema instead.
 
+mod keys;
 mod outcomes;
 
 use std::fmt::Write as _;
@@ -93,6 +94,7 @@ fn commands() -> Vec<Command> {
     .chain(commands_of_checks())
     .chain(commands_of_feature_levels())
     .chain(commands_of_access())
+    .chain(keys::commands())
     .collect()
 }
 
@@ -536,6 +538,7 @@ fn encoded_snapshots_match_the_golden_files() {
             snapshot_of_grantors(),
             include_str!("golden/snapshot_of_grantors_v1.hex"),
         ),
+        (keys::snapshot(), include_str!("golden/snapshot_of_keys_v1.hex")),
     ] {
         check(chunks.iter().map(|bytes| hex(bytes)), golden);
         let mut decoder = Decoder::new();

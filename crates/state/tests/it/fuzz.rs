@@ -9,7 +9,8 @@ use quorate_state::{
 };
 
 use crate::{
-    arbitrary::{authorization, command, steps},
+    arbitrary::{authorization, steps},
+    keys::{self, arbitrary::command_of_any_kind as command},
     naive::Naive,
     samples::{Node, grant, register, spec_of},
 };
@@ -21,7 +22,7 @@ fn chunks(state: &State) -> Vec<Vec<u8>> {
 
 /// States, each with the outcomes of the commands that led to it.
 fn states() -> impl Strategy<Value = (State, Vec<Outcome>)> {
-    steps().prop_map(|steps| {
+    let of_catalog = steps().prop_map(|steps| {
         let (mut state, mut naive, mut outcomes) = (State::new(), Naive::default(), Vec::new());
         for (index, step) in (1..).zip(&steps) {
             let command = step.resolve(&naive);
@@ -29,7 +30,8 @@ fn states() -> impl Strategy<Value = (State, Vec<Outcome>)> {
             outcomes.push(state.apply(step.at(index), &command).0);
         }
         (state, outcomes)
-    })
+    });
+    prop_oneof![2 => of_catalog, 1 => keys::properties::states()]
 }
 
 #[test]

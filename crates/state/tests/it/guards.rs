@@ -93,7 +93,8 @@ impl Fleet {
             | Event::Delete { .. }
             | Event::OverrideSet { .. }
             | Event::OverrideCleared { .. }
-            | Event::GuardDropped { .. } => None,
+            | Event::GuardDropped { .. }
+            | Event::Key(_) => None,
         });
         raised.collect()
     }
@@ -146,7 +147,8 @@ pub(super) fn dropped(events: &[Event]) -> Vec<GuardScope> {
         | Event::Delete { .. }
         | Event::OverrideSet { .. }
         | Event::OverrideCleared { .. }
-        | Event::GuardRaised { .. } => None,
+        | Event::GuardRaised { .. }
+        | Event::Key(_) => None,
     });
     dropped.collect()
 }

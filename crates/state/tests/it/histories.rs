@@ -151,7 +151,8 @@ fn check_events(before: &State, command: &Command, outcome: &Outcome, events: &[
             | Event::Delete { .. }
             | Event::OverrideSet { .. }
             | Event::OverrideCleared { .. }
-            | Event::GuardRaised { .. } => {}
+            | Event::GuardRaised { .. }
+            | Event::Key(_) => {}
         }
     }
 }
@@ -164,7 +165,8 @@ fn check_expired_instances(before: &State, after: &State, events: &[Event]) {
         | Event::OverrideSet { .. }
         | Event::OverrideCleared { .. }
         | Event::GuardRaised { .. }
-        | Event::GuardDropped { .. } => None,
+        | Event::GuardDropped { .. }
+        | Event::Key(_) => None,
     });
     for instance in deleted {
         let record = before.lease(instance.lease().expect("only instances with a lease expire"));
@@ -319,7 +321,7 @@ fn record_cases(seen: &mut BTreeMap<&str, usize>, command: &Command, outcome: &O
             Event::GuardDropped { .. } => saw("recovered"),
             Event::Delete { .. } if by_time => saw("expired"),
             Event::Put { .. } if by_time => saw("disabled"),
-            Event::Delete { .. } | Event::Put { .. } => saw("changed"),
+            Event::Delete { .. } | Event::Put { .. } | Event::Key(_) => saw("changed"),
             Event::OverrideSet { .. } | Event::OverrideCleared { .. } => saw("overridden"),
         }
     }

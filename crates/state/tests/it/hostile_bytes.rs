@@ -2,7 +2,7 @@
 
 use proptest::{collection, prelude::*};
 use quorate_model::{
-    FeatureLevel, LogIndex,
+    FeatureLevel, LeaseId, LogIndex,
     envelope::{self, HEADER_LEN, Kind},
 };
 use quorate_state::{
@@ -12,7 +12,8 @@ use quorate_state::{
 use serde::{Serialize, Serializer, ser::SerializeTuple as _};
 
 use crate::{
-    arbitrary::{authorization, command, steps},
+    arbitrary::{authorization, steps},
+    keys::{self, arbitrary::command_of_any_kind as command},
     naive::Naive,
     samples::{
         LEADERSHIP, Node, create_token, disable_target, grant, lapse, position, raise_guard, register,
@@ -64,7 +65,10 @@ fn apply_on_two(bytes: &[u8]) {
         node.apply(&raise_guard(web_scope(), 1));
         node.apply(&set_role("a", &["read */*"]));
         node.apply(&create_token(1, &["a"], 0));
-        node.state.apply_encoded(position(10), bytes)
+        node.apply(&keys::grant_strict(2, 0));
+        node.apply(&keys::write(keys::acquire("a", LeaseId::new(10))));
+        node.apply(&keys::write(keys::put("b", "1")));
+        node.state.apply_encoded(position(13), bytes)
     });
     assert_eq!(results[0], results[1]);
     assert_eq!(nodes[0].state, nodes[1].state);
@@ -272,6 +276,32 @@ fn snapshot_with_inconsistent_access_is_rejected() {
         ("an enforcement with the default value", &enforcement, &[15, 0, 0]),
         ("a token with a missing role", &role, b"\x10\x05admix"),
         ("a role with the name of the built-in one", &role, b"\x10\x05admin"),
+    ] {
+        let chunks = with_objects(&node.state, |objects| {
+            let start = index_of(needle, objects);
+            objects[start..start + needle.len()].copy_from_slice(replacement);
+        });
+        assert_eq!(decoded(&chunks), Err(contradiction.clone()), "{case}");
+    }
+}
+
+#[test]
+fn snapshot_with_inconsistent_keys_is_rejected() {
+    let mut node = Node::at_level(FeatureLevel::KEYS);
+    node.apply(&keys::grant_strict(1, 77));
+    node.apply(&keys::write(keys::acquire("x", LeaseId::new(2))));
+    node.apply(&keys::write(keys::put("y", "1")));
+    assert_eq!(decoded(&with_objects(&node.state, |_| {})), Ok(node.state.clone()));
+
+    // The end of the lease; the holder of `x`; and the name of `y`, which is the latest version since revision 4.
+    let (lease, holder, version) = ([77, 0, 0], [1, 2, 3, 1], [1, b'y', 0, 4, 4]);
+    let contradiction = Error::Contradiction("an object exists twice, or comes before one that it refers to");
+    for (case, needle, replacement) in [
+        ("a level without keys", &[14, 3][..], &[14, 2][..]),
+        ("a key of a lease that has ended", &lease, &[77, 0, 1]),
+        ("a key of a missing lease", &holder, &[1, 1, 3, 1]),
+        ("a key that exists twice", &version, &[1, b'x', 0, 4, 4]),
+        ("a version of a later revision", &version, &[1, b'y', 0, 4, 5]),
     ] {
         let chunks = with_objects(&node.state, |objects| {
             let start = index_of(needle, objects);

@@ -15,6 +15,7 @@ mod guards;
 mod histories;
 mod hostile_bytes;
 mod identity;
+mod keys;
 mod lapses;
 mod leases;
 mod limits;

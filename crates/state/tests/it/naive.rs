@@ -11,7 +11,7 @@ mod time;
 
 use quorate_model::{
     ClusterId, Epoch, FeatureLevel, GuardScope, InstanceKey, InstanceParts, Leadership, Lease, LeaseKind, MemberId,
-    Override, Revision, Role, ServiceKey, ServicePattern, ServiceSettings, Token,
+    Override, Revision, Role, ServiceKey, ServicePattern, ServiceSettings, Token, TokenId,
 };
 use quorate_state::{Command, Effect, Event, Guard, ItemOutcome, LapseState, Mutation, Outcome, Rejection};
 
@@ -45,6 +45,8 @@ pub(crate) struct Naive {
     pub(crate) narrowed_at: u64,
     pub(crate) roles: Vec<Role>,
     pub(crate) tokens: Vec<Token>,
+    /// The tokens that could save snapshots when the cluster reached level 3.
+    pub(crate) backup_tokens: Vec<TokenId>,
 }
 
 #[derive(Debug)]
@@ -116,6 +118,7 @@ impl Naive {
             narrowed_at: 0,
             roles: vec![],
             tokens: vec![],
+            backup_tokens: vec![],
         }
     }
 
@@ -143,8 +146,16 @@ impl Naive {
             let reason = format!("it needs feature level {required}: run `quorate upgrade finish`");
             return rejected(Rejection::Invalid { reason });
         }
+        self.execute(now, command)
+    }
+
+    fn execute(&mut self, now: Revision, command: &Command) -> Applied {
         match command {
-            Command::Bootstrap { .. } | Command::Atomic(_) => unreachable!("handled above, or never generated"),
+            Command::Bootstrap { .. }
+            | Command::Atomic(_)
+            | Command::WriteKeys(_)
+            | Command::GrantStrictLease(..)
+            | Command::SetStoreSize(_) => unreachable!("handled by `apply`, or never generated"),
             Command::AllocateMember { nonce } => self.allocate(nonce.get()),
             Command::ClaimMember { id, reserved, nonce } => self.claim(*id, reserved.get(), nonce.get()),
             Command::Mutate(mutation) => match self.mutate(now, mutation) {
@@ -200,6 +211,9 @@ impl Naive {
         let before = self.level;
         if by == LEADERSHIP {
             self.level = before.max(level.get());
+        }
+        if before < 3 && self.level >= 3 {
+            self.record_backup_tokens();
         }
         let effect = if self.level == before {
             Effect::Unchanged
@@ -277,7 +291,9 @@ fn required_level(command: &Command) -> u8 {
         | Command::DeleteRole { .. }
         | Command::CreateToken { .. }
         | Command::RevokeToken { .. } => return 2,
-        Command::Atomic(_) => return 3,
+        Command::Atomic(_) | Command::WriteKeys(_) | Command::GrantStrictLease(..) | Command::SetStoreSize(_) => {
+            return 3;
+        }
     };
     u8::from(keys.iter().any(|key| key.id.as_str().contains(':')))
 }

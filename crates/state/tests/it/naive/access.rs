@@ -69,9 +69,22 @@ impl Naive {
         changed(Effect::Changed)
     }
 
+    /// Of the generated roles, only `admin` has rules for keys.
+    pub(super) fn record_backup_tokens(&mut self) {
+        for token in &self.tokens {
+            let roles = self.roles.iter().filter(|role| token.roles().contains(role.name()));
+            let texts: Vec<String> = roles.flat_map(Role::rules).map(ToString::to_string).collect();
+            let has = |wanted: &str| texts.iter().any(|own| own == wanted);
+            if has("cluster-read") && has("read */*") && !token.roles().contains(&RoleName::admin()) {
+                self.backup_tokens.push(token.id);
+            }
+        }
+    }
+
     pub(super) fn revoke_token(&mut self, now: Revision, id: TokenId) -> Applied {
         let count = self.tokens.len();
         self.tokens.retain(|token| token.id != id);
+        self.backup_tokens.retain(|own| *own != id);
         let existed = self.tokens.len() < count;
         if existed {
             self.narrowed_at = now.get();

@@ -218,7 +218,8 @@ impl Naive {
                 Event::OverrideSet { .. }
                 | Event::OverrideCleared { .. }
                 | Event::GuardRaised { .. }
-                | Event::GuardDropped { .. } => (None, None),
+                | Event::GuardDropped { .. }
+                | Event::Key(_) => (None, None),
             };
             for instance in before.iter().chain(&after) {
                 affected.extend(scopes_of(&(**instance).clone().into_parts()));
