@@ -30,11 +30,9 @@ pub(crate) struct History {
 /// Returns the content of an entry: its index and era, padded to `len` bytes.
 pub(crate) fn text(index: u64, era: u64, len: usize) -> Bytes {
     let mut text = format!("{index} {era} ");
-    while text.len() < len {
-        text.push(char::from(
-            b'a' + u8::try_from((index + text.len() as u64) % 26).unwrap(),
-        ));
-    }
+    let first = usize::try_from((index + text.len() as u64) % 26).unwrap();
+    let padding = len.saturating_sub(text.len());
+    text.push_str(&"abcdefghijklmnopqrstuvwxyz".repeat(padding / 26 + 2)[first..first + padding]);
     text.into()
 }
 

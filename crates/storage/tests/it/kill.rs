@@ -15,7 +15,7 @@ use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 use crate::{
     common::{ENGINES, rounds},
     history::History,
-    victim::{self, Victim},
+    victim::{self, Victim, Work},
 };
 
 /// Number of kills in each test; `QUORATE_TEST_KILLS` overrides it.
@@ -74,7 +74,7 @@ fn victim(dir: &Path, engine: StorageEngine, round: u64, rng: &mut StdRng) -> Ch
         engine,
         seed: rng.random(),
         era: (round + 1) * 1_000_000,
-        batches: 1_000_000,
+        work: Work::Random(1_000_000),
     };
     victim::spawn(victim, &[])
 }

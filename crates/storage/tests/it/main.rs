@@ -12,6 +12,7 @@ mod fuzz;
 mod history;
 mod kill;
 mod log;
+mod long_records;
 mod lost_files;
 mod open;
 mod page_cache;

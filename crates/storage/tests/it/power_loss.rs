@@ -18,10 +18,10 @@ use tempfile::TempDir;
 
 use self::replay::{Disk, Operation, Syncs};
 use crate::{
-    common::{ENGINES, rounds, skip},
+    common::{ENGINES, open_dir, read_all, rounds, skip},
     history::History,
     kill::seed,
-    victim::{self, Victim},
+    victim::{self, LONG_LEN, Victim, Work},
 };
 
 /// Batches in each run of a victim.
@@ -83,8 +83,12 @@ impl Record {
             String::from_utf8_lossy(&output.stderr)
         );
         let operations = replay::parse(&fs::read(to).unwrap());
+        let least = match victim.work {
+            Work::Random(_) => 300,
+            Work::LongEntries => 30,
+        };
         assert!(
-            operations.len() > 300,
+            operations.len() > least,
             "only {} operations were recorded",
             operations.len()
         );
@@ -166,7 +170,7 @@ fn lose_power(engine: StorageEngine, recorder: &Path, seed: u64) {
             engine,
             seed: rng.random(),
             era: number * 1_000_000,
-            batches: BATCHES,
+            work: Work::Random(BATCHES),
         };
         let record = Record::of_victim(recorder, victim, history);
         assert_eq!(record.problems(Syncs::All, &mut rng), [""; 0], "victim {number}");
@@ -203,7 +207,7 @@ fn lose_power_without_fdatasync(engine: StorageEngine, recorder: &Path, seed: u6
         engine,
         seed: rng.random(),
         era: 1,
-        batches: BATCHES,
+        work: Work::Random(BATCHES),
     };
     let record = Record::of_victim(recorder, victim, History::default());
     let problems = record.problems(Syncs::WithoutData, &mut rng);
@@ -217,4 +221,67 @@ fn lose_power_without_fdatasync(engine: StorageEngine, recorder: &Path, seed: u6
         problems.len() >= images() / 10,
         "the test does not detect a missing fdatasync: {problems:?}"
     );
+}
+
+/// Images of each point, which differ in the unsynced changes that survive.
+const IMAGES_PER_POINT: usize = 5;
+
+#[test]
+#[ignore = "long: power"]
+fn long_entry_is_whole_or_absent_after_a_power_loss_at_any_point() {
+    let home = TempDir::new().unwrap();
+    let Some(recorder) = recorder(home.path()) else {
+        return;
+    };
+    let mut rng = StdRng::seed_from_u64(seed());
+    for engine in ENGINES {
+        let dir = home.path().join(engine.to_string());
+        fs::create_dir(&dir).unwrap();
+        let victim = Victim {
+            dir: &dir,
+            engine,
+            seed: 0,
+            era: 1,
+            work: Work::LongEntries,
+        };
+        let mut record = Record::of_victim(&recorder, victim, History::default());
+        let (points, long_entries) = check_all_points(&record, &mut rng).unwrap();
+        println!("{engine:?}: no loss at {points} points, {long_entries} images have the long entry");
+        assert!(long_entries > 0, "{engine:?}: no image has the long entry");
+
+        // The check must notice if the file, or its directory, is not synced.
+        let (all, long) = (record.operations.clone(), dir.join("long"));
+        for of_directory in [false, true] {
+            let is_omitted = |path: &Path| path.starts_with(&long) && (path == long) == of_directory;
+            record.operations.clone_from(&all);
+            (record.operations).retain(|(_, it)| !matches!(it, Operation::Sync(path) if is_omitted(path)));
+            let checked = check_all_points(&record, &mut rng);
+            assert!(
+                checked.is_err(),
+                "{engine:?}: a missing sync is not detected ({of_directory})"
+            );
+        }
+    }
+}
+
+/// Checks each point from the first report on. Returns their number, and that of the images with the long entry.
+fn check_all_points(record: &Record, rng: &mut StdRng) -> Result<(usize, usize), String> {
+    let is_report = |(_, it): &(usize, Operation)| matches!(it, Operation::Print(bytes) if bytes.contains(&b'@'));
+    let points = record.operations.iter().position(is_report).unwrap()..=record.operations.len();
+    let mut long_entries = 0;
+    for point in points.clone().flat_map(|point| [point; IMAGES_PER_POINT]) {
+        let into = TempDir::new().unwrap();
+        let mut history = record.image(point, Syncs::All, into.path(), rng);
+        let at_point = |problem| format!("power loss after {point} of {points:?} operations: {problem}");
+        history.check(into.path()).map_err(at_point)?;
+        // The history has compared the content of the entries, but does not know their lengths.
+        let storage = open_dir(into.path()).unwrap();
+        for (index, entry) in storage.log.range().zip(read_all(&storage.log)) {
+            if index == 1 && entry.len() != LONG_LEN {
+                return Err(at_point(format!("the long entry has {} bytes", entry.len())));
+            }
+            long_entries += usize::from(index == 1);
+        }
+    }
+    Ok((points.count(), long_entries))
 }

@@ -28,6 +28,10 @@ const SEGMENTS: &str = "QUORATE_VICTIM_SEGMENTS";
 const SEED: &str = "QUORATE_VICTIM_SEED";
 const ERA: &str = "QUORATE_VICTIM_ERA";
 const BATCHES: &str = "QUORATE_VICTIM_BATCHES";
+const LONG: &str = "QUORATE_VICTIM_LONG";
+
+/// The length of a long entry.
+pub(crate) const LONG_LEN: usize = 1 << 20;
 
 /// Parameters of a victim.
 #[derive(Debug, Clone, Copy)]
@@ -38,7 +42,16 @@ pub(crate) struct Victim<'a> {
     pub(crate) seed: u64,
     /// Distinguishes the entries of different victims: it increases from victim to victim.
     pub(crate) era: u64,
-    pub(crate) batches: u64,
+    pub(crate) work: Work,
+}
+
+/// The operations of a victim.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Work {
+    /// So many random ones in each run.
+    Random(u64),
+    /// Appends, replaces and purges a long entry.
+    LongEntries,
 }
 
 /// Starts a victim.
@@ -48,12 +61,16 @@ pub(crate) fn spawn(victim: Victim<'_>, environment: &[(&str, &Path)]) -> Child 
         engine,
         seed,
         era,
-        batches,
+        work,
     } = victim;
     let mut command = Command::new(env::current_exe().unwrap());
     if engine == StorageEngine::Segments {
         command.env(SEGMENTS, "");
     }
+    match work {
+        Work::Random(batches) => command.env(BATCHES, batches.to_string()),
+        Work::LongEntries => command.env(LONG, ""),
+    };
     command
         .args([
             "victim::a_victim",
@@ -65,7 +82,6 @@ pub(crate) fn spawn(victim: Victim<'_>, environment: &[(&str, &Path)]) -> Child 
         .env(DIR, dir)
         .env(SEED, seed.to_string())
         .env(ERA, era.to_string())
-        .env(BATCHES, batches.to_string())
         .envs(environment.iter().copied())
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
@@ -82,6 +98,10 @@ fn a_victim() {
     let number = |name| env::var(name).unwrap().parse::<u64>().unwrap();
     let engine = env::var(SEGMENTS).map_or(StorageEngine::Sled, |_| StorageEngine::Segments);
     let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
+    if env::var_os(LONG).is_some() {
+        let storage = open_dir_with(Path::new(&dir), engine).unwrap();
+        return runtime.block_on(write_long_entries(storage, number(ERA)));
+    }
     let mut rng = StdRng::seed_from_u64(number(SEED));
     for run in 0..RUNS {
         let storage = open_dir_with(Path::new(&dir), engine).unwrap();
@@ -128,6 +148,41 @@ async fn run_operations(storage: Storage, rng: &mut StdRng, first_era: u64, batc
     writer.join().unwrap();
 }
 
+async fn write_long_entries(storage: Storage, first_era: u64) {
+    let Storage { log, writer, snapshots } = storage;
+    let writer = spawn_writer(writer);
+    let append = async |index, era, len| {
+        append_entries(&log, vec![text(index, era, len)]).await;
+        log.flush().await.unwrap();
+    };
+    report(&format!("era {first_era}"));
+    append(0, first_era, 100).await;
+    append(1, first_era, LONG_LEN).await;
+    let era = first_era + 1;
+    report("truncating 1");
+    log.truncate_after(Some(0)).await.unwrap();
+    report(&format!("truncated {era}"));
+    append(1, era, LONG_LEN).await;
+    append(2, era, 100).await;
+    snapshot(&snapshots, &log).await;
+    report("purging 1");
+    log.purge(1, Bytes::new()).await.unwrap();
+    log.close().await.unwrap();
+    writer.join().unwrap();
+}
+
+/// Reports the acknowledgement.
+async fn append_entries(log: &Log, entries: Vec<Bytes>) {
+    let first = log.range().end;
+    let last = first + entries.len() as u64 - 1;
+    let done = Box::new(move |result: Result<(), _>| {
+        if result.is_ok() {
+            report(&format!("ack {last}"));
+        }
+    });
+    log.append(first, entries, done).await.unwrap();
+}
+
 async fn append(log: &Log, rng: &mut StdRng, era: u64) {
     let len = match rng.random_range(0..20) {
         0 => rng.random_range(500..1500),
@@ -142,13 +197,7 @@ async fn append(log: &Log, rng: &mut StdRng, era: u64) {
     let entries = (range.end..range.end + len)
         .map(|index| text(index, era, bytes))
         .collect();
-    let last = range.end + len - 1;
-    let done = Box::new(move |result: Result<(), _>| {
-        if result.is_ok() {
-            report(&format!("ack {last}"));
-        }
-    });
-    log.append(range.end, entries, done).await.unwrap();
+    append_entries(log, entries).await;
     // Sometimes one sync for each append, sometimes one for several.
     if rng.random() {
         log.flush().await.unwrap();
