@@ -19,6 +19,7 @@ use futures::future::{join, try_join, try_join_all};
 use quorate_client::{Builder, Client, Role};
 use quorate_consensus::runtime::Gate;
 use quorate_tests::{
+    KeyClients,
     record::{Clock, Recorder},
     workload::{Worker, final_reads},
 };
@@ -63,6 +64,7 @@ pub(crate) struct Simulation<'a> {
     statuses: StatusMonitor,
     holders: LeaseHolders,
     conditional: ConditionalClients,
+    key_clients: KeyClients,
     watchers: Watchers,
     operator: OperatorQueue,
     recorder: Recorder,
@@ -125,6 +127,7 @@ impl Simulation<'_> {
             statuses: StatusMonitor::default(),
             holders: LeaseHolders::default(),
             conditional: ConditionalClients::default(),
+            key_clients: KeyClients::default(),
             watchers: Watchers::new(&plan, Arc::clone(&clock)),
             operator: OperatorQueue::default(),
             recorder: Recorder::new(clock),
@@ -279,10 +282,13 @@ impl Simulation<'_> {
             .conditional
             .clone()
             .run(client, self.plan.ttl, abandon_at, Arc::clone(&self.stop));
+        let clients = (6_000..6_002).map(|number| self.client(number, Duration::from_secs(3)));
+        let keys = self.key_clients.clone().run(clients.collect(), Arc::clone(&self.stop));
         // All run on a single host, like the status monitor. Faults do not affect it.
         self.sim.client("holders", async {
             let holding = try_join(try_join_all(holding), observe);
-            join(holding, join(watching, Box::pin(conditional))).await.0.map(drop)
+            let others = join(watching, join(Box::pin(conditional), Box::pin(keys)));
+            join(holding, others).await.0.map(drop)
         });
     }
 

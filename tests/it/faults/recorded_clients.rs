@@ -12,8 +12,10 @@ use std::{
 use quorate_client::Builder;
 use quorate_model::MemberAddress;
 use quorate_tests::{
+    KeyClients,
     checker::{CheckReport, check_all},
     record::Recorder,
+    report_figure,
     workload::{Worker, final_reads},
 };
 use tokio::{task::JoinSet, time::Instant};
@@ -30,6 +32,7 @@ const INTERVAL: Duration = Duration::from_millis(40);
 pub(super) struct RecordedClients {
     seed: u64,
     recorder: Recorder,
+    key_clients: KeyClients,
     /// The number of clients so far.
     count: u32,
 }
@@ -49,6 +52,7 @@ impl RecordedClients {
         Self {
             seed,
             recorder: Recorder::new(Arc::new(move || started.elapsed())),
+            key_clients: KeyClients::default(),
             count: 0,
         }
     }
@@ -71,6 +75,12 @@ impl RecordedClients {
             };
             running.workers.spawn(worker.run());
         }
+        let clients = (0..2).map(|_| builder(testbed).build().expect("a cluster with members"));
+        let keys = self
+            .key_clients
+            .clone()
+            .run(clients.collect(), Arc::clone(&running.stop));
+        running.workers.spawn(keys);
         self.count += CLIENTS;
         running
     }
@@ -87,6 +97,9 @@ impl RecordedClients {
         )
         .await;
         read.expect("all members are ready");
+        let (problems, counts) = self.key_clients.results();
+        assert!(problems.is_empty(), "{problems:#?}");
+        report_figure(format_args!("checked: {counts:?}"));
         let report = check_all(&self.recorder.record());
         assert!(report.is_ok(), "{report}");
         report

@@ -243,6 +243,8 @@ impl Simulation<'_> {
         self.problems.extend(self.invariants.problems());
         self.problems.extend(self.liveness.problem());
         self.problems.extend(self.conditional.problems());
+        let (problems, key_counts) = self.key_clients.results();
+        self.problems.extend(problems);
         let (problems, counts) = self.holders.results();
         self.problems.extend(problems);
         let mut result = SeedResult::of(&self.plan, &self.recorder.record(), self.problems);
@@ -256,6 +258,7 @@ impl Simulation<'_> {
             .iter()
             .map(|(kind, count)| (kind.name().to_owned(), *count))
             .collect();
+        let counts = counts.into_iter().chain(key_counts);
         result
             .counts
             .extend(counts.map(|(what, count)| (what.to_owned(), count)));
