@@ -213,7 +213,7 @@ impl std::fmt::Display for Limit {
             Self::Tokens => "tokens: revoke those that are not needed",
             Self::Keys => "keys of the cluster: delete those that are not needed",
             Self::KeysPerTransaction => "changes in one transaction: send the operation on the prefix alone",
-            Self::ExaminedKeys => "keys that one transaction examines: use longer prefixes",
+            Self::ExaminedKeys => "examined keys (a tenth of that in a transaction): use longer prefixes",
             Self::KeysPerLease => "locks of one lease: use another lease",
             Self::LockDelays => "keys with a lock delay: release locks before their leases end",
             Self::HistoryDepths => "prefixes with a depth of their own",

@@ -20,7 +20,7 @@ use tonic::{Response, Status, Streaming};
 use crate::wire::{Api, reason};
 
 /// The TTL of a lease that outlives the test.
-pub(super) const LONG_TTL_MS: u64 = 3_600_000;
+pub(super) const LONG_TTL_MS: u64 = 600_000;
 
 /// The length of the longest value.
 pub(super) const VALUE_LEN_MAX: usize = 512 << 10;

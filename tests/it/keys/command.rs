@@ -111,6 +111,9 @@ async fn recursive_deletion_shows_in_history_and_diff_and_is_rolled_back() {
             .ends_with("+++ /dev/null\n@@ -1 +0,0 @@\n-81\n")
     );
 
+    for mistake in ["key purge app/", "key purge --prefix=", "key rollback --prefix= --to 1"] {
+        quorate(&cluster, mistake).await.exited_with(2);
+    }
     ok(&cluster, &format!("key rollback --prefix app/ --to {second}")).await;
     assert_eq!(ok(&cluster, &diff).await, "");
     assert_eq!(json(&cluster, "key purge app/port").await["changed"], 3);
@@ -203,7 +206,11 @@ async fn import_is_one_transaction_if_it_fits_and_export_returns_the_same_keys()
         assert_eq!((entries.len(), revisions.count()), (count, transactions));
         assert!(json(&cluster, &format!("key export k/ -n {namespace}")).await == elements);
     }
-    let path = file(&cluster, "keys.json", r#"[{"key": "a"}, {"key": ""}]"#);
+    let path = file(
+        &cluster,
+        "keys.json",
+        r#"[{"key": "a", "value": ""}, {"key": "", "value": ""}]"#,
+    );
     quorate(&cluster, &format!("key import {path}")).await.exited_with(2);
     assert_eq!(json(&cluster, "key export").await, json!([]));
 }
@@ -211,7 +218,8 @@ async fn import_is_one_transaction_if_it_fits_and_export_returns_the_same_keys()
 #[tokio::test]
 async fn export_to_a_directory_writes_all_keys_or_none() {
     let cluster = Cluster::start(1).await;
-    let elements = r#"[{"key": "app/db/host", "value": "AP8="}, {"key": "app/dir/"}, {"key": "../outside"}]"#;
+    let elements = r#"[{"key": "app/db/host", "value": "AP8="}, {"key": "app/dir/", "value": null},
+        {"key": "../outside", "value": ""}]"#;
     ok(
         &cluster,
         &format!("key import {}", file(&cluster, "keys.json", elements)),

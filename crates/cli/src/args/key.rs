@@ -269,6 +269,19 @@ impl KeyRangeArgs {
             (None, None) => unreachable!("the parser requires a key or a prefix"),
         }
     }
+
+    /// The keys to change. Refuses a forgotten `--prefix`, and the empty prefix that an unset variable gives.
+    pub(crate) fn written_range(&self) -> Result<KeyRange, Failure> {
+        let range = self.range();
+        let problem = if range.as_str().is_empty() {
+            "the empty prefix contains all keys of the namespace: name a longer one"
+        } else if !range.is_prefix() && range.as_str().ends_with('/') {
+            "the key ends with a slash: for all keys below it, use --prefix"
+        } else {
+            return Ok(range);
+        };
+        Err(Failure::Usage(problem.to_owned()))
+    }
 }
 
 // === impl KeyConditionArgs ===

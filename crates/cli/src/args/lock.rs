@@ -43,7 +43,7 @@ pub(crate) struct LockRunArgs {
     #[arg(long, value_name = "TIME", value_parser = lease_ttl, default_value = "15s")]
     pub(crate) ttl: LeaseTtl,
     /// After a lapse, the lock cannot be acquired for this time: at most 60s.
-    #[arg(long, value_name = "TIME", value_parser = lock_delay, default_value = "0s")]
+    #[arg(long, value_name = "TIME", value_parser = lock_delay, default_value = "2s")]
     pub(crate) lock_delay: LockDelay,
     /// Set the value of the key, such as the address of the leader in an election.
     #[arg(long)]

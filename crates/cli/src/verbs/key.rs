@@ -54,11 +54,11 @@ pub(super) async fn run(context: &Context, args: &KeyArgs) -> Result<(), Failure
         KeyVerb::Diff(args) => diff::run(context, args).await,
         KeyVerb::Rollback(args) => {
             let keys = writer(context, &args.write);
-            let response = context.send(keys.rollback(args.keys.range(), args.to)).await?;
+            let response = context.send(keys.rollback(args.keys.written_range()?, args.to)).await?;
             print_written(context, &response, KeyChange::RolledBack)
         }
         KeyVerb::Purge(args) => {
-            let response = context.send(context.keys().purge(args.range())).await?;
+            let response = context.send(context.keys().purge(args.written_range()?)).await?;
             print_written(context, &response, KeyChange::Purged)
         }
         KeyVerb::Edit(args) => edit::run(context, args).await,

@@ -74,10 +74,9 @@ impl KeyPattern {
         scope.range.covers(&self.range).then(part)
     }
 
-    /// Whether a key exists, or can exist, that both patterns include.
-    pub fn intersects(&self, other: &Self) -> bool {
-        self.namespace.intersects(&other.namespace)
-            && (self.range.covers(&other.range) || other.range.covers(&self.range))
+    /// Whether the pattern includes all keys of another one.
+    pub fn covers(&self, other: &Self) -> bool {
+        self.namespace.covers(&other.namespace) && self.range.covers(&other.range)
     }
 }
 

@@ -139,8 +139,13 @@ impl NamePattern {
         }
     }
 
-    pub(super) fn intersects(&self, other: &Self) -> bool {
+    fn intersects(&self, other: &Self) -> bool {
         self.matches(&other.text) || other.matches(&self.text)
+    }
+
+    /// Whether all names match that match another pattern.
+    pub(super) fn covers(&self, other: &Self) -> bool {
+        self.matches(&other.text) && (self.is_prefix || !other.is_prefix)
     }
 
     /// Whether all names with this prefix match.

@@ -49,6 +49,9 @@ pub const KEYS_PER_LEASE_MAX: usize = 256;
 /// Maximum length of the value of a lock that a full store or disk still accepts, in bytes. Enough for an address.
 pub const SMALL_LOCK_LEN_MAX: usize = 1 << 10;
 
+/// Maximum TTL of a lease that holds locks, in milliseconds. A lock that is broken stays unavailable for as long.
+pub const LOCK_TTL_MS_MAX: u64 = 600_000;
+
 /// Maximum lock delay, in milliseconds: that of Consul.
 pub const LOCK_DELAY_MS_MAX: u64 = 60_000;
 

@@ -44,11 +44,11 @@ impl StrictLease {
     }
 
     /// Whether a caller with these roles may use the lease. It must be allowed to write all its keys. While there are
-    /// none, one of its `key-write` patterns must overlap one of the grantor, if those are recorded.
+    /// none, its `key-write` patterns must cover those of the grantor: a key that it adds could end the whole lease.
     pub(super) fn may_be_used_by(&self, roles: &[Role]) -> bool {
         if self.keys.is_empty() {
-            let overlaps = |own: &KeyPattern| self.grantor.iter().any(|other| own.intersects(other));
-            return write_patterns(roles).any(|own| self.grantor.is_empty() || overlaps(own));
+            let is_covered = |granted: &KeyPattern| write_patterns(roles).any(|own| own.covers(granted));
+            return write_patterns(roles).next().is_some() && self.grantor.iter().all(is_covered);
         }
         self.keys.iter().all(|key| {
             let permission = KeyPermission::Scope(KeyAction::Write, key.clone().into());

@@ -33,7 +33,7 @@ fn grant(incarnation: u64) -> reg::GrantStrictLeaseRequest {
     reg::GrantStrictLeaseRequest {
         owner: "candidate".to_owned(),
         incarnation,
-        ttl_ms: 86_400_000,
+        ttl_ms: 600_000,
         lock_delay_ms: 0,
     }
 }

@@ -17,7 +17,8 @@ struct Element {
     key: String,
     #[serde(alias = "Flags")]
     flags: Option<u64>,
-    #[serde(alias = "Value")]
+    // Required, so that a list of names empties no key.
+    #[serde(alias = "Value", deserialize_with = "Option::deserialize")]
     value: Option<String>,
 }
 
@@ -71,7 +72,7 @@ mod tests {
     #[test]
     fn files_are_read_as_programs_save_them() {
         let text = "[\r\n\t{\"key\": \"é/🦀\", \"flags\": 18446744073709551615, \"value\": \"AP\\n8=\"},\r\n\
-                    \t{\"Key\": \"dir/\", \"Flags\": 0, \"Value\": null, \"LockIndex\": 0}, {\"key\": \"b\"}\r\n]\r\n";
+                    \t{\"Key\": \"dir/\", \"Flags\": 0, \"Value\": null, \"LockIndex\": 0}, {\"key\": \"b\", \"value\": \"\"}]\r\n";
         let expected = [("é/🦀", &b"\0\xFF"[..], u64::MAX), ("dir/", b"", 0), ("b", b"", 0)];
         let expected = expected.map(|(name, value, flags)| Imported {
             name: name.to_owned(),
@@ -92,6 +93,7 @@ mod tests {
         for (bytes, reason) in [
             (&b""[..], "expected a list of keys"),
             (br#"{"key": "a"}"#, "expected a list of keys"),
+            (br#"[{"key": "a"}]"#, "missing field `value`"),
             (br#"[{"value": ""}]"#, "missing field `key`"),
             (br#"[{"key": "a", "flags": 1.8e19}]"#, "expected u64"),
             (br#"[{"key": "a", "value": "plain text"}]"#, "\"a\" is not base64"),

@@ -4,7 +4,7 @@ use quorate_model::{
     Lease, LeaseId, LeaseKind, Sequence,
     keys::{
         Key, KeyEntry, KeyHolder, LockDelay, Stamp, Value,
-        limits::{DELAYS_MAX, KEYS_PER_LEASE_MAX},
+        limits::{DELAYS_MAX, KEYS_PER_LEASE_MAX, LOCK_TTL_MS_MAX},
     },
     limits::EVENTS_PER_ENTRY_MAX,
 };
@@ -102,6 +102,14 @@ impl Plan {
     ) -> Result<(), Rejection> {
         if state.strict_lease(lease).is_none() || self.ended.contains(&lease) {
             return Err(Rejection::LeaseNotFound);
+        }
+        if state
+            .lease(lease)
+            .is_some_and(|it| it.lease().ttl.as_ms() > LOCK_TTL_MS_MAX)
+        {
+            let reason =
+                format!("the TTL of a lease that holds locks is at most {LOCK_TTL_MS_MAX} ms: choose a shorter one");
+            return Err(Rejection::Invalid { reason });
         }
         let current = self.get(state, &key);
         let holder = match current.as_ref().and_then(|entry| entry.holder) {

@@ -13,9 +13,12 @@ use quorate_model::{
 use super::{locks::held, plan::Plan};
 use crate::{KeyRejection, KeyWrite, Limit, PastVersion, Rejection, State};
 
-/// The keys that the operations on prefixes of one transaction may examine. A value counts once more for each
+/// The keys that a step of an operation on a prefix may examine. A value counts once more for each
 /// [`COMPARED_LEN_PER_KEY`] bytes.
 pub(crate) const EXAMINED_MAX: usize = 200_000;
+
+/// The same for a transaction that is not a step, so that repeating an operation does not multiply the work of an entry.
+const EXAMINED_AT_ONCE_MAX: usize = 2 * CHANGES_MAX;
 
 /// Comparing so many bytes takes about as long as looking up a version.
 const COMPARED_LEN_PER_KEY: usize = 8 << 10;
@@ -214,7 +217,12 @@ impl Planner<'_> {
     fn examine(&mut self, value_len: usize) -> Result<(), Rejection> {
         self.examined += 1 + value_len / COMPARED_LEN_PER_KEY;
         let limit = Limit::ExaminedKeys;
-        (self.examined <= EXAMINED_MAX)
+        let max = if self.may_stop_early {
+            EXAMINED_MAX
+        } else {
+            EXAMINED_AT_ONCE_MAX
+        };
+        (self.examined <= max)
             .then_some(())
             .ok_or(Rejection::LimitExceeded { limit })
     }
@@ -248,7 +256,9 @@ impl Planner<'_> {
             let old = store.get(key);
             keys = keys + usize::from(new.is_some()) - usize::from(old.is_some());
             let counted = new.as_ref().filter(|entry| !is_exempt(entry));
-            bytes = bytes + counted.map_or(0, |it| it.size() as u64) - old.map_or(0, |it| it.size() as u64);
+            // An ephemeral key may have been exempt, so its end makes no room for another key.
+            let freed = old.filter(|entry| !entry.is_ephemeral());
+            bytes = bytes + counted.map_or(0, |it| it.size() as u64) - freed.map_or(0, |it| it.size() as u64);
         }
         let acquires = self.transaction.leases().next().is_some();
         let (keys_max, bytes_max) = match (grows, acquires) {
