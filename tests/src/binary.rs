@@ -115,7 +115,7 @@ fn build(directory: &Path) -> bool {
         panic!("{} is not <target>/<profile>", directory.display());
     };
     let profile = match profile.to_str() {
-        Some("debug") | None => "dev",
+        Some("debug") | None => "test",
         Some(profile) => profile,
     };
     let status = Command::new(env::var_os("CARGO").unwrap_or_else(|| "cargo".into()))
