@@ -1,7 +1,7 @@
 //! The lease of a lock, and the task that renews and ends it.
 //!
-//! It does not share the messages of the client's other leases. A member refuses a whole message if the caller may not
-//! renew one strict lease in it, and registrations must not lapse for that reason.
+//! It does not share the messages of the client's other leases. A renewal counts from the time at which it was sent, and
+//! has a deadline that depends on the TTL of the lock.
 
 use std::{convert::Infallible, time::Duration};
 
