@@ -3,7 +3,7 @@
 import logging
 from pkgutil import extend_path
 
-from .aio import AsyncKeyCache, AsyncKeys, AsyncLock, AsyncQuorate, AsyncRegistration, AsyncServiceCache, AsyncWatch
+from .aio import AsyncKeyCache, AsyncKeys, AsyncKeyWatch, AsyncLock, AsyncQuorate, AsyncRegistration, AsyncServiceCache, AsyncWatch
 from .cache import CachedInstances, ServiceCache
 from .client import Quorate
 from .entry import Holder, KeyEntry, Written
@@ -20,6 +20,7 @@ from .errors import (
 )
 from .instance import Endpoint, Instance
 from .key_cache import CachedKeys, KeyCache
+from .key_watch import KeyWatch
 from .keys import Keys
 from .lock import Lock
 from .registration import Registration
@@ -29,6 +30,7 @@ from .watch import Watch
 __all__ = [
     "AccessDeniedError",
     "AsyncKeyCache",
+    "AsyncKeyWatch",
     "AsyncKeys",
     "AsyncLock",
     "AsyncQuorate",
@@ -44,6 +46,7 @@ __all__ = [
     "InvalidArgumentError",
     "KeyCache",
     "KeyEntry",
+    "KeyWatch",
     "Keys",
     "Lock",
     "LockHeldError",

@@ -15,12 +15,13 @@ from .cache import BaseCache, CachedInstances, ServiceCache
 from .cancellation import Scope
 from .client import Quorate
 from .connections import IDLE_MAX
+from .entry import KeyEntry
 from .instance import Instance
 from .key_cache import CachedKeys, KeyCache
 from .keys import Keys
 from .lock import Lock
 from .registration import Registration
-from .watch import Watch
+from .watch import BaseWatch
 
 T = TypeVar("T")
 R = TypeVar("R")
@@ -198,19 +199,15 @@ async def _register(register: Callable[[], Registration]) -> AsyncRegistration:
     return AsyncRegistration(await _undoable(register, Registration.close, Scope(interrupt=False)))
 
 
-@final
-class AsyncWatch(AsyncIterator[list[Instance]]):
-    """A `Watch` for `async for`. After a cancelled step, such as a timeout, the next step returns the missed list."""
+class _AsyncWatch(AsyncIterator[T]):
+    """Runs each step of a watch in a thread."""
 
-    def __init__(self, blocking: Watch) -> None:
+    def __init__(self, blocking: BaseWatch[T]) -> None:
         self._blocking = blocking
-        self._step: _Job[list[Instance] | None] | None = None
+        self._step: _Job[T | None] | None = None
 
     def __del__(self) -> None:
         self._blocking.close()
-
-    async def __aenter__(self) -> AsyncWatch:
-        return self
 
     async def __aexit__(self, *_: object) -> None:
         await self.close()
@@ -219,19 +216,35 @@ class AsyncWatch(AsyncIterator[list[Instance]]):
         """Ends the iteration."""
         self._blocking.close()
 
-    async def __anext__(self) -> list[Instance]:
+    async def __anext__(self) -> T:
         # The thread has no reference to `self`, so that leaving the loop closes the watch.
         blocking = self._blocking
         step = self._step = self._step or _Job(lambda: next(blocking, None))
         try:
-            instances = await step.result()
+            items = await step.result()
         except Exception:
             self._step = None
             raise
         self._step = None
-        if instances is None:
+        if items is None:
             raise StopAsyncIteration
-        return instances
+        return items
+
+
+@final
+class AsyncWatch(_AsyncWatch[list[Instance]]):
+    """A `Watch` for `async for`. After a cancelled step, such as a timeout, the next step returns the missed list."""
+
+    async def __aenter__(self) -> AsyncWatch:
+        return self
+
+
+@final
+class AsyncKeyWatch(_AsyncWatch[dict[str, KeyEntry]]):
+    """A `KeyWatch` for `async for`. After a cancelled step, the next step returns the missed keys."""
+
+    async def __aenter__(self) -> AsyncKeyWatch:
+        return self
 
 
 @final
@@ -364,6 +377,7 @@ class AsyncKeys:
     rollback = _coroutine(Keys.rollback, pooled=True)
     purge = _coroutine(Keys.purge, pooled=True)
     break_lock = _coroutine(Keys.break_lock, pooled=True)
+    watch = _delegate(Keys.watch, lambda create: AsyncKeyWatch(create()))
     cache = _delegate(Keys.cache, lambda create: AsyncKeyCache(create()))
 
     def lock(

@@ -3,13 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from typing import Any, final
-from urllib.parse import quote
+from typing import final
 
 from .cache import BaseCache
 from .cluster import Cluster
 from .entry import KeyEntry
-from .watch import BaseWatch
+from .key_watch import BaseKeyWatch
 
 
 @final
@@ -47,10 +46,7 @@ class KeyCache(BaseCache[Mapping[str, KeyEntry]]):
     _CONTENT = "keys"
 
     def __init__(self, cluster: Cluster, namespace: str, prefix: str, max_age: float) -> None:
-        # A query would leave out the empty prefix.
-        path = f"/v1/watch/keys?prefix={quote(prefix, safe='')}"
-        query = [("namespace", namespace)]
-        super().__init__(cluster, lambda feed: _KeyWatch(cluster, query, feed, path), max_age)
+        super().__init__(cluster, lambda feed: _KeyWatch(cluster, namespace, {"prefix": prefix}, feed), max_age)
 
     def __enter__(self) -> KeyCache:
         return self
@@ -68,13 +64,6 @@ class KeyCache(BaseCache[Mapping[str, KeyEntry]]):
         return CachedKeys(*self._state())
 
 
-class _KeyWatch(BaseWatch[Mapping[str, KeyEntry]]):
+class _KeyWatch(BaseKeyWatch[Mapping[str, KeyEntry]]):
     def arrange(self, items: Mapping[str, KeyEntry]) -> Mapping[str, KeyEntry]:
         return items
-
-    def _merge(self, items: dict[str, KeyEntry], part: dict[str, Any]) -> None:
-        for fields in part["entries"]:
-            if fields["deleted"]:
-                items.pop(fields["key"], None)
-            else:
-                items[fields["key"]] = KeyEntry.from_json(fields)

@@ -11,6 +11,7 @@ from .cluster import Cluster, Query
 from .entry import KeyEntry, Written
 from .errors import ConditionFailedError, LockHeldError, NotPropagatedError, QuorateError, invalid
 from .key_cache import KeyCache
+from .key_watch import KeyWatch
 from .leases import TTL_MAX, TTL_MIN, RenewedLease, WriteLease
 from .lock import Lock, acquire
 from .registration import _KEY_REJECTIONS, _WAIT_MAX, _check_propagation
@@ -147,6 +148,13 @@ class Keys:
     def purge(self, key: str | None = None, *, prefix: str | None = None) -> Written:
         """Erases the earlier versions of a key, or of all keys with a prefix."""
         return self._write("DELETE", "/v1/history", _range(key, prefix))
+
+    def watch(self, key: str | None = None, *, prefix: str | None = None) -> KeyWatch:
+        """Returns an iterator over a key, or all keys with a prefix: first as they are, and then after each change.
+
+        Each item is a dictionary of all these keys that exist. It contains all of a transaction, or nothing of it.
+        """
+        return KeyWatch(self._cluster, self._namespace, _range(key, prefix))
 
     def cache(self, prefix: str, *, max_age: float = 86400.0) -> KeyCache:
         """Returns a cache that watches the keys with a prefix, and reads them from memory.

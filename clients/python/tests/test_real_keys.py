@@ -16,6 +16,7 @@ from quorate import (
     AccessDeniedError,
     AsyncQuorate,
     ConditionFailedError,
+    InvalidArgumentError,
     LockHeldError,
     NotPropagatedError,
     Quorate,
@@ -119,6 +120,36 @@ class Calls(TestCase):
         self.assertTrue([entry.value for entry in self.keys.history("versions")] == values[::-1])
         with self.keys.cache("list/") as cache:
             self.assertTrue([entry.value for entry in cache.snapshot().values()] == values)
+
+    def test_watch_returns_its_keys_after_each_transaction(self):
+        keys, name = self.keys, "app/b c+&"
+        self.assertRaises(InvalidArgumentError, keys.watch)
+        with keys.watch(name) as one, keys.watch(prefix="app/") as several, keys.watch(prefix="") as everything:
+            self.assertEqual((next(one), next(several), next(everything)), ({}, {}, {}))
+            keys.put("apple", "0")
+            keys.put(name + "2", "1")
+            keys.transact(Transaction().put(name, "2").put("app/a", "2"))
+            keys.delete(name)
+            self.assertEqual(list(next(everything)), ["apple"])
+            self.assertEqual([texts(next(one).values()) for _ in range(2)], [{name: "2"}, {}])
+            # A change of a result must not affect the next one.
+            self.assertEqual(next(several).pop(name + "2").text, "1")
+            self.assertEqual(list(next(several)), ["app/a", name, name + "2"])
+            self.assertEqual(list(next(several).values()), keys.list("app/"))
+        self.assertEqual(list(several), [])
+
+    def test_asyncio_watch_misses_nothing_after_a_cancelled_step(self):
+        async def run():
+            keys = AsyncQuorate(self.cluster.addresses[0], namespace=self.namespace, timeout=TIMEOUT).keys()
+            async with keys.watch("a") as watch:
+                self.assertEqual(await watch.__anext__(), {})
+                with self.assertRaises(asyncio.TimeoutError):
+                    await asyncio.wait_for(watch.__anext__(), 0.01)
+                await keys.put("a", "1")
+                self.assertEqual(texts((await watch.__anext__()).values()), {"a": "1"})
+            self.assertEqual([found async for found in watch], [])
+
+        asyncio.run(run())
 
     def test_write_takes_effect_once_if_its_response_is_lost(self):
         fetch, lost = Connections.fetch, []
