@@ -16,6 +16,7 @@ mod cluster;
 mod comparison;
 mod failover;
 mod journal;
+mod keys;
 mod medians;
 mod member;
 mod memory;

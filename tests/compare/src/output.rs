@@ -28,6 +28,7 @@ struct RowView {
     p50_ms: Option<f64>,
     p99_ms: Option<f64>,
     server_cpu_seconds_per_1000: Option<f64>,
+    details: BTreeMap<String, f64>,
 }
 
 const COLUMNS: [&str; 9] = [
@@ -91,6 +92,11 @@ impl From<&Row> for RowView {
             p50_ms: row.p50_ms.map(rounded),
             p99_ms: row.p99_ms.map(rounded),
             server_cpu_seconds_per_1000: row.cpu_seconds_per_1000.map(rounded),
+            details: row
+                .details
+                .iter()
+                .map(|(name, value)| (name.clone(), rounded(*value)))
+                .collect(),
         }
     }
 }
@@ -127,6 +133,7 @@ mod tests {
             p50_ms: Some(1.5),
             p99_ms: Some(4.0),
             cpu_seconds_per_1000: (peer == Peer::Quorate).then_some(0.25),
+            details: BTreeMap::new(),
         };
         let comparison = Comparison {
             rows: vec![row(Peer::Quorate, 500.0, None), row(Peer::Etcd, 400.0, Some(1.25))],

@@ -4,9 +4,10 @@ use std::future::pending;
 
 use quorate_bench::{
     Error, LoadFigures, LoadPlan, WatchFigures, WatchPlan, Workload,
-    adapter::{QuorateCluster, RenewalTarget, run_load, run_name, watch_with},
+    adapter::{ChangeMarker, QuorateCluster, RenewalTarget, run_load, run_name, uri, watch_with},
 };
 use quorate_model::MemberAddress;
+use tonic::transport::{Channel, Endpoint};
 
 use crate::Peer;
 
@@ -14,6 +15,7 @@ mod consul;
 mod disk;
 pub(crate) mod echo;
 mod etcd;
+mod keys;
 mod raft;
 mod zookeeper;
 
@@ -21,10 +23,11 @@ pub(crate) use self::{
     consul::ConsulLoadTarget,
     disk::DiskLoadTarget,
     etcd::{EtcdCluster, EtcdLoadTarget},
+    keys::{KeyCall, KeyLoadTarget, VALUE_LEN},
     raft::RaftLoadTarget,
     zookeeper::ZooKeeperLoadTarget,
 };
-use self::{consul::ConsulWatchTarget, echo::EchoLoadTarget, etcd::EtcdWatchTarget};
+use self::{consul::ConsulWatchTarget, echo::EchoLoadTarget, etcd::EtcdWatchTarget, keys::KeyWatchTarget};
 
 /// Measures the calls of a product that has servers.
 pub(crate) async fn load(peer: Peer, plan: &LoadPlan) -> Result<LoadFigures, Error> {
@@ -66,6 +69,14 @@ pub(crate) async fn watch(peer: Peer, plan: &WatchPlan) -> Result<WatchFigures, 
     }
 }
 
+/// Measures the delivery of the changes of a key.
+pub(crate) async fn watch_key(peer: Peer, plan: &WatchPlan) -> Result<WatchFigures, Error> {
+    watch_with(plan, pending(), |endpoints, at, _| {
+        KeyWatchTarget::new(peer, endpoints, at)
+    })
+    .await
+}
+
 /// Address of the current leader.
 pub(crate) async fn leader_address(peer: Peer, addresses: &[MemberAddress]) -> Result<MemberAddress, Error> {
     match peer {
@@ -85,6 +96,18 @@ pub(crate) async fn leader_address(peer: Peer, addresses: &[MemberAddress]) -> R
         Peer::Consul => consul::leader_address(addresses).await,
         Peer::Echo | Peer::Disk | Peer::OpenRaft => Err(peer.unsupported()),
     }
+}
+
+/// A connection to each server, which is opened on demand.
+fn channels(endpoints: &[MemberAddress]) -> Result<Vec<Channel>, String> {
+    let connect = |address| Endpoint::from_shared(uri(address)).map(|endpoint| endpoint.connect_lazy());
+    let channels: Result<Vec<_>, _> = endpoints.iter().map(connect).collect();
+    channels.map_err(|error| error.to_string())
+}
+
+/// The marker in the value of a watched key, which follows the first space.
+fn marker_of(value: &str) -> Option<ChangeMarker> {
+    ChangeMarker::parse(value.split_once(' ')?.1)
 }
 
 /// The fields of a registration in Quorate, as JSON for products that store one value for each instance.

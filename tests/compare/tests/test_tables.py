@@ -1,6 +1,7 @@
 """How deploy/bench/run rewrites the page. `.ci/long compare` runs these tests."""
 
 import dataclasses
+import json
 import sys
 import tempfile
 import types
@@ -51,22 +52,34 @@ class Rewrite(unittest.TestCase):
         full = bench.rewrite(PAGE, SETUP, measured(*bench.TABLES))
         self.assertNotIn(bench.NOT_MEASURED, full)
         self.assertIn("- **Commit:** `0123abcd`\n- **Other systems:** etcd 1.2.3, ZooKeeper 1.2.3, Consul 1.2.3", full)
-        self.assertEqual(full.count("<!-- begin "), len(bench.TABLES) + 1)
-        self.assertEqual(bench.rewrite(full, SETUP, {}), bench.rewrite(PAGE, SETUP, {}))
+        self.assertEqual(full.count("<!-- begin "), len(bench.TABLES) + 2)
+        self.assertEqual(bench.rewrite(full, SETUP, {}), full)
         replaced = bench.replace_part("a <!-- begin x -->old<!-- end x --> b", "x", "new")
         self.assertEqual(replaced, "a <!-- begin x -->\n\nnew\n\n<!-- end x --> b")
 
-    def test_tables_of_another_run_are_emptied(self):
+    def test_tables_of_another_run_are_emptied_only_if_their_setup_is_rewritten(self):
         full = bench.rewrite(PAGE, SETUP, measured(*bench.TABLES))
-        page = bench.rewrite(full, {"Commit": "`4567cdef`"}, measured("memory"))
-        self.assertEqual(page.count(bench.NOT_MEASURED), len(bench.TABLES) - 1)
-        self.assertNotIn("0123abcd", page)
-        self.assertIn("- **Other systems:** etcd 1.2.3\n", page)
+        page = bench.rewrite(full, {"Commit": "`4567cdef`"}, measured("key-memory"))
+        start, keys = page.split("<!-- begin keys-setup -->")
+        self.assertTrue(full.startswith(start))
+        of_keys = [table for table in bench.TABLES.values() if table.setup == bench.KEYS_SETUP]
+        self.assertEqual(keys.count(bench.NOT_MEASURED), len(of_keys) - 1)
+        self.assertNotIn("0123abcd", keys)
+        self.assertIn("- **Commit:** `4567cdef`\n- **Other systems:** etcd 1.2.3\n", keys)
+
+    def test_stage_with_details_is_run_once_and_its_table_has_no_ratio(self):
+        rows = [bench.Row(f"overwrites, {name}", name, "MiB", ()) for name in ["a", "b"]]
+        row = {"stage": "overwrites", "peer": "quorate", "version": "1", "value": 9, "details": {"a": 1, "b": 2}}
+        plan = bench.Plan(Path("quorate"), Path("quorate-compare"), 5, 2, Path("data"))
+        with mock.patch.object(bench, "isolated_output_of", return_value=json.dumps({"rows": [row]})) as compare:
+            table = bench.render_table(rows, bench.measure_clusters(plan, rows))
+        self.assertLessEqual({"--stages=overwrites", "--repeats=1"}, set(compare.call_args.args))
+        self.assertEqual(table, "| Measurement | Quorate |\n|---|---|\n| a | 1.00 MiB |\n| b | 2.00 MiB |")
 
     def test_missing_marker_missing_figure_and_second_version_are_errors(self):
         newer = {"writes": results_of(bench.TABLES["writes"].rows, "1.2.4")}
         for page, results, message in [
-            (PAGE.replace("<!-- end dns -->", ""), {}, "<!-- end dns -->"),
+            (PAGE.replace("<!-- end dns -->", ""), measured("memory"), "<!-- end dns -->"),
             (PAGE, {"memory": bench.Results()}, "no figure 'memory-100000' for quorate, etcd"),
             (PAGE, measured("memory") | newer, "etcd 1.2.3 and 1.2.4"),
         ]:

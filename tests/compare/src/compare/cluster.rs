@@ -163,6 +163,11 @@ impl Cluster {
         self.peer
     }
 
+    /// The directory with the data and the logs of all servers.
+    pub(super) fn directory(&self) -> &Path {
+        &self.directory
+    }
+
     pub(super) fn addresses(&self) -> &[MemberAddress] {
         &self.addresses
     }

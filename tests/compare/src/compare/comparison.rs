@@ -35,6 +35,8 @@ pub(crate) struct Row {
     pub(crate) p99_ms: Option<f64>,
     /// Processor time of the servers for 1,000 items, in seconds.
     pub(crate) cpu_seconds_per_1000: Option<f64>,
+    /// Further figures of the stage, by name.
+    pub(crate) details: BTreeMap<String, f64>,
 }
 
 // === impl Row ===

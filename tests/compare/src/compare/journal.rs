@@ -1,6 +1,7 @@
 //! The journal of a run: a file with one line of JSON for each measured window.
 
 use std::{
+    collections::BTreeMap,
     fs::{self, File, OpenOptions},
     io::Write as _,
     path::Path,
@@ -37,10 +38,12 @@ pub(crate) struct Window {
     pub(super) p50_ms: Option<f64>,
     pub(super) p99_ms: Option<f64>,
     pub(super) cpu_seconds_per_1000: Option<f64>,
+    #[serde(default)]
+    pub(super) details: BTreeMap<String, f64>,
 }
 
 /// Result of one window.
-#[derive(Debug, Clone, Copy, PartialEq)]
+#[derive(Debug, Clone, PartialEq)]
 pub(super) struct WindowResult {
     /// In the unit of the stage.
     pub(super) value: f64,
@@ -48,6 +51,8 @@ pub(super) struct WindowResult {
     pub(super) p99_ms: Option<f64>,
     /// Processor time of the servers for 1,000 items, in seconds.
     pub(super) cpu_seconds_per_1000: Option<f64>,
+    /// Further figures of the stage, by name.
+    pub(super) details: BTreeMap<String, f64>,
 }
 
 /// The open journal.
@@ -66,6 +71,7 @@ impl WindowResult {
             p50_ms: None,
             p99_ms: None,
             cpu_seconds_per_1000: None,
+            details: BTreeMap::new(),
         }
     }
 }
@@ -85,6 +91,7 @@ impl Window {
             p50_ms,
             p99_ms,
             cpu_seconds_per_1000,
+            details,
         } = measured;
         Self {
             stage: stage.name().to_owned(),
@@ -98,6 +105,7 @@ impl Window {
             p50_ms,
             p99_ms,
             cpu_seconds_per_1000,
+            details,
         }
     }
 

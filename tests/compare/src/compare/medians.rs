@@ -24,6 +24,10 @@ impl Row {
         let matches = |window: &&Window| window.stage == stage.name() && window.peer == peer.name();
         let matching: Vec<&Window> = windows.iter().filter(matches).collect();
         let over = |get: fn(&Window) -> Option<f64>| median(matching.iter().filter_map(|window| get(window)).collect());
+        let detail = |name: &String| {
+            let values = matching.iter().filter_map(|window| window.details.get(name).copied());
+            Some((name.clone(), median(values.collect())?))
+        };
         Some(Self {
             stage,
             peer,
@@ -34,6 +38,7 @@ impl Row {
             p50_ms: over(|window| window.p50_ms),
             p99_ms: over(|window| window.p99_ms),
             cpu_seconds_per_1000: over(|window| window.cpu_seconds_per_1000),
+            details: matching.last()?.details.keys().filter_map(detail).collect(),
         })
     }
 }

@@ -10,7 +10,7 @@ use quorate_bench::{
 use quorate_model::LeaseTtl;
 use tokio::time::sleep;
 
-use super::{cluster::Cluster, journal::WindowResult};
+use super::{cluster::Cluster, journal::WindowResult, member::Member};
 use crate::{Peer, targets::EtcdCluster};
 
 /// TTL of the leases: longer than the measurement, so that they need no renewal.
@@ -22,7 +22,7 @@ const WRITERS: usize = 200;
 /// Leases that a writer grants one at a time, before it registers their instances together.
 const BATCH_LEN: usize = 500;
 
-/// Time after the last registration, in which the servers can return unused memory to the kernel.
+/// Time after the last write, in which the servers can return unused memory to the kernel.
 const SETTLE: Duration = Duration::from_secs(40);
 
 const BYTES_PER_MIB: f64 = 1_048_576.0;
@@ -59,11 +59,16 @@ async fn register(target: &impl LeaseTarget, leases: usize) -> Result<(), String
 /// Waits until the servers have settled, and returns their resident memory.
 pub(super) async fn measure(cluster: &Cluster) -> Result<WindowResult, Error> {
     sleep(SETTLE).await;
-    let mut bytes = 0;
-    for member in cluster.processes().await? {
-        bytes += member.stat()?.rss * procfs::page_size();
-    }
-    #[expect(clippy::cast_precision_loss, reason = "a rounded result")]
-    let mib = bytes as f64 / BYTES_PER_MIB;
-    Ok(WindowResult::only(mib))
+    Ok(WindowResult::only(resident_mib(&cluster.processes().await?)?))
+}
+
+/// The resident memory of these members together.
+pub(super) fn resident_mib(members: &[Member]) -> Result<f64, Error> {
+    let pages: Result<u64, Error> = members.iter().map(|member| Ok(member.stat()?.rss)).sum();
+    Ok(mib(pages? * procfs::page_size()))
+}
+
+#[expect(clippy::cast_precision_loss, reason = "a rounded result")]
+pub(super) fn mib(bytes: u64) -> f64 {
+    bytes as f64 / BYTES_PER_MIB
 }

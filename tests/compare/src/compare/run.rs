@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use futures::{TryStreamExt as _, stream::FuturesUnordered};
-use quorate_bench::{Error, LoadPlan, WatchPlan, Workload};
+use quorate_bench::{Error, LoadFigures, LoadPlan, WatchFigures, WatchPlan, Workload};
 use quorate_model::MemberAddress;
 use tokio::sync::{Mutex, MutexGuard};
 
@@ -12,10 +12,13 @@ use super::{
     cluster::Cluster,
     failover,
     journal::{Journal, Window, WindowResult},
-    memory, preload, restart,
+    keys, memory, preload, restart,
     stage::{CallTarget, Measurement},
 };
-use crate::{Peer, targets::watch};
+use crate::{
+    Peer,
+    targets::{watch, watch_key},
+};
 
 /// Duration of a first window of ZooKeeper that is discarded, in which the JVM compiles its hot paths. All products
 /// warm up for a moment before each window.
@@ -147,9 +150,9 @@ async fn measure(
                 time,
                 pids: Vec::new(),
             };
-            measure_calls(cluster, &plan).await
+            result_of_calls(cluster, &cluster.run_load(&plan).await?)
         }
-        Measurement::Watch { watchers } => measure_watchers(cluster, watchers, time).await,
+        Measurement::Watch { watchers } => measure_watchers(cluster, watchers, time, watch).await,
         Measurement::Memory { leases } => {
             memory::fill(cluster, leases).await?;
             *turn = None;
@@ -157,6 +160,15 @@ async fn measure(
         }
         Measurement::Failover(failure) => failover::measure(cluster, failure).await,
         Measurement::Restart(written) => restart::measure(cluster, stage.preloaded(plan.loaded), written).await,
+        Measurement::KeyCalls { call, callers } => keys::measure_calls(cluster, call, callers, time).await,
+        Measurement::KeyWatch { watchers } => measure_watchers(cluster, watchers, time, watch_key).await,
+        Measurement::KeyMemory { keys } => {
+            keys::fill(cluster, keys).await?;
+            *turn = None;
+            memory::measure(cluster).await
+        }
+        Measurement::BesideLargeValues => keys::measure_beside_large_values(cluster, time).await,
+        Measurement::Overwrites { puts } => keys::measure_overwrites(cluster, puts).await,
     }
 }
 
@@ -173,8 +185,8 @@ async fn addresses(cluster: &Cluster, call_target: CallTarget) -> Result<Vec<Mem
     })
 }
 
-async fn measure_calls(cluster: &Cluster, plan: &LoadPlan) -> Result<WindowResult, Error> {
-    let figures = cluster.run_load(plan).await?;
+/// Returns the rate of the calls, or an error if too many have failed.
+pub(super) fn result_of_calls(cluster: &Cluster, figures: &LoadFigures) -> Result<WindowResult, Error> {
     if figures.failed * 100 > (figures.calls + figures.failed) * FAILED_PERCENT_MAX || figures.calls == 0 {
         let (name, notes) = (cluster.peer().name(), figures.notes.join("; "));
         return Err(Error::Target(format!(
@@ -183,17 +195,22 @@ async fn measure_calls(cluster: &Cluster, plan: &LoadPlan) -> Result<WindowResul
         )));
     }
     #[expect(clippy::cast_precision_loss, reason = "it is at most a few hundred")]
-    let items = plan.workload.items() as f64;
+    let items = figures.workload.items() as f64;
     Ok(WindowResult {
-        value: figures.calls_per_second * items,
         p50_ms: Some(figures.p50_ms),
         p99_ms: Some(figures.p99_ms),
         cpu_seconds_per_1000: figures.server_cpu_seconds_per_1000.map(|seconds| seconds / items),
+        ..WindowResult::only(figures.calls_per_second * items)
     })
 }
 
 /// Measures the time from a change to its delivery to all watchers.
-async fn measure_watchers(cluster: &Cluster, watchers: usize, time: Duration) -> Result<WindowResult, Error> {
+async fn measure_watchers(
+    cluster: &Cluster,
+    watchers: usize,
+    time: Duration,
+    watch: impl AsyncFn(Peer, &WatchPlan) -> Result<WatchFigures, Error>,
+) -> Result<WindowResult, Error> {
     let plan = WatchPlan {
         endpoints: cluster.addresses().to_vec(),
         at: Vec::new(),
@@ -212,9 +229,8 @@ async fn measure_watchers(cluster: &Cluster, watchers: usize, time: Duration) ->
         return Err(Error::Target(format!("watchers of {name} have failed: {notes}")));
     }
     Ok(WindowResult {
-        value: figures.call_p99_ms,
         p50_ms: Some(figures.call_p50_ms),
         p99_ms: Some(figures.call_p99_ms),
-        cpu_seconds_per_1000: None,
+        ..WindowResult::only(figures.call_p99_ms)
     })
 }

@@ -2,7 +2,10 @@
 
 use quorate_bench::Workload;
 
-use crate::Peer;
+use crate::{
+    Peer,
+    targets::{KeyCall, VALUE_LEN},
+};
 
 /// Instances that a restarted member has to serve, unless the plan preloads some.
 const RESTARTED_WITH: u64 = 10_000;
@@ -37,6 +40,9 @@ const WITH_RAFT_AND_DISK: &[Peer] = &[
     Peer::OpenRaft,
 ];
 const WITH_LEASES: &[Peer] = &[Peer::Quorate, Peer::Etcd];
+const WITH_KEYS: &[Peer] = &[Peer::Quorate, Peer::QuorateSegments, Peer::Etcd];
+
+const PUT: KeyCall = KeyCall::Put { len: VALUE_LEN };
 
 /// One kind of measurement.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -68,6 +74,16 @@ pub(super) enum Measurement {
     Failover(Failure),
     /// Time until a killed follower serves again.
     Restart(WriteTime),
+    /// Throughput and latency of puts or gets, at all servers.
+    KeyCalls { call: KeyCall, callers: usize },
+    /// Time until watchers receive the change of a key.
+    KeyWatch { watchers: usize },
+    /// Memory of the servers with keys.
+    KeyMemory { keys: u64 },
+    /// Latency of registrations while large values are written.
+    BesideLargeValues,
+    /// Memory and disk of the servers while few keys are overwritten.
+    Overwrites { puts: u64 },
 }
 
 /// How the leader fails.
@@ -157,6 +173,21 @@ const TABLE: &[Entry] = &[
     watching("watch-100", 100),
     watching("watch-1000", 1_000),
     watching("watch-10000", 10_000),
+    with_keys("put-1", Measurement::KeyCalls { call: PUT, callers: 1 }),
+    with_keys("put-64", Measurement::KeyCalls { call: PUT, callers: 64 }),
+    with_keys(
+        "put-256",
+        Measurement::KeyCalls {
+            call: PUT,
+            callers: 256,
+        },
+    ),
+    getting("get", false),
+    getting("get-linearizable", true),
+    with_keys("watch-key-1000", Measurement::KeyWatch { watchers: 1_000 }),
+    with_keys("memory-keys-500000", Measurement::KeyMemory { keys: 500_000 }),
+    with_keys("large-values", Measurement::BesideLargeValues),
+    with_keys("overwrites", Measurement::Overwrites { puts: 1_000_000 }),
     Entry {
         name: "memory-100000",
         work: Measurement::Memory { leases: 100_000 },
@@ -239,6 +270,19 @@ const fn failing(name: &'static str, failure: Failure) -> Entry {
     }
 }
 
+const fn with_keys(name: &'static str, work: Measurement) -> Entry {
+    Entry {
+        name,
+        work,
+        peers: WITH_KEYS,
+    }
+}
+
+const fn getting(name: &'static str, is_linearizable: bool) -> Entry {
+    let call = KeyCall::Get { is_linearizable };
+    with_keys(name, Measurement::KeyCalls { call, callers: 64 })
+}
+
 // === impl Stage ===
 
 impl Stage {
@@ -255,20 +299,21 @@ impl Stage {
     /// Unit of the results.
     pub(crate) fn unit(self) -> Unit {
         match self.0.work {
-            Measurement::Calls { .. } => Unit::PerSecond,
-            Measurement::Watch { .. } | Measurement::Failover(_) | Measurement::Restart(_) => Unit::Ms,
-            Measurement::Memory { .. } => Unit::Mib,
+            Measurement::Calls { .. } | Measurement::KeyCalls { .. } => Unit::PerSecond,
+            Measurement::Watch { .. }
+            | Measurement::Failover(_)
+            | Measurement::Restart(_)
+            | Measurement::KeyWatch { .. }
+            | Measurement::BesideLargeValues => Unit::Ms,
+            Measurement::Memory { .. } | Measurement::KeyMemory { .. } | Measurement::Overwrites { .. } => Unit::Mib,
         }
     }
 
-    /// Number of watchers, if the stage has any.
+    /// Number of watchers of a service, if the stage has any.
     pub(super) fn watchers(self) -> Option<usize> {
         match self.0.work {
             Measurement::Watch { watchers } => Some(watchers),
-            Measurement::Calls { .. }
-            | Measurement::Memory { .. }
-            | Measurement::Failover(_)
-            | Measurement::Restart(_) => None,
+            _ => None,
         }
     }
 
@@ -277,13 +322,7 @@ impl Stage {
         match (self.0.work, loaded) {
             (Measurement::Restart(_), 0) => RESTARTED_WITH,
             (Measurement::Restart(_), _) => loaded.min(RESTARTED_WITH_MAX),
-            (
-                Measurement::Calls { .. }
-                | Measurement::Watch { .. }
-                | Measurement::Memory { .. }
-                | Measurement::Failover(_),
-                _,
-            ) => loaded,
+            _ => loaded,
         }
     }
 
@@ -300,8 +339,16 @@ impl Stage {
     /// Whether all windows use the same clusters. Otherwise each window starts a fresh cluster.
     pub(super) fn shares_clusters(self) -> bool {
         match self.0.work {
-            Measurement::Calls { .. } | Measurement::Watch { .. } => true,
-            Measurement::Memory { .. } | Measurement::Failover(_) | Measurement::Restart(_) => false,
+            Measurement::Calls { .. }
+            | Measurement::Watch { .. }
+            | Measurement::KeyCalls { .. }
+            | Measurement::KeyWatch { .. } => true,
+            Measurement::Memory { .. }
+            | Measurement::Failover(_)
+            | Measurement::Restart(_)
+            | Measurement::KeyMemory { .. }
+            | Measurement::BesideLargeValues
+            | Measurement::Overwrites { .. } => false,
         }
     }
 

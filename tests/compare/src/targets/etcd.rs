@@ -8,29 +8,27 @@ use http::uri::PathAndQuery;
 use prost::Message;
 use quorate_bench::{
     Error,
-    adapter::{FrameResult, LeaseTarget, RenewalStream, uri},
+    adapter::{FrameResult, LeaseTarget, RenewalStream},
 };
 use quorate_model::{LeaseTtl, MemberAddress};
 use tokio::{sync::mpsc, task::JoinSet};
 use tokio_stream::wrappers::UnboundedReceiverStream;
-use tonic::{
-    IntoRequest as _, IntoStreamingRequest as _, Status,
-    client::Grpc,
-    transport::{Channel, Endpoint},
-};
+use tonic::{IntoRequest as _, IntoStreamingRequest as _, Status, client::Grpc, transport::Channel};
 use tonic_prost::ProstCodec;
 
 mod load_target;
 mod watch_target;
 
 pub(crate) use load_target::EtcdLoadTarget;
+pub(super) use load_target::{RANGE, RangeRequest};
 pub(crate) use watch_target::EtcdWatchTarget;
+pub(super) use watch_target::{DELETE, DeleteRangeRequest, prefix_end, watch_prefix};
 
 const GRANT: &str = "/etcdserverpb.Lease/LeaseGrant";
 const REVOKE: &str = "/etcdserverpb.Lease/LeaseRevoke";
 const KEEP_ALIVE: &str = "/etcdserverpb.Lease/LeaseKeepAlive";
 const LEASES: &str = "/etcdserverpb.Lease/LeaseLeases";
-const PUT: &str = "/etcdserverpb.KV/Put";
+pub(super) const PUT: &str = "/etcdserverpb.KV/Put";
 const STATUS: &str = "/etcdserverpb.Maintenance/Status";
 
 /// Largest accepted response, in bytes: a list of some million leases.
@@ -99,13 +97,13 @@ struct LeaseStatus {
 }
 
 #[derive(Clone, PartialEq, Eq, Message)]
-struct PutRequest {
+pub(super) struct PutRequest {
     #[prost(bytes = "vec", tag = "1")]
-    key: Vec<u8>,
+    pub(super) key: Vec<u8>,
     #[prost(bytes = "vec", tag = "2")]
-    value: Vec<u8>,
+    pub(super) value: Vec<u8>,
     #[prost(int64, tag = "3")]
-    lease: i64,
+    pub(super) lease: i64,
 }
 
 #[derive(Clone, PartialEq, Eq, Message)]
@@ -128,18 +126,15 @@ struct ResponseHeader {
 
 /// An empty message, or one with ignored fields.
 #[derive(Clone, PartialEq, Eq, Message)]
-struct Empty {}
+pub(super) struct Empty {}
 
 // === impl EtcdCluster ===
 
 impl EtcdCluster {
     pub(crate) fn new(endpoints: &[MemberAddress]) -> Result<Self, String> {
-        let connect =
-            |address: &MemberAddress| Endpoint::from_shared(uri(address)).map(|endpoint| endpoint.connect_lazy());
-        let channels: Result<Vec<_>, _> = endpoints.iter().map(connect).collect();
         Ok(Self {
             endpoints: endpoints.to_vec(),
-            channels: channels.map_err(|error| error.to_string())?,
+            channels: super::channels(endpoints)?,
         })
     }
 

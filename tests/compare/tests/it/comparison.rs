@@ -147,6 +147,21 @@ async fn consul_is_measured_in_the_stages_that_it_supports() {
     assert_eq!(stages_and_peers(&rows), stages.map(|stage| (stage, "consul")));
 }
 
+/// A stage fails if its puts change nothing, its gets find nothing, or its watchers receive nothing.
+#[tokio::test]
+async fn keys_are_measured_in_quorate_and_etcd() {
+    let stages = ["put-1", "get", "get-linearizable", "watch-key-1000", "large-values"];
+    let flag = format!("--stages={}", stages.join(","));
+    for peer in installed().into_iter().filter(|peer| *peer != "zookeeper") {
+        let directory = TempDir::with_prefix("quorate-test-").expect("a temporary directory");
+        let rows = rows(&compare_all(peer, &directory, &[&flag, "--repeats=1"]).await);
+        assert_eq!(stages_and_peers(&rows), stages.map(|stage| (stage, peer)));
+        let large = &rows[4];
+        assert!(large["details"]["puts"].as_f64() > Some(0.0), "{large}");
+        assert!(large["details"]["max"].as_f64() >= large["value"].as_f64(), "{large}");
+    }
+}
+
 /// A stage fails unless the followers have replaced the leader.
 #[tokio::test]
 async fn silent_leader_is_replaced_and_its_cluster_is_removed() {
@@ -207,13 +222,7 @@ async fn clusters_have_the_requested_number_of_members() {
         let logs = files
             .filter(|file| file.extension().is_some_and(|end| end == "log"))
             .count();
-        if peer == "quorate" {
-            // All members run in one process.
-            assert_eq!(logs, 1);
-            assert!(compared.stdout.contains("--nodes=5"), "{}", compared.stdout);
-        } else {
-            assert_eq!(logs, 5, "{peer}");
-        }
+        assert_eq!(logs, 5, "{peer}");
     }
 }
 

@@ -24,7 +24,7 @@ use super::{
 };
 use crate::targets::instance_json;
 
-const RANGE: &str = "/etcdserverpb.KV/Range";
+pub(crate) const RANGE: &str = "/etcdserverpb.KV/Range";
 const TXN: &str = "/etcdserverpb.KV/Txn";
 
 /// A Range response whose keys are counted but not decoded, because the benchmark measures the servers.
@@ -63,14 +63,14 @@ pub(crate) struct EtcdRegistry {
 }
 
 #[derive(Clone, PartialEq, Eq, Message)]
-struct RangeRequest {
+pub(crate) struct RangeRequest {
     #[prost(string, tag = "1")]
-    key: String,
+    pub(crate) key: String,
     #[prost(string, tag = "2")]
-    range_end: String,
+    pub(crate) range_end: String,
     /// Whether the server may answer from its own state.
     #[prost(bool, tag = "7")]
-    serializable: bool,
+    pub(crate) serializable: bool,
 }
 
 #[derive(Clone, PartialEq, Eq, Message)]

@@ -17,9 +17,10 @@ use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::{IntoStreamingRequest as _, Status, Streaming, client::Grpc, transport::Channel};
 
 use super::{Empty, EtcdCluster, PUT, PutRequest, RESPONSE_LEN_MAX};
+use crate::targets::marker_of;
 
 const WATCH: &str = "/etcdserverpb.Watch/Watch";
-pub(super) const DELETE: &str = "/etcdserverpb.KV/DeleteRange";
+pub(crate) const DELETE: &str = "/etcdserverpb.KV/DeleteRange";
 
 /// Value before its marker: as long as an address and a port.
 const VALUE: &str = "10.0.0.1:80";
@@ -81,11 +82,11 @@ struct KeyValue {
 }
 
 #[derive(Clone, PartialEq, Eq, Message)]
-pub(super) struct DeleteRangeRequest {
+pub(crate) struct DeleteRangeRequest {
     #[prost(string, tag = "1")]
-    pub(super) key: String,
+    pub(crate) key: String,
     #[prost(string, tag = "2")]
-    pub(super) range_end: String,
+    pub(crate) range_end: String,
 }
 
 /// An open stream.
@@ -109,27 +110,6 @@ impl EtcdWatchTarget {
             prefix: format!("bench-watch-{run}/"),
             unrelated: format!("bench-unrelated-{run}/"),
             keys,
-        })
-    }
-
-    async fn open(&self, connection: Channel) -> Result<WatchStream, Status> {
-        let (sender, receiver) = mpsc::unbounded_channel();
-        let create = WatchCreateRequest {
-            key: self.prefix.clone(),
-            range_end: prefix_end(&self.prefix),
-        };
-        // The receiver is alive.
-        let _sent = sender.send(WatchRequest { create: Some(create) });
-        let mut grpc = Grpc::new(connection).max_decoding_message_size(RESPONSE_LEN_MAX);
-        let ready = grpc.ready().await;
-        ready.map_err(|error| Status::unavailable(error.to_string()))?;
-        let requests = UnboundedReceiverStream::new(receiver).into_streaming_request();
-        let path = PathAndQuery::from_static(WATCH);
-        let codec = SmallBufferCodec::<WatchRequest, WatchResponse>::default();
-        let opened = grpc.streaming(requests, path, codec).await?;
-        Ok(WatchStream {
-            responses: opened.into_inner(),
-            _requests: sender,
         })
     }
 }
@@ -175,14 +155,11 @@ impl WatchTarget for EtcdWatchTarget {
     }
 
     async fn watch(&self, connection: Channel, watcher: &mut Watcher) -> Error {
-        match self.open(connection).await {
-            Ok(open) => open.receive(watcher).await,
-            Err(status) => stream_error(&status),
-        }
+        watch_prefix(connection, &self.prefix, watcher).await
     }
 
     async fn watch_without_reading(&self, connection: Channel) -> Result<Box<dyn Send>, Error> {
-        let opened = self.open(connection).await;
+        let opened = WatchStream::open(connection, &self.prefix).await;
         let opened = opened.map_err(|status| stream_error(&status))?;
         Ok(Box::new(opened))
     }
@@ -217,6 +194,27 @@ impl Writer for EtcdWriter {
 // === impl WatchStream ===
 
 impl WatchStream {
+    async fn open(connection: Channel, prefix: &str) -> Result<Self, Status> {
+        let (sender, receiver) = mpsc::unbounded_channel();
+        let create = WatchCreateRequest {
+            key: prefix.to_owned(),
+            range_end: prefix_end(prefix),
+        };
+        // The receiver is alive.
+        let _sent = sender.send(WatchRequest { create: Some(create) });
+        let mut grpc = Grpc::new(connection).max_decoding_message_size(RESPONSE_LEN_MAX);
+        let ready = grpc.ready().await;
+        ready.map_err(|error| Status::unavailable(error.to_string()))?;
+        let requests = UnboundedReceiverStream::new(receiver).into_streaming_request();
+        let path = PathAndQuery::from_static(WATCH);
+        let codec = SmallBufferCodec::<WatchRequest, WatchResponse>::default();
+        let opened = grpc.streaming(requests, path, codec).await?;
+        Ok(Self {
+            responses: opened.into_inner(),
+            _requests: sender,
+        })
+    }
+
     /// Receives messages until the stream ends, and returns the reason.
     async fn receive(mut self, watcher: &mut Watcher) -> Error {
         loop {
@@ -232,9 +230,17 @@ impl WatchStream {
                 watcher.record_state(ChangeMarker::default());
             }
             let values = message.events.iter().filter_map(|event| event.kv.as_ref());
-            let markers = values.filter_map(|kv| ChangeMarker::parse(kv.value.split_once(' ')?.1));
+            let markers = values.filter_map(|kv| marker_of(&kv.value));
             markers.for_each(|marker| watcher.record_change(marker));
         }
+    }
+}
+
+/// Watches a prefix until the stream ends, and returns the reason.
+pub(crate) async fn watch_prefix(connection: Channel, prefix: &str, watcher: &mut Watcher) -> Error {
+    match WatchStream::open(connection, prefix).await {
+        Ok(open) => open.receive(watcher).await,
+        Err(status) => stream_error(&status),
     }
 }
 
@@ -249,6 +255,6 @@ async fn put(etcd: &EtcdCluster, server: usize, key: String, marker: ChangeMarke
 }
 
 /// The first key after all keys with a prefix, which ends with a `/`.
-pub(super) fn prefix_end(prefix: &str) -> String {
+pub(crate) fn prefix_end(prefix: &str) -> String {
     format!("{}0", prefix.trim_end_matches('/'))
 }
