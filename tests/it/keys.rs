@@ -5,6 +5,7 @@ mod api;
 mod calls;
 mod client;
 mod command;
+mod flood;
 mod http;
 mod lock_run;
 mod watches;
