@@ -67,4 +67,4 @@ class Written:
     changed: int
     """The number of changed keys, or of purged versions."""
     skipped: int
-    """The number of held keys that a rollback has skipped."""
+    """The number of keys that a rollback has skipped, because they are held or have no history."""

@@ -111,7 +111,7 @@ class Keys:
         comment: str = "",
         wait: bool | float = False,
     ) -> Written:
-        """Deletes a key, if it exists. The conditions are those of `put`."""
+        """Deletes a key, if it exists. The conditions are those of `put`. With `token`, it breaks the lock."""
         fields = {**_conditional(key, if_revision, if_exists, token), "comment": comment}
         return self._write("DELETE", _KEY_PATH, fields, wait)
 
@@ -135,19 +135,23 @@ class Keys:
         *,
         prefix: str | None = None,
         revision: int,
+        any_prefix: bool = False,
         comment: str = "",
         wait: bool | float = False,
     ) -> Written:
         """Writes a key, or all keys with a prefix, as they were at a revision. Keys created since are deleted.
 
-        It skips held keys. If the history no longer has a needed version, it raises an error with the reason NOT_FOUND.
+        It skips held keys, and below a prefix those without history. If the history no longer has another needed
+        version, it raises an error with the reason NOT_FOUND.
+
+        any_prefix: accept the empty prefix, which means all keys of the namespace.
         """
-        fields = {**_range(key, prefix), "revision": revision, "comment": comment}
+        fields = {**_range(key, prefix), "anyPrefix": any_prefix, "revision": revision, "comment": comment}
         return self._write("POST", "/v1/rollback", fields, wait)
 
-    def purge(self, key: str | None = None, *, prefix: str | None = None) -> Written:
-        """Erases the earlier versions of a key, or of all keys with a prefix."""
-        return self._write("DELETE", "/v1/history", _range(key, prefix))
+    def purge(self, key: str | None = None, *, prefix: str | None = None, any_prefix: bool = False) -> Written:
+        """Erases the earlier versions of a key, or of all keys with a prefix. The empty one needs `any_prefix`."""
+        return self._write("DELETE", "/v1/history", {**_range(key, prefix), "anyPrefix": any_prefix})
 
     def watch(self, key: str | None = None, *, prefix: str | None = None) -> KeyWatch:
         """Returns an iterator over a key, or all keys with a prefix: first as they are, and then after each change.
@@ -257,7 +261,6 @@ def _at(revision: int | None) -> Query:
 
 def _conditional(key: str, if_revision: int | None, if_exists: bool, token: int | None) -> dict[str, Any]:
     if token == 0:
-        # Members would write without the condition.
         raise invalid("token: give the token of a lock, or None")
     return {"key": checked_key(key), "ifRevision": if_revision, "ifExists": if_exists, "token": token}
 

@@ -152,7 +152,7 @@ def _give_up(cluster: Cluster, fields: dict[str, Any], lease: RenewedLease, toke
     lease.stop()
     try:
         if token:
-            body = {"namespace": fields["namespace"], "key": fields["key"], "token": token}
+            body = {"namespace": fields["namespace"], "key": fields["key"], "leaseId": lease.id, "token": token}
             cluster.request("DELETE", _PATH, body=body)
         # Not after a failed release: a revocation would delay the key for longer than the lapse takes.
         lease.revoke()

@@ -47,7 +47,7 @@ class Transaction:
 
     def delete_prefix(self, prefix: str, *, any_prefix: bool = False) -> Transaction:
         """Deletes up to 10,000 keys, like `Keys.delete_prefix`."""
-        self._operations.append({"delete": {"prefix": deletable_prefix(prefix, any_prefix)}})
+        self._operations.append({"delete": {"prefix": deletable_prefix(prefix, any_prefix), "anyPrefix": any_prefix}})
         return self
 
     def _fields(self) -> dict[str, Any]:

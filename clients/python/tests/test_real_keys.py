@@ -103,7 +103,7 @@ class Calls(TestCase):
         self.assertEqual(keys.get("app/a", revision=before).text, "1")
         self.assertEqual(texts(keys.list("app/", revision=before)), {"app/a": "1", "app/b": "2"})
         self.assertEqual(keys.rollback("app/a", revision=before).changed, 1)
-        self.assertEqual(keys.rollback(prefix="", revision=before).changed, 1)
+        self.assertEqual(keys.rollback(prefix="", any_prefix=True, revision=before).changed, 1)
         self.assertEqual([version.deleted for version in keys.history("app/b")], [False, True, False])
         self.assertEqual((keys.purge("app/a").changed, keys.purge(prefix="app/").changed), (2, 2))
         with self.assertRaisesRegex(QuorateError, "NOT_FOUND"):

@@ -127,8 +127,10 @@ fn reason_of_rejection(rejection: &Rejection) -> Reason {
         Rejection::NotFound | Rejection::CheckNotFound => Reason::NotFound,
         Rejection::Keys(rejection) => match rejection {
             KeyRejection::NotFound(_) | KeyRejection::VersionGone(_) => Reason::NotFound,
-            KeyRejection::ConditionFailed { .. } => Reason::StaleGeneration,
-            KeyRejection::Held { .. } | KeyRejection::Delayed { .. } => Reason::AlreadyExists,
+            KeyRejection::ConditionFailed { .. } | KeyRejection::LockLost(_) => Reason::StaleGeneration,
+            KeyRejection::Held { .. } | KeyRejection::Delayed { .. } | KeyRejection::Restored { .. } => {
+                Reason::AlreadyExists
+            }
             KeyRejection::Full(_) => Reason::LimitExceeded,
         },
         Rejection::LimitExceeded { .. } => Reason::LimitExceeded,

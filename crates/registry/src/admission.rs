@@ -19,6 +19,7 @@ pub(crate) struct Gate {
     writes: Arc<FairQueue>,
     /// Bytes of commands of batches in flight.
     batches: Arc<Semaphore>,
+    rollbacks: Arc<Semaphore>,
 }
 
 /// Permission for a write to have log entries in flight, until it is dropped.
@@ -39,6 +40,7 @@ impl Gate {
                 limits.caller_writes_busy_max,
             )),
             batches: Arc::new(Semaphore::new(limits.batches_in_flight_len_max)),
+            rollbacks: Arc::new(Semaphore::new(1)),
         }
     }
 
@@ -63,6 +65,20 @@ impl Gate {
         let len = command.len().min(self.limits.batches_in_flight_len_max);
         let acquired = self.batches.acquire_many(u32::try_from(len).unwrap_or(u32::MAX));
         let permit = deadline.wait_for(acquired).await?;
+        Ok(Some(permit.expect("the semaphore is never closed")))
+    }
+
+    /// Waits until no other rollback of a prefix is in flight, if the command is one. A short one can examine 200,000 keys,
+    /// and a series of them would delay all later entries.
+    pub(crate) async fn enter_rollback(
+        &self,
+        command: &Command,
+        deadline: &Deadline,
+    ) -> Result<Option<SemaphorePermit<'_>>, Error> {
+        if !matches!(command, Command::WriteKeys(write) if write.transaction.rolls_prefix_back()) {
+            return Ok(None);
+        }
+        let permit = deadline.wait_for(self.rollbacks.acquire()).await?;
         Ok(Some(permit.expect("the semaphore is never closed")))
     }
 

@@ -183,7 +183,9 @@ fn is_final_rejection(rejection: &Rejection) -> bool {
             | Limit::ExaminedKeys
             | Limit::KeysPerLease
             | Limit::LockDelays
-            | Limit::HistoryDepths => true,
+            | Limit::HistoryDepths
+            | Limit::LocksPerGroup
+            | Limit::HistoryDepthsPerGroup => true,
         },
         Rejection::Invalid { .. }
         | Rejection::AlreadyExists { .. }

@@ -131,6 +131,7 @@ fn new_cluster(saved: &SavedState, addresses: RestoredAddresses, random: &mut im
     NewCluster {
         epoch: epoch.expect("a different number is drawn eventually"),
         cluster_id: ClusterId::new(random.random()),
+        wall_ms: SystemClock.wall_ms(),
         member: MemberInfo {
             // The member records its name when it starts.
             name: None,

@@ -74,7 +74,7 @@ impl Access {
         self.enforcement.enforced
     }
 
-    /// The revision of the last change by which callers may have lost permissions.
+    /// The revision of the last change by which callers may have lost permissions, or gained some for keys.
     pub fn narrowed_at(&self) -> Revision {
         self.enforcement.narrowed_at
     }

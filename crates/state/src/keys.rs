@@ -2,6 +2,7 @@
 //!
 //! See docs/adr/0034-keys.md.
 
+mod group;
 mod history;
 mod objects;
 mod write;
@@ -10,10 +11,12 @@ use std::{ops::Bound, sync::Arc};
 
 use imbl::{OrdMap, OrdSet};
 use quorate_model::{
-    LeaseId, LogTime, Revision,
-    keys::{Deletion, HistoryDepth, Key, KeyEntry, KeyName, KeyScope, KeyVersion, StoreSize},
+    LeaseId, LeaseTtl, LogTime, Revision,
+    keys::{Deletion, HistoryDepth, Key, KeyEntry, KeyName, KeyScope, KeyVersion, LockDelay, StoreSize},
 };
 
+pub(crate) use group::Group;
+use group::Usage;
 pub use history::PastVersion;
 pub(crate) use objects::{KeyObject, Place};
 pub use write::{KeyRejection, KeyWrite, TransactionOutcome};
@@ -30,8 +33,12 @@ pub struct KeyStore {
     deletions_by_age: OrdSet<(Revision, Key)>,
     /// By key and revision, each with the revision that replaced it.
     history: OrdMap<(Key, Revision), (KeyVersion, Revision)>,
-    /// By the revision that replaced them: an old value is needed most just after it was overwritten.
-    history_by_age: OrdSet<(Revision, Key, Revision)>,
+    /// For each group, by the revision that replaced them: an old value is needed most just after it was overwritten.
+    history_by_age: OrdMap<Group, OrdSet<(Revision, Key, Revision)>>,
+    /// The bytes of the history.
+    history_usage: Usage,
+    /// The held and the delayed keys.
+    lock_usage: Usage,
     delays: OrdMap<Key, Delay>,
     delays_by_end: OrdSet<(LogTime, Key)>,
     depths: OrdMap<KeyScope, HistoryDepth>,
@@ -66,6 +73,10 @@ pub(crate) struct Settings {
     pub(crate) size_max: StoreSize,
     /// The revision of the last deletion that was forgotten. Which keys existed before it is unknown.
     pub(crate) floor: Revision,
+    /// The longest time for which a break could have delayed a key, if a lease ever exceeded that of the default TTL.
+    pub(crate) longest_delay_ms: u64,
+    /// No lock is acquired before this time, because a holder of the cluster before a restore may rely on it.
+    pub(crate) locks_from: LogTime,
 }
 
 /// The size of the store.
@@ -140,6 +151,40 @@ impl KeyStore {
         before.size_max != size_max
     }
 
+    /// Records the delay that a break would cause for a lease that holds a key.
+    pub(crate) fn record_break_delay(&mut self, delay_ms: u64) {
+        if delay_ms > self.longest_delay_ms() {
+            self.set_settings(Settings {
+                longest_delay_ms: delay_ms,
+                ..self.settings
+            });
+        }
+    }
+
+    /// Delays all keys, as if each had been taken from the longest lease that has held one.
+    pub(crate) fn delay_all(&mut self, now: LogTime) {
+        let locks_from = now.plus_ms(self.longest_delay_ms());
+        self.set_settings(Settings {
+            locks_from,
+            ..self.settings
+        });
+    }
+
+    /// The end of [`KeyStore::delay_all`].
+    pub(crate) fn locks_from(&self) -> LogTime {
+        self.settings.locks_from
+    }
+
+    fn longest_delay_ms(&self) -> u64 {
+        let default_ms = break_delay_ms(LeaseTtl::default(), LockDelay::default());
+        self.settings.longest_delay_ms.max(default_ms)
+    }
+
+    /// The number of held and of delayed keys in the group of a key.
+    pub(crate) fn locks_beside(&self, key: &Key) -> usize {
+        self.lock_usage.get(Group::of(key))
+    }
+
     pub(crate) fn depth_rule(&self, scope: &KeyScope) -> Option<HistoryDepth> {
         self.depths.get(scope).copied()
     }
@@ -157,6 +202,11 @@ impl KeyStore {
         let over = self.delays_by_end.iter().take_while(move |(until, _)| *until <= now);
         over.map(|(_, key)| key)
     }
+}
+
+/// How long a key is delayed that was taken from a lease: its TTL on a clock that is 5 % slower, or its lock delay.
+pub(crate) fn break_delay_ms(ttl: LeaseTtl, lock_delay: LockDelay) -> u64 {
+    (ttl.as_ms() * 21).div_ceil(20).max(lock_delay.as_ms())
 }
 
 /// The part of a map that is in a scope, and follows `after`.

@@ -145,6 +145,10 @@ pub enum Limit {
     LockDelays,
     /// Prefixes with a depth of their own.
     HistoryDepths,
+    /// Held and delayed keys below one top-level prefix.
+    LocksPerGroup,
+    /// Prefixes with a depth of their own below one top-level prefix.
+    HistoryDepthsPerGroup,
 }
 
 // === impl Rejection ===
@@ -190,6 +194,8 @@ impl Limit {
             Self::KeysPerLease => keys::limits::KEYS_PER_LEASE_MAX as u64,
             Self::LockDelays => keys::limits::DELAYS_MAX as u64,
             Self::HistoryDepths => keys::limits::DEPTH_RULES_MAX as u64,
+            Self::LocksPerGroup => keys::limits::LOCKS_PER_GROUP_MAX as u64,
+            Self::HistoryDepthsPerGroup => keys::limits::DEPTH_RULES_PER_GROUP_MAX as u64,
         }
     }
 }
@@ -217,6 +223,10 @@ impl std::fmt::Display for Limit {
             Self::KeysPerLease => "locks of one lease: use another lease",
             Self::LockDelays => "keys with a lock delay: release locks before their leases end",
             Self::HistoryDepths => "prefixes with a depth of their own",
+            Self::LocksPerGroup => {
+                "held or delayed keys below one top-level prefix: release locks before their leases end"
+            }
+            Self::HistoryDepthsPerGroup => "prefixes with a depth of their own below one top-level prefix",
         })
     }
 }

@@ -5,6 +5,8 @@ mod objects;
 mod restore;
 mod views;
 
+use std::ops::Range;
+
 use imbl::{OrdMap, OrdSet};
 use quorate_model::{
     ClusterId, Epoch, FeatureLevel, InstanceKey, LogIndex, LogTime, MemberId, Revision, ServiceKey, ServiceSettings,
@@ -22,8 +24,12 @@ use crate::{
     probers::Probers,
 };
 
-/// Number of revisions that a restore skips. No member of the old cluster can have applied that many entries since the
-/// snapshot, so that no revision is ever used twice.
+/// The wall-clock times in microseconds that a restore accepts as its revision: the years 2005 to 2112. As many revisions
+/// again remain exact in a JSON number.
+const CLOCK_REVISIONS: Range<u64> = 1 << 50..1 << 52;
+
+/// Number of revisions that a restore skips if the clock is wrong. No member of the old cluster can have applied that many
+/// entries since the snapshot.
 const RESTORE_GAP: u64 = 1 << 32;
 
 /// A command with its sender, or the reason why it is not applied.
@@ -159,14 +165,23 @@ impl State {
     /// Returns the initial state of a new cluster that is restored from this one. It has the same services, overrides,
     /// leases, keys and access control, another identity, only the first member, no locks, and an empty log. Its
     /// revisions are higher than all those of the old cluster.
+    ///
+    /// They begin at the wall-clock time in microseconds. No cluster applies an entry each microsecond, so they are also
+    /// higher than those of all clusters that were restored earlier, of which the snapshot knows nothing.
     #[must_use]
-    pub fn into_restored(mut self, id: ClusterId, epoch: Epoch) -> Self {
-        let base = Revision::new(self.revision().get().saturating_add(RESTORE_GAP));
+    pub fn into_restored(mut self, id: ClusterId, epoch: Epoch, wall_ms: u64) -> Self {
+        let (saved, now) = (self.revision().get(), wall_ms.saturating_mul(1_000));
+        let is_plausible = CLOCK_REVISIONS.contains(&now) && now > saved;
+        let base = Revision::new(if is_plausible {
+            now
+        } else {
+            saved.saturating_add(RESTORE_GAP)
+        });
         self.clear_identity();
         self.clear_probers();
         self.bootstrap(Cluster { id, epoch, base }, MemberId::FIRST);
         self.applied = LogIndex::ZERO;
-        self.end_all_strict_leases();
+        self.break_all_locks();
         self
     }
 

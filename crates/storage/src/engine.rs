@@ -17,7 +17,7 @@ use bytes::Bytes;
 use quorate_model::FeatureLevel;
 
 pub use kind::StorageEngine;
-pub(crate) use long_records::LongRecords;
+pub(crate) use long_records::{LongRecords, referenced_file};
 
 /// Maximum number of operations (records put or removed, slots saved) between two syncs. All writes between two syncs
 /// are called a unit.

@@ -38,6 +38,9 @@ pub enum RecordError {
     /// The record has another index.
     #[error("the record has index {0}")]
     Index(u64),
+    /// The record is stored in a file of its own, which does not exist.
+    #[error("its file long/{0} is missing")]
+    MissingFile(String),
 }
 
 // === impl Record ===
@@ -56,6 +59,9 @@ impl Record {
 
     /// Checks the bytes that the engine has stored under `index`.
     pub(crate) fn check(index: u64, framed: Bytes) -> Result<Self, RecordError> {
+        if let Some(name) = crate::engine::referenced_file(index, &framed) {
+            return Err(RecordError::MissingFile(name));
+        }
         let envelope = envelope::open(Kind::LogRecord, &framed)?;
         if envelope.schema() != SCHEMA {
             return Err(envelope.unknown_schema().into());

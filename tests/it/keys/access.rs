@@ -140,6 +140,21 @@ async fn watch_ends_before_it_sends_a_key_that_the_caller_may_no_longer_read() {
 }
 
 #[tokio::test]
+async fn watch_receives_the_keys_that_a_new_rule_makes_readable() {
+    let cluster = Cluster::start(1).await;
+    let admin = Store(enforce(&cluster).await);
+    admin.put("b/1", "1").await;
+    let reader = store_of(&admin, "reader", &["key-read default/a/*"]).await;
+    let mut watch = reader.watch(start("")).await.unwrap();
+    let last = watch.whole().await;
+    set_role(&admin.0, "reader", &["key-read default/a/*", "key-read default/b/*"]).await;
+    admin.put("a/1", "1").await;
+    assert_eq!(outcome(watch.part().await), "NOT_READY");
+    let state = reader.watch(resume("", &last)).await.unwrap().whole().await;
+    assert_eq!(texts(&state.entries), ["a/1=1", "b/1=1"]);
+}
+
+#[tokio::test]
 async fn strict_lease_is_used_only_by_callers_that_may_write_its_keys() {
     let cluster = Cluster::start(1).await;
     let admin = Store(enforce(&cluster).await);

@@ -176,7 +176,8 @@ async fn invalid_writes_are_rejected_with_the_name_of_the_field() {
         ("key", store.purge(pb::PurgeRequest::default()).await),
         ("operations", store.transact(many).await),
         ("operations[1].key", store.transact(second).await),
-        ("token", store.release("a", Some(0)).await),
+        ("token", store.release("a", Some((1, 0))).await),
+        ("lease_id", store.release("a", Some((0, 1))).await),
     ] {
         let message = format!("{result:?}");
         assert_eq!(outcome(result), "INVALID_ARGUMENT", "{field}");

@@ -114,6 +114,7 @@ pub(super) fn rollback(prefix: &str, revision: u64) -> pb::RollbackRequest {
     pb::RollbackRequest {
         prefix: Some(prefix.to_owned()),
         revision,
+        any_prefix: true,
         ..Default::default()
     }
 }
@@ -130,6 +131,7 @@ pub(super) fn delete_operation(prefix: &str) -> Operation {
     Operation::Delete(wire::Range {
         key: String::new(),
         prefix: Some(prefix.to_owned()),
+        any_prefix: true,
     })
 }
 
@@ -262,11 +264,12 @@ impl Store {
         self.acquire_lock(request).await.map(|acquired| acquired.token)
     }
 
-    /// Releases a lock, or breaks it if there is no token.
-    pub(super) async fn release(&self, key: &str, token: Option<u64>) -> Result<pb::WriteKeysResponse, Status> {
-        let (force, token) = (token.is_none(), token.unwrap_or(0));
+    /// Releases a lock, or breaks it if there is no lease and token.
+    pub(super) async fn release(&self, key: &str, holder: Option<(u64, u64)>) -> Result<pb::WriteKeysResponse, Status> {
+        let (force, (lease_id, token)) = (holder.is_none(), holder.unwrap_or_default());
         self.release_lock(pb::ReleaseLockRequest {
             key: key.to_owned(),
+            lease_id,
             token,
             force,
             ..Default::default()

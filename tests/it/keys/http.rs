@@ -210,10 +210,41 @@ async fn lock_is_acquired_listed_renewed_and_released() {
     assert_eq!(renewed["renewed"][0]["state"], "live");
 
     assert_eq!(http.send("DELETE", "/v1/locks/jobs/a", "").await.status, 400);
-    http.send("DELETE", &format!("/v1/locks/jobs/a?token={token}"), "")
+    let by_token = format!("/v1/locks/jobs/a?token={token}");
+    assert_eq!(http.send("DELETE", &by_token, "").await.status, 400);
+    http.send("DELETE", &format!("{by_token}&leaseId={first}"), "")
         .await
         .ok();
     assert!(send(&http, "PUT", "/v1/locks/jobs/a", waiting).await["token"].as_u64() > token.as_u64());
+}
+
+#[tokio::test]
+async fn write_with_an_empty_prefix_or_condition_is_refused() {
+    let cluster = Cluster::start(1).await;
+    let http = HttpApi::of(cluster.member(1));
+    http.send("PUT", "/v1/keys/a?raw", "1").await.ok();
+    let transaction = |name: &str, fields: Value| json!({"operations": [{name: fields}]}).to_string();
+    let rollback = json!({"prefix": "", "revision": 1});
+    for (method, path, body) in [
+        ("POST", "/v1/transaction", transaction("delete", json!({"prefix": ""}))),
+        ("POST", "/v1/transaction", transaction("purge", json!({"prefix": ""}))),
+        (
+            "POST",
+            "/v1/transaction",
+            transaction("setHistoryDepth", json!({"depth": 0})),
+        ),
+        ("POST", "/v1/rollback", rollback.to_string()),
+        ("POST", "/v1/transaction", transaction("rollback", rollback)),
+        ("DELETE", "/v1/history?prefix=", String::new()),
+        ("DELETE", "/v1/keys/a?token=0", String::new()),
+        ("DELETE", "/v1/keys/a?token=", String::new()),
+        ("DELETE", "/v1/keys/a?ifRevision=", String::new()),
+    ] {
+        assert_eq!(http.send(method, path, body.clone()).await.status, 400, "{path} {body}");
+    }
+    let all = transaction("delete", json!({"prefix": "", "anyPrefix": true}));
+    assert_eq!(http.send("POST", "/v1/transaction", all).await.ok()["changed"], 1);
+    assert_eq!(http.get("/v1/key-store").await.ok()["depths"][0]["prefix"], "vault/");
 }
 
 #[tokio::test]

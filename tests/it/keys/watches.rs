@@ -138,6 +138,22 @@ async fn watch_that_resumes_from_before_a_purge_does_not_receive_the_purged_valu
 }
 
 #[tokio::test]
+async fn watch_that_resumes_does_not_receive_a_replaced_value_of_a_key_without_history() {
+    let cluster = Cluster::start(1).await;
+    let store = Store::of(cluster.member(1)).await;
+    let before = store.watch(start("")).await.unwrap().whole().await;
+    store.put("vault/a", "old").await;
+    let mut resumed = store.watch(resume("", &before)).await.unwrap();
+    assert_eq!(resumed.batch().await.1, ["vault/a=old"]);
+    store.put("vault/a", "new").await;
+    let state = store.watch(resume("", &before)).await.unwrap().whole().await;
+    assert_eq!(
+        (state.reason(), texts(&state.entries)),
+        (ResetReason::Compacted, vec!["vault/a=new".to_owned()])
+    );
+}
+
+#[tokio::test]
 async fn propagation_waits_for_the_watchers_of_the_key_on_all_members() {
     let cluster = Cluster::start(2).await;
     let (writer, other) = (Store::of(cluster.member(1)).await, Store::of(cluster.member(2)).await);

@@ -258,7 +258,10 @@ impl View for KeysWrittenView {
         };
         let skipped = match self.skipped {
             0 => String::new(),
-            skipped => format!(", skipped {}", count_text(skipped.into(), "lock")),
+            skipped => format!(
+                ", skipped {} (held, or without history)",
+                count_text(skipped.into(), "key")
+            ),
         };
         let result = format!("{change}{skipped}; {}", self.header.line());
         append_propagation(result, self.propagation.as_ref())

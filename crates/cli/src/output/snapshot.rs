@@ -31,6 +31,7 @@ pub(crate) struct SnapshotView {
     kept_outcomes: u64,
     overrides: u64,
     service_settings: u64,
+    keys: u64,
     members: Vec<SnapshotMemberView>,
 }
 
@@ -85,6 +86,7 @@ impl SnapshotView {
             kept_outcomes: summary.retained_outcomes,
             overrides: summary.overrides,
             service_settings: summary.service_settings,
+            keys: summary.keys,
             members: members.collect(),
         }
     }
@@ -115,6 +117,7 @@ impl View for SnapshotView {
         let operator = [
             count_text(self.overrides, "override"),
             format!("settings of {}", count_text(self.service_settings, "service")),
+            count_text(self.keys, "key"),
         ];
         format!(
             "{members}\n\n{path}: verified, snapshot format {format_version}, {file_bytes} bytes\n\
@@ -164,6 +167,7 @@ mod tests {
             retained_outcomes: 4,
             overrides: 5,
             service_settings: 6,
+            keys: 7,
             members: vec![member(1, true), member(2, false)],
             file_len: 1_234,
         };

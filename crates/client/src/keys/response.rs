@@ -36,7 +36,7 @@ pub struct Written {
     pub revision: Revision,
     /// The number of changed keys and settings, and of purged versions.
     pub changed: u32,
-    /// The number of held keys that a rollback has skipped.
+    /// The number of keys that a rollback has skipped, because they are held or have no history.
     pub skipped: u32,
     /// The fencing token of the last lock that the write acquired.
     pub token: Option<Revision>,

@@ -43,8 +43,13 @@ impl StrictLease {
                 ttl: granted.value.ttl.into(),
                 requested_at,
             }),
-            // An unused lease lapses, and the request that needs it was not sent.
-            Err(Error::OutcomeUnknown { message }) => Err(unavailable(&message)),
+            // An unused lease lapses, and the request that needs it was not sent. So the advice of the member is dropped.
+            Err(Error::OutcomeUnknown { message }) => {
+                let problem = message.split(": the write may").next().unwrap_or_default();
+                Err(unavailable(&format!(
+                    "it needs a lease, and none was granted: {problem}"
+                )))
+            }
             Err(error) => Err(error),
         }
     }

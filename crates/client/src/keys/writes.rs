@@ -88,6 +88,7 @@ impl Keys {
                 RollbackRequest {
                     key: key,
                     prefix: prefix,
+                    any_prefix: true,
                     revision: to.get()
                 },
                 common
@@ -105,6 +106,7 @@ impl Keys {
                 namespace: common.namespace,
                 key,
                 prefix,
+                any_prefix: true,
                 request_key: common.request_key,
             }
         };

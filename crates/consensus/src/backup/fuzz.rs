@@ -75,6 +75,7 @@ async fn restore(saved: SavedState) -> io::Result<SnapshotSummary> {
     let new = NewCluster {
         cluster_id: ClusterId::new(9),
         epoch: Epoch::new(8),
+        wall_ms: 0,
         member: info(),
     };
     let on_fatal: OnFatal = Arc::new(|_| {});

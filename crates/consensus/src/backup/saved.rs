@@ -55,6 +55,8 @@ pub struct SnapshotSummary {
     pub overrides: u64,
     /// Number of services with their own settings.
     pub service_settings: u64,
+    /// Number of keys.
+    pub keys: u64,
     /// Members, ordered by id.
     pub members: Vec<SavedMember>,
     /// Length of the file in bytes.
@@ -125,6 +127,7 @@ impl SnapshotSummary {
             retained_outcomes: state.retained_outcome_count() as u64,
             overrides: state.override_count() as u64,
             service_settings: state.settings_count() as u64,
+            keys: state.keys().counts().keys as u64,
             members: members(membership),
             file_len,
         }

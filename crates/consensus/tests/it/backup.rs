@@ -29,6 +29,7 @@ async fn restore(path: &Path, cluster_id: ClusterId) -> (MemoryDisk, SnapshotSum
     let new = NewCluster {
         cluster_id,
         epoch: Epoch::new(8),
+        wall_ms: 0,
         member: MemberInfo {
             name: None,
             peer_address: "10.0.0.1:7400".parse().unwrap(),

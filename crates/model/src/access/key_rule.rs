@@ -178,13 +178,13 @@ impl fmt::Display for KeyRule {
 
 // === impl KeyPermission ===
 
-/// The rule that grants the permission.
+/// The rule that grants the permission, with placeholders if any pattern will do.
 impl fmt::Display for KeyPermission {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Scope(action, scope) => write!(f, "{} {scope}", action.as_str()),
             Self::All(action) => write!(f, "{} */*", action.as_str()),
-            Self::Any(action) => write!(f, "{} on any key", action.as_str()),
+            Self::Any(action) => write!(f, "{} NAMESPACE/PREFIX*", action.as_str()),
         }
     }
 }

@@ -99,7 +99,7 @@ impl FromStr for Rule {
                 "rule",
                 format!(
                     "{text:?} is unknown; write read, register or operate with a pattern, such as \"read default/*\", \
-                     or cluster-read, cluster-manage or access-manage"
+                     key-read or key-write with a pattern of keys, or cluster-read, cluster-manage or access-manage"
                 ),
             )),
         }

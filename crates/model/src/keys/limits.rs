@@ -28,7 +28,7 @@ pub const STORE_LEN_DEFAULT: u64 = 256 << 20;
 /// The highest setting for that size, in bytes. A new member needs the whole store as one snapshot.
 pub const STORE_LEN_MAX: u64 = 2 << 30;
 
-/// Size of all earlier versions, in bytes, above which the oldest ones are dropped.
+/// Size of all earlier versions, in bytes, above which some are dropped.
 pub const HISTORY_LEN_MAX: u64 = 64 << 20;
 
 /// Default number of earlier versions of a key.
@@ -39,6 +39,9 @@ pub const HISTORY_DEPTH_MAX: u8 = 100;
 
 /// Maximum number of prefixes with a depth of their own. Each write compares them.
 pub const DEPTH_RULES_MAX: usize = 100;
+
+/// The same below one top-level prefix, so that its writers leave some to others.
+pub const DEPTH_RULES_PER_GROUP_MAX: usize = DEPTH_RULES_MAX / 2;
 
 /// Maximum number of deleted keys that are remembered, so that a rollback finds them.
 pub const DELETIONS_MAX: usize = 100_000;
@@ -57,6 +60,10 @@ pub const LOCK_DELAY_MS_MAX: u64 = 60_000;
 
 /// Number of delayed keys from which no more locks are acquired.
 pub const DELAYS_MAX: usize = 100_000;
+
+/// Number of held or delayed keys below one top-level prefix from which no more locks are acquired there. So its writers
+/// cannot reach [`DELAYS_MAX`].
+pub const LOCKS_PER_GROUP_MAX: usize = DELAYS_MAX / 2;
 
 /// Maximum time for which a request waits for a lock, in milliseconds. Proxies end longer requests.
 pub const LOCK_WAIT_MS_MAX: u64 = 60_000;

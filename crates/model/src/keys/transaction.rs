@@ -47,7 +47,7 @@ pub enum Requires {
     Exists,
     /// Its last change has this revision.
     Revision(Revision),
-    /// It is held with this fencing token. This also allows the transaction to write the key.
+    /// It is held with this fencing token. This also allows the transaction to write the key; a deletion breaks the lock.
     Token(Revision),
 }
 
@@ -74,6 +74,7 @@ pub enum Operation {
     },
     Release {
         name: KeyName,
+        lease: LeaseId,
         token: Revision,
     },
     Break(KeyName),
@@ -135,7 +136,8 @@ impl Transaction {
         self.with(Operation::Delete(range.into()))
     }
 
-    /// Writes a key, or all keys with a prefix, as they were at a revision. Skips held keys.
+    /// Writes a key, or all keys with a prefix, as they were at a revision. Skips held keys, and below a prefix those
+    /// without history.
     pub fn rollback(self, range: impl Into<KeyRange>, to: Revision) -> Self {
         let range = range.into();
         self.with(Operation::Rollback { range, to })
@@ -158,9 +160,10 @@ impl Transaction {
         })
     }
 
-    /// Releases a lock, if it is still held with this token.
-    pub fn release(self, name: KeyName, token: Revision) -> Self {
-        self.with(Operation::Release { name, token })
+    /// Releases a lock of the caller's own lease, if it is still held with this token. A release does not notify the
+    /// holder: any other caller has to [break](Self::break_lock) the lock.
+    pub fn release(self, name: KeyName, lease: LeaseId, token: Revision) -> Self {
+        self.with(Operation::Release { name, lease, token })
     }
 
     /// Ends the lease that holds a key. All its keys become free, and can be acquired when the holder must have noticed.
@@ -225,6 +228,11 @@ impl TransactionParts {
             };
             Some(*lease)
         })
+    }
+
+    /// Whether the transaction rolls a prefix back. That examines all its keys, even if none changes.
+    pub fn rolls_prefix_back(&self) -> bool {
+        (self.operations.iter()).any(|it| matches!(it, Operation::Rollback { range, .. } if range.is_prefix()))
     }
 
     /// Whether a full store or disk may refuse the transaction. Deletions and small locks are always accepted.

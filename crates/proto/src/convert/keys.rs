@@ -5,8 +5,8 @@ use std::sync::Arc;
 use quorate_model::{
     InvalidValue, LeaseId, NamespaceName, Revision,
     keys::{
-        Deletion, HistoryDepth, Key, KeyEntry, KeyHolder, KeyName, KeyRange, KeyVersion, Operation, Requires, Stamp,
-        Value,
+        Deletion, HistoryDepth, Key, KeyEntry, KeyHolder, KeyName, KeyPrefix, KeyRange, KeyVersion, Operation,
+        Requires, Stamp, Value,
     },
 };
 
@@ -27,6 +27,40 @@ pub(crate) fn key_range(key: String, prefix: Option<String>) -> Result<KeyRange,
         Some(prefix) if key.is_empty() => text("prefix", prefix).map(KeyRange::Prefix),
         Some(_) => Err(InvalidValue::new("prefix", "it cannot be combined with a key")).field("prefix"),
     }
+}
+
+/// Parses the prefix of a write. An unset variable in a script must not select all keys.
+fn written_prefix(prefix: String, any_prefix: bool) -> Result<KeyPrefix, InvalidField> {
+    if prefix.is_empty() && !any_prefix {
+        let problem = "it is empty; for all keys of the namespace, set any_prefix";
+        return Err(InvalidValue::new("prefix", problem)).field("prefix");
+    }
+    text("prefix", prefix)
+}
+
+/// Parses the key or the prefix of a write.
+fn written_range(key: String, prefix: Option<String>, any_prefix: bool) -> Result<KeyRange, InvalidField> {
+    match prefix {
+        Some(prefix) if key.is_empty() => written_prefix(prefix, any_prefix).map(KeyRange::Prefix),
+        prefix => key_range(key, prefix),
+    }
+}
+
+/// Parses the key or the prefix of a deletion.
+fn deleted_range(message: wire::Range) -> Result<KeyRange, InvalidField> {
+    let range = key_range(message.key, message.prefix)?;
+    if range.is_prefix() && !message.any_prefix && !range.as_str().ends_with('/') {
+        let problem = "it must end with a slash, so that app/ spares apple; to delete all keys that begin with any text, \
+                       set any_prefix";
+        return Err(InvalidValue::new("prefix", problem)).field("prefix");
+    }
+    Ok(range)
+}
+
+/// The condition for a fencing token. No lock has the token 0: it is a variable that was never set.
+pub(crate) fn required_token(token: u64) -> Result<Requires, InvalidField> {
+    let given = (token != 0).then(|| Requires::Token(Revision::new(token)));
+    given.ok_or_else(|| InvalidField::missing("token", "the fencing token of a lock, which is never 0"))
 }
 
 /// The fields `key` and `prefix`.
@@ -120,7 +154,7 @@ impl TryFrom<wire::Condition> for (KeyName, Requires) {
             Some(condition::Requires::Revision(revision)) => required_revision(revision),
             Some(condition::Requires::Exists(true)) => Requires::Exists,
             Some(condition::Requires::Exists(false)) => Requires::Absent,
-            Some(condition::Requires::Token(token)) => Requires::Token(Revision::new(token)),
+            Some(condition::Requires::Token(token)) => required_token(token)?,
             None => return Err(InvalidField::missing("revision", "a revision, a token, or exists")),
         };
         Ok((text("key", message.key)?, required))
@@ -154,12 +188,14 @@ impl TryFrom<operation::Operation> for Operation {
                 value: Value::new(put.value).field("value")?,
                 flags: put.flags,
             },
-            operation::Operation::Delete(range) => Self::Delete(key_range(range.key, range.prefix)?),
+            operation::Operation::Delete(range) => Self::Delete(deleted_range(range)?),
             operation::Operation::Rollback(rollback) => Self::Rollback {
-                range: key_range(rollback.key, rollback.prefix)?,
+                range: written_range(rollback.key, rollback.prefix, rollback.any_prefix)?,
                 to: rollback_revision(rollback.revision)?,
             },
-            operation::Operation::Purge(range) => Self::Purge(key_range(range.key, range.prefix)?),
+            operation::Operation::Purge(range) => {
+                Self::Purge(written_range(range.key, range.prefix, range.any_prefix)?)
+            }
             operation::Operation::Acquire(acquire) if acquire.lease_id == 0 => {
                 return Err(InvalidField::missing("lease_id", "the id of a strict lease"));
             }
@@ -169,19 +205,21 @@ impl TryFrom<operation::Operation> for Operation {
                 value: acquire.value.map(Value::new).transpose().field("value")?,
                 keep: acquire.keep,
             },
-            operation::Operation::Release(release) => match (release.token, release.force) {
-                (0, true) => Self::Break(text("key", release.key)?),
-                (1.., false) => Self::Release {
+            operation::Operation::Release(release) => match (release.token, release.lease_id, release.force) {
+                (0, 0, true) => Self::Break(text("key", release.key)?),
+                (1.., 1.., false) => Self::Release {
                     name: text("key", release.key)?,
+                    lease: LeaseId::new(release.lease_id),
                     token: Revision::new(release.token),
                 },
-                (0, false) | (1.., true) => {
-                    let problem = "give either the token of the holder, or force to break the lock";
+                _ => {
+                    let problem = "to take the lock from another process, give only force: a release would not notify it; \
+                                   the holder itself gives its token and its lease_id";
                     return Err(InvalidValue::new("release", problem)).field("token");
                 }
             },
             operation::Operation::SetHistoryDepth(setting) => Self::SetHistoryDepth {
-                prefix: text("prefix", setting.prefix)?,
+                prefix: written_prefix(setting.prefix, setting.any_prefix)?,
                 depth: setting.depth.map(HistoryDepth::try_from).transpose().field("depth")?,
             },
         })
@@ -191,38 +229,51 @@ impl TryFrom<operation::Operation> for Operation {
 impl From<Operation> for operation::Operation {
     fn from(operation: Operation) -> Self {
         let (key, prefix) = key_range_to_wire(operation.range());
+        let any_prefix = prefix.is_some();
         match operation {
             Operation::Put { value, flags, .. } => Self::Put(wire::Put {
                 key,
                 value: value.bytes().clone(),
                 flags,
             }),
-            Operation::Delete(_) => Self::Delete(wire::Range { key, prefix }),
+            Operation::Delete(_) => Self::Delete(wire::Range {
+                key,
+                prefix,
+                any_prefix,
+            }),
             Operation::Rollback { to, .. } => Self::Rollback(wire::RollbackTo {
                 key,
                 prefix,
                 revision: to.get(),
+                any_prefix,
             }),
-            Operation::Purge(_) => Self::Purge(wire::Range { key, prefix }),
+            Operation::Purge(_) => Self::Purge(wire::Range {
+                key,
+                prefix,
+                any_prefix,
+            }),
             Operation::Acquire { lease, value, keep, .. } => Self::Acquire(wire::Acquire {
                 key,
                 lease_id: lease.get(),
                 value: value.map(|value| value.bytes().clone()),
                 keep,
             }),
-            Operation::Release { token, .. } => Self::Release(wire::Release {
+            Operation::Release { lease, token, .. } => Self::Release(wire::Release {
                 key,
+                lease_id: lease.get(),
                 token: token.get(),
                 force: false,
             }),
             Operation::Break(_) => Self::Release(wire::Release {
                 key,
                 token: 0,
+                lease_id: 0,
                 force: true,
             }),
             Operation::SetHistoryDepth { prefix, depth } => Self::SetHistoryDepth(wire::HistoryDepth {
                 prefix: prefix.into(),
                 depth: depth.map(|depth| depth.get().into()),
+                any_prefix,
             }),
         }
     }

@@ -4653,7 +4653,7 @@ pub struct WriteKeysResponse {
     /// The number of changed keys and settings, and of purged versions.
     #[prost(uint32, tag = "3")]
     pub changed: u32,
-    /// The number of held keys that a rollback has skipped.
+    /// The number of keys that a rollback has skipped, because they are held or have no history.
     #[prost(uint32, tag = "4")]
     pub skipped: u32,
     /// The fencing token of the last lock that the request acquired; 0 without one.
@@ -4754,9 +4754,9 @@ pub struct PutKeyRequest {
     /// Requires that the key exists.
     #[prost(bool, tag = "6")]
     pub if_exists: bool,
-    /// The fencing token with which the key must be held; 0 for none. A held key needs it, or `force`.
-    #[prost(uint64, tag = "7")]
-    pub token: u64,
+    /// The fencing token with which the key must be held; 0 is invalid. A held key needs it, or `force`.
+    #[prost(uint64, optional, tag = "7")]
+    pub token: ::core::option::Option<u64>,
     /// Breaks the lock if the key is held.
     #[prost(bool, tag = "8")]
     pub force: bool,
@@ -4785,9 +4785,10 @@ pub struct DeleteKeyRequest {
     /// Requires that the key exists.
     #[prost(bool, tag = "4")]
     pub if_exists: bool,
-    /// The fencing token with which the key must be held; 0 for none. A held key needs it, or `force`.
-    #[prost(uint64, tag = "5")]
-    pub token: u64,
+    /// The fencing token with which the key must be held; 0 is invalid. A held key needs it, or `force`. Either breaks the
+    /// lock: a holder releases the key before it deletes it, in one transaction.
+    #[prost(uint64, optional, tag = "5")]
+    pub token: ::core::option::Option<u64>,
     /// Breaks the lock if the key is held.
     #[prost(bool, tag = "6")]
     pub force: bool,
@@ -4871,7 +4872,8 @@ pub mod transact_request {
             /// Whether the key must exist, or must not.
             #[prost(bool, tag = "3")]
             Exists(bool),
-            /// The fencing token with which the key must be held. It also allows the transaction to write that key.
+            /// The fencing token with which the key must be held. It also allows the transaction to write that key; a
+            /// deletion breaks the lock.
             #[prost(uint64, tag = "4")]
             Token(u64),
         }
@@ -4891,7 +4893,7 @@ pub mod transact_request {
             /// See `Keys.PutKey`.
             #[prost(message, tag = "1")]
             Put(super::Put),
-            /// See `Keys.DeleteKey` and `Keys.DeletePrefix`. Any prefix is accepted.
+            /// See `Keys.DeleteKey` and `Keys.DeletePrefix`.
             #[prost(message, tag = "2")]
             Delete(super::Range),
             /// See `Keys.Rollback`.
@@ -4930,9 +4932,12 @@ pub mod transact_request {
         /// One key.
         #[prost(string, tag = "1")]
         pub key: ::prost::alloc::string::String,
-        /// The beginning of the keys; empty means all keys.
+        /// The beginning of the keys. That of a deletion must end with a slash, unless `any_prefix` is set.
         #[prost(string, optional, tag = "2")]
         pub prefix: ::core::option::Option<::prost::alloc::string::String>,
+        /// Accepts any prefix. The empty one means all keys of the namespace.
+        #[prost(bool, tag = "3")]
+        pub any_prefix: bool,
     }
     /// See `rollback`. It has either a key or a prefix.
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -4940,12 +4945,15 @@ pub mod transact_request {
         /// One key.
         #[prost(string, tag = "1")]
         pub key: ::prost::alloc::string::String,
-        /// The beginning of the keys; empty means all keys.
+        /// The beginning of the keys.
         #[prost(string, optional, tag = "2")]
         pub prefix: ::core::option::Option<::prost::alloc::string::String>,
         /// The revision.
         #[prost(uint64, tag = "3")]
         pub revision: u64,
+        /// Accepts the empty prefix, which means all keys of the namespace.
+        #[prost(bool, tag = "4")]
+        pub any_prefix: bool,
     }
     /// See `acquire`, and `AcquireLockRequest`.
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -4975,6 +4983,9 @@ pub mod transact_request {
         /// Breaks the lock instead, without a token.
         #[prost(bool, tag = "3")]
         pub force: bool,
+        /// The lease of the holder.
+        #[prost(uint64, tag = "4")]
+        pub lease_id: u64,
     }
     /// See `set_history_depth`.
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -4985,6 +4996,9 @@ pub mod transact_request {
         /// 0 to 100; absent removes the setting. The default is 10, and 0 for `vault/`.
         #[prost(uint32, optional, tag = "2")]
         pub depth: ::core::option::Option<u32>,
+        /// Accepts the empty prefix, which means all keys of the namespace.
+        #[prost(bool, tag = "3")]
+        pub any_prefix: bool,
     }
 }
 /// See `Keys.ListVersions`.
@@ -5028,7 +5042,7 @@ pub struct RollbackRequest {
     /// One key.
     #[prost(string, tag = "2")]
     pub key: ::prost::alloc::string::String,
-    /// The beginning of the keys; empty means all keys.
+    /// The beginning of the keys.
     #[prost(string, optional, tag = "3")]
     pub prefix: ::core::option::Option<::prost::alloc::string::String>,
     /// The revision to return to. Keys that did not exist then are deleted.
@@ -5043,6 +5057,9 @@ pub struct RollbackRequest {
     /// Waits until all members and watchers have the changes.
     #[prost(message, optional, tag = "7")]
     pub propagate: ::core::option::Option<Propagate>,
+    /// Accepts the empty prefix, which means all keys of the namespace.
+    #[prost(bool, tag = "8")]
+    pub any_prefix: bool,
 }
 /// See `Keys.Purge`. It has either a key or a prefix.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -5053,12 +5070,15 @@ pub struct PurgeRequest {
     /// One key.
     #[prost(string, tag = "2")]
     pub key: ::prost::alloc::string::String,
-    /// The beginning of the keys; empty means all keys.
+    /// The beginning of the keys.
     #[prost(string, optional, tag = "3")]
     pub prefix: ::core::option::Option<::prost::alloc::string::String>,
     /// Makes a repetition safe.
     #[prost(message, optional, tag = "4")]
     pub request_key: ::core::option::Option<RequestKey>,
+    /// Accepts the empty prefix, which means all keys of the namespace.
+    #[prost(bool, tag = "5")]
+    pub any_prefix: bool,
 }
 /// See `Keys.GetKeyStore`.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -5087,7 +5107,8 @@ pub struct GetKeyStoreResponse {
     /// The approximate memory of the earlier versions, in bytes.
     #[prost(uint64, tag = "7")]
     pub history_bytes: u64,
-    /// The prefixes with a depth of their own, as far as the caller may read keys below them.
+    /// The prefixes with a depth of their own, as far as the caller may read keys below them. The built-in depth of
+    /// `vault/` applies in all namespaces, and is listed for "default".
     #[prost(message, repeated, tag = "8")]
     pub depths: ::prost::alloc::vec::Vec<get_key_store_response::Depth>,
 }
@@ -5469,8 +5490,9 @@ pub mod keys_client {
                 .insert(GrpcMethod::new("quorate.registry.v1.Keys", "ListVersions"));
             self.inner.unary(req, path, codec).await
         }
-        /// Writes a key or all keys with a prefix as they were at a revision, as a new version. Skips held keys. NOT_FOUND if
-        /// the history no longer has a needed version. More than 10,000 keys are changed in steps.
+        /// Writes a key or all keys with a prefix as they were at a revision, as a new version. Skips held keys, and below a
+        /// prefix those with the depth 0 that have changed. NOT_FOUND if the history no longer has another needed version.
+        /// More than 10,000 keys are changed in steps.
         pub async fn rollback(
             &mut self,
             request: impl tonic::IntoRequest<super::RollbackRequest>,
@@ -5667,8 +5689,9 @@ pub mod keys_server {
             tonic::Response<super::ListVersionsResponse>,
             tonic::Status,
         >;
-        /// Writes a key or all keys with a prefix as they were at a revision, as a new version. Skips held keys. NOT_FOUND if
-        /// the history no longer has a needed version. More than 10,000 keys are changed in steps.
+        /// Writes a key or all keys with a prefix as they were at a revision, as a new version. Skips held keys, and below a
+        /// prefix those with the depth 0 that have changed. NOT_FOUND if the history no longer has another needed version.
+        /// More than 10,000 keys are changed in steps.
         async fn rollback(
             &self,
             request: tonic::Request<super::RollbackRequest>,
@@ -6404,7 +6427,7 @@ pub struct AcquireLockRequest {
     #[prost(string, tag = "7")]
     pub comment: ::prost::alloc::string::String,
 }
-/// See `Locks.ReleaseLock`. It has either a token or `force`.
+/// See `Locks.ReleaseLock`. The holder gives its token and its lease; any other caller gives only `force`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReleaseLockRequest {
     /// The namespace; empty means "default".
@@ -6423,6 +6446,9 @@ pub struct ReleaseLockRequest {
     /// Makes a repetition safe.
     #[prost(message, optional, tag = "5")]
     pub request_key: ::core::option::Option<RequestKey>,
+    /// The lease of the holder. A release does not notify the holder, so no other caller may use it.
+    #[prost(uint64, tag = "6")]
+    pub lease_id: u64,
 }
 /// Generated client implementations.
 pub mod locks_client {
@@ -6540,7 +6566,7 @@ pub mod locks_client {
             self.inner.unary(req, path, codec).await
         }
         /// Acquires a lock, and returns its fencing token. A lease that holds the key already gets the same token.
-        /// ALREADY_EXISTS if another lease holds the key, or if the last holder may not have noticed its loss yet.
+        /// ALREADY_EXISTS if another lease holds the key, or if an earlier holder may not have noticed its loss yet.
         pub async fn acquire_lock(
             &mut self,
             request: impl tonic::IntoRequest<super::AcquireLockRequest>,
@@ -6614,7 +6640,7 @@ pub mod locks_server {
             tonic::Status,
         >;
         /// Acquires a lock, and returns its fencing token. A lease that holds the key already gets the same token.
-        /// ALREADY_EXISTS if another lease holds the key, or if the last holder may not have noticed its loss yet.
+        /// ALREADY_EXISTS if another lease holds the key, or if an earlier holder may not have noticed its loss yet.
         async fn acquire_lock(
             &self,
             request: tonic::Request<super::AcquireLockRequest>,

@@ -20,7 +20,7 @@ use crate::{
     convert::{
         InvalidField, consistency,
         field::{FieldContext as _, namespace, text},
-        keys::{key_range, required_revision},
+        keys::{key_range, required_revision, required_token},
     },
     registry::{
         self as pb,
@@ -175,13 +175,13 @@ impl WriteKeys {
     }
 
     /// Adds the conditions of a write of one key.
-    fn require(mut self, revision: Option<u64>, exists: bool, token: u64) -> Self {
+    fn require(mut self, revision: Option<u64>, exists: bool, token: Option<u64>) -> Result<Self, InvalidField> {
         let required = (revision.map(required_revision).into_iter())
             .chain(exists.then_some(Requires::Exists))
-            .chain((token != 0).then(|| Requires::Token(Revision::new(token))));
+            .chain(token.map(required_token).transpose()?);
         let names = self.transaction.operations.iter().map(|it| it.range().first());
         self.transaction.conditions = names.cycle().zip(required).collect();
-        self
+        Ok(self)
     }
 }
 
@@ -250,7 +250,7 @@ impl TryFrom<pb::PutKeyRequest> for WriteKeys {
         let (key, value, flags) = (message.key, message.value, message.flags);
         let rest = rest!(message: namespace, force, comment, request_key, propagate);
         let write = Self::single(WireOperation::Put(wire::Put { key, value, flags }), rest)?;
-        Ok(write.require(message.if_revision, message.if_exists, message.token))
+        write.require(message.if_revision, message.if_exists, message.token)
     }
 }
 
@@ -258,10 +258,17 @@ impl TryFrom<pb::DeleteKeyRequest> for WriteKeys {
     type Error = InvalidField;
 
     fn try_from(message: pb::DeleteKeyRequest) -> Result<Self, InvalidField> {
-        let (key, prefix) = (message.key, None);
+        let (key, prefix, any_prefix) = (message.key, None, false);
         let rest = rest!(message: namespace, force, comment, request_key, propagate);
-        let write = Self::single(WireOperation::Delete(wire::Range { key, prefix }), rest)?;
-        Ok(write.require(message.if_revision, message.if_exists, message.token))
+        let write = Self::single(
+            WireOperation::Delete(wire::Range {
+                key,
+                prefix,
+                any_prefix,
+            }),
+            rest,
+        )?;
+        write.require(message.if_revision, message.if_exists, message.token)
     }
 }
 
@@ -269,14 +276,16 @@ impl TryFrom<pb::DeletePrefixRequest> for WriteKeys {
     type Error = InvalidField;
 
     fn try_from(message: pb::DeletePrefixRequest) -> Result<Self, InvalidField> {
-        if !message.any_prefix && !message.prefix.ends_with('/') {
-            let problem = "it must end with a slash, so that app/ spares apple; to delete all keys that begin with any \
-                           text, set any_prefix";
-            return Err(InvalidValue::new("prefix", problem)).field("prefix");
-        }
-        let (key, prefix) = (String::new(), Some(message.prefix));
+        let (key, prefix, any_prefix) = (String::new(), Some(message.prefix), message.any_prefix);
         let rest = rest!(message: namespace, comment, request_key, propagate);
-        Self::single(WireOperation::Delete(wire::Range { key, prefix }), rest)
+        Self::single(
+            WireOperation::Delete(wire::Range {
+                key,
+                prefix,
+                any_prefix,
+            }),
+            rest,
+        )
     }
 }
 
@@ -284,10 +293,15 @@ impl TryFrom<pb::RollbackRequest> for WriteKeys {
     type Error = InvalidField;
 
     fn try_from(message: pb::RollbackRequest) -> Result<Self, InvalidField> {
-        let (key, prefix, revision) = (message.key, message.prefix, message.revision);
+        let (key, prefix, revision, any_prefix) = (message.key, message.prefix, message.revision, message.any_prefix);
         let rest = rest!(message: namespace, comment, request_key, propagate);
         Self::single(
-            WireOperation::Rollback(wire::RollbackTo { key, prefix, revision }),
+            WireOperation::Rollback(wire::RollbackTo {
+                key,
+                prefix,
+                revision,
+                any_prefix,
+            }),
             rest,
         )
     }
@@ -297,9 +311,16 @@ impl TryFrom<pb::PurgeRequest> for WriteKeys {
     type Error = InvalidField;
 
     fn try_from(message: pb::PurgeRequest) -> Result<Self, InvalidField> {
-        let (key, prefix) = (message.key, message.prefix);
+        let (key, prefix, any_prefix) = (message.key, message.prefix, message.any_prefix);
         let rest = rest!(message: namespace, request_key);
-        Self::single(WireOperation::Purge(wire::Range { key, prefix }), rest)
+        Self::single(
+            WireOperation::Purge(wire::Range {
+                key,
+                prefix,
+                any_prefix,
+            }),
+            rest,
+        )
     }
 }
 
@@ -307,9 +328,17 @@ impl TryFrom<pb::ReleaseLockRequest> for WriteKeys {
     type Error = InvalidField;
 
     fn try_from(message: pb::ReleaseLockRequest) -> Result<Self, InvalidField> {
-        let (key, token, force) = (message.key, message.token, message.force);
+        let (key, token, force, lease_id) = (message.key, message.token, message.force, message.lease_id);
         let rest = rest!(message: namespace, request_key);
-        Self::single(WireOperation::Release(wire::Release { key, token, force }), rest)
+        Self::single(
+            WireOperation::Release(wire::Release {
+                key,
+                token,
+                force,
+                lease_id,
+            }),
+            rest,
+        )
     }
 }
 

@@ -2,9 +2,13 @@
 
 use quorate_model::{
     Incarnation, LeaseId, Owner, Permission, ServiceAction,
-    keys::{KeyAction, KeyPermission, KeyScope},
+    keys::{KeyAction, KeyPermission, KeyScope, TransactionParts},
 };
 use quorate_state::{Command, Mutation, Requirement};
+
+/// The length in bytes after which the audit only counts the operations of a transaction. With its escapes, a list of all
+/// keys could have megabytes.
+const TARGET_LEN_MAX: usize = 16 << 10;
 
 /// The permissions that a request needs.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -130,12 +134,7 @@ pub(crate) fn target_of(command: &Command) -> String {
         Command::RevokeToken { id } => format!("token {id}"),
         Command::GrantLease { owner, .. } => owner.as_ref().map(ToString::to_string).unwrap_or_default(),
         Command::GrantStrictLease(grant, _) => grant.owner.as_ref().map(ToString::to_string).unwrap_or_default(),
-        Command::WriteKeys(write) => {
-            let operations = write.transaction.operations.iter().zip(write.transaction.written());
-            let force = if write.transaction.force { "force " } else { "" };
-            let targets = operations.map(|(operation, scope)| format!("{force}{} {scope}", operation.as_str()));
-            targets.collect::<Vec<_>>().join(",")
-        }
+        Command::WriteKeys(write) => target_of_transaction(&write.transaction),
         Command::SetStoreSize(size) => format!("key store of {} bytes", size.get()),
         Command::Bootstrap { .. }
         | Command::AllocateMember { .. }
@@ -147,5 +146,41 @@ pub(crate) fn target_of(command: &Command) -> String {
         | Command::SetProbers { .. }
         | Command::ReportChecks { .. }
         | Command::RaiseFeatureLevel { .. } => String::new(),
+    }
+}
+
+fn target_of_transaction(transaction: &TransactionParts) -> String {
+    let force = if transaction.force { "force " } else { "" };
+    let (mut targets, mut len) = (Vec::new(), 0);
+    for (operation, scope) in transaction.operations.iter().zip(transaction.written()) {
+        if len >= TARGET_LEN_MAX {
+            targets.push(format!("and {} more", transaction.operations.len() - targets.len()));
+            break;
+        }
+        let target = format!("{force}{} {scope}", operation.as_str());
+        len += target.len();
+        targets.push(target);
+    }
+    targets.join(",")
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_model::{
+        NamespaceName,
+        keys::{KeyName, Transaction},
+    };
+
+    use super::*;
+
+    #[test]
+    fn target_of_a_long_transaction_counts_the_remaining_operations() {
+        let name: KeyName = "k".repeat(1_024).parse().unwrap();
+        let all = (0..1_000).fold(Transaction::new(NamespaceName::default()), |all, _| {
+            all.delete(name.clone())
+        });
+        let target = target_of_transaction(&all.into_parts());
+        assert!(target.len() < 2 * TARGET_LEN_MAX, "{} bytes", target.len());
+        assert!(target.ends_with("k,and 984 more"), "{target}");
     }
 }

@@ -3,8 +3,11 @@
 use std::{pin::pin, time::Duration};
 
 use futures::FutureExt as _;
-use quorate_model::{Endpoints, InstanceKey, InstanceSpec, SpecParts, Takeover};
-use quorate_state::Mutation;
+use quorate_model::{
+    Endpoints, InstanceKey, InstanceSpec, NamespaceName, Revision, SpecParts, Takeover,
+    keys::{KeyPrefix, Transaction},
+};
+use quorate_state::{KeyWrite, Mutation};
 
 use super::*;
 use crate::testing::deadline;
@@ -114,6 +117,24 @@ async fn short_command_passes_while_long_ones_of_batches_wait() {
     assert!(second.as_mut().now_or_never().is_none());
     let passed = gate.enter_batch(&short, &limit).now_or_never();
     assert!(passed.expect("it must not wait").unwrap().is_none());
+    drop(first);
+    assert!(second.await.unwrap().is_some());
+}
+
+#[tokio::test(start_paused = true)]
+async fn rollbacks_of_prefixes_are_admitted_one_at_a_time() {
+    let (gate, limit) = (Gate::new(Limits::default()), deadline(LONG));
+    let transaction = Transaction::new(NamespaceName::default()).rollback(KeyPrefix::default(), Revision::new(1));
+    let rollback = Command::WriteKeys(Box::new(KeyWrite {
+        transaction: transaction.into_parts(),
+        key: None,
+        step: None,
+        written_at_ms: 0,
+    }));
+    let first = gate.enter_rollback(&rollback, &limit).await.unwrap();
+    let mut second = pin!(gate.enter_rollback(&rollback, &limit));
+    assert!(second.as_mut().now_or_never().is_none());
+    assert!(gate.enter_rollback(&register(0), &limit).await.unwrap().is_none());
     drop(first);
     assert!(second.await.unwrap().is_some());
 }

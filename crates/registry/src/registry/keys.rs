@@ -127,10 +127,13 @@ impl CallerRegistry {
     /// Returns the size and the settings of the store.
     pub async fn key_store(&self, time_left: Duration) -> Result<WithHeader<KeyStoreStatus>, Error> {
         let query = |state: &State, grants: &Grants| {
-            let depths = (state.keys().depths()).filter(|(scope, _)| !grants.visible_keys(scope).is_empty());
+            let depths = state.keys().depths().map(|(scope, depth)| (scope.clone(), depth));
+            let depths = depths.chain(state.keys().built_in_depth());
             Ok(KeyStoreStatus {
                 counts: state.keys().counts(),
-                depths: depths.map(|(scope, depth)| (scope.clone(), depth)).collect(),
+                depths: depths
+                    .filter(|(scope, _)| !grants.visible_keys(scope).is_empty())
+                    .collect(),
             })
         };
         let mode = (KeySelection::All, Consistency::Linearizable);

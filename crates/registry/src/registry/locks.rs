@@ -65,7 +65,10 @@ impl CallerRegistry {
         refusal: &Error,
     ) -> Option<impl Future<Output = ()> + use<>> {
         // Only an entry advances the log time, so no view shows the end of a delay.
-        let delay = if let Error::Rejected(Rejection::Keys(KeyRejection::Delayed { remaining_ms, .. })) = refusal {
+        let delay = if let Error::Rejected(Rejection::Keys(
+            KeyRejection::Delayed { remaining_ms, .. } | KeyRejection::Restored { remaining_ms },
+        )) = refusal
+        {
             Duration::from_millis(*remaining_ms)
         } else {
             matches!(refusal, Error::Rejected(Rejection::Keys(KeyRejection::Held { .. }))).then_some(Duration::ZERO)?

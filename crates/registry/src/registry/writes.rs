@@ -250,6 +250,7 @@ impl CallerRegistry {
             self.check_capacity(key, deadline).await?;
         }
         let encoded = gate.encode(command, access)?;
+        let _turn = gate.enter_rollback(command, deadline).await?;
         let _permit = gate.enter(self.caller_key(), 1, deadline).await?;
         let is_transaction = matches!(command, Command::WriteKeys(_));
         let _bytes = if is_transaction {

@@ -51,6 +51,8 @@ pub struct KeyWatch {
     progress_timer: Interval,
     is_progress_due: bool,
     freshness_mark: FreshnessMark,
+    /// The changes up to this revision were made before the stream was opened.
+    opened_at: Revision,
     /// Whether the client sends no more requests, but still receives updates.
     is_one_way: bool,
     /// Its part of the member's limit of watch streams.
@@ -85,7 +87,7 @@ impl KeyWatch {
         let deadline = caller.deadline(TIMEOUT);
         let authorized = caller.authorize_read(Needs::to_list(&scope), Consistency::Stale, &deadline);
         let (view, grants) = authorized.await?;
-        // The client may have keys that it can no longer read.
+        // The client may have keys that it can no longer read, or lack some that it can read now.
         let narrowed_at = view.state.access().narrowed_at();
         let start = start.and_then(|from| {
             (from.revision >= narrowed_at)
@@ -104,6 +106,7 @@ impl KeyWatch {
             is_progress_due: true,
             freshness_mark: catch_up.freshness_mark(),
             catch_up,
+            opened_at: view.state.revision(),
             is_one_way: false,
             _share: share,
             consensus,
@@ -126,6 +129,10 @@ impl KeyWatch {
                     return Ok(KeyWatchUpdate::NeedsLargeState(reason));
                 }
                 Some(KeyUpdate::NeedsState(reason)) => self.load_state(reason)?,
+                Some(KeyUpdate::Searching) => tokio::task::yield_now().await,
+                Some(KeyUpdate::Part(part)) if self.has_erased_value(&part) => {
+                    self.session.reset(ResetReason::Compacted);
+                }
                 Some(KeyUpdate::Part(part)) => return Ok(KeyWatchUpdate::Part(part)),
                 Some(KeyUpdate::Progress(epoch, revision)) => return Ok(self.progress(epoch, revision)),
                 None => tokio::select! {
@@ -166,6 +173,15 @@ impl KeyWatch {
             return Err(Rejection::AccessNarrowed.into());
         }
         Ok(())
+    }
+
+    /// Whether a part would let a client that resumes read an earlier value of a key without history.
+    fn has_erased_value(&self, part: &KeyPart) -> bool {
+        if part.reset.is_some() || part.revision > self.opened_at {
+            return false;
+        }
+        let state = self.consensus.view();
+        part.versions.iter().any(|version| state.keys().is_erased(version))
     }
 
     fn has_large_state(&self) -> bool {

@@ -16,12 +16,12 @@ pub(super) fn apply(state: &mut State, role: &Role) -> Applied {
         return Ok((Outcome::AccessChanged { effect }, Vec::new()));
     }
     state.access().check_role_capacity(role.name())?;
-    let loses_rule = current.is_some_and(|current| {
-        current.rules().iter().any(|rule| !role.rules().contains(rule))
-            || current.key_rules().iter().any(|rule| !role.key_rules().contains(rule))
+    // A new rule for keys counts too: watchers need the whole state to receive the keys that it adds.
+    let needs_new_checks = current.is_some_and(|current| {
+        current.rules().iter().any(|rule| !role.rules().contains(rule)) || current.key_rules() != role.key_rules()
     });
     state.put_role(role.clone());
-    if loses_rule {
+    if needs_new_checks {
         state.record_narrowed_access();
     }
     let effect = Effect::Changed;

@@ -69,6 +69,7 @@ enum OperationV1 {
     },
     Release {
         name: Text,
+        lease: u64,
         token: u64,
     },
     Break(Text),
@@ -96,11 +97,25 @@ pub(crate) struct TransactionOutcomeV1 {
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum KeyRejectionV1 {
     NotFound(String),
-    ConditionFailed { index: u32, key: String },
-    Held { key: String, lease: u64 },
-    Delayed { key: String, remaining_ms: u64 },
+    ConditionFailed {
+        index: u32,
+        key: String,
+        current: Option<u64>,
+    },
+    Held {
+        key: String,
+        lease: u64,
+    },
+    Delayed {
+        key: String,
+        remaining_ms: u64,
+    },
     VersionGone(String),
     Full(u64),
+    LockLost(String),
+    Restored {
+        remaining_ms: u64,
+    },
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -115,6 +130,8 @@ pub(crate) enum KeyObjectV1 {
     Settings {
         size_max: u64,
         floor: u64,
+        longest_delay_ms: u64,
+        locks_from_ms: u64,
     },
     Depth {
         namespace: Text,
@@ -274,7 +291,8 @@ impl From<&Operation> for OperationV1 {
                 value: value.as_ref().map(|value| value.bytes().clone()),
                 keep: *keep,
             },
-            Operation::Release { name, token } => Self::Release {
+            Operation::Release { name, lease, token } => Self::Release {
+                lease: lease.get(),
                 name: text(name),
                 token: token.get(),
             },
@@ -314,7 +332,8 @@ impl TryFrom<OperationV1> for Operation {
                 value: value.map(Value::new).transpose()?,
                 keep,
             },
-            OperationV1::Release { name, token } => Self::Release {
+            OperationV1::Release { name, lease, token } => Self::Release {
+                lease: LeaseId::new(lease),
                 name: name.try_into()?,
                 token: Revision::new(token),
             },
@@ -379,7 +398,11 @@ impl From<&KeyRejection> for KeyRejectionV1 {
     fn from(rejection: &KeyRejection) -> Self {
         match rejection.clone() {
             KeyRejection::NotFound(key) => Self::NotFound(key.into()),
-            KeyRejection::ConditionFailed { index, key } => Self::ConditionFailed { index, key: key.into() },
+            KeyRejection::ConditionFailed { index, key, current } => Self::ConditionFailed {
+                index,
+                key: key.into(),
+                current: current.map(Revision::get),
+            },
             KeyRejection::Held { key, lease } => Self::Held {
                 key: key.into(),
                 lease: lease.get(),
@@ -390,6 +413,8 @@ impl From<&KeyRejection> for KeyRejectionV1 {
             },
             KeyRejection::VersionGone(key) => Self::VersionGone(key.into()),
             KeyRejection::Full(max) => Self::Full(max),
+            KeyRejection::LockLost(key) => Self::LockLost(key.into()),
+            KeyRejection::Restored { remaining_ms } => Self::Restored { remaining_ms },
         }
     }
 }
@@ -398,9 +423,10 @@ impl From<KeyRejectionV1> for KeyRejection {
     fn from(rejection: KeyRejectionV1) -> Self {
         match rejection {
             KeyRejectionV1::NotFound(key) => Self::NotFound(Self::name(&key)),
-            KeyRejectionV1::ConditionFailed { index, key } => Self::ConditionFailed {
+            KeyRejectionV1::ConditionFailed { index, key, current } => Self::ConditionFailed {
                 index,
                 key: Self::name(&key),
+                current: current.map(Revision::new),
             },
             KeyRejectionV1::Held { key, lease } => Self::Held {
                 key: Self::name(&key),
@@ -412,6 +438,8 @@ impl From<KeyRejectionV1> for KeyRejection {
             },
             KeyRejectionV1::VersionGone(key) => Self::VersionGone(Self::name(&key)),
             KeyRejectionV1::Full(max) => Self::Full(max),
+            KeyRejectionV1::LockLost(key) => Self::LockLost(Self::name(&key)),
+            KeyRejectionV1::Restored { remaining_ms } => Self::Restored { remaining_ms },
         }
     }
 }
@@ -471,9 +499,11 @@ impl KeyObjectV1 {
 impl From<KeyObject> for KeyObjectV1 {
     fn from(object: KeyObject) -> Self {
         match object {
-            KeyObject::Settings(Settings { size_max, floor }) => Self::Settings {
-                size_max: size_max.get(),
-                floor: floor.get(),
+            KeyObject::Settings(settings) => Self::Settings {
+                size_max: settings.size_max.get(),
+                floor: settings.floor.get(),
+                longest_delay_ms: settings.longest_delay_ms,
+                locks_from_ms: settings.locks_from.as_ms(),
             },
             KeyObject::Depth(scope, depth) => Self::Depth {
                 range: (&scope.range).into(),
@@ -496,9 +526,16 @@ impl TryFrom<KeyObjectV1> for KeyObject {
 
     fn try_from(object: KeyObjectV1) -> Result<Self, InvalidValue> {
         Ok(match object {
-            KeyObjectV1::Settings { size_max, floor } => Self::Settings(Settings {
+            KeyObjectV1::Settings {
+                size_max,
+                floor,
+                longest_delay_ms,
+                locks_from_ms,
+            } => Self::Settings(Settings {
                 size_max: size_max.try_into()?,
                 floor: Revision::new(floor),
+                longest_delay_ms,
+                locks_from: LogTime::from_ms(locks_from_ms),
             }),
             KeyObjectV1::Depth {
                 namespace,

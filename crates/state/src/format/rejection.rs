@@ -57,6 +57,8 @@ pub(crate) enum LimitV1 {
     KeysPerLease,
     LockDelays,
     HistoryDepths,
+    LocksPerGroup,
+    HistoryDepthsPerGroup,
 }
 
 // === impl RejectionV1 ===
@@ -164,5 +166,7 @@ mirror!(
     ExaminedKeys,
     KeysPerLease,
     LockDelays,
-    HistoryDepths
+    HistoryDepths,
+    LocksPerGroup,
+    HistoryDepthsPerGroup
 );

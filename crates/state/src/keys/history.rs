@@ -2,10 +2,11 @@
 
 use std::{cmp::Ordering, iter, sync::Arc};
 
+use imbl::OrdSet;
 use quorate_model::{
-    Revision,
+    NamespaceName, Revision,
     keys::{
-        Deletion, HistoryDepth, Key, KeyEntry, KeyName, KeyScope, KeyVersion, Stamp,
+        Deletion, HistoryDepth, Key, KeyEntry, KeyName, KeyPrefix, KeyScope, KeyVersion, Stamp,
         limits::{CHANGES_MAX, DELETIONS_MAX, HISTORY_LEN_MAX},
     },
 };
@@ -134,8 +135,8 @@ impl KeyStore {
         KeyVersion::Put(entry)
     }
 
-    /// Drops the oldest deletions and versions that exceed their limits. The work is limited to twice what a transaction
-    /// can add, and the next transactions continue it.
+    /// Drops the oldest deletions, and the oldest versions of the largest group, while they exceed their limits. The work
+    /// is limited to twice what a transaction can add, and the next transactions continue it.
     pub(crate) fn enforce_history_limits(&mut self) {
         let mut dropped = 0;
         while dropped < 2 * CHANGES_MAX
@@ -148,7 +149,8 @@ impl KeyStore {
         }
         while dropped < 2 * CHANGES_MAX
             && self.history_len > HISTORY_LEN_MAX
-            && let Some((_, key, revision)) = self.history_by_age.get_min().cloned()
+            && let Some(group) = self.history_usage.largest()
+            && let Some((_, key, revision)) = self.history_by_age.get(&group).and_then(OrdSet::get_min).cloned()
         {
             self.remove_version(&(key, revision));
             dropped += 1;
@@ -187,8 +189,21 @@ impl KeyStore {
         self.history.range((key.clone(), first)..=(key.clone(), last))
     }
 
+    /// The built-in depth for the default namespace, unless a setting replaces it.
+    pub fn built_in_depth(&self) -> Option<(KeyScope, HistoryDepth)> {
+        let scope = KeyScope::new(NamespaceName::default(), KeyPrefix::try_from(WITHOUT_HISTORY).ok()?);
+        self.depth_rule(&scope).is_none().then_some((scope, HistoryDepth::NONE))
+    }
+
+    /// Whether a version has a value that was replaced, and that its key may not keep.
+    pub fn is_erased(&self, version: &KeyVersion) -> bool {
+        let is_replaced =
+            |entry: &Arc<KeyEntry>| self.get(&entry.key).is_none_or(|current| current.value != entry.value);
+        self.depth_of(version.key()) == HistoryDepth::NONE && version.entry().is_some_and(is_replaced)
+    }
+
     /// The depth of the longest prefix that has one.
-    fn depth_of(&self, key: &Key) -> HistoryDepth {
+    pub(crate) fn depth_of(&self, key: &Key) -> HistoryDepth {
         let is_secret = key.name.as_str().starts_with(WITHOUT_HISTORY);
         let built_in = is_secret.then_some((WITHOUT_HISTORY.len(), HistoryDepth::NONE));
         let rules = self.depths().filter(|(scope, _)| scope.contains(key));

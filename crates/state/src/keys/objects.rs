@@ -10,7 +10,7 @@ use quorate_model::{
     },
 };
 
-use super::{Delay, KeyStore, Latest, Settings};
+use super::{Delay, Group, KeyStore, Latest, Settings};
 use crate::format::{ObjectV1, key_objects, object_hash};
 
 /// A part of the store.
@@ -94,6 +94,7 @@ impl KeyStore {
         self.len += version.size() as u64;
         if version.holder.is_some() {
             self.held.insert(key.clone());
+            self.lock_usage.add(Group::of(&key), 1);
         }
         let latest = Latest { version, since };
         self.add(latest.object(KeyVersion::Put));
@@ -105,6 +106,7 @@ impl KeyStore {
         self.len -= latest.version.size() as u64;
         if latest.version.holder.is_some() {
             self.held.remove(key);
+            self.lock_usage.subtract(Group::of(key), 1);
         }
         self.subtract(latest.object(KeyVersion::Put));
         Some(latest)
@@ -137,7 +139,12 @@ impl KeyStore {
         // Only a damaged snapshot can contain the version already.
         self.remove_version(&id);
         self.history_len += version.size() as u64;
-        self.history_by_age.insert((at, id.0.clone(), id.1));
+        let group = Group::of(&id.0);
+        self.history_usage.add(group, version.size());
+        self.history_by_age
+            .entry(group)
+            .or_default()
+            .insert((at, id.0.clone(), id.1));
         self.add(KeyObject::Version(version.clone(), Place::Replaced { at }));
         self.history.insert(id, (version, at));
     }
@@ -145,7 +152,13 @@ impl KeyStore {
     pub(crate) fn remove_version(&mut self, id: &(Key, Revision)) {
         if let Some((version, at)) = self.history.remove(id) {
             self.history_len -= version.size() as u64;
-            self.history_by_age.remove(&(at, id.0.clone(), id.1));
+            let group = Group::of(&id.0);
+            self.history_usage.subtract(group, version.size());
+            let by_age = self.history_by_age.entry(group).or_default();
+            by_age.remove(&(at, id.0.clone(), id.1));
+            if by_age.is_empty() {
+                self.history_by_age.remove(&group);
+            }
             self.subtract(KeyObject::Version(version, Place::Replaced { at }));
         }
     }
@@ -153,11 +166,13 @@ impl KeyStore {
     pub(crate) fn set_delay(&mut self, key: &Key, delay: Option<Delay>) {
         if let Some(previous) = self.delays.remove(key) {
             self.delays_by_end.remove(&(previous.until, key.clone()));
+            self.lock_usage.subtract(Group::of(key), 1);
             self.subtract(KeyObject::Delay(key.clone(), previous));
         }
         if let Some(delay) = delay {
             self.delays.insert(key.clone(), delay);
             self.delays_by_end.insert((delay.until, key.clone()));
+            self.lock_usage.add(Group::of(key), 1);
             self.add(KeyObject::Delay(key.clone(), delay));
         }
     }

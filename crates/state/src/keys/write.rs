@@ -29,7 +29,7 @@ pub struct TransactionOutcome {
     pub revision: Revision,
     /// The number of keys and settings that it changed, and of versions that it purged.
     pub changed: u32,
-    /// The number of held keys that a rollback skipped.
+    /// The number of keys that a rollback skipped, because they are held or have no history.
     pub skipped: u32,
     /// The fencing token of its last acquisition; 0 without one.
     pub token: Revision,
@@ -44,15 +44,22 @@ pub enum KeyRejection {
     #[error("the key {0:?} does not exist")]
     NotFound(Box<str>),
     /// A condition does not hold.
-    #[error("condition {index} does not hold for the key {key:?}, nothing was done: read the key, and decide again")]
+    #[error(
+        "condition {index} does not hold: the key {key:?} {}, nothing was done: read the key, and decide again",
+        describe(*.current)
+    )]
     ConditionFailed {
         /// The position of the condition.
         index: u32,
         /// Its key.
         key: Box<str>,
+        /// The revision of the key, if it exists.
+        current: Option<Revision>,
     },
     /// Another lease holds the key.
-    #[error("the key {key:?} is locked by lease {lease}, nothing was done: wait, give its token, or break the lock")]
+    #[error(
+        "the key {key:?} is locked by lease {lease}, nothing was done: wait, or break the lock; its holder gives the token"
+    )]
     Held {
         /// The key.
         key: Box<str>,
@@ -73,6 +80,27 @@ pub enum KeyRejection {
     /// The store is full.
     #[error("the keys would exceed their limit of {0} bytes, nothing was done: delete keys, or raise the limit")]
     Full(u64),
+    /// The token of a condition is not that of the holder.
+    #[error(
+        "the lock {0:?} is not held with that token, nothing was done: it is lost, so stop the work that it protects"
+    )]
+    LockLost(Box<str>),
+    /// A holder of the cluster before a restore may not have noticed its loss yet.
+    #[error(
+        "the cluster was restored, and holders of locks that are newer than its snapshot may still be working: retry in \
+         {remaining_ms} ms"
+    )]
+    Restored {
+        /// The remaining delay of all keys.
+        remaining_ms: u64,
+    },
+}
+
+fn describe(current: Option<Revision>) -> String {
+    current.map_or_else(
+        || "does not exist".to_owned(),
+        |revision| format!("has the revision {revision}"),
+    )
 }
 
 // === impl KeyWrite ===

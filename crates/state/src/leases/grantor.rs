@@ -53,9 +53,12 @@ impl LeaseRecord {
             return strict.may_be_used_by(roles);
         }
         if self.instance_count() == 0 {
-            return self.grantor().is_none_or(|grantor| {
-                register_patterns(roles).any(|own| grantor.patterns().iter().any(|other| own.intersects(other)))
-            });
+            let Some(grantor) = self.grantor() else {
+                // A write of keys needs no permission for services, and its request key moves the window of the lease.
+                return register_patterns(roles).next().is_some()
+                    || roles.iter().all(|role| role.key_rules().is_empty());
+            };
+            return register_patterns(roles).any(|own| grantor.patterns().iter().any(|other| own.intersects(other)));
         }
         // The instances are in order, so that each service is checked once.
         let mut last = None;

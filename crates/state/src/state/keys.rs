@@ -75,8 +75,11 @@ impl State {
         });
     }
 
-    /// The holders of the old cluster may still be working, and its later tokens are unknown here.
-    pub(super) fn end_all_strict_leases(&mut self) {
+    /// The holders of the old cluster may still be working, also those of locks that are newer than the snapshot.
+    pub(super) fn break_all_locks(&mut self) {
+        if self.feature_level >= FeatureLevel::KEYS {
+            self.keys.delay_all(self.log_time);
+        }
         for id in self.leases.strict_ids().clone() {
             end_strict_lease(self, id, LeaseEnd::Restore);
         }

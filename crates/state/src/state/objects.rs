@@ -470,7 +470,8 @@ impl State {
             enforced,
             ..self.access.enforcement()
         });
-        if enforced {
+        // Open access lets watchers read more keys, for which they need the whole state.
+        if enforced || self.feature_level >= FeatureLevel::KEYS {
             self.record_narrowed_access();
         }
     }

@@ -268,7 +268,7 @@ fn largest_role_and_token_take_at_most_a_quarter_of_a_snapshot_chunk() {
 #[test]
 fn restored_cluster_keeps_access_control() {
     let old = enforced().state;
-    let new = old.clone().into_restored(ClusterId::new(9), Epoch::new(2));
+    let new = old.clone().into_restored(ClusterId::new(9), Epoch::new(2), 0);
     assert_eq!(new.access(), old.access());
     assert_eq!(snapshot_round_trip(&new), new);
     // All revisions of the new cluster are later than the one in the authorization.

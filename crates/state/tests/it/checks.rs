@@ -438,7 +438,7 @@ fn snapshot_contains_checks_votes_and_probers() {
 fn a_restored_cluster_has_no_probers() {
     let (node, _) = cluster(&[("a", vec![alive()])]);
     let cluster = node.state.cluster().unwrap();
-    let restored = node.state.into_restored(cluster.id, cluster.epoch);
+    let restored = node.state.into_restored(cluster.id, cluster.epoch, 0);
     assert_eq!((restored.probers(), restored.applied()), (None, LogIndex::ZERO));
     assert_eq!(restored.recomputed_hash(), restored.hash());
 }

@@ -195,7 +195,7 @@ fn snapshot_contains_the_level() {
 fn restored_cluster_keeps_the_level() {
     for level in [FeatureLevel::ZERO, FIRST] {
         let node = Node::at_level(level);
-        let restored = node.state.into_restored(ClusterId::new(9), Epoch::new(2));
+        let restored = node.state.into_restored(ClusterId::new(9), Epoch::new(2), 0);
         assert_eq!(restored.feature_level(), level);
     }
 }

@@ -16,7 +16,7 @@ use crate::{
 const OTHER: ClusterId = ClusterId::new(0xC9);
 
 fn restored(state: &State) -> State {
-    state.clone().into_restored(OTHER, Epoch::new(77))
+    state.clone().into_restored(OTHER, Epoch::new(77), 0)
 }
 
 fn used() -> Node {
@@ -70,6 +70,25 @@ fn revisions_increase_across_restores() {
             assert!(instance.modify_revision() > before);
         }
         assert!(node.state.instance(&key("a")).unwrap().create_revision() <= before);
+    }
+}
+
+#[test]
+fn later_restore_of_any_snapshot_has_higher_revisions_unless_the_clock_is_wrong() {
+    const NOW_MS: u64 = 1_800_000_000_000;
+    let at = |state: &State, wall_ms| state.clone().into_restored(OTHER, Epoch::new(77), wall_ms);
+    let saved = used().state;
+    let mut first = at(&saved, NOW_MS);
+    first.advance(LogIndex::new(100_000));
+    let second = at(&first, NOW_MS + 1_000);
+    let third = at(&saved, NOW_MS + 2_000);
+    let revisions = [&saved, &first, &second, &third].map(|state| state.revision().get());
+    assert!(
+        revisions.is_sorted_by(|a, b| a < b) && revisions[3] < 1 << 53,
+        "{revisions:?}"
+    );
+    for (state, wrong_ms) in [(&saved, 60_000), (&saved, u64::MAX), (&first, NOW_MS - 1)] {
+        assert_eq!(at(state, wrong_ms).revision().get(), state.revision().get() + (1 << 32));
     }
 }
 

@@ -47,6 +47,11 @@ struct FileName {
     checksum: u32,
 }
 
+/// The name of the file to which a stored value refers, if it is a reference.
+pub(crate) fn referenced_file(index: u64, value: &[u8]) -> Option<String> {
+    FileName::of_reference(index, value).map(FileName::text)
+}
+
 // === impl LongRecords ===
 
 impl LongRecords {
@@ -98,7 +103,7 @@ impl LongRecords {
     }
 
     fn path(&self, name: FileName) -> PathBuf {
-        self.directory.join(format!("{:020}-{:08x}", name.index, name.checksum))
+        self.directory.join(name.text())
     }
 
     fn files(&self) -> MutexGuard<'_, Files> {
@@ -186,6 +191,10 @@ impl FileName {
             index: index.parse().ok()?,
             checksum: u32::from_str_radix(checksum, 16).ok()?,
         })
+    }
+
+    fn text(self) -> String {
+        format!("{:020}-{:08x}", self.index, self.checksum)
     }
 
     fn reference(self) -> Bytes {

@@ -187,6 +187,8 @@ fn missing_or_damaged_file_is_reported_as_damage() {
             let error = open_dir(dir.path()).unwrap_err();
             let is_reported = matches!(&error, DataDirError::Damaged { problem, .. } if problem.contains("record 4"));
             assert!(is_reported, "{engine}, {case}: {error}");
+            let names_file = error.to_string().contains("long/00000000000000000004-");
+            assert_eq!(names_file, case == "missing", "{engine}, {case}: {error}");
             assert_eq!(files(dir.path()), before, "{engine}, {case}");
         }
     }

@@ -98,6 +98,11 @@ impl KeySession {
         has_capacity
     }
 
+    /// Drops all pending changes, and continues with the whole state.
+    pub fn reset(&self, reason: ResetReason) {
+        self.with_watcher(|watcher| watcher.reset(reason));
+    }
+
     /// Requests a progress marker, which follows all pending changes.
     pub fn request_progress(&self) {
         self.with_watcher(KeyWatcher::request_progress);

@@ -12,7 +12,7 @@ use quorate_model::{
     keys::{Comment, Deletion, Key, KeyEntry, KeyName, KeyPrefix, KeyScope, KeyVersion, Stamp, Value},
 };
 
-use super::{KeySession, KeyTarget, KeyUpdate, STALLED_AFTER, index::ScopeIndex};
+use super::{KeySession, KeyTarget, KeyUpdate, STALLED_AFTER, index::ScopeIndex, watcher::EXAMINED_MAX};
 use crate::{AppliedChange, Hub, Limits, Watcher, WrittenScope, tests::ManualClock};
 
 const EPOCH: Epoch = Epoch::new(7);
@@ -133,6 +133,7 @@ impl Client {
         for _ in 0..count {
             match self.session.pull() {
                 None => return,
+                Some(KeyUpdate::Searching) => {}
                 Some(KeyUpdate::NeedsState(reason)) => {
                     let keys = store.keys_in(&self.scope);
                     assert!(self.session.send_state((EPOCH, store.revision()), reason, keys));
@@ -236,6 +237,23 @@ fn large_values_of_other_keys_reset_no_watcher() {
     store.write(&[("quiet", Some(1))]);
     client.read(&store, usize::MAX);
     assert_eq!((client.resets(), client.received.len()), (vec![ResetReason::New], 2));
+}
+
+#[test]
+fn resuming_watcher_searches_a_long_history_in_steps() {
+    let mut store = Store::new(1 << 20);
+    let from = store.revision();
+    for _ in 0..=EXAMINED_MAX {
+        store.write(&[("other", Some(1))]);
+    }
+    store.write(&[("a", Some(1))]);
+    let mut client = store.watch("a", Some(from));
+    assert_eq!(client.session.pull(), Some(KeyUpdate::Searching));
+    client.read(&store, usize::MAX);
+    assert_eq!(
+        client.received,
+        [(None, store.revision().get(), store.keys_in(&scope("a")))]
+    );
 }
 
 #[test]

@@ -11,6 +11,9 @@ use crate::Watcher;
 /// The size at which a part ends, in bytes. It exceeds that by one value at most.
 const PART_LEN: usize = 64 << 10;
 
+/// The revisions that one pull examines while it holds the lock of all watchers. That takes about 0.1 ms.
+pub(super) const EXAMINED_MAX: usize = 1_000;
+
 /// The next update of a watcher.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum KeyUpdate {
@@ -18,6 +21,8 @@ pub enum KeyUpdate {
     NeedsState(ResetReason),
     /// A part of the whole state, or of the changes of one revision.
     Part(KeyPart),
+    /// The next change was not found yet. The caller has to let other tasks run, and pull again.
+    Searching,
     /// All changes up to this revision were sent.
     Progress(Epoch, Revision),
 }
@@ -152,6 +157,9 @@ impl KeyWatcher {
             }
             return Some(KeyUpdate::Part(part));
         }
+        if self.pending.is_some() {
+            return Some(KeyUpdate::Searching);
+        }
         std::mem::take(&mut self.marker_requested).then(|| {
             self.cursor = self.cursor.max(history.processed);
             self.sent = self.cursor;
@@ -168,11 +176,16 @@ impl KeyWatcher {
             return self.reset(ResetReason::Slow);
         }
         let first = history.batches.partition_point(|(revision, _)| *revision <= after);
+        let pause_at = history.batches.get(first + EXAMINED_MAX).map(|(revision, _)| *revision);
         for (revision, changes) in history.batches.range(first..).take_while(|(it, _)| *it <= last) {
             let selected = self.target.select(changes);
             if !selected.is_empty() {
                 self.pending = (*revision < last).then_some((*revision, last));
                 return self.send((history.epoch, *revision), None, selected, now);
+            }
+            if pause_at == Some(*revision) {
+                self.pending = Some((*revision, last));
+                return;
             }
         }
     }

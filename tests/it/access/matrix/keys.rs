@@ -51,7 +51,7 @@ pub(super) fn key_rows() -> Vec<Row> {
     let (key, prefix) = (KEY.to_owned(), "payments/".to_owned());
     let delete = wire::operation::Operation::Delete(wire::Range {
         key: key.clone(),
-        prefix: None,
+        ..Default::default()
     });
     let start = watch_keys_request::Start {
         prefix: Some(String::new()),
@@ -144,6 +144,7 @@ pub(super) fn lock_rows(objects: &Objects) -> Vec<Row> {
     };
     let release = reg::ReleaseLockRequest {
         key: LOCK.to_owned(),
+        lease_id: objects.strict_lease,
         token: 1,
         ..Default::default()
     };

@@ -52,17 +52,17 @@ async fn waiting_request_gets_the_released_lock_with_a_higher_token() {
             )
         })
         .await;
-        store.release("lock", Some(old)).await.unwrap()
+        store.release("lock", Some((first, old))).await.unwrap()
     };
     let (new, released) = tokio::join!(store.acquire("lock", second, WAIT_MS_MAX), release);
     let new = new.unwrap();
     assert!(new > released.revision && released.revision > old);
 
     assert_eq!(outcome(store.transact(fenced(old)).await), "STALE_GENERATION");
-    assert_eq!(store.release("lock", Some(old)).await.unwrap().changed, 0);
+    assert_eq!(store.release("lock", Some((first, old))).await.unwrap().changed, 0);
     let holder = store.entry("lock").await.holder.unwrap();
     assert_eq!((holder.lease_id, holder.token, holder.ephemeral), (second, new, true));
-    store.release("lock", Some(new)).await.unwrap();
+    store.release("lock", Some((second, new))).await.unwrap();
     assert_eq!(outcome(store.get_key(get("lock")).await), "NOT_FOUND");
 }
 
@@ -73,7 +73,12 @@ async fn held_key_is_written_only_with_its_token() {
     let (before, lease_id) = (store.put("leader", "none").await, store.lease(1).await);
     store.put("other", "1").await;
     let token = store.acquire("leader", lease_id, 0).await.unwrap();
-    for (token, expected) in [(0, "ALREADY_EXISTS"), (token - 1, "STALE_GENERATION"), (token, "ok")] {
+    for (token, expected) in [
+        (None, "ALREADY_EXISTS"),
+        (Some(0), "INVALID_ARGUMENT"),
+        (Some(token - 1), "STALE_GENERATION"),
+        (Some(token), "ok"),
+    ] {
         let request = pb::PutKeyRequest {
             token,
             ..put("leader", "a")
@@ -95,7 +100,7 @@ async fn held_key_is_written_only_with_its_token() {
     let registered = register(&store.0, &registration("web", "a", lease_id)).await;
     assert_eq!(registered.map(drop), Err("LEASE_NOT_FOUND".to_owned()));
     // The key existed before, so it stays.
-    store.release("leader", Some(token)).await.unwrap();
+    store.release("leader", Some((lease_id, token))).await.unwrap();
     assert_eq!(store.listed("").await, ["leader=a"]);
 }
 
@@ -185,7 +190,7 @@ async fn repeated_grant_renews_the_strict_lease() {
 }
 
 #[tokio::test]
-async fn restore_keeps_keys_ends_strict_leases_and_continues_with_higher_tokens() {
+async fn restore_keeps_keys_delays_all_locks_and_continues_with_higher_revisions() {
     let old = Cluster::start(1).await;
     let store = Store::of(old.member(1)).await;
     let first = store.put("app/a", "1").await;
@@ -210,8 +215,17 @@ async fn restore_keeps_keys_ends_strict_leases_and_continues_with_higher_tokens(
     assert_eq!(store.listed("").await, ["app/a=2"]);
     assert_eq!(store.renewals(&[holder]).await.unwrap(), [Unknown]);
     let next = store.lease(2).await;
-    assert_eq!(outcome(store.acquire("lock", next, 0).await), "ALREADY_EXISTS");
-    assert!(store.acquire("later", next, 0).await.unwrap() > unsaved);
+    for key in ["lock", "later"] {
+        let refused = store.acquire(key, next, 20).await;
+        assert!(format!("{refused:?}").contains("was restored"), "{key}: {refused:?}");
+        assert_eq!(outcome(refused), "ALREADY_EXISTS");
+    }
+    // A token is a revision. These are derived from the clock, so that no other restore repeats them.
+    let revision = store.put("b", "1").await;
+    assert!(
+        unsaved < 1 << 50 && (1 << 50..1 << 53).contains(&revision),
+        "{revision}"
+    );
     store.rollback(rollback("app/", first)).await.unwrap();
     assert_eq!(store.listed("app/").await, ["app/a=1"]);
 }

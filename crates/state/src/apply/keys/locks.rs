@@ -1,10 +1,10 @@
 //! The rules of locks and of their strict leases. See docs/adr/0035-locks.md.
 
 use quorate_model::{
-    Lease, LeaseId, LeaseKind, Sequence,
+    Lease, LeaseId, LeaseKind, Revision, Sequence,
     keys::{
         Key, KeyEntry, KeyHolder, LockDelay, Stamp, Value,
-        limits::{DELAYS_MAX, KEYS_PER_LEASE_MAX, LOCK_TTL_MS_MAX},
+        limits::{DELAYS_MAX, KEYS_PER_LEASE_MAX, LOCK_TTL_MS_MAX, LOCKS_PER_GROUP_MAX},
     },
     limits::EVENTS_PER_ENTRY_MAX,
 };
@@ -12,7 +12,8 @@ use quorate_model::{
 use super::plan::Plan;
 use crate::{
     Effect, Event, KeyRejection, LeaseGrant, LeaseRecord, Limit, Outcome, Rejection, Sender, State, StrictLease,
-    apply::Applied, keys::Delay,
+    apply::Applied,
+    keys::{Delay, break_delay_ms},
 };
 
 /// Why a strict lease ends.
@@ -130,6 +131,9 @@ impl Plan {
     }
 
     fn check_acquirable(&self, state: &State, key: &Key, lease: LeaseId) -> Result<(), Rejection> {
+        if let remaining_ms @ 1.. = state.keys().locks_from().ms_since(state.log_time()) {
+            return Err(KeyRejection::Restored { remaining_ms }.into());
+        }
         let planned = self.delays.get(key).map(|delay| delay.until.ms_since(state.log_time()));
         if let Some(remaining_ms) = planned.or_else(|| state.lock_delay(key)) {
             let key = KeyRejection::name(key.name.as_str());
@@ -137,6 +141,8 @@ impl Plan {
         }
         let limit = if state.keys().delay_count() >= DELAYS_MAX {
             Limit::LockDelays
+        } else if state.keys().locks_beside(key) >= LOCKS_PER_GROUP_MAX {
+            Limit::LocksPerGroup
         } else if self.keys_of(state, lease).len() >= KEYS_PER_LEASE_MAX {
             Limit::KeysPerLease
         } else {
@@ -145,8 +151,25 @@ impl Plan {
         Err(Rejection::LimitExceeded { limit })
     }
 
+    /// Frees a key that is held with this token. The holder is not notified, so the caller has to name its lease.
+    pub(super) fn release(
+        &mut self,
+        state: &State,
+        key: Key,
+        lease: LeaseId,
+        token: Revision,
+    ) -> Result<(), Rejection> {
+        let holder = self.get(state, &key).and_then(|entry| entry.holder);
+        match holder.filter(|holder| holder.token == token) {
+            Some(holder) if holder.lease == lease => self.free(state, key),
+            Some(holder) => return Err(held(&key, holder)),
+            None => {}
+        }
+        Ok(())
+    }
+
     /// Removes the holder of a key. An ephemeral key is deleted.
-    pub(super) fn free(&mut self, state: &State, key: Key) {
+    fn free(&mut self, state: &State, key: Key) {
         let lasting = self.get(state, &key).filter(|entry| !entry.is_ephemeral());
         let entry = lasting.map(|entry| {
             let mut entry = KeyEntry::clone(&entry);
@@ -165,12 +188,11 @@ impl Plan {
         let Some((record, strict)) = state.lease(id).zip(state.strict_lease(id)) else {
             return;
         };
-        let (lease, least_ms) = if has_lapsed {
-            (None, 0)
+        let (lease, delay_ms) = if has_lapsed {
+            (None, strict.lock_delay.as_ms())
         } else {
-            (Some(id), (record.lease().ttl.as_ms() * 21).div_ceil(20))
+            (Some(id), break_delay_ms(record.lease().ttl, strict.lock_delay))
         };
-        let delay_ms = strict.lock_delay.as_ms().max(least_ms);
         let until = state.log_time().plus_ms(delay_ms);
         for key in self.keys_of(state, id) {
             if delay_ms > 0 {

@@ -5,13 +5,13 @@ use std::collections::BTreeSet;
 use quorate_model::{
     Revision,
     keys::{
-        Key, KeyEntry, KeyName, KeyScope, Operation, Requires, Stamp, TransactionParts, Value,
-        limits::{CHANGES_MAX, DEPTH_RULES_MAX, KEYS_MAX},
+        HistoryDepth, Key, KeyEntry, KeyName, KeyScope, Operation, Requires, Stamp, TransactionParts, Value,
+        limits::{CHANGES_MAX, DEPTH_RULES_MAX, DEPTH_RULES_PER_GROUP_MAX, KEYS_MAX},
     },
 };
 
 use super::{locks::held, plan::Plan};
-use crate::{KeyRejection, KeyWrite, Limit, PastVersion, Rejection, State};
+use crate::{KeyRejection, KeyWrite, Limit, PastVersion, Rejection, State, keys::Group};
 
 /// The keys that a step of an operation on a prefix may examine. A value counts once more for each
 /// [`COMPARED_LEN_PER_KEY`] bytes.
@@ -77,7 +77,11 @@ impl Planner<'_> {
             };
             if !holds {
                 let key = KeyRejection::name(name.as_str());
-                return Err(KeyRejection::ConditionFailed { index, key }.into());
+                if matches!(required, Requires::Token(_)) {
+                    return Err(KeyRejection::LockLost(key).into());
+                }
+                let current = entry.map(|entry| entry.revision());
+                return Err(KeyRejection::ConditionFailed { index, key, current }.into());
             }
         }
         Ok(())
@@ -91,11 +95,12 @@ impl Planner<'_> {
             self.state,
             KeyScope::new(self.transaction.namespace.clone(), operation.range()),
         );
-        let holder = |plan: &Plan| plan.get(state, &scope.first()).and_then(|entry| entry.holder);
         match operation {
             Operation::Put { value, flags, .. } => {
                 let key = scope.first();
-                self.break_foreign_lock(&key, self.transaction.force)?;
+                if !self.owned.contains(&key.name) {
+                    self.break_lock(&key, self.transaction.force)?;
+                }
                 let stored = state.keys().get(&key).map(|entry| entry.revision());
                 self.plan.outcome.revision = self.plan.outcome.revision.max(stored.unwrap_or_default());
                 self.put(key, value, *flags);
@@ -107,13 +112,9 @@ impl Planner<'_> {
                 self.plan
                     .acquire(state, scope.first(), *lease, (value.as_ref(), *keep))?;
             }
-            Operation::Release { token, .. } => {
-                if holder(&self.plan).is_some_and(|holder| holder.token == *token) {
-                    self.plan.free(state, scope.first());
-                }
-            }
+            Operation::Release { lease, token, .. } => self.plan.release(state, scope.first(), *lease, *token)?,
             Operation::Break(_) => {
-                if let Some(holder) = holder(&self.plan) {
+                if let Some(holder) = self.plan.get(state, &scope.first()).and_then(|entry| entry.holder) {
                     self.plan.free_all(state, holder.lease, false);
                 }
             }
@@ -132,11 +133,11 @@ impl Planner<'_> {
         self.plan.set(self.state, key, Some(entry));
     }
 
-    /// Before a write: ends the lease of another caller that holds the key, or rejects the write.
-    fn break_foreign_lock(&mut self, key: &Key, may_break: bool) -> Result<(), Rejection> {
+    /// Before a write: ends the lease that holds the key, or rejects the write. A lock that this transaction has acquired
+    /// is its own.
+    fn break_lock(&mut self, key: &Key, may_break: bool) -> Result<(), Rejection> {
         let holder = self.plan.get(self.state, key).and_then(|entry| entry.holder);
-        let is_own = |token| token == self.plan.stamp.revision || self.owned.contains(&key.name);
-        match holder.filter(|holder| !is_own(holder.token)) {
+        match holder.filter(|holder| holder.token != self.plan.stamp.revision) {
             Some(holder) if may_break => self.plan.free_all(self.state, holder.lease, false),
             Some(holder) => return Err(held(key, holder)),
             None => {}
@@ -152,7 +153,8 @@ impl Planner<'_> {
             if self.must_stop()? {
                 break;
             }
-            self.break_foreign_lock(&key, may_break)?;
+            // Any reader has the token, so it does not show that the holder knows of the deletion.
+            self.break_lock(&key, may_break || self.owned.contains(&key.name))?;
             self.plan.set(self.state, key, None);
         }
         Ok(())
@@ -180,6 +182,10 @@ impl Planner<'_> {
                 continue;
             }
             let (PastVersion::Known(wanted) | PastVersion::Held(wanted)) = store.get_at(key, to) else {
+                if scope.range.is_prefix() && store.depth_of(key) == HistoryDepth::NONE {
+                    self.plan.outcome.skipped += 1;
+                    continue;
+                }
                 return Err(gone(key.name.as_str()));
             };
             let wanted = wanted.filter(|entry| !entry.is_ephemeral());
@@ -270,13 +276,31 @@ impl Planner<'_> {
         if bytes > bytes_max.max(before.bytes) {
             return Err(KeyRejection::Full(before.bytes_max).into());
         }
-        let is_new_rule =
-            |(scope, depth): &(&KeyScope, &Option<_>)| depth.is_some() && store.depth_rule(scope).is_none();
-        let new_rules = self.plan.depths.iter().filter(is_new_rule).count();
-        let limit = if keys > keys_max.max(before.keys) {
-            Limit::Keys
-        } else if new_rules > 0 && store.depths().count() + new_rules > DEPTH_RULES_MAX {
+        if keys > keys_max.max(before.keys) {
+            return Err(Rejection::LimitExceeded { limit: Limit::Keys });
+        }
+        self.check_depth_rules()
+    }
+
+    fn check_depth_rules(&self) -> Result<(), Rejection> {
+        let store = self.state.keys();
+        let group = |scope: &KeyScope| Group::new(&scope.namespace, scope.range.as_str());
+        let new =
+            (self.plan.depths.iter()).filter(|(scope, depth)| depth.is_some() && store.depth_rule(scope).is_none());
+        let new: Vec<Group> = new.map(|(scope, _)| group(scope)).collect();
+        if new.is_empty() {
+            return Ok(());
+        }
+        let all: Vec<Group> = store
+            .depths()
+            .map(|(scope, _)| group(scope))
+            .chain(new.iter().copied())
+            .collect();
+        let is_full = |own: &Group| all.iter().filter(|other| *other == own).count() > DEPTH_RULES_PER_GROUP_MAX;
+        let limit = if all.len() > DEPTH_RULES_MAX {
             Limit::HistoryDepths
+        } else if new.iter().any(is_full) {
+            Limit::HistoryDepthsPerGroup
         } else {
             return Ok(());
         };

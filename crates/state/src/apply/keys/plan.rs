@@ -10,7 +10,10 @@ use quorate_model::{
     keys::{HistoryDepth, Key, KeyEntry, KeyScope, Stamp},
 };
 
-use crate::{Event, State, StrictLease, TransactionOutcome, keys::Delay};
+use crate::{
+    Event, State, StrictLease, TransactionOutcome,
+    keys::{Delay, break_delay_ms},
+};
 
 /// Changes that have not been made yet.
 #[derive(Debug)]
@@ -96,6 +99,12 @@ impl Plan {
         }
         for (key, entry) in self.writes {
             events.push(state.write_key(&key, entry, &self.stamp));
+        }
+        for id in self.held.into_keys() {
+            if let Some((record, strict)) = state.lease(id).zip(state.strict_lease(id)) {
+                let delay_ms = break_delay_ms(record.lease().ttl, strict.lock_delay);
+                state.keys_mut().record_break_delay(delay_ms);
+            }
         }
         for id in self.ended {
             state.end_strict_lease(id);

@@ -40,7 +40,7 @@ fn full_transaction() -> Transaction {
         .purge(name("a"))
         .acquire(name("a"), lease, None, false)
         .acquire(name("a"), lease, Some(value("1")), true)
-        .release(name("a"), revision)
+        .release(name("a"), lease, revision)
         .break_lock(name("a"))
         .set_history_depth(prefix("a/"), Some(depth(100)))
         .set_history_depth(prefix("a/"), None)
@@ -73,7 +73,11 @@ pub(super) fn outcomes() -> Vec<Outcome> {
     let (key, lease, remaining_ms) = (|| "a".into(), LeaseId::new(300), 300);
     let of_keys = [
         KeyRejection::NotFound(key()),
-        KeyRejection::ConditionFailed { index: 5, key: key() },
+        KeyRejection::ConditionFailed {
+            index: 5,
+            key: key(),
+            current: Some(Revision::new(7)),
+        },
         KeyRejection::Held { key: key(), lease },
         KeyRejection::Delayed {
             key: key(),
@@ -81,6 +85,8 @@ pub(super) fn outcomes() -> Vec<Outcome> {
         },
         KeyRejection::VersionGone(key()),
         KeyRejection::Full(1 << 20),
+        KeyRejection::LockLost(key()),
+        KeyRejection::Restored { remaining_ms },
     ];
     let limits = [
         Limit::Keys,
@@ -89,6 +95,8 @@ pub(super) fn outcomes() -> Vec<Outcome> {
         Limit::KeysPerLease,
         Limit::LockDelays,
         Limit::HistoryDepths,
+        Limit::LocksPerGroup,
+        Limit::HistoryDepthsPerGroup,
     ];
     let over = limits.map(|limit| Rejection::LimitExceeded { limit });
     let rejections = of_keys.into_iter().map(Rejection::Keys).chain(over);

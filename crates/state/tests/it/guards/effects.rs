@@ -131,7 +131,7 @@ fn guard_survives_snapshot_and_restore() {
     let mut fleet = Fleet::of_web(10);
     fleet.lapse(1_000, 0..5);
     let old = fleet.node.state.clone();
-    let restored = old.clone().into_restored(ClusterId::new(0xC9), Epoch::new(7));
+    let restored = old.clone().into_restored(ClusterId::new(0xC9), Epoch::new(7), 0);
     for state in [snapshot_round_trip(&old), restored] {
         assert_eq!(state.hash(), state.recomputed_hash());
         fleet.node.state = state;

@@ -5,7 +5,7 @@ use quorate_state::{Command, Effect, Outcome, Rejection, Sender};
 
 use super::{acquire, grant_strict, key, keyed, put, set_key_rules, set_store_size, transaction, write};
 use crate::samples::{
-    LEADERSHIP, Node, bearer, create_token, revoke, revoke_token, role_name, set_enforcement, set_role,
+    LEADERSHIP, Node, bearer, create_token, grant, revoke, revoke_token, role_name, set_enforcement, set_role,
     snapshot_round_trip,
 };
 
@@ -76,6 +76,17 @@ fn strict_lease_with_keys_is_only_for_writers_of_all_of_them() {
     assert_eq!(users(&node, lease), [APP, DEFAULT_NAMESPACE]);
     node.apply_from(Sender::Administrator, &write(acquire("other/lock", lease)));
     assert_eq!(users(&node, lease), [DEFAULT_NAMESPACE]);
+}
+
+#[test]
+fn writer_of_keys_cannot_use_an_empty_lease_for_instances() {
+    let mut node = enforced();
+    node.apply(&grant("pod", 1));
+    let lease: LeaseId = node.state.revision().into();
+    let outcome = node.apply_from(bearer(APP), &keyed(put("app/a", "1"), lease, 1));
+    assert_eq!(outcome, Outcome::Rejected(Rejection::AccessNarrowed));
+    let outcome = node.apply_from(bearer(REGISTRANT), &revoke(lease.get()));
+    assert_eq!(outcome, Outcome::LeaseRevoked { existed: true });
 }
 
 #[test]

@@ -65,7 +65,7 @@ fn operation() -> BoxedStrategy<Operation> {
         4 => (range(), (0..12_u64).prop_map(Revision::new)).prop_map(|(range, to)| Operation::Rollback { range, to }),
         2 => range().prop_map(Operation::Purge),
         8 => acquisition.prop_map(|(name, lease, value, keep)| Operation::Acquire { name, lease, value, keep }),
-        3 => (any_name(), revision()).prop_map(|(name, token)| Operation::Release { name, token }),
+        3 => (any_name(), lease(), revision()).prop_map(|(name, lease, token)| Operation::Release { name, lease, token }),
         1 => any_name().prop_map(Operation::Break),
         2 => (any_prefix(), any_depth).prop_map(|(prefix, depth)| Operation::SetHistoryDepth { prefix, depth }),
     ]

@@ -112,9 +112,24 @@ fn rollback_is_rejected_if_a_version_is_gone_or_the_revision_is_not_reached() {
     let mut store = Store::new();
     let first = store.run(put("a", "1").put(name("vault/b"), value("1"))).revision;
     store.run(put("a", "2").put(name("vault/b"), value("2")));
-    assert_eq!(store.reject(transaction().rollback(prefix(""), first)), gone("vault/b"));
+    assert_eq!(
+        store.reject(transaction().rollback(name("vault/b"), first)),
+        gone("vault/b")
+    );
+    store.run(transaction().purge(name("a")));
+    assert_eq!(store.reject(transaction().rollback(prefix(""), first)), gone("a"));
     let future = store.reject(transaction().rollback(name("a"), Revision::new(u64::MAX)));
     assert!(matches!(future, Rejection::Invalid { .. }), "{future}");
+}
+
+#[test]
+fn rollback_of_a_prefix_skips_changed_and_deleted_keys_without_history() {
+    let mut store = Store::new();
+    store.run(put("vault/changed", "1").put(name("vault/deleted"), value("1")));
+    let first = store.put("a", "1");
+    store.run(transaction().delete(prefix("")).put(name("vault/changed"), value("2")));
+    let outcome = store.run(transaction().rollback(prefix(""), first));
+    assert_eq!((store.changed(), outcome.skipped), (vec!["a=1".to_owned()], 2));
 }
 
 #[test]
@@ -156,7 +171,7 @@ fn versions_of_a_held_key_are_not_kept() {
     for text in ["2", "3"] {
         store.run(put("a", text).require(name("a"), Requires::Token(token)));
     }
-    store.run(transaction().release(name("a"), token));
+    store.run(transaction().release(name("a"), lease, token));
     assert_eq!(store.versions("a"), ["a=3", "a=1"]);
     assert_eq!([free, token].map(|at| store.text_at("a", at)), ["1", "held"]);
 }
@@ -185,24 +200,27 @@ fn purge_erases_earlier_versions_including_those_of_its_transaction() {
 }
 
 #[test]
-fn history_over_its_budget_drops_the_versions_that_were_replaced_first() {
+fn history_over_its_budget_drops_the_versions_of_the_largest_prefix_that_were_replaced_first() {
     let mut store = Store::new();
-    let oldest = store.put("replaced late", "1");
-    let early = store.put("replaced early", "1");
-    store.put("replaced early", "2");
+    let other = store.put("other/a", "1");
+    store.put("other/a", "2");
+    let oldest = store.put("long/late", "1");
+    let early = store.put("long/early", "1");
+    store.put("long/early", "2");
     store.run(transaction().set_history_depth(prefix("long/"), Some(depth(100))));
     let count = HISTORY_LEN_MAX / VALUE_LEN_MAX as u64;
     let long = Value::new(vec![0; VALUE_LEN_MAX]).unwrap();
     for flags in 0..count + 4 {
         if flags == count / 2 {
-            store.put("replaced late", "2");
+            store.put("long/late", "2");
         }
         store.run(transaction().put_with_flags(name(&format!("long/{}", flags % 2)), long.clone(), flags));
         assert!(store.state.keys().counts().history_bytes <= HISTORY_LEN_MAX);
     }
-    assert_eq!(store.state.keys().counts().versions as u64, count);
-    assert_eq!(store.text_at("replaced early", early), "gone");
-    assert_eq!(store.text_at("replaced late", oldest), "1");
+    assert_eq!(store.state.keys().counts().versions as u64, count + 1);
+    assert_eq!(store.text_at("other/a", other), "1");
+    assert_eq!(store.text_at("long/early", early), "gone");
+    assert_eq!(store.text_at("long/late", oldest), "1");
 }
 
 #[test]
@@ -210,10 +228,10 @@ fn history_over_its_budget_drops_the_versions_that_were_replaced_first() {
 fn deletion_of_a_large_store_leaves_the_history_below_twice_its_budget() {
     let mut store = Store::new();
     // These are dropped first, and use up the work of the entry.
-    store.fill("small/", 10_000);
+    store.fill("long/small/", 10_000);
     let filled = store.state.revision();
-    store.run(transaction().delete(prefix("small/")));
-    store.run(transaction().rollback(prefix("small/"), filled));
+    store.run(transaction().delete(prefix("long/small/")));
+    store.run(transaction().rollback(prefix("long/small/"), filled));
     let long = Value::new(vec![0; VALUE_LEN_MAX]).unwrap();
     for number in 0..300 {
         store.run(transaction().put(name(&format!("long/{number}")), long.clone()));

@@ -5,8 +5,9 @@ use quorate_model::{
     keys::{
         Requires, Transaction, Value,
         limits::{
-            COMMENT_LEN_MAX, DELAYS_MAX, DEPTH_RULES_MAX, KEY_LEN_MAX, KEYS_MAX, KEYS_PER_LEASE_MAX, LOCK_TTL_MS_MAX,
-            OPERATIONS_MAX, SMALL_LOCK_LEN_MAX, VALUE_LEN_MAX,
+            COMMENT_LEN_MAX, DELAYS_MAX, DEPTH_RULES_MAX, DEPTH_RULES_PER_GROUP_MAX, KEY_LEN_MAX, KEYS_MAX,
+            KEYS_PER_LEASE_MAX, LOCK_TTL_MS_MAX, LOCKS_PER_GROUP_MAX, OPERATIONS_MAX, SMALL_LOCK_LEN_MAX,
+            VALUE_LEN_MAX,
         },
     },
     limits::SNAPSHOT_CHUNK_LEN_MAX,
@@ -70,8 +71,10 @@ fn full_store_accepts_deletions_and_small_locks() {
         let token = store.run(lock(SMALL_LOCK_LEN_MAX)).token;
         let other = store.lock("A", lease);
         for accepted in [
-            transaction().release(name("A"), other).comment("done".parse().unwrap()),
-            transaction().release(name("lock"), token),
+            transaction()
+                .release(name("A"), lease, other)
+                .comment("done".parse().unwrap()),
+            transaction().release(name("lock"), lease, token),
             transaction().delete(name("B")),
             transaction().purge(name("B")),
         ] {
@@ -95,7 +98,7 @@ fn end_of_a_small_lock_makes_no_room_for_another_key() {
     let lease = store.lease(0);
     let lock = |key, keep| transaction().acquire(name(key), lease, Some(zeros(SMALL_LOCK_LEN_MAX)), keep);
     let token = store.run(lock("ephemeral", false)).token;
-    let exchange = lock("kept", true).release(name("ephemeral"), token);
+    let exchange = lock("kept", true).release(name("ephemeral"), lease, token);
     assert_eq!(store.reject(exchange), KeyRejection::Full(MIB).into());
 }
 
@@ -139,14 +142,21 @@ fn repeated_rollbacks_of_long_values_exceed_the_limit_of_examined_keys() {
 #[test]
 fn prefixes_with_a_depth_are_limited() {
     let mut store = Store::new();
-    let set = |all: Transaction, number: usize| all.set_history_depth(prefix(&number.to_string()), Some(depth(1)));
+    let set = |all: Transaction, number: usize| {
+        let text = format!("{}/{number}", number / DEPTH_RULES_PER_GROUP_MAX);
+        all.set_history_depth(prefix(&text), Some(depth(1)))
+    };
+    store.run((0..DEPTH_RULES_PER_GROUP_MAX).fold(transaction(), set));
+    let limit = Limit::HistoryDepthsPerGroup;
+    let beside = transaction().set_history_depth(prefix("0/other/"), Some(depth(1)));
+    assert_eq!(store.reject(beside), Rejection::LimitExceeded { limit });
     store.run((0..DEPTH_RULES_MAX).fold(transaction(), set));
     let limit = Limit::HistoryDepths;
     assert_eq!(
         store.reject(set(transaction(), DEPTH_RULES_MAX)),
         Rejection::LimitExceeded { limit }
     );
-    store.run(transaction().set_history_depth(prefix("0"), Some(depth(2))));
+    store.run(transaction().set_history_depth(prefix("0/0"), Some(depth(2))));
     store.verify();
 }
 
@@ -231,4 +241,21 @@ fn no_lock_is_acquired_while_too_many_keys_are_delayed() {
     assert_eq!(store.reject(acquire("a", lease)), Rejection::LimitExceeded { limit });
     store.now_ms += 500;
     store.lock("a", lease);
+}
+
+#[test]
+#[ignore = "long: routes"]
+fn held_and_delayed_keys_of_one_prefix_leave_locks_to_others() {
+    let mut store = Store::new();
+    for round in 0..LOCKS_PER_GROUP_MAX.div_ceil(KEYS_PER_LEASE_MAX) {
+        let lease = store.lease(500);
+        let names = (0..KEYS_PER_LEASE_MAX).map(|number| name(&format!("a/{lease}/{number}")));
+        store.run(names.fold(transaction(), |all, name| all.acquire(name, lease, None, false)));
+        if round % 2 == 0 {
+            store.apply(&lapse(lease));
+        }
+    }
+    let (lease, limit) = (store.lease(0), Limit::LocksPerGroup);
+    assert_eq!(store.reject(acquire("a/b", lease)), Rejection::LimitExceeded { limit });
+    store.lock("b/a", lease);
 }

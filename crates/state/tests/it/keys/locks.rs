@@ -25,7 +25,7 @@ fn delayed(key: &str, remaining_ms: u64) -> Rejection {
 /// A change of a store that takes the key `a/lock` from a lease.
 type Taking = fn(&mut Store, LeaseId);
 
-const TAKINGS: [(&str, Taking); 6] = [
+const TAKINGS: [(&str, Taking); 7] = [
     ("break", |store, _| {
         store.run(transaction().break_lock(name("a/lock")));
     }),
@@ -34,6 +34,14 @@ const TAKINGS: [(&str, Taking); 6] = [
     }),
     ("forced deletion", |store, _| {
         store.run(transaction().delete(name("a/lock")).force());
+    }),
+    ("deletion with the token", |store, _| {
+        let token = store.entry("a/lock").unwrap().holder.unwrap().token;
+        store.run(
+            transaction()
+                .require(name("a/lock"), Requires::Token(token))
+                .delete(name("a/lock")),
+        );
     }),
     ("deletion of a prefix", |store, _| {
         store.run(transaction().delete(prefix("a/")));
@@ -45,7 +53,7 @@ const TAKINGS: [(&str, Taking); 6] = [
         );
     }),
     ("restore", |store, _| {
-        store.state = store.state.clone().into_restored(ClusterId::new(9), Epoch::new(2));
+        store.state = store.state.clone().into_restored(ClusterId::new(9), Epoch::new(2), 0);
     }),
 ];
 
@@ -76,10 +84,15 @@ fn key_has_one_holder_until_its_release() {
     assert_eq!(store.reject(acquire("a", second).force()), held("a", first));
     assert_eq!((store.lock("a", first), store.changes.len()), (token, 0));
 
+    assert_eq!(
+        store.reject(transaction().release(name("a"), second, token)),
+        held("a", first)
+    );
+
     // A release has no delay, and its repetition does not affect the next holder.
-    store.run(transaction().release(name("a"), token));
+    store.run(transaction().release(name("a"), first, token));
     assert!(store.lock("a", second) > token);
-    assert_eq!(store.run(transaction().release(name("a"), token)).changed, 0);
+    assert_eq!(store.run(transaction().release(name("a"), first, token)).changed, 0);
     assert_eq!(store.holder("a"), Some(second));
     assert!(store.state.strict_lease(first).is_some());
 }
@@ -125,19 +138,14 @@ fn write_of_a_held_key_needs_the_current_token() {
     let fenced = |key, token| put(key, "1").require(name("a"), Requires::Token(token));
     assert_eq!(store.reject(fenced("b", token)), held("b", lease));
     for written in ["a", "data"] {
-        let (index, key) = (0, "a".into());
-        let failed = KeyRejection::ConditionFailed { index, key };
+        let failed = KeyRejection::LockLost("a".into());
         assert_eq!(store.reject(fenced(written, old)), failed.into());
         assert_eq!(store.run(fenced(written, token)).changed, 1);
     }
     assert_eq!(store.entry("a").unwrap().holder.unwrap().token, token);
 
-    // A deletion by the holder is a release.
-    store.run(
-        transaction()
-            .delete(name("a"))
-            .require(name("a"), Requires::Token(token)),
-    );
+    // The holder deletes a key without ending its lease.
+    store.run(transaction().release(name("a"), lease, token).delete(name("a")));
     assert_eq!(store.holder("b"), Some(lease));
     assert!(store.lock("a", lease) > token);
 }
@@ -165,7 +173,7 @@ fn taking_a_key_ends_the_lease_and_frees_all_its_keys() {
 
 #[test]
 fn taken_keys_are_delayed_until_the_log_time_even_after_the_lapse() {
-    for (case, take) in TAKINGS {
+    for (case, take) in TAKINGS.into_iter().filter(|(case, _)| *case != "restore") {
         for (lock_delay_ms, delay_ms) in [(0, TAKEN_DELAY_MS), (60_000, 60_000)] {
             let (mut store, lease) = taken(take, lock_delay_ms);
             let next = store.lease(0);
@@ -199,6 +207,27 @@ fn taken_keys_are_delayed_until_the_lapse_even_after_the_log_time() {
         for key in TAKEN {
             assert!(store.lock(key, next).get() > next.get(), "{case}");
         }
+    }
+}
+
+#[test]
+fn restore_delays_all_keys_for_the_longest_lease_that_has_held_one() {
+    // The first is 1.05 times the default TTL.
+    for (lock_delay_ms, delay_ms) in [(0, 15_750), (60_000, 60_000)] {
+        let mut store = Store::new();
+        store.now_ms = 1_000;
+        let earlier = store.lease(lock_delay_ms);
+        let token = store.lock("a", earlier);
+        store.run(transaction().release(name("a"), earlier, token));
+        store.apply(&lapse(earlier));
+        store.state = store.state.into_restored(ClusterId::new(9), Epoch::new(2), 0);
+        store.verify();
+        let lease = store.lease(0);
+        store.now_ms += delay_ms - 1;
+        let restored = KeyRejection::Restored { remaining_ms: 1 };
+        assert_eq!(store.reject(acquire("unknown", lease)), restored.into());
+        store.now_ms += 1;
+        store.lock("unknown", lease);
     }
 }
 

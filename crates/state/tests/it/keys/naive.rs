@@ -86,7 +86,9 @@ impl Naive {
             for operation in &mut write.transaction.operations {
                 if let Operation::Acquire { lease: id, .. } = operation {
                     *id = lease(*id);
-                } else if let Operation::Release { name, token } = operation {
+                } else if let Operation::Release { name, lease: id, token } = operation {
+                    let own = self.holder(name).filter(|_| id.get() == 0);
+                    *id = own.map_or(lease(*id), |holder| holder.lease);
                     fill(token, token_of(name));
                 } else if let Operation::Rollback { to, .. } = operation {
                     *to = Revision::new(now.get().saturating_sub(to.get()));
@@ -227,7 +229,9 @@ impl Change<'_> {
     fn operate(&mut self, operation: &Operation, transaction: &TransactionParts) -> Result<(), Refusal> {
         match operation {
             Operation::Put { name, value, flags } => {
-                self.take_if_foreign(name, transaction, transaction.force)?;
+                if !self.has_token(name, transaction) {
+                    self.take(name, transaction.force)?;
+                }
                 let stored = self.before.entries.get(name).map(|entry| entry.revision());
                 self.outcome.revision = self.outcome.revision.max(stored.unwrap_or_default());
                 self.update(name, |entry| (entry.value, entry.flags) = (value.clone(), *flags));
@@ -237,7 +241,10 @@ impl Change<'_> {
                 // The order decides whether an own key is deleted before another one ends its lease.
                 names.sort_by_key(|name| self.after.entries.get(name) == self.before.entries.get(name));
                 for name in names {
-                    self.take_if_foreign(&name, transaction, transaction.force || range.is_prefix())?;
+                    self.take(
+                        &name,
+                        transaction.force || range.is_prefix() || self.has_token(&name, transaction),
+                    )?;
                     self.after.entries.remove(&name);
                 }
             }
@@ -249,8 +256,9 @@ impl Change<'_> {
                 value,
                 keep,
             } => self.acquire(name, *lease, value.as_ref(), *keep)?,
-            Operation::Release { name, token } => {
-                if self.after.holder(name).is_some_and(|holder| holder.token == *token) {
+            Operation::Release { name, lease, token } => {
+                if let Some(holder) = self.after.holder(name).filter(|holder| holder.token == *token) {
+                    (holder.lease == *lease).then_some(()).ok_or("held")?;
                     self.free(name);
                 }
             }
@@ -283,12 +291,18 @@ impl Change<'_> {
         self.after.entries.insert(name.clone(), entry);
     }
 
-    fn take_if_foreign(&mut self, name: &KeyName, parts: &TransactionParts, may_take: bool) -> Result<(), Refusal> {
-        if let Some(holder) = self.after.holder(name)
-            && holder.token != self.stamp.revision
-            && !parts
+    fn has_token(&self, name: &KeyName, parts: &TransactionParts) -> bool {
+        let holder = self.after.holder(name);
+        holder.is_some_and(|holder| {
+            parts
                 .conditions
                 .contains(&(name.clone(), Requires::Token(holder.token)))
+        })
+    }
+
+    fn take(&mut self, name: &KeyName, may_take: bool) -> Result<(), Refusal> {
+        if let Some(holder) = self.after.holder(name)
+            && holder.token != self.stamp.revision
         {
             may_take.then_some(()).ok_or("held")?;
             self.end_lease(holder.lease, TAKEN_DELAY_MS);
@@ -304,6 +318,10 @@ impl Change<'_> {
                 continue;
             }
             let (PastVersion::Known(wanted) | PastVersion::Held(wanted)) = self.before.get_at(&name, to) else {
+                if range.is_prefix() && self.before.depth_of(&name) == 0 {
+                    self.outcome.skipped += 1;
+                    continue;
+                }
                 return Err("gone");
             };
             match wanted.filter(|entry| !entry.is_ephemeral()) {

@@ -32,11 +32,13 @@ pub(crate) fn states() -> impl Strategy<Value = (State, Vec<Outcome>)> {
 fn kind(rejection: &Rejection) -> Refusal {
     if let Rejection::Keys(rejection) = rejection {
         return match rejection {
-            KeyRejection::ConditionFailed { .. } => "condition",
+            KeyRejection::ConditionFailed { .. } | KeyRejection::LockLost(_) => "condition",
             KeyRejection::Held { .. } => "held",
             KeyRejection::Delayed { .. } => "delayed",
             KeyRejection::VersionGone(_) => "gone",
-            KeyRejection::NotFound(_) | KeyRejection::Full(_) => panic!("unexpected: {rejection}"),
+            KeyRejection::NotFound(_) | KeyRejection::Full(_) | KeyRejection::Restored { .. } => {
+                panic!("unexpected: {rejection}")
+            }
         };
     }
     if matches!(rejection, Rejection::Invalid { .. }) {

@@ -40,9 +40,15 @@ fn transaction_takes_effect_only_if_its_condition_holds() {
         let mut store = store.clone();
         // Conditions see the state before the operations.
         let write = put("b", "1").require(name("c"), Requires::Absent);
-        let failed = KeyRejection::ConditionFailed {
-            index: 1,
-            key: key.into(),
+        let failed = if matches!(required, Requires::Token(_)) {
+            KeyRejection::LockLost(key.into())
+        } else {
+            let (index, current) = (1, (key == "a").then_some(current));
+            KeyRejection::ConditionFailed {
+                index,
+                key: key.into(),
+                current,
+            }
         };
         let rejection = store.try_run(write.require(name(key), required)).err();
         assert_eq!(rejection, (!holds).then(|| failed.into()), "{key}, {required:?}");

@@ -263,7 +263,7 @@ fn lease_changes_returns_changed_leases_only() {
 fn restored_cluster_keeps_its_leases() {
     let old = lapsed().state;
     let id = ClusterId::new(0xC9);
-    let state = old.clone().into_restored(id, Epoch::new(7));
+    let state = old.clone().into_restored(id, Epoch::new(7), 0);
     let mut node = Node { state };
     assert_eq!(
         (node.state.applied(), node.state.lapsed_lease_count()),

@@ -15,7 +15,7 @@ impl Naive {
             return changed(Effect::Unchanged);
         }
         self.enforced = enforced;
-        if enforced {
+        if enforced || self.level >= 3 {
             self.narrowed_at = now.get();
         }
         changed(Effect::Changed)
