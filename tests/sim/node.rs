@@ -276,6 +276,22 @@ impl Clock for NodeClock {
     }
 }
 
+// === impl ClientClock ===
+
+/// The simulated time of a client. It starts with its first reading, because clients are built outside the simulation.
+#[derive(Debug, Default)]
+pub(crate) struct ClientClock(std::sync::OnceLock<Instant>);
+
+impl Clock for ClientClock {
+    fn now(&self) -> Duration {
+        self.0.get_or_init(Instant::now).elapsed()
+    }
+
+    fn wall_ms(&self) -> u64 {
+        0
+    }
+}
+
 /// Writes the configuration that all nodes of a run share.
 pub(crate) fn write_config(directory: &Path, hosts: &[Arc<str>], plan: &Plan) -> io::Result<PathBuf> {
     let path = directory.join("quorate.toml");

@@ -33,7 +33,7 @@ use crate::{
     invariant::Invariants,
     liveness::Liveness,
     network::{SimConnector, client_address},
-    node::{Host, Start, write_config},
+    node::{ClientClock, Host, Start, write_config},
     operator::OperatorQueue,
     plan::{FAULT_PHASE, Plan, PlannedFault, QUIET_PHASE, SPARE_HOSTS},
     relay::Relay,
@@ -171,6 +171,7 @@ impl Simulation<'_> {
         Client::builder()
             .endpoints(addresses.map(|host| client_address(&host.name)))
             .connector(Arc::new(connector))
+            .clock(Arc::new(ClientClock::default()))
             .seed(self.plan.seed.wrapping_add(number))
     }
 

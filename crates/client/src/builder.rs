@@ -4,13 +4,14 @@ use std::{path::PathBuf, sync::Arc, time::Duration};
 
 use quorate_files::expand_home;
 use quorate_model::{
-    ClusterId, Consistency, MemberAddress, MemberUrl, NamespaceName, Owner, UrlScheme, limits::MEMBERS_MAX,
+    Clock, ClusterId, Consistency, MemberAddress, MemberUrl, NamespaceName, Owner, UrlScheme, limits::MEMBERS_MAX,
 };
 use quorate_proto::request::watch::ProgressInterval;
 use rand::{RngExt as _, SeedableRng as _, rngs::SmallRng};
 
 use crate::{
     Client, Connector, Error, TcpConnector, TlsOptions,
+    clock::SystemClock,
     credentials::{Credentials, TokenSource},
     rpc::{RpcClient, RpcClientParts},
     tls_connector::TlsConnector,
@@ -44,6 +45,7 @@ pub struct Builder {
     token: Option<TokenSource>,
     discovers: bool,
     seed: Option<u64>,
+    clock: Arc<dyn Clock>,
     client_id: Option<Owner>,
     progress_interval: Duration,
 }
@@ -64,6 +66,7 @@ impl Builder {
             token: None,
             discovers: true,
             seed: None,
+            clock: Arc::new(SystemClock),
             client_id: None,
             progress_interval: PROGRESS_INTERVAL_DEFAULT,
         }
@@ -190,6 +193,14 @@ impl Builder {
         self
     }
 
+    /// The clock that decides how long a [`Lock`](crate::keys::Lock) is valid. The default is a monotonic clock of the
+    /// system; on Linux, it includes the time for which the machine was suspended.
+    #[must_use]
+    pub fn clock(mut self, clock: Arc<dyn Clock>) -> Self {
+        self.clock = clock;
+        self
+    }
+
     /// Creates the client. It connects on the first request.
     ///
     /// # Errors
@@ -240,7 +251,13 @@ impl Builder {
             discovers: self.discovers,
             rng: SmallRng::seed_from_u64(self.seed.unwrap_or_else(random_seed)),
         });
-        Ok(Client::new(rpc, self.namespace, self.consistency, watch_options))
+        Ok(Client::new(
+            rpc,
+            self.namespace,
+            self.consistency,
+            watch_options,
+            self.clock,
+        ))
     }
 }
 

@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use prost::Message;
 use quorate_model::{
-    Consistency, InstanceId, InstanceKey, NamespaceName, Precondition, Propagate, ServiceKey, ServiceName,
+    Clock, Consistency, InstanceId, InstanceKey, NamespaceName, Precondition, Propagate, ServiceKey, ServiceName,
 };
 use quorate_proto::convert::InvalidField;
 use tonic::{Request, Response, Status};
@@ -47,6 +47,8 @@ pub struct Client {
     pub(crate) watches: Arc<WatchMultiplexer>,
     /// The lease for the request keys of writes of keys.
     pub(crate) request_leases: Arc<RequestLeases>,
+    /// Measures the validity of locks.
+    pub(crate) clock: Arc<dyn Clock>,
     pub(crate) namespace: NamespaceName,
     /// The consistency of reads. If absent, reads return at least the newest revision that the client has seen.
     consistency: Option<Consistency>,
@@ -70,12 +72,14 @@ impl Client {
         namespace: NamespaceName,
         consistency: Option<Consistency>,
         watches: watch_multiplexer::WatchOptions,
+        clock: Arc<dyn Clock>,
     ) -> Self {
         Self {
             rpc: Arc::new(rpc),
             lease_keeper: Arc::default(),
             watches: Arc::new(WatchMultiplexer::new(watches)),
             request_leases: Arc::default(),
+            clock,
             namespace,
             consistency,
             propagate: None,

@@ -200,6 +200,7 @@
 
 mod builder;
 mod client;
+mod clock;
 mod connector;
 mod cooldown;
 mod credentials;

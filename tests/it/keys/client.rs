@@ -4,6 +4,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    sync::{Arc, Mutex},
     time::Duration,
 };
 
@@ -12,7 +13,7 @@ use quorate_client::{
     keys::{KeyEvent, KeyWatcher, Keys, Lock, LockOptions},
 };
 use quorate_model::{
-    LeaseTtl, NamespaceName, PageRequest, Propagate, Revision, Role, RoleName, TokenDescription,
+    Clock, LeaseTtl, NamespaceName, PageRequest, Propagate, Revision, Role, RoleName, TokenDescription,
     keys::{
         HistoryDepth, KeyName, KeyPrefix, KeyRule, KeySelection, Requires, StoreSize, Value, limits::VALUE_LEN_MAX,
     },
@@ -383,6 +384,35 @@ async fn broken_lock_is_lost_at_the_next_renewal() {
         .await
         .expect("it is lost before its TTL");
     assert!(!held.is_held());
+}
+
+/// A clock that advances without the timers of the runtime, as while the machine is suspended.
+#[derive(Debug, Default)]
+struct SuspendedClock(Mutex<Duration>);
+
+impl Clock for SuspendedClock {
+    fn now(&self) -> Duration {
+        *self.0.lock().unwrap()
+    }
+
+    fn wall_ms(&self) -> u64 {
+        0
+    }
+}
+
+#[tokio::test]
+async fn lock_is_renewed_after_a_short_suspension_of_the_machine_and_lost_after_a_long_one() {
+    let (cluster, clock) = (Cluster::start(1).await, Arc::new(SuspendedClock::default()));
+    let client = cluster.client_builder(0).clock(clock.clone()).build().unwrap();
+    let held = lock(&keys_of(&client), long_ttl()).await;
+    let ttl = held.valid_beyond(Duration::ZERO).await.unwrap();
+    let suspend = async |time| *clock.0.lock().unwrap() += time;
+    let (renewed, ()) = tokio::join!(biased; in_time(held.valid_beyond(ttl)), suspend(ttl / 2));
+    assert_eq!(renewed, Some(ttl / 2 + ttl));
+    tokio::join!(biased; in_time(held.lost()), async {
+        suspend(ttl).await;
+        assert!(!held.is_held());
+    });
 }
 
 #[tokio::test]

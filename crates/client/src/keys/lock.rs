@@ -41,9 +41,9 @@ pub struct LockOptions {
 /// The lock is lost one TTL after the client *sent* the last renewal that was acknowledged, and at once if a renewal
 /// reports that the lease has ended. The cluster gives it to no other holder before that. A loss is final.
 ///
-/// A process can be paused right after it has checked the lock, and the clock of a suspended machine may stand still. So
-/// pass the [`token`](Self::token) with each write: as a [condition](quorate_model::keys::Requires::Token) of a
-/// transaction, or to a resource that refuses tokens below the highest one that it has seen.
+/// A process can be paused right after it has checked the lock. So pass the [`token`](Self::token) with each write: as a
+/// [condition](quorate_model::keys::Requires::Token) of a transaction, or to a resource that refuses tokens below the
+/// highest one that it has seen.
 ///
 /// Dropping it releases the lock in the background. Call [`release`](Self::release) before the process exits, or the next
 /// holder has to wait for the TTL.
@@ -138,8 +138,9 @@ impl Keys {
     }
 
     async fn lock_lease(&self, key: &Key, options: &LockOptions) -> Result<LockLease, Error> {
+        let requested_at = self.client.clock.now();
         let granted = StrictLease::grant(&self.client, options.owner.as_ref(), options.ttl, options.lock_delay).await?;
-        Ok(LockLease::keep(self.client.clone(), granted, key.clone()))
+        Ok(LockLease::keep(self.client.clone(), granted, requested_at, key.clone()))
     }
 
     /// Sends one request, which waits up to `wait`. Returns the fencing token once the lock is held.
@@ -203,14 +204,23 @@ impl Lock {
         self.lease.id()
     }
 
-    /// Whether the lock is still held. It reads the clock, so it is also correct right after a pause of the process.
+    /// Whether the lock is still held. It reads the clock, so it is also correct right after a pause of the process,
+    /// or a suspension of the machine.
     pub fn is_held(&self) -> bool {
         self.lease.is_valid()
     }
 
     /// Completes when the lock is lost. Cancel safe.
     pub async fn lost(&self) {
-        self.lease.lost().await;
+        self.valid_beyond(Duration::MAX).await;
+    }
+
+    /// Waits until the lock is valid beyond a reading of the [clock of the client](crate::Builder::clock), and returns
+    /// the end of its validity. Returns `None` when the lock is lost. Cancel safe.
+    ///
+    /// A watchdog outside this process can use it: start with zero, and pass each result to the next call.
+    pub async fn valid_beyond(&self, time: Duration) -> Option<Duration> {
+        self.lease.valid_beyond(time).await
     }
 
     /// Releases the lock, which can then be acquired at once, and revokes its lease. Succeeds if the lock was lost.
