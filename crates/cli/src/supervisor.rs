@@ -2,14 +2,18 @@
 //!
 //! The command stays in the process group of its caller, so that it can use the terminal, and Ctrl-Z stops it together
 //! with the renewals. On Linux, its processes are found by their parents instead. A supervisor process runs between
-//! `lock run` and the command, and each of the two ends the command if the other one is killed.
+//! `lock run` and the command, and each of the two ends the command if the other one is killed. The supervisor also
+//! knows how long the lock is valid, so that it ends the command in time while `lock run` is paused.
+
+mod deadline;
 
 use std::{
     ffi::OsString,
+    fmt::Display,
     future::poll_fn,
     io,
-    os::unix::process::{CommandExt as _, parent_id},
-    process::{self, Command, ExitCode},
+    os::unix::process::CommandExt as _,
+    process::{Command, ExitCode},
     task::Poll,
     time::Duration,
 };
@@ -20,9 +24,10 @@ use rustix::{
 };
 use tokio::{
     signal::unix::{self, SignalKind},
-    time::{sleep, timeout},
+    time::timeout,
 };
 
+use self::deadline::{DeadlineReceiver, DeadlineSender};
 use crate::{failure::Failure, signals, verbs::run_on_this_thread};
 
 /// The program name with which this binary acts as the supervisor. Without `quorate` in it, the supervisor survives a
@@ -42,7 +47,10 @@ const FORWARDED: [Signal; 6] = [
 /// The time between SIGTERM and SIGKILL. It is short, because the next holder of the lock may be running already.
 const GRACE: Duration = Duration::from_secs(1);
 
-/// The interval at which the supervisor checks its parent, and at which SIGKILL is repeated for new processes.
+/// The time in which processes that outlive the command can exit by themselves, such as the reader in `> >(tee log)`.
+const LINGER: Duration = Duration::from_secs(1);
+
+/// The interval at which the supervisor checks its deadline, and at which SIGKILL is repeated for new processes.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The number of times that SIGKILL is sent. A process of another user, or one that waits for a disk, survives it.
@@ -61,41 +69,40 @@ pub(crate) struct ProcessTree {
     exits: unix::Signal,
 }
 
-/// The main function of the supervisor. Its arguments are the process id of its parent, and the command.
+/// The main function of the supervisor. Its arguments are the command.
 pub(crate) fn run(arguments: &[OsString]) -> Result<ExitCode, Failure> {
-    let [parent, program, arguments @ ..] = arguments else {
-        return Err(Failure::Usage(format!("{NAME} is a part of `quorate lock run`")));
-    };
-    let parent_exited = async {
-        while *parent == *parent_id().to_string() {
-            sleep(POLL_INTERVAL).await;
-        }
-    };
+    let misuse = |problem: &dyn Display| Failure::Usage(format!("{NAME} is a part of `quorate lock run`: {problem}"));
+    let (program, arguments) = arguments.split_first().ok_or_else(|| misuse(&"no command"))?;
+    let (mut deadline, stdin) = DeadlineReceiver::open().map_err(|error| misuse(&error))?;
     run_on_this_thread(async {
         let mut signals = ForwardedSignals::install()?;
-        let mut tree = ProcessTree::spawn(Command::new(program).args(arguments))?;
-        tokio::select! {
-            code = tree.wait(&mut signals) => return Ok(code),
-            () = parent_exited => {}
+        if let Err(reason) = deadline.time_left() {
+            return Err(Failure::LockLost(format!("{reason}, so its command was not started")));
         }
+        let mut tree = ProcessTree::spawn(Command::new(program).args(arguments).stdin(stdin))?;
+        let reason = tokio::select! {
+            code = tree.wait(&mut signals) => return Ok(code),
+            reason = deadline.expired() => reason,
+        };
         tree.end().await;
-        Err(Failure::LockLost(
-            "`lock run` was killed, so its command was ended".to_owned(),
-        ))
+        Err(Failure::LockLost(format!("{reason}, so its command was ended")))
     })
 }
 
-/// A command that runs a program with its arguments, on Linux below a supervisor.
-pub(crate) fn supervised(words: &[OsString]) -> Command {
+/// A command that runs a program with its arguments. On Linux, a supervisor ends it at `deadline`, unless the sender
+/// extends that.
+pub(crate) fn supervised(words: &[OsString], deadline: Duration) -> Result<(Command, DeadlineSender), Failure> {
+    let opened = DeadlineSender::open(deadline);
+    let (sender, socket) = opened.map_err(|error| Failure::Failed(format!("cannot start {NAME}: {error}")))?;
     if let Some((program, arguments)) = words.split_first().filter(|_| !cfg!(target_os = "linux")) {
         let mut command = Command::new(program);
         command.args(arguments);
-        return command;
+        return Ok((command, sender));
     }
     // This path stays valid if an upgrade replaces the binary while this process waits for the lock.
     let mut command = Command::new("/proc/self/exe");
-    command.arg0(NAME).arg(process::id().to_string()).args(words);
-    command
+    command.arg0(NAME).args(words).stdin(socket);
+    Ok((command, sender))
 }
 
 /// The exit code that shells report for a process that a signal has ended.
@@ -156,8 +163,8 @@ impl ProcessTree {
 
     /// Passes signals on until the child has exited, and returns its exit code.
     ///
-    /// A shell that is interrupted leaves its current command running, which would then work without the lock. So
-    /// after an interruption, the remaining processes are ended.
+    /// The remaining processes would work without the lock, so they are ended: after [`LINGER`], or at once after an
+    /// interruption.
     pub(crate) async fn wait(&mut self, signals: &mut ForwardedSignals) -> ExitCode {
         let mut is_interrupted = false;
         let status = loop {
@@ -174,9 +181,13 @@ impl ProcessTree {
                 _ = self.exits.recv() => {}
             }
         };
-        if is_interrupted || status.signaled() {
-            self.end().await;
+        if !is_interrupted && !status.signaled() {
+            tokio::select! {
+                _ = timeout(LINGER, self.all_exited()) => {}
+                _ = signals.next() => {}
+            }
         }
+        self.end().await;
         match status.terminating_signal() {
             Some(signal) => signal_code(signal),
             None => status.exit_status().map_or(ExitCode::FAILURE, exit_code),
@@ -191,14 +202,15 @@ impl ProcessTree {
                 // The process may have exited.
                 let _result = kill_process(process, signal);
             }
-            let all_exited = async {
-                while !self.remaining().is_empty() {
-                    self.exits.recv().await;
-                }
-            };
-            if timeout(patience, all_exited).await.is_ok() {
+            if timeout(patience, self.all_exited()).await.is_ok() {
                 return;
             }
+        }
+    }
+
+    async fn all_exited(&mut self) {
+        while !self.remaining().is_empty() {
+            self.exits.recv().await;
         }
     }
 
@@ -212,18 +224,21 @@ impl ProcessTree {
     }
 
     fn remaining(&mut self) -> Vec<Pid> {
-        self.reap();
+        if !self.reap() {
+            return Vec::new();
+        }
         let child = self.status.is_none().then_some(self.child);
         descendants(&self.inherited).unwrap_or_else(|| child.into_iter().collect())
     }
 
-    /// Reaps all children that have exited, adopted ones included.
-    fn reap(&mut self) {
+    /// Reaps all children that have exited, adopted ones included. Returns whether any child may be left.
+    fn reap(&mut self) -> bool {
         loop {
             match wait(WaitOptions::NOHANG) {
                 Ok(Some((process, status))) if process == self.child => self.status = self.status.or(Some(status)),
                 Ok(Some(_)) | Err(Errno::INTR) => {}
-                Ok(None) | Err(_) => return,
+                Err(Errno::CHILD) => return false,
+                Ok(None) | Err(_) => return true,
             }
         }
     }
@@ -241,7 +256,7 @@ fn descendants(excluded: &[Pid]) -> Option<Vec<Pid>> {
     let processes = procfs::process::all_processes().ok()?;
     let mut stats: Vec<_> = processes.filter_map(|process| process.ok()?.stat().ok()).collect();
     stats.retain(|stat| Pid::from_raw(stat.pid).is_some_and(|pid| !excluded.contains(&pid)));
-    let (mut found, mut next) = (vec![process::id().cast_signed()], 0);
+    let (mut found, mut next) = (vec![std::process::id().cast_signed()], 0);
     while let Some(&parent) = found.get(next).filter(|_| found.len() <= stats.len()) {
         found.extend(stats.iter().filter(|stat| stat.ppid == parent).map(|stat| stat.pid));
         next += 1;

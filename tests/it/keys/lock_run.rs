@@ -10,21 +10,23 @@ use std::{
 use futures::future::join_all;
 use quorate_tests::{
     Cluster, Finished, Process, READY_WITHIN, SETTLED_WITHIN, binary_under_test, ensure, eventually, report_figure,
-    run_with,
+    run_program, run_with,
 };
-use rustix::process::Signal;
+use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
 /// Starts a child that has left the session and ignores SIGTERM, prints its process id, and waits.
 const STUBBORN: &str = r#"(setsid sh -c 'trap "" TERM; echo $$; exec sleep 600' &); sleep 600; true"#;
 
 /// Increases the counter, and appends the token to its value. With `GATE`, it hangs between its read and its write
-/// until that file exists. It prints the token, and then the exit code of the write.
+/// until that file exists, and writes the process id of its supervisor to `GATE.pid`. It prints the token, and then the
+/// exit code of the write.
 const INCREMENT: &str = r#"
     value=$("$BINARY" key get counter) || exit
     set -- $value
     count=$(($1 + 1))
     shift
+    [ -z "$GATE" ] || echo $PPID >"$GATE.pid"
     echo "$QUORATE_LOCK_TOKEN"
     while [ -n "$GATE" ] && [ ! -e "$GATE" ]; do sleep 0.05; done
     "$BINARY" key put counter "$count $* $QUORATE_LOCK_TOKEN" --timeout 30s \
@@ -171,6 +173,63 @@ async fn killed_lock_run_takes_the_command_and_its_children_with_it() {
     .await;
 }
 
+#[tokio::test]
+async fn command_outlasts_the_ttl_but_ends_while_lock_run_is_paused() {
+    let cluster = Cluster::start(1).await;
+    let runner = Runner::new(&cluster);
+    let (mut holder, child) = runner.start("holder", "--ttl=3s", STUBBORN).await;
+    runner.run("--wait-timeout=4500ms", "true").await.exited_with(1);
+    assert!(
+        exists(&child),
+        "renewals did not reach the supervisor: {}",
+        holder.log()
+    );
+    holder.signal(Signal::STOP);
+    let next_holder = runner.run("--ttl=15s", &format!("test ! -e /proc/{child}")).await;
+    holder.signal(Signal::CONT);
+    assert_eq!(next_holder.code(), Some(0), "two commands ran at once: {next_holder:?}");
+    assert_exit(&mut holder, LOST).await;
+}
+
+#[tokio::test]
+async fn children_that_outlive_the_command_are_ended_before_the_release() {
+    let cluster = Cluster::start(1).await;
+    let runner = Runner::new(&cluster);
+    let script = r#"trap "" TERM; setsid sleep 600 & echo $!; exit 7"#;
+    let (mut holder, child) = runner.start("holder", "--ttl=15s", script).await;
+    runner
+        .run("--ttl=15s", &format!("test ! -e /proc/{child}"))
+        .await
+        .exited_with(0);
+    assert_exit(&mut holder, 7).await;
+}
+
+#[tokio::test]
+async fn command_gets_the_standard_input_and_its_filter_gets_all_output() {
+    let cluster = Cluster::start(1).await;
+    let (binary, endpoints) = (binary_under_test().display(), Runner::new(&cluster).endpoints);
+    let script = format!("echo in | '{binary}' --endpoints={endpoints} lock run job -- bash -c 'exec > >(sort); cat'");
+    assert_eq!(run_program("sh", &["-c", &script]).await.exited_with(0).stdout, "in\n");
+}
+
+/// A supervisor that is paused until this is dropped, so that its command outlives the lock.
+struct PausedSupervisor(Pid);
+
+impl PausedSupervisor {
+    fn new(id_file: &Path) -> Self {
+        let id = fs::read_to_string(id_file).expect("the command has written it");
+        let id = id.trim().parse().ok().and_then(Pid::from_raw).expect("a process id");
+        kill_process(id, Signal::STOP).expect("the supervisor runs");
+        Self(id)
+    }
+}
+
+impl Drop for PausedSupervisor {
+    fn drop(&mut self) {
+        let _has_exited = kill_process(self.0, Signal::CONT);
+    }
+}
+
 /// The tokens of the increments, by what the command that sent the write has reported.
 #[derive(Debug, Default)]
 struct Increments {
@@ -206,6 +265,7 @@ async fn increment_after(increments: &RefCell<Increments>, token: u64) -> u64 {
 async fn pause_holder(runner: &Runner<'_>, increments: &RefCell<Increments>, name: &str, kills_leader: bool) {
     let leader = runner.cluster.leader().await;
     let (mut holder, token) = runner.start(name, "--ttl=2s", INCREMENT).await;
+    let supervisor = PausedSupervisor::new(&runner.cluster.files().join(format!("{name}.pid")));
     holder.signal(Signal::STOP);
     if kills_leader {
         leader.kill();
@@ -219,6 +279,7 @@ async fn pause_holder(runner: &Runner<'_>, increments: &RefCell<Increments>, nam
         holder.log()
     );
     assert!(holder.log().contains("STALE_GENERATION"), "{}", holder.log());
+    drop(supervisor);
     holder.signal(Signal::CONT);
     assert_exit(&mut holder, LOST).await;
     increments.borrow_mut().record(&holder.output());

@@ -23,7 +23,7 @@ pub(crate) enum LockVerb {
     /// Acquire a lock, run a command, and release the lock.
     ///
     /// The command finds the fencing token in `QUORATE_LOCK_TOKEN`, and the key in `QUORATE_LOCK_KEY`. Exits with the
-    /// code of the command. If the lock is lost, ends the command and its children, and exits with 6.
+    /// code of the command, and ends its remaining children. If the lock is lost, ends the command too, and exits with 6.
     Run(LockRunArgs),
     /// List the keys that are held.
     List(LockListArgs),

@@ -1,9 +1,14 @@
 //! Lock commands.
 
-use std::process::{self, ExitCode};
+use std::{
+    process::{self, ExitCode},
+    sync::Arc,
+    time::Duration,
+};
 
 use quorate_client::keys::{Lock, LockOptions};
 use quorate_model::{Owner, keys::KeySelection};
+use quorate_server::SystemClock;
 
 use super::Context;
 use crate::{
@@ -24,7 +29,11 @@ pub(super) async fn run(context: &Context, args: &LockArgs) -> Result<ExitCode, 
 
 async fn run_command(context: &Context, args: &LockRunArgs) -> Result<ExitCode, Failure> {
     let mut signals = ForwardedSignals::install()?;
-    let keys = context.discovering_client()?.keys(context.namespace.clone());
+    // The supervisor reads the same clock.
+    let client = context.builder.clone().clock(Arc::new(SystemClock)).build();
+    let keys = client
+        .map_err(|error| context.failure(&error))?
+        .keys(context.namespace.clone());
     let lock = tokio::select! {
         lock = keys.lock(args.key.clone(), options(args)) => lock.map_err(|error| context.failure(&error))?,
         signal = signals.next() => return Ok(supervisor::signal_code(signal.as_raw())),
@@ -60,16 +69,22 @@ fn options(args: &LockRunArgs) -> LockOptions {
 
 async fn run_while_held(lock: &Lock, args: &LockRunArgs, signals: &mut ForwardedSignals) -> Result<ExitCode, Failure> {
     let lost = |when: &str| Failure::LockLost(format!("lost the lock {:?} {when}", args.key.as_str()));
-    if !lock.is_held() {
+    let Some(mut deadline) = lock.valid_beyond(Duration::ZERO).await else {
         return Err(lost("before the command was started"));
-    }
-    let mut command = supervisor::supervised(&args.command);
+    };
+    let (mut command, supervisor) = supervisor::supervised(&args.command, deadline)?;
     command.env("QUORATE_LOCK_KEY", args.key.as_str());
     command.env("QUORATE_LOCK_TOKEN", lock.token().to_string());
     let mut tree = ProcessTree::spawn(&mut command)?;
+    let extend_until_lost = async {
+        while let Some(extended) = lock.valid_beyond(deadline).await {
+            supervisor.send(extended);
+            deadline = extended;
+        }
+    };
     let code = tokio::select! {
         code = tree.wait(signals) => Some(code),
-        () = lock.lost() => None,
+        () = extend_until_lost => None,
     };
     // If this process was paused, the command may have exited long after the loss.
     if let Some(code) = code.filter(|_| lock.is_held()) {
@@ -99,4 +114,31 @@ async fn break_lock(context: &Context, args: &LockBreakArgs) -> Result<(), Failu
         )));
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser;
+
+    use super::*;
+
+    #[derive(Parser)]
+    struct Run {
+        #[command(flatten)]
+        args: LockRunArgs,
+    }
+
+    fn options_with(flags: &str) -> LockOptions {
+        options(&Run::parse_from(format!("run job {flags} -- true").split_whitespace()).args)
+    }
+
+    #[test]
+    fn lock_delay_is_two_seconds_by_default() {
+        let without = options_with("--lock-delay 0");
+        assert_ne!(options_with(""), without);
+        assert_eq!(
+            options_with(""),
+            without.lock_delay(Duration::from_secs(2).try_into().unwrap())
+        );
+    }
 }
