@@ -18,7 +18,7 @@ mod tls;
 mod upgrade;
 mod watch;
 
-use std::{future::Future, io, path::Path, process::ExitCode, time::Duration};
+use std::{future::Future, io, path::Path, process::ExitCode, sync::Once, time::Duration};
 
 use clap::CommandFactory as _;
 use quorate_client::{Builder, Client, ClusterResponse, Error, StatusReport, keys::Keys};
@@ -34,6 +34,9 @@ use crate::{
 
 /// The longest delay of the output of a successful command, for the names of the members.
 const NAMES_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// The time after which a write with `--wait` explains its delay. Propagation usually takes milliseconds.
+const WAIT_NOTICE_DELAY: Duration = Duration::from_secs(2);
 
 /// Runs a command, and returns its exit code. The caller prints the error.
 pub(crate) fn run(cli: Cli) -> Result<ExitCode, Failure> {
@@ -67,6 +70,28 @@ pub(crate) fn run_on_this_thread<T>(work: impl Future<Output = Result<T, Failure
     // A blocking write to a reader that no longer reads must not delay the exit.
     runtime.shutdown_background();
     result
+}
+
+/// Waits for a write. If it has `--wait` and is slow, prints the limit and the usual reasons, once for each command.
+fn with_wait_notice<F: Future>(wait: &PropagateArgs, write: F) -> impl Future<Output = F::Output> + use<F> {
+    static NOTICE: Once = Once::new();
+    let limit = wait.propagate().map(|limit| Duration::from_millis(limit.as_ms()));
+    // Boxed, or the returned future would contain it twice.
+    let mut write = Box::pin(write);
+    async move {
+        if let Some(limit) = limit.filter(|limit| *limit > WAIT_NOTICE_DELAY) {
+            if let Ok(result) = timeout(WAIT_NOTICE_DELAY, &mut write).await {
+                return result;
+            }
+            NOTICE.call_once(|| {
+                output::print_message(format_args!(
+                    "waiting up to {limit:?} (--wait-timeout) for all members and watchers; the restart of a member or \
+                     the disconnect of a watcher delays that by up to 15s"
+                ));
+            });
+        }
+        write.await
+    }
 }
 
 /// The clients and options of a client command.
@@ -155,6 +180,15 @@ impl Context {
             self.load_names().await;
         }
         Ok(response)
+    }
+
+    /// Like [`send`](Self::send), for a write that may wait for its propagation.
+    fn send_write<T>(
+        &self,
+        wait: &PropagateArgs,
+        request: impl Future<Output = Result<ClusterResponse<T>, Error>>,
+    ) -> impl Future<Output = Result<ClusterResponse<T>, Failure>> {
+        self.send(with_wait_notice(wait, request))
     }
 
     /// Requests the names of the members, once. If that fails, the output has only their ids.

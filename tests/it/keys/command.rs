@@ -8,6 +8,8 @@ use quorate_tests::{
 };
 use serde_json::{Value, json};
 
+use crate::access::setup::{create_token, enforce, set_role};
+
 /// Runs a command line whose words are separated by spaces.
 async fn quorate(cluster: &Cluster, line: &str) -> Finished {
     cluster.run(&line.split(' ').collect::<Vec<_>>()).await
@@ -83,6 +85,8 @@ async fn conditional_writes_change_nothing_if_the_key_has_changed() {
     assert_eq!(ok(&cluster, &format!("key get a --revision {first}")).await, "1");
     ok(&cluster, "key delete a").await;
     quorate(&cluster, "key delete a").await.exited_with(3);
+    let missing = quorate(&cluster, "key delete --recursive a/").await.exited_with(3);
+    missing.assert_stderr_line(&["no key begins with \"a/\""]);
 }
 
 #[tokio::test]
@@ -126,12 +130,10 @@ async fn store_settings_are_changed_and_shown() {
     let cluster = Cluster::start(1).await;
     let store = json(&cluster, "key store --max-size 2MiB --history-depth 0 --prefix a/").await;
     assert_eq!(store["maxBytes"], 2 << 20);
-    assert_eq!(
-        store["depths"],
-        json!([{"namespace": "default", "prefix": "a/", "depth": 0}])
-    );
+    let depth = |prefix: &str| json!({"namespace": "default", "prefix": prefix, "depth": 0});
+    assert_eq!(store["depths"], json!([depth("a/"), depth("vault/")]));
     let store = json(&cluster, "key store --history-depth default --prefix a/").await;
-    assert_eq!(store["depths"], json!([]));
+    assert_eq!(store["depths"], json!([depth("vault/")]));
 }
 
 #[tokio::test]
@@ -176,6 +178,13 @@ async fn edit_keeps_the_text_if_another_client_has_changed_the_key() {
     edit("echo 81 >").await.exited_with(0);
     edit("true").await.exited_with(0).assert_stderr_line(&["unchanged"]);
     edit("false").await.exited_with(1).assert_stderr_line(&["editor"]);
+    let deleted = edit("rm").await.exited_with(1);
+    assert!(!deleted.stderr.contains("kept"), "{deleted:?}");
+    let names: Vec<_> = fs::read_dir(&temporary)
+        .unwrap()
+        .map(|entry| entry.unwrap().file_name())
+        .collect();
+    assert!(!format!("{names:?}").contains("quorate-edit-"), "{names:?}");
     let entry = &json(&cluster, "key get port").await["entry"];
     assert_eq!(json!([entry["value"], entry["flags"]]), json!(["ODE=", 7]), "81");
 
@@ -213,6 +222,59 @@ async fn import_is_one_transaction_if_it_fits_and_export_returns_the_same_keys()
     );
     quorate(&cluster, &format!("key import {path}")).await.exited_with(2);
     assert_eq!(json(&cluster, "key export").await, json!([]));
+}
+
+#[tokio::test]
+async fn import_warns_of_a_repeated_key() {
+    let cluster = Cluster::start(1).await;
+    let elements = r#"[{"key": "a", "value": "MQ=="}, {"key": "b", "value": ""}, {"key": "a", "value": "Mg=="}]"#;
+    let import = format!("key import {}", file(&cluster, "keys.json", elements));
+    let imported = quorate(&cluster, &import).await.exited_with(0);
+    imported.assert_stderr_line(&["1 key more than once", "\"a\""]);
+    assert_eq!(ok(&cluster, "key get a").await, "2");
+}
+
+#[tokio::test]
+async fn export_reports_keys_that_the_token_may_not_read() {
+    let cluster = Cluster::start(1).await;
+    ok(&cluster, "key put app/db/host 1").await;
+    ok(&cluster, "key put secret/a 1").await;
+    let admin = enforce(&cluster).await;
+    set_role(&admin, "db", &["key-write default/app/db/*", "key-read other/*"]).await;
+    let token = file(&cluster, "token", create_token(&admin, &["db"], 0).await.secret);
+    let export = async |prefix| quorate(&cluster, &format!("key export {prefix} --token-file {token}")).await;
+    let whole = export("app/db/").await.exited_with(0);
+    assert!(
+        whole.stdout.contains("app/db/host") && whole.stderr.is_empty(),
+        "{whole:?}"
+    );
+    let part = export("app/").await.exited_with(0);
+    part.assert_stderr_line(&["incomplete", "only default/app/db/*"]);
+    assert_eq!(part.stdout, whole.stdout);
+    let none = export("secret/").await.exited_with(1);
+    none.assert_stderr_line(&["key-read default/secret/*"]);
+    assert_eq!(none.stdout, "");
+}
+
+#[tokio::test]
+#[ignore = "long: clusters"]
+async fn export_succeeds_while_a_follower_hangs() {
+    let cluster = Cluster::start(3).await;
+    let leader = cluster.leader().await.number();
+    cluster.member(if leader == 3 { 2 } else { 3 }).pause_and_wait().await;
+    assert_eq!(ok(&cluster, "key export").await, "[]\n");
+}
+
+#[tokio::test]
+async fn wait_after_a_restart_reports_its_limit_and_its_reason() {
+    let cluster = Cluster::start(1).await;
+    cluster.member(1).restart();
+    cluster.member(1).wait_ready().await;
+    let put = quorate(&cluster, "key put a 1 --wait --wait-timeout 2500ms")
+        .await
+        .exited_with(4);
+    put.assert_stderr_line(&["waiting up to 2.5s", "restart"]);
+    put.assert_stderr_line(&["15s after its restart", "--wait-timeout 20s"]);
 }
 
 #[tokio::test]

@@ -143,7 +143,9 @@ async fn report_until_lost(registration: &Registration) -> Failure {
 pub(super) async fn deregister(context: &Context, args: &DeregisterArgs) -> Result<(), Failure> {
     let InstanceArgs { service, id } = &args.instance;
     let client = with_condition(context, context.client_with_propagation(&args.wait), &args.condition).await?;
-    let response = context.send(client.deregister(service, id, args.generation)).await?;
+    let response = context
+        .send_write(&args.wait, client.deregister(service, id, args.generation))
+        .await?;
     context.print(&DeregisteredView::from(&response))?;
     require_propagated(response.value.propagation.as_ref())?;
     if response.value.existed {
@@ -166,7 +168,7 @@ pub(super) async fn set_availability(
     let instance = instance.ok_or_else(|| Failure::Usage("give a service and --id, or --address".to_owned()))?;
     let client = with_condition(context, context.client_with_propagation(&args.wait), &args.condition).await?;
     let request = write_availability(&client, &instance.service, &instance.id, availability, time);
-    let response = context.send(request).await?;
+    let response = context.send_write(&args.wait, request).await?;
     context.print(&AvailabilityView::from(&response))?;
     if availability == Availability::Enabled {
         report_if_out_of_traffic(context, &instance).await;
@@ -220,8 +222,14 @@ pub(super) fn require_propagated(propagation: Option<&Propagation>) -> Result<()
                 1 => "1 member or watcher".to_owned(),
                 count => format!("{count} members or watchers"),
             };
+            let has_restarted = propagation.laggards.iter().any(|it| it.problem.contains("restarted"));
+            let advice = if has_restarted {
+                "; a member lags for 15s after its restart: repeat the command with --wait-timeout 20s"
+            } else {
+                ""
+            };
             Err(Failure::Unavailable(format!(
-                "the write succeeded, but did not propagate to {laggards} in time; see the output for details"
+                "the write succeeded, but did not propagate to {laggards} in time; see the output for details{advice}"
             )))
         }
         Some(_) | None => Ok(()),

@@ -7,6 +7,7 @@ use tokio::task::JoinSet;
 use super::{
     Context,
     change::{is_disabled_by_override, require_propagated, write_availability},
+    with_wait_notice,
 };
 use crate::{
     args::AvailabilityArgs,
@@ -54,7 +55,9 @@ pub(super) async fn set_availability(
                 (key, result)
             });
         }
-        let Some(written) = writes.join_next().await else { break };
+        let Some(written) = with_wait_notice(&args.wait, writes.join_next()).await else {
+            break;
+        };
         let (key, result) = written.map_err(|error| Failure::Failed(error.to_string()))?;
         if let Some(response) = result
             .as_ref()

@@ -54,7 +54,9 @@ pub(super) async fn run(context: &Context, args: &KeyArgs) -> Result<(), Failure
         KeyVerb::Diff(args) => diff::run(context, args).await,
         KeyVerb::Rollback(args) => {
             let keys = writer(context, &args.write);
-            let response = context.send(keys.rollback(args.keys.written_range()?, args.to)).await?;
+            let response = context
+                .send_write(&args.write.wait, keys.rollback(args.keys.written_range()?, args.to))
+                .await?;
             print_written(context, &response, KeyChange::RolledBack)
         }
         KeyVerb::Purge(args) => {
@@ -92,24 +94,32 @@ async fn put(context: &Context, args: &KeyPutArgs) -> Result<(), Failure> {
     let keys = writer(context, &args.write);
     let transaction = args.condition.add_to(keys.transaction(), &args.key);
     let transaction = transaction.put_with_flags(args.key.clone(), value, args.flags);
-    let response = context.send(keys.transact(transaction)).await?;
+    let response = context.send_write(&args.write.wait, keys.transact(transaction)).await?;
     print_written(context, &response, KeyChange::Written)
 }
 
 async fn delete(context: &Context, args: &KeyDeleteArgs) -> Result<(), Failure> {
     let keys = writer(context, &args.write);
     let response = if args.recursive {
-        context.send(keys.delete_prefix(args.prefix()?)).await?
+        context
+            .send_write(&args.write.wait, keys.delete_prefix(args.prefix()?))
+            .await?
     } else {
         let transaction = args.condition.add_to(keys.transaction(), &args.key);
         let transaction = transaction.delete(args.key.clone());
-        context.send(keys.transact(transaction)).await?
+        context.send_write(&args.write.wait, keys.transact(transaction)).await?
     };
     print_written(context, &response, KeyChange::Deleted)?;
-    if response.value.changed == 0 {
-        return Err(no_key(context, &args.key));
+    if response.value.changed > 0 {
+        return Ok(());
     }
-    Ok(())
+    if args.recursive {
+        let (prefix, namespace) = (args.key.as_str(), &context.namespace);
+        return Err(Failure::NotFound(format!(
+            "no key begins with {prefix:?} in namespace {namespace}"
+        )));
+    }
+    Err(no_key(context, &args.key))
 }
 
 async fn list(context: &Context, args: &KeyListArgs) -> Result<(), Failure> {

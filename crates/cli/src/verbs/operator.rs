@@ -22,7 +22,7 @@ async fn set(context: &Context, args: &OverrideSetArgs) -> Result<(), Failure> {
     let spec = args.spec(&context.namespace)?;
     let client = context.client_with_propagation(&args.wait);
     let setting = client.set_override(spec, args.expires_after()?);
-    let response = context.send(setting).await?;
+    let response = context.send_write(&args.wait, setting).await?;
     context.print(&OverrideSetView::from(&response))?;
     require_propagated(response.value.propagation.as_ref())
 }
@@ -30,7 +30,9 @@ async fn set(context: &Context, args: &OverrideSetArgs) -> Result<(), Failure> {
 async fn clear(context: &Context, args: &OverrideClearArgs) -> Result<(), Failure> {
     let target = args.target(&context.namespace)?;
     let client = context.client_with_propagation(&args.wait);
-    let response = context.send(client.clear_override(target.clone())).await?;
+    let response = context
+        .send_write(&args.wait, client.clear_override(target.clone()))
+        .await?;
     context.print(&OverrideClearedView::from(&response))?;
     require_propagated(response.value.propagation.as_ref())?;
     if response.value.existed {

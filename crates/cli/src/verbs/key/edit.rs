@@ -30,7 +30,8 @@ pub(super) async fn run(context: &Context, args: &KeyEditArgs) -> Result<(), Fai
             Ok(())
         }
         Err(failure) => {
-            if !read_value(&path).is_ok_and(|edited| edited == original) {
+            // A value that is too large cannot be read either.
+            if path.is_file() && !read_value(&path).is_ok_and(|edited| edited == original) {
                 let _kept = directory.keep();
                 output::print_message(format_args!("the edited value is kept in {}", path.display()));
             }
@@ -57,7 +58,10 @@ async fn edit(
     let flags = current.map_or(0, |entry| entry.flags);
     let transaction = keys.transaction().require(args.key.clone(), required);
     let transaction = transaction.put_with_flags(args.key.clone(), edited, flags);
-    context.send(keys.transact(transaction)).await.map(Some)
+    context
+        .send_write(&args.write.wait, keys.transact(transaction))
+        .await
+        .map(Some)
 }
 
 async fn run_editor(path: &Path) -> Result<(), Failure> {

@@ -1,11 +1,16 @@
 //! `key import` and `key export`.
 
-use std::{collections::BTreeMap, io, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    io,
+    sync::Arc,
+    time::Duration,
+};
 
-use quorate_client::{ClusterResponse, Propagation, keys::Written};
+use quorate_client::{ClusterResponse, DEADLINE_MAX, Propagation, keys::Written};
 use quorate_model::{
     PageRequest,
-    keys::{KeyEntry, KeyName, KeyPrefix, KeySelection, Value, limits::OPERATIONS_MAX},
+    keys::{KeyEntry, KeyName, KeyPrefix, KeyScope, KeySelection, Value, limits::OPERATIONS_MAX},
     limits::REQUEST_LEN_MAX,
 };
 
@@ -28,6 +33,10 @@ const OPERATION_OVERHEAD: usize = 32;
 
 /// The number of watches that an export opens, if they reach members that lag behind.
 const WATCHES_MAX: usize = 3;
+
+/// The additional time for the rules of the token. A member waits 2 s for a peer that hangs before it reports them, and
+/// an attempt has a third of the deadline.
+const RULES_EXTRA_TIME: Duration = Duration::from_secs(6);
 
 /// A key of a file or a directory, before its name is checked.
 #[derive(Debug, PartialEq, Eq)]
@@ -57,7 +66,8 @@ pub(super) async fn import(context: &Context, args: &KeyImportArgs) -> Result<()
             .fold(keys.transaction(), |transaction, (name, (value, flags))| {
                 transaction.put_with_flags(name.clone(), value.clone(), *flags)
             });
-        let response = context.send(keys.transact(transaction)).await.inspect_err(|_| {
+        let response = context.send_write(&args.write.wait, keys.transact(transaction)).await;
+        let response = response.inspect_err(|_| {
             if done > 0 {
                 let all = puts.len();
                 output::print_message(format_args!("{done} of {all} keys were imported; a repetition is safe"));
@@ -79,11 +89,19 @@ fn read_source(args: &KeyImportArgs) -> Result<Vec<Put>, Failure> {
         consul_format::parse(&read(source, FILE_LEN_MAX)?).map_err(invalid)?
     };
     let prefix = args.prefix.as_ref().map_or("", KeyPrefix::as_str);
-    let mut puts = BTreeMap::new();
+    let (mut puts, mut repeated) = (BTreeMap::new(), BTreeSet::new());
     for Imported { name, value, flags } in imported {
         let key = KeyName::try_from(format!("{prefix}{name}").as_str());
         let key = key.map_err(|problem| invalid(problem.to_string()))?;
-        puts.insert(key, (value, flags));
+        if puts.insert(key, (value, flags)).is_some() {
+            repeated.insert(name);
+        }
+    }
+    if let Some(first) = repeated.first() {
+        let (source, count) = (source.display(), count_text(repeated.len() as u64, "key"));
+        output::print_message(format_args!(
+            "{source} has {count} more than once, such as {first:?}: the last value counts"
+        ));
     }
     Ok(puts.into_iter().collect())
 }
@@ -118,6 +136,7 @@ fn add(earlier: Option<ClusterResponse<Written>>, mut last: ClusterResponse<Writ
 
 pub(super) async fn export(context: &Context, args: &KeyExportArgs) -> Result<(), Failure> {
     let mut entries = read_at_one_revision(context, &args.prefix).await?;
+    check_readable(context, &args.prefix).await?;
     // They exist only while they are held, and an import would make them permanent.
     entries.retain(|entry| !entry.is_ephemeral());
     let Some(root) = &args.directory else {
@@ -131,6 +150,31 @@ pub(super) async fn export(context: &Context, args: &KeyExportArgs) -> Result<()
         let count = count_text(with_flags as u64, "key");
         output::print_message(format_args!("the files lack the flags of {count}"));
     }
+    Ok(())
+}
+
+/// Members leave out the keys that the token may not read, so an incomplete export would look complete.
+async fn check_readable(context: &Context, prefix: &KeyPrefix) -> Result<(), Failure> {
+    let deadline = (context.timeout + RULES_EXTRA_TIME).min(DEADLINE_MAX);
+    let client = context.builder.clone().discover(false).deadline(deadline).build();
+    let report = client.map_err(|error| context.failure(&error))?.access_report().await;
+    let report = report.map_err(|error| context.failure(&error))?.value;
+    let scope = KeyScope::new(context.namespace.clone(), prefix.clone());
+    let rules = report.key_rules.iter();
+    let readable: BTreeSet<KeyScope> = rules.filter_map(|rule| rule.pattern().restrict(&scope)).collect();
+    if !report.status.enforced || readable.contains(&scope) {
+        return Ok(());
+    }
+    if readable.is_empty() {
+        return Err(Failure::Failed(format!(
+            "the token may read none of these keys: it needs the rule `key-read {scope}`"
+        )));
+    }
+    let parts: Vec<String> = readable.iter().map(ToString::to_string).collect();
+    output::print_message(format_args!(
+        "the export may be incomplete: of {scope}, the token may read only {}",
+        parts.join(", ")
+    ));
     Ok(())
 }
 
