@@ -234,9 +234,9 @@ fn deletion_of_a_large_store_leaves_the_history_below_twice_its_budget() {
     store.run(transaction().rollback(prefix("long/small/"), filled));
     let long = Value::new(vec![0; VALUE_LEN_MAX]).unwrap();
     for number in 0..300 {
-        store.run(transaction().put(name(&format!("long/{number}")), long.clone()));
+        store.run(transaction().put(name(&format!("long/large/{number}")), long.clone()));
     }
-    store.run(transaction().delete(prefix("long/")));
+    store.run(transaction().delete(prefix("long/large/")));
     let bytes = store.state.keys().counts().history_bytes;
     assert!(bytes <= 2 * HISTORY_LEN_MAX + (1 << 20), "{bytes} bytes");
     store.run(transaction());
