@@ -14,6 +14,7 @@ use quorate_tests::{
 };
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
+use tokio::sync::Mutex;
 
 /// Starts a child that has left the session and ignores SIGTERM, prints its process id, and waits.
 const STUBBORN: &str = r#"(setsid sh -c 'trap "" TERM; echo $$; exec sleep 600' &); sleep 600; true"#;
@@ -41,13 +42,19 @@ const LOST: i32 = 6;
 struct Runner<'a> {
     cluster: &'a Cluster,
     endpoints: String,
+    /// Keeps new competitors away while `start` waits for the lock. Waiters have no order, so it could starve.
+    starting: Mutex<()>,
 }
 
 impl<'a> Runner<'a> {
     fn new(cluster: &'a Cluster) -> Self {
         let addresses = cluster.present().map(|member| member.addresses().client.to_string());
         let endpoints = addresses.collect::<Vec<_>>().join(",");
-        Self { cluster, endpoints }
+        Self {
+            cluster,
+            endpoints,
+            starting: Mutex::new(()),
+        }
     }
 
     fn variables(&self) -> [(&str, &str); 2] {
@@ -55,16 +62,15 @@ impl<'a> Runner<'a> {
         [("QUORATE_ENDPOINTS", &self.endpoints), ("BINARY", binary)]
     }
 
-    async fn run(&self, flag: &str, script: &str) -> Finished {
-        run_with(
-            ["lock", "run", "job", flag, "--", "sh", "-c", script],
-            &self.variables(),
-        )
-        .await
+    async fn run(&self, flags: &str, script: &str) -> Finished {
+        drop(self.starting.lock().await);
+        let words = ["lock", "run", "job"].into_iter().chain(flags.split(' '));
+        run_with(words.chain(["--", "sh", "-c", script]), &self.variables()).await
     }
 
     /// Starts a script, and waits for the first line that it prints. `GATE` is the path of the file `name`.
     async fn start(&self, name: &str, flag: &str, script: &str) -> (Process, String) {
+        let _starting = self.starting.lock().await;
         let gate = self.cluster.files().join(name);
         let mut variables = self.variables().map(|(name, value)| (name, OsStr::new(value))).to_vec();
         variables.push(("GATE", gate.as_os_str()));
@@ -298,7 +304,11 @@ async fn counter_of_ten_processes_is_exact_while_holders_are_paused_and_leaders_
     let (increments, is_over) = (RefCell::new(Increments::default()), Cell::new(false));
     let workers = join_all((0..10).map(async |_| {
         while !is_over.get() {
-            let finished = runner.run("--ttl=2s", INCREMENT).await;
+            // Waiters have no order, so without a limit one of them could wait for the whole test.
+            let finished = runner.run("--ttl=2s --wait-timeout=15s", INCREMENT).await;
+            if finished.stdout.is_empty() && finished.stderr.contains("ALREADY_EXISTS") {
+                continue;
+            }
             assert!(matches!(finished.code(), Some(0 | 4 | 5 | LOST)), "{finished:#?}");
             increments.borrow_mut().record(&finished.stdout);
         }
