@@ -67,13 +67,13 @@ class Rewrite(unittest.TestCase):
         self.assertNotIn("0123abcd", keys)
         self.assertIn("- **Commit:** `4567cdef`\n- **Other systems:** etcd 1.2.3\n", keys)
 
-    def test_stage_with_details_is_run_once_and_its_table_has_no_ratio(self):
+    def test_details_come_from_one_stage_and_a_table_without_peers_has_no_ratio(self):
         rows = [bench.Row(f"overwrites, {name}", name, "MiB", ()) for name in ["a", "b"]]
         row = {"stage": "overwrites", "peer": "quorate", "version": "1", "value": 9, "details": {"a": 1, "b": 2}}
         plan = bench.Plan(Path("quorate"), Path("quorate-compare"), 5, 2, Path("data"))
         with mock.patch.object(bench, "isolated_output_of", return_value=json.dumps({"rows": [row]})) as compare:
             table = bench.render_table(rows, bench.measure_clusters(plan, rows))
-        self.assertLessEqual({"--stages=overwrites", "--repeats=1"}, set(compare.call_args.args))
+        self.assertLessEqual({"--stages=overwrites", "--repeats=5"}, set(compare.call_args.args))
         self.assertEqual(table, "| Measurement | Quorate |\n|---|---|\n| a | 1.00 MiB |\n| b | 2.00 MiB |")
 
     def test_missing_marker_missing_figure_and_second_version_are_errors(self):
