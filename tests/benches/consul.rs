@@ -104,7 +104,7 @@ async fn watch(api: &HttpApi, service: usize, index: u64) -> u64 {
 }
 
 /// Waits until a process is idle, and returns its processor time.
-async fn time_when_idle(process: u32) -> Duration {
+pub(crate) async fn time_when_idle(process: u32) -> Duration {
     loop {
         let before = processor_time(process);
         sleep(IDLE_FOR).await;

@@ -14,6 +14,10 @@ mod http_api;
 mod http_client;
 mod leases;
 mod tls;
+mod xds;
+#[path = "../it/xds/client.rs"]
+#[expect(dead_code, reason = "the tests use the rest")]
+mod xds_client;
 
 use std::{env, time::Duration};
 
@@ -35,6 +39,7 @@ const MEASUREMENTS: &[(&str, Measurement)] = &[
     ("mass-lapse", || Box::pin(leases::mass_lapse())),
     ("million", || Box::pin(catalog::million())),
     ("tls", || Box::pin(tls::rates())),
+    ("xds", || Box::pin(xds::changes())),
 ];
 
 /// Runs the named measurements, or all.

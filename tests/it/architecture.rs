@@ -124,6 +124,11 @@ const LAYERS: &[Layer] = &[
         may_use: &["model", "registry", "gateway", "consul-mapping"],
     },
     Layer {
+        name: "xds",
+        level: 5,
+        may_use: &["model", "registry", "gateway", "consul-mapping"],
+    },
+    Layer {
         name: "server",
         level: 6,
         may_use: &[
@@ -140,6 +145,7 @@ const LAYERS: &[Layer] = &[
             "frontend",
             "consul",
             "dns",
+            "xds",
         ],
     },
     Layer {
@@ -150,7 +156,7 @@ const LAYERS: &[Layer] = &[
     Layer {
         name: "cli",
         level: 7,
-        may_use: &["model", "files", "tls", "client", "server", "bench"],
+        may_use: &["model", "files", "tls", "client", "server", "bench", "xds"],
     },
 ];
 

@@ -8,6 +8,7 @@ mod costliest;
 mod grpc_limits;
 mod occupation;
 mod records;
+mod xds_rights;
 
 use std::{fs, net::SocketAddr, path::PathBuf};
 

@@ -9,10 +9,8 @@ use quorate_consul_mapping::{
     names,
 };
 use quorate_model::{ReadableServices, Revision};
-use quorate_registry::ReadableCatalog;
+use quorate_registry::{ReadableCatalog, domain_name::Selection};
 use tokio::{sync::Mutex, task::spawn_blocking, time::Instant};
-
-use super::name::Selection;
 
 /// After a change of the catalog, an index is used for this many times as long as its creation took. So it takes at most
 /// a hundredth of a processor, and that of a small catalog is almost current.

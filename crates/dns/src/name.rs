@@ -7,14 +7,12 @@
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use quorate_consul_mapping::names;
-use quorate_model::{Address, AddressKind, NamespaceName, ServiceName};
+use quorate_model::{Address, AddressKind};
+use quorate_registry::domain_name::{ATTRIBUTES, Selection, with_underscores};
 
 /// The longest label, and the longest encoded name (RFC 1035).
 const LABEL_LEN_MAX: u8 = 63;
 const NAME_LEN_MAX: usize = 255;
-
-/// The labels that follow the values of attributes.
-const ATTRIBUTES: [&str; 4] = ["version", "tag", "zone", "ns"];
 
 /// The domains of this member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -43,17 +41,6 @@ pub(crate) enum Subject {
     Above,
     /// No name of this form exists.
     Unknown,
-}
-
-/// Instances of a service. Names and attributes are case-insensitive.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Selection {
-    pub(crate) namespace: NamespaceName,
-    pub(crate) service: ServiceName,
-    pub(crate) version: Option<String>,
-    pub(crate) tags: Vec<String>,
-    pub(crate) zone: Option<String>,
-    pub(crate) protocol: Option<String>,
 }
 
 // === impl Domain ===
@@ -142,13 +129,7 @@ fn address(digits: &str) -> Option<IpAddr> {
 
 /// The service in front of the last label `service`, with the attributes after it.
 fn quorate_service(labels: &[&str]) -> Option<Subject> {
-    let at = labels.iter().rposition(|label| *label == "service")?;
-    let (names, attributes) = (&labels[..at], &labels[at + 1..]);
-    let (service, protocol) = with_underscores(names).unwrap_or_else(|| (names.join("."), None));
-    // Any valid name will do for the attributes of a name without a service.
-    let mut selection = Selection::new(if names.is_empty() { "service" } else { &service })?;
-    selection.protocol = protocol.map(str::to_owned);
-    selection.add(attributes)?;
+    let (names, selection) = Selection::parse(labels)?;
     Some(service_subject(names, vec![selection]))
 }
 
@@ -172,57 +153,12 @@ fn consul_service(labels: &[&str]) -> Subject {
     service_subject(labels, selections)
 }
 
-/// The service and the attribute in a name such as `_web._grpc` (RFC 2782). `_tcp` and `_udp` select all instances.
-fn with_underscores<'a>(labels: &[&'a str]) -> Option<(String, Option<&'a str>)> {
-    let [first, middle @ .., last] = labels else {
-        return None;
-    };
-    let (first, last) = (first.strip_prefix('_')?, last.strip_prefix('_')?);
-    let service = [&[first], middle].concat().join(".");
-    Some((service, Some(last).filter(|last| !["tcp", "udp"].contains(last))))
-}
-
 fn service_subject(labels: &[&str], selections: Vec<Selection>) -> Subject {
     let Some(last) = labels.last() else {
         return Subject::Above;
     };
     let is_above = last.starts_with('_') && with_underscores(labels).is_none();
     Subject::Service { selections, is_above }
-}
-
-// === impl Selection ===
-
-impl Selection {
-    /// All instances of a service in the default namespace.
-    fn new(service: &str) -> Option<Self> {
-        Some(Self {
-            namespace: NamespaceName::default(),
-            service: service.parse().ok()?,
-            version: None,
-            tags: Vec::new(),
-            zone: None,
-            protocol: None,
-        })
-    }
-
-    /// Adds attributes, each of which is a value followed by its kind. Values can contain dots.
-    fn add(&mut self, labels: &[&str]) -> Option<()> {
-        let mut value: Vec<&str> = Vec::new();
-        for label in labels {
-            if value.is_empty() || !ATTRIBUTES.contains(label) {
-                value.push(label);
-                continue;
-            }
-            let text = std::mem::take(&mut value).join(".");
-            match *label {
-                "version" => self.version = Some(text),
-                "zone" => self.zone = Some(text),
-                "ns" => self.namespace = text.parse().ok()?,
-                _ => self.tags.push(text),
-            }
-        }
-        value.is_empty().then_some(())
-    }
 }
 
 #[cfg(test)]

@@ -13,11 +13,11 @@ use quorate_consul_mapping::{
 use quorate_model::{
     Address, Health, NamespaceName, ReadableServices, ResolvedInstance, Revision, ServiceKey, ServiceName, WatchScope,
 };
-use quorate_registry::{CallerRegistry, InstancesVersion, ReadableCatalog};
+use quorate_registry::{CallerRegistry, InstancesVersion, ReadableCatalog, domain_name::Selection};
 
 use super::{
     hosts::{ADDRESSES_MAX, Hosts, NAMES_OF_SERVICE_MAX},
-    name::{self, Domain, Selection, Subject},
+    name::{self, Domain, Subject},
 };
 
 /// The work that a query does itself, in instances: about a millisecond.
@@ -273,8 +273,8 @@ impl<'a> Reader<'a> {
     fn consul_endpoints(&mut self, instance: &ResolvedInstance, selection: &Selection) -> Vec<Endpoint> {
         let attributes = Attributes::of(instance);
         let is_selected = match attributes.as_ref().and_then(|attributes| attributes.tags.as_ref()) {
-            Some(tags) => has_tags(|| tags.iter(), selection),
-            None => has_tags(|| instance.spec().tags().iter(), selection),
+            Some(tags) => selection.has_tags(|| tags.iter()),
+            None => selection.has_tags(|| instance.spec().tags().iter()),
         };
         let (node_address, node_health) = self.node(&ServiceId::of(instance).node);
         if !is_selected || node_health == Health::Critical {
@@ -284,7 +284,7 @@ impl<'a> Reader<'a> {
         let weight = discovery::weight(instance, attributes.as_ref(), warns);
         let attributes = attributes.unwrap_or_default();
         let node_address = node_address.filter(|_| attributes.uses_node_address);
-        let endpoints = serving_endpoints(instance, None).map(|endpoint| {
+        let endpoints = serving_endpoints(instance, selection).map(|endpoint| {
             let port = if attributes.has_no_port { 0 } else { endpoint.port.get() };
             Endpoint::new(node_address.as_ref().unwrap_or(&endpoint.address), port, weight)
         });
@@ -317,33 +317,21 @@ impl<'a> Reader<'a> {
 }
 
 fn quorate_endpoints(instance: &ResolvedInstance, selection: &Selection) -> impl Iterator<Item = Endpoint> {
-    let spec = instance.spec();
-    let is_selected = is_equal(spec.version(), selection.version.as_ref())
-        && is_equal(spec.locality().zone.as_ref(), selection.zone.as_ref())
-        && has_tags(|| spec.tags().iter(), selection);
-    let endpoints = serving_endpoints(instance, selection.protocol.as_ref()).filter(move |_| is_selected);
+    let is_selected = selection.matches(instance.spec());
+    let endpoints = serving_endpoints(instance, selection).filter(move |_| is_selected);
     endpoints.map(|endpoint| Endpoint::new(&endpoint.address, endpoint.port.get(), instance.weight().get().into()))
 }
 
 /// The endpoints with a protocol, or else all that do not only serve health checks.
 fn serving_endpoints<'a>(
     instance: &'a ResolvedInstance,
-    protocol: Option<&String>,
+    selection: &Selection,
 ) -> impl Iterator<Item = &'a quorate_model::Endpoint> {
     let endpoints = instance.spec().endpoints().iter();
-    endpoints.filter(move |endpoint| match protocol {
-        Some(_) => is_equal(endpoint.protocol.as_ref(), protocol),
+    endpoints.filter(move |endpoint| match selection.protocol {
+        Some(_) => selection.matches_endpoint(endpoint),
         None => (endpoint.protocol.as_ref()).is_none_or(|own| own.as_str() != CHECK_PROTOCOL),
     })
-}
-
-fn has_tags<'a, T: ToString + 'a, I: Iterator<Item = &'a T>>(tags: impl Fn() -> I, selection: &Selection) -> bool {
-    (selection.tags.iter()).all(|wanted| tags().any(|tag| is_equal(Some(tag), Some(wanted))))
-}
-
-/// Whether a value is the one in a name, in any case. All values are if the name has none.
-fn is_equal(value: Option<&impl ToString>, wanted: Option<&String>) -> bool {
-    wanted.is_none_or(|wanted| value.is_some_and(|value| value.to_string().to_lowercase() == wanted.to_lowercase()))
 }
 
 // === impl Sources ===

@@ -17,7 +17,7 @@ use quorate_gateway::{
     ResponseCache,
 };
 use quorate_model::{Address, Consistency, NamespaceName, Permission, Revision, ServiceAction, ServiceKey};
-use quorate_registry::{CallerRegistry, ReadableCatalog};
+use quorate_registry::{CallerRegistry, ReadableCatalog, domain_name::Selection};
 use rand::{Rng as _, SeedableRng as _, rngs::SmallRng};
 use tokio::time::Instant;
 
@@ -26,7 +26,7 @@ use super::{
     directory::{Directory, NodeName},
     hosts::Hosts,
     message::{Answer, Request},
-    name::{self, Domain, Selection, Subject},
+    name::{self, Domain, Subject},
     reader::{self, Endpoint, LONG_BUDGET, Reader, SHORT_BUDGET, Sources},
     records::{self, Records},
 };
@@ -196,10 +196,8 @@ impl Resolver {
                 };
                 if !is_above && !self.directory.is_above_service(&catalog, first).await {
                     // An unknown service needs a permission as well, so that a refusal does not reveal which ones exist.
-                    let readable = selections
-                        .iter()
-                        .find(|one| catalog.readable().contains(&service_key(one)));
-                    let key = service_key(readable.unwrap_or(first));
+                    let readable = selections.iter().find(|one| catalog.readable().contains(&one.key()));
+                    let key = readable.unwrap_or(first).key();
                     return self
                         .read(call, question, Permission::Service(ServiceAction::Read, key))
                         .await;
@@ -403,13 +401,6 @@ fn permission(catalog: &ReadableCatalog, domain: Domain, selection: &Selection) 
     let key = (catalog.services_in_any_case(&selection.namespace, &selection.service)).next();
     key.map(|key| Permission::Service(ServiceAction::Read, key.clone()))
         .or_else(|| reader::has_members(domain, selection).then_some(Permission::Token))
-}
-
-fn service_key(selection: &Selection) -> ServiceKey {
-    ServiceKey {
-        namespace: selection.namespace.clone(),
-        service: selection.service.clone(),
-    }
 }
 
 /// Whether a question of this kind asks for addresses, or for the alias that replaces them.

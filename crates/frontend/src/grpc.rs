@@ -17,9 +17,13 @@ mod reflection;
 mod registry;
 mod response;
 mod watches;
+mod xds;
 
 use quorate_proto::{
-    cluster::{access_server::AccessServer, cluster_server::ClusterServer, operator_server::OperatorServer},
+    cluster::{
+        access_server::AccessServer, cluster_server::ClusterServer, operator_server::OperatorServer,
+        xds_server::XdsServer,
+    },
     registry::{
         keys_server::KeysServer, leases_server::LeasesServer, locks_server::LocksServer,
         registry_server::RegistryServer,
@@ -39,6 +43,7 @@ use locks::LocksService;
 use operator::OperatorService;
 use registry::{RESOLVE_PATH, RegistryService, ResolveService};
 use watches::{WATCH_PATH, WatchService};
+use xds::XdsService;
 
 pub(crate) use admission::MAX_RESPONSE_BYTES;
 pub use admission::Services;
@@ -68,6 +73,7 @@ pub fn services(registry: &Registry, serving: watch::Receiver<bool>, stopping: &
         .add_service(ClusterServer::new(ClusterService).max_decoding_message_size(len_max))
         .add_service(OperatorServer::new(OperatorService).max_decoding_message_size(len_max))
         .add_service(AccessServer::new(AccessService).max_decoding_message_size(len_max))
+        .add_service(XdsServer::new(XdsService).max_decoding_message_size(len_max))
         .add_service(health::service(serving, stopping.clone()).max_decoding_message_size(limits.name_request_len_max));
     // These two encode their responses without the generated code.
     let router = reflection::add(generated, limits.name_request_len_max, stopping)

@@ -24,7 +24,7 @@ use quorate_registry::{
     ProcessUsage, Role, SecurityStatus, Traffic,
 };
 use quorate_state::{KeyCounts, RaisedGuard};
-use quorate_watch::HubStatus;
+use quorate_watch::{HubStatus, ProxyCounts};
 
 use crate::http::{Endpoint, Failure, HttpRequest, exempt};
 
@@ -84,6 +84,7 @@ fn render(
         record_leases(&status.value.leases);
         record_keys(keys);
         record_watches(&status.value.watches);
+        record_xds(&status.value.watches.proxies);
         record_security(&status.value.security);
         for (setting, status) in token_files {
             record_token_file(setting, *status);
@@ -318,6 +319,27 @@ fn record_watches(status: &HubStatus) {
         "Times that a watch received a new state snapshot"
     );
     counter!("quorate_watch_resets_total").absolute(status.resets);
+}
+
+fn record_xds(counts: &ProxyCounts) {
+    set_gauge("quorate_xds_streams", "Open xDS streams", float(counts.streams));
+    set_gauge(
+        "quorate_xds_streams_rejecting",
+        "xDS streams whose client lacks a resource because it has rejected the response",
+        float(counts.rejecting),
+    );
+    describe_counter!("quorate_xds_responses_total", "Responses to xDS clients");
+    counter!("quorate_xds_responses_total").absolute(counts.responses);
+    describe_counter!(
+        "quorate_xds_rejections_total",
+        "Responses that xDS clients have rejected"
+    );
+    counter!("quorate_xds_rejections_total").absolute(counts.rejections);
+    describe_counter!(
+        "quorate_xds_encodes_total",
+        "Times that a list of endpoints was encoded for xDS"
+    );
+    counter!("quorate_xds_encodes_total").absolute(counts.encodes);
 }
 
 fn record_token_file(setting: &'static str, status: TokenFileStatus) {

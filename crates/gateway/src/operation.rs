@@ -34,6 +34,8 @@ pub enum Protocol {
     Grpc,
     /// The HTTP API.
     Http,
+    /// xDS, for Envoy and gRPC.
+    Xds,
 }
 
 /// The limits that apply to a request.
@@ -102,6 +104,7 @@ impl Protocol {
             Self::Dns => "dns",
             Self::Grpc => "grpc",
             Self::Http => "http",
+            Self::Xds => "xds",
         }
     }
 }

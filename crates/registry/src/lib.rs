@@ -21,6 +21,7 @@ mod backoff;
 mod batch;
 mod consensus_api;
 mod deadline;
+pub mod domain_name;
 mod error;
 mod expiry;
 mod follower;
@@ -62,7 +63,7 @@ pub use quorate_consensus::{
     TargetRole,
 };
 pub use quorate_tls::TlsMode;
-pub use quorate_watch::WrittenScope;
+pub use quorate_watch::{ProxyClient, ProxySession, ProxyStatus, WrittenScope, lower_case};
 pub use registry::{
     AccessStatus, AvailableInstances, CHECK_TIMER_OWNER, CallerRegistry, DiskSpace, FoundInstances, InstancesVersion,
     KeyPage, KeyStoreStatus, NamespacePage, Parts, ReadableCatalog, Registry, ServiceState, ServiceVersion,

@@ -4,6 +4,8 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
 use quorate_model::Revision;
 
+use crate::ProxyCounts;
+
 /// The state of the hub, for operators.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct HubStatus {
@@ -31,6 +33,8 @@ pub struct HubStatus {
     pub resets: u64,
     /// The bytes of state snapshots that are being sent to watchers.
     pub waiting_bytes: usize,
+    /// The streams of xDS clients, which also count as sessions.
+    pub proxies: ProxyCounts,
 }
 
 /// The counters of a hub.

@@ -20,6 +20,8 @@ pub struct AckStatus {
     pub resumed: Vec<SessionId>,
     /// Whether sessions may have disconnected recently without being recorded here.
     pub may_be_incomplete: bool,
+    /// The time until xDS clients that have acknowledged it have also applied it.
+    pub applied_in: Duration,
 }
 
 /// A session that has not acknowledged a revision.
@@ -35,6 +37,8 @@ pub struct LaggingSession {
     pub acknowledged: Revision,
     /// Whether its stream is still open.
     pub connected: bool,
+    /// The message with which an xDS client has rejected a response.
+    pub rejection: Option<String>,
 }
 
 /// The subscriptions of a disconnected session, or those that an open session was refused.
@@ -113,6 +117,16 @@ impl AckStatus {
             .filter(|id| sessions_here.get(id) == Some(&true));
         status.resumed = resumed.copied().collect();
         status
+    }
+
+    /// Adds the sessions of another kind.
+    pub(crate) fn merge(mut self, other: Self) -> Self {
+        self.lagging.extend(other.lagging);
+        self.acknowledged += other.acknowledged;
+        self.resumed.extend(other.resumed);
+        self.may_be_incomplete |= other.may_be_incomplete;
+        self.applied_in = self.applied_in.max(other.applied_in);
+        self
     }
 }
 
@@ -228,6 +242,7 @@ impl LaggingSession {
             address: watcher.address.clone(),
             acknowledged,
             connected,
+            rejection: None,
         }
     }
 }

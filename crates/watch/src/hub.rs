@@ -22,6 +22,7 @@ use crate::{
     disconnected::{AckStatus, DisconnectedSession, DisconnectedSessions},
     feed::{AppliedChange, Feed, QueuedChanges},
     keys::KeyWatches,
+    proxies::Proxies,
     ring::{EntryChanges, Ring},
     session::{Session, WatchSession, Watcher},
     state_snapshot::WAITING_LEN_MAX,
@@ -56,6 +57,7 @@ struct Shared {
     core: Mutex<Core>,
     /// Locked for the changes of one log entry or for one update, never across an await.
     keys: Mutex<KeyWatches>,
+    proxies: Proxies,
     position: watch::Sender<(Epoch, Revision)>,
     counters: Arc<Counters>,
     deliveries: Deliveries,
@@ -124,6 +126,7 @@ impl Hub {
                 counters: Arc::clone(&counters),
             }),
             keys: Mutex::new(KeyWatches::new(limits)),
+            proxies: Proxies::new(limits),
             position: watch::Sender::new((Epoch::ZERO, Revision::ZERO)),
             counters,
             deliveries: Deliveries::new(Arc::clone(&clock)),
@@ -240,6 +243,7 @@ impl Hub {
             wakes: Counters::get(&counters.wakes),
             resets: Counters::get(&counters.resets),
             waiting_bytes: counters.waiting_bytes.load(Ordering::Relaxed),
+            proxies: self.proxies().counts(),
         }
     }
 
@@ -280,7 +284,12 @@ impl Hub {
         let sessions = least_acknowledged(&subscribers)
             .filter(|(session, _)| session.has_client && !closing.contains(&session.number));
         let connected = sessions.map(|(session, acknowledged)| (&session.watcher, acknowledged));
-        AckStatus::new(connected, absent, revision, lagging_elsewhere)
+        let proxies = self.proxies().ack_status(scope, revision, lagging_elsewhere, now);
+        AckStatus::new(connected, absent, revision, lagging_elsewhere).merge(proxies)
+    }
+
+    pub(crate) fn proxies(&self) -> &Proxies {
+        &self.shared.proxies
     }
 
     pub(crate) fn keys(&self) -> MutexGuard<'_, KeyWatches> {
@@ -386,6 +395,7 @@ impl Hub {
         let mut applied = queue.applied;
         if queue.has_gap {
             self.core().reset_all(reached, ResetReason::Compacted);
+            self.proxies().change_all(self.position().1);
         } else {
             let counters = &self.shared.counters;
             let work_done = || -> u64 {
@@ -421,6 +431,7 @@ impl Hub {
                 // Outside the lock, because it measures all changes.
                 let entry = Arc::new(EntryChanges::new(epoch, revision, changes));
                 self.core().apply_changes(&entry);
+                Counters::add(&self.shared.counters.wakes, self.proxies().apply(&entry));
             }
             AppliedChange::Keys(revision, changes) => {
                 Counters::add(&self.shared.counters.changes, changes.len());
@@ -430,6 +441,7 @@ impl Hub {
             AppliedChange::Purged(revision) => self.keys().note_purge(revision),
             AppliedChange::Replaced(revision) => {
                 self.core().reset_all(revision, ResetReason::Installed);
+                self.proxies().change_all(self.position().1);
                 self.keys().reset_all(revision, ResetReason::Installed);
             }
         }

@@ -26,7 +26,7 @@ pub(crate) struct EntryChanges {
     pub(crate) services: Vec<(ServiceKey, Vec<Arc<SharedChange>>)>,
     pub(crate) guards: Vec<Arc<SharedGuardChange>>,
     /// The scopes in which more has changed than is listed here.
-    resets: Vec<Resync>,
+    pub(crate) resets: Vec<Resync>,
     changes: usize,
     len: usize,
 }

@@ -83,7 +83,8 @@ fn routes() -> impl Iterator<Item = (Operation, Route)> {
             Route::Dns("1.0.0.10.in-addr.arpa.", RecordType::PTR),
         ),
     ];
-    grpc.chain(http).chain(consul).chain(dns)
+    let xds = quorate_xds::routes().map(|(path, operation)| (operation, Route::Grpc(path)));
+    grpc.chain(xds).chain(http).chain(consul).chain(dns)
 }
 
 /// Registers a thousand instances, and returns the lease of one of them.
@@ -193,7 +194,8 @@ fn empty_elements(path: &str, len: usize) -> Vec<u8> {
     let list = method.and_then(|method| method.input().fields().find(FieldDescriptor::is_list));
     let mut element = Vec::new();
     encode_key(
-        list.map_or(1, |list| list.number()),
+        // The contract has no xDS, whose requests have their names in field 3.
+        list.map_or(if service.starts_with("envoy") { 3 } else { 1 }, |list| list.number()),
         WireType::LengthDelimited,
         &mut element,
     );

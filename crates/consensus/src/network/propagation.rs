@@ -221,6 +221,7 @@ fn waiting_to_wire(waiting: LaggingSession) -> pb::await_response::Waiting {
         address,
         acknowledged_revision: waiting.acknowledged.get(),
         connected: waiting.connected,
+        rejection: waiting.rejection,
     }
 }
 
@@ -235,6 +236,7 @@ fn waiting_from_wire(message: pb::await_response::Waiting) -> Result<LaggingSess
         address: message.address,
         acknowledged: Revision::new(message.acknowledged_revision),
         connected: message.connected,
+        rejection: message.rejection,
     })
 }
 
@@ -267,6 +269,7 @@ mod tests {
                 address,
                 acknowledged: Revision::new(acknowledged),
                 connected,
+                rejection: connected.then(|| "invalid weight".to_owned()),
             }
         })
     }
@@ -331,6 +334,7 @@ mod tests {
             address: "ü".repeat(ADDRESS_LEN_MAX),
             acknowledged: Revision::new(u64::MAX),
             connected: true,
+            rejection: None,
         };
         let status = PropagationStatus {
             applied: true,

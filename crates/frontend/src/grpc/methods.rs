@@ -126,6 +126,7 @@ const CLUSTER: &[Method] = methods! {
     Access.ListTokens           one    Unary  ACCESS_MANAGE  Reads;
     Access.CreateToken          one    Unary  ACCESS_MANAGE  Changes;
     Access.RevokeToken          one    Unary  ACCESS_MANAGE  Changes;
+    Xds.ListXdsClients          one    Unary  CLUSTER_READ   Reads;
 };
 
 const HEALTH: &[Method] = methods! {

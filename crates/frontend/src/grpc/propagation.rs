@@ -90,6 +90,7 @@ mod tests {
             address: "10.0.0.7:4711".to_owned(),
             acknowledged: Revision::new(41),
             connected: true,
+            rejection: None,
         };
         let laggard = |session: Option<LaggingSession>| Laggard {
             member: MemberId::FIRST,

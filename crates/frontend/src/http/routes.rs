@@ -119,7 +119,7 @@ const OPERATOR: [Route; 6] = [
     delete("/v1/guards", "cluster.v1.Operator/DropGuard").nested("scope"),
 ];
 
-const CLUSTER: [Route; 12] = [
+const CLUSTER: [Route; 13] = [
     get("/v1/status", "cluster.v1.Cluster/Status"),
     get("/v1/members", "cluster.v1.Cluster/ListMembers"),
     post("/v1/members", "cluster.v1.Cluster/AddMember"),
@@ -132,6 +132,7 @@ const CLUSTER: [Route; 12] = [
     get("/v1/upgrade", "cluster.v1.Cluster/GetUpgrade"),
     post("/v1/upgrade/finish", "cluster.v1.Cluster/FinishUpgrade"),
     get("/v1/snapshot", "cluster.v1.Cluster/SaveSnapshot").kind(Kind::File),
+    get("/v1/xds/clients", "cluster.v1.Xds/ListXdsClients"),
 ];
 
 const ACCESS: [Route; 9] = [

@@ -31,6 +31,7 @@ fn status() -> WithHeader<NodeStatus> {
         resets: 1,
     };
     let watches = HubStatus {
+        proxies: ProxyCounts::default(),
         sessions: 50,
         subscriptions: 60,
         topics: 6,

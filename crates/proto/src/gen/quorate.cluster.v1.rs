@@ -4014,3 +4014,373 @@ pub mod access_server {
         const NAME: &'static str = SERVICE_NAME;
     }
 }
+/// See `Xds.ListXdsClients`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListXdsClientsRequest {
+    /// The maximum number of streams; 0 for the default of 100, which is also the limit.
+    #[prost(uint32, tag = "1")]
+    pub page_size: u32,
+    /// `next_page_token` of the previous page; empty for the first one.
+    #[prost(string, tag = "2")]
+    pub page_token: ::prost::alloc::string::String,
+}
+/// See `Xds.ListXdsClients`.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListXdsClientsResponse {
+    /// Response header.
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<super::super::registry::v1::ResponseHeader>,
+    /// The streams, the oldest first.
+    #[prost(message, repeated, tag = "2")]
+    pub clients: ::prost::alloc::vec::Vec<XdsClient>,
+    /// Requests the next page; empty on the last one.
+    #[prost(string, tag = "3")]
+    pub next_page_token: ::prost::alloc::string::String,
+}
+/// An xDS stream. Envoy has one, and a gRPC client one for each target. Texts of the client are cut to 256 bytes.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct XdsClient {
+    /// `node.id` in the bootstrap file of the client.
+    #[prost(string, tag = "1")]
+    pub node_id: ::prost::alloc::string::String,
+    /// `node.cluster` in the same file.
+    #[prost(string, tag = "2")]
+    pub node_cluster: ::prost::alloc::string::String,
+    /// The name of the program, such as "envoy".
+    #[prost(string, tag = "3")]
+    pub user_agent: ::prost::alloc::string::String,
+    /// The network address of the client.
+    #[prost(string, tag = "4")]
+    pub address: ::prost::alloc::string::String,
+    /// Whether it uses the delta variant of the protocol.
+    #[prost(bool, tag = "5")]
+    pub delta: bool,
+    /// The id of its token; empty if it has none of the cluster.
+    #[prost(string, tag = "6")]
+    pub token_id: ::prost::alloc::string::String,
+    /// The time since the stream was opened.
+    #[prost(uint64, tag = "7")]
+    pub connected_ms: u64,
+    /// Whether it has subscribed to the clusters of all its services.
+    #[prost(bool, tag = "8")]
+    pub wildcard: bool,
+    /// The first 50 services whose endpoints it receives, as NAMESPACE/SERVICE in lower case.
+    #[prost(string, repeated, tag = "9")]
+    pub services: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The number of these services.
+    #[prost(uint32, tag = "10")]
+    pub service_count: u32,
+    /// The first 50 services that it has requested and may not read.
+    #[prost(string, repeated, tag = "11")]
+    pub forbidden_services: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The number of these services.
+    #[prost(uint32, tag = "12")]
+    pub forbidden_count: u32,
+    /// It has acknowledged all changes of its endpoints up to this revision; 0 until it has acknowledged the first ones.
+    #[prost(uint64, tag = "13")]
+    pub confirmed_revision: u64,
+    /// Whether it lacks a resource because it has rejected the response.
+    #[prost(bool, tag = "14")]
+    pub rejecting: bool,
+    /// The message with which it has rejected a response last.
+    #[prost(string, tag = "15")]
+    pub last_rejection: ::prost::alloc::string::String,
+    /// The time since then; absent if it has rejected none.
+    #[prost(uint64, optional, tag = "16")]
+    pub last_rejection_ms: ::core::option::Option<u64>,
+    /// The last part of its requests that is not served, such as an invalid name; empty if there was none.
+    #[prost(string, tag = "17")]
+    pub problem: ::prost::alloc::string::String,
+}
+/// Generated client implementations.
+pub mod xds_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// Reports on the clients of xDS. They themselves use Envoy's AggregatedDiscoveryService, on the same port.
+    #[derive(Debug, Clone)]
+    pub struct XdsClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl<T> XdsClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> XdsClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            XdsClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Lists the open xDS streams of this member. Each member knows only its own.
+        pub async fn list_xds_clients(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListXdsClientsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListXdsClientsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::MessageCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/quorate.cluster.v1.Xds/ListXdsClients",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("quorate.cluster.v1.Xds", "ListXdsClients"));
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod xds_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with XdsServer.
+    #[async_trait]
+    pub trait Xds: std::marker::Send + std::marker::Sync + 'static {
+        /// Lists the open xDS streams of this member. Each member knows only its own.
+        async fn list_xds_clients(
+            &self,
+            request: tonic::Request<super::ListXdsClientsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListXdsClientsResponse>,
+            tonic::Status,
+        >;
+    }
+    /// Reports on the clients of xDS. They themselves use Envoy's AggregatedDiscoveryService, on the same port.
+    #[derive(Debug)]
+    pub struct XdsServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> XdsServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for XdsServer<T>
+    where
+        T: Xds,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/quorate.cluster.v1.Xds/ListXdsClients" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListXdsClientsSvc<T: Xds>(pub Arc<T>);
+                    impl<
+                        T: Xds,
+                    > tonic::server::UnaryService<super::ListXdsClientsRequest>
+                    for ListXdsClientsSvc<T> {
+                        type Response = super::ListXdsClientsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListXdsClientsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Xds>::list_xds_clients(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListXdsClientsSvc(inner);
+                        let codec = crate::codec::MessageCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for XdsServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "quorate.cluster.v1.Xds";
+    impl<T> tonic::server::NamedService for XdsServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}

@@ -993,6 +993,9 @@ pub mod await_response {
         /// Whether its stream is connected.
         #[prost(bool, tag = "5")]
         pub connected: bool,
+        /// The message with which an xDS client has rejected a response.
+        #[prost(string, optional, tag = "6")]
+        pub rejection: ::core::option::Option<::prost::alloc::string::String>,
     }
 }
 /// Generated client implementations.

@@ -3,8 +3,8 @@
 use std::cell::LazyCell;
 
 use quorate_model::{
-    ClusterAction, Permission, ReadableServices, Role, Rule,
-    keys::{KeyPermission, KeyScope},
+    ClusterAction, Permission, ReadableServices, Role, Rule, ServiceAction,
+    keys::{KeyAction, KeyPermission, KeyScope},
 };
 use quorate_state::{LeaseRecord, RaisedGuard};
 
@@ -34,6 +34,16 @@ impl Grants {
             Self::Everything => true,
             Self::Roles(roles) => roles.iter().any(|role| role.allows_keys(permission)),
         }
+    }
+
+    /// Whether the caller may change anything.
+    pub(crate) fn allows_writes(&self) -> bool {
+        let writes = [
+            Permission::AnyService(ServiceAction::SetAvailability),
+            Permission::Cluster(ClusterAction::Manage),
+            Permission::Cluster(ClusterAction::ManageAccess),
+        ];
+        writes.iter().any(|write| self.allows(write)) || self.allows_keys(&KeyPermission::Any(KeyAction::Write))
     }
 
     /// The parts of a scope that the caller may read: in order, and without overlaps.

@@ -55,6 +55,9 @@ impl<Q: ConsensusApi, S: WatchSessions> LocalProgress<Q, S> {
                 .progress(&query.scope, query.revision, &query.waiting_elsewhere);
             let duration = self.clock.now().saturating_sub(started_at);
             if is_last || !ack_status.lagging.iter().any(|session| session.connected) {
+                if !ack_status.applied_in.is_zero() {
+                    sleep(ack_status.applied_in).await;
+                }
                 return status(ack_status);
             }
             let delay = CHECK_INTERVAL_MIN.max(duration * PAUSE_PER_CHECK_TIME);
@@ -96,6 +99,7 @@ fn status(sessions: AckStatus) -> PropagationStatus {
         acknowledged,
         resumed,
         may_be_incomplete,
+        applied_in: _,
     } = sessions;
     PropagationStatus {
         applied: true,

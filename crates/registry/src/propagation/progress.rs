@@ -154,7 +154,9 @@ impl PropagationProgress {
 
     fn problem_of(&self, session: &LaggingSession) -> String {
         let revision = self.revision;
-        if session.connected {
+        if let Some(message) = &session.rejection {
+            format!("the xDS client has not applied revision {revision}, and has rejected a response: {message}")
+        } else if session.connected {
             format!("the session has not acknowledged revision {revision}")
         } else {
             format!("the session disconnected before it acknowledged revision {revision}, and has not resumed")

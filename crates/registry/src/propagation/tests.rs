@@ -79,6 +79,7 @@ impl FakeSessions {
             address: format!("10.0.0.1:{session}"),
             acknowledged: Revision::new(REVISION - 1),
             connected: true,
+            rejection: None,
         };
         self.change(|all| all.push((scope(), waiting)));
     }
@@ -134,6 +135,7 @@ impl WatchSessions for FakeSessions {
             acknowledged: done.len(),
             lagging: waiting,
             may_be_incomplete: self.is_incomplete.load(Ordering::Relaxed),
+            applied_in: Duration::ZERO,
         }
     }
 

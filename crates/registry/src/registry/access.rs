@@ -92,6 +92,14 @@ impl CallerRegistry {
         Ok(WithHeader { header, value })
     }
 
+    /// Whether the caller has a valid token that allows more than reading, even while access is open.
+    pub fn has_writing_token(&self) -> bool {
+        let grants = self
+            .caller
+            .grants(self.shared.consensus.view().access(), self.shared.clock.wall_ms());
+        grants.is_ok_and(|grants| grants.allows_writes())
+    }
+
     /// The callers that lacked a permission since the start of this member, and still lack it.
     pub async fn refused_callers(&self, time_left: Duration) -> Result<WithHeader<RefusedCallerList>, Error> {
         let Shared {

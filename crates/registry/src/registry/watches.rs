@@ -3,11 +3,11 @@
 use std::{sync::Arc, time::Duration};
 
 use async_recursion::async_recursion as boxed;
-use quorate_model::{FeatureLevel, ResumePoint, keys::KeyScope};
+use quorate_model::{ClusterAction, Consistency, FeatureLevel, PageRequest, Permission, ResumePoint, keys::KeyScope};
 
 use super::{CallerRegistry, Shared};
 use crate::{
-    Error, Header,
+    Error, Header, ProxyClient, ProxySession, ProxyStatus, Share, WithHeader,
     watches::{KeyWatch, Parts, WatchStream, Watcher},
 };
 
@@ -37,6 +37,28 @@ impl CallerRegistry {
             .await?;
         let watch = KeyWatch::open(parts, client, scope, from).await?;
         Ok((self.header(&self.shared.reader.current_view()), watch))
+    }
+
+    /// Opens the session of an xDS stream, with its part of the limit of watch streams.
+    pub fn open_proxy(&self, client: ProxyClient) -> Result<(ProxySession, Share), Error> {
+        let (share, hub) = (self.watch_parts()?.share, self.shared.consensus.hub());
+        let session = ProxySession::open(hub, client);
+        let session = session.ok_or_else(|| self.too_many(format!("{} watch streams", hub.sessions_max())))?;
+        Ok((session, share))
+    }
+
+    /// Lists the xDS streams of this member in the order of their opening. Also returns the number of the last one, if
+    /// more follow.
+    pub async fn list_proxies(
+        &self,
+        page: &PageRequest<u64>,
+        time_left: Duration,
+    ) -> Result<WithHeader<(Vec<ProxyStatus>, Option<u64>)>, Error> {
+        let permission = Permission::Cluster(ClusterAction::Read);
+        self.read(permission, Consistency::Stale, time_left, |_, _| {
+            ProxyStatus::list(self.shared.consensus.hub(), page)
+        })
+        .await
     }
 
     fn watch_parts(&self) -> Result<Parts, Error> {

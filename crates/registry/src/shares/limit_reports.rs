@@ -34,6 +34,8 @@ pub enum CallerLimit {
     RequestMemory,
     /// Renewals of leases that wait for the leader.
     Renewals,
+    /// Names to which xDS streams have subscribed.
+    XdsNames,
 }
 
 /// The callers that have reached their share of a limit, for the log and the metrics.
@@ -52,7 +54,7 @@ struct LimitReport {
 
 impl CallerLimit {
     /// All limits, in the order of their declaration.
-    const ALL: [Self; 8] = [
+    const ALL: [Self; 9] = [
         Self::Requests,
         Self::UnreadResponses,
         Self::RenewalStreams,
@@ -61,6 +63,7 @@ impl CallerLimit {
         Self::BlockingRequests,
         Self::RequestMemory,
         Self::Renewals,
+        Self::XdsNames,
     ];
 
     /// The name in metrics and logs.
@@ -74,6 +77,7 @@ impl CallerLimit {
             Self::BlockingRequests => "blocking_requests",
             Self::RequestMemory => "request_memory",
             Self::Renewals => "renewals",
+            Self::XdsNames => "xds_names",
         }
     }
 
@@ -88,6 +92,7 @@ impl CallerLimit {
             Self::BlockingRequests => "blocking requests",
             Self::RequestMemory => "bytes of long renewals, stream messages and filters of watches",
             Self::Renewals => "renewals in progress",
+            Self::XdsNames => "names in xDS streams",
         }
     }
 }

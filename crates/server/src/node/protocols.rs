@@ -85,12 +85,17 @@ impl<'a> Protocols<'a> {
         }
     }
 
-    /// Serves the gRPC API and the HTTP API.
+    /// Serves the gRPC API, the HTTP API and xDS.
     pub(super) fn serve_native(&self, instances: InstanceClient) -> ServingStatus {
         let (status, serving) = ServingStatus::start(self.registry.readiness(), &self.tasks.main);
         let services = grpc::services(self.registry, serving.clone(), &self.tasks.clients.stopping());
         let router = http::router(self.gateway.clone(), services, serving, instances);
-        self.ports.native.finish(router);
+        let xds = quorate_xds::router(quorate_xds::Parts {
+            gateway: self.gateway.clone(),
+            limit_reports: Arc::clone(&self.ports.limit_reports),
+            stopping: self.tasks.clients.stopping(),
+        });
+        self.ports.native.finish(router.merge(xds));
         status
     }
 

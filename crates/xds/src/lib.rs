@@ -1,0 +1,110 @@
+//! The xDS front end: the aggregated discovery service (ADS) for Envoy and for gRPC clients without a proxy.
+//!
+//! `admission` identifies the client by its first request. Then `stream` reads requests from `transport`, records the
+//! requested names in `subscriptions`, and sends each resource whenever it differs from the one that the client has.
+//! `endpoints` builds the only resource that changes; `resources` has the constant ones.
+//!
+//! # Invariants
+//!
+//! - Every valid name exists. An unknown or forbidden service has no endpoints.
+//! - No state of the catalog leads to a resource that a client rejects.
+//! - A stream has at most one unacknowledged response of each type.
+//! - A client never receives an older state than it has, from any member.
+
+mod admission;
+mod endpoints;
+mod name;
+mod node;
+mod request;
+mod resources;
+mod response;
+mod stream;
+mod subscriptions;
+mod transport;
+mod wildcard;
+
+use std::sync::Arc;
+
+use axum::{Router, routing::post};
+use quorate_gateway::{Class, Effect, Gateway, Operation, Protocol, Requirement};
+use quorate_registry::{CallerLimit, LimitReports, Shares};
+use tokio_util::sync::CancellationToken;
+
+use endpoints::EndpointLists;
+use request::Variant;
+
+pub use endpoints::omission;
+pub use node::{PREFER_ZONE_KEY, SERVICES_KEY, TOKEN_KEY};
+
+/// The names in all streams of a member. Each takes about 250 bytes.
+const ALL_NAMES_MAX: usize = 2_000_000;
+
+/// The methods of the service.
+const METHODS: [(&str, Variant, Operation); 2] = [
+    (
+        "/envoy.service.discovery.v3.AggregatedDiscoveryService/StreamAggregatedResources",
+        Variant::StateOfTheWorld,
+        operation("Xds.Stream", Requirement::Token),
+    ),
+    (
+        "/envoy.service.discovery.v3.AggregatedDiscoveryService/DeltaAggregatedResources",
+        Variant::Delta,
+        operation("Xds.Delta", Requirement::Token),
+    ),
+];
+
+/// Reads the first request of a stream without the header `authorization`: it may contain the token.
+const IDENTIFY: Operation = operation("Xds.Identify", Requirement::Nothing);
+
+/// The parts of the front end that come from the node.
+#[derive(Debug)]
+pub struct Parts {
+    /// Admits the streams.
+    pub gateway: Gateway,
+    /// Counts the callers that reach their share of a limit.
+    pub limit_reports: Arc<LimitReports>,
+    /// Ends the streams.
+    pub stopping: CancellationToken,
+}
+
+/// The parts that all streams share.
+#[derive(Debug)]
+struct Shared {
+    gateway: Gateway,
+    lists: EndpointLists,
+    names: Arc<Shares>,
+    stopping: CancellationToken,
+}
+
+/// The routes of the service, for the client port.
+pub fn router(parts: Parts) -> Router {
+    let shared = Arc::new(Shared {
+        gateway: parts.gateway,
+        lists: EndpointLists::default(),
+        names: Arc::new(Shares::new(CallerLimit::XdsNames, ALL_NAMES_MAX, parts.limit_reports)),
+        stopping: parts.stopping,
+    });
+    (METHODS.into_iter()).fold(Router::new(), |router, (path, variant, operation)| {
+        let shared = Arc::clone(&shared);
+        router.route(
+            path,
+            post(move |request| admission::respond(shared, variant, operation, request)),
+        )
+    })
+}
+
+/// The table of all routes: path, and properties for the gateway.
+pub fn routes() -> impl Iterator<Item = (&'static str, Operation)> {
+    METHODS.into_iter().map(|(path, _, operation)| (path, operation))
+}
+
+const fn operation(name: &'static str, requirement: Requirement) -> Operation {
+    Operation {
+        protocol: Protocol::Xds,
+        name,
+        class: Class::Stream,
+        requirement,
+        effect: Effect::Reads,
+        is_for_operators: false,
+    }
+}

@@ -1,0 +1,147 @@
+//! The node in the first request: the identity of a client, and its settings.
+
+use bytes::Bytes;
+use envoy_types::pb::{
+    envoy::config::core::v3::Locality as WireLocality,
+    google::protobuf::{Struct, Value, value::Kind},
+};
+use prost::Message;
+use quorate_gateway::{Call, Error, Reason};
+use quorate_model::{InvalidValue, Locality, ReadableServices, ServicePattern, SessionId};
+use quorate_registry::{CallerKey, ProxyClient};
+use xxhash_rust::xxh3::xxh3_64;
+
+use crate::request::{Variant, malformed, short_text};
+
+/// The key in `node.metadata` with the token of a client that cannot send the header `authorization`.
+pub const TOKEN_KEY: &str = "quorate.token";
+
+/// The key with a list of patterns such as `default/pay*`: the services that a wildcard stands for.
+pub const SERVICES_KEY: &str = "quorate.services";
+
+/// The key that is `true` if the client prefers the zone and the region in `node.locality`.
+pub const PREFER_ZONE_KEY: &str = "quorate.prefer_zone";
+
+/// The bytes of the metadata, which take some thirty times as much memory while they are decoded.
+const METADATA_LEN_MAX: usize = 32 << 10;
+
+/// The patterns of a wildcard, as many as the rules of a role. Each new service is compared with them.
+const PATTERNS_MAX: usize = quorate_model::limits::RULES_PER_ROLE_MAX;
+
+/// A client. It does not implement `Debug`, because of its token.
+pub(crate) struct Node {
+    id: String,
+    cluster: String,
+    user_agent: String,
+    pub(crate) token: Option<String>,
+    pub(crate) wildcard: ReadableServices,
+    pub(crate) preferred: Option<Locality>,
+}
+
+#[derive(Message)]
+struct WireNode {
+    #[prost(bytes = "bytes", tag = "1")]
+    id: Bytes,
+    #[prost(bytes = "bytes", tag = "2")]
+    cluster: Bytes,
+    #[prost(bytes = "bytes", tag = "3")]
+    metadata: Bytes,
+    #[prost(message, optional, tag = "4")]
+    locality: Option<WireLocality>,
+    #[prost(bytes = "bytes", tag = "6")]
+    user_agent_name: Bytes,
+}
+
+impl Node {
+    pub(crate) fn decode(message: Bytes) -> Result<Self, Error> {
+        let message = WireNode::decode(message).map_err(|error| malformed(&error))?;
+        if message.metadata.len() > METADATA_LEN_MAX {
+            let message = format!("node.metadata is longer than {METADATA_LEN_MAX} bytes: remove entries");
+            return Err(Error::new(Reason::RequestTooLarge, message));
+        }
+        let mut node = Self {
+            id: short_text(&message.id),
+            cluster: short_text(&message.cluster),
+            user_agent: short_text(&message.user_agent_name),
+            token: None,
+            wildcard: ReadableServices::All,
+            preferred: None,
+        };
+        let metadata = Struct::decode(message.metadata).map_err(|error| malformed(&error))?;
+        for (key, value) in metadata
+            .fields
+            .into_iter()
+            .filter(|(key, _)| key.starts_with("quorate."))
+        {
+            node.set(&key, value, message.locality.as_ref()).map_err(|problem| {
+                let key = short_text(key.as_bytes());
+                Error::new(
+                    Reason::InvalidArgument,
+                    format!("{key} in node.metadata is invalid: {problem}"),
+                )
+            })?;
+        }
+        Ok(node)
+    }
+
+    fn set(&mut self, key: &str, value: Value, locality: Option<&WireLocality>) -> Result<(), String> {
+        match (key, value.kind) {
+            (TOKEN_KEY, Some(Kind::StringValue(token))) => self.token = Some(token.trim().to_owned()),
+            (SERVICES_KEY, Some(Kind::ListValue(list))) if list.values.len() <= PATTERNS_MAX => {
+                let patterns: Result<Vec<_>, _> = list.values.into_iter().map(pattern).collect();
+                self.wildcard = ReadableServices::matching(patterns?);
+            }
+            (PREFER_ZONE_KEY, Some(Kind::BoolValue(prefers))) => {
+                self.preferred = prefers.then(|| preferred(locality)).transpose()?;
+            }
+            _ => {
+                return Err(format!(
+                    "there are {TOKEN_KEY} (a text), {SERVICES_KEY} (a list of at most {PATTERNS_MAX} patterns) and \
+                     {PREFER_ZONE_KEY} (true or false)"
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    /// The client as operators and barriers see it.
+    pub(crate) fn client(&self, call: &Call, variant: Variant) -> ProxyClient {
+        let host = call.address().map(|address| address.ip().to_canonical());
+        let identity = format!("{}\n{}\n{host:?}", self.id, self.cluster);
+        ProxyClient {
+            node_id: self.id.clone(),
+            node_cluster: self.cluster.clone(),
+            user_agent: self.user_agent.clone(),
+            address: call.address().map(|address| address.to_string()).unwrap_or_default(),
+            session: SessionId::try_from(xxh3_64(identity.as_bytes())).ok(),
+            token: if let CallerKey::Token(id) = call.caller() {
+                Some(id)
+            } else {
+                None
+            },
+            is_delta: variant == Variant::Delta,
+            wildcard: self.wildcard.clone(),
+        }
+    }
+}
+
+fn pattern(value: Value) -> Result<ServicePattern, String> {
+    let Some(Kind::StringValue(text)) = value.kind else {
+        return Err("each pattern is a text such as \"default/pay*\"".to_owned());
+    };
+    text.parse().map_err(|error| problem(&error))
+}
+
+fn preferred(locality: Option<&WireLocality>) -> Result<Locality, String> {
+    let locality = locality.filter(|locality| !locality.zone.is_empty() || !locality.region.is_empty());
+    let WireLocality { region, zone, .. } = locality.ok_or("set the zone or the region in node.locality")?;
+    Ok(Locality {
+        region: ((!region.is_empty()).then(|| region.parse()).transpose()).map_err(|error| problem(&error))?,
+        zone: ((!zone.is_empty()).then(|| zone.parse()).transpose()).map_err(|error| problem(&error))?,
+    })
+}
+
+/// The error is sent in a header, and may quote a long value.
+fn problem(error: &InvalidValue) -> String {
+    short_text(error.to_string().as_bytes())
+}

@@ -1,0 +1,114 @@
+//! The responses of both variants of the protocol, and their versions.
+
+use bytes::Bytes;
+use envoy_types::pb::{
+    envoy::service::discovery::v3::{DeltaDiscoveryResponse, DiscoveryResponse, Resource},
+    google::protobuf::Any,
+};
+use quorate_model::{Epoch, Revision};
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+use crate::{request::Variant, resources::Kind, transport};
+
+/// The length after which a response takes no further resource, if it may be partial. gRPC clients accept 4 MiB.
+const FULL_LEN: usize = 1 << 20;
+
+/// A state of the cluster. The versions of the protocol are `EPOCH-REVISION-HASH`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Version {
+    pub(crate) epoch: Epoch,
+    pub(crate) revision: Revision,
+}
+
+/// A response that is being built.
+#[derive(Debug)]
+pub(crate) struct Response {
+    kind: Kind,
+    /// The newest state in the resources.
+    version: Version,
+    /// Each with its name and the hash of its content.
+    resources: Vec<(String, u64, Vec<u8>)>,
+    len: usize,
+    pub(crate) removed: Vec<String>,
+}
+
+// === impl Version ===
+
+impl Version {
+    /// None for the version of another control plane.
+    pub(crate) fn parse(text: &str) -> Option<Self> {
+        let (epoch, rest) = text.split_once('-')?;
+        let (revision, _hash) = rest.split_once('-')?;
+        Some(Self {
+            epoch: epoch.parse().ok()?,
+            revision: revision.parse().ok()?,
+        })
+    }
+
+    fn text(self, hash: u64) -> String {
+        format!("{}-{}-{hash:016x}", self.epoch, self.revision)
+    }
+}
+
+// === impl Response ===
+
+impl Response {
+    pub(crate) fn new(kind: Kind, version: Version) -> Self {
+        Self {
+            kind,
+            version,
+            resources: Vec::new(),
+            len: 0,
+            removed: Vec::new(),
+        }
+    }
+
+    /// Adds a resource of the state at `revision`.
+    pub(crate) fn push(&mut self, name: &str, hash: u64, revision: Revision, resource: Vec<u8>) {
+        self.version.revision = self.version.revision.max(revision);
+        self.len += resource.len() + name.len() + self.kind.type_url().len();
+        self.resources.push((name.to_owned(), hash, resource));
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.resources.is_empty() && self.removed.is_empty()
+    }
+
+    pub(crate) fn is_full(&self) -> bool {
+        self.len >= FULL_LEN
+    }
+
+    pub(crate) fn encode(self, variant: Variant, nonce: String) -> Bytes {
+        let (version, type_url) = (self.version, self.kind.type_url());
+        let any = |value| Any {
+            type_url: type_url.to_owned(),
+            value,
+        };
+        let hashes = self.resources.iter();
+        let hash = hashes.fold(0, |all, (name, hash, _)| xxh3_64_with_seed(name.as_bytes(), all ^ hash));
+        let resources = self.resources.into_iter();
+        match variant {
+            Variant::StateOfTheWorld => transport::encode(&DiscoveryResponse {
+                version_info: version.text(hash),
+                resources: resources.map(|(_, _, value)| any(value)).collect(),
+                type_url: type_url.to_owned(),
+                nonce,
+                ..DiscoveryResponse::default()
+            }),
+            Variant::Delta => transport::encode(&DeltaDiscoveryResponse {
+                system_version_info: version.text(hash),
+                resources: (resources.map(|(name, hash, value)| Resource {
+                    name,
+                    version: version.text(hash),
+                    resource: Some(any(value)),
+                    ..Resource::default()
+                }))
+                .collect(),
+                type_url: type_url.to_owned(),
+                removed_resources: self.removed,
+                nonce,
+                ..DeltaDiscoveryResponse::default()
+            }),
+        }
+    }
+}

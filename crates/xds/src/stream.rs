@@ -1,0 +1,230 @@
+//! One stream: waits for requests and changes, and keeps the resources of its client current.
+
+mod requests;
+mod responses;
+
+use std::{mem, sync::Arc, time::Duration};
+
+use axum::body::Body;
+use quorate_gateway::{Call, Error, Reason};
+use quorate_model::{Consistency, Epoch, Locality, MaxStaleness, ReadableServices};
+use quorate_registry::{ProxySession, ReadableCatalog, Share, WithHeader};
+use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at};
+use tokio_util::sync::CancellationToken;
+
+use crate::{
+    Shared,
+    node::Node,
+    request::{Request, Variant},
+    resources::Kind,
+    subscriptions::Subscriptions,
+    transport::Messages,
+    wildcard::Wildcard,
+};
+
+/// The interval at which an idle stream checks its token and its member. Each response checks the token too.
+const CHECK_INTERVAL: Duration = Duration::from_secs(2);
+
+/// How long a member that is behind tries to catch up for a new stream. Without a quorum, its state has to do.
+const CATCH_UP_TIME: Duration = Duration::from_secs(1);
+
+/// The staleness above which a member is behind. It is longer than an election takes.
+const STALENESS_MAX_MS: u64 = 5_000;
+
+/// How long a stream stays with a member that is behind. If all members are, clients would otherwise reconnect all the
+/// time.
+const STALE_STREAM_AGE_MIN: Duration = Duration::from_secs(15);
+
+/// The estimated processor time that a stream may use between two checks without waiting for its caller's turn.
+const FREE_TIME: Duration = Duration::from_millis(1);
+
+/// A stream, after its first request.
+#[derive(Debug)]
+pub(crate) struct Stream {
+    shared: Arc<Shared>,
+    call: Call,
+    variant: Variant,
+    messages: Messages,
+    /// The first request, until it is handled.
+    first: Option<Box<Request>>,
+    session: ProxySession,
+    epoch: Epoch,
+    /// The services that the client could read at the last response.
+    readable: ReadableServices,
+    preferred: Option<Locality>,
+    /// By [`Kind`].
+    types: [ResourceType; Kind::ALL.len()],
+    wildcard: Wildcard,
+    last_nonce: u64,
+    /// The estimated processor time since the last turn.
+    spent: Duration,
+    checks: Interval,
+    /// When it was opened, unless the member was current at a later check.
+    stale_since: Option<Instant>,
+    stopping: CancellationToken,
+    /// Its part of the member's limit of names, with its size.
+    names: Option<(usize, Share)>,
+    /// Its part of the limit of watch streams.
+    _share: Share,
+}
+
+/// The state of the protocol for one type of resource.
+#[derive(Debug, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent")]
+struct ResourceType {
+    subscriptions: Subscriptions,
+    is_requested: bool,
+    /// Whether the client has ever listed a name. Until then, an empty list is a wildcard.
+    has_had_names: bool,
+    is_wildcard: bool,
+    /// Whether the client waits for a response, even for an empty one.
+    needs_response: bool,
+    /// The hash of the names in the last request. In state of the world, each acknowledgement repeats them.
+    names_hash: Option<u64>,
+}
+
+impl Stream {
+    pub(crate) async fn open(
+        shared: Arc<Shared>,
+        call: Call,
+        variant: Variant,
+        (node, first): (Node, Request),
+        messages: Messages,
+    ) -> Result<Box<Self>, Error> {
+        let registry = call.registry();
+        let max_staleness = MaxStaleness::from_ms(STALENESS_MAX_MS).expect("it is not 0");
+        let current = registry
+            .read_catalog(Consistency::Bounded { max_staleness }, CATCH_UP_TIME)
+            .await;
+        let stale_since = current.is_err().then(Instant::now);
+        let WithHeader { header, .. } = match current {
+            Ok(current) => current,
+            Err(_) => registry.read_catalog(Consistency::Stale, CATCH_UP_TIME).await?,
+        };
+        if header.epoch == Epoch::ZERO {
+            return Err(Error::new(
+                Reason::NotReady,
+                "this member has no state yet: use another member",
+            ));
+        }
+        let (session, share) = registry.open_proxy(node.client(&call, variant))?;
+        let mut checks = interval_at(Instant::now() + CHECK_INTERVAL, CHECK_INTERVAL);
+        checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut stream = Box::new(Self {
+            // A token for each stream: polling a token takes its lock, which thousands of streams would share.
+            stopping: shared.stopping.child_token(),
+            shared,
+            call,
+            variant,
+            messages,
+            first: Some(Box::new(first)),
+            session,
+            epoch: header.epoch,
+            readable: ReadableServices::matching([]),
+            preferred: node.preferred,
+            types: Default::default(),
+            wildcard: Wildcard::new(node.wildcard),
+            last_nonce: 0,
+            spent: Duration::ZERO,
+            checks,
+            stale_since,
+            names: None,
+            _share: share,
+        });
+        stream.catalog()?;
+        Ok(stream)
+    }
+
+    /// Waits for the next response. None if the client has ended its requests.
+    pub(crate) async fn next(&mut self) -> Result<Option<Body>, Error> {
+        if let Some(first) = self.first.take() {
+            self.handle(*first).await?;
+        }
+        loop {
+            for kind in Kind::ALL {
+                if let Some(response) = self.next_response(kind).await? {
+                    return Ok(Some(self.call.stream_message(response)));
+                }
+            }
+            // Yields after a while, even if the client sends many requests.
+            tokio::task::consume_budget().await;
+            tokio::select! {
+                biased;
+                () = self.stopping.cancelled() => {
+                    return Err(Error::new(Reason::Stopping, "this member is shutting down: use another member"));
+                }
+                // Boxed, so that idle streams do not have the memory of this future.
+                _ = self.checks.tick() => Box::pin(self.check()).await?,
+                () = self.session.wait_for_changes() => {}
+                message = self.messages.next(&self.call) => {
+                    let Some(message) = message? else {
+                        self.session.close();
+                        return Ok(None);
+                    };
+                    self.handle_message(message).await?;
+                }
+            }
+        }
+    }
+
+    /// Ends the stream if its token is no longer valid, or if another member may have a newer state.
+    async fn check(&mut self) -> Result<(), Error> {
+        let read = self.call.registry().read_catalog(Consistency::Stale, CATCH_UP_TIME);
+        let WithHeader { header, value } = read.await?;
+        if (header.staleness).is_some_and(|age| age <= Duration::from_millis(STALENESS_MAX_MS)) {
+            self.stale_since = None;
+        } else if (self.stale_since).is_none_or(|since| since.elapsed() >= STALE_STREAM_AGE_MIN) {
+            let message = "this member has no contact with a quorum: keep the endpoints, and try another member";
+            return Err(Error::new(Reason::NoQuorum, message));
+        }
+        self.follow_access(&value);
+        (self.wildcard).expire(&mut self.types[Kind::Clusters as usize].subscriptions);
+        self.spent = Duration::ZERO;
+        Ok(())
+    }
+
+    /// The current state, as far as the client may read it.
+    fn catalog(&mut self) -> Result<ReadableCatalog, Error> {
+        let catalog = self.call.registry().catalog()?;
+        self.follow_access(&catalog);
+        Ok(catalog)
+    }
+
+    fn follow_access(&mut self, catalog: &ReadableCatalog) {
+        if self.readable != *catalog.readable() {
+            self.readable = catalog.readable().clone();
+            self.session.set_readable(&self.readable, catalog.revision());
+        }
+    }
+
+    /// Accounts for `count` pieces of work, and lets other callers run when they add up.
+    async fn spend(&mut self, count: usize, time_each: Duration) {
+        self.spent += time_each.saturating_mul(u32::try_from(count).unwrap_or(u32::MAX));
+        if self.spent > FREE_TIME {
+            Box::pin(self.call.take_turn(mem::take(&mut self.spent))).await;
+        }
+    }
+
+    /// Takes the part of the member's limit of names that the stream needs now.
+    fn count_names(&mut self) -> Result<(), Error> {
+        let count = self.types.iter().map(|it| it.subscriptions.len()).sum();
+        self.names.take_if(|(counted, _)| *counted != count);
+        if self.names.is_none() {
+            let share = self
+                .shared
+                .names
+                .acquire(self.call.caller(), count)
+                .map_err(|reached| {
+                    let message =
+                        format!("this member has reached its limit of {reached}: request fewer, or use another member");
+                    Error::new(Reason::Overloaded, message)
+                })?;
+            self.names = Some((count, share));
+        }
+        Ok(())
+    }
+
+    fn subscriptions(&mut self, kind: Kind) -> &mut Subscriptions {
+        &mut self.types[kind as usize].subscriptions
+    }
+}

@@ -1,0 +1,142 @@
+//! Builds the responses of a stream.
+
+use std::{mem, time::Duration};
+
+use bytes::Bytes;
+use quorate_gateway::Error;
+use quorate_registry::ReadableCatalog;
+
+use super::Stream;
+use crate::{
+    request::Variant,
+    resources::{self, Kind},
+    response::{Response, Version},
+    wildcard::LISTED_MAX,
+};
+
+/// The processor time for a resource, for an instance or a service that is examined, and for a byte of a response.
+const TIME_PER_RESOURCE: Duration = Duration::from_micros(3);
+const TIME_PER_INSTANCE: Duration = Duration::from_micros(1);
+const TIME_PER_BYTE: Duration = Duration::from_nanos(1);
+
+/// The hash of clusters and listeners, which depend only on their names.
+const CONSTANT: u64 = 0;
+
+impl Stream {
+    /// The next response of a type, if one is due and the client has replied to the last one.
+    pub(super) async fn next_response(&mut self, kind: Kind) -> Result<Option<Bytes>, Error> {
+        let resources = &self.types[kind as usize];
+        if !resources.is_requested || resources.subscriptions.is_awaiting_reply() {
+            return Ok(None);
+        }
+        let response = loop {
+            self.take_changes(kind).await?;
+            let resources = &mut self.types[kind as usize];
+            let needs_response = mem::take(&mut resources.needs_response);
+            if !needs_response && !resources.subscriptions.has_due() {
+                return Ok(None);
+            }
+            let response = self.build(kind).await?;
+            if needs_response || !response.is_empty() {
+                break response;
+            }
+        };
+        self.last_nonce += 1;
+        let nonce = self.last_nonce.to_string();
+        self.subscriptions(kind).await_reply(nonce.clone());
+        self.session.count_response();
+        let message = response.encode(self.variant, nonce);
+        self.spend(message.len(), TIME_PER_BYTE).await;
+        Ok(Some(message))
+    }
+
+    /// A response with the due resources that differ from those of the client.
+    async fn build(&mut self, kind: Kind) -> Result<Response, Error> {
+        // Loaded after the changes were taken, so that it contains them.
+        let catalog = self.catalog()?;
+        let (epoch, revision) = (self.epoch, catalog.revision());
+        let mut response = Response::new(kind, Version { epoch, revision });
+        response.removed = self.subscriptions(kind).take_removed();
+        match kind {
+            Kind::Clusters => {
+                self.add_constant(kind, &catalog, resources::cluster, &mut response)
+                    .await
+            }
+            Kind::Endpoints => self.add_endpoints(&catalog, &mut response).await,
+            Kind::Listeners => {
+                self.add_constant(kind, &catalog, resources::listener, &mut response)
+                    .await
+            }
+        }
+        Ok(response)
+    }
+
+    async fn take_changes(&mut self, kind: Kind) -> Result<(), Error> {
+        let resources = &mut self.types[kind as usize];
+        // The rest of a long response comes first, so that frequent changes cannot displace it.
+        if kind == Kind::Endpoints && !resources.subscriptions.has_due() {
+            for service in self.session.take_changed() {
+                resources.subscriptions.check_service(&service);
+            }
+        }
+        if kind == Kind::Clusters && resources.is_wildcard {
+            let changed = self.session.take_listed();
+            if changed.as_ref().is_none_or(|changed| !changed.is_empty()) {
+                let catalog = self.catalog()?;
+                let clusters = &mut self.types[kind as usize].subscriptions;
+                let (count, has_room) = self.wildcard.update(&catalog, changed, clusters);
+                if !has_room {
+                    let problem = format!("the wildcard lacks services beyond its limit of {LISTED_MAX}: set patterns");
+                    self.session.report_problem(problem);
+                }
+                self.count_names()?;
+                self.spend(count, TIME_PER_INSTANCE).await;
+            }
+        }
+        Ok(())
+    }
+
+    async fn add_endpoints(&mut self, catalog: &ReadableCatalog, response: &mut Response) {
+        let mut unchanged = Vec::new();
+        while !response.is_full()
+            && let Some(name) = self.subscriptions(Kind::Endpoints).next_due()
+        {
+            let (list, examined) = self.shared.lists.get(catalog, &name, self.preferred.as_ref());
+            if self.subscriptions(Kind::Endpoints).offer(&name, list.hash) {
+                response.push(&name.text, list.hash, list.revision, list.resource(&name.text));
+            } else {
+                unchanged.push(name);
+            }
+            if let Some(count) = examined {
+                self.session.count_encode();
+                self.spend(count, TIME_PER_INSTANCE).await;
+            }
+            self.spend(1, TIME_PER_RESOURCE).await;
+        }
+        self.confirm(unchanged.iter().map(AsRef::as_ref), false);
+    }
+
+    async fn add_constant(
+        &mut self,
+        kind: Kind,
+        catalog: &ReadableCatalog,
+        encode: fn(&str) -> Vec<u8>,
+        response: &mut Response,
+    ) {
+        // In state of the world, a resource that is missing from a response is removed.
+        let is_complete = self.variant == Variant::StateOfTheWorld;
+        if is_complete {
+            self.subscriptions(kind).check_all();
+        }
+        while (is_complete || !response.is_full())
+            && let Some(name) = self.subscriptions(kind).next_due()
+        {
+            // Envoy uses a new cluster only after it has received endpoints for it.
+            if self.subscriptions(kind).offer(&name, CONSTANT) && kind == Kind::Clusters {
+                self.subscriptions(Kind::Endpoints).repeat(&name);
+            }
+            response.push(&name.text, CONSTANT, catalog.revision(), encode(&name.text));
+            self.spend(1, TIME_PER_RESOURCE).await;
+        }
+    }
+}

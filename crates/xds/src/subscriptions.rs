@@ -1,0 +1,254 @@
+//! The resources of one type that a client wants, and which of them it has.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    mem,
+    sync::Arc,
+};
+
+use quorate_model::ServiceKey;
+
+use crate::name::Name;
+
+/// The names of one type in a stream. Envoy needs some 800 MB for as many clusters.
+pub(crate) const NAMES_MAX: usize = 10_000;
+
+/// The resources of one type in a stream.
+#[derive(Debug, Default)]
+pub(crate) struct Subscriptions {
+    resources: BTreeMap<Arc<Name>, Resource>,
+    /// The resources that may differ from those of the client.
+    due: BTreeSet<Arc<Name>>,
+    /// The resources in the last response.
+    sent: Vec<Arc<Name>>,
+    /// The nonce of that response, until the client has acknowledged or rejected it.
+    awaited: Option<String>,
+    /// The names that the client has to drop: at most [`NAMES_MAX`].
+    removed: BTreeSet<Box<str>>,
+    rejected: usize,
+}
+
+#[derive(Debug, Default)]
+struct Resource {
+    is_named: bool,
+    is_listed: bool,
+    /// The hash of the content that was sent last.
+    hash: Option<u64>,
+    reply: Reply,
+}
+
+/// The reply of a client to the last response with a resource.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+enum Reply {
+    #[default]
+    Missing,
+    Acknowledged,
+    Rejected,
+}
+
+/// The reason why a client gets a resource.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Source {
+    /// It has requested the name.
+    Named,
+    /// The wildcard includes the name.
+    Listed,
+}
+
+impl Subscriptions {
+    pub(crate) fn len(&self) -> usize {
+        self.resources.len()
+    }
+
+    /// Adds a reason for a resource. Returns false if there is no room for it.
+    pub(crate) fn add(&mut self, name: &Name, source: Source) -> bool {
+        if !self.resources.contains_key(name) {
+            if self.len() >= NAMES_MAX {
+                return false;
+            }
+            let name = Arc::new(name.clone());
+            self.removed.remove(&name.text);
+            self.due.insert(Arc::clone(&name));
+            self.resources.insert(name, Resource::default());
+        }
+        self.set(name, source, true);
+        true
+    }
+
+    /// Removes a reason for a resource, and the resource with its last one.
+    pub(crate) fn remove(&mut self, name: &Name, source: Source) {
+        let is_kept = self.set(name, source, false);
+        if !is_kept && let Some(resource) = self.resources.remove(name) {
+            self.rejected -= usize::from(resource.reply == Reply::Rejected);
+            self.due.remove(name);
+        }
+    }
+
+    /// Returns whether there is a reason for the resource.
+    fn set(&mut self, name: &Name, source: Source, applies: bool) -> bool {
+        self.resources.get_mut(name).is_some_and(|resource| {
+            match source {
+                Source::Named => resource.is_named = applies,
+                Source::Listed => resource.is_listed = applies,
+            }
+            resource.is_named || resource.is_listed
+        })
+    }
+
+    /// Tells the client with the next response that a resource does not exist.
+    pub(crate) fn report_removed(&mut self, name: &Name) {
+        if self.removed.len() < NAMES_MAX && !self.resources.contains_key(name) {
+            self.removed.insert(name.text.clone());
+        }
+    }
+
+    /// The names that the client has requested.
+    pub(crate) fn named(&self) -> impl Iterator<Item = &Arc<Name>> {
+        (self.resources.iter()).filter_map(|(name, resource)| resource.is_named.then_some(name))
+    }
+
+    pub(crate) fn has_service(&self, service: &ServiceKey) -> bool {
+        of_service(&self.resources, service).next().is_some()
+    }
+
+    /// Sends a resource again, even if it is unchanged.
+    pub(crate) fn repeat(&mut self, name: &Name) {
+        if let Some((shared, _)) = self.resources.get_key_value(name) {
+            self.due.insert(Arc::clone(shared));
+        }
+        if let Some(resource) = self.resources.get_mut(name) {
+            resource.hash = None;
+        }
+    }
+
+    /// Makes all resources due, for a response that has to be complete.
+    pub(crate) fn check_all(&mut self) {
+        self.due = self.resources.keys().cloned().collect();
+    }
+
+    /// Sends the resources of a service that have changed.
+    pub(crate) fn check_service(&mut self, service: &ServiceKey) {
+        (self.due).extend(of_service(&self.resources, service).map(|(name, _)| Arc::clone(name)));
+    }
+
+    /// Whether the client has acknowledged the current resources of a service.
+    pub(crate) fn is_confirmed(&self, service: &ServiceKey) -> bool {
+        let mut resources = of_service(&self.resources, service);
+        resources.all(|(name, resource)| resource.reply == Reply::Acknowledged && !self.due.contains(name))
+    }
+
+    pub(crate) fn has_rejected(&self) -> bool {
+        self.rejected > 0
+    }
+
+    pub(crate) fn is_awaiting_reply(&self) -> bool {
+        self.awaited.is_some()
+    }
+
+    pub(crate) fn has_due(&self) -> bool {
+        !self.due.is_empty() || !self.removed.is_empty()
+    }
+
+    pub(crate) fn next_due(&mut self) -> Option<Arc<Name>> {
+        self.due.pop_first()
+    }
+
+    pub(crate) fn take_removed(&mut self) -> Vec<String> {
+        mem::take(&mut self.removed).into_iter().map(String::from).collect()
+    }
+
+    /// Records a resource for the next response, unless the same content was sent last. So rejected content is never
+    /// repeated.
+    pub(crate) fn offer(&mut self, name: &Arc<Name>, hash: u64) -> bool {
+        let Some(resource) = self
+            .resources
+            .get_mut(name)
+            .filter(|resource| resource.hash != Some(hash))
+        else {
+            return false;
+        };
+        self.rejected -= usize::from(resource.reply == Reply::Rejected);
+        (resource.hash, resource.reply) = (Some(hash), Reply::Missing);
+        self.sent.push(Arc::clone(name));
+        true
+    }
+
+    /// Records that the offered resources were sent.
+    pub(crate) fn await_reply(&mut self, nonce: String) {
+        self.awaited = Some(nonce);
+    }
+
+    /// Records the reply to the response with this nonce, and returns its resources. None if no such reply is awaited.
+    pub(crate) fn reply(&mut self, nonce: &str, is_accepted: bool) -> Option<Vec<Arc<Name>>> {
+        self.awaited.take_if(|awaited| awaited == nonce)?;
+        for name in &self.sent {
+            // A name that was requested again in the meantime has no hash.
+            if let Some(resource) = self.resources.get_mut(name).filter(|resource| resource.hash.is_some()) {
+                resource.reply = if is_accepted {
+                    Reply::Acknowledged
+                } else {
+                    Reply::Rejected
+                };
+                self.rejected += usize::from(!is_accepted);
+            }
+        }
+        Some(mem::take(&mut self.sent))
+    }
+}
+
+fn of_service<'a>(
+    resources: &'a BTreeMap<Arc<Name>, Resource>,
+    service: &'a ServiceKey,
+) -> impl Iterator<Item = (&'a Arc<Name>, &'a Resource)> {
+    let from_service = resources.range::<Name, _>(Name::first_of(service)..);
+    from_service.take_while(move |(name, _)| name.service.as_ref() == Some(service))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn name(text: &str) -> Name {
+        Name::parse(text.as_bytes()).unwrap()
+    }
+
+    /// Sends all due resources with this hash, and returns their number.
+    fn send(subscriptions: &mut Subscriptions, hash: u64) -> usize {
+        while let Some(name) = subscriptions.next_due() {
+            subscriptions.offer(&name, hash);
+        }
+        subscriptions.await_reply("1".to_owned());
+        subscriptions.sent.len()
+    }
+
+    #[test]
+    fn service_is_confirmed_when_all_its_names_are_acknowledged() {
+        let (mut subscriptions, web) = (Subscriptions::default(), name("web").service.unwrap());
+        subscriptions.add(&name("web"), Source::Named);
+        assert_eq!(send(&mut subscriptions, 7), 1);
+        subscriptions.add(&name("web:80"), Source::Named);
+        assert!(subscriptions.reply("0", true).is_none());
+        assert!(subscriptions.reply("1", true).is_some());
+        assert!(!subscriptions.is_confirmed(&web));
+        assert_eq!(send(&mut subscriptions, 7), 1);
+        subscriptions.reply("1", true);
+        assert!(subscriptions.is_confirmed(&web));
+    }
+
+    #[test]
+    fn rejected_content_is_not_repeated_and_stays_unconfirmed() {
+        let (mut subscriptions, web) = (Subscriptions::default(), name("web").service.unwrap());
+        subscriptions.add(&name("web"), Source::Named);
+        send(&mut subscriptions, 7);
+        subscriptions.reply("1", false);
+        // Later requests repeat the nonce without the error.
+        assert!(subscriptions.reply("1", true).is_none());
+        subscriptions.check_service(&web);
+        assert_eq!(send(&mut subscriptions, 7), 0);
+        assert!(subscriptions.has_rejected() && !subscriptions.is_confirmed(&web));
+        subscriptions.check_service(&web);
+        assert_eq!(send(&mut subscriptions, 8), 1);
+        subscriptions.reply("1", true);
+        assert!(!subscriptions.has_rejected() && subscriptions.is_confirmed(&web));
+    }
+}

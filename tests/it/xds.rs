@@ -1,0 +1,250 @@
+//! The xDS protocol, with a client that can stall and reject. `xds_programs` has the real clients.
+
+#![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+pub(crate) mod client;
+
+use envoy_types::pb::{
+    envoy::config::core::v3::{Locality, Node},
+    google::protobuf::{ListValue, Value, value::Kind},
+};
+use quorate_tests::{Cluster, Member, SETTLED_WITHIN, ensure, eventually};
+use serde_json::json;
+use tonic::Code;
+
+use crate::{
+    json_api::client::HttpApi,
+    wire::{self, Api},
+};
+use client::{Ads, CLUSTERS, ENDPOINTS, node, port};
+
+const NO_NAMES: &[&str] = &[];
+
+async fn open(member: &Member, is_delta: bool, node: Node) -> Ads {
+    Ads::new(wire::channel(member).await, is_delta, node, None)
+}
+
+/// Registers the instance `PORT` at 10.0.0.1, with these further fields.
+pub(crate) async fn register(api: &HttpApi, service: &str, port: u16, mut fields: serde_json::Value) {
+    if fields["endpoints"].is_null() {
+        fields["endpoints"] = json!([{"address": "10.0.0.1", "port": port}]);
+    }
+    let path = format!("/v1/services/{service}/instances/{port}");
+    api.send("PUT", &path, fields.to_string()).await.ok();
+}
+
+#[tokio::test]
+async fn endpoints_follow_the_catalog_and_changes_are_merged_until_the_client_replies() {
+    let cluster = Cluster::start(1).await;
+    let api = HttpApi::of(cluster.member(1));
+    for (is_delta, web) in [(false, "Web"), (true, "shop")] {
+        let mut ads = open(cluster.member(1), is_delta, node("a", &[])).await;
+        let name = format!("{}:80", web.to_uppercase());
+        ads.subscribe(ENDPOINTS, &[&name, "no/service", "not valid"]);
+        let first = ads.try_next().await.unwrap();
+        assert_eq!(first.ports(), ["no/service", &name]);
+        register(&api, web, 80, json!({})).await;
+        register(&api, web, 81, json!({})).await;
+        ads.reply(&first, None);
+        assert_eq!(ads.accept().await.ports(), [format!("{name} 80 81")]);
+
+        // Neither of the first two changes needs a response.
+        register(&api, "other", 80, json!({})).await;
+        register(&api, web, 80, json!({"tags": ["blue"]})).await;
+        cluster.run_ok(&["drain", web, "--id=81"]).await;
+        assert_eq!(ads.accept().await.ports(), [format!("{name} 80")]);
+
+        ads.unsubscribe(ENDPOINTS, &name);
+        let tagged = format!("{web}.service.blue.tag.quorate");
+        ads.subscribe(ENDPOINTS, &[&tagged]);
+        assert_eq!(ads.accept().await.ports(), [format!("{tagged} 80")]);
+        cluster.run_ok(&["deregister", web, "--id=80"]).await;
+        assert_eq!(ads.accept().await.ports(), [tagged]);
+    }
+}
+
+#[tokio::test]
+async fn localities_have_equal_weights_and_priorities_without_gaps() {
+    let cluster = Cluster::start(1).await;
+    let api = HttpApi::of(cluster.member(1));
+    let at = |region, zone, weight| json!({"locality": {"region": region, "zone": zone}, "weight": weight});
+    for (port, fields) in [
+        (1, at("eu", "a", 10)),
+        (2, at("eu", "a", 10)),
+        (3, at("eu", "a", 30)),
+        (4, at("us", "a", 10)),
+        (5, at("eu", "b", 0)),
+        (6, json!({"endpoints": [{"address": "db.example", "port": 6}]})),
+        (
+            7,
+            json!({"endpoints": [{"address": "::ffff:10.0.0.1", "port": 4}], "weight": 5}),
+        ),
+    ] {
+        register(&api, "web", port, fields).await;
+    }
+    let mut preferring = node("a", &[("quorate.prefer_zone", Kind::BoolValue(true))]);
+    preferring.locality = Some(Locality {
+        region: "eu".to_owned(),
+        zone: "a".to_owned(),
+        sub_zone: String::new(),
+    });
+    for (node, far) in [(node("a", &[]), 0), (preferring, 1)] {
+        let mut ads = open(cluster.member(1), true, node).await;
+        ads.subscribe(ENDPOINTS, &["web"]);
+        let localities = ads.accept().await.assignments().remove(0).endpoints.into_iter();
+        let localities = localities.map(|it| {
+            let ports: Vec<u32> = it.lb_endpoints.iter().map(port).collect();
+            (it.priority, it.load_balancing_weight.unwrap().value, ports)
+        });
+        let expected = [(0, 20, vec![1, 2]), (0, 30, vec![3]), (far, 15, vec![4])];
+        assert_eq!(localities.collect::<Vec<_>>(), expected);
+    }
+}
+
+#[tokio::test]
+async fn barrier_names_a_client_that_stalls_or_rejects() {
+    let cluster = Cluster::start(2).await;
+    let (writer, serving) = (cluster.member(1), cluster.member(2));
+    let api = HttpApi::of(writer);
+    for port in [80, 81] {
+        register(&api, "web", port, json!({})).await;
+    }
+    register(&api, "db", 80, json!({})).await;
+    cluster.converge(SETTLED_WITHIN).await;
+    let mut ads = open(serving, false, node("edge-1", &[])).await;
+    ads.subscribe(ENDPOINTS, &["web"]);
+    assert_eq!(ads.accept().await.ports(), ["web 80 81"]);
+
+    let brief = ["drain", "web", "--id=80", "--wait", "--wait-timeout=1500ms"];
+    let stalled = cluster.run(&brief).await.exited_with(4).stdout;
+    assert!(
+        stalled.contains("client edge-1 ") && stalled.contains("has not acknowledged"),
+        "{stalled}"
+    );
+    let other = cluster.run_ok(&["drain", "db", "--id=80", "--wait"]).await;
+    assert!(other.contains("propagated, acknowledged by 0 watchers"), "{other}");
+
+    let update = ads.try_next().await.unwrap();
+    ads.reply(&update, Some("no\u{1b}way"));
+    let listed = eventually(SETTLED_WITHIN, "the rejection is listed", async || {
+        let listed = HttpApi::of(serving).get("/v1/xds/clients").await.ok()["clients"][0].clone();
+        ensure(listed["rejecting"] == true, &listed).map_err(ToString::to_string)?;
+        Ok::<_, String>(listed)
+    })
+    .await;
+    assert_eq!(
+        (&listed["services"], &listed["lastRejection"]),
+        (&json!(["default/web"]), &json!("no way"))
+    );
+    let rejected = cluster.run(&brief).await.exited_with(4).stdout;
+    assert!(rejected.contains("has rejected a response: no way"), "{rejected}");
+
+    // The rejected response is not repeated.
+    let draining = cluster.run_ok(&["drain", "web", "--id=81", "--wait", "--wait-timeout=60s"]);
+    let (drained, update) = tokio::join!(draining, ads.accept());
+    assert_eq!(update.ports(), ["web"]);
+    assert!(drained.contains("propagated, acknowledged by 1 watcher"), "{drained}");
+}
+
+#[tokio::test]
+async fn wildcard_has_the_services_of_its_patterns_and_keeps_emptied_ones() {
+    let cluster = Cluster::start(1).await;
+    let api = HttpApi::of(cluster.member(1));
+    let with_pattern = |pattern: String| {
+        let kind = Some(Kind::StringValue(pattern));
+        let values = vec![Value { kind }];
+        node("a", &[("quorate.services", Kind::ListValue(ListValue { values }))])
+    };
+    for (is_delta, prefix) in [(false, "a"), (true, "b")] {
+        let [one, two] = [1, 2].map(|number| format!("{prefix}{number}"));
+        let mut ads = open(cluster.member(1), is_delta, with_pattern(format!("default/{prefix}*"))).await;
+        ads.subscribe(CLUSTERS, NO_NAMES);
+        assert_eq!(ads.accept().await.clusters(), NO_NAMES);
+        ads.subscribe(ENDPOINTS, &[&one]);
+        assert_eq!(ads.accept().await.ports(), [&*one]);
+        register(&api, "other", 80, json!({})).await;
+        // Its endpoints stay empty, and follow the new cluster all the same.
+        register(&api, &one, 80, json!({"weight": 0})).await;
+        assert_eq!(ads.accept().await.clusters(), [&*one]);
+        assert_eq!(ads.accept().await.ports(), [&*one]);
+
+        cluster.run_ok(&["deregister", &one, "--id=80"]).await;
+        register(&api, &two, 80, json!({})).await;
+        let update = ads.accept().await;
+        assert_eq!(update.clusters(), [one, two][usize::from(is_delta)..]);
+        assert_eq!(update.removed, NO_NAMES);
+    }
+    let mut ads = open(cluster.member(1), true, with_pattern("default/b*".to_owned())).await;
+    ads.resume(
+        CLUSTERS,
+        &["*", "other"],
+        &["a2", "b1", "other"],
+        "from another control plane",
+    );
+    let update = ads.accept().await;
+    assert_eq!(update.clusters(), ["b1", "b2", "other"]);
+    assert_eq!(update.removed, ["a2"]);
+}
+
+#[tokio::test]
+async fn member_behind_the_version_of_a_client_sends_nothing_unless_the_leader_confirms_its_state() {
+    let cluster = Cluster::start(2).await;
+    let header = cluster.member(1).status().await.unwrap().header;
+    let ahead = format!("{}-{}-00", header.epoch, header.revision.get() + 1_000);
+    let resume = async |is_delta, version: &str| {
+        let mut ads = open(cluster.member(1), is_delta, node("a", &[])).await;
+        ads.resume(ENDPOINTS, &["web"], &["web"], version);
+        ads.try_next().await
+    };
+    let current = resume(true, &ahead).await.unwrap().version;
+    cluster.member(2).kill();
+    let (whole, delta, known) = tokio::join!(resume(false, &ahead), resume(true, &ahead), resume(true, &current));
+    whole.unwrap_err();
+    delta.unwrap_err();
+    assert_eq!(known.unwrap().ports(), ["web"]);
+}
+
+#[tokio::test]
+async fn malformed_and_oversized_requests_get_an_error_that_names_the_problem() {
+    let cluster = Cluster::start(1).await;
+    let (member, text) = (cluster.member(1), |text: &str| Kind::StringValue(text.to_owned()));
+    for (key, value, expected) in [
+        ("quorate.tokn", text("secret"), "there are quorate.token"),
+        ("quorate.services", text("web"), "a list of at most"),
+        (
+            "quorate.prefer_zone",
+            Kind::BoolValue(true),
+            "set the zone or the region",
+        ),
+        ("long", text(&"x".repeat(40_000)), "node.metadata is longer"),
+    ] {
+        let mut ads = open(member, false, node("a", &[(key, value)])).await;
+        ads.subscribe(ENDPOINTS, &["web"]);
+        let error = ads.try_next().await.unwrap_err();
+        assert!(
+            error.message().contains(expected) && !error.message().contains("secret"),
+            "{error}"
+        );
+    }
+    let api = Api::of(member).await;
+    for (path, _) in quorate_xds::routes() {
+        for (request, expected) in [
+            (vec![0xff; 9], "not a valid message of xDS"),
+            (Vec::new(), "has no type_url"),
+            ([0x1a, 0].repeat(60_000), "request at most 10000 names"),
+            (vec![0; (4 << 20) + 1], "the limit is 4194304"),
+        ] {
+            let error = api.begin(path, request).await.error.unwrap();
+            assert!(error.message().contains(expected), "{error}");
+            assert_ne!(error.code(), Code::Unknown);
+        }
+    }
+    let mut ads = open(member, true, node("a", &[])).await;
+    ads.subscribe(
+        "type.googleapis.com/envoy.config.route.v3.RouteConfiguration",
+        &["routes"],
+    );
+    let names: Vec<String> = (0..10_001).map(|number| format!("s{number}")).collect();
+    ads.subscribe(ENDPOINTS, &names);
+    assert_eq!(ads.accept().await.removed, ["s10000"]);
+}
