@@ -67,7 +67,7 @@ async fn endpoints_follow_the_catalog_and_changes_are_merged_until_the_client_re
 async fn localities_have_equal_weights_and_priorities_without_gaps() {
     let cluster = Cluster::start(1).await;
     let api = HttpApi::of(cluster.member(1));
-    let at = |region, zone, weight| json!({"locality": {"region": region, "zone": zone}, "weight": weight});
+    let at = |region, zone, weight| json!({"region": region, "zone": zone, "weight": weight});
     for (port, fields) in [
         (1, at("eu", "a", 10)),
         (2, at("eu", "a", 10)),

@@ -79,6 +79,8 @@ struct ResourceType {
     is_wildcard: bool,
     /// Whether the client waits for a response, even for an empty one.
     needs_response: bool,
+    /// Whether the last response had no room for all due resources.
+    was_full: bool,
     /// The hash of the names in the last request. In state of the world, each acknowledgement repeats them.
     names_hash: Option<u64>,
 }

@@ -68,13 +68,14 @@ impl Stream {
                     .await
             }
         }
+        self.types[kind as usize].was_full = response.is_full() && self.subscriptions(kind).has_due();
         Ok(response)
     }
 
     async fn take_changes(&mut self, kind: Kind) -> Result<(), Error> {
         let resources = &mut self.types[kind as usize];
         // The rest of a long response comes first, so that frequent changes cannot displace it.
-        if kind == Kind::Endpoints && !resources.subscriptions.has_due() {
+        if kind == Kind::Endpoints && !mem::take(&mut resources.was_full) {
             for service in self.session.take_changed() {
                 resources.subscriptions.check_service(&service);
             }
