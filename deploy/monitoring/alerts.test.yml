@@ -320,6 +320,23 @@ tests:
           - labels: '{alertname="QuorateWatchesReset", job="quorate-a"}'
             value: 1
 
+  - name: an xDS client keeps rejecting responses, also from another member
+    interval: 1m
+    input_series:
+      - series: quorate_xds_streams_rejecting{job="quorate-a", instance="1"}
+        values: 0x3 1x2 0x3
+      - series: quorate_xds_streams_rejecting{job="quorate-a", instance="2"}
+        values: 0x6 1x3
+      # It accepts the next response, and later rejects another one.
+      - series: quorate_xds_streams_rejecting{job="quorate-b", instance="1"}
+        values: 1x3 0x3 1x2
+    promql_expr_test:
+      - expr: count by (alertname, job) (ALERTS{alertstate="firing"})
+        eval_time: 10m
+        exp_samples:
+          - labels: '{alertname="QuorateXdsResponsesRejected", job="quorate-a"}'
+            value: 1
+
   - name: the token of one port expires within a week, and that of another is invalid
     interval: 1m
     input_series:

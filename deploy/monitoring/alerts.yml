@@ -224,6 +224,17 @@ groups:
           description: This costs processor time and bandwidth. {{ $value | printf "%.1f" }} subscriptions start over per second.
           runbook: docs/troubleshooting.md#watchers-receive-the-whole-state-again
 
+      # Not the counter of rejections: a response is rejected once, and the client stays out of date.
+      - alert: QuorateXdsResponsesRejected
+        expr: sum by (job) (quorate_xds_streams_rejecting) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: xDS clients of {{ $labels.job }} reject responses
+          description: The clients of {{ $value }} streams may call instances that are gone. `quorate xds clients` shows their messages.
+          runbook: docs/troubleshooting.md#an-xds-client-rejects-responses
+
   - name: quorate-tokens
     rules:
       - alert: QuorateTokenFileExpires

@@ -9,6 +9,7 @@ mod contexts;
 mod hosts;
 mod status;
 mod watch;
+mod xds;
 
 /// The fields of every response header.
 const HEADER: &[&str] = &[

@@ -37,6 +37,7 @@ mod target;
 mod tls;
 mod upgrade;
 mod watch;
+mod xds;
 
 pub(crate) use access::{
     AccessArgs, AccessCheckArgs, AccessVerb, RoleArgs, RoleVerb, TokenArgs, TokenCreateArgs, TokenRevokeArgs, TokenVerb,
@@ -72,6 +73,7 @@ pub(crate) use target::TargetArgs;
 pub(crate) use tls::{TlsArgs, TlsCaArgs, TlsIssueArgs, TlsPurpose, TlsVerb};
 pub(crate) use upgrade::{UpgradeArgs, UpgradeVerb};
 pub(crate) use watch::WatchArgs;
+pub(crate) use xds::{BootstrapArgs, BootstrapVerb, EnvoyArgs, XdsArgs, XdsVerb};
 
 /// The help heading of the global options.
 const GLOBAL: &str = "Global options";
@@ -155,6 +157,8 @@ pub(crate) enum Verb {
     ///
     /// Does not need a cluster.
     Tls(TlsArgs),
+    /// Configure Envoy and gRPC clients to find services through xDS, and list these clients.
+    Xds(XdsArgs),
     /// Run benchmarks.
     Bench(BenchArgs),
     /// Print a shell completion script.

@@ -33,7 +33,7 @@ pub(crate) fn parse_command_line(arguments: Vec<OsString>) -> Result<Result<Cli,
     let mut cli = Cli::from_arg_matches(&matches)?;
     Ok(match &mut cli.verb {
         Verb::Snapshot(args) if !matches!(args.verb, SnapshotVerb::Save(_)) => Ok(cli),
-        Verb::Client(_) | Verb::Snapshot(_) | Verb::Bench(_) => with_context(cli, &matches, arguments),
+        Verb::Client(_) | Verb::Snapshot(_) | Verb::Xds(_) | Verb::Bench(_) => with_context(cli, &matches, arguments),
         Verb::Context(args) => {
             if let ContextVerb::Set(args) = &mut args.verb {
                 args.options = given_options(&matches);

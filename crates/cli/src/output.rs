@@ -43,6 +43,7 @@ mod upgrade;
 mod view;
 mod watch;
 mod watch_figures;
+mod xds;
 
 pub(crate) use access::{
     AccessView, EnforcementView, RoleDeletedView, RoleSetView, RolesView, TokenCreatedView, TokenRevokedView,
@@ -76,6 +77,7 @@ pub(crate) use upgrade::{UpgradeFinishedView, UpgradeStatusView};
 pub(crate) use view::{Detail, View};
 pub(crate) use watch::WatchView;
 pub(crate) use watch_figures::WatchFiguresView;
+pub(crate) use xds::XdsClientsView;
 
 /// Prints a result on stdout.
 pub(crate) fn print(view: &impl View, format: OutputFormat) -> Result<(), Failure> {

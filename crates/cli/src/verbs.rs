@@ -1,6 +1,7 @@
 //! Implementations of the commands.
 
 mod access;
+mod all_members;
 mod bench;
 mod change;
 mod context;
@@ -17,6 +18,7 @@ mod snapshot;
 mod tls;
 mod upgrade;
 mod watch;
+mod xds;
 
 use std::{future::Future, io, path::Path, process::ExitCode, time::Duration};
 
@@ -44,6 +46,7 @@ pub(crate) fn run(cli: Cli) -> Result<ExitCode, Failure> {
         Verb::Context(args) => context::run(cli.global.output, &args),
         Verb::Snapshot(args) => snapshot::run(cli.global, &args),
         Verb::Tls(args) => tls::run(cli.global.output, &args),
+        Verb::Xds(args) => xds::run(cli.global, &args),
         Verb::Bench(args) => bench::run(cli.global, &args),
         Verb::Completion(args) => completion(args.shell),
         Verb::Manual(args) => manual(&args.directory),

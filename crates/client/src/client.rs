@@ -28,6 +28,7 @@ mod snapshot;
 #[cfg(test)]
 mod tests;
 mod writes;
+mod xds;
 
 pub(crate) use batch::{check_outcome_count, not_sent};
 pub use leases::LeaseOptions;

@@ -249,7 +249,7 @@ pub use response::{
     PeerSecurity, Picked, ProcessStatus, Propagation, RefusedCaller, RefusedCallers, RegisterChange, Registered,
     Renewed, Role, RoleDeleted, RoleSet, SecurityStatus, ServiceSummary, SettingsSet, SettingsState, SilentMember,
     Status, StatusReport, TargetRole, TokenCreated, TokenRevoked, TokenState, UpgradeFinished, UpgradeReport,
-    UpgradeStatus,
+    UpgradeStatus, XdsClient, XdsRejection,
 };
 pub use service_cache::{CacheBuilder, CacheState, ServiceCache};
 pub use service_channel::{ChannelBuilder, INSTANCE_WAIT_DEFAULT, ServiceChannel, ServiceUri};

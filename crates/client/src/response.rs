@@ -21,6 +21,7 @@ mod pick;
 mod propagation;
 mod security;
 mod upgrade;
+mod xds;
 
 pub use access::{
     AccessReport, AccessStatus, EnforcementSet, PeerSecurity, RefusedCaller, RefusedCallers, RoleDeleted, RoleSet,
@@ -37,6 +38,7 @@ pub use pick::Picked;
 pub use propagation::{Laggard, LaggingSession, Propagation};
 pub use security::{ListenerSecurity, SecurityStatus};
 pub use upgrade::{MemberVersion, UpgradeFinished, UpgradeReport, UpgradeStatus};
+pub use xds::{XdsClient, XdsRejection};
 
 /// A response of the cluster: the requested value, with a header that identifies the member and the state.
 #[derive(Debug, Clone, PartialEq, Eq)]

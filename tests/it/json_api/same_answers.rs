@@ -260,6 +260,8 @@ async fn http_and_command_line_return_the_same_json() {
 fn assert_is_contained(printed: &mut Value, served: &mut Value, path: &str) {
     match (printed, served) {
         (Value::Object(printed), Value::Object(served)) => {
+            // The command derives it from the instance.
+            printed.remove("xdsOmission");
             for (name, value) in printed {
                 let changes_with_time = name.ends_with("Ms") || name == "leaderId";
                 let served = served.get_mut(name).unwrap_or_else(|| panic!("{path} has no {name}"));

@@ -7,6 +7,7 @@ use clap::{
     builder::{OsStringValueParser, TypedValueParser},
 };
 use quorate_client::{Builder, TlsOptions};
+use quorate_files::{display_path, expand_home, read_text};
 use quorate_model::{MemberUrl, UrlScheme};
 
 use super::GLOBAL;
@@ -42,6 +43,12 @@ pub(crate) struct ConnectionArgs {
     pub(crate) ignores_token_variable: bool,
 }
 
+/// The origin of a token.
+enum Token<'a> {
+    File(&'a PathBuf),
+    Variable(String),
+}
+
 /// Accepts an empty path: an empty variable counts as not set.
 fn path() -> impl TypedValueParser<Value = PathBuf> {
     OsStringValueParser::new().map(PathBuf::from)
@@ -69,19 +76,47 @@ impl ConnectionArgs {
             Some(options) => builder.tls(options),
             None => builder,
         };
+        Ok(match self.token()? {
+            Some(Token::File(file)) => builder.token_file(file),
+            Some(Token::Variable(token)) => builder.token(token),
+            None => builder,
+        })
+    }
+
+    /// The text of the token, for the configuration of another program. It is not validated.
+    pub(crate) fn read_token(&self) -> Result<Option<String>, Failure> {
+        let text = match self.token()? {
+            Some(Token::File(file)) => {
+                let file = expand_home(file);
+                read_text(&file).map_err(|error| {
+                    Failure::Usage(format!("cannot read the token file {}: {error}", display_path(&file)))
+                })?
+            }
+            Some(Token::Variable(token)) => token,
+            None => return Ok(None),
+        };
+        Ok(Some(text.trim().to_owned()))
+    }
+
+    fn token(&self) -> Result<Option<Token<'_>>, Failure> {
         let token = env::var_os(TOKEN).filter(|token| !token.is_empty() && !self.ignores_token_variable);
         match (given(self.token_file.as_ref()), token) {
             // An option replaces both variables.
             (Some(file), Some(_)) if env::var_os(TOKEN_FILE).is_some_and(|variable| variable == *file) => Err(
                 Failure::Usage(format!("{TOKEN} and {TOKEN_FILE} are both set; unset one of them")),
             ),
-            (Some(file), _) => Ok(builder.token_file(file)),
+            (Some(file), _) => Ok(Some(Token::File(file))),
             (None, Some(token)) => match token.into_string() {
-                Ok(token) => Ok(builder.token(token)),
+                Ok(token) => Ok(Some(Token::Variable(token))),
                 Err(_) => Err(Failure::Usage(format!("{TOKEN} is not valid UTF-8"))),
             },
-            (None, None) => Ok(builder),
+            (None, None) => Ok(None),
         }
+    }
+
+    /// The files of the certificate authorities, the client certificate and its key.
+    pub(crate) fn tls_files(&self) -> [Option<&PathBuf>; 3] {
+        [&self.tls_ca_file, &self.client_cert_file, &self.client_key_file].map(|file| given(file.as_ref()))
     }
 
     /// The settings for TLS, if one of the options or endpoints requests it.

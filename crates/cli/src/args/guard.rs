@@ -105,6 +105,7 @@ mod tests {
             | Verb::Client(_)
             | Verb::Snapshot(_)
             | Verb::Tls(_)
+            | Verb::Xds(_)
             | Verb::Bench(_)
             | Verb::Context(_)
             | Verb::Completion(_)

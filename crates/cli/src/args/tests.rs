@@ -359,6 +359,7 @@ fn writes_accept_wait_options() {
             | Verb::Client(_)
             | Verb::Snapshot(_)
             | Verb::Tls(_)
+            | Verb::Xds(_)
             | Verb::Bench(_)
             | Verb::Context(_)
             | Verb::Completion(_)

@@ -30,6 +30,8 @@ struct ExplainedInstanceView {
     rule: Option<&'static str>,
     explanation: String,
     since_revision: u64,
+    /// The reason why xDS clients do not get an instance that is returned.
+    xds_omission: &'static str,
 }
 
 const COLUMNS: &[Column<ExplainedInstanceView>] = &[
@@ -42,7 +44,13 @@ const COLUMNS: &[Column<ExplainedInstanceView>] = &[
     Column::new("CHANGED AT", |explained| {
         value_or_dash(explained.rule.map(|_| explained.since_revision))
     }),
-    Column::new("EXPLANATION", |explained| or_dash(&explained.explanation)),
+    Column::new("EXPLANATION", |explained| {
+        match (explained.explanation.as_str(), explained.xds_omission) {
+            (explanation, "") => or_dash(explanation),
+            ("", omission) => format!("xDS clients do not get it: {omission}"),
+            (explanation, omission) => format!("{explanation}; xDS clients do not get it: {omission}"),
+        }
+    }),
 ];
 
 impl View for ExplainedView {
@@ -67,12 +75,14 @@ impl From<&ClusterResponse<Explained>> for ExplainedView {
 impl From<&ExplainedInstance> for ExplainedInstanceView {
     fn from(explained: &ExplainedInstance) -> Self {
         let cause = explained.cause.as_ref();
+        let omission = quorate_xds::omission(&explained.instance).filter(|_| explained.included);
         Self {
             instance: (&explained.instance).into(),
             included: explained.included,
             rule: cause.map(|cause| ResolveRule::as_str(cause.rule)),
             explanation: cause.map(|cause| cause.explanation.clone()).unwrap_or_default(),
             since_revision: cause.map_or(0, |cause| cause.since.get()),
+            xds_omission: omission.unwrap_or_default(),
         }
     }
 }

@@ -4,9 +4,8 @@ mod members;
 mod token_file;
 
 use quorate_client::{ClusterResponse, SetEnforcement};
-use quorate_model::MemberId;
 
-use super::{Context, change::require_atomic_level};
+use super::{Context, all_members::member_list, change::require_atomic_level};
 use crate::{
     args::{
         AccessArgs, AccessCheckArgs, AccessVerb, OutputFormat, RoleArgs, RoleVerb, TokenArgs, TokenCreateArgs,
@@ -138,14 +137,4 @@ async fn check(context: &Context, args: &AccessCheckArgs) -> Result<(), Failure>
 async fn set_enforcement(context: &Context, change: SetEnforcement) -> Result<(), Failure> {
     let response = context.send(context.client.set_enforcement(change)).await?;
     context.print(&EnforcementView::new(&response, change))
-}
-
-/// For example `member 2` or `members 2, 3`.
-fn member_list(ids: &[MemberId]) -> String {
-    let names: Vec<String> = ids
-        .iter()
-        .map(|id| output::member_label(id.get()).to_string())
-        .collect();
-    let noun = if ids.len() == 1 { "member" } else { "members" };
-    format!("{noun} {}", names.join(", "))
 }

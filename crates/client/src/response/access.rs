@@ -130,11 +130,11 @@ pub struct TokenRevoked {
     pub existed: bool,
 }
 
-fn present(text: String) -> Option<String> {
+pub(super) fn present(text: String) -> Option<String> {
     Some(text).filter(|text| !text.is_empty())
 }
 
-fn token_id(text: &str) -> Result<Option<TokenId>, InvalidField> {
+pub(super) fn token_id(text: &str) -> Result<Option<TokenId>, InvalidField> {
     let id = Some(text).filter(|text| !text.is_empty()).map(str::parse);
     id.transpose().field("token_id")
 }

@@ -13,7 +13,7 @@ use super::{
     GuardState, InstanceUpdated, Instances, ItemOutcomes, LeaderTransferred, LeaseGranted, LeaseReport, LeaseRevoked,
     LeaseState, MemberAdded, MemberList, MemberRemoved, OverrideCleared, OverrideSet, OverrideState, Picked,
     RefusedCallers, Registered, Renewed, ResponsePage, RoleDeleted, RoleSet, ServiceSummary, SettingsSet,
-    SettingsState, Status, TokenCreated, TokenRevoked, TokenState, UpgradeReport, UpgradeStatus,
+    SettingsState, Status, TokenCreated, TokenRevoked, TokenState, UpgradeReport, UpgradeStatus, XdsClient,
 };
 use crate::keys::{KeyPage, KeyStore, Written};
 
@@ -406,6 +406,21 @@ fn key_responses_reject_damaged_messages() {
         depths: vec![depth.clone(); 3]
     });
     fuzz::<ClusterResponse<KeyStore>, _>("GetKeyStoreResponse", store);
+}
+
+#[test]
+fn xds_responses_reject_damaged_messages() {
+    let client = cluster::XdsClient {
+        node_id: "edge-1".to_owned(),
+        token_id: "00000000000a".to_owned(),
+        services: vec!["default/web".to_owned()],
+        last_rejection_ms: Some(7),
+        ..cluster::XdsClient::default()
+    };
+    let clients = messages!(cluster::ListXdsClientsResponse {
+        clients: vec![client.clone(); 3]
+    });
+    fuzz::<ClusterResponse<ResponsePage<Vec<XdsClient>>>, _>("ListXdsClientsResponse, XdsClient", clients);
 }
 
 #[test]

@@ -122,6 +122,13 @@ pub(super) fn cluster_rows(objects: &Objects, unused: MemberAddresses) -> Vec<Ro
             cl::GetUpgradeRequest {},
         ),
         row(
+            "cluster.v1.Xds/ListXdsClients",
+            read,
+            ".......x",
+            responds(),
+            cl::ListXdsClientsRequest::default(),
+        ),
+        row(
             "cluster.v1.Cluster/FinishUpgrade",
             manage,
             ".......x",

@@ -2,16 +2,17 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use quorate_client::{ClusterResponse, RefusedCaller, RefusedCallers, Status};
-use quorate_model::{MemberAddress, MemberId, Revision};
-use tokio::{
-    task::JoinSet,
-    time::{Instant, sleep},
-};
+use quorate_client::{RefusedCaller, RefusedCallers};
+use quorate_model::{MemberId, Revision};
+use tokio::time::{Instant, sleep};
 
 use crate::{
     failure::Failure,
-    verbs::{Context, read::member_statuses::all_statuses},
+    verbs::{
+        Context,
+        all_members::{members, request_all},
+        read::member_statuses::all_statuses,
+    },
 };
 
 /// The interval at which the members are polled.
@@ -46,43 +47,12 @@ pub(super) async fn wait_until_applied(
     }
 }
 
-/// The members that any of the responses lists, with their client addresses.
-fn members(responses: &[ClusterResponse<Status>]) -> BTreeMap<MemberId, MemberAddress> {
-    let listed = responses.iter().flat_map(|response| &response.value.members);
-    listed
-        .map(|member| (member.id, member.client_address.clone()))
-        .collect()
-}
-
 /// Requests the refused callers of each member, and merges them.
 pub(super) async fn refused_callers(context: &Context) -> Result<AllRefusedCallers, Failure> {
-    let first = context.send(context.client.status()).await?;
-    let cluster_id = first.header.cluster_id;
-    let members = members(&[first]);
-    let mut pending = JoinSet::new();
-    for (id, address) in members.clone() {
-        let builder = context.builder.clone().endpoints([address]).discover(false);
-        if let Ok(client) = builder.cluster_id(cluster_id).build() {
-            pending.spawn(async move { (id, client.refused_callers().await) });
-        }
-    }
-    let (mut missing, mut lists) = (members, Vec::new());
-    while let Some(finished) = pending.join_next().await {
-        match finished {
-            Ok((id, Ok(response))) => {
-                missing.remove(&id);
-                lists.push(response.value);
-            }
-            // The same problem as for all members, which the caller has to solve.
-            Ok((_, Err(error))) if !error.is_retryable() => {
-                return Err(Failure::from_request_error(&error, &context.endpoints));
-            }
-            Ok((_, Err(_))) | Err(_) => {}
-        }
-    }
+    let responses = request_all(context, |client| async move { client.refused_callers().await }).await?;
     Ok(AllRefusedCallers {
-        callers: merge(lists),
-        missing: missing.into_keys().collect(),
+        callers: merge(responses.values.into_values().map(|response| response.value).collect()),
+        missing: responses.missing,
     })
 }
 

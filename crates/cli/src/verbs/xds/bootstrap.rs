@@ -1,0 +1,129 @@
+//! The common parts of all bootstrap files.
+
+use std::{
+    io::{self, Write as _},
+    path::{self, Path},
+};
+
+use quorate_files::{display_path, expand_home, read_text};
+use quorate_model::MemberAddress;
+use quorate_xds::PREFER_ZONE_KEY;
+use serde_json::{Value, json};
+use tempfile::NamedTempFile;
+
+use crate::{
+    args::{BootstrapArgs, GlobalArgs},
+    failure::Failure,
+    output,
+};
+
+/// How a client connects to the members. It does not implement `Debug`, because of its token.
+pub(super) struct Connection {
+    /// At least one, and none twice.
+    pub(super) endpoints: Vec<MemberAddress>,
+    pub(super) tls: Option<TlsFiles>,
+    pub(super) token: Option<String>,
+}
+
+/// Absolute paths of PEM files: the client runs in another directory.
+#[derive(Debug)]
+pub(super) struct TlsFiles {
+    /// Absent for the authorities of the system.
+    pub(super) ca: Option<String>,
+    /// The client certificate and its key.
+    pub(super) identity: Option<(String, String)>,
+}
+
+// === impl Connection ===
+
+impl Connection {
+    /// Reads the global options, and checks them as for any other command.
+    pub(super) fn new(global: &GlobalArgs) -> Result<Self, Failure> {
+        quorate_server::misspelled_client_variables()
+            .iter()
+            .for_each(output::print_message);
+        let (options, mut builder) = (&global.connection, global.client_builder()?);
+        let token = options.read_token()?;
+        if let Some(token) = &token {
+            // The file may be a pipe, which can be read only once.
+            builder = builder.token(token);
+        }
+        builder
+            .build()
+            .map_err(|error| Failure::from_request_error(&error, &[]))?;
+        let mut endpoints = Vec::new();
+        for address in global.addresses() {
+            if !endpoints.contains(&address) {
+                endpoints.push(address);
+            }
+        }
+        let [ca, certificate, key] = options
+            .tls_files()
+            .map(|file| file.map(|file| pem_path(file)).transpose());
+        let files = TlsFiles {
+            ca: ca?,
+            identity: certificate?.zip(key?),
+        };
+        let tls = options.tls_options(&global.urls())?.map(|_| files);
+        Ok(Self { endpoints, tls, token })
+    }
+
+    /// Prints the bootstrap file, or writes it to `out`.
+    pub(super) fn emit(&self, bootstrap: &Value, out: Option<&Path>) -> Result<(), Failure> {
+        let text = output::json(bootstrap) + "\n";
+        if let Some(path) = out {
+            let written = replace(path, &text);
+            return written.map_err(|error| Failure::Failed(format!("cannot write {}: {error}", path.display())));
+        }
+        if self.token.is_some() {
+            output::print_message("the output contains the token; --out writes a file that only its owner can read");
+        }
+        output::write(&mut io::stdout(), text.as_bytes())
+    }
+}
+
+/// The identity and the settings of a client. `program` is the default of its cluster, without which Envoy fails.
+pub(super) fn node(args: &BootstrapArgs, program: &str) -> Value {
+    let host_name = || rustix::system::uname().nodename().to_string_lossy().into_owned();
+    let mut node = json!({
+        "id": args.node_id.clone().unwrap_or_else(host_name),
+        "cluster": args.node_cluster.as_deref().unwrap_or(program),
+    });
+    if let Some(zone) = &args.zone {
+        node["locality"]["zone"] = zone.as_str().into();
+    }
+    if let Some(region) = &args.region {
+        node["locality"]["region"] = region.as_str().into();
+    }
+    if args.prefer_zone {
+        node["metadata"][PREFER_ZONE_KEY] = true.into();
+    }
+    node
+}
+
+/// The absolute path of a file. Fails for DER, which only the commands of Quorate can read.
+pub(super) fn pem_path(path: &Path) -> Result<String, Failure> {
+    let path = expand_home(path);
+    // Links stay in the path: tools renew certificates by changing their targets.
+    let absolute = read_text(&path).and_then(|_| path::absolute(&path));
+    let text = absolute.and_then(|absolute| {
+        let text = absolute.into_os_string().into_string();
+        text.map_err(|_| io::Error::other("its path is not valid UTF-8"))
+    });
+    text.map_err(|error| Failure::Usage(format!("xDS clients cannot use {}: {error}", display_path(&path))))
+}
+
+/// Replaces a file by a new one of mode 0600. A process that has opened the old one cannot read the new token.
+fn replace(path: &Path, text: &str) -> io::Result<()> {
+    if path.metadata().is_ok_and(|old| !old.is_file()) {
+        return Err(io::Error::other("it is not a regular file"));
+    }
+    let path = path.canonicalize().or_else(|_| path::absolute(path))?;
+    // The error of `tempfile` would name the temporary file.
+    let created = NamedTempFile::new_in(path.parent().unwrap_or(&path));
+    let mut file = created.map_err(|error| io::Error::from(error.kind()))?;
+    file.write_all(text.as_bytes())?;
+    file.as_file().sync_all()?;
+    file.persist(&path)?;
+    Ok(())
+}
