@@ -51,10 +51,18 @@ impl Name {
     /// case, that with the spelling in the name is meant, or else the first.
     pub(crate) fn resolve(&self, catalog: &ReadableCatalog) -> Option<(ServiceKey, Selection)> {
         let selection = selection(&self.text)?;
-        let is_spelled = |part: &str| part == "default" || self.text.contains(part);
         let keys = catalog.services_in_any_case(&selection.namespace, &selection.service);
-        let key = keys.min_by_key(|key| (!is_spelled(key.namespace.as_str()), !is_spelled(key.service.as_str())));
+        let key = keys.min_by_key(|key| self.misspellings(key));
         Some((key?.clone(), selection))
+    }
+
+    /// Orders the services that this name matches in any case: the smallest value is the closest spelling.
+    fn misspellings(&self, ServiceKey { namespace, service }: &ServiceKey) -> [bool; 3] {
+        let (text, service) = (&*self.text, service.as_str());
+        let has_service = text.starts_with(service) || text.strip_prefix('_').is_some_and(|it| it.starts_with(service));
+        let attributes = text.get(service.len()..).unwrap_or_default();
+        let has_namespace = attributes.contains(&format!(".{namespace}.ns."));
+        [!has_namespace, *namespace != NamespaceName::default(), !has_service]
     }
 }
 
@@ -98,6 +106,18 @@ mod tests {
         }
         for invalid in [&b""[..], b"a b", b"\xff", &[b'a'; NAME_LEN_MAX + 1]] {
             assert_eq!(Name::parse(invalid), None);
+        }
+    }
+
+    #[test]
+    fn name_selects_its_own_spelling_of_namespace_and_service() {
+        for namespaces in [["Web", "web"], ["Default", "default"]] {
+            let keys = namespaces.map(|namespace| ["Web", "web"].map(|service| key(namespace, service)));
+            for own in keys.as_flattened() {
+                let name = Name::of_service(own).unwrap();
+                let closest = keys.as_flattened().iter().min_by_key(|key| name.misspellings(key));
+                assert_eq!(closest, Some(own), "{}", name.text);
+            }
         }
     }
 
