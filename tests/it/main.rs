@@ -79,3 +79,5 @@ mod watches;
 mod web_interface;
 mod wire;
 mod workflows;
+mod xds;
+mod xds_programs;
