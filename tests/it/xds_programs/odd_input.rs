@@ -5,6 +5,7 @@ use std::{
     net::{IpAddr, SocketAddr},
 };
 
+use futures::future::join_all;
 use quorate_proto::registry as reg;
 use quorate_tests::{Cluster, Member, Network, SETTLED_WITHIN, ensure, eventually, report_figure, seed, skip};
 use rand::{RngExt as _, SeedableRng as _, rngs::SmallRng};
@@ -274,13 +275,17 @@ async fn odd_host_headers_do_not_end_the_stream_of_envoy() {
         let envoy = host.envoy(node, flags).await;
         let caller = host.through(&envoy, "http").await;
         caller.wait_for_backends("web", [9_000]).await;
-        for name in odd.into_iter().chain(long.iter().map(String::as_str)) {
-            let counts = caller.send(name, 1).await;
-            let is_refused = |error: &String| error.starts_with(['4', '5']);
-            assert!(counts.failed.keys().any(is_refused), "{node}, {name:.20}: {counts:?}");
-        }
         callers.push((envoy, caller));
     }
+    // Concurrently: for a name that no cluster can have, Envoy waits until its timeout.
+    join_all(callers.iter().map(async |(_, caller)| {
+        for name in odd.into_iter().chain(long.iter().map(String::as_str)) {
+            let counts = caller.send(name, 1).await;
+            let is_refused = counts.failed.keys().any(|error| error.starts_with(['4', '5']));
+            assert!(is_refused, "{}, {name:.20}: {counts:?}", caller.name());
+        }
+    }))
+    .await;
 
     register(&host, "web", 9_001, &[]).await;
     register(&host, "unused", 9_001, &[]).await;
