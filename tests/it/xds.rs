@@ -42,7 +42,7 @@ async fn endpoints_follow_the_catalog_and_changes_are_merged_until_the_client_re
         let name = format!("{}:80", web.to_uppercase());
         ads.subscribe(ENDPOINTS, &[&name, "no/service", "not valid"]);
         let first = ads.try_next().await.unwrap();
-        assert_eq!(first.ports(), ["no/service", &name]);
+        assert_eq!(first.ports(), [&name, "no/service"]);
         register(&api, web, 80, json!({})).await;
         register(&api, web, 81, json!({})).await;
         ads.reply(&first, None);

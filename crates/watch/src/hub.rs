@@ -284,7 +284,7 @@ impl Hub {
         let sessions = least_acknowledged(&subscribers)
             .filter(|(session, _)| session.has_client && !closing.contains(&session.number));
         let connected = sessions.map(|(session, acknowledged)| (&session.watcher, acknowledged));
-        let proxies = self.proxies().ack_status(scope, revision, lagging_elsewhere, now);
+        let proxies = self.proxies().ack_status(scope, revision, now);
         AckStatus::new(connected, absent, revision, lagging_elsewhere).merge(proxies)
     }
 

@@ -43,7 +43,7 @@ pub use feed::AppliedChange;
 pub use hub::{Hub, SubscribeError};
 pub use keys::{KeyPart, KeySession, KeyTarget, KeyUpdate};
 pub use limits::Limits;
-pub use proxies::{ProxyClient, ProxyCounts, ProxySession, ProxyStatus, lower_case};
+pub use proxies::{ProxyAccess, ProxyClient, ProxyCounts, ProxySession, ProxyStatus, lower_case};
 pub use session::{AckBeyondSent, SessionUpdate, WatchSession, Watcher};
 pub use state_snapshot::{SnapshotPart, SnapshotRequest, StateSnapshot};
 pub use written::WrittenScope;

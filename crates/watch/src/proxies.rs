@@ -17,19 +17,20 @@ use std::{
     time::Duration,
 };
 
-use quorate_model::{ReadableServices, Resync, Revision, ServiceKey, SessionId, WatchScope};
+use quorate_model::{ReadableServices, Resync, Revision, ServiceKey, WatchScope};
 use tokio::sync::Notify;
 
 use crate::{AckStatus, LaggingSession, Limits, Watcher, disconnected::DisconnectedSessions, ring::EntryChanges};
 
-pub use session::{ProxyClient, ProxySession};
+pub use session::{ProxyAccess, ProxyClient, ProxySession};
 pub use status::{ProxyCounts, ProxyStatus};
 
 /// The time between an acknowledgement and its effect: gRPC and the workers of Envoy apply a response afterwards.
 const APPLY_TIME: Duration = Duration::from_millis(250);
 
 /// How long a disconnected stream delays barriers: enough for three attempts of both kinds of client to reconnect. It is
-/// shorter than for watches and than a barrier, because a client that exits looks the same.
+/// shorter than for watches and than a barrier, because a client that exits looks the same. A new stream does not end the
+/// delay: the processes on a host often share the id of their node.
 const RECONNECT_TIME: Duration = Duration::from_secs(5);
 
 /// The services that are recorded for a wildcard. Beyond that, its stream lists all services again.
@@ -62,7 +63,7 @@ struct Table {
 #[derive(Debug)]
 struct Proxy {
     client: ProxyClient,
-    /// Has the id of the session only while the stream may be the continuation of a disconnected one.
+    access: Box<dyn ProxyAccess>,
     watcher: Watcher,
     opened_at: Duration,
     /// In lower case.
@@ -153,47 +154,35 @@ impl Proxies {
     }
 
     /// See [`crate::Hub::ack_status`].
-    pub(crate) fn ack_status(
-        &self,
-        scope: &WatchScope,
-        revision: Revision,
-        lagging_elsewhere: &[SessionId],
-        now: Duration,
-    ) -> AckStatus {
-        let scope = match scope {
+    pub(crate) fn ack_status(&self, written: &WatchScope, revision: Revision, now: Duration) -> AckStatus {
+        let scope = match written {
             WatchScope::Service(key) => WatchScope::Service(lower_case(key)),
             WatchScope::Prefix(namespace, prefix) => WatchScope::Prefix(lowered(namespace), lowered(prefix)),
             WatchScope::Namespace(namespace) => WatchScope::Namespace(lowered(namespace)),
         };
-        let table = &mut *self.table();
-        let (mut confirmed, mut lagging, mut applied_in) = (Vec::new(), Vec::new(), Duration::ZERO);
-        for proxy in table.open.values_mut() {
-            let Some(acknowledged) = proxy.confirmed_in(&scope, revision) else {
-                continue;
-            };
-            // Several processes on a host may have the same node id. So an open stream never counts as resumed, and only
-            // a new one continues another.
-            if acknowledged < revision {
-                let has_message = proxy.is_rejecting && lagging.len() < REJECTIONS_MAX;
-                let rejection = proxy.last_rejection.as_ref().filter(|_| has_message);
-                lagging.push(LaggingSession {
-                    session: None,
-                    rejection: rejection.map(|(message, _)| message.clone()),
-                    ..LaggingSession::of(&proxy.watcher, acknowledged, true)
-                });
-                continue;
-            }
-            (proxy.watcher.session).take_if(|_| now.saturating_sub(proxy.opened_at) > RECONNECT_TIME);
-            let applied_at = proxy.acknowledged_at.map_or(now, |at| at + APPLY_TIME);
-            applied_in = applied_in.max(applied_at.saturating_sub(now));
-            confirmed.push((&proxy.watcher, acknowledged));
-        }
+        let (mut table, nothing) = (self.table(), ReadableServices::matching([]));
         let absent = table.disconnected.lagging(|key| scope.covers(key), revision, now);
-        AckStatus::new(confirmed.into_iter(), absent, revision, lagging_elsewhere).merge(AckStatus {
-            lagging,
-            applied_in,
-            ..AckStatus::default()
-        })
+        let mut status = AckStatus::new([].into_iter(), absent, revision, &[]);
+        for proxy in table.open.values() {
+            match proxy.confirmed_in(&scope, revision) {
+                Some(confirmed) if confirmed >= revision => {
+                    let applied_at = proxy.acknowledged_at.map_or(now, |at| at + APPLY_TIME);
+                    status.applied_in = status.applied_in.max(applied_at.saturating_sub(now));
+                    status.acknowledged += 1;
+                }
+                // A stream whose client reads nothing is not polled, and does not notice the loss of its permissions.
+                Some(confirmed) if proxy.access.readable().within(written) != nothing => {
+                    let has_message = proxy.is_rejecting && status.lagging.len() < REJECTIONS_MAX;
+                    let rejection = proxy.last_rejection.as_ref().filter(|_| has_message);
+                    status.lagging.push(LaggingSession {
+                        rejection: rejection.map(|(message, _)| message.clone()),
+                        ..LaggingSession::of(&proxy.watcher, confirmed, true)
+                    });
+                }
+                Some(_) | None => {}
+            }
+        }
+        status
     }
 
     fn table(&self) -> MutexGuard<'_, Table> {

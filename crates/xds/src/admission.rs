@@ -13,7 +13,7 @@ use tonic::Status;
 
 use crate::{
     IDENTIFY, Shared,
-    node::{Node, TOKEN_KEY},
+    node::Node,
     request::{Request, Variant},
     stream::Stream,
     transport::{self, Messages},
@@ -57,19 +57,21 @@ async fn open(
     }
     let token = first.as_mut().and_then(|(node, _)| node.token.take());
     credentials.token = credentials.token.or(token.as_deref());
-    let call = shared.gateway.admit(operation, credentials, None).await?;
+    let admitted = shared.gateway.admit(operation, credentials, None).await;
+    let call = admitted.map_err(|error| {
+        if credentials.token.is_some() || error.reason() != Reason::Unauthenticated {
+            return error;
+        }
+        let message =
+            "the stream has no token: create the bootstrap file with `quorate xds bootstrap … --token-file FILE`";
+        Error::new(Reason::Unauthenticated, message)
+    })?;
     let opening = call.run(async {
-        let (node, request) = match first {
+        let (mut node, request) = match first {
             Some(first) => first,
             None => first_request(&call, &mut messages, variant).await?,
         };
-        if token.is_some() && call.registry().has_writing_token() {
-            let problem = format!(
-                "the token in {TOKEN_KEY} allows more than reading, and clients show their metadata to others: use a \
-                 token whose roles have only `read` rules"
-            );
-            return Err(call.refuse("a token that can only read", problem).await);
-        }
+        node.uses_token = token.is_some();
         Stream::open(shared, call.clone(), variant, (node, request), messages).await
     });
     opening.await

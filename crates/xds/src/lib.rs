@@ -36,8 +36,8 @@ use request::Variant;
 pub use endpoints::omission;
 pub use node::{PREFER_ZONE_KEY, SERVICES_KEY, TOKEN_KEY};
 
-/// The names in all streams of a member. Each takes about 250 bytes.
-const ALL_NAMES_MAX: usize = 2_000_000;
+/// The memory of the names in all streams of a member: enough for a thousand proxies with 400 services each.
+const NAMES_LEN_MAX: usize = 512 << 20;
 
 /// The methods of the service.
 const METHODS: [(&str, Variant, Operation); 2] = [
@@ -81,7 +81,7 @@ pub fn router(parts: Parts) -> Router {
     let shared = Arc::new(Shared {
         gateway: parts.gateway,
         lists: EndpointLists::default(),
-        names: Arc::new(Shares::new(CallerLimit::XdsNames, ALL_NAMES_MAX, parts.limit_reports)),
+        names: Arc::new(Shares::new(CallerLimit::XdsNames, NAMES_LEN_MAX, parts.limit_reports)),
         stopping: parts.stopping,
     });
     (METHODS.into_iter()).fold(Router::new(), |router, (path, variant, operation)| {

@@ -7,9 +7,8 @@ use envoy_types::pb::{
 };
 use prost::Message;
 use quorate_gateway::{Call, Error, Reason};
-use quorate_model::{InvalidValue, Locality, ReadableServices, ServicePattern, SessionId};
+use quorate_model::{InvalidValue, Locality, ReadableServices, ServicePattern};
 use quorate_registry::{CallerKey, ProxyClient};
-use xxhash_rust::xxh3::xxh3_64;
 
 use crate::request::{Variant, malformed, short_text};
 
@@ -34,6 +33,8 @@ pub(crate) struct Node {
     cluster: String,
     user_agent: String,
     pub(crate) token: Option<String>,
+    /// Whether that token is the one in use.
+    pub(crate) uses_token: bool,
     pub(crate) wildcard: ReadableServices,
     pub(crate) preferred: Option<Locality>,
 }
@@ -64,6 +65,7 @@ impl Node {
             cluster: short_text(&message.cluster),
             user_agent: short_text(&message.user_agent_name),
             token: None,
+            uses_token: false,
             wildcard: ReadableServices::All,
             preferred: None,
         };
@@ -106,14 +108,11 @@ impl Node {
 
     /// The client as operators and barriers see it.
     pub(crate) fn client(&self, call: &Call, variant: Variant) -> ProxyClient {
-        let host = call.address().map(|address| address.ip().to_canonical());
-        let identity = format!("{}\n{}\n{host:?}", self.id, self.cluster);
         ProxyClient {
             node_id: self.id.clone(),
             node_cluster: self.cluster.clone(),
             user_agent: self.user_agent.clone(),
             address: call.address().map(|address| address.to_string()).unwrap_or_default(),
-            session: SessionId::try_from(xxh3_64(identity.as_bytes())).ok(),
             token: if let CallerKey::Token(id) = call.caller() {
                 Some(id)
             } else {

@@ -1,5 +1,7 @@
 //! The responses of both variants of the protocol, and their versions.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 use envoy_types::pb::{
     envoy::service::discovery::v3::{DeltaDiscoveryResponse, DiscoveryResponse, Resource},
@@ -26,8 +28,8 @@ pub(crate) struct Response {
     kind: Kind,
     /// The newest state in the resources.
     version: Version,
-    /// Each with its name and the hash of its content.
-    resources: Vec<(String, u64, Vec<u8>)>,
+    /// By name, each with the hash of its content.
+    resources: BTreeMap<String, (u64, Vec<u8>)>,
     len: usize,
     pub(crate) removed: Vec<String>,
 }
@@ -57,7 +59,7 @@ impl Response {
         Self {
             kind,
             version,
-            resources: Vec::new(),
+            resources: BTreeMap::new(),
             len: 0,
             removed: Vec::new(),
         }
@@ -67,7 +69,7 @@ impl Response {
     pub(crate) fn push(&mut self, name: &str, hash: u64, revision: Revision, resource: Vec<u8>) {
         self.version.revision = self.version.revision.max(revision);
         self.len += resource.len() + name.len() + self.kind.type_url().len();
-        self.resources.push((name.to_owned(), hash, resource));
+        self.resources.insert(name.to_owned(), (hash, resource));
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -85,19 +87,21 @@ impl Response {
             value,
         };
         let hashes = self.resources.iter();
-        let hash = hashes.fold(0, |all, (name, hash, _)| xxh3_64_with_seed(name.as_bytes(), all ^ hash));
+        let hash = hashes.fold(0, |all, (name, (hash, _))| {
+            xxh3_64_with_seed(name.as_bytes(), all ^ hash)
+        });
         let resources = self.resources.into_iter();
         match variant {
             Variant::StateOfTheWorld => transport::encode(&DiscoveryResponse {
                 version_info: version.text(hash),
-                resources: resources.map(|(_, _, value)| any(value)).collect(),
+                resources: resources.map(|(_, (_, value))| any(value)).collect(),
                 type_url: type_url.to_owned(),
                 nonce,
                 ..DiscoveryResponse::default()
             }),
             Variant::Delta => transport::encode(&DeltaDiscoveryResponse {
                 system_version_info: version.text(hash),
-                resources: (resources.map(|(name, hash, value)| Resource {
+                resources: (resources.map(|(name, (hash, value))| Resource {
                     name,
                     version: version.text(hash),
                     resource: Some(any(value)),

@@ -14,7 +14,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{
     Shared,
-    node::Node,
+    node::{Node, TOKEN_KEY},
     request::{Request, Variant},
     resources::Kind,
     subscriptions::Subscriptions,
@@ -52,6 +52,7 @@ pub(crate) struct Stream {
     /// The services that the client could read at the last response.
     readable: ReadableServices,
     preferred: Option<Locality>,
+    has_token_in_metadata: bool,
     /// By [`Kind`].
     types: [ResourceType; Kind::ALL.len()],
     wildcard: Wildcard,
@@ -62,7 +63,7 @@ pub(crate) struct Stream {
     /// When it was opened, unless the member was current at a later check.
     stale_since: Option<Instant>,
     stopping: CancellationToken,
-    /// Its part of the member's limit of names, with its size.
+    /// Its part of the member's memory for names, with its size.
     names: Option<(usize, Share)>,
     /// Its part of the limit of watch streams.
     _share: Share,
@@ -124,6 +125,7 @@ impl Stream {
             epoch: header.epoch,
             readable: ReadableServices::matching([]),
             preferred: node.preferred,
+            has_token_in_metadata: node.uses_token,
             types: Default::default(),
             wildcard: Wildcard::new(node.wildcard),
             last_nonce: 0,
@@ -133,6 +135,7 @@ impl Stream {
             names: None,
             _share: share,
         });
+        stream.check_token().await?;
         stream.catalog()?;
         Ok(stream)
     }
@@ -179,10 +182,23 @@ impl Stream {
             let message = "this member has no contact with a quorum: keep the endpoints, and try another member";
             return Err(Error::new(Reason::NoQuorum, message));
         }
+        self.check_token().await?;
         self.follow_access(&value);
         (self.wildcard).expire(&mut self.types[Kind::Clusters as usize].subscriptions);
         self.spent = Duration::ZERO;
         Ok(())
+    }
+
+    async fn check_token(&mut self) -> Result<(), Error> {
+        if !self.has_token_in_metadata || !self.call.registry().has_writing_token() {
+            return Ok(());
+        }
+        let problem = format!(
+            "the token in {TOKEN_KEY} allows more than reading, and clients show their metadata to others: use a token \
+             whose roles have only `read` rules"
+        );
+        self.call.next_step();
+        Err(self.call.refuse("a token that can only read", problem).await)
     }
 
     /// The current state, as far as the client may read it.
@@ -207,10 +223,11 @@ impl Stream {
         }
     }
 
-    /// Takes the part of the member's limit of names that the stream needs now.
+    /// Takes the part of the member's memory for names that the stream needs now.
     fn count_names(&mut self) -> Result<(), Error> {
-        let count = self.types.iter().map(|it| it.subscriptions.len()).sum();
-        self.names.take_if(|(counted, _)| *counted != count);
+        let count = self.types.iter().map(|it| it.subscriptions.memory()).sum();
+        self.names
+            .take_if(|(counted, _)| !(count..=2 * count).contains(counted));
         if self.names.is_none() {
             let share = self
                 .shared

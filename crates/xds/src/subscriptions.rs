@@ -13,6 +13,9 @@ use crate::name::Name;
 /// The names of one type in a stream. Envoy needs some 800 MB for as many clusters.
 pub(crate) const NAMES_MAX: usize = 10_000;
 
+/// The memory for a name in a stream and in the hub, beside twice its length.
+const OVERHEAD_LEN: usize = 400;
+
 /// The resources of one type in a stream.
 #[derive(Debug, Default)]
 pub(crate) struct Subscriptions {
@@ -20,12 +23,14 @@ pub(crate) struct Subscriptions {
     /// The resources that may differ from those of the client.
     due: BTreeSet<Arc<Name>>,
     /// The resources in the last response.
-    sent: Vec<Arc<Name>>,
+    sent: BTreeSet<Arc<Name>>,
     /// The nonce of that response, until the client has acknowledged or rejected it.
     awaited: Option<String>,
     /// The names that the client has to drop: at most [`NAMES_MAX`].
     removed: BTreeSet<Box<str>>,
     rejected: usize,
+    /// The bytes of the names in `resources` and `removed`.
+    names_len: usize,
 }
 
 #[derive(Debug, Default)]
@@ -56,18 +61,21 @@ pub(crate) enum Source {
 }
 
 impl Subscriptions {
-    pub(crate) fn len(&self) -> usize {
-        self.resources.len()
+    /// The approximate memory in bytes.
+    pub(crate) fn memory(&self) -> usize {
+        (self.resources.len() + self.removed.len()) * OVERHEAD_LEN + 2 * self.names_len
     }
 
     /// Adds a reason for a resource. Returns false if there is no room for it.
     pub(crate) fn add(&mut self, name: &Name, source: Source) -> bool {
         if !self.resources.contains_key(name) {
-            if self.len() >= NAMES_MAX {
+            if self.resources.len() >= NAMES_MAX {
                 return false;
             }
             let name = Arc::new(name.clone());
-            self.removed.remove(&name.text);
+            if !self.removed.remove(&name.text) {
+                self.names_len += name.text.len();
+            }
             self.due.insert(Arc::clone(&name));
             self.resources.insert(name, Resource::default());
         }
@@ -80,7 +88,9 @@ impl Subscriptions {
         let is_kept = self.set(name, source, false);
         if !is_kept && let Some(resource) = self.resources.remove(name) {
             self.rejected -= usize::from(resource.reply == Reply::Rejected);
+            self.names_len -= name.text.len();
             self.due.remove(name);
+            self.sent.remove(name);
         }
     }
 
@@ -97,8 +107,11 @@ impl Subscriptions {
 
     /// Tells the client with the next response that a resource does not exist.
     pub(crate) fn report_removed(&mut self, name: &Name) {
-        if self.removed.len() < NAMES_MAX && !self.resources.contains_key(name) {
-            self.removed.insert(name.text.clone());
+        if self.removed.len() < NAMES_MAX
+            && !self.resources.contains_key(name)
+            && self.removed.insert(name.text.clone())
+        {
+            self.names_len += name.text.len();
         }
     }
 
@@ -154,10 +167,11 @@ impl Subscriptions {
     }
 
     pub(crate) fn take_removed(&mut self) -> Vec<String> {
+        self.names_len -= self.removed.iter().map(|name| name.len()).sum::<usize>();
         mem::take(&mut self.removed).into_iter().map(String::from).collect()
     }
 
-    /// Records a resource for the next response, unless the same content was sent last. So rejected content is never
+    /// Records a resource for the next response, unless the same content was sent last. So a rejected response is never
     /// repeated.
     pub(crate) fn offer(&mut self, name: &Arc<Name>, hash: u64) -> bool {
         let Some(resource) = self
@@ -167,9 +181,17 @@ impl Subscriptions {
         else {
             return false;
         };
-        self.rejected -= usize::from(resource.reply == Reply::Rejected);
+        let was_rejected = resource.reply == Reply::Rejected;
         (resource.hash, resource.reply) = (Some(hash), Reply::Missing);
-        self.sent.push(Arc::clone(name));
+        self.sent.insert(Arc::clone(name));
+        if was_rejected {
+            // Envoy drops a whole response for one resource, which may have been this one.
+            for (name, resource) in self.resources.iter_mut().filter(|(_, it)| it.reply == Reply::Rejected) {
+                (resource.hash, resource.reply) = (None, Reply::Missing);
+                self.due.insert(Arc::clone(name));
+            }
+            self.rejected = 0;
+        }
         true
     }
 
@@ -179,7 +201,7 @@ impl Subscriptions {
     }
 
     /// Records the reply to the response with this nonce, and returns its resources. None if no such reply is awaited.
-    pub(crate) fn reply(&mut self, nonce: &str, is_accepted: bool) -> Option<Vec<Arc<Name>>> {
+    pub(crate) fn reply(&mut self, nonce: &str, is_accepted: bool) -> Option<BTreeSet<Arc<Name>>> {
         self.awaited.take_if(|awaited| awaited == nonce)?;
         for name in &self.sent {
             // A name that was requested again in the meantime has no hash.
@@ -233,6 +255,31 @@ mod tests {
         assert_eq!(send(&mut subscriptions, 7), 1);
         subscriptions.reply("1", true);
         assert!(subscriptions.is_confirmed(&web));
+    }
+
+    #[test]
+    fn resources_of_a_rejected_response_are_sent_again_when_one_of_them_changes() {
+        let mut subscriptions = Subscriptions::default();
+        for text in ["api", "web"] {
+            subscriptions.add(&name(text), Source::Named);
+        }
+        send(&mut subscriptions, 7);
+        subscriptions.reply("1", false);
+        subscriptions.check_service(&name("web").service.unwrap());
+        assert_eq!(send(&mut subscriptions, 8), 2);
+    }
+
+    #[test]
+    fn memory_includes_removed_names_and_returns_to_zero() {
+        let mut subscriptions = Subscriptions::default();
+        subscriptions.add(&name("web"), Source::Named);
+        let one = subscriptions.memory();
+        send(&mut subscriptions, 7);
+        subscriptions.remove(&name("web"), Source::Named);
+        subscriptions.report_removed(&name("web"));
+        assert_eq!((subscriptions.memory(), subscriptions.sent.len()), (one, 0));
+        subscriptions.take_removed();
+        assert_eq!(subscriptions.memory(), 0);
     }
 
     #[test]

@@ -22,6 +22,9 @@ const PREFIX_LEN: usize = 5;
 /// The longest request, as in other gRPC servers. When Envoy reconnects, it lists each name twice, with its version.
 const REQUEST_LEN_MAX: usize = 4 << 20;
 
+/// The longest request that needs no permission. The first one of a gRPC client contains its token.
+const ANONYMOUS_LEN_MAX: usize = 64 << 10;
+
 /// The messages of a client.
 #[derive(Debug)]
 pub(crate) struct Messages {
@@ -48,8 +51,12 @@ impl Messages {
         loop {
             let len = self.message.first_chunk().copied().map(length).transpose()?;
             if let Some(len) = len.filter(|len| *len > SMALL_BODY_LEN_MAX && self.memory.is_none()) {
-                // Boxed, so that idle streams do not have the memory of this future.
-                self.memory = Some(Box::pin(call.receive(len)).await?);
+                self.memory = if len <= ANONYMOUS_LEN_MAX {
+                    call.retain(len)?
+                } else {
+                    // Boxed, so that idle streams do not have the memory of this future.
+                    Some(Box::pin(call.receive(len)).await.map_err(with_limit)?)
+                };
             }
             let missing = PREFIX_LEN + len.unwrap_or(0) - self.message.len();
             if missing == 0 {
@@ -71,6 +78,15 @@ impl Messages {
             self.message.put((&mut self.unread).take(missing));
         }
     }
+}
+
+fn with_limit(error: Error) -> Error {
+    if error.reason() != Reason::Unauthenticated {
+        return error;
+    }
+    let message =
+        format!("{error}; a token in node.metadata counts only in a request of at most {ANONYMOUS_LEN_MAX} bytes");
+    Error::new(Reason::Unauthenticated, message)
 }
 
 fn length([compression, len @ ..]: [u8; PREFIX_LEN]) -> Result<usize, Error> {

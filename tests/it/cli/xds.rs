@@ -168,6 +168,7 @@ async fn file_from_a_context_replaces_a_readable_one_and_is_private() {
     assert_eq!(fs::metadata(&out).unwrap().permissions().mode() & 0o777, 0o600);
     let file: Value = serde_json::from_slice(&fs::read(&out).unwrap()).unwrap();
     assert_eq!(file["node"]["metadata"], json!({"quorate.token": TOKEN}));
+    assert_eq!(file["node"]["locality"], json!({}));
     assert_eq!(targets(&file), json!(["a:1"]));
 
     let refused = run(["xds", "bootstrap", "envoy", "--out", &text(directory.path())]).await;

@@ -74,6 +74,19 @@ async fn metadata_may_only_contain_a_valid_token_that_can_only_read() {
         ads.subscribe(ENDPOINTS, &["web"]);
         assert_eq!(ads.try_next().await.unwrap_err().code(), code, "{token}");
     }
+    // A first request above the length of small bodies, and a role that gains a rule afterwards.
+    let mut ads = open(&fixture, false, &fixture.token("reader", &["read */*"]).await).await;
+    let names: Vec<String> = (0..300).map(|number| format!("{number:040}")).collect();
+    ads.subscribe(ENDPOINTS, &names);
+    assert_eq!(ads.accept().await.ports(), names);
+    fixture.token("reader", &["read */*", "operate */*"]).await;
+    assert_eq!(ads.try_next().await.unwrap_err().code(), Code::PermissionDenied);
+
+    let mut ads = Ads::new(wire::channel(fixture.member()).await, false, node("a", &[]), None);
+    ads.subscribe(ENDPOINTS, &["web"]);
+    let error = ads.try_next().await.unwrap_err();
+    assert!(error.message().contains("quorate xds bootstrap"), "{error}");
+
     let mut ads = open(&fixture, true, &writer).await;
     ads.subscribe(ENDPOINTS, &["web"]);
     assert_eq!(ads.accept().await.ports(), ["web"]);

@@ -3,7 +3,10 @@
 use std::{sync::Arc, time::Duration};
 
 use async_recursion::async_recursion as boxed;
-use quorate_model::{ClusterAction, Consistency, FeatureLevel, PageRequest, Permission, ResumePoint, keys::KeyScope};
+use quorate_model::{
+    ClusterAction, Consistency, FeatureLevel, PageRequest, Permission, ReadableServices, ResumePoint, keys::KeyScope,
+};
+use quorate_watch::ProxyAccess;
 
 use super::{CallerRegistry, Shared};
 use crate::{
@@ -42,7 +45,7 @@ impl CallerRegistry {
     /// Opens the session of an xDS stream, with its part of the limit of watch streams.
     pub fn open_proxy(&self, client: ProxyClient) -> Result<(ProxySession, Share), Error> {
         let (share, hub) = (self.watch_parts()?.share, self.shared.consensus.hub());
-        let session = ProxySession::open(hub, client);
+        let session = ProxySession::open(hub, client, Box::new(self.clone()));
         let session = session.ok_or_else(|| self.too_many(format!("{} watch streams", hub.sessions_max())))?;
         Ok((session, share))
     }
@@ -84,5 +87,11 @@ impl CallerRegistry {
     fn too_many(&self, what: String) -> Error {
         let retry_after = self.shared.limits.overload_retry_after;
         Error::Overloaded { what, retry_after }
+    }
+}
+
+impl ProxyAccess for CallerRegistry {
+    fn readable(&self) -> ReadableServices {
+        self.grants(&self.shared.consensus.view()).readable()
     }
 }

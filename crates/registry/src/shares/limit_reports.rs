@@ -34,7 +34,7 @@ pub enum CallerLimit {
     RequestMemory,
     /// Renewals of leases that wait for the leader.
     Renewals,
-    /// Names to which xDS streams have subscribed.
+    /// Bytes of the names to which xDS streams have subscribed.
     XdsNames,
 }
 
@@ -92,7 +92,7 @@ impl CallerLimit {
             Self::BlockingRequests => "blocking requests",
             Self::RequestMemory => "bytes of long renewals, stream messages and filters of watches",
             Self::Renewals => "renewals in progress",
-            Self::XdsNames => "names in xDS streams",
+            Self::XdsNames => "bytes of names in xDS streams",
         }
     }
 }

@@ -2,11 +2,12 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    fmt::Debug,
     mem,
     sync::Arc,
 };
 
-use quorate_model::{ReadableServices, Revision, ServiceKey, SessionId, TokenId};
+use quorate_model::{ReadableServices, Revision, ServiceKey, TokenId};
 use tokio::sync::Notify;
 
 use super::{Marks, Proxy, earliest, lowered};
@@ -23,14 +24,18 @@ pub struct ProxyClient {
     pub user_agent: String,
     /// Its network address.
     pub address: String,
-    /// The same for its next stream, on any member.
-    pub session: Option<SessionId>,
     /// Its token.
     pub token: Option<TokenId>,
     /// Whether it uses the delta variant of the protocol.
     pub is_delta: bool,
     /// The services that its wildcard stands for, as far as it may read them.
     pub wildcard: ReadableServices,
+}
+
+/// The permissions of a client.
+pub trait ProxyAccess: Debug + Send {
+    /// The services that it may read now. The hub is locked during the call.
+    fn readable(&self) -> ReadableServices;
 }
 
 /// An xDS stream in the hub. Dropping it without [`ProxySession::close`] means that the client has disconnected.
@@ -46,7 +51,7 @@ pub struct ProxySession {
 
 impl ProxySession {
     /// Opens a session that may read no service yet. `None` if the limit of sessions is reached.
-    pub fn open(hub: &Hub, client: ProxyClient) -> Option<Self> {
+    pub fn open(hub: &Hub, client: ProxyClient, access: Box<dyn ProxyAccess>) -> Option<Self> {
         hub.count_session()?;
         let name = (0..=client.node_id.len()).rev();
         let woken = Arc::<Notify>::default();
@@ -56,10 +61,11 @@ impl ProxySession {
                 client: name
                     .filter_map(|len| client.node_id.get(..len))
                     .find_map(|id| id.parse().ok()),
-                session: client.session,
+                session: None,
                 address: client.address.clone(),
             },
             client,
+            access,
             opened_at: hub.now(),
             readable: ReadableServices::matching([]),
             services: BTreeMap::new(),
@@ -226,12 +232,8 @@ impl Drop for ProxySession {
                 services.extend(proxy.confirmed(marks, reached).map(|revision| (key.clone(), revision)));
             }
             if !self.is_closed && !services.is_empty() {
-                let watcher = Watcher {
-                    session: proxy.client.session,
-                    ..proxy.watcher
-                };
                 table.disconnected.add(DisconnectedSession {
-                    watcher,
+                    watcher: proxy.watcher,
                     watched: services,
                     at,
                 });

@@ -19,6 +19,12 @@ fn service(name: &str) -> ServiceKey {
     }
 }
 
+impl ProxyAccess for ReadableServices {
+    fn readable(&self) -> Self {
+        self.clone()
+    }
+}
+
 impl TestHub {
     fn new() -> Self {
         let clock = Arc::new(ManualClock::default());
@@ -33,13 +39,13 @@ impl TestHub {
             node_cluster: String::new(),
             user_agent: String::new(),
             address: String::new(),
-            session: SessionId::try_from(7).ok(),
             token: None,
             is_delta: true,
             wildcard: ReadableServices::All,
         };
-        let session = ProxySession::open(&self.hub, client).unwrap();
-        session.set_readable(&ReadableServices::matching(readable.parse().ok()), Revision::ZERO);
+        let readable = ReadableServices::matching(readable.parse().ok());
+        let session = ProxySession::open(&self.hub, client, Box::new(readable.clone())).unwrap();
+        session.set_readable(&readable, Revision::ZERO);
         session.watch(&service("web"));
         session.confirm(&session.take_changed(), false);
         session
@@ -55,7 +61,7 @@ impl TestHub {
 
     fn status(&self, revision: u64) -> AckStatus {
         let scope = WatchScope::Service(service("Web")).into();
-        (self.hub).ack_status(&scope, Revision::new(revision), &[7.try_into().unwrap()])
+        (self.hub).ack_status(&scope, Revision::new(revision), &[])
     }
 
     fn pass(&self, time: Duration) {
@@ -92,19 +98,22 @@ fn stream_that_may_not_read_a_service_does_not_delay_its_barrier() {
 }
 
 #[test]
-fn disconnected_stream_lags_until_a_new_one_continues_it_or_its_time_is_over() {
+fn stream_lags_only_by_its_current_permission_for_the_written_spelling() {
     let hub = TestHub::new();
-    let _sibling = hub.open("*/*");
-    hub.pass(2 * RECONNECT_TIME);
+    let (_other_spelling, revoked) = (hub.open("shop/WEB"), hub.open("none"));
+    revoked.set_readable(&ReadableServices::All, Revision::ZERO);
+    hub.change("Web", 5);
+    assert_eq!(hub.status(5), AckStatus::default());
+}
+
+#[test]
+fn disconnected_stream_lags_until_its_time_is_over_although_its_node_has_another_one() {
+    let hub = TestHub::new();
     drop(hub.open("*/*"));
-    let status = hub.status(5);
-    assert_eq!((status.lagging.len(), status.resumed.len()), (1, 0));
-    let mut next = hub.open("*/*");
-    let status = hub.status(5);
-    assert_eq!((status.lagging.len(), status.resumed.len()), (0, 1));
-    next.close();
-    drop(next);
-    assert_eq!(hub.status(5).lagging.len(), 1);
+    let mut sibling = hub.open("*/*");
+    assert_eq!((hub.status(5).lagging.len(), hub.status(5).acknowledged), (1, 1));
     hub.pass(2 * RECONNECT_TIME);
+    sibling.close();
+    drop(sibling);
     assert_eq!(hub.status(5).lagging, []);
 }

@@ -178,7 +178,7 @@ impl Stream {
             ));
         } else if let (Kind::Endpoints, Some(service)) = (kind, new_service) {
             self.session.watch(service);
-            // The client gets an empty list, and operators see it among the refused callers.
+            // While access is open, this records a caller that would be refused.
             drop((self.call.registry()).catalog_with(Permission::Service(ServiceAction::Read, service.clone())));
         }
     }

@@ -60,12 +60,12 @@ impl Stream {
         match kind {
             Kind::Clusters => {
                 self.add_constant(kind, &catalog, resources::cluster, &mut response)
-                    .await
+                    .await;
             }
             Kind::Endpoints => self.add_endpoints(&catalog, &mut response).await,
             Kind::Listeners => {
                 self.add_constant(kind, &catalog, resources::listener, &mut response)
-                    .await
+                    .await;
             }
         }
         self.types[kind as usize].was_full = response.is_full() && self.subscriptions(kind).has_due();

@@ -88,6 +88,8 @@ pub(super) fn node(args: &BootstrapArgs, program: &str) -> Value {
     let mut node = json!({
         "id": args.node_id.clone().unwrap_or_else(host_name),
         "cluster": args.node_cluster.as_deref().unwrap_or(program),
+        // The gRPC library for Node.js requires it.
+        "locality": {},
     });
     if let Some(zone) = &args.zone {
         node["locality"]["zone"] = zone.as_str().into();
