@@ -31,7 +31,13 @@ fn status() -> WithHeader<NodeStatus> {
         resets: 1,
     };
     let watches = HubStatus {
-        proxies: ProxyCounts::default(),
+        proxies: ProxyCounts {
+            streams: 9,
+            rejecting: 1,
+            responses: 300,
+            rejections: 2,
+            encodes: 40,
+        },
         sessions: 50,
         subscriptions: 60,
         topics: 6,
@@ -221,6 +227,11 @@ const LINES: &[&str] = &[
     "quorate_key_bytes_limit 1048576",
     "quorate_key_versions 35",
     "quorate_key_history_bytes 9000",
+    "quorate_xds_streams 9",
+    "quorate_xds_streams_rejecting 1",
+    "quorate_xds_responses_total 300",
+    "quorate_xds_rejections_total 2",
+    "quorate_xds_encodes_total 40",
 ];
 
 #[test]
