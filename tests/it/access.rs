@@ -5,6 +5,7 @@
 mod callers;
 mod consul_clients;
 mod dns_clients;
+mod from_creation;
 mod matrix;
 mod revoked;
 mod rights;

@@ -13,14 +13,14 @@ use crate::json_api::client::HttpApi;
 mod one_name;
 
 /// The flag `--peers` with the first `count` nodes, which is the same for each of them.
-fn peers(cluster: &Cluster, count: u64) -> String {
+pub(crate) fn peers(cluster: &Cluster, count: u64) -> String {
     let peers: Vec<String> = (1..=count)
         .map(|number| cluster.addresses(number).peer.to_string())
         .collect();
     format!("--peers={}", peers.join(","))
 }
 
-async fn wait_for_log(member: &Member, words: &str) {
+pub(crate) async fn wait_for_log(member: &Member, words: &str) {
     eventually(
         READY_WITHIN,
         &format!("member {} logs {words:?}", member.number()),

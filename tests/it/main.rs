@@ -43,6 +43,8 @@ mod log_pipe;
 mod manual;
 mod member_names;
 mod members_change;
+mod members_keep;
+mod members_rejoin;
 mod members_removal;
 mod members_replace;
 mod membership;

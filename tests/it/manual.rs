@@ -103,9 +103,18 @@ async fn parse(command: &Command) -> Finished {
     let has = |name: &str| words.iter().any(|word| word == name);
     // Some commands start processes or write files, and a code span may contain only the beginning of a command. With
     // `--help` at the end, the program parses all arguments before it, and executes nothing.
-    let has_effect = ["dev", "bench", "snapshot", "tls", "bootstrap", "context", "--context"]
-        .into_iter()
-        .any(has);
+    let has_effect = [
+        "dev",
+        "bench",
+        "snapshot",
+        "tls",
+        "bootstrap",
+        "context",
+        "--context",
+        "--from-file",
+    ]
+    .into_iter()
+    .any(has);
     let is_partial = command.kind == Kind::Mentioned || has_effect;
     let more = match () {
         () if has("help") => None,

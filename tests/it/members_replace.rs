@@ -8,7 +8,7 @@ const WRITERS: usize = 4;
 /// Acknowledged writes between two changes, so that each change happens under load.
 const WARM_UP_WRITES: usize = 50;
 
-async fn wait_for_members(cluster: &Cluster, ids: &[u64]) {
+pub(crate) async fn wait_for_members(cluster: &Cluster, ids: &[u64]) {
     eventually(SETTLED_WITHIN, &format!("{ids:?} are members and vote"), async || {
         let list = cluster
             .client()

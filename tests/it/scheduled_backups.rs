@@ -65,6 +65,12 @@ async fn newest_scheduled_snapshots_are_kept_and_pass_the_restore_drill() {
     let kept = snapshots(&directory);
     assert_eq!(kept.len(), 3, "{kept:?}");
     assert_eq!(kept[0], "other.snapshot");
+    let restored = cluster.files().join("restored");
+    let [from, to] = [&directory, &restored].map(|path| path.to_str().unwrap());
+    let restoring = run(["snapshot", "restore", from, "--data-dir", to])
+        .await
+        .exited_with(0);
+    restoring.assert_stderr_line(&["restoring", &kept[2]]);
     fs::remove_file(directory.join("other.snapshot")).unwrap();
     restore_drill(&directory);
 }

@@ -57,7 +57,7 @@ pub(crate) use key::{
 pub(crate) use lease::{LeaseArgs, LeaseListArgs, LeaseShowArgs, LeaseVerb};
 pub(crate) use lock::{LockArgs, LockBreakArgs, LockListArgs, LockRunArgs, LockVerb};
 pub(crate) use member::{
-    AddArgs, MemberArgs, MemberRefArgs, MemberVerb, PromoteArgs, ReplaceArgs, TransferLeaderArgs, UpdateArgs,
+    AddArgs, KeepArgs, MemberArgs, MemberRefArgs, MemberVerb, PromoteArgs, ReplaceArgs, TransferLeaderArgs, UpdateArgs,
 };
 pub(crate) use operator::{
     OverrideArgs, OverrideClearArgs, OverrideListArgs, OverrideSetArgs, OverrideVerb, ServiceArgs, ServiceSetArgs,

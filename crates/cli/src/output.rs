@@ -47,7 +47,7 @@ mod xds;
 
 pub(crate) use access::{
     AccessView, EnforcementView, RoleDeletedView, RoleSetView, RolesView, TokenCreatedView, TokenRevokedView,
-    TokensView,
+    TokenStoredView, TokensView,
 };
 pub(crate) use batch::BatchView;
 pub(crate) use catalog::{
@@ -66,7 +66,9 @@ pub(crate) use key::{
 pub(crate) use lease::{KeepAliveView, LeaseView, LeasesView};
 pub(crate) use load_figures::LoadFiguresView;
 pub(crate) use member_names::{has_member_names, member_label, set_member_names};
-pub(crate) use members::{LeaderTransferredView, MemberAddedView, MemberChangedView, MemberRemovedView, MembersView};
+pub(crate) use members::{
+    LeaderTransferredView, MemberAddedView, MemberChangedView, MemberRemovedView, MembersKeptView, MembersView,
+};
 pub(crate) use operator::{OverrideClearedView, OverrideSetView, OverridesView, SettingsSetView, SettingsView};
 pub(crate) use progress::ProgressLine;
 pub(crate) use search::{FoundView, HostChangedView, NamespacesView};

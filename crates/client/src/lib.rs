@@ -249,8 +249,8 @@ pub use response::{
     MemberList, MemberRemoved, MemberVersion, NamespaceSummary, OverrideCleared, OverrideSet, OverrideState,
     PeerSecurity, Picked, ProcessStatus, Propagation, RefusedCaller, RefusedCallers, RegisterChange, Registered,
     Renewed, Role, RoleDeleted, RoleSet, SecurityStatus, ServiceSummary, SettingsSet, SettingsState, SilentMember,
-    Status, StatusReport, TargetRole, TokenCreated, TokenRevoked, TokenState, UpgradeFinished, UpgradeReport,
-    UpgradeStatus, XdsClient, XdsRejection,
+    Status, StatusReport, TargetRole, TokenCreated, TokenRevoked, TokenState, TokenStored, UpgradeFinished,
+    UpgradeReport, UpgradeStatus, XdsClient, XdsRejection,
 };
 pub use service_cache::{CacheBuilder, CacheState, ServiceCache};
 pub use service_channel::{ChannelBuilder, INSTANCE_WAIT_DEFAULT, ServiceChannel, ServiceUri};

@@ -25,7 +25,7 @@ mod xds;
 
 pub use access::{
     AccessReport, AccessStatus, EnforcementSet, PeerSecurity, RefusedCaller, RefusedCallers, RoleDeleted, RoleSet,
-    TokenCreated, TokenRevoked, TokenState,
+    TokenCreated, TokenRevoked, TokenState, TokenStored,
 };
 pub(crate) use batch::ItemOutcomes;
 pub use explain::Explained;

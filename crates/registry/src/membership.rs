@@ -15,6 +15,7 @@ mod join;
 mod leader_term;
 mod names;
 mod promoter;
+mod rejoin;
 mod removal_check;
 mod reservation;
 mod rules;

@@ -175,6 +175,7 @@ impl ScriptedConsensus {
             cluster_id: ClusterId::new(7),
             epoch: Epoch::new(epoch),
             level: FeatureLevel::NEWEST,
+            enforces_access: false,
         };
         assert_eq!(self.apply(1, &command), Outcome::Bootstrapped);
     }

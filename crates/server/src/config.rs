@@ -68,6 +68,7 @@ pub struct Config {
     access: AccessConfig,
     data_location: DataLocation,
     start_mode: StartMode,
+    rejoins: bool,
     timing: Timing,
     retention: Retention,
     limits: Limits,
@@ -99,14 +100,15 @@ impl Config {
         let data_location = DataLocation::parse(&settings, &layers)?;
         let listeners = ListenerConfigs::parse(&settings, &layers)?;
         let limits = Limits::parse(&settings, &layers)?;
+        let tls = TlsConfigs::parse(&settings, &layers)?;
         Ok(Self {
             name: name::parse(&settings, &layers)?,
             dns: DnsConfig::parse(&settings, &layers)?,
             consul: ConsulConfig::parse(&settings, &layers)?,
             datacenter: consul::parse_datacenter(&settings, &layers)?,
-            tls: TlsConfigs::parse(&settings, &layers)?,
-            access: AccessConfig::parse(&settings, &layers, &data_location)?,
+            access: AccessConfig::parse(&settings, &layers, &data_location, &tls)?,
             start_mode: StartMode::parse(&settings, &layers, &data_location, &listeners)?,
+            rejoins: start::parse_rejoin(&settings, &layers)?,
             timing: timing::parse(&settings, &layers)?,
             retention: retention::parse(&settings, &layers)?,
             gateway: gateway::parse(&settings, &layers, limits)?,
@@ -116,6 +118,7 @@ impl Config {
             unknown_variables: environment.unknown(&layers::defaults()),
             limits,
             listeners,
+            tls,
             data_location,
         })
     }
@@ -150,7 +153,7 @@ impl Config {
         &self.tls
     }
 
-    /// The files for access control.
+    /// The settings for access control.
     pub fn access(&self) -> &AccessConfig {
         &self.access
     }
@@ -163,6 +166,11 @@ impl Config {
     /// How a node without data joins or creates a cluster.
     pub fn start_mode(&self) -> &StartMode {
         &self.start_mode
+    }
+
+    /// Whether the node joins again after the loss of its data, or a removal.
+    pub fn rejoins(&self) -> bool {
+        self.rejoins
     }
 
     /// The raft timing.

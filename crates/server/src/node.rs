@@ -4,7 +4,7 @@
 //! * It determines its identity ([`identity`], [`cluster_formation`]). Meanwhile it reports to its peers and clients that it is
 //!   starting ([`startup_peer_server`], [`waiting`]).
 //! * It boots ([`boot`]): it opens its disk ([`disk`]) and serves its protocols ([`protocols`], [`servers`]).
-//! * It serves ([`running_node`]) until it receives a signal to stop, or fails.
+//! * It serves ([`running_node`]) until it receives a signal to stop, fails, or is removed ([`removal`]).
 //! * It stops in an order that loses no acknowledged write and aborts as few requests as possible.
 //!
 //! # Invariants
@@ -20,10 +20,12 @@ mod error;
 mod identity;
 mod open_access;
 mod protocols;
+mod removal;
 mod running_node;
 mod second_cluster;
 mod servers;
 mod serving_status;
+mod shared_listener;
 mod startup_peer_server;
 mod waiting;
 mod watchdogs;
@@ -43,7 +45,9 @@ use crate::{
     tls::MemberTls,
 };
 use protocols::ClientPorts;
+use removal::IdleNode;
 use running_node::TaskGroups;
+use shared_listener::SharedListener;
 use startup_peer_server::StartupPeerServer;
 use waiting::Waiting;
 
@@ -123,7 +127,18 @@ impl Node {
             client_listener,
             mut parts,
         } = self;
-        let client_ports = ClientPorts::open(&config, client_listener, tls, TaskGroups::new(&parts.runtimes));
+        let client_listener = SharedListener::new(client_listener);
+        let idle = config.rejoins().then(|| IdleNode {
+            config: config.clone(),
+            client_listener: client_listener.clone(),
+            runtimes: parts.runtimes.clone(),
+        });
+        let client_ports = ClientPorts::open(
+            &config,
+            Box::new(client_listener),
+            tls,
+            TaskGroups::new(&parts.runtimes),
+        );
         let closes_port = client_ports.tasks.clients.stopping().drop_guard();
         let waiting = Waiting::new(client_ports.native.clone(), Arc::clone(&parts.clock));
         parts.connector = tls.connector(parts.connector);
@@ -146,10 +161,12 @@ impl Node {
         let result = tokio::select! {
             biased;
             failure = node.failed() => return Err(failure),
-            () = removed => { node.mark_removed(); Ok(()) }
+            () = removed => return removal::stop_removed(node, idle, tls, stop).await,
             () = stop.cancelled() => Ok(()),
             error = other_cluster => Err(error),
         };
+        // Closes the port at the beginning of the stop, so that clients use other members.
+        drop(idle);
         node.stop().await;
         result
     }

@@ -4,22 +4,25 @@ mod raft_thread;
 mod signals;
 
 use std::{
+    env,
     io::{self, Write as _},
     num::NonZeroUsize,
+    os::unix::process::CommandExt as _,
     path::{Path, PathBuf},
-    process::{self, ExitCode},
+    process::{self, Command, ExitCode},
     sync::Arc,
     thread,
     time::Duration,
 };
 
 use quorate_registry::AuditLog;
+use quorate_storage::DataDir;
 use rand::{SeedableRng as _, rngs::StdRng};
 use tokio::runtime::{Builder, Runtime};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    BindError, BoundTcpListener, Config, DnsSockets, Listener, SystemClock, TcpConnector, TcpDial,
+    BindError, BoundTcpListener, Config, DataLocation, DnsSockets, Listener, SystemClock, TcpConnector, TcpDial,
     audit::{AuditFile, AuditThread},
     node::{Disk, Node, NodeError, Parts, Runtimes},
     open_files::OpenFiles,
@@ -68,18 +71,29 @@ pub fn run(config: &Config) -> ExitCode {
         }
     };
     abort_on_storage_panics(Arc::clone(&log));
-    let exit_code = match serve(config, &log) {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(error) => {
-            tracing::error!("{error}");
-            ExitCode::FAILURE
-        }
-    };
+    let result = serve(config, &log);
     if let Some(traces) = traces {
         traces.stop();
     }
+    if matches!(result, Err(RunError::Node(NodeError::RemovedBeforeStart))) {
+        log.flush(FLUSH_MAX);
+        let error = execute_again();
+        tracing::warn!(%error, "cannot execute the program again");
+    }
+    if let Err(error) = &result {
+        tracing::error!("{error}");
+    }
     log.flush(FLUSH_MAX);
-    exit_code
+    result.map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS)
+}
+
+/// Replaces this process by a new start with the same arguments and process id. Unlike a loop, this ends the threads
+/// of the storage engine, and releases its files. Returns only after a failure.
+fn execute_again() -> io::Error {
+    match env::current_exe() {
+        Ok(program) => Command::new(program).args(env::args_os().skip(1)).exec(),
+        Err(error) => error,
+    }
 }
 
 fn start_telemetry(config: &Config) -> io::Result<(Arc<LogQueue>, Option<TraceExport>)> {
@@ -143,6 +157,12 @@ async fn serve_until_signalled(
         raft: raft.handle().clone(),
         main: main.handle().clone(),
     };
+    if let DataLocation::Directory { path, .. } = config.data_location()
+        && config.rejoins()
+        && let Some(former) = DataDir::set_aside_if_removed(path).map_err(NodeError::from)?
+    {
+        tracing::warn!(path = %former.display(), "set the data of the removed member aside");
+    }
     // Locked first: if the node is already running, the error then names the directory instead of a port in use.
     let disk = Disk::lock(config.data_location()).map_err(NodeError::from)?;
     match config.check_reachability() {

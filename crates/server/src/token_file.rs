@@ -17,6 +17,7 @@ use std::{
 use quorate_files::read_text;
 use quorate_model::TokenText;
 use quorate_registry::{AdminToken, TaskPolicy, Tasks};
+use rustix::process::getegid;
 use tokio::{
     sync::watch,
     task::spawn_blocking,
@@ -31,6 +32,9 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The permissions of other users than the owner.
 const OTHERS: u32 = 0o077;
+
+/// The permission of the group to read.
+const GROUP_READS: u32 = 0o040;
 
 /// The token in a file.
 pub(crate) trait FileToken: Clone + PartialEq + fmt::Debug + Send + Sync + 'static {
@@ -198,9 +202,15 @@ impl<T: FileToken> Reloader<T> {
     }
 }
 
+/// The group of the process may read a file: that is how Kubernetes provides Secrets, which belong to root.
+fn is_exposed(mode: u32, has_own_group: bool) -> bool {
+    let allowed = if has_own_group { GROUP_READS } else { 0 };
+    mode & OTHERS & !allowed != 0
+}
+
 fn warn_if_others_have_access(setting: &'static str, path: &Path) {
-    let mode = fs::metadata(path).map_or(0, |metadata| metadata.mode());
-    if mode & OTHERS != 0 {
+    let (mode, group) = fs::metadata(path).map_or((0, 0), |metadata| (metadata.mode(), metadata.gid()));
+    if is_exposed(mode, group == getegid().as_raw()) {
         tracing::warn!(
             setting,
             path = %path.display(),
@@ -302,5 +312,18 @@ mod tests {
         symlink("2", &next).unwrap();
         fs::rename(&next, &data).unwrap();
         assert_eq!(checked(&mut reloader), Some(parsed(OTHER)));
+    }
+
+    #[test]
+    fn only_the_group_of_the_process_may_read_without_a_warning() {
+        let files = [
+            (0o600, false),
+            (0o440, true),
+            (0o440, false),
+            (0o660, true),
+            (0o444, true),
+        ];
+        let exposed = files.map(|(mode, has_own_group)| is_exposed(mode, has_own_group));
+        assert_eq!(exposed, [false, false, true, true, true]);
     }
 }

@@ -35,6 +35,8 @@ pub enum Command {
         epoch: Epoch,
         /// The initial feature level.
         level: FeatureLevel,
+        /// Whether access is enforced from this entry on. Ignored at a level without access control.
+        enforces_access: bool,
     },
     /// Assigns a new member id.
     AllocateMember {

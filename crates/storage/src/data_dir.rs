@@ -12,6 +12,7 @@
 //! snapshots/   snapshots of the state machine
 //! ballast      reserved space, released when the disk is full
 //! REMOVED      marks that the member was removed from its cluster: no node starts from the directory again
+//! former/      the data of a removed member, after its node has joined again
 //! ```
 //!
 //! # Invariants
@@ -25,6 +26,7 @@ mod copy;
 mod draft;
 mod error;
 mod format;
+mod former;
 mod leftovers;
 mod open;
 
@@ -57,13 +59,14 @@ const LONG_RECORDS: &str = "long";
 const SNAPSHOTS: &str = "snapshots";
 const BALLAST: &str = "ballast";
 const REMOVED: &str = "REMOVED";
+const FORMER: &str = "former";
 
 /// Attempts to take the lock. A process that was just forked holds a copy of the lock until it executes its program.
 const LOCK_ATTEMPTS: u32 = 20;
 const LOCK_RETRY_DELAY: Duration = Duration::from_millis(10);
 
 /// The names of our files, and the directory that a new file system contains.
-const KNOWN_FILES: [&str; 11] = [
+const KNOWN_FILES: [&str; 12] = [
     LOCK,
     FORMAT,
     JOIN,
@@ -74,6 +77,7 @@ const KNOWN_FILES: [&str; 11] = [
     SNAPSHOTS,
     BALLAST,
     REMOVED,
+    FORMER,
     "lost+found",
 ];
 

@@ -33,6 +33,7 @@ pub(crate) async fn create_token(admin: &Api, roles: &[&str], expires_after_ms: 
         roles: roles.iter().map(ToString::to_string).collect(),
         description: format!("with {}", roles.join(", ")),
         expires_after_ms,
+        secret: String::new(),
     };
     let created = admin.ask("cluster.v1.Access/CreateToken", &request).await;
     created.expect("the administrator creates a token")

@@ -31,7 +31,9 @@ pub(super) fn commands(file: &SourceFile) -> Vec<Command> {
             Kind::Executed | Kind::Mentioned => Some(text.as_str()),
             Kind::Shown => after_prompt(&text),
         };
-        for call in text.into_iter().flat_map(calls) {
+        // For Helm, `quorate` is the name of a release.
+        let is_helm = |call: &Vec<String>| call.first().is_some_and(|program| program == "helm");
+        for call in text.into_iter().flat_map(calls).filter(|call| !is_helm(call)) {
             let words = call.iter().skip_while(|word| *word != "quorate").skip(1);
             let words: Vec<String> = words.cloned().collect();
             if !words.is_empty() {

@@ -88,6 +88,7 @@ pub(super) fn sample(seed: u64, options: SampleOptions) -> Record {
         cluster_id: ClusterId::new(1),
         epoch: Epoch::new(1),
         level: FeatureLevel::NEWEST,
+        enforces_access: false,
     });
     for _ in 0..options.steps {
         sample.step();

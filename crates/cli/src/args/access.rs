@@ -46,6 +46,11 @@ pub(crate) struct TokenCreateArgs {
     /// Write the token to a new file that only its owner can read, instead of stdout.
     #[arg(long, value_name = "FILE")]
     pub(crate) out: Option<PathBuf>,
+    /// Store the token in this file, instead of generating one. If the cluster has it with these roles, change nothing.
+    ///
+    /// This generates a token: printf 'qrt_%s_%s' $(openssl rand -hex 6) $(openssl rand -hex 32)
+    #[arg(long, value_name = "FILE", conflicts_with = "out")]
+    pub(crate) from_file: Option<PathBuf>,
 }
 
 /// See [`TokenVerb::Revoke`].

@@ -7,6 +7,7 @@ use quorate_client::TargetRole;
 use quorate_model::{MemberAddress, MemberRef};
 
 use super::duration;
+use crate::failure::Failure;
 
 /// See [`ClientVerb::Member`](super::ClientVerb::Member).
 #[derive(Debug, Args)]
@@ -29,6 +30,10 @@ pub(crate) enum MemberVerb {
     ///
     /// Exits with 3 if the member does not exist.
     Remove(MemberRefArgs),
+    /// Remove all voters except those with these peer addresses, one at a time. Permanent learners stay.
+    ///
+    /// Removes nothing unless all listed members vote and respond.
+    Keep(KeepArgs),
     /// Replace a member by another one that has already joined, in a single membership change.
     Replace(ReplaceArgs),
     /// Change the recorded addresses of a member. It keeps its id, vote and data.
@@ -64,6 +69,21 @@ pub(crate) struct MemberRefArgs {
     /// The name or the id of the member.
     #[arg(value_name = "MEMBER")]
     pub(crate) id: MemberRef,
+}
+
+/// See [`MemberVerb::Keep`].
+#[derive(Debug, Args)]
+pub(crate) struct KeepArgs {
+    /// The peer addresses of the voters that stay, as `quorate member list --output wide` shows them.
+    #[arg(value_name = "ADDR", required = true, value_delimiter = ',')]
+    addresses: Vec<String>,
+    /// Show the members that would be removed, and change nothing.
+    #[arg(long)]
+    pub(crate) dry_run: bool,
+    /// Do nothing and contact no member, unless fewer addresses than this are listed. For a step that runs before each
+    /// deployment, with the previous number of nodes.
+    #[arg(long, value_name = "COUNT")]
+    pub(crate) if_fewer_than: Option<usize>,
 }
 
 /// See [`MemberVerb::Replace`].
@@ -130,6 +150,26 @@ impl AddArgs {
         } else {
             TargetRole::Voter
         }
+    }
+}
+
+// === impl KeepArgs ===
+
+impl KeepArgs {
+    /// The addresses, each once. Never empty.
+    pub(crate) fn addresses(&self) -> Result<Vec<MemberAddress>, Failure> {
+        let mut addresses = Vec::new();
+        for text in self.addresses.iter().filter(|text| !text.trim().is_empty()) {
+            let parsed = MemberAddress::peer_from_input(text.trim());
+            let address = parsed.map_err(|problem| Failure::invalid_flag("<ADDR>", &problem))?;
+            if !addresses.contains(&address) {
+                addresses.push(address);
+            }
+        }
+        if addresses.is_empty() {
+            return Err(Failure::Usage("<ADDR>: list at least one peer address".to_owned()));
+        }
+        Ok(addresses)
     }
 }
 

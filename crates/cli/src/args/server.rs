@@ -67,6 +67,10 @@ pub(crate) struct ServerArgs {
     /// and may use its address.
     #[arg(long, value_name = "MEMBER")]
     replace: Option<String>,
+    /// Without data, replace the silent member that has the peer address of this node. After a removal, stay idle, and
+    /// join as a new member at the next start.
+    #[arg(long)]
+    rejoin: bool,
     /// Keep all data in memory, and lose it at exit.
     #[arg(long)]
     memory: bool,
@@ -106,6 +110,7 @@ impl ServerArgs {
             join: self.join.clone(),
             learner: if_set(self.learner),
             replace: self.replace.clone(),
+            rejoin: if_set(self.rejoin),
             probe_allow: self.probe_allow.clone(),
             log_format: self.log_format.clone(),
             log_level: self.log_level.clone(),

@@ -74,7 +74,7 @@ pub(crate) struct InspectArgs {
 /// See [`SnapshotVerb::Restore`].
 #[derive(Debug, Args)]
 pub(crate) struct RestoreArgs {
-    /// The snapshot file.
+    /// The snapshot file, or the directory of `save --every` for its newest one.
     pub(crate) file: PathBuf,
     /// The data directory to create.
     #[arg(long, value_name = "DIR")]

@@ -2,7 +2,7 @@
 
 use quorate_client::{
     AccessStatus, ClusterResponse, EnforcementSet, PeerSecurity, RefusedCaller, RefusedCallers, RoleDeleted, RoleSet,
-    SetEnforcement, TokenCreated, TokenRevoked, TokenState,
+    SetEnforcement, TokenCreated, TokenRevoked, TokenState, TokenStored,
 };
 use quorate_model::{Role, TokenId, keys::KeyRule};
 use serde::Serialize;
@@ -117,6 +117,15 @@ pub(crate) struct TokenCreatedView {
     token: TokenView,
     /// Empty if the token was written to a file.
     secret: String,
+}
+
+/// The output of `token create --from-file`.
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct TokenStoredView {
+    header: HeaderView,
+    token: TokenView,
+    existed: bool,
 }
 
 /// The output of `token list`.
@@ -415,12 +424,26 @@ impl TokenCreatedView {
 
     /// Describes the token without its secret.
     pub(crate) fn summary(&self) -> String {
-        let TokenView { id, roles, .. } = &self.token;
-        let (roles, expiry) = (comma_separated(roles.iter().cloned()), self.token.expiry());
-        format!(
-            "created token {id}, roles: {roles}, expires: {expiry}; {}",
-            self.header.line()
-        )
+        format!("created {}; {}", self.token.summary(), self.header.line())
+    }
+}
+
+// === impl TokenStoredView ===
+
+impl From<&ClusterResponse<TokenStored>> for TokenStoredView {
+    fn from(response: &ClusterResponse<TokenStored>) -> Self {
+        Self {
+            header: (&response.header).into(),
+            token: (&response.value.token).into(),
+            existed: response.value.existed,
+        }
+    }
+}
+
+impl View for TokenStoredView {
+    fn text(&self, _detail: Detail) -> String {
+        let done = if self.existed { "unchanged:" } else { "created" };
+        format!("{done} {}; {}", self.token.summary(), self.header.line())
     }
 }
 
@@ -438,6 +461,11 @@ impl From<&ClusterResponse<Vec<TokenState>>> for TokensView {
 // === impl TokenView ===
 
 impl TokenView {
+    fn summary(&self) -> String {
+        let roles = comma_separated(self.roles.iter().cloned());
+        format!("token {}, roles: {roles}, expires: {}", self.id, self.expiry())
+    }
+
     fn expiry(&self) -> String {
         match self.expires_at_ms {
             _ if self.expired => "expired".to_owned(),

@@ -38,6 +38,24 @@ pub(crate) struct MemberRemovedView {
     existed: bool,
 }
 
+/// The output of `member keep`.
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct MembersKeptView {
+    removed: Vec<RemovedMemberView>,
+    dry_run: bool,
+    /// Whether `--if-fewer-than` has prevented the command.
+    skipped: bool,
+}
+
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+struct RemovedMemberView {
+    id: u64,
+    name: String,
+    peer_address: String,
+}
+
 /// The output of `member replace`, `update`, `promote` and `demote`.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -114,6 +132,20 @@ impl View for MemberRemovedView {
     }
 }
 
+impl View for MembersKeptView {
+    fn text(&self, _detail: Detail) -> String {
+        if self.removed.is_empty() {
+            let reason = if self.skipped { "" } else { ": there is no other voter" };
+            return format!("removed no member{reason}");
+        }
+        let done = if self.dry_run { "would remove" } else { "removed" };
+        let line = |member: &RemovedMemberView| {
+            format!("{done} member {} at {}", member_label(member.id), member.peer_address)
+        };
+        self.removed.iter().map(line).collect::<Vec<_>>().join("\n")
+    }
+}
+
 impl View for MemberChangedView {
     fn text(&self, _detail: Detail) -> String {
         format!("changed; {}", self.header.line())
@@ -125,6 +157,30 @@ impl View for LeaderTransferredView {
         // Without the leader in the header: members of earlier versions may not know it yet.
         let (leader, revision) = (member_label(self.leader_id), self.header.revision);
         format!("member {leader} is the leader; revision {revision}")
+    }
+}
+
+// === impl MembersKeptView ===
+
+impl MembersKeptView {
+    pub(crate) fn new(removed: &[&Member], dry_run: bool) -> Self {
+        let removed = removed.iter().map(|member| RemovedMemberView {
+            id: member.id.get(),
+            name: member_name(member.id.get()),
+            peer_address: member.peer_address.to_string(),
+        });
+        Self {
+            removed: removed.collect(),
+            dry_run,
+            skipped: false,
+        }
+    }
+
+    pub(crate) fn skipped() -> Self {
+        Self {
+            skipped: true,
+            ..Self::new(&[], false)
+        }
     }
 }
 

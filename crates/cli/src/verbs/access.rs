@@ -3,6 +3,8 @@
 mod members;
 mod token_file;
 
+use std::path::Path;
+
 use quorate_client::{ClusterResponse, SetEnforcement};
 
 use super::{Context, all_members::member_list, change::require_atomic_level};
@@ -14,14 +16,17 @@ use crate::{
     failure::Failure,
     output::{
         self, AccessView, EnforcementView, RoleDeletedView, RoleSetView, RolesView, TokenCreatedView, TokenRevokedView,
-        TokensView,
+        TokenStoredView, TokensView,
     },
 };
 use token_file::TokenFile;
 
 pub(super) async fn token(context: &Context, args: &TokenArgs) -> Result<(), Failure> {
     match &args.verb {
-        TokenVerb::Create(args) => create_token(context, args).await,
+        TokenVerb::Create(args) => match &args.from_file {
+            Some(file) => store_token(context, args, file).await,
+            None => create_token(context, args).await,
+        },
         TokenVerb::List => {
             let response = context.send(context.client.list_tokens()).await?;
             context.print(&TokensView::from(&response))
@@ -53,6 +58,12 @@ async fn create_token(context: &Context, args: &TokenCreateArgs) -> Result<(), F
         return Ok(());
     }
     output::write(&mut std::io::stdout(), format!("{text}\n").as_bytes())
+}
+
+async fn store_token(context: &Context, args: &TokenCreateArgs, file: &Path) -> Result<(), Failure> {
+    let (text, roles) = (token_file::read(file)?, args.roles.iter().cloned());
+    let storing = (context.client).store_token(text, roles, args.description.clone(), args.expires_after);
+    context.print(&TokenStoredView::from(&context.send(storing).await?))
 }
 
 async fn revoke_token(context: &Context, args: &TokenRevokeArgs) -> Result<(), Failure> {

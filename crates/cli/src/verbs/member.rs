@@ -1,5 +1,7 @@
 //! Member commands.
 
+mod keep;
+
 use std::{future::Future, time::Duration};
 
 use quorate_client::{ClusterResponse, Error, Member, TargetRole};
@@ -50,6 +52,7 @@ pub(super) async fn run(context: &Context, args: &MemberArgs) -> Result<(), Fail
         MemberVerb::List => list(context).await,
         MemberVerb::Add(args) => add(context, args).await,
         MemberVerb::Remove(args) => remove(context, args).await,
+        MemberVerb::Keep(args) => keep::run(context, args).await,
         MemberVerb::Replace(args) => replace(context, args).await,
         MemberVerb::Update(args) => update(context, args).await,
         MemberVerb::Promote(args) => promote(context, args).await,

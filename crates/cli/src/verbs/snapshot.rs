@@ -45,7 +45,14 @@ fn restore(args: &RestoreArgs, output: OutputFormat) -> Result<ExitCode, Failure
         client: args.advertise_client.clone(),
         peer: args.advertise_peer.clone(),
     };
-    let summary = restore_snapshot(&args.file, &args.data_dir, args.storage_engine, addresses);
+    let file = if args.file.is_dir() {
+        let newest = schedule::newest(&args.file)?;
+        output::print_message(format_args!("restoring {}", newest.display()));
+        newest
+    } else {
+        args.file.clone()
+    };
+    let summary = restore_snapshot(&file, &args.data_dir, args.storage_engine, addresses);
     let summary = summary.map_err(|error| Failure::Failed(error.to_string()))?;
     output::print(&SnapshotView::new(&args.data_dir, &summary), output)?;
     Ok(ExitCode::SUCCESS)

@@ -2,9 +2,9 @@
 //!
 //! As for other operator requests, a write is sent again only if it was certainly not executed.
 
-use std::{collections::BTreeSet, num::NonZeroU64, time::Duration};
+use std::{num::NonZeroU64, time::Duration};
 
-use quorate_model::{PageRequest, Role, RoleName, Rule, TokenDescription, TokenId};
+use quorate_model::{InvalidValue, PageRequest, Role, RoleName, Rule, TokenDescription, TokenId, TokenText};
 use quorate_proto::{
     cluster::{self as pb, access_client::AccessClient},
     request::{CreateToken, DeleteRole, ListTokens, RevokeToken, SetEnforcement, SetRole},
@@ -12,8 +12,8 @@ use quorate_proto::{
 
 use super::Client;
 use crate::{
-    AccessReport, AccessStatus, ClusterResponse, EnforcementSet, Error, RefusedCallers, RoleDeleted, RoleSet,
-    TokenCreated, TokenRevoked, TokenState, rpc::RequestKind,
+    AccessReport, AccessStatus, ClusterResponse, EnforcementSet, Error, Reason, RefusedCallers, RoleDeleted, RoleSet,
+    TokenCreated, TokenRevoked, TokenState, TokenStored, rpc::RequestKind,
 };
 
 // === impl Client ===
@@ -107,18 +107,35 @@ impl Client {
         description: TokenDescription,
         expires_after: Option<Duration>,
     ) -> Result<ClusterResponse<TokenCreated>, Error> {
-        let roles: BTreeSet<RoleName> = roles.into_iter().collect();
-        // A lifetime of less than a millisecond must not become an unlimited one.
-        let expires_after_ms = expires_after.map(|time| {
-            let ms = u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
-            NonZeroU64::new(ms).unwrap_or(NonZeroU64::MIN)
-        });
-        let create = CreateToken::new(roles, description, expires_after_ms);
-        let request = pb::CreateTokenRequest::from(create.map_err(|problem| Error::InvalidArgument {
-            message: problem.to_string(),
-        })?);
+        let request = token_request(roles, description, expires_after).map_err(|problem| invalid(&problem))?;
         let send = |channel, request| async move { AccessClient::new(channel).create_token(request).await };
+        let request = pb::CreateTokenRequest::from(request);
         self.rpc.call(RequestKind::Write, request, send).await
+    }
+
+    /// Like [`create_token`](Self::create_token), for a token that the caller has generated from random bits. If the
+    /// cluster has this token with these roles, nothing changes, so the call can be repeated.
+    pub async fn store_token(
+        &self,
+        text: TokenText,
+        roles: impl IntoIterator<Item = RoleName>,
+        description: TokenDescription,
+        expires_after: Option<Duration>,
+    ) -> Result<ClusterResponse<TokenStored>, Error> {
+        let id = text.id();
+        let request = token_request(roles, description, expires_after).and_then(|request| request.with_text(text));
+        let request = pb::CreateTokenRequest::from(request.map_err(|problem| invalid(&problem))?);
+        let send = |channel, request| async move { AccessClient::new(channel).create_token(request).await };
+        let stored: ClusterResponse<TokenStored> = self.rpc.call(RequestKind::Write, request, send).await?;
+        if stored.value.token.id == id {
+            return Ok(stored);
+        }
+        // A member of version 0.2.0 has generated a token instead.
+        self.revoke_token(stored.value.token.id).await?;
+        Err(Error::Refused {
+            reason: Reason::Unimplemented,
+            message: "the member cannot store a given token: upgrade it to version 0.3.0".to_owned(),
+        })
     }
 
     /// Lists all tokens by id, without their secrets. Requests several pages if necessary, each with its own deadline.
@@ -141,5 +158,24 @@ impl Client {
         let request = pb::RevokeTokenRequest::from(RevokeToken { id });
         let send = |channel, request| async move { AccessClient::new(channel).revoke_token(request).await };
         self.rpc.call(RequestKind::Write, request, send).await
+    }
+}
+
+fn token_request(
+    roles: impl IntoIterator<Item = RoleName>,
+    description: TokenDescription,
+    expires_after: Option<Duration>,
+) -> Result<CreateToken, InvalidValue> {
+    // A lifetime of less than a millisecond must not become an unlimited one.
+    let expires_after_ms = expires_after.map(|time| {
+        let ms = u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
+        NonZeroU64::new(ms).unwrap_or(NonZeroU64::MIN)
+    });
+    CreateToken::new(roles.into_iter().collect(), description, expires_after_ms)
+}
+
+fn invalid(problem: &InvalidValue) -> Error {
+    Error::InvalidArgument {
+        message: problem.to_string(),
     }
 }

@@ -123,6 +123,16 @@ pub struct TokenCreated {
     pub text: TokenText,
 }
 
+/// The result of storing a token that the caller has generated.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct TokenStored {
+    /// The stored token.
+    pub token: TokenState,
+    /// Whether the cluster already had it.
+    pub existed: bool,
+}
+
 /// The result of revoking a token.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TokenRevoked {
@@ -276,6 +286,18 @@ impl TryFrom<pb::CreateTokenResponse> for ClusterResponse<TokenCreated> {
             text: message.secret.parse().field("secret")?,
         };
         Self::new(message.header, value)
+    }
+}
+
+impl TryFrom<pb::CreateTokenResponse> for ClusterResponse<TokenStored> {
+    type Error = InvalidField;
+
+    fn try_from(message: pb::CreateTokenResponse) -> Result<Self, InvalidField> {
+        let existed = message.existed;
+        let ClusterResponse { header, value } = ClusterResponse::<TokenCreated>::try_from(message)?;
+        let token = value.token;
+        let value = TokenStored { token, existed };
+        Ok(Self { header, value })
     }
 }
 

@@ -44,6 +44,7 @@ impl Access for MockMember {
             header,
             token: Some(token(TOKENS[0])),
             secret: TokenText::new(TokenId::from_random(10), [7; 32]).reveal(),
+            existed: false,
         }))
     }
 

@@ -52,6 +52,7 @@ fn file(cluster_id: ClusterId, instances: u64) -> Vec<u8> {
         cluster_id,
         epoch,
         level: FeatureLevel::NEWEST,
+        enforces_access: false,
     };
     let mut state = State::new();
     for (index, command) in (0..).zip([bootstrap].into_iter().chain((0..instances).map(register))) {

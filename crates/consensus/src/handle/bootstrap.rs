@@ -19,12 +19,13 @@ const BOOTSTRAP_TIMEOUT: Duration = Duration::from_secs(30);
 impl Consensus {
     /// Bootstraps the cluster with this member as the only one. Resumes an interrupted bootstrap, and does nothing if
     /// the cluster is bootstrapped already.
-    pub async fn bootstrap(&self, info: MemberInfo, epoch: Epoch) -> Result<(), StartError> {
+    pub async fn bootstrap(&self, info: MemberInfo, epoch: Epoch, enforces_access: bool) -> Result<(), StartError> {
         self.initialize_raft(info).await?;
         let command = Command::Bootstrap {
             cluster_id: self.identity.cluster_id,
             epoch,
             level: FeatureLevel::NEWEST,
+            enforces_access,
         };
         let command = command.encode().map_err(failed)?;
         let result = timeout(BOOTSTRAP_TIMEOUT, self.propose_bootstrap(command)).await;

@@ -71,6 +71,8 @@ pub struct Applicant {
     pub quota: u32,
     /// The highest feature level that it supports.
     pub supported_level: FeatureLevel,
+    /// Whether it replaces a silent member that has its peer address.
+    pub rejoins: bool,
 }
 
 /// Error of a request of a process that is not a member yet.
@@ -294,6 +296,7 @@ pub(super) fn join_request(applicant: &Applicant) -> pb::JoinRequest {
         quota: applicant.quota,
         supported_feature_level: applicant.supported_level.get().into(),
         name: wire::name_to_wire(applicant.info.name.as_ref()),
+        rejoin: applicant.rejoins,
     }
 }
 

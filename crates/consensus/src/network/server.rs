@@ -360,6 +360,7 @@ fn applicant(request: &pb::JoinRequest) -> Result<Applicant, Status> {
         info,
         quota: request.quota,
         supported_level: FeatureLevel::new(u8::try_from(request.supported_feature_level).unwrap_or(u8::MAX)),
+        rejoins: request.rejoin,
     })
 }
 
@@ -374,15 +375,16 @@ mod tests {
 
     #[test]
     fn applicant_rejects_damaged_messages() {
-        let numbers = (any::<u32>(), any::<u8>());
+        let numbers = (any::<u32>(), any::<u8>(), any::<bool>());
         let applicants = (any::<u128>(), 1..=u16::MAX, any::<bool>(), 0..3_u64, numbers);
-        let applicants = applicants.prop_map(|(nonce, port, promote, replaces, (quota, level))| {
+        let applicants = applicants.prop_map(|(nonce, port, promote, replaces, (quota, level, rejoins))| {
             let target_role = wire::target_role_from_wire(promote, replaces);
             Applicant {
                 nonce: JoinNonce::new(nonce),
                 info: wire::member_info(&format!("10.0.0.1:{port}"), "db.example:7300", target_role).unwrap(),
                 quota,
                 supported_level: FeatureLevel::new(level),
+                rejoins,
             }
         });
         let encode = |applicant: Applicant| join_request(&applicant).encode_to_vec();

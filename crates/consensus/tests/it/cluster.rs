@@ -245,7 +245,7 @@ impl Cluster {
         let founder = &cluster.nodes[&1];
         founder
             .consensus
-            .bootstrap(founder.info(), Epoch::new(7))
+            .bootstrap(founder.info(), Epoch::new(7), false)
             .await
             .unwrap();
         for id in 2..=size {

@@ -276,7 +276,7 @@ async fn repeated_bootstrap_does_nothing() {
     let cluster = Cluster::of(1, Retention::default()).await;
     let node = cluster.node(1);
     let info = node.status().members[0].info.clone();
-    node.bootstrap(info, quorate_model::Epoch::new(8)).await.unwrap();
+    node.bootstrap(info, quorate_model::Epoch::new(8), false).await.unwrap();
     assert_eq!(node.view().cluster().unwrap().epoch, quorate_model::Epoch::new(7));
     let command = Command::AllocateMember {
         nonce: JoinNonce::new(1),

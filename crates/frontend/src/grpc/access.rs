@@ -123,14 +123,15 @@ impl access_server::Access for AccessService {
     ) -> Result<Response<pb::CreateTokenResponse>, Status> {
         let (registry, message, time_left) = accept(request);
         let request = CreateToken::try_from(message)?;
-        let roles = request.roles().clone();
-        let call = registry.create_token(roles, request.description, request.expires_after_ms, time_left);
+        let (roles, text) = (request.roles().clone(), request.text().cloned());
+        let call = registry.create_token(text, roles, request.description, request.expires_after_ms, time_left);
         let WithHeader { header, value } = call.await.map_err(|error| status(&error))?;
-        let (token, text) = value;
+        let (token, text, effect) = value;
         Ok(Response::new(pb::CreateTokenResponse {
             header: Some(response::header(header)),
             token: Some(convert::token_to_wire(&token, registry.clock().wall_ms())),
             secret: text.reveal(),
+            existed: !response::changed(effect),
         }))
     }
 

@@ -3041,6 +3041,11 @@ pub struct CreateTokenRequest {
     /// The lifetime in milliseconds; 0 for no limit.
     #[prost(uint64, tag = "3")]
     pub expires_after_ms: u64,
+    /// A token that the caller has generated: `qrt_`, 12 random hexadecimal digits, `_`, and 64 more. If the cluster has
+    /// this token with these roles, the request succeeds and changes nothing. Empty for a token that the member
+    /// generates. Members before version 0.3.0 ignore this field: compare `secret` in the response.
+    #[prost(string, tag = "4")]
+    pub secret: ::prost::alloc::string::String,
 }
 /// See `Access.CreateToken`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3054,6 +3059,9 @@ pub struct CreateTokenResponse {
     /// The whole token, which its holder presents: `qrt_<id>_<secret>`.
     #[prost(string, tag = "3")]
     pub secret: ::prost::alloc::string::String,
+    /// Whether the cluster already had the token in the request.
+    #[prost(bool, tag = "4")]
+    pub existed: bool,
 }
 /// See `Access.ListTokens`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

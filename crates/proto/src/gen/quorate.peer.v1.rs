@@ -523,6 +523,9 @@ pub struct JoinRequest {
     /// The name of the process.
     #[prost(string, tag = "8")]
     pub name: ::prost::alloc::string::String,
+    /// Whether it replaces a silent member that has its peer address. Ignored before version 0.3.0.
+    #[prost(bool, tag = "9")]
+    pub rejoin: bool,
 }
 /// See `Joining.Join`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

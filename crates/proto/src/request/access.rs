@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, num::NonZeroU64};
 
-use quorate_model::{InvalidValue, PageRequest, Role, RoleName, Token, TokenDescription, TokenId};
+use quorate_model::{InvalidValue, PageRequest, Role, RoleName, Token, TokenDescription, TokenId, TokenText};
 
 use crate::{
     cluster as pb,
@@ -12,6 +12,9 @@ use crate::{
     },
     request::read::{page_size_from_wire, page_size_to_wire},
 };
+
+/// 32 random bytes have fewer different values with a probability below 10^-12. A placeholder has far fewer.
+const DIFFERENT_SECRET_BYTES_MIN: usize = 14;
 
 /// See `Access.SetEnforcement`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -47,6 +50,7 @@ pub struct CreateToken {
     pub description: TokenDescription,
     /// The lifetime in milliseconds; unlimited if absent.
     pub expires_after_ms: Option<NonZeroU64>,
+    text: Option<TokenText>,
 }
 
 /// See `Access.ListTokens`.
@@ -153,7 +157,23 @@ impl CreateToken {
             roles,
             description,
             expires_after_ms,
+            text: None,
         })
+    }
+
+    /// Requests this token, instead of one that the member generates.
+    pub fn with_text(self, text: TokenText) -> Result<Self, InvalidValue> {
+        if text.secret().iter().collect::<BTreeSet<_>>().len() < DIFFERENT_SECRET_BYTES_MIN {
+            let problem = "its secret is not random; generate the 64 digits with `openssl rand -hex 32`";
+            return Err(InvalidValue::new("token", problem));
+        }
+        let text = Some(text);
+        Ok(Self { text, ..self })
+    }
+
+    /// The token, if the caller has generated it.
+    pub fn text(&self) -> Option<&TokenText> {
+        self.text.as_ref()
     }
 
     /// The names of its roles.
@@ -169,7 +189,11 @@ impl TryFrom<pb::CreateTokenRequest> for CreateToken {
         let name = |(index, name)| text(&format!("roles[{index}]"), name);
         let roles: Result<_, _> = message.roles.into_iter().enumerate().map(name).collect();
         let description = text("description", message.description)?;
-        Self::new(roles?, description, NonZeroU64::new(message.expires_after_ms)).field("roles")
+        let request = Self::new(roles?, description, NonZeroU64::new(message.expires_after_ms)).field("roles")?;
+        if message.secret.is_empty() {
+            return Ok(request);
+        }
+        (message.secret.parse().and_then(|text| request.with_text(text))).field("secret")
     }
 }
 
@@ -179,6 +203,7 @@ impl From<CreateToken> for pb::CreateTokenRequest {
             roles: request.roles.into_iter().map(Into::into).collect(),
             description: request.description.into(),
             expires_after_ms: request.expires_after_ms.map_or(0, NonZeroU64::get),
+            secret: request.text.as_ref().map(TokenText::reveal).unwrap_or_default(),
         }
     }
 }

@@ -24,7 +24,8 @@ const MEMBERSHIP_FRAME_LEN_MAX: usize = 512;
 /// The encoded length of a member without its name and addresses: its id, its target role, and three lengths.
 const MEMBER_FRAME_LEN_MAX: usize = 32;
 
-const NO_QUORUM_ADVICE: &str = "if a majority of the voters has lost its data, restore a backup";
+const NO_QUORUM_ADVICE: &str =
+    "if a majority of the voters has lost its data, restore a backup: see docs/backup-and-restore.md#restore";
 
 const OUT_OF_TIME: &str = "the operation timed out";
 
@@ -126,12 +127,16 @@ impl Membership {
         }
         applicant.info.name.take_if(|_| !self.has_names());
         let assigned_id = self.consensus.view().member_of(applicant.nonce);
-        let status = self.consensus.status();
         if assigned_id.is_none()
-            && let Some(reserved) = self.reservation(&status, &applicant.info)?
+            && let Some(reserved) = self.reservation(&self.consensus.status(), &applicant.info)?
         {
             return self.claim_reservation(reserved, &applicant, deadline).await;
         }
+        if applicant.rejoins {
+            let info = &applicant.info;
+            applicant.info.target_role = self.rejoin_role(JoiningNode { info, assigned_id }, deadline).await?;
+        }
+        let status = self.consensus.status();
         let info = &applicant.info;
         match self.join_decision(&status, JoiningNode { info, assigned_id }) {
             JoinDecision::Admit => {}
@@ -157,13 +162,15 @@ impl Membership {
             return JoinDecision::Refuse(reason);
         }
         let was_assigned = |id| self.consensus.view().last_member().is_some_and(|last| id <= last);
-        let led_for = self.leader_term.led_for(status.term, self.clock.now());
-        let view = LeaderView {
+        decide_join(self.leader_view(status), node, was_assigned)
+    }
+
+    pub(super) fn leader_view<'a>(&self, status: &'a Status) -> LeaderView<'a> {
+        LeaderView {
             members: &status.members,
             leader: self.own_id(),
-            led_for,
-        };
-        decide_join(view, node, was_assigned)
+            led_for: self.leader_term.led_for(status.term, self.clock.now()),
+        }
     }
 
     /// The member that an operator added for the node at this address, if there is one.
@@ -386,12 +393,12 @@ fn replacement_advice(view: LeaderView<'_>) -> String {
 // === impl LeaderView ===
 
 impl LeaderView<'_> {
-    fn silence(&self, member: &Member) -> Duration {
+    pub(super) fn silence(&self, member: &Member) -> Duration {
         member.last_heard.unwrap_or(self.led_for).min(self.led_for)
     }
 
     /// The leader is running by definition: it sends no responses to itself.
-    fn is_replaceable(&self, member: &Member) -> bool {
+    pub(super) fn is_replaceable(&self, member: &Member) -> bool {
         member.id != self.leader && self.silence(member) >= REPLACEABLE_AFTER
     }
 }

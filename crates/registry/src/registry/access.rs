@@ -168,18 +168,20 @@ impl CallerRegistry {
         .await
     }
 
-    /// Creates a token. Returns it with its secret, which is not stored.
+    /// Creates a token, with a random text unless the caller has `chosen` one. Returns it with its text, which is not
+    /// stored. A chosen token that exists with these roles stays unchanged.
     pub async fn create_token(
         &self,
+        chosen: Option<TokenText>,
         roles: BTreeSet<RoleName>,
         description: TokenDescription,
         expires_after_ms: Option<NonZeroU64>,
         time_left: Duration,
-    ) -> Result<WithHeader<(Token, TokenText)>, Error> {
-        let text = {
+    ) -> Result<WithHeader<(Token, TokenText, Effect)>, Error> {
+        let text = chosen.unwrap_or_else(|| {
             let mut secrets = self.shared.secrets.lock().unwrap_or_else(PoisonError::into_inner);
             TokenText::new(TokenId::from_random(secrets.random()), secrets.random())
-        };
+        });
         let now_ms = self.shared.clock.wall_ms();
         let expires_at_ms = expires_after_ms.map(|after| now_ms.saturating_add(after.get()));
         let identity = (text.id(), hash_secret(&text));
@@ -187,11 +189,18 @@ impl CallerRegistry {
         let token = token.map_err(Rejection::from)?;
         let command = Command::CreateToken { token: token.clone() };
         let deadline = self.shared.deadline(time_left);
-        let created = self.write(&command, Retry::NotIdempotent, &deadline, changed).await?;
-        Ok(WithHeader {
-            header: created.header,
-            value: (token, text),
-        })
+        let (header, token, effect) = match self.write(&command, Retry::NotIdempotent, &deadline, changed).await {
+            Ok(created) => (created.header, token, created.value),
+            Err(Error::Rejected(Rejection::TokenExists)) => {
+                let view = self.shared.reader.read(Consistency::Linearizable, &deadline).await?;
+                let stored = view.state.access().token(token.id).ok_or(Rejection::TokenExists)?;
+                check_same_token(stored, &token)?;
+                (self.header(&view), Token::clone(stored), Effect::Unchanged)
+            }
+            Err(error) => return Err(error),
+        };
+        let value = (token, text, effect);
+        Ok(WithHeader { header, value })
     }
 
     /// Lists the tokens by id. Also returns the last one of the page, if more follow.
@@ -263,6 +272,23 @@ fn removed(outcome: Outcome) -> Option<bool> {
         return None;
     };
     Some(existed)
+}
+
+/// Fails unless the `stored` token can stand for the `requested` one, which has the same id.
+fn check_same_token(stored: &Token, requested: &Token) -> Result<(), Error> {
+    let difference = if stored.hash != requested.hash {
+        "has another secret"
+    } else if stored.roles() != requested.roles() {
+        "has other roles"
+    } else if stored.has_expired(requested.created_at_ms) {
+        "has expired"
+    } else {
+        return Ok(());
+    };
+    let id = stored.id;
+    Err(refused(&format!(
+        "token {id} exists and {difference}: generate a token with a new id, or revoke token {id} first"
+    )))
 }
 
 fn refused(reason: &str) -> Error {

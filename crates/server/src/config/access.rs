@@ -1,24 +1,31 @@
-//! The files for access control.
+//! The settings for access control.
 
 use std::path::{Path, PathBuf};
 
 use quorate_registry::AdminToken;
+use quorate_tls::TlsMode;
 
-use super::{ConfigError, DataLocation, layers::Layers, settings::Settings};
+use super::{ConfigError, DataLocation, TlsConfigs, layers::Layers, settings::Settings};
 use crate::token_file::{self, FileToken};
 
-/// The files for access control.
+/// The settings for access control.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct AccessConfig {
     admin_token_file: Option<PathBuf>,
     audit_file: Option<PathBuf>,
+    enforces_access: bool,
 }
 
 // === impl AccessConfig ===
 
 impl AccessConfig {
     /// Parses the settings, and checks the files. Creates none.
-    pub(super) fn parse(settings: &Settings, layers: &Layers, location: &DataLocation) -> Result<Self, ConfigError> {
+    pub(super) fn parse(
+        settings: &Settings,
+        layers: &Layers,
+        location: &DataLocation,
+        tls: &TlsConfigs,
+    ) -> Result<Self, ConfigError> {
         const AUDIT: &str = "audit_file";
         let admin_token = settings.admin_token_file.as_ref();
         let admin_token_file = parse_token_file::<AdminToken>("admin_token_file", admin_token, layers)?;
@@ -30,6 +37,7 @@ impl AccessConfig {
         Ok(Self {
             admin_token_file,
             audit_file,
+            enforces_access: parse_enforcement(settings, layers, tls)?,
         })
     }
 
@@ -38,10 +46,32 @@ impl AccessConfig {
         self.admin_token_file.as_deref()
     }
 
+    /// Whether a cluster that this node creates enforces access.
+    pub fn enforces_access(&self) -> bool {
+        self.enforces_access
+    }
+
     /// The file for audit records.
     pub fn audit_file(&self) -> Option<&Path> {
         self.audit_file.as_deref()
     }
+}
+
+/// Parses `enforce_access`, which has the conditions of `quorate access enforce`.
+fn parse_enforcement(settings: &Settings, layers: &Layers, tls: &TlsConfigs) -> Result<bool, ConfigError> {
+    let requirement = if !settings.enforce_access {
+        return Ok(false);
+    } else if settings.admin_token_file.is_none() {
+        "admin_token_file: a new cluster has no other token"
+    } else if tls.peer().mode() != TlsMode::Required && !settings.peer_network_is_private {
+        "TLS on the peer port, to which access control does not apply: set peer_tls_cert_file, peer_tls_key_file and \
+         peer_tls_client_ca_file with the mode \"required\", or set peer_network_is_private = true if only members can \
+         reach this port"
+    } else {
+        return Ok(true);
+    };
+    let setting = layers.describe("enforce_access");
+    Err(ConfigError::Conflict(format!("{setting} requires {requirement}")))
 }
 
 /// Parses the value of `key`, the path of a file with a token.

@@ -35,6 +35,8 @@ pub struct ConfigOverrides {
     pub learner: Option<bool>,
     /// `--replace`: join as the replacement of the member with this name or id, which is lost permanently.
     pub replace: Option<String>,
+    /// `--rejoin`: join again after the loss of the data, or a removal.
+    pub rejoin: Option<bool>,
     /// `--probe-allow`: networks that health checks may probe although they are denied by default.
     pub probe_allow: Option<Vec<String>>,
     /// `--log-format`: `text` or `json`.

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 /// The configuration keys, before validation.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a key, as the user writes it")]
 pub(super) struct Settings {
     pub(super) name: Option<String>,
     pub(super) data_dir: Option<String>,
@@ -34,6 +35,8 @@ pub(super) struct Settings {
     pub(super) peer_tls_key_file: Option<String>,
     pub(super) peer_tls_client_ca_file: Option<String>,
     pub(super) admin_token_file: Option<String>,
+    pub(super) enforce_access: bool,
+    pub(super) peer_network_is_private: bool,
     pub(super) audit_file: Option<String>,
     pub(super) trusted_proxies: Vec<String>,
     pub(super) allowed_hosts: Vec<String>,
@@ -43,6 +46,7 @@ pub(super) struct Settings {
     pub(super) join: Vec<String>,
     pub(super) learner: bool,
     pub(super) replace: IdOrName,
+    pub(super) rejoin: bool,
     pub(super) heartbeat_ms: u64,
     pub(super) election_timeout_min_ms: u64,
     pub(super) election_timeout_max_ms: u64,
@@ -102,6 +106,8 @@ impl Default for Settings {
             peer_tls_key_file: None,
             peer_tls_client_ca_file: None,
             admin_token_file: None,
+            enforce_access: false,
+            peer_network_is_private: false,
             audit_file: None,
             trusted_proxies: Vec::new(),
             allowed_hosts: Vec::new(),
@@ -111,6 +117,7 @@ impl Default for Settings {
             join: Vec::new(),
             learner: false,
             replace: IdOrName::Id(0),
+            rejoin: false,
             heartbeat_ms: 100,
             election_timeout_min_ms: 500,
             election_timeout_max_ms: 1_000,

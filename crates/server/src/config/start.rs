@@ -140,6 +140,17 @@ impl Formation {
     }
 }
 
+/// Parses `rejoin`.
+pub(super) fn parse_rejoin(settings: &Settings, layers: &Layers) -> Result<bool, ConfigError> {
+    if settings.rejoin && settings.peers.is_empty() && settings.join.is_empty() {
+        return Err(ConfigError::Conflict(format!(
+            "{} requires --peers or --join, through which the node finds its cluster again",
+            layers.describe("rejoin")
+        )));
+    }
+    Ok(settings.rejoin)
+}
+
 fn bootstrap_rule(settings: &Settings, layers: &Layers, entries: usize) -> Result<BootstrapRule, ConfigError> {
     match usize::try_from(settings.expect).unwrap_or(usize::MAX) {
         0 if settings.bootstrap => Ok(BootstrapRule::Force),

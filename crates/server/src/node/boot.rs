@@ -103,6 +103,7 @@ pub(super) async fn boot(
     Ok(RunningNode {
         consensus,
         disk,
+        had_data,
         tasks: client_ports.tasks,
         fatal,
         serving_status,
@@ -282,7 +283,11 @@ async fn bootstrap_if_first(
         // Limited to the integers that a JSON number represents exactly.
         let epoch = Epoch::new(random.random_range(1..1 << 53));
         consensus
-            .bootstrap(identity::member_info(config, TargetRole::Voter), epoch)
+            .bootstrap(
+                identity::member_info(config, TargetRole::Voter),
+                epoch,
+                config.access().enforces_access(),
+            )
             .await?;
     }
     Ok(())

@@ -115,7 +115,8 @@ fn describe_existing(CallingMember { identity, address }: &CallingMember) -> Str
         .unwrap_or_default();
     format!(
         "{identity}{at} exists, so this node creates no cluster; it joins when a member responds. For a new cluster, \
-         stop all members of the old one and restart this node"
+         stop all members of the old one and restart this node; {}",
+        identity::LOSS_ADVICE
     )
 }
 

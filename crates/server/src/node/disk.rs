@@ -64,6 +64,11 @@ impl Disk {
         }
     }
 
+    /// Whether the data of a removed member was set aside here.
+    pub(super) fn has_former_data(&self) -> bool {
+        matches!(self, Self::Directory(directory) if directory.has_former_data())
+    }
+
     /// The nonce of the join request. It stays the same until the node has joined, also after a crash.
     pub(super) fn join_nonce(&self, random: &mut (dyn Rng + Send)) -> Result<JoinNonce, DataDirError> {
         let new_nonce = JoinNonce::new(random.random());

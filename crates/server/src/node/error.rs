@@ -24,6 +24,15 @@ pub enum NodeError {
          --bootstrap"
     )]
     NoIdentity,
+    /// The node has set the data of a removed member aside, and its configuration names no other node.
+    #[error(
+        "the member of this node was removed, and `peers` names no other node: add members of the cluster to `peers` \
+         or `join`; to create a new cluster, delete the data directory"
+    )]
+    NoClusterToRejoin,
+    /// A member with `rejoin` was removed while it was stopped. It has stopped gracefully.
+    #[error("the member was removed before its start: start the node again to let it join as a new member")]
+    RemovedBeforeStart,
     /// The node is the only member of a cluster that it bootstrapped, and a configured peer belongs to another cluster.
     #[error(
         "this node is {own}, the only member of a cluster that it bootstrapped, but {address} is {found}: stopping, so \

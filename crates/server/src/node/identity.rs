@@ -10,7 +10,7 @@ use quorate_tls::TlsMode;
 use tokio::time::sleep;
 
 use super::{NodeError, Parts, cluster_formation, startup_peer_server::StartupPeerServer, waiting::Waiting};
-use crate::{BootstrapRule, Config, JoinRole, StartMode};
+use crate::{BootstrapRule, Config, Formation, JoinRole, StartMode};
 
 /// The timeout of a join request. It may include an election.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(10);
@@ -20,6 +20,9 @@ const JOIN_RETRY: Duration = Duration::from_millis(500);
 
 /// The timeout of a request for the names of the members.
 const NAMES_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Advice for a node whose cluster may have no member with data left.
+pub(super) const LOSS_ADVICE: &str = "if the cluster has lost its data, see docs/backup-and-restore.md#restore";
 
 /// Returns the identity of the node. If it has to join a cluster, waits until a member accepts it.
 pub(super) async fn determine_identity(
@@ -34,6 +37,13 @@ pub(super) async fn determine_identity(
         return Ok(identity);
     }
     let identity = match start {
+        // The cluster that removed the member exists, even if none of its members responds now.
+        StartMode::Bootstrap(Formation { peers, .. }) if parts.disk.has_former_data() => {
+            if peers.is_empty() {
+                return Err(NodeError::NoClusterToRejoin);
+            }
+            join(config, peers, &JoinRole::Voter, parts, &mut waiting).await?
+        }
         StartMode::Bootstrap(formation) => {
             cluster_formation::bootstrap_or_join(config, formation, parts, peer_server, &mut waiting).await?
         }
@@ -51,6 +61,7 @@ pub(super) fn applicant(config: &Config, target_role: TargetRole, parts: &mut Pa
         info: member_info(config, target_role),
         quota: limits::FORWARD_QUOTA,
         supported_level: FeatureLevel::NEWEST,
+        rejoins: config.rejoins(),
     })
 }
 
@@ -76,7 +87,9 @@ async fn join(
         };
         match joined {
             Ok(identity) => return Ok(identity),
-            Err(problems) => waiting.report(&format!("no member in --join has accepted the node yet: {problems}")),
+            Err(problems) => waiting.report(&format!(
+                "no member has accepted the node yet: {problems}; {LOSS_ADVICE}"
+            )),
         }
         sleep(JOIN_RETRY).await;
     }

@@ -8,12 +8,7 @@ use quorate_registry::Tasks;
 use quorate_storage::FatalError;
 use tokio::{join, sync::watch, time::timeout};
 
-use super::{
-    NodeError, Runtimes,
-    disk::{DiskHandle, OpenDisk},
-    second_cluster,
-    serving_status::ServingStatus,
-};
+use super::{NodeError, Runtimes, disk::OpenDisk, second_cluster, serving_status::ServingStatus};
 
 // A stop takes at most 16 seconds: the sum of these limits, with the one for tasks three times, and those of
 // `OpenDisk::close`, the runtimes and the audit file. Orchestrators usually kill a process 30 seconds after the signal
@@ -35,6 +30,8 @@ const RAFT_STOP_MAX: Duration = Duration::from_secs(1);
 pub(super) struct RunningNode {
     pub(super) consensus: Consensus,
     pub(super) disk: OpenDisk,
+    /// Whether the log had entries at the start.
+    pub(super) had_data: bool,
     pub(super) tasks: TaskGroups,
     pub(super) fatal: watch::Receiver<Option<FatalError>>,
     pub(super) serving_status: ServingStatus,
@@ -114,26 +111,6 @@ impl RunningNode {
     pub(super) fn other_cluster_found(&self) -> impl Future<Output = NodeError> + use<> {
         let connector = Arc::clone(&self.connector);
         second_cluster::wait_for_other_cluster(self.consensus.clone(), self.peers.clone(), connector)
-    }
-
-    /// Marks the data of a removed member, so that it cannot start again.
-    pub(super) fn mark_removed(&self) {
-        let identity = self.consensus.identity();
-        tracing::error!(
-            "member {} was removed from cluster {}: stopping; wipe its data directory to let the node join as a new \
-             member",
-            self.consensus.own_label(),
-            identity.cluster_id
-        );
-        let marked = match &self.disk.handle {
-            DiskHandle::Directory(directory) => directory.mark_removed(),
-            // No mark is needed: a restarted node learns of its removal from the other members.
-            DiskHandle::Memory(_) => Ok(()),
-        };
-        if let Err(error) = marked {
-            // Not fatal: a restarted node learns of its removal from the other members.
-            tracing::warn!(%error, "cannot mark the data directory as that of a removed member");
-        }
     }
 
     /// Stops the node: reports it to load balancers, transfers leadership, waits for pending requests, and closes the

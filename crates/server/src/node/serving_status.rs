@@ -3,7 +3,10 @@
 //! A nearly full disk has no influence: the member still serves reads and deregistrations, and all members reject
 //! writes that add data.
 
-use std::sync::Arc;
+use std::sync::{
+    Arc,
+    atomic::{AtomicBool, Ordering},
+};
 
 use quorate_registry::{TaskPolicy, Tasks};
 use tokio::sync::watch;
@@ -12,6 +15,7 @@ use tokio::sync::watch;
 #[derive(Debug, Clone)]
 pub(super) struct ServingStatus {
     stopping: Arc<watch::Sender<bool>>,
+    was_ready: Arc<AtomicBool>,
 }
 
 // === impl ServingStatus ===
@@ -22,9 +26,12 @@ impl ServingStatus {
         let stopping = Arc::new(watch::Sender::new(false));
         let (serving, status) = watch::channel(false);
         let mut stop_signal = stopping.subscribe();
+        let was_ready = Arc::new(AtomicBool::new(false));
+        let has_served = Arc::clone(&was_ready);
         tasks.spawn("serving", TaskPolicy::Essential, async move {
             loop {
                 let now = *ready.borrow_and_update() && !*stop_signal.borrow_and_update();
+                has_served.fetch_or(now, Ordering::Relaxed);
                 serving.send_if_modified(|before| std::mem::replace(before, now) != now);
                 let changed = tokio::select! {
                     changed = ready.changed() => changed,
@@ -35,7 +42,12 @@ impl ServingStatus {
                 }
             }
         });
-        (Self { stopping }, status)
+        (Self { stopping, was_ready }, status)
+    }
+
+    /// Whether the node has been ready at any time since its start.
+    pub(super) fn was_ready(&self) -> bool {
+        self.was_ready.load(Ordering::Relaxed)
     }
 
     /// Reports that the node is about to stop.

@@ -3,21 +3,16 @@
 //! Nodes without data use it to find each other. A process that starts from a copy of another member's data uses it to
 //! detect that the other member is starting as well.
 
-use std::{collections::BTreeSet, io, net::SocketAddr, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, time::Duration};
 
-use futures::future::BoxFuture;
-use quorate_consensus::{BootstrapProgress, BoxIo, CallingMember, NodeReport, starting_routes};
+use quorate_consensus::{BootstrapProgress, CallingMember, NodeReport, starting_routes};
 use quorate_model::{Identity, RunId};
 use quorate_registry::Tasks;
 use rand::RngExt as _;
-use tokio::sync::{Mutex, watch};
+use tokio::sync::watch;
 
-use super::{Parts, servers};
-use crate::{
-    BootstrapRule, Config, StartMode,
-    listener::{self, Listener},
-    tls::MemberTls,
-};
+use super::{Parts, servers, shared_listener::SharedListener};
+use crate::{BootstrapRule, Config, StartMode, listener, tls::MemberTls};
 
 /// How long closing the connections may take.
 const STOP_MAX: Duration = Duration::from_secs(1);
@@ -29,26 +24,6 @@ pub(super) struct StartupPeerServer {
     tasks: Tasks,
 }
 
-/// A listener that two servers use one after the other.
-#[derive(Debug, Clone)]
-struct SharedListener {
-    listener: Arc<Mutex<Box<dyn Listener>>>,
-    connections_max: usize,
-}
-
-// === impl SharedListener ===
-
-impl Listener for SharedListener {
-    fn accept(&mut self) -> BoxFuture<'_, io::Result<(BoxIo, SocketAddr)>> {
-        // The lock is free once the previous server has stopped.
-        Box::pin(async { self.listener.lock().await.accept().await })
-    }
-
-    fn connections_max(&self) -> usize {
-        self.connections_max
-    }
-}
-
 // === impl StartupPeerServer ===
 
 impl StartupPeerServer {
@@ -56,19 +31,18 @@ impl StartupPeerServer {
     /// bootstrap a cluster reports this from its first response on.
     pub(super) fn start(config: &Config, parts: Parts, tls: &MemberTls) -> (Self, Parts) {
         let mut parts = parts;
-        let listener = SharedListener {
-            connections_max: parts.peer_listener.connections_max(),
-            listener: Arc::new(Mutex::new(parts.peer_listener)),
-        };
+        let listener = SharedListener::new(parts.peer_listener);
         parts.peer_listener = Box::new(listener.clone());
         let run_id = RunId::try_from(parts.random.random_range(1..=u64::MAX)).expect("the range begins with 1");
         let identity = parts.disk.identity();
         let progress = match config.start_mode() {
-            StartMode::Bootstrap(formation) if identity.is_none() => Some(BootstrapProgress {
-                bootstrap: formation.rule == BootstrapRule::Force,
-                only_peer: formation.only_peer().cloned(),
-                run_ids: BTreeSet::new(),
-            }),
+            StartMode::Bootstrap(formation) if identity.is_none() && !parts.disk.has_former_data() => {
+                Some(BootstrapProgress {
+                    bootstrap: formation.rule == BootstrapRule::Force,
+                    only_peer: formation.only_peer().cloned(),
+                    run_ids: BTreeSet::new(),
+                })
+            }
             StartMode::Bootstrap(_) | StartMode::Join { .. } | StartMode::ExistingData => None,
         };
         let (report, reported) = watch::channel(NodeReport {

@@ -6,7 +6,12 @@ use super::Applied;
 use crate::{Cluster, Outcome, Rejection, State};
 
 /// Idempotent for the same identity. Rejected if the cluster has another one.
-pub(super) fn apply(state: &mut State, cluster_id: ClusterId, epoch: Epoch, level: FeatureLevel) -> Applied {
+pub(super) fn apply(
+    state: &mut State,
+    (cluster_id, epoch): (ClusterId, Epoch),
+    level: FeatureLevel,
+    enforces_access: bool,
+) -> Applied {
     let requested = Cluster {
         id: cluster_id,
         epoch,
@@ -16,6 +21,9 @@ pub(super) fn apply(state: &mut State, cluster_id: ClusterId, epoch: Epoch, leve
         None => {
             state.bootstrap(requested, MemberId::FIRST);
             state.raise_feature_level(level);
+            if enforces_access && level >= FeatureLevel::ACCESS {
+                state.set_enforced(true);
+            }
         }
         Some(cluster) if cluster == requested => {}
         Some(cluster) => {

@@ -117,6 +117,8 @@ pub(crate) enum CommandV1 {
     GrantStrictLease(GrantV1, u64),
     SetStoreSize(u64),
     SetRoleWithKeys(RoleV1, Vec<Text>),
+    /// The cluster id, the epoch and the level of a cluster that enforces access.
+    BootstrapEnforced(u128, u64, u8),
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -156,7 +158,8 @@ impl From<&Command> for CommandV1 {
                 cluster_id,
                 epoch,
                 level,
-            } => bootstrap_v1(*cluster_id, *epoch, *level),
+                enforces_access,
+            } => bootstrap_v1(*cluster_id, *epoch, *level, *enforces_access),
             Command::AllocateMember { nonce } => Self::AllocateMember { nonce: nonce.get() },
             Command::Mutate(mutation) => MutationV1::from(mutation).into(),
             Command::Atomic(batch) => Self::Atomic(batch.as_ref().into()),
@@ -230,12 +233,13 @@ impl TryFrom<CommandV1> for Command {
     fn try_from(command: CommandV1) -> Result<Self, InvalidValue> {
         let mutate = |mutation: MutationV1| mutation.try_into().map(Self::Mutate);
         Ok(match command {
-            CommandV1::Bootstrap { cluster_id, epoch } => parse_bootstrap(cluster_id, epoch, 0),
+            CommandV1::Bootstrap { cluster_id, epoch } => parse_bootstrap(cluster_id, epoch, 0, false),
             CommandV1::BootstrapAtLevel {
                 cluster_id,
                 epoch,
                 level,
-            } => parse_bootstrap(cluster_id, epoch, level),
+            } => parse_bootstrap(cluster_id, epoch, level, false),
+            CommandV1::BootstrapEnforced(cluster_id, epoch, level) => parse_bootstrap(cluster_id, epoch, level, true),
             CommandV1::RaiseFeatureLevel { by, level } => parse_raise(by, level)?,
             CommandV1::AllocateMember { nonce } => parse_allocation(nonce),
             CommandV1::Register(register) => mutate(MutationV1::Register(register))?,
@@ -302,8 +306,11 @@ impl TryFrom<CommandV1> for Command {
 }
 
 /// Uses the format of the first release for feature level 0.
-fn bootstrap_v1(cluster_id: ClusterId, epoch: Epoch, level: FeatureLevel) -> CommandV1 {
+fn bootstrap_v1(cluster_id: ClusterId, epoch: Epoch, level: FeatureLevel, enforces_access: bool) -> CommandV1 {
     let (cluster_id, epoch) = (cluster_id.get(), epoch.get());
+    if enforces_access {
+        return CommandV1::BootstrapEnforced(cluster_id, epoch, level.get());
+    }
     if level == FeatureLevel::ZERO {
         return CommandV1::Bootstrap { cluster_id, epoch };
     }
@@ -315,11 +322,12 @@ fn bootstrap_v1(cluster_id: ClusterId, epoch: Epoch, level: FeatureLevel) -> Com
     }
 }
 
-fn parse_bootstrap(cluster_id: u128, epoch: u64, level: u8) -> Command {
+fn parse_bootstrap(cluster_id: u128, epoch: u64, level: u8, enforces_access: bool) -> Command {
     Command::Bootstrap {
         cluster_id: ClusterId::new(cluster_id),
         epoch: Epoch::new(epoch),
         level: FeatureLevel::new(level),
+        enforces_access,
     }
 }
 

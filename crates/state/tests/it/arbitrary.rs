@@ -327,10 +327,11 @@ fn member_commands() -> impl Strategy<Value = Command> {
         nonce,
     });
     prop_oneof![
-        1 => (0xC1_u128..0xC3, 1_u64..3, level()).prop_map(|(id, epoch, level)| Command::Bootstrap {
+        1 => (0xC1_u128..0xC3, 1_u64..3, level(), any::<bool>()).prop_map(|(id, epoch, level, enforces_access)| Command::Bootstrap {
             cluster_id: ClusterId::new(id),
             epoch: Epoch::new(epoch),
             level,
+            enforces_access,
         }),
         1 => (leadership(), level()).prop_map(|(by, level)| Command::RaiseFeatureLevel { by, level }),
         2 => nonce().prop_map(|nonce| Command::AllocateMember { nonce }),

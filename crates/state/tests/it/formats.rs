@@ -145,6 +145,7 @@ fn commands_of_feature_levels() -> Vec<Command> {
             cluster_id: CLUSTER,
             epoch: Epoch::new(1),
             level,
+            enforces_access: false,
         },
         Command::RaiseFeatureLevel { by: LEADERSHIP, level },
         deregister("10.0.0.1:8080", None),
@@ -476,6 +477,19 @@ fn encoded_commands_match_the_golden_file() {
     for (command, bytes) in commands().into_iter().zip(&encoded) {
         assert_eq!(Command::decode(bytes), Ok(command));
     }
+}
+
+#[test]
+fn bootstrap_with_enforced_access_has_golden_bytes() {
+    let command = Command::Bootstrap {
+        cluster_id: CLUSTER,
+        epoch: Epoch::new(1),
+        level: FeatureLevel::new(3),
+        enforces_access: true,
+    };
+    let bytes = command.encode().unwrap();
+    assert_eq!(hex(&bytes), "5e0101000400000072fe032927c10103");
+    assert_eq!(Command::decode(&bytes), Ok(command));
 }
 
 #[test]

@@ -29,6 +29,7 @@ fn repeated_bootstrap_requires_the_same_identity() {
             cluster_id: ClusterId::new(id),
             epoch: Epoch::new(epoch),
             level: FeatureLevel::ZERO,
+            enforces_access: false,
         };
         let rejected = Outcome::Rejected(Rejection::AlreadyBootstrapped { cluster_id: CLUSTER });
         assert_eq!(node.apply_unchanged(&other), rejected);

@@ -134,9 +134,10 @@ impl Naive {
             cluster_id,
             epoch,
             level,
+            enforces_access,
         } = command
         {
-            return self.bootstrap((*cluster_id, *epoch), *level);
+            return self.bootstrap(now, (*cluster_id, *epoch), *level, *enforces_access);
         }
         if self.bootstrapped.is_none() {
             return rejected(Rejection::NotBootstrapped);
@@ -224,9 +225,16 @@ impl Naive {
         (Outcome::FeatureLevelRaised { level, effect }, vec![])
     }
 
-    fn bootstrap(&mut self, identity: (ClusterId, Epoch), level: FeatureLevel) -> Applied {
+    fn bootstrap(
+        &mut self,
+        now: Revision,
+        identity: (ClusterId, Epoch),
+        level: FeatureLevel,
+        enforced: bool,
+    ) -> Applied {
         if self.bootstrapped.is_none() {
             self.level = level.get();
+            self.set_enforcement(now, enforced && self.level >= 2);
         }
         let current = *self.bootstrapped.get_or_insert(identity);
         if current != identity {

@@ -64,6 +64,7 @@ pub(crate) fn bootstrap_at(level: FeatureLevel) -> Command {
         cluster_id: CLUSTER,
         epoch: Epoch::new(1),
         level,
+        enforces_access: false,
     }
 }
 

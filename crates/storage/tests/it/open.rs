@@ -162,6 +162,41 @@ fn directory_of_a_removed_member_is_rejected_unchanged() {
 }
 
 #[test]
+fn data_of_a_removed_member_is_set_aside_after_an_interruption_at_any_step() {
+    let steps = ["sled", "segments", "long", "snapshots", "watermark", "FORMAT"];
+    for done in 0..=steps.len() {
+        let dir = used_dir();
+        assert_eq!(DataDir::set_aside_if_removed(dir.path()).unwrap(), None);
+        DataDir::lock(dir.path()).unwrap().mark_removed().unwrap();
+        let former = dir.path().join("former");
+        let target = former.join(format!("{}-{}", identity().cluster_id, identity().member_id));
+        fs::create_dir_all(&target).unwrap();
+        for name in steps[..done].iter().filter(|name| dir.path().join(name).exists()) {
+            fs::rename(dir.path().join(name), target.join(name)).unwrap();
+        }
+        assert!(DataDir::set_aside_if_removed(dir.path()).unwrap().is_some());
+        let emptied = DataDir::lock(dir.path()).unwrap();
+        assert_eq!((emptied.identity(), emptied.has_former_data()), (None, true));
+        assert_eq!(DataDir::lock(&target).unwrap().identity(), Some(identity()));
+    }
+}
+
+#[test]
+fn only_the_data_of_the_latest_removal_is_kept() {
+    let dir = used_dir();
+    let (earlier, saved) = (dir.path().join("former/1-1"), dir.path().join("former/saved.snapshot"));
+    fs::create_dir_all(&earlier).unwrap();
+    fs::write(earlier.join("FORMAT"), "").unwrap();
+    fs::write(&saved, "").unwrap();
+    DataDir::lock(dir.path()).unwrap().mark_removed().unwrap();
+    let latest = DataDir::set_aside_if_removed(dir.path()).unwrap().unwrap();
+    assert_eq!(
+        [&earlier, &saved, &latest].map(|path| path.exists()),
+        [false, true, true]
+    );
+}
+
+#[test]
 fn format_file_has_golden_bytes() {
     let dir = used_dir();
     let golden = [

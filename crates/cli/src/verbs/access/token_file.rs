@@ -1,11 +1,15 @@
-//! New files with tokens.
+//! Files with tokens.
 
 use std::{
+    fmt::Display,
     fs::{self, File, OpenOptions},
     io::{self, Write as _},
     os::unix::fs::OpenOptionsExt as _,
     path::{Path, PathBuf},
 };
+
+use quorate_files::{display_path, expand_home, read_text};
+use quorate_model::TokenText;
 
 use crate::failure::Failure;
 
@@ -15,6 +19,16 @@ pub(super) struct TokenFile {
     path: PathBuf,
     file: File,
     is_complete: bool,
+}
+
+/// Reads the token of `--from-file`. An error contains no part of it.
+pub(super) fn read(path: &Path) -> Result<TokenText, Failure> {
+    let path = expand_home(path);
+    let refused = |problem: &dyn Display| Failure::Usage(format!("--from-file {}: {problem}", display_path(&path)));
+    let text = read_text(&path).map_err(|error| refused(&error))?;
+    let advice =
+        "this is not a token; generate one with: printf 'qrt_%s_%s' $(openssl rand -hex 6) $(openssl rand -hex 32)";
+    text.trim().parse().map_err(|_| refused(&advice))
 }
 
 // === impl TokenFile ===

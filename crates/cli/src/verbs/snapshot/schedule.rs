@@ -51,6 +51,10 @@ pub(super) async fn run(global: GlobalArgs, directory: &Path, schedule: Schedule
     remove_abandoned(directory).map_err(|error| unusable(directory, &error))?;
     // Reports unusable options now, and not when the next snapshot is due.
     Context::open(global.clone())?;
+    for (_, path) in snapshots(directory).map_err(|error| unusable(directory, &error))? {
+        // The image has no other way to list them.
+        output::print_message(format_args!("found {}", path.display()));
+    }
     loop {
         let newest = snapshots(directory).map_err(|error| unusable(directory, &error))?.pop();
         let wait = newest.map_or(Duration::ZERO, |(saved, _)| until_due(saved, now(), schedule.every));
@@ -71,6 +75,17 @@ pub(super) async fn run(global: GlobalArgs, directory: &Path, schedule: Schedule
             () = attempt => {}
         }
     }
+}
+
+/// The newest scheduled snapshot in `directory`.
+pub(super) fn newest(directory: &Path) -> Result<PathBuf, Failure> {
+    let newest = snapshots(directory).map_err(|error| unusable(directory, &error))?.pop();
+    newest.map(|(_, path)| path).ok_or_else(|| {
+        Failure::Failed(format!(
+            "{} is a directory without a scheduled snapshot ({NAME_PREFIX}TIME{NAME_SUFFIX}): name a snapshot file",
+            directory.display()
+        ))
+    })
 }
 
 /// Saves and verifies a snapshot, then deletes the oldest ones.

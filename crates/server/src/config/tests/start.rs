@@ -61,3 +61,24 @@ fn loopback_address_with_peers_on_other_hosts_is_reported() {
     );
     assert_eq!(is_certain("peers = [\"127.0.0.2:1\", \"localhost:1\"]"), Ok(()));
 }
+
+#[test]
+fn rejoin_needs_other_nodes() {
+    assert!(load("rejoin = true\njoin = [\"a:1\"]").unwrap().rejoins());
+    let error = load("rejoin = true\nbootstrap = true").unwrap_err();
+    assert!(error.contains("requires --peers or --join"), "{error}");
+}
+
+#[test]
+fn enforce_access_needs_an_administrator_and_a_protected_peer_port() {
+    let directory = tempfile::tempdir().unwrap();
+    let token = directory.path().join("token");
+    std::fs::write(&token, "0123456789abcdef".repeat(4)).unwrap();
+    let error = load("enforce_access = true").unwrap_err();
+    assert!(error.contains("requires admin_token_file"), "{error}");
+    let with_token = format!("enforce_access = true\nadmin_token_file = \"{}\"", token.display());
+    let error = load(&with_token).unwrap_err();
+    assert!(error.contains("requires TLS on the peer port"), "{error}");
+    let config = load(&format!("{with_token}\npeer_network_is_private = true")).unwrap();
+    assert!(config.access().enforces_access());
+}

@@ -55,6 +55,7 @@ impl Node {
             cluster_id: ClusterId::new(7),
             epoch: Epoch::new(1),
             level: FeatureLevel::NEWEST,
+            enforces_access: false,
         });
         node
     }
