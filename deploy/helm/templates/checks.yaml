@@ -1,0 +1,40 @@
+{{- /* Rules between values. Errors of the schema could not say what to do. */ -}}
+{{- $access := .Values.access -}}
+
+{{- if and $access.adminSecret (not .Values.tls.peerSecret) (not $access.peerNetworkIsPrivate) -}}
+{{- fail "access.adminSecret needs tls.peerSecret, because tokens do not protect the peer port; if only members can reach port 7400, set access.peerNetworkIsPrivate instead" -}}
+{{- end -}}
+
+{{- $users := dict (toString $access.adminSecret) "access.adminSecret" -}}
+{{- range $name, $option := pick .Values "dns" "consul" "backup" "serviceMonitor" -}}
+{{- if and $option.enabled $option.tokenSecret (not $access.adminSecret) -}}
+{{- fail (printf "%s.tokenSecret needs access.adminSecret" $name) -}}
+{{- end -}}
+{{- if and $option.enabled $access.adminSecret (not $option.tokenSecret) (ne $name "consul") -}}
+{{- fail (printf "%s.tokenSecret is required with access.adminSecret: see docs/kubernetes.md#options" $name) -}}
+{{- end -}}
+{{- if and $option.enabled $option.tokenSecret -}}
+{{- with get $users $option.tokenSecret -}}
+{{- fail (printf "%s.tokenSecret must differ from %s: each token has its own rules" $name .) -}}
+{{- end -}}
+{{- $_ := set $users $option.tokenSecret (print $name ".tokenSecret") -}}
+{{- end -}}
+{{- end -}}
+
+{{- if and .Values.prometheusRule.enabled (not .Values.serviceMonitor.enabled) -}}
+{{- fail "prometheusRule.enabled needs serviceMonitor.enabled: the alerts select its job" -}}
+{{- end -}}
+
+{{- if and .Values.restore.snapshot (not .Values.backup.enabled) (not .Values.backup.existingClaim) -}}
+{{- fail "restore.snapshot needs backup.enabled or backup.existingClaim: the snapshot is read from that volume" -}}
+{{- end -}}
+
+{{- $owned := list "name" "data_dir" "memory" "peers" "expect" "bootstrap" "join" "rejoin" "learner" "replace"
+    "listen_client" "listen_peer" "listen_dns" "listen_consul" "advertise_client" "advertise_peer"
+    "tls_cert_file" "tls_key_file" "peer_tls_cert_file" "peer_tls_key_file" "peer_tls_client_ca_file"
+    "admin_token_file" "dns_token_file" "consul_token_file" "enforce_access" "peer_network_is_private" -}}
+{{- range $key, $_ := .Values.settings -}}
+{{- if has $key $owned -}}
+{{- fail (printf "settings.%s is not allowed, because the chart controls this key: see its values.yaml" $key) -}}
+{{- end -}}
+{{- end -}}

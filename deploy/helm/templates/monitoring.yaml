@@ -1,0 +1,68 @@
+{{- $job := include "quorate.prometheusJob" . }}
+{{- if .Values.serviceMonitor.enabled -}}
+apiVersion: monitoring.coreos.com/v1
+kind: ServiceMonitor
+metadata:
+  {{- include "quorate.metadata" (list . "" "monitoring") | nindent 2 }}
+    {{- with .Values.serviceMonitor.labels }}
+    {{- toYaml . | nindent 4 }}
+    {{- end }}
+spec:
+  # The Service that also lists members that are not ready.
+  selector:
+    matchLabels:
+      {{- include "quorate.labels" (list . "members") | nindent 6 }}
+  endpoints:
+    - port: client
+      path: /metrics
+      interval: {{ .Values.serviceMonitor.interval }}
+      relabelings:
+        - {action: replace, targetLabel: job, replacement: {{ $job }}}
+        # The address of a pod changes with each restart.
+        - {action: replace, targetLabel: instance, sourceLabels: [__meta_kubernetes_pod_name]}
+      {{- with .Values.tls.serverSecret }}
+      scheme: https
+      tlsConfig:
+        serverName: {{ include "quorate.name" $ }}.{{ $.Release.Namespace }}.svc
+        ca:
+          secret: {name: {{ quote . }}, key: ca.crt}
+      {{- end }}
+      {{- with .Values.serviceMonitor.tokenSecret }}
+      authorization:
+        credentials: {name: {{ quote . }}, key: token}
+      {{- end }}
+{{- end }}
+{{- if .Values.prometheusRule.enabled }}
+{{- /* alerts.yml is a link to deploy/monitoring/alerts.yml. `helm package` includes its content. */}}
+{{- $all := (.Files.Get "alerts.yml" | fromYaml).groups | required "the chart lacks alerts.yml, a link to deploy/monitoring/alerts.yml" }}
+{{- $without := default list .Values.prometheusRule.without }}
+{{- $unknown := $without }}
+{{- $groups := list }}
+{{- range $group := $all }}
+{{- $rules := list }}
+{{- range $group.rules }}
+{{- $unknown = without $unknown .alert }}
+{{- if not (has .alert $without) }}
+{{- /* Each release alerts only for its own cluster. */}}
+{{- $rules = append $rules (set . "expr" (printf "(%s) and on (job) up{job=%q}" (trim .expr) $job)) }}
+{{- end }}
+{{- end }}
+{{- if $rules }}
+{{- $groups = append $groups (set $group "rules" $rules) }}
+{{- end }}
+{{- end }}
+{{- if $unknown }}
+{{- fail (printf "prometheusRule.without names unknown alerts: %s" (join ", " $unknown)) }}
+{{- end }}
+---
+apiVersion: monitoring.coreos.com/v1
+kind: PrometheusRule
+metadata:
+  {{- include "quorate.metadata" (list . "" "monitoring") | nindent 2 }}
+    {{- with .Values.prometheusRule.labels }}
+    {{- toYaml . | nindent 4 }}
+    {{- end }}
+spec:
+  groups:
+    {{- toYaml $groups | nindent 4 }}
+{{- end }}

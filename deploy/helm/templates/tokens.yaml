@@ -1,0 +1,46 @@
+{{- $rules := dict
+    "dns" .Values.dns.rules
+    "consul" .Values.consul.rules
+    "backup" (list "cluster-read" "read */*" "key-read */*")
+    "metrics" (list "cluster-read") }}
+{{- $options := dict "dns" .Values.dns "consul" .Values.consul "backup" .Values.backup "metrics" .Values.serviceMonitor }}
+{{- $secrets := dict "ca" .Values.tls.serverSecret "client" .Values.access.adminSecret }}
+{{- $steps := list }}
+{{- range $user, $option := $options }}
+{{- if and $option.enabled $option.tokenSecret }}
+{{- $role := print "chart-" $user }}
+{{- $_ := set $secrets $user $option.tokenSecret }}
+{{- $steps = append $steps (dict "name" (print $user "-role") "args" (concat (list "role" "set" $role) (get $rules $user))) }}
+{{- $create := list "token" "create" "--role" $role "--from-file" (printf "/etc/quorate/%s/token" $user) }}
+{{- $steps = append $steps (dict "name" (print $user "-token") "args" $create) }}
+{{- end }}
+{{- end }}
+{{- if and $steps (not (include "quorate.stopped" .)) }}
+{{- /* A Job cannot be changed, so each revision has its own. */}}
+{{- $hash := list .Release.Revision .Chart.Version .Values | toJson | sha256sum | trunc 8 -}}
+# Stores the tokens of the Secrets in Quorate. It is not a hook, which would fail each upgrade without a quorum.
+apiVersion: batch/v1
+kind: Job
+metadata:
+  {{- include "quorate.metadata" (list . (print "-tokens-" $hash) "tokens") | nindent 2 }}
+spec:
+  # Several hours, with the delays of the kubelet.
+  backoffLimit: 50
+  template:
+    metadata:
+      {{- include "quorate.podMetadata" (list . "tokens") | nindent 6 }}
+    spec:
+      {{- include "quorate.pod" . | nindent 6 }}
+      restartPolicy: OnFailure
+      {{- /* The image has no shell, so each command is a container. */}}
+      {{- range $field, $containers := dict "initContainers" (initial $steps) "containers" (list (last $steps)) }}
+      {{ $field }}:
+        {{- range $containers }}
+        - name: {{ .name }}
+          args: {{ concat .args (list "--timeout" "60s") | toJson }}
+          {{- include "quorate.client" (list $ $secrets) | nindent 10 }}
+        {{- end }}
+      {{- end }}
+      volumes:
+        {{- include "quorate.secretVolumes" $secrets | indent 8 }}
+{{- end }}

@@ -1,0 +1,130 @@
+# docs/kubernetes.md explains the procedures. The chart creates no Secrets: each `…Secret` names an existing one.
+
+# The number of members: 1, 3, 5 or 7. Change it with `helm upgrade`, never with `kubectl scale`.
+replicas: 3
+
+image:
+  repository: quorate
+  # By default the appVersion of the chart.
+  tag: ""
+  pullPolicy: IfNotPresent
+  # Names of Secrets.
+  pullSecrets: []
+
+# Keys of docs/configuration.md, such as `log_format: json`. A change restarts the members one at a time.
+settings: {}
+
+# "[::]" if pods have only IPv6 addresses.
+listenAddress: 0.0.0.0
+
+# The volume of each member. Kubernetes refuses changes after the installation.
+storage:
+  size: 8Gi
+  # By default the standard class of the cluster.
+  className: ""
+
+# The Service for clients, with the members that are ready.
+service:
+  type: ClusterIP
+  clusterIP: ""
+  annotations: {}
+
+# Secrets with the keys tls.crt, tls.key and ca.crt.
+tls:
+  # For the client port and the Consul API.
+  serverSecret: ""
+  # For connections between members.
+  peerSecret: ""
+
+access:
+  # A Secret whose key `token` allows everything. With it, a new cluster enforces access from its start.
+  adminSecret: ""
+  # Allows access control without tls.peerSecret, because only members can reach port 7400.
+  peerNetworkIsPrivate: false
+
+# Each `tokenSecret` below has the key `token`. A Job stores this token in Quorate, with a role of its own.
+
+dns:
+  enabled: false
+  # The token of all DNS clients, and its rules.
+  tokenSecret: ""
+  rules: ["read default/*"]
+  # Port 53, with all members.
+  service:
+    type: ClusterIP
+    clusterIP: ""
+    annotations: {}
+
+# The Consul API, at port 8500 of the Service for clients.
+consul:
+  enabled: false
+  # The token of clients that send none, and its rules. Optional.
+  tokenSecret: ""
+  rules: ["read default/*"]
+
+xds:
+  enabled: false
+  # Port 7300, with all members.
+  service:
+    type: ClusterIP
+    clusterIP: ""
+    annotations: {}
+
+# A pod that saves snapshots to a volume of its own.
+backup:
+  enabled: false
+  every: 6h
+  keep: 28
+  tokenSecret: ""
+  storage:
+    size: 8Gi
+    className: ""
+  # A claim to use instead of a new one.
+  existingClaim: ""
+
+# Objects for the Prometheus Operator. `labels` are those by which your Prometheus selects them.
+serviceMonitor:
+  enabled: false
+  labels: {}
+  interval: 15s
+  tokenSecret: ""
+prometheusRule:
+  enabled: false
+  labels: {}
+  # Names of alerts to leave out.
+  without: []
+
+# Stops all pods, and keeps the members and their volumes.
+stopped: false
+
+restore:
+  # A file on the backup volume, or `newest`. While it is set, all pods are stopped.
+  snapshot: ""
+
+# Of each member. A CPU limit can pause a leader until it is replaced.
+resources:
+  requests: {cpu: 250m, memory: 256Mi}
+# Of the Jobs and the backup pod.
+toolResources:
+  requests: {cpu: 50m, memory: 64Mi}
+
+# Members prefer different nodes and zones. With `true`, a member waits for a node of its own.
+requireSeparateNodes: false
+
+# For all pods.
+nodeSelector: {}
+tolerations: []
+priorityClassName: ""
+podSecurityContext:
+  runAsNonRoot: true
+  runAsUser: 7300
+  runAsGroup: 7300
+  fsGroup: 7300
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile: {type: RuntimeDefault}
+podLabels: {}
+podAnnotations: {}
+
+# For the members, such as a volume with `probe_ca_file`.
+extraVolumes: []
+extraVolumeMounts: []

@@ -1,0 +1,121 @@
+"""The rendered chart, without running pods."""
+
+from __future__ import annotations
+
+import json
+
+import release
+import yaml
+from stand_in import REPOSITORY
+from stand_in.image import version
+
+SERVICE = {"type": "LoadBalancer", "annotations": {"example.com/internal": "true"}}
+ALL_OPTIONS = {
+    "replicas": 7,
+    "image": {"repository": "images.example.com/quorate", "tag": "1", "pullPolicy": "Always", "pullSecrets": ["pull"]},
+    "settings": {"min_free_disk_bytes": 268435456, "allowed_hosts": ["a.example.com"], "storage_engine": "segments"},
+    "listenAddress": "[::]",
+    "storage": {"size": "20Gi", "className": "fast"},
+    "service": SERVICE,
+    "tls": {"serverSecret": "server", "peerSecret": "peer"},
+    "access": {"adminSecret": "admin", "peerNetworkIsPrivate": True},
+    "dns": {"enabled": True, "tokenSecret": "dns", "service": {**SERVICE, "clusterIP": "10.96.0.53"}},
+    "consul": {"enabled": True, "tokenSecret": "consul", "rules": ["read */*", "register default/*"]},
+    "xds": {"enabled": True, "service": SERVICE},
+    "backup": {"enabled": True, "every": "1h30m", "keep": 5, "tokenSecret": "backup", "storage": {"className": "slow"}},
+    "serviceMonitor": {"enabled": True, "labels": {"release": "prometheus"}, "tokenSecret": "metrics"},
+    "prometheusRule": {"enabled": True, "labels": {"release": "prometheus"}, "without": ["QuorateGuardRaised"]},
+    "resources": {"limits": {"memory": "1Gi"}},
+    "requireSeparateNodes": True,
+    "nodeSelector": {"kubernetes.io/os": "linux"},
+    "tolerations": [{"key": "dedicated", "operator": "Exists"}],
+    "priorityClassName": "system-cluster-critical",
+    "podLabels": {"team": "platform"},
+    "podAnnotations": {"example.com/owner": "platform"},
+    "extraVolumes": [{"name": "probes", "configMap": {"name": "probes"}}],
+    "extraVolumeMounts": [{"name": "probes", "mountPath": "/etc/probes"}],
+}
+
+SECURE = "access.adminSecret=a,tls.peerSecret=p"
+
+# Each with the text that its error must contain.
+WRONG_VALUES = {
+    "replicas=4": "replicas",
+    "replicas=0": "replicas",
+    "replicas=9": "replicas",
+    "replica=5": "replica",
+    "tls.secret=a": "secret",
+    "tls.serverSecret=Not_A_Name": "serverSecret",
+    "storage.size=10": "storage/size",
+    "backup.every=often": "backup/every",
+    "backup.keep=0": "backup/keep",
+    "dns.rules={access-manage}": "dns/rules",
+    "settings.bootstrap=true": "settings.bootstrap",
+    "settings.logLevel=debug": "logLevel",
+    "access.adminSecret=a": "tls.peerSecret",
+    f"{SECURE},dns.enabled=true": "dns.tokenSecret",
+    f"{SECURE},dns.enabled=true,dns.tokenSecret=a": "must differ",
+    f"{SECURE},dns.enabled=true,dns.tokenSecret=t,consul.enabled=true,consul.tokenSecret=t": "must differ",
+    "backup.enabled=true,backup.tokenSecret=b": "access.adminSecret",
+    "prometheusRule.enabled=true": "serviceMonitor.enabled",
+    "prometheusRule.enabled=true,serviceMonitor.enabled=true,prometheusRule.without={Typo}": "Typo",
+    "restore.snapshot=newest": "backup.enabled",
+    "restore.snapshot=../a,backup.enabled=true": "restore/snapshot",
+}
+
+
+class Chart(release.Namespace):
+    def setUp(self) -> None:
+        super().setUp()
+        (self.directory / "all.json").write_text(json.dumps(ALL_OPTIONS))
+
+    def render(self, arguments: str, kind: str) -> list[dict]:
+        objects = yaml.safe_load_all(self.shell(f"helm template {arguments}"))
+        return [found for found in objects if found and found["kind"] == kind]
+
+    def test_api_server_accepts_default_values_and_all_options_without_warnings(self):
+        self.define_monitoring_kinds()
+        dry_run = "kubectl apply --dry-run=server --validate=strict --warnings-as-errors -f -"
+        for name, values in [
+            ("quorate", ""),
+            ("quorate", "-f all.json"),
+            ("quorate", "-f all.json --set restore.snapshot=newest"),
+            ("1.2", "--set replicas=1,backup.enabled=true,backup.existingClaim=old,serviceMonitor.enabled=true"),
+            ("x" * 53, "-f all.json"),
+        ]:
+            with self.subTest(name=name, values=values):
+                self.shell(f"helm lint --strict deploy/helm {values}")
+                self.shell(f"helm template {name} deploy/helm {values} | {dry_run}")
+        as_root = "--set podSecurityContext.runAsNonRoot=false"
+        self.assertIn("PodSecurity", self.refused(f"helm template quorate deploy/helm {as_root} | {dry_run}"))
+
+    def test_wrong_values_get_an_error_that_names_them(self):
+        for values, expected in WRONG_VALUES.items():
+            with self.subTest(values=values):
+                error = self.refused(f"helm template quorate deploy/helm --set '{values}'")
+                self.assertIn(expected, error[error.index("Error:") :])
+
+    def test_packaged_chart_has_the_version_and_the_alerts_of_the_repository(self):
+        self.shell("helm package deploy/helm")
+        package = f"quorate-{version()}.tgz"
+        self.assertEqual(yaml.safe_load(self.shell(f"helm show chart {package}"))["appVersion"], version())
+
+        (rendered,) = self.render(f"main {package} -f all.json", "PrometheusRule")
+        (self.directory / "rules.json").write_text(json.dumps(rendered["spec"]))
+        self.shell("promtool check rules rules.json")
+        (monitor,) = self.render(f"main {package} -f all.json", "ServiceMonitor")
+        job = monitor["spec"]["endpoints"][0]["relabelings"][0]["replacement"]
+        self.assertEqual(job, f"quorate-main.{self.namespace}")
+        groups = yaml.safe_load((REPOSITORY / "deploy/monitoring/alerts.yml").read_text())["groups"]
+        expected = [
+            {**rule, "expr": f'({rule["expr"].strip()}) and on (job) up{{job="{job}"}}'}
+            for group in groups
+            for rule in group["rules"]
+            if rule["alert"] != "QuorateGuardRaised"
+        ]
+        self.assertEqual([rule for group in rendered["spec"]["groups"] for rule in group["rules"]], expected)
+
+        selector = monitor["spec"]["selector"]["matchLabels"].items()
+        services = self.render(f"main {package} -f all.json", "Service")
+        selected = [found["metadata"]["name"] for found in services if selector <= found["metadata"]["labels"].items()]
+        self.assertEqual(selected, ["quorate-main-members"])

@@ -1,0 +1,172 @@
+"""Changes and failures of a cluster with TLS and enforced access, while a client writes."""
+
+from __future__ import annotations
+
+import contextlib
+import itertools
+import json
+import ssl
+import threading
+import time
+
+import release
+from release import Release, manual
+from stand_in import eventually
+
+UPGRADE = "helm upgrade quorate deploy/helm --reuse-values"
+
+
+class Writer:
+    """Registers one instance after the other through the Service, and records the acknowledged ones."""
+
+    def __init__(self, cluster: Release):
+        self.acknowledged: list[str] = []
+        self.cluster_ids: set[str] = set()
+        self._cluster = cluster
+        self._stopped = threading.Event()
+        self._thread = threading.Thread(target=self._write)
+        self._thread.start()
+
+    def stop(self) -> None:
+        self._stopped.set()
+        self._thread.join()
+
+    def wait_for_progress(self) -> None:
+        before = len(self.acknowledged)
+        eventually("further writes", lambda: len(self.acknowledged) >= before + 3)
+
+    def _write(self) -> None:
+        for number in itertools.count():
+            if self._stopped.wait(0.2):
+                return
+            with contextlib.suppress(AssertionError, OSError):
+                self.cluster_ids.add(self._cluster.register("written", f"write-{number}"))
+                self.acknowledged.append(f"write-{number}")
+
+
+class Operation(release.Namespace):
+    def setUp(self) -> None:
+        super().setUp()
+        self.follow(manual("TLS and tokens"))
+        self.cluster = Release(self)
+        self.cluster_id = self.cluster.wait_for_voters(3)
+        self.writer = Writer(self.cluster)
+        self.addCleanup(self.writer.stop)
+
+    @contextlib.contextmanager
+    def step(self, name: str, voters: int, restarts: bool = False):
+        """Checks the cluster after a change. Unless it `restarts` them, the first three members must keep running."""
+        started, processes = time.monotonic(), [self.cluster.pod(ordinal).process for ordinal in range(3)]
+        yield
+        self.assertEqual(self.cluster.wait_for_voters(voters), self.cluster_id, name)
+        self.writer.wait_for_progress()
+        if not restarts:
+            self.assertEqual([process.poll() for process in processes], [None] * 3, name)
+        print(f"\n  {name}: {time.monotonic() - started:.0f} s", end=" ", flush=True)
+
+    def assert_nothing_is_lost(self, voters: int) -> None:
+        self.writer.stop()
+        for ordinal in range(voters):
+            self.assertEqual(set(self.writer.acknowledged) - self.cluster.instances(ordinal, "written"), set())
+            self.assertEqual(self.cluster.request(self.cluster.host(ordinal), "/v1/services", token=None)[0], 401)
+        self.assertEqual(self.writer.cluster_ids, {self.cluster_id})
+        self.assertEqual(self.logs().count("bootstrapping a cluster"), 1)
+        print(f"\nCOUNT: {len(self.writer.acknowledged)} acknowledged writes in Kubernetes, none lost", flush=True)
+
+    def test_changes_and_failures_need_no_manual_step_and_lose_no_write(self):
+        cluster = self.cluster
+        self.assertEqual(cluster.request(cluster.service, "/v1/services", token=None)[0], 401)
+        self.assertNotRegex(self.logs(), "chmod|unknown.*QUORATE_")
+        grow, roll_back = manual("Change the cluster")
+
+        with self.step("rolling restart", 3, restarts=True):
+            old = [cluster.pod(ordinal) for ordinal in range(3)]
+            self.shell(f"{UPGRADE} --set settings.tls_client_ca_file=/etc/quorate/tls/ca.crt --wait")
+        for pod in old:
+            self.assertTrue(pod.log.read_text().endswith("exit code 0\n"), pod.log)
+        with self.step("3 to 5", 5):
+            self.follow([grow])
+        with self.step("5 to 3", 3):
+            self.shell(f"{UPGRADE} --set replicas=3 --wait")
+            self.assertEqual(len(cluster.members()), 3)
+        with self.step("3 to 5 with the volumes of removed members", 5):
+            self.follow([grow])
+        with self.step("rollback to 3", 3):
+            self.follow([roll_back])
+            self.assertEqual(len(cluster.members()), 3)
+        with self.step("a lost volume", 3, restarts=True):
+            lost = cluster.members()[cluster.host(1)]["id"]
+            self.follow(manual("Failures"))
+            eventually("a new member", lambda: cluster.members()[cluster.host(1)]["id"] != lost)
+        with self.step("all pods deleted", 3, restarts=True):
+            cluster.delete_pods(0, 1, 2)
+        with self.step("renewed Secrets", 3):
+            self.renew_secrets()
+        with self.step("an eviction after the renewal", 3, restarts=True):
+            self.evict_one_pod_of_two()
+
+        self.assert_nothing_is_lost(3)
+        members = [pod for pod in self.pods() if pod.name.removeprefix("quorate-").isdigit()]
+        self.assertEqual([pod.log.name for pod in members if pod.restarts], [], "members have crashed")
+
+    def renew_secrets(self) -> None:
+        cluster, old_token = self.cluster, self.cluster.token
+        for name in ("server", "peer"):
+            self.shell(f"quorate tls issue {name} --dir certificates --renew --valid-for 2y")
+            files = {"ca.crt": "ca.pem", "tls.crt": f"{name}.pem", "tls.key": f"{name}-key.pem"}
+            self.put_secret(f"quorate-{name}", {key: f"certificates/{file}" for key, file in files.items()})
+        cluster.token = self.put_token("admin")
+        certificate = ssl.PEM_cert_to_DER_cert((self.directory / "certificates/server.pem").read_text())
+
+        def is_renewed(host: str) -> bool:
+            with contextlib.closing(cluster.connect(host)) as connection:
+                connection.connect()
+                assert connection.sock.getpeercert(binary_form=True) == certificate, "the old certificate is in use"
+            peer = cluster.json(host, "/v1/status")["security"]["peer"]
+            assert int(peer["certificateExpiresMs"]) > 400 * 86_400_000, peer
+            return cluster.request(host, "/v1/services", token=old_token)[0] == 401
+
+        eventually("the new Secrets", lambda: all(is_renewed(cluster.host(ordinal)) for ordinal in range(3)))
+
+    def evict_one_pod_of_two(self) -> None:
+        def evict(name: str) -> str:
+            eviction = json.dumps({"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": name}})
+            path = f"/api/v1/namespaces/{self.namespace}/pods/{name}/eviction"
+            return f"echo '{eviction}' | kubectl create --raw {path} -f -"
+
+        eventually("the budget", lambda: self.get("pdb/quorate")["status"]["disruptionsAllowed"] == 1)
+        old = self.cluster.pod(0)
+        self.assertIn("disruption budget", self.refused(f"{evict('quorate-0')} && {evict('quorate-1')}"))
+        eventually("a new pod", lambda: self.cluster.pod(0) is not old)
+
+    def test_shrinking_leaves_no_dead_voter_and_needs_all_remaining_members(self):
+        cluster = self.cluster
+        with self.step("3 to 5", 5):
+            self.shell(f"{UPGRADE} --set replicas=5 --wait")
+
+        with (
+            self.step("5 to 3 is refused", 5, restarts=True),
+            release.node.holding("start", self.namespace, "quorate-1"),
+        ):
+            self.shell("kubectl delete pod quorate-1")
+            self.assertIn("quorate-shrink", self.refused(f"{UPGRADE} --set replicas=3"))
+            self.assertIn(cluster.host(1), self.shell("kubectl logs job/quorate-shrink"))
+            self.assertEqual(self.get("statefulset/quorate")["spec"]["replicas"], 5)
+            self.assertEqual(len(cluster.members()), 5)
+
+        with self.step("a removed member joins again before its pod ends", 3):
+            # Helm waits for the status of the first Job.
+            with release.node.holding("result", self.namespace, "quorate-shrink"):
+                upgrade = threading.Thread(target=self.shell, args=(f"{UPGRADE} --set replicas=3 --wait",))
+                upgrade.start()
+                eventually("the removals", lambda: len(cluster.members()) == 3)
+                eventually("the end of the Job", lambda: self.newest("quorate-shrink").process.poll() == 0)
+                cluster.delete_pods(4)
+                eventually("a fourth voter", lambda: cluster.members().get(cluster.host(4), {}).get("voter"))
+            upgrade.join()
+            self.assertEqual(len(cluster.members()), 3)
+            self.assertIn("STATUS: deployed", self.shell("helm status quorate"))
+        self.assert_nothing_is_lost(3)
+
+    def newest(self, prefix: str):
+        return [pod for pod in self.pods() if pod.name.startswith(prefix)][-1]
