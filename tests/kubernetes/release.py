@@ -72,10 +72,11 @@ class Namespace(unittest.TestCase):
         self.shell(f"kubectl label namespace {self.namespace} {labels}")
 
     def run(self, result=None):
-        """Prints the ends of the logs of a failed test."""
-        before = len(result.failures) + len(result.errors)
+        """Prints the errors of a failed test at once, with the ends of its logs."""
         super().run(result)
-        if len(result.failures) + len(result.errors) > before:
+        errors = [text for test, text in result.failures + result.errors if test is self]
+        if errors:
+            print(*errors)
             for pod in self.pods()[-12:]:
                 print(f"--- {pod.log.name}", *pod.log.read_text().splitlines()[-12:], sep="\n", flush=True)
 

@@ -52,7 +52,9 @@ WRONG_VALUES = {
     "dns.rules={access-manage}": "dns/rules",
     "settings.bootstrap=true": "settings.bootstrap",
     "settings.logLevel=debug": "logLevel",
+    "settings.tls_mode=off": "tls_mode",
     "access.adminSecret=a": "tls.peerSecret",
+    f"{SECURE},settings.peer_tls_mode=optional": "peer_tls_mode",
     f"{SECURE},dns.enabled=true": "dns.tokenSecret",
     f"{SECURE},dns.enabled=true,dns.tokenSecret=a": "must differ",
     f"{SECURE},dns.enabled=true,dns.tokenSecret=t,consul.enabled=true,consul.tokenSecret=t": "must differ",
@@ -99,6 +101,7 @@ class Chart(release.Namespace):
         self.shell("helm package deploy/helm")
         package = f"quorate-{version()}.tgz"
         self.assertEqual(yaml.safe_load(self.shell(f"helm show chart {package}"))["appVersion"], version())
+        self.assertIn(f"/quorate:{version()} ", release.manual("Install")[0])
 
         (rendered,) = self.render(f"main {package} -f all.json", "PrometheusRule")
         (self.directory / "rules.json").write_text(json.dumps(rendered["spec"]))

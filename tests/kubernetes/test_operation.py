@@ -76,7 +76,7 @@ class Operation(release.Namespace):
     def test_changes_and_failures_need_no_manual_step_and_lose_no_write(self):
         cluster = self.cluster
         self.assertEqual(cluster.request(cluster.service, "/v1/services", token=None)[0], 401)
-        self.assertNotRegex(self.logs(), "chmod|unknown.*QUORATE_")
+        self.assertNotRegex(self.logs(), "chmod|variable .* has no effect")
         grow, roll_back = manual("Change the cluster")
 
         with self.step("rolling restart", 3, restarts=True):
@@ -122,6 +122,7 @@ class Operation(release.Namespace):
             with contextlib.closing(cluster.connect(host)) as connection:
                 connection.connect()
                 assert connection.sock.getpeercert(binary_form=True) == certificate, "the old certificate is in use"
+            cluster.json(host, "/v1/services")
             peer = cluster.json(host, "/v1/status")["security"]["peer"]
             assert int(peer["certificateExpiresMs"]) > 400 * 86_400_000, peer
             return cluster.request(host, "/v1/services", token=old_token)[0] == 401
@@ -136,7 +137,9 @@ class Operation(release.Namespace):
 
         eventually("the budget", lambda: self.get("pdb/quorate")["status"]["disruptionsAllowed"] == 1)
         old = self.cluster.pod(0)
-        self.assertIn("disruption budget", self.refused(f"{evict('quorate-0')} && {evict('quorate-1')}"))
+        with release.node.holding("start", self.namespace, "quorate-0"):
+            self.shell(evict("quorate-0"))
+            self.assertIn("disruption budget", self.refused(evict("quorate-1")))
         eventually("a new pod", lambda: self.cluster.pod(0) is not old)
 
     def test_shrinking_leaves_no_dead_voter_and_needs_all_remaining_members(self):
@@ -149,8 +152,8 @@ class Operation(release.Namespace):
             release.node.holding("start", self.namespace, "quorate-1"),
         ):
             self.shell("kubectl delete pod quorate-1")
-            self.assertIn("quorate-shrink", self.refused(f"{UPGRADE} --set replicas=3"))
-            self.assertIn(cluster.host(1), self.shell("kubectl logs job/quorate-shrink"))
+            self.assertIn("quorate-shrink", self.refused(f"{UPGRADE} --set replicas=3 --timeout 10m"))
+            self.assertIn("(quorate-1) does not respond", self.shell("kubectl logs job/quorate-shrink"))
             self.assertEqual(self.get("statefulset/quorate")["spec"]["replicas"], 5)
             self.assertEqual(len(cluster.members()), 5)
 

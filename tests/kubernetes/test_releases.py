@@ -81,8 +81,12 @@ class Releases(release.Namespace):
 
         self.shell("helm upgrade quorate deploy/helm --reuse-values --set settings.log_levle=debug")
         eventually("the error", lambda: "log_levle" in self.shell("kubectl logs quorate-2"))
-        cluster.delete_pods(0)
+        cluster.pod(0).process.kill()
+        eventually("a restart", lambda: cluster.pod(0).restarts)
         eventually("a write with the old settings", lambda: cluster.register("web", "web-2"))
+        # A new pod gets the new settings, so the rollback begins without a quorum.
+        cluster.delete_pods(0)
+        eventually("no ready member", lambda: self.endpoints("quorate", "client")[0] == [])
         self.shell("helm rollback quorate --wait")
         self.assertEqual(cluster.wait_for_voters(3), cluster_id)
 
@@ -111,3 +115,17 @@ class Releases(release.Namespace):
             self.assertEqual(clusters[1].wait_for_voters(replicas), second)
         clusters[0].delete_pods(0)
         self.assertEqual(clusters[0].wait_for_voters(1), first)
+        clusters[0].delete_pods(0, with_volumes=True)
+        eventually("the advice", lambda: "backup-and-restore.md#restore" in clusters[0].pod(0).log.read_text())
+        self.assertEqual(self.logs().count("bootstrapping a cluster"), 2)
+
+    def test_manual_secures_a_running_cluster(self):
+        self.follow(command for command in manual("Install") if command.startswith("helm"))
+        cluster_id = Release(self).wait_for_voters(3)
+        *upgrades, enforcement = manual("Secure a running cluster")
+        self.follow(manual("TLS and tokens")[:-1] + upgrades)
+        cluster = Release(self)
+        self.assertEqual(cluster.wait_for_voters(3), cluster_id)
+        self.assertEqual(cluster.request(cluster.service, "/v1/services", token=None)[0], 200)
+        cluster.execute(0, *enforcement.split(" -- quorate ")[1].split())
+        eventually("a refusal", lambda: cluster.request(cluster.service, "/v1/services", token=None)[0] == 401)

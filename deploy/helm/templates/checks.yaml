@@ -1,8 +1,9 @@
 {{- /* Rules between values. Errors of the schema could not say what to do. */ -}}
 {{- $access := .Values.access -}}
 
-{{- if and $access.adminSecret (not .Values.tls.peerSecret) (not $access.peerNetworkIsPrivate) -}}
-{{- fail "access.adminSecret needs tls.peerSecret, because tokens do not protect the peer port; if only members can reach port 7400, set access.peerNetworkIsPrivate instead" -}}
+{{- $requiresPeerTls := and .Values.tls.peerSecret (ne (toString .Values.settings.peer_tls_mode) "optional") -}}
+{{- if and $access.adminSecret (not $requiresPeerTls) (not $access.peerNetworkIsPrivate) -}}
+{{- fail "access.adminSecret needs tls.peerSecret without settings.peer_tls_mode=optional, because tokens do not protect the peer port; if only members can reach port 7400, set access.peerNetworkIsPrivate instead" -}}
 {{- end -}}
 
 {{- $users := dict (toString $access.adminSecret) "access.adminSecret" -}}

@@ -14,7 +14,7 @@ spec:
   restartPolicy: Never
   containers:
     - name: keep
-      args: [member, keep, {{ index . 1 | quote }}, --if-fewer-than, "$({{ index . 2 }})", --timeout, 60s]
+      args: [member, keep, {{ index . 1 | quote }}, --if-fewer-than, "$({{ index . 2 }})", --timeout, 30s]
       {{- include "quorate.client" (list $root $secrets) | nindent 6 }}
   volumes:
     {{- include "quorate.secretVolumes" $secrets | indent 4 }}
@@ -31,7 +31,7 @@ metadata:
 spec:
   # The Job ends before Helm's default timeout, so that it removes no member after a failed upgrade.
   activeDeadlineSeconds: 270
-  backoffLimit: 2
+  backoffLimit: 1
   ttlSecondsAfterFinished: 86400
   template:
     {{- include "quorate.keepPod" (list . (include "quorate.addresses" (list . .Values.replicas 7400)) "REPLICAS") | nindent 4 }}

@@ -8,7 +8,7 @@
     "admin" .Values.access.adminSecret
     "dns" (and .Values.dns.enabled .Values.dns.tokenSecret)
     "consul" (and .Values.consul.enabled .Values.consul.tokenSecret) }}
-{{- $scheme := ternary "HTTP" "HTTPS" (or (not $secrets.tls) (eq (toString (get (default dict .Values.settings) "tls_mode")) "off")) }}
+{{- $scheme := ternary "HTTP" "HTTPS" (empty $secrets.tls) }}
 {{- $settings := "" }}
 {{- range $key, $value := .Values.settings }}
 {{- $settings = printf "%s%s = %s\n" $settings $key (toJson $value) }}
@@ -56,7 +56,7 @@ spec:
   template:
     metadata:
       labels: {{ merge (dict) $labels (default dict .Values.podLabels) | toJson }}
-      # The configuration file is part of the pod, so that a wrong setting reaches only the first restarted member.
+      # The configuration file is part of the pod, so that a wrong setting does not reach the members in older pods.
       annotations: {{ merge (dict "quorate.io/settings" $settings) (default dict .Values.podAnnotations) | toJson }}
     spec:
       {{- include "quorate.pod" . | nindent 6 }}
@@ -142,7 +142,7 @@ spec:
             {{- end }}
             # For client commands in `kubectl exec`.
             - {name: QUORATE_ENDPOINTS, value: "{{ $host }}:7300"}
-            {{- if eq $scheme "HTTPS" }}
+            {{- if $secrets.tls }}
             - {name: QUORATE_TLS_CA_FILE, value: /etc/quorate/tls/ca.crt}
             {{- end }}
             {{- if $secrets.admin }}

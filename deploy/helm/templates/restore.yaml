@@ -44,7 +44,7 @@ spec:
             - --data-dir=/var/lib/quorate/data
             - --advertise-client={{ $host }}:7300
             - --advertise-peer={{ $host }}:7400
-            {{- with get (default dict .Values.settings) "storage_engine" }}
+            {{- with .Values.settings.storage_engine }}
             - --storage-engine={{ . }}
             {{- end }}
           # The command holds the whole state in memory, as a member does.

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import http.client
 import json
 import ssl
@@ -9,7 +10,10 @@ import threading
 import time
 from pathlib import Path
 
-from . import HOST
+from . import HOST, PATIENCE
+
+# On a busy machine, requests to etcd time out at times.
+ATTEMPTS = 5
 
 
 class Api:
@@ -21,14 +25,18 @@ class Api:
         self._token = token
 
     def request(self, method: str, path: str, body: dict | None = None) -> dict | None:
-        """Returns the response, or None if the object is missing or conflicts. PATCH sends a merge patch."""
-        connection = self._send(method, path, body, timeout=60)
-        try:
-            response = connection.getresponse()
-            text = response.read()
-        finally:
-            connection.close()
-        if response.status in (404, 409):
+        """Returns None if the object is missing or conflicts, or if its namespace is being deleted.
+
+        PATCH sends a merge patch.
+        """
+        for _ in range(ATTEMPTS):
+            with contextlib.closing(self._send(method, path, body, timeout=PATIENCE)) as connection:
+                response = connection.getresponse()
+                text = response.read()
+            if response.status != 429 and response.status < 500:
+                break
+            time.sleep(1)
+        if response.status in (404, 409) or (response.status == 403 and b"NamespaceTerminating" in text):
             return None
         assert response.status < 300, f"{method} {path}: {response.status} {text!r}"
         return json.loads(text)
