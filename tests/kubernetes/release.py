@@ -44,6 +44,12 @@ def start_kubernetes(directory: Path) -> None:
     run("mount", "--bind", directory / "resolv.conf", "/etc/resolv.conf")
 
 
+def stop_kubernetes() -> None:
+    """Waits for the pods of the deleted namespaces first, because the node fails without an API server."""
+    eventually("the end of all pods", node.is_empty)
+    control_plane.stop()
+
+
 def manual(heading: str) -> list[str]:
     """The commands in a section of docs/kubernetes.md."""
     page = (REPOSITORY / "docs/kubernetes.md").read_text()

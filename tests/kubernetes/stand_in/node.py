@@ -30,6 +30,7 @@ class Node:
         self.secrets = self.api.mirror("/api/v1/secrets")
         # All pods that have ever existed, the oldest first.
         self.pods: list[Pod] = []
+        self._threads: list[threading.Thread] = []
         self._holds: list[tuple[str, str, tuple[str, ...]]] = []
         status = {
             "addresses": [{"type": "InternalIP", "address": HOST}],
@@ -41,6 +42,9 @@ class Node:
     def pod(self, namespace: str, name: str) -> Pod:
         """The latest pod with this name."""
         return [pod for pod in self.pods if (pod.namespace, pod.name) == (namespace, name)][-1]
+
+    def is_empty(self) -> bool:
+        return not self.pod_objects.objects and not any(thread.is_alive() for thread in self._threads)
 
     @contextlib.contextmanager
     def holding(self, stage: str, namespace: str, *prefixes: str):
@@ -61,7 +65,7 @@ class Node:
                 if uid not in started:
                     started.add(uid)
                     self.pods.append(Pod(self, found, len(self.pods)))
-                    _spawn(self.pods[-1].run)
+                    self._threads.append(_spawn(self.pods[-1].run))
             time.sleep(TICK)
 
     def _serve_logs(self, control_plane: ControlPlane) -> int:
@@ -88,7 +92,7 @@ class Node:
         return server.server_port
 
 
-def _spawn(work) -> None:
+def _spawn(work) -> threading.Thread:
     """Runs `work` in a thread. An error of the stand-in ends the whole run, instead of a timeout much later."""
 
     def guarded() -> None:
@@ -98,4 +102,6 @@ def _spawn(work) -> None:
             traceback.print_exc()
             os._exit(1)
 
-    threading.Thread(target=guarded, daemon=True).start()
+    thread = threading.Thread(target=guarded, daemon=True)
+    thread.start()
+    return thread
