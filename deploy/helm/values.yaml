@@ -49,7 +49,9 @@ dns:
   # The token of all DNS clients, and its rules.
   tokenSecret: ""
   rules: ["read default/*"]
-  # Port 53, with all members.
+  # Members that are not ready answer without a quorum. But the Service then also uses pods that are stopping or lost.
+  includeUnready: true
+  # Port 53.
   service:
     type: ClusterIP
     clusterIP: ""
@@ -64,7 +66,9 @@ consul:
 
 xds:
   enabled: false
-  # Port 7300, with all members.
+  # As for DNS.
+  includeUnready: true
+  # Port 7300.
   service:
     type: ClusterIP
     clusterIP: ""

@@ -43,6 +43,7 @@ async fn keep_contacts_no_member_unless_the_list_is_shorter() {
             &endpoint,
             "--if-fewer-than",
             count,
+            "--if-fewer-than=1",
         ])
     };
     keep("3").await.exited_with(0);

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use quorate_tests::{Cluster, Load, Member, READY_WITHIN, seed};
+use quorate_tests::{Cluster, Load, Member, READY_WITHIN, ensure, eventually, seed};
 
 use crate::{
     bootstrapping::{peers, wait_for_log},
@@ -127,4 +127,26 @@ async fn removed_member_creates_no_cluster_although_it_has_bootstrap() {
     wait_for_log(removed, "no member has accepted the node yet").await;
     cluster.member(2).start();
     assert_eq!(id_of(removed).await, 3);
+}
+
+#[tokio::test]
+#[ignore = "long: clusters"]
+async fn nodes_of_removed_members_do_not_agree_to_a_new_cluster() {
+    let cluster = start().await;
+    let kept = cluster.member(1);
+    cluster
+        .run_ok(&["member", "keep", &kept.addresses().peer.to_string()])
+        .await;
+    for removed in [cluster.member(2), cluster.member(3)] {
+        wait_for_log(removed, "staying idle").await;
+        removed.terminate().await;
+    }
+    let waits = kept.log().matches("not all nodes agree").count();
+    lose_data(kept);
+    cluster.members().iter().for_each(Member::start);
+    eventually(READY_WITHIN, "the node without data waits", async || {
+        ensure(kept.log().matches("not all nodes agree").count() > waits, kept.log())
+    })
+    .await;
+    wait_for_log(cluster.member(2), "docs/backup-and-restore.md#restore").await;
 }

@@ -48,6 +48,8 @@ WRONG_VALUES = {
     "tls.serverSecret=Not_A_Name": "serverSecret",
     "storage.size=10": "storage/size",
     "backup.every=often": "backup/every",
+    "backup.every=1s1h": "backup/every",
+    "consul.rules=null": "rules",
     "backup.keep=0": "backup/keep",
     "dns.rules={access-manage}": "dns/rules",
     "settings.bootstrap=true": "settings.bootstrap",
@@ -97,6 +99,13 @@ class Chart(release.Namespace):
                 error = self.refused(f"helm template quorate deploy/helm --set '{values}'")
                 self.assertIn(expected, error[error.index("Error:") :])
 
+    def test_role_loses_rules_for_keys_that_the_values_no_longer_have(self):
+        for rule, removes in [("read */*", True), ("key-read default/*", False)]:
+            jobs = self.render(f"quorate deploy/helm -f all.json --set 'consul.rules={{{rule}}}'", "Job")
+            steps = [step for job in jobs for step in job["spec"]["template"]["spec"].get("initContainers", [])]
+            (arguments,) = (step["args"] for step in steps if step["name"] == "consul-role")
+            self.assertEqual("--no-key-rules" in arguments, removes)
+
     def test_packaged_chart_has_the_version_and_the_alerts_of_the_repository(self):
         self.shell("helm package deploy/helm")
         package = f"quorate-{version()}.tgz"
@@ -116,7 +125,21 @@ class Chart(release.Namespace):
             for rule in group["rules"]
             if rule["alert"] != "QuorateGuardRaised"
         ]
-        self.assertEqual([rule for group in rendered["spec"]["groups"] for rule in group["rules"]], expected)
+        *shared, for_pods = rendered["spec"]["groups"]
+        self.assertEqual([rule for group in shared for rule in group["rules"]], expected)
+        for targets, firing in [(7, []), (6, [0]), (0, [0, 1])]:
+            series = [{"series": f'up{{job="{job}",instance="{n}"}}', "values": "1x10"} for n in range(targets)]
+            alerts = [
+                {
+                    "eval_time": "6m",
+                    "alertname": rule["alert"],
+                    "exp_alerts": [{"exp_labels": rule["labels"], "exp_annotations": rule["annotations"]}] * (n in firing),
+                }
+                for n, rule in enumerate(for_pods["rules"])
+            ]
+            case = {"interval": "1m", "input_series": series, "alert_rule_test": alerts}
+            (self.directory / "case.json").write_text(json.dumps({"rule_files": ["rules.json"], "tests": [case]}))
+            self.shell("promtool test rules case.json")
 
         selector = monitor["spec"]["selector"]["matchLabels"].items()
         services = self.render(f"main {package} -f all.json", "Service")

@@ -119,6 +119,30 @@ class Releases(release.Namespace):
         eventually("the advice", lambda: "backup-and-restore.md#restore" in clusters[0].pod(0).log.read_text())
         self.assertEqual(self.logs().count("bootstrapping a cluster"), 2)
 
+    def test_shrinking_to_one_member_survives_failed_attempts(self):
+        self.follow(command for command in manual("Install") if command.startswith("helm"))
+        cluster = Release(self)
+        cluster_id = cluster.wait_for_voters(3)
+        shrink = "helm upgrade quorate deploy/helm --reuse-values --set replicas=1"
+
+        # The Job removes two members, and Kubernetes then refuses the StatefulSet.
+        self.assertIn("Forbidden", self.refused(f"{shrink},storage.size=99Gi"))
+        self.shell("helm rollback quorate --no-hooks")
+        cluster.delete_pods(1, 2)
+        self.assertEqual(cluster.wait_for_voters(3), cluster_id)
+        self.shell("""kubectl patch configmap quorate-members --field-manager helm -p '{"data": {"REPLICAS": "1"}}'""")
+        self.shell(f"{shrink} --wait")
+        self.assertEqual(cluster.wait_for_voters(1), cluster_id)
+
+        # Voters without pods end the quorum, as after a restart between the Job and the end of the pods.
+        grow = "helm upgrade quorate deploy/helm --reuse-values --set replicas=3 --wait"
+        self.shell(grow)
+        cluster.wait_for_voters(3)
+        self.shell(f"{shrink} --no-hooks")
+        eventually("no ready member", lambda: self.endpoints("quorate", "client")[0] == [])
+        self.shell("helm rollback quorate --wait")
+        self.assertEqual(cluster.wait_for_voters(3), cluster_id)
+
     def test_manual_secures_a_running_cluster(self):
         self.follow(command for command in manual("Install") if command.startswith("helm"))
         cluster_id = Release(self).wait_for_voters(3)

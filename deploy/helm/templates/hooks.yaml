@@ -3,7 +3,7 @@ Helm stores rendered hooks and repeats them in a rollback, so the Jobs read the 
 run. Both contact no member unless the cluster is new or shrinks: Helm can still repair a cluster without a quorum.
 */ -}}
 
-{{- /* Takes the root, the addresses to keep, and the variable with the previous number of members. */ -}}
+{{- /* Takes the root, the addresses to keep, and the variables with previous numbers of members. */ -}}
 {{- define "quorate.keepPod" -}}
 {{- $root := index . 0 -}}
 {{- $secrets := dict "ca" $root.Values.tls.serverSecret "client" $root.Values.access.adminSecret -}}
@@ -14,13 +14,20 @@ spec:
   restartPolicy: Never
   containers:
     - name: keep
-      args: [member, keep, {{ index . 1 | quote }}, --if-fewer-than, "$({{ index . 2 }})", --timeout, 30s]
+      args:
+        - member
+        - keep
+        - {{ index . 1 | quote }}
+        - --timeout=30s
+        {{- range slice . 2 }}
+        - --if-fewer-than=$({{ . }})
+        {{- end }}
       {{- include "quorate.client" (list $root $secrets) | nindent 6 }}
   volumes:
     {{- include "quorate.secretVolumes" $secrets | indent 4 }}
 {{- end -}}
 
-# Removes members before their pods are deleted.
+# Removes members before their pods are deleted. A failed upgrade may have lowered REPLICAS already.
 apiVersion: batch/v1
 kind: Job
 metadata:
@@ -34,7 +41,7 @@ spec:
   backoffLimit: 1
   ttlSecondsAfterFinished: 86400
   template:
-    {{- include "quorate.keepPod" (list . (include "quorate.addresses" (list . .Values.replicas 7400)) "REPLICAS") | nindent 4 }}
+    {{- include "quorate.keepPod" (list . (include "quorate.addresses" (list . .Values.replicas 7400)) "REPLICAS" "COMPLETED_REPLICAS") | nindent 4 }}
 {{- if not (include "quorate.stopped" .) }}
 ---
 # Waits until a new cluster is complete. After the cluster has shrunk, removes members that have joined again between
@@ -69,6 +76,7 @@ data:
   JOIN: {{ include "quorate.addresses" (list . (max 2 .Values.replicas) 7400) }}
   {{- if not .Values.restore.snapshot }}
   CONFIRMED_REPLICAS: {{ quote .Values.replicas }}
+  COMPLETED_REPLICAS: {{ quote .Values.replicas }}
   {{- end }}
 {{- end }}
 ---

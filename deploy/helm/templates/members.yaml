@@ -24,6 +24,8 @@ data:
   ENDPOINTS: {{ include "quorate.addresses" (list . .Values.replicas 7300) }}
   # More than any cluster has. {{ $name }}-created overrides it once the cluster is complete.
   CONFIRMED_REPLICAS: "8"
+  # Less than any cluster has, and overridden in the same way.
+  COMPLETED_REPLICAS: "0"
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget

@@ -51,6 +51,25 @@ spec:
 {{- $groups = append $groups (set $group "rules" $rules) }}
 {{- end }}
 {{- end }}
+{{- /* A pod without an address is no target of Prometheus, so the other alerts do not see it. */}}
+{{- $targets := printf "(count(up{job=%q}) or vector(0))" $job }}
+{{- $rules := list }}
+{{- range list
+    (list "QuoratePodMissing" "warning" "5m" (printf "%s < %v" $targets .Values.replicas) "lacks a member")
+    (list "QuorateAllPodsMissing" "critical" "1m" (print $targets " == 0") "has no member") }}
+{{- $unknown = without $unknown (first .) }}
+{{- if not (or (has (first .) $without) (include "quorate.stopped" $)) }}
+{{- $texts := dict
+    "summary" (print $job " " (last .))
+    "description" "A pod does not exist, or has no address. It may be waiting for a node or a volume."
+    "runbook" "docs/kubernetes.md#failures" }}
+{{- $labels := dict "severity" (index . 1) "job" $job }}
+{{- $rules = append $rules (dict "alert" (first .) "for" (index . 2) "expr" (index . 3) "labels" $labels "annotations" $texts) }}
+{{- end }}
+{{- end }}
+{{- if $rules }}
+{{- $groups = append $groups (dict "name" "quorate-pods" "rules" $rules) }}
+{{- end }}
 {{- if $unknown }}
 {{- fail (printf "prometheusRule.without names unknown alerts: %s" (join ", " $unknown)) }}
 {{- end }}

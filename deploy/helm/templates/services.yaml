@@ -35,7 +35,7 @@ spec:
 ---
 {{ include "quorate.service" (list . "-dns" .Values.dns.service) }}
   # Members answer from their last state without a quorum.
-  publishNotReadyAddresses: true
+  publishNotReadyAddresses: {{ .Values.dns.includeUnready }}
   ports:
     - {name: dns, port: 53, targetPort: dns, protocol: UDP}
     - {name: dns-tcp, port: 53, targetPort: dns-tcp, protocol: TCP}
@@ -44,7 +44,7 @@ spec:
 ---
 {{ include "quorate.service" (list . "-xds" .Values.xds.service) }}
   # Members serve their last state without a quorum.
-  publishNotReadyAddresses: true
+  publishNotReadyAddresses: {{ .Values.xds.includeUnready }}
   ports:
     - {name: grpc-xds, port: 7300, targetPort: client}
 {{- end }}

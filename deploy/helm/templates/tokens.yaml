@@ -10,7 +10,12 @@
 {{- if and $option.enabled $option.tokenSecret }}
 {{- $role := print "chart-" $user }}
 {{- $_ := set $secrets $user $option.tokenSecret }}
-{{- $steps = append $steps (dict "name" (print $user "-role") "args" (concat (list "role" "set" $role) (get $rules $user))) }}
+{{- $set := concat (list "role" "set" $role) (get $rules $user) }}
+{{- /* Without this flag, a role would keep its former rules for keys. */}}
+{{- if not (regexMatch "(^|\n)key-" (get $rules $user | join "\n")) }}
+{{- $set = append $set "--no-key-rules" }}
+{{- end }}
+{{- $steps = append $steps (dict "name" (print $user "-role") "args" $set) }}
 {{- $create := list "token" "create" "--role" $role "--from-file" (printf "/etc/quorate/%s/token" $user) }}
 {{- $steps = append $steps (dict "name" (print $user "-token") "args" $create) }}
 {{- end }}

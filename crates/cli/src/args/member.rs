@@ -81,9 +81,9 @@ pub(crate) struct KeepArgs {
     #[arg(long)]
     pub(crate) dry_run: bool,
     /// Do nothing and contact no member, unless fewer addresses than this are listed. For a step that runs before each
-    /// deployment, with the previous number of nodes.
+    /// deployment, with the previous number of nodes. If repeated, the highest number counts.
     #[arg(long, value_name = "COUNT")]
-    pub(crate) if_fewer_than: Option<usize>,
+    pub(crate) if_fewer_than: Vec<usize>,
 }
 
 /// See [`MemberVerb::Replace`].

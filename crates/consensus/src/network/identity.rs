@@ -138,7 +138,8 @@ impl CheckIdentity {
         if logged.len() < LOGGED_MAX && logged.insert(problem.to_owned()) {
             tracing::warn!(
                 problem,
-                "rejecting the calls of a node: check that each node has its own data directory and addresses"
+                "rejecting the calls of a node: check that each node has its own data directory and addresses, \
+                 unless this node is replacing a member at the same address"
             );
         }
     }

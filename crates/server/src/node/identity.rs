@@ -134,7 +134,13 @@ pub(super) async fn request_to_join(
                 tracing::info!(%identity, by = %address, "joined the cluster");
                 return Ok(Ok(identity));
             }
-            Err(refused @ PeerRequestError::Refused { .. }) => return Err(NodeError::NotAdmitted(refused)),
+            Err(refused @ PeerRequestError::Refused { .. }) => {
+                return Err(if applicant.rejoins {
+                    NodeError::NotReadmitted(refused)
+                } else {
+                    NodeError::NotAdmitted(refused)
+                });
+            }
             Err(error @ (PeerRequestError::Unreachable { .. } | PeerRequestError::Postponed { .. })) => {
                 problems.push(error.to_string());
             }

@@ -36,13 +36,17 @@ impl StartupPeerServer {
         let run_id = RunId::try_from(parts.random.random_range(1..=u64::MAX)).expect("the range begins with 1");
         let identity = parts.disk.identity();
         let progress = match config.start_mode() {
-            StartMode::Bootstrap(formation) if identity.is_none() && !parts.disk.has_former_data() => {
-                Some(BootstrapProgress {
-                    bootstrap: formation.rule == BootstrapRule::Force,
-                    only_peer: formation.only_peer().cloned(),
-                    run_ids: BTreeSet::new(),
-                })
-            }
+            // The node of a removed member knows that a cluster exists, and never agrees to a new one.
+            _ if identity.is_none() && parts.disk.has_former_data() => Some(BootstrapProgress {
+                bootstrap: false,
+                only_peer: None,
+                run_ids: BTreeSet::new(),
+            }),
+            StartMode::Bootstrap(formation) if identity.is_none() => Some(BootstrapProgress {
+                bootstrap: formation.rule == BootstrapRule::Force,
+                only_peer: formation.only_peer().cloned(),
+                run_ids: BTreeSet::new(),
+            }),
             StartMode::Bootstrap(_) | StartMode::Join { .. } | StartMode::ExistingData => None,
         };
         let (report, reported) = watch::channel(NodeReport {

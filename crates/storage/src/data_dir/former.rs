@@ -8,6 +8,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use quorate_model::{ClusterId, MemberId};
+
 use super::{
     BALLAST, DataDir, DataDirError, FORMAT, FORMER, LONG_RECORDS, REMOVED, SNAPSHOTS, WATERMARK, inspect, leftovers,
     take_lock,
@@ -50,8 +52,7 @@ fn move_data(path: &Path, former: &Path, target: &Path) -> io::Result<()> {
     fs::create_dir_all(target)?;
     for entry in fs::read_dir(former)? {
         let earlier = entry?.path();
-        // A file here is not ours: a user may have saved a snapshot beside the data.
-        if earlier != target && earlier.join(FORMAT).exists() {
+        if earlier != target && is_set_aside(&earlier) {
             fs::remove_dir_all(earlier)?;
         }
     }
@@ -65,4 +66,12 @@ fn move_data(path: &Path, former: &Path, target: &Path) -> io::Result<()> {
         }
     }
     Ok(())
+}
+
+/// Whether `path` has a name that [`DataDir::set_aside_if_removed`] gives. Users may keep copies beside such data.
+fn is_set_aside(path: &Path) -> bool {
+    let ids = path.file_name().and_then(|name| name.to_str()?.split_once('-'));
+    let is_named =
+        ids.is_some_and(|(cluster, member)| cluster.parse::<ClusterId>().is_ok() && member.parse::<MemberId>().is_ok());
+    is_named && path.is_dir()
 }

@@ -184,10 +184,12 @@ fn data_of_a_removed_member_is_set_aside_after_an_interruption_at_any_step() {
 #[test]
 fn only_the_data_of_the_latest_removal_is_kept() {
     let dir = used_dir();
-    let (earlier, saved) = (dir.path().join("former/1-1"), dir.path().join("former/saved.snapshot"));
-    fs::create_dir_all(&earlier).unwrap();
-    fs::write(earlier.join("FORMAT"), "").unwrap();
-    fs::write(&saved, "").unwrap();
+    let name = format!("former/{}-77", identity().cluster_id);
+    let (earlier, saved) = (dir.path().join(&name), dir.path().join(format!("{name}.copy")));
+    for directory in [&earlier, &saved] {
+        fs::create_dir_all(directory).unwrap();
+        fs::write(directory.join("FORMAT"), "").unwrap();
+    }
     DataDir::lock(dir.path()).unwrap().mark_removed().unwrap();
     let latest = DataDir::set_aside_if_removed(dir.path()).unwrap().unwrap();
     assert_eq!(

@@ -15,9 +15,9 @@ use crate::{
 
 pub(super) async fn run(context: &Context, args: &KeepArgs) -> Result<(), Failure> {
     let kept = args.addresses()?;
-    if let Some(count) = args.if_fewer_than.filter(|count| kept.len() >= *count) {
+    if let Some(count) = args.if_fewer_than.iter().max().filter(|count| kept.len() >= **count) {
         output::print_message(format_args!(
-            "the list has {} addresses, which is not fewer than {count}: the members were not checked",
+            "the number of addresses, {}, is not below {count}: the members were not checked",
             kept.len()
         ));
         return context.print(&MembersKeptView::skipped());
