@@ -52,7 +52,7 @@ class Rewrite(unittest.TestCase):
         full = bench.rewrite(PAGE, SETUP, measured(*bench.TABLES))
         self.assertNotIn(bench.NOT_MEASURED, full)
         self.assertIn("- **Commit:** `0123abcd`\n- **Other systems:** etcd 1.2.3, ZooKeeper 1.2.3, Consul 1.2.3", full)
-        self.assertEqual(full.count("<!-- begin "), len(bench.TABLES) + 2)
+        self.assertEqual(full.count("<!-- begin "), len(bench.TABLES) + 3)
         self.assertEqual(bench.rewrite(full, SETUP, {}), full)
         replaced = bench.replace_part("a <!-- begin x -->old<!-- end x --> b", "x", "new")
         self.assertEqual(replaced, "a <!-- begin x -->\n\nnew\n\n<!-- end x --> b")
@@ -60,8 +60,9 @@ class Rewrite(unittest.TestCase):
     def test_tables_of_another_run_are_emptied_only_if_their_setup_is_rewritten(self):
         full = bench.rewrite(PAGE, SETUP, measured(*bench.TABLES))
         page = bench.rewrite(full, {"Commit": "`4567cdef`"}, measured("key-memory"))
-        start, keys = page.split("<!-- begin keys-setup -->")
-        self.assertTrue(full.startswith(start))
+        start, rest = page.split("<!-- begin keys-setup -->")
+        keys, end = rest.split("<!-- begin consul-keys-setup -->")
+        self.assertTrue(full.startswith(start) and full.endswith(end))
         of_keys = [table for table in bench.TABLES.values() if table.setup == bench.KEYS_SETUP]
         self.assertEqual(keys.count(bench.NOT_MEASURED), len(of_keys) - 1)
         self.assertNotIn("0123abcd", keys)
