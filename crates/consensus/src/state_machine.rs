@@ -149,6 +149,9 @@ impl StateMachine {
         if keys.has_purged {
             self.unpublished.push(AppliedChange::Purged(self.state.revision()));
         }
+        if keys.has_changed_sessions {
+            self.unpublished.push(AppliedChange::Sessions(self.state.revision()));
+        }
         if !keys.versions.is_empty() {
             self.unpublished
                 .push(AppliedChange::Keys(self.state.revision(), keys.versions));

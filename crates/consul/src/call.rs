@@ -85,6 +85,10 @@ impl Call {
         argument.ok_or_else(|| Refusal::bad_request(missing))
     }
 
+    pub(crate) fn body(&self) -> &[u8] {
+        self.body.bytes()
+    }
+
     /// The fields of the body. Their memory counts until the request ends.
     pub(crate) async fn fields(&self) -> Result<Fields, Refusal> {
         self.admitted.decode(Fields::memory(self.body.bytes())?).await?;

@@ -19,7 +19,7 @@ struct Map<I>(RefCell<I>);
 struct Limited(Vec<u8>);
 
 /// An array that creates its elements while it is encoded.
-pub(crate) fn list(elements: impl Iterator<Item = Json>) -> impl Serialize {
+pub(crate) fn list(elements: impl Iterator<Item: Serialize>) -> impl Serialize {
     List(RefCell::new(elements))
 }
 
@@ -83,7 +83,7 @@ fn too_long() -> String {
     format!("The response is longer than {mib} MiB: select a part with ?filter=")
 }
 
-impl<I: Iterator<Item = Json>> Serialize for List<I> {
+impl<I: Iterator<Item: Serialize>> Serialize for List<I> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.collect_seq(&mut *self.0.borrow_mut())
     }

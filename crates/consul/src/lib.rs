@@ -1,4 +1,4 @@
-//! The Consul front end: the part of Consul's HTTP API that registers and finds services.
+//! The Consul front end: the part of Consul's HTTP API that registers and finds services, and has keys and locks.
 //!
 //! The gateway admits each request. A client's *agent* is the address that it connects from, whichever member it uses.
 //! Reads show the catalog of the registry in the shapes of Consul, and can wait for changes.
@@ -7,9 +7,11 @@ mod call;
 mod expiry;
 mod index;
 mod json;
+mod keys;
 mod lookup;
 mod mapping;
 mod read;
+mod redirect;
 mod refusal;
 mod reply;
 mod request;
@@ -55,6 +57,8 @@ struct Shared {
     readiness: watch::Receiver<bool>,
     index: Index,
     responses: ResponseCache,
+    key_responses: keys::ResponseCache,
+    key_queries: keys::Counters,
     locks: Locks,
     host: String,
     datacenter: Arc<str>,
@@ -69,6 +73,8 @@ pub fn router(parts: Parts) -> Result<Router, Error> {
         readiness: parts.registry.readiness(),
         index: Index::new(&parts.registry)?,
         responses: ResponseCache::new(CACHE_LEN_MAX),
+        key_responses: keys::ResponseCache::new(keys::CACHE_LEN_MAX),
+        key_queries: keys::Counters::default(),
         locks: Locks::new(),
         host: parts.host,
         datacenter: parts.datacenter.into(),

@@ -160,7 +160,7 @@ fn visible_topic(call: &Call, view: &View, topic: &Topic) -> Topic {
 }
 
 /// Waits until this member can no longer serve reads of this mode, so that the client can change to another member.
-async fn wait_for_isolation(call: &Call, mode: ReadMode) -> Refusal {
+pub(crate) async fn wait_for_isolation(call: &Call, mode: ReadMode) -> Refusal {
     let mut readiness = call.shared.readiness.clone();
     loop {
         drop(readiness.wait_for(|is_ready| !is_ready).await);
@@ -206,7 +206,7 @@ async fn read_newest(call: &Call) -> Result<Read, Refusal> {
 }
 
 /// Begins a linearizable read. None if no quorum confirms it in time.
-async fn read_with_quorum(call: &Call) -> Option<Result<Read, Refusal>> {
+pub(crate) async fn read_with_quorum(call: &Call) -> Option<Result<Read, Refusal>> {
     let is_ready = *call.shared.readiness.borrow();
     if !is_ready {
         return None;

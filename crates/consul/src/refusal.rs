@@ -19,6 +19,9 @@ const TEXT: HeaderValue = HeaderValue::from_static("text/plain; charset=utf-8");
 /// The longest text in characters. Texts repeat parts of the request, and a client may never read them.
 const TEXT_LEN_MAX: usize = 2_048;
 
+/// The beginning of the text for a malformed body.
+const MALFORMED: &str = "Request decode failed";
+
 /// The response to a failed request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Refusal {
@@ -64,7 +67,32 @@ impl Refusal {
 
     /// The body is malformed.
     pub(crate) fn malformed(problem: impl Display) -> Self {
-        Self::bad_request(format!("Request decode failed: {problem}"))
+        Self::bad_request(format!("{MALFORMED}: {problem}"))
+    }
+
+    /// Uses other words for a malformed body.
+    pub(crate) fn malformed_as(mut self, words: &str) -> Self {
+        if let Some(problem) = self.text.strip_prefix(MALFORMED) {
+            self.text = format!("{words}{problem}");
+        }
+        self
+    }
+
+    /// A lock of the native API protects the key.
+    pub(crate) fn locked(text: String) -> Self {
+        Self {
+            reason: Reason::AlreadyExists,
+            ..Self::new(StatusCode::CONFLICT, text)
+        }
+    }
+
+    /// Reports a passing failure with the status 500. The holders of locks retry only that, and give up at any other.
+    pub(crate) fn for_lock_holders(mut self, is_query: bool) -> Self {
+        let is_passing = self.code.is_server_error() && self.code != StatusCode::NOT_IMPLEMENTED;
+        if is_passing || self.code == StatusCode::TOO_MANY_REQUESTS {
+            (self.code, self.is_of_query) = (StatusCode::INTERNAL_SERVER_ERROR, is_query);
+        }
+        self
     }
 
     /// Consul reports most invalid values in this way.

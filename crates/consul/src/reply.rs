@@ -94,11 +94,18 @@ pub(crate) fn query_headers(index: Revision, header: &Header, options: ReadOptio
     let headers = [
         // Clients treat 0 as an error.
         (INDEX, index.get().max(1).to_string()),
-        (KNOWN_LEADER, header.leader.is_some().to_string()),
-        (LAST_CONTACT, age_ms.to_string()),
         ("x-consul-effective-consistency", consistency.to_owned()),
     ];
-    (headers, options.is_cached.then_some([("x-cache", "MISS")]))
+    let leader = leader_headers(header.leader.is_some(), age_ms);
+    (headers, leader, options.is_cached.then_some([("x-cache", "MISS")]))
+}
+
+/// The headers that show how current a read is.
+pub(crate) fn leader_headers(has_leader: bool, age_ms: u128) -> impl IntoResponseParts {
+    [
+        (KNOWN_LEADER, has_leader.to_string()),
+        (LAST_CONTACT, age_ms.to_string()),
+    ]
 }
 
 /// A response with a body from [`compress`].

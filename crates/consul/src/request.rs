@@ -8,6 +8,8 @@ pub(crate) mod filter;
 pub(crate) mod parameters;
 pub(crate) mod probe;
 pub(crate) mod service;
+pub(crate) mod session;
+pub(crate) mod transaction;
 
 use quorate_model::InvalidValue;
 

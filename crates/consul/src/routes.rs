@@ -14,12 +14,14 @@ use http::{
     request::Parts,
 };
 use quorate_gateway::{Class, Credentials, Effect, Operation, Protocol, ReadBody, RequestBody, Requirement};
-use quorate_model::ServiceAction;
+use quorate_model::{ServiceAction, keys::KeyAction};
 
 use super::{
     Shared,
     call::Call,
+    keys::{self, sessions},
     read::{agent, catalog, health, status},
+    redirect,
     refusal::Refusal,
     request::parameters::Parameters,
     write::{checks, external, maintenance, services},
@@ -31,6 +33,11 @@ const TOKEN_HEADER: HeaderName = HeaderName::from_static("x-consul-token");
 /// Lists leave out what the client may not read, so that reads need only a token.
 const TOKEN: Requirement = Requirement::Token;
 const REGISTER: Requirement = Requirement::Service(ServiceAction::Register);
+const KEY_READ: Requirement = Requirement::Keys(KeyAction::Read);
+const KEY_WRITE: Requirement = Requirement::Keys(KeyAction::Write);
+
+/// The beginnings of the paths that the holders of locks use.
+const OF_LOCKS: [&str; 3] = ["/v1/kv/", "/v1/session/", "/v1/txn"];
 
 /// Responds to a request.
 type Handler = fn(Arc<Call>) -> BoxFuture<'static, Result<Response, Refusal>>;
@@ -100,13 +107,20 @@ const ROUTES: &[Route] = routes![
     GET "/v1/coordinate/datacenters" "Consul.CoordinateDatacenters" Unary TOKEN status::coordinate_datacenters,
     GET "/v1/coordinate/nodes" "Consul.CoordinateNodes" Unary TOKEN status::empty_list,
     GET "/v1/event/list" "Consul.EventList" Unary TOKEN status::empty_list,
+    GET "/v1/kv/" "Consul.KeyGet" Unary KEY_READ keys::read::get,
+    PUT "/v1/kv/" "Consul.KeyPut" Unary KEY_WRITE keys::write::put,
+    DELETE "/v1/kv/" "Consul.KeyDelete" Unary KEY_WRITE keys::write::delete,
+    PUT "/v1/txn" "Consul.Transaction" Unary KEY_READ keys::transaction::apply,
+    PUT "/v1/session/create" "Consul.SessionCreate" Unary KEY_WRITE sessions::create,
+    PUT "/v1/session/destroy/" "Consul.SessionDestroy" Unary KEY_WRITE sessions::destroy,
+    PUT "/v1/session/renew/" "Consul.SessionRenew" Renewal KEY_WRITE sessions::renew,
+    GET "/v1/session/info/" "Consul.SessionInfo" Unary TOKEN sessions::info,
+    GET "/v1/session/node/" "Consul.SessionNode" Unary TOKEN sessions::of_node,
+    GET "/v1/session/list" "Consul.SessionList" Unary TOKEN sessions::list,
 ];
 
 /// Parts of Consul that Quorate does not have, by the beginnings of their paths.
-const UNSUPPORTED: [(&str, &str); 18] = [
-    ("/v1/kv", "key-value pairs"),
-    ("/v1/txn", "transactions"),
-    ("/v1/session/", "sessions and locks"),
+const UNSUPPORTED: [(&str, &str); 15] = [
     ("/v1/query", "prepared queries"),
     ("/v1/event/fire/", "events"),
     ("/v1/snapshot", "Consul's snapshots (use `quorate snapshot`)"),
@@ -156,23 +170,35 @@ async fn route(shared: Arc<Shared>, request: Request<Body>) -> Response {
     let Some(path) = decoded_path(&head.uri) else {
         return Refusal::bad_request("The path is not valid UTF-8").into_response();
     };
+    if let Some(redirect) = redirect::to_clean_path(&head, &path) {
+        return redirect;
+    }
     let matching = ROUTES.iter().filter_map(|route| Some((route, route.argument(&path)?)));
     // The longest path is the most specific one.
-    let Some((route, argument)) = matching.max_by_key(|(route, _)| route.path.len()) else {
+    let best = matching.max_by_key(|(route, _)| (route.path.len(), route.method == head.method));
+    let Some((route, argument)) = best else {
         return unknown(&path);
     };
-    let allowed = format!("OPTIONS,{}", route.method);
-    let allowed = [(ALLOW, HeaderValue::try_from(allowed).expect("methods are ASCII"))];
-    if head.method == Method::OPTIONS {
+    if head.method != route.method {
+        return other_method(&head.method, route.path);
+    }
+    match route.respond(shared, head, argument.to_owned(), body).await {
+        Ok(response) => response,
+        Err(refusal) if route.is_of_locks() => refusal.for_lock_holders(route.method == Method::GET).into_response(),
+        Err(refusal) => refusal.into_response(),
+    }
+}
+
+/// The response to a method that no route of the path has.
+fn other_method(method: &Method, path: &str) -> Response {
+    let routes = ROUTES.iter().filter(|route| route.path == path);
+    let methods: Vec<&str> = routes.map(|route| route.method.as_str()).collect();
+    let allowed = [(ALLOW, format!("OPTIONS,{}", methods.join(",")))];
+    if method == Method::OPTIONS {
         return (allowed, ()).into_response();
     }
-    if head.method != route.method {
-        let text = format!("method {} not allowed", head.method);
-        let refusal = Refusal::new(StatusCode::METHOD_NOT_ALLOWED, text);
-        return (allowed, refusal).into_response();
-    }
-    let responded = route.respond(shared, head, argument.to_owned(), body);
-    responded.await.into_response()
+    let refusal = Refusal::new(StatusCode::METHOD_NOT_ALLOWED, format!("method {method} not allowed"));
+    (allowed, refusal).into_response()
 }
 
 /// The token of the client, in any of the places that Consul accepts.
@@ -242,7 +268,11 @@ impl Route {
         argument: String,
         body: RequestBody,
     ) -> Result<Response, Refusal> {
-        let parameters = Parameters::parse(head.uri.query());
+        let mut parameters = Parameters::parse(head.uri.query());
+        if self.is_of_locks() {
+            // Consul has no cache for these routes, so their reads stay linearizable.
+            parameters = parameters.map(|all| all.without("cached"));
+        }
         let mut credentials = Credentials::of_request(&head);
         credentials.token = token(&head, parameters.as_ref().ok(), credentials.token);
         let admitted = shared.gateway.admit(self.operation(), credentials, None).await?;
@@ -259,6 +289,10 @@ impl Route {
             (self.handler)(Arc::new(call)).await
         };
         admitted.run(responding).await
+    }
+
+    fn is_of_locks(&self) -> bool {
+        OF_LOCKS.iter().any(|prefix| self.path.starts_with(prefix))
     }
 
     /// The rest of the path. None if it belongs to another route.

@@ -23,7 +23,7 @@ use quorate_registry::{
     AuditStatus, CallerLimit, Header, LeaseStatus, Measurements, MemberMetrics, NamespaceCounts, NodeStatus,
     ProcessUsage, Role, SecurityStatus, Traffic,
 };
-use quorate_state::{KeyCounts, RaisedGuard};
+use quorate_state::{KeyCounts, RaisedGuard, SessionCounts};
 use quorate_watch::{HubStatus, ProxyCounts};
 
 use crate::http::{Endpoint, Failure, HttpRequest, exempt};
@@ -71,6 +71,7 @@ fn render(
         guards,
         namespaces,
         keys,
+        sessions,
         consensus,
     } = metrics;
     let recorder = PrometheusBuilder::new().build_recorder();
@@ -83,6 +84,7 @@ fn render(
         }
         record_leases(&status.value.leases);
         record_keys(keys);
+        record_sessions(*sessions);
         record_watches(&status.value.watches);
         record_xds(&status.value.watches.proxies);
         record_security(&status.value.security);
@@ -250,6 +252,19 @@ fn record_leases(status: &LeaseStatus) {
         "Time since the member's start that did not count for leases: it was suspended, or no quorum confirmed a \
          leader",
         status.uncounted.as_secs_f64(),
+    );
+}
+
+fn record_sessions(counts: SessionCounts) {
+    set_gauge(
+        "quorate_consul_sessions",
+        "Sessions of the Consul API",
+        float(counts.all),
+    );
+    set_gauge(
+        "quorate_consul_sessions_endless",
+        "Sessions with neither a TTL nor a check that can fail: their locks outlast their processes",
+        float(counts.endless),
     );
 }
 

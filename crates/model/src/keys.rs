@@ -3,6 +3,7 @@
 mod entry;
 mod lease;
 mod scope;
+mod session;
 mod transaction;
 
 pub mod limits;
@@ -14,6 +15,7 @@ pub use crate::{
 pub use entry::{Author, Deletion, KeyEntry, KeyHolder, KeyVersion, Stamp, Value};
 pub use lease::LockDelay;
 pub use scope::{Key, KeyRange, KeyScope, KeySelection};
+pub use session::ConsulSessionId;
 pub use transaction::{HistoryDepth, Requires, StoreSize, Transaction};
 #[doc(hidden)]
 pub use transaction::{Operation, TransactionParts};

@@ -4,13 +4,17 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_model::{InstanceSpec, envelope::EncodeError, keys::limits::TRANSACTION_LEN_MAX};
-use quorate_state::{Authorization, Command, Rejection};
+use quorate_state::{Authorization, Command, Rejection, Verbs};
 use tokio::sync::{Semaphore, SemaphorePermit};
 
 use crate::{Admission, CallerKey, Error, FairQueue, Limits, Trust, deadline::Deadline};
 
 /// Commands of batches that are shorter do not count against the byte limit of batches.
 const LONG_COMMAND_LEN_MIN: usize = 8 << 10;
+
+/// Transactions of the Consul API in flight that write and read. Each outcome may have 2 MiB, and those of all forwarded
+/// commands have to fit into one message.
+const READING_WRITES_MAX: usize = 2;
 
 /// Limits the writes in flight.
 #[derive(Debug, Clone)]
@@ -20,6 +24,7 @@ pub(crate) struct Gate {
     /// Bytes of commands of batches in flight.
     batches: Arc<Semaphore>,
     rollbacks: Arc<Semaphore>,
+    reading_writes: Arc<Semaphore>,
 }
 
 /// Permission for a write to have log entries in flight, until it is dropped.
@@ -41,6 +46,7 @@ impl Gate {
             )),
             batches: Arc::new(Semaphore::new(limits.batches_in_flight_len_max)),
             rollbacks: Arc::new(Semaphore::new(1)),
+            reading_writes: Arc::new(Semaphore::new(READING_WRITES_MAX)),
         }
     }
 
@@ -69,16 +75,20 @@ impl Gate {
     }
 
     /// Waits until no other rollback of a prefix is in flight, if the command is one. A short one can examine 200,000 keys,
-    /// and a series of them would delay all later entries.
-    pub(crate) async fn enter_rollback(
+    /// and a series of them would delay all later entries. Likewise limits the commands with long outcomes.
+    pub(crate) async fn enter_costly(
         &self,
         command: &Command,
         deadline: &Deadline,
     ) -> Result<Option<SemaphorePermit<'_>>, Error> {
-        if !matches!(command, Command::WriteKeys(write) if write.transaction.rolls_prefix_back()) {
+        let turns = if matches!(command, Command::WriteKeys(write) if write.transaction.rolls_prefix_back()) {
+            &self.rollbacks
+        } else if command.verbs().is_some_and(Verbs::returns_values) {
+            &self.reading_writes
+        } else {
             return Ok(None);
-        }
-        let permit = deadline.wait_for(self.rollbacks.acquire()).await?;
+        };
+        let permit = deadline.wait_for(turns.acquire()).await?;
         Ok(Some(permit.expect("the semaphore is never closed")))
     }
 
@@ -93,7 +103,7 @@ impl Gate {
             problem: format!("a command cannot be encoded: {error}"),
         };
         let bytes = command.encode_authorized(access).map_err(refused)?;
-        let is_transaction = matches!(command, Command::WriteKeys(_));
+        let is_transaction = command.is_transaction();
         let max = if is_transaction {
             TRANSACTION_LEN_MAX
         } else {

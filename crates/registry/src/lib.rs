@@ -63,11 +63,11 @@ pub use quorate_consensus::{
     TargetRole,
 };
 pub use quorate_tls::TlsMode;
-pub use quorate_watch::{ProxyClient, ProxySession, ProxyStatus, WrittenScope, lower_case};
+pub use quorate_watch::{Awaited, ProxyClient, ProxySession, ProxyStatus, Waiter, WrittenScope, lower_case};
 pub use registry::{
-    AccessStatus, AvailableInstances, CHECK_TIMER_OWNER, CallerRegistry, DiskSpace, FoundInstances, InstancesVersion,
-    KeyPage, KeyStoreStatus, NamespacePage, Parts, ReadableCatalog, Registry, ServiceState, ServiceVersion,
-    SnapshotStream, UpgradeStatus,
+    AccessStatus, AvailableInstances, CHECK_TIMER_OWNER, CallerRegistry, DiskSpace, Evaluation, FoundInstances,
+    InstancesVersion, KeyPage, KeyStoreStatus, NamespacePage, Parts, ReadableCatalog, ReadableKeys, Registry,
+    ServiceState, ServiceVersion, SnapshotStream, UpgradeStatus,
 };
 pub use security::{ConnectionSecurity, ListenerSecurity, SecurityStatus, Traffic};
 pub use shares::{Admission, CallerLimit, FairQueue, LimitReached, LimitReports, Share, Shares};

@@ -155,6 +155,7 @@ fn is_conclusive(outcome: &Outcome) -> bool {
         | Outcome::SettingsSet { .. }
         | Outcome::FeatureLevelRaised { .. }
         | Outcome::AccessChanged { .. }
+        | Outcome::Verbs(_)
         | Outcome::AccessRemoved { .. } => true,
     }
 }
@@ -185,6 +186,11 @@ fn is_final_rejection(rejection: &Rejection) -> bool {
             | Limit::LockDelays
             | Limit::HistoryDepths
             | Limit::LocksPerGroup
+            | Limit::Sessions
+            | Limit::EndlessSessions
+            | Limit::DependentLocks
+            | Limit::Read
+            | Limit::ReadWithWrites
             | Limit::HistoryDepthsPerGroup => true,
         },
         Rejection::Invalid { .. }

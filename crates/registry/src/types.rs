@@ -138,6 +138,8 @@ pub struct MemberMetrics {
     pub namespaces: BTreeMap<NamespaceName, NamespaceCounts>,
     /// The size of the key store.
     pub keys: quorate_state::KeyCounts,
+    /// The sessions of the Consul API.
+    pub sessions: quorate_state::SessionCounts,
     /// The counters and durations of its raft node.
     pub consensus: Measurements,
 }

@@ -42,7 +42,9 @@ use quorate_model::{FeatureLevel, Generation, Instance, InstanceKey, InstancePar
 
 use crate::{Command, Event, LeaseGrant, Mutation, MutationOutcome, Outcome, Rejection, Sender, State};
 
-pub(crate) use keys::{EXAMINED_MAX as EXAMINED_KEYS_MAX, LeaseEnd, end_lease as end_strict_lease};
+pub(crate) use keys::{
+    EXAMINED_MAX as EXAMINED_KEYS_MAX, LeaseEnd, end_failed_sessions, end_lease as end_strict_lease,
+};
 
 /// Outcome of a command, with all its changes of the catalog, the overrides and the guards.
 pub(crate) type Applied = Result<(Outcome, Vec<Event>), Rejection>;
@@ -119,6 +121,7 @@ pub(crate) fn dispatch(
         Command::WriteKeys(write) => keys::apply(state, write, sender),
         Command::GrantStrictLease(grant, lock_delay) => keys::grant(state, (grant, *lock_delay), sender),
         Command::SetStoreSize(size) => Ok(keys::set_store_size(state, *size)),
+        Command::Consul(command) => keys::apply_consul(state, command, sender),
     }
 }
 

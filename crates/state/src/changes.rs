@@ -52,6 +52,8 @@ pub struct KeyChanges {
     pub versions: Vec<KeyVersion>,
     /// Whether the entry erases earlier versions, which watches must not send any more.
     pub has_purged: bool,
+    /// Whether the entry has created or ended a session of the Consul API.
+    pub has_changed_sessions: bool,
 }
 
 impl State {
@@ -80,6 +82,7 @@ impl State {
         let is_purge = |operation: &Operation| matches!(operation, Operation::Purge(_));
         let keys = KeyChanges {
             versions: keys,
+            has_changed_sessions: self.keys().sessions_changed_at() == self.revision(),
             has_purged: !matches!(outcome, Outcome::Rejected(_))
                 && matches!(&command, Command::WriteKeys(write) if write.transaction.operations.iter().any(is_purge)),
         };

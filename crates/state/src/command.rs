@@ -13,7 +13,7 @@ use quorate_model::{
 };
 
 use crate::{
-    AtomicBatch, Authorization, KeyWrite, LeaseGrant, Mutation,
+    AtomicBatch, Authorization, ConsulCommand, KeyWrite, LeaseGrant, Mutation, Verbs,
     format::{CommandV1, SCHEMA, SCHEMA_AUTHORIZED, SCHEMA_WITH_SENDER, SenderV1},
 };
 
@@ -196,6 +196,8 @@ pub enum Command {
     GrantStrictLease(LeaseGrant, LockDelay),
     /// Sets the limit for the size of all keys.
     SetStoreSize(StoreSize),
+    /// Changes keys or sessions by the rules of the Consul API.
+    Consul(Box<ConsulCommand>),
 }
 
 /// Result of one check, run by a member.
@@ -227,6 +229,20 @@ pub enum CommandError {
 // === impl Command ===
 
 impl Command {
+    /// Whether the command writes keys. Its log entry may then be longer than others.
+    pub fn is_transaction(&self) -> bool {
+        matches!(self, Self::WriteKeys(_)) || self.verbs().is_some()
+    }
+
+    /// The verbs, if the command writes keys through the Consul API.
+    pub fn verbs(&self) -> Option<&Verbs> {
+        let Self::Consul(command) = self else { return None };
+        let ConsulCommand::Write(verbs) = &**command else {
+            return None;
+        };
+        Some(verbs)
+    }
+
     /// Encodes the command for a log entry.
     pub fn encode(&self) -> Result<Bytes, EncodeError> {
         self.encode_authorized(Authorization::default())

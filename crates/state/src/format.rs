@@ -9,6 +9,7 @@ mod access;
 mod atomic;
 mod check;
 mod command;
+mod consul;
 mod guard;
 mod keys;
 mod mirror;

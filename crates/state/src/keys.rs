@@ -4,6 +4,7 @@
 
 mod group;
 mod history;
+mod last_change;
 mod objects;
 mod write;
 
@@ -24,13 +25,15 @@ pub use write::{KeyRejection, KeyWrite, TransactionOutcome};
 /// All keys. A clone costs O(1).
 ///
 /// The *latest* version of a key is its entry, or its deletion. The versions that it has replaced are in the history.
-/// Ephemeral entries, which exist only while they are held, are neither: they leave no trace.
+/// Ephemeral entries, which exist only while they are held, are neither: they leave at most a mark.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct KeyStore {
     entries: OrdMap<Key, Latest<KeyEntry>>,
     held: OrdSet<Key>,
     deletions: OrdMap<Key, Latest<Deletion>>,
     deletions_by_age: OrdSet<(Revision, Key)>,
+    /// When ephemeral keys of the default namespace were last deleted.
+    marks: OrdMap<Key, Revision>,
     /// By key and revision, each with the revision that replaced it.
     history: OrdMap<(Key, Revision), (KeyVersion, Revision)>,
     /// For each group, by the revision that replaced them: an old value is needed most just after it was overwritten.
@@ -77,6 +80,9 @@ pub(crate) struct Settings {
     pub(crate) longest_delay_ms: u64,
     /// No lock is acquired before this time, because a holder of the cluster before a restore may rely on it.
     pub(crate) locks_from: LogTime,
+    /// No deletion or mark that was forgotten is later than this revision.
+    pub(crate) change_floor: Revision,
+    pub(crate) sessions_changed_at: Revision,
 }
 
 /// The size of the store.
@@ -176,7 +182,7 @@ impl KeyStore {
     }
 
     fn longest_delay_ms(&self) -> u64 {
-        let default_ms = break_delay_ms(LeaseTtl::default(), LockDelay::default());
+        let default_ms = break_delay_ms(LeaseTtl::default().as_ms(), LockDelay::default());
         self.settings.longest_delay_ms.max(default_ms)
     }
 
@@ -205,8 +211,8 @@ impl KeyStore {
 }
 
 /// How long a key is delayed that was taken from a lease: its TTL on a clock that is 5 % slower, or its lock delay.
-pub(crate) fn break_delay_ms(ttl: LeaseTtl, lock_delay: LockDelay) -> u64 {
-    (ttl.as_ms() * 21).div_ceil(20).max(lock_delay.as_ms())
+pub(crate) fn break_delay_ms(ttl_ms: u64, lock_delay: LockDelay) -> u64 {
+    (ttl_ms * 21).div_ceil(20).max(lock_delay.as_ms())
 }
 
 /// The part of a map that is in a scope, and follows `after`.

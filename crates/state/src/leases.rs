@@ -8,13 +8,15 @@
 mod attached;
 mod grantor;
 mod record;
+mod sessions;
 mod strict;
 
 use std::{ops::Bound, sync::Arc};
 
 use imbl::{OrdMap, OrdSet, ordmap::DiffItem};
 use quorate_model::{
-    Incarnation, InstanceKey, Lapse, Lease, LeaseId, LeaseKind, LogTime, Owner, RequestKey, Revision, Sequence, limits,
+    Incarnation, InstanceKey, Lapse, Lease, LeaseId, LeaseKind, LogTime, Owner, RequestKey, Revision, Sequence,
+    keys::Key, limits,
 };
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
@@ -23,6 +25,7 @@ use crate::{ItemOutcome, Limit, Rejection, guards::AgingCursor, is_timer};
 pub use grantor::Grantor;
 pub(crate) use grantor::may_register;
 pub use record::{LapseState, LeaseRecord};
+use sessions::{Sessions, dependent_locks};
 pub use strict::StrictLease;
 
 /// Key of a retained outcome.
@@ -58,6 +61,7 @@ pub(crate) struct Leases {
     expiries: OrdSet<(LogTime, LeaseId)>,
     /// The strict leases, including those that have ended.
     strict: OrdSet<LeaseId>,
+    sessions: Sessions,
     limits: LeaseLimits,
 }
 
@@ -107,6 +111,21 @@ impl Leases {
 
     pub(crate) fn strict_mut(&mut self, id: LeaseId) -> Option<&mut StrictLease> {
         self.get_mut(id)?.strict.as_mut().map(Arc::make_mut)
+    }
+
+    pub(crate) fn sessions(&self) -> &Sessions {
+        &self.sessions
+    }
+
+    /// Records whether a strict lease holds a key.
+    pub(crate) fn set_held(&mut self, id: LeaseId, key: &Key, is_held: bool) {
+        self.sessions.dependent_locks -= self.get(id).map_or(0, dependent_locks);
+        match self.strict_mut(id) {
+            Some(strict) if is_held => drop(strict.keys.insert(key.clone())),
+            Some(strict) => drop(strict.keys.remove(key)),
+            None => {}
+        }
+        self.sessions.dependent_locks += self.get(id).map_or(0, dependent_locks);
     }
 
     /// Whether so many more leases can be inserted.
@@ -159,6 +178,7 @@ impl Leases {
             self.expiries.insert((lapsed.expires_at, id));
         }
         self.strict.extend(record.strict().map(|_| id));
+        self.sessions.insert(&record);
         self.records.insert(id, Arc::new(record));
         Ok(())
     }
@@ -170,6 +190,7 @@ impl Leases {
             self.by_holder.remove(&key);
         }
         self.strict.remove(&id);
+        self.sessions.remove(&record);
         self.remove_lapse(id, record.lapsed());
         Some(record)
     }

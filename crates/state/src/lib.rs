@@ -17,6 +17,7 @@
 //! - Check results of members count only for the current set of probers and the current generation of the instance.
 //!   They have an event only if they change the health.
 //! - A key has at most one holder. It gets the next one only after a release, or after the lease of the last one lapsed.
+//!   The locks of sessions of the Consul API are advisory: a deletion of the key or the end of the session frees them too.
 //! - Everything that depends on time uses the log time, which never decreases.
 
 mod access;
@@ -26,6 +27,7 @@ mod catalog;
 mod changes;
 mod check_deadlines;
 mod command;
+mod consul;
 mod effective_states;
 mod event;
 mod format;
@@ -50,6 +52,10 @@ pub use catalog::Service;
 pub use changes::KeyChanges;
 pub use check_deadlines::{is_timer, lease_revision};
 pub use command::{CheckReport, Command, CommandError, CommandProperties, Requirement};
+pub use consul::{
+    ConsulCommand, ConsulEntry, ConsulSession, Content, Dependency, KeyVerb, SessionCounts, SessionGrant, Verb,
+    VerbFailure, VerbOutcome, Verbs,
+};
 pub use effective_states::EffectiveStates;
 pub use event::Event;
 pub use guards::{Guard, RaisedGuard};

@@ -7,7 +7,7 @@ use quorate_model::{
 };
 
 use crate::{
-    Rejection, TransactionOutcome,
+    Rejection, TransactionOutcome, VerbOutcome,
     format::{OutcomeV1, SCHEMA},
 };
 
@@ -119,6 +119,8 @@ pub enum Outcome {
         /// Whether it existed before.
         existed: bool,
     },
+    /// Result of verbs of the Consul API.
+    Verbs(VerbOutcome),
     /// The command had no effect.
     Rejected(Rejection),
 }

@@ -2,7 +2,7 @@
 
 use quorate_model::{ClusterId, Generation, InvalidValue, Owner, RoleName, Sequence, keys, limits};
 
-use crate::{KeyRejection, apply::EXAMINED_KEYS_MAX};
+use crate::{KeyRejection, apply::EXAMINED_KEYS_MAX, consul};
 
 /// Why a command has no effect.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -149,6 +149,16 @@ pub enum Limit {
     LocksPerGroup,
     /// Prefixes with a depth of their own below one top-level prefix.
     HistoryDepthsPerGroup,
+    /// Sessions of the Consul API.
+    Sessions,
+    /// Such sessions with neither a TTL nor checks.
+    EndlessSessions,
+    /// Such sessions with checks, plus their keys.
+    DependentLocks,
+    /// Bytes that a transaction of the Consul API reads.
+    Read,
+    /// The same for a transaction that also writes.
+    ReadWithWrites,
 }
 
 // === impl Rejection ===
@@ -196,6 +206,11 @@ impl Limit {
             Self::HistoryDepths => keys::limits::DEPTH_RULES_MAX as u64,
             Self::LocksPerGroup => keys::limits::LOCKS_PER_GROUP_MAX as u64,
             Self::HistoryDepthsPerGroup => keys::limits::DEPTH_RULES_PER_GROUP_MAX as u64,
+            Self::Sessions => consul::SESSIONS_MAX as u64,
+            Self::EndlessSessions => consul::ENDLESS_SESSIONS_MAX as u64,
+            Self::DependentLocks => consul::DEPENDENT_LOCKS_MAX as u64,
+            Self::Read => consul::READ_LEN_MAX as u64,
+            Self::ReadWithWrites => consul::READ_WITH_WRITES_LEN_MAX as u64,
         }
     }
 }
@@ -227,6 +242,13 @@ impl std::fmt::Display for Limit {
                 "held or delayed keys below one top-level prefix: release locks before their leases end"
             }
             Self::HistoryDepthsPerGroup => "prefixes with a depth of their own below one top-level prefix",
+            Self::Sessions => "sessions: destroy those that are not needed",
+            Self::EndlessSessions => {
+                "sessions with neither a TTL nor a check: give the session a TTL, or destroy others"
+            }
+            Self::DependentLocks => "sessions with checks, counted with their keys: use a TTL instead of checks",
+            Self::Read => "bytes that a transaction reads: read fewer keys at once",
+            Self::ReadWithWrites => "bytes that a transaction with writes reads: read in a request of its own",
         })
     }
 }

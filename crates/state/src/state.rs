@@ -123,8 +123,13 @@ impl State {
     ) -> (Outcome, Vec<Event>) {
         self.begin_entry(at);
         let sender = sender.filter(|_| self.feature_level >= FeatureLevel::SENDERS);
-        apply::dispatch(self, at.leadership, command, sender)
-            .unwrap_or_else(|rejection| (Outcome::Rejected(rejection), Vec::new()))
+        match apply::dispatch(self, at.leadership, command, sender) {
+            Ok((outcome, mut events)) => {
+                apply::end_failed_sessions(self, command, &mut events);
+                (outcome, events)
+            }
+            Err(rejection) => (Outcome::Rejected(rejection), Vec::new()),
+        }
     }
 
     /// Applies the encoded log entry at `at`. An invalid value results in a rejection, on every member. After an error,

@@ -24,6 +24,8 @@ pub enum AppliedChange {
     Keys(Revision, Vec<KeyVersion>),
     /// A log entry has erased earlier versions of keys.
     Purged(Revision),
+    /// A log entry has created or ended sessions of the Consul API.
+    Sessions(Revision),
     /// The whole state was replaced by that of this revision.
     Replaced(Revision),
 }

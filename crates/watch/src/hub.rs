@@ -439,6 +439,12 @@ impl Hub {
                 Counters::add(&self.shared.counters.wakes, woken);
             }
             AppliedChange::Purged(revision) => self.keys().note_purge(revision),
+            AppliedChange::Sessions(revision) => {
+                Counters::add(
+                    &self.shared.counters.wakes,
+                    self.keys().waiters.wake_for_sessions(revision),
+                );
+            }
             AppliedChange::Replaced(revision) => {
                 self.core().reset_all(revision, ResetReason::Installed);
                 self.proxies().change_all(self.position().1);

@@ -7,6 +7,7 @@ mod index;
 mod session;
 #[cfg(test)]
 mod tests;
+mod waiters;
 mod watcher;
 
 use std::{
@@ -24,9 +25,11 @@ use crate::{
     disconnected::{DisconnectedSession, DisconnectedSessions},
 };
 use index::ScopeIndex;
+use waiters::Waiters;
 use watcher::KeyWatcher;
 
 pub use session::{KeySession, KeyTarget};
+pub use waiters::{Awaited, Waiter};
 pub use watcher::{KeyPart, KeyUpdate};
 
 /// The versions that all watchers together may have waiting, at 16 bytes each: sixteen times a full store.
@@ -41,6 +44,7 @@ pub(crate) struct KeyWatches {
     history: History,
     watchers: BTreeMap<u64, KeyWatcher>,
     index: ScopeIndex,
+    pub(crate) waiters: Waiters,
     disconnected: DisconnectedSessions<KeyScope>,
     next_watcher: u64,
     /// The revision of the last purge. No watcher resumes from before it, because the history has the purged values.
@@ -81,6 +85,7 @@ impl KeyWatches {
             },
             watchers: BTreeMap::new(),
             index: ScopeIndex::default(),
+            waiters: Waiters::default(),
             disconnected: DisconnectedSessions::new(limits.reconnect_timeout, limits.sessions_max),
             next_watcher: 0,
             purged_at: Revision::ZERO,
@@ -92,6 +97,7 @@ impl KeyWatches {
     /// Adds the changes of a revision, and wakes their watchers. Returns the number of those.
     pub(crate) fn apply(&mut self, epoch: Epoch, revision: Revision, changes: Vec<KeyVersion>) -> usize {
         let affected = self.index.matching(changes.iter().map(KeyVersion::key));
+        let woken = affected.len() + self.waiters.wake_for_keys(revision, &changes);
         let history = &mut self.history;
         (history.epoch, history.processed) = (epoch, revision);
         history.len += len_of(&changes);
@@ -108,7 +114,7 @@ impl KeyWatches {
                 watcher.note_change(revision, history.floor);
             }
         }
-        affected.len()
+        woken
     }
 
     /// Records that all changes up to a revision have been added.
@@ -127,6 +133,7 @@ impl KeyWatches {
         for watcher in self.watchers.values_mut() {
             watcher.reset(reason);
         }
+        self.waiters.wake_all(revision);
     }
 
     pub(crate) fn note_purge(&mut self, revision: Revision) {

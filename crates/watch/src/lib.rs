@@ -41,7 +41,7 @@ pub use delivery::Delivery;
 pub use disconnected::{AckStatus, LaggingSession};
 pub use feed::AppliedChange;
 pub use hub::{Hub, SubscribeError};
-pub use keys::{KeyPart, KeySession, KeyTarget, KeyUpdate};
+pub use keys::{Awaited, KeyPart, KeySession, KeyTarget, KeyUpdate, Waiter};
 pub use limits::Limits;
 pub use proxies::{ProxyAccess, ProxyClient, ProxyCounts, ProxySession, ProxyStatus, lower_case};
 pub use session::{AckBeyondSent, SessionUpdate, WatchSession, Watcher};

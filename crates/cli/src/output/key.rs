@@ -100,12 +100,14 @@ struct EntryView {
 }
 
 /// The holder of a lock.
-#[derive(Debug, Clone, Copy, Serialize)]
+#[derive(Debug, Clone, Serialize)]
 #[serde(rename_all = "camelCase")]
 struct HolderView {
     lease_id: u64,
     token: u64,
     ephemeral: bool,
+    consul_session: String,
+    never_ends: bool,
 }
 
 const KEY: Column<EntryView> = Column::new("KEY", EntryView::name);
@@ -135,10 +137,15 @@ const VALUE_COLUMNS: &[Column<EntryView>] = &[
 
 const LOCK_COLUMNS: &[Column<EntryView>] = &[
     KEY,
-    Column::new("TOKEN", |entry| value_or_dash(entry.holder.map(|holder| holder.token))),
+    Column::new("TOKEN", |entry| {
+        value_or_dash(entry.holder.as_ref().map(|holder| holder.token))
+    }),
     Column::new("LEASE", EntryView::lease),
     Column::new("WRITTEN", EntryView::time),
     Column::wide("AUTHOR", |entry| or_dash(&entry.author)),
+    Column::wide("SESSION", |entry| {
+        or_dash(entry.holder.as_ref().map_or("", |holder| &holder.consul_session))
+    }),
     VALUE,
 ];
 
@@ -280,7 +287,10 @@ impl EntryView {
     }
 
     fn lease(&self) -> String {
-        value_or_dash(self.holder.map(|holder| holder.lease_id))
+        value_or_dash(self.holder.as_ref().map(|holder| {
+            let remark = if holder.never_ends { " (never ends)" } else { "" };
+            format!("{}{remark}", holder.lease_id)
+        }))
     }
 
     /// The beginning of the value, as one line.
@@ -307,6 +317,8 @@ impl From<&KeyVersion> for EntryView {
             lease_id: holder.lease.get(),
             token: holder.token.get(),
             ephemeral: holder.is_ephemeral,
+            consul_session: text_or_empty(holder.session().as_ref()),
+            never_ends: holder.never_ends,
         });
         Self {
             key: version.key().name.to_string(),

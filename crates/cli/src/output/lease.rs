@@ -65,6 +65,7 @@ struct LeaseStateView {
     own: bool,
     strict: bool,
     locks: u32,
+    never_lapses: bool,
 }
 
 /// An instance that a lease keeps registered.
@@ -78,7 +79,9 @@ struct LeasedInstanceView {
 
 const ID: Column<LeaseStateView> = Column::new("LEASE", |lease| lease.id.to_string());
 const OWNER: Column<LeaseStateView> = Column::new("OWNER", |lease| or_dash(&lease.owner));
-const TTL: Column<LeaseStateView> = Column::new("TTL", |lease| duration_text(lease.ttl_ms));
+const TTL: Column<LeaseStateView> = Column::new("TTL", |lease| {
+    value_or_dash((!lease.never_lapses).then(|| duration_text(lease.ttl_ms)))
+});
 const STATE: Column<LeaseStateView> = Column::new("STATE", |lease| {
     let state = if lease.lapsed { "lapsed" } else { "live" };
     state.to_owned()
@@ -228,6 +231,7 @@ impl From<&LeaseReport> for LeaseStateView {
         Self {
             strict: report.strict,
             locks: report.locks,
+            never_lapses: report.never_lapses,
             ..(&report.state).into()
         }
     }
@@ -253,6 +257,7 @@ impl From<&LeaseState> for LeaseStateView {
             own: lease.kind == LeaseKind::Own,
             strict: false,
             locks: 0,
+            never_lapses: false,
         }
     }
 }

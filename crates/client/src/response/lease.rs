@@ -45,6 +45,8 @@ pub struct LeaseReport {
     pub strict: bool,
     /// The number of its locks.
     pub locks: u32,
+    /// Whether it is a session of the Consul API without a TTL. The TTL of the lease has no meaning then.
+    pub never_lapses: bool,
 }
 
 /// A lease that was granted, by this request or an earlier attempt of it.
@@ -163,9 +165,14 @@ impl TryFrom<pb::Lease> for LeaseReport {
     type Error = InvalidField;
 
     fn try_from(message: pb::Lease) -> Result<Self, InvalidField> {
-        let (strict, locks) = (message.strict, message.locks);
+        let (strict, locks, never_lapses) = (message.strict, message.locks, message.never_lapses);
         let state = message.try_into()?;
-        Ok(Self { state, strict, locks })
+        Ok(Self {
+            state,
+            strict,
+            locks,
+            never_lapses,
+        })
     }
 }
 

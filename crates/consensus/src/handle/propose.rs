@@ -154,7 +154,7 @@ impl Consensus {
     /// short of disk.
     async fn check(&self, command: &Bytes, deadline: Instant) -> Result<(), ProposeError> {
         let decoded = Command::decode(command);
-        let is_transaction = matches!(decoded, Ok(Command::WriteKeys(_)));
+        let is_transaction = decoded.as_ref().is_ok_and(Command::is_transaction);
         if command.len()
             > if is_transaction {
                 TRANSACTION_LEN_MAX

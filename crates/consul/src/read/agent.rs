@@ -46,8 +46,11 @@ pub(crate) async fn own(call: Arc<Call>) -> Result<Response, Refusal> {
     let render = |_: &View| {
         let members = call.members();
         let own = members.iter().find(|member| member.is_local);
-        let entries = call.shared.index.entries();
-        let (waiting, wakeups) = (entries.topics.waiting(), entries.topics.wakeups());
+        let (entries, of_keys) = (call.shared.index.entries(), &call.shared.key_queries);
+        let (waiting, wakeups) = (
+            entries.topics.waiting() + of_keys.waiting(),
+            entries.topics.wakeups() + of_keys.wakeups(),
+        );
         drop(entries);
         let is_leader = own.is_some_and(|own| own.is_leader);
         let agent = json!({

@@ -33,6 +33,21 @@ impl Fields {
 
     /// Parses the body of a request.
     pub(crate) fn parse(body: &[u8]) -> Result<Self, Refusal> {
+        Self::of(Self::parse_value(body)?, "", "struct")
+    }
+
+    /// Parses a body that is a list of objects.
+    pub(crate) fn parse_list(body: &[u8], (list, element): (GoType, GoType)) -> Result<Vec<Self>, Refusal> {
+        match Self::parse_value(body)? {
+            Json::Null => Ok(Vec::new()),
+            Json::Array(values) => values.into_iter().map(|value| Self::of(value, "", element)).collect(),
+            other @ (Json::Bool(_) | Json::Number(_) | Json::String(_) | Json::Object(_)) => {
+                Err(mismatch(&other, "", list))
+            }
+        }
+    }
+
+    fn parse_value(body: &[u8]) -> Result<Json, Refusal> {
         if body.starts_with(b"\xff\xfe") || body.starts_with(b"\xfe\xff") {
             return Err(Refusal::malformed("the body is UTF-16: save it as UTF-8"));
         }
@@ -41,15 +56,14 @@ impl Fields {
         if text.trim_ascii().is_empty() {
             return Err(Refusal::malformed("EOF"));
         }
-        let value: Json = serde_json::from_slice(text).map_err(|error| {
+        serde_json::from_slice(text).map_err(|error| {
             let is_cut = error.classify() == Category::Eof;
             Refusal::malformed(if is_cut {
                 "unexpected EOF".to_owned()
             } else {
                 error.to_string()
             })
-        })?;
-        Self::of(value, "", "struct")
+        })
     }
 
     fn of(value: Json, name: &str, expected: GoType) -> Result<Self, Refusal> {
@@ -60,6 +74,16 @@ impl Fields {
                 Err(mismatch(&other, name, expected))
             }
         }
+    }
+
+    /// Whether there is such a field, which may be `null`.
+    pub(crate) fn has(&self, name: &str) -> bool {
+        self.0.keys().any(|key| is_same(key, name))
+    }
+
+    /// Whether there is such a field, and it is not `null`.
+    pub(crate) fn is_set(&self, name: &str) -> bool {
+        self.0.iter().any(|(key, value)| is_same(key, name) && !value.is_null())
     }
 
     /// Removes a field. `null` counts as absent.
@@ -215,15 +239,19 @@ fn is_same(key: &str, name: &str) -> bool {
         .eq(name.bytes().map(|byte| byte.to_ascii_lowercase()))
 }
 
-fn mismatch(found: &Json, name: &str, expected: GoType) -> Refusal {
-    let found = match found {
+pub(super) fn type_name(value: &Json) -> &'static str {
+    match value {
         Json::Null => "null",
         Json::Bool(_) => "bool",
         Json::Number(_) => "number",
         Json::String(_) => "string",
         Json::Array(_) => "array",
         Json::Object(_) => "object",
-    };
+    }
+}
+
+fn mismatch(found: &Json, name: &str, expected: GoType) -> Refusal {
+    let found = type_name(found);
     let target = if name.is_empty() {
         format!("value of type {expected}")
     } else {

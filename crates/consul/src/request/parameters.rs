@@ -74,6 +74,25 @@ impl Parameters {
         named.map(|(_, value)| value.as_str())
     }
 
+    /// Removes a parameter that the route ignores.
+    pub(crate) fn without(mut self, name: &str) -> Self {
+        self.0.retain(|(other, _)| other != name);
+        self
+    }
+
+    /// Refuses a request with more than one of these parameters.
+    pub(crate) fn check_exclusive(&self, names: &[&str]) -> Result<(), Refusal> {
+        if names.iter().filter(|name| self.has(name)).count() < 2 {
+            return Ok(());
+        }
+        let mut pairs: Vec<_> = self.0.iter().filter(|(name, _)| name != "token").collect();
+        pairs.sort_by_key(|(name, _)| name);
+        let query = form_urlencoded::Serializer::new(String::new())
+            .extend_pairs(pairs)
+            .finish();
+        Err(Refusal::bad_request(format!("Conflicting flags: {query}")))
+    }
+
     /// The value of a boolean. An empty one is true.
     pub(crate) fn boolean(&self, name: &str) -> Result<bool, Refusal> {
         match self.get(name) {

@@ -166,6 +166,7 @@ fn lease(view: &LeaseView) -> pb::Lease {
         own: *kind == LeaseKind::Own,
         strict: record.strict().is_some(),
         locks: response::count(record.key_count()),
+        never_lapses: record.lapses_after_ms().is_none(),
     }
 }
 

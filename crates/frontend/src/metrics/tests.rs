@@ -132,6 +132,7 @@ fn metrics(scopes: impl IntoIterator<Item = GuardScope>) -> MemberMetrics {
             versions: 35,
             history_bytes: 9_000,
         },
+        sessions: SessionCounts { all: 7, endless: 4 },
         guards: guards(scopes),
         namespaces: [("default".parse().unwrap(), counts)].into(),
         consensus: Measurements {
@@ -223,6 +224,8 @@ const LINES: &[&str] = &[
     "quorate_guard_suspect_instances{scope=\"cluster\",target=\"\",cause=\"share\"} 5",
     "quorate_keys 21",
     "quorate_locks 2",
+    "quorate_consul_sessions 7",
+    "quorate_consul_sessions_endless 4",
     "quorate_key_bytes 4000",
     "quorate_key_bytes_limit 1048576",
     "quorate_key_versions 35",

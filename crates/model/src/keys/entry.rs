@@ -4,8 +4,8 @@ use std::{fmt, str::FromStr, sync::Arc};
 
 use bytes::Bytes;
 
-use super::{Comment, Key, limits::VALUE_LEN_MAX};
-use crate::{InvalidValue, LeaseId, Revision, TokenId};
+use super::{Comment, ConsulSessionId, Key, limits::VALUE_LEN_MAX};
+use crate::{Incarnation, InvalidValue, LeaseId, Revision, TokenId};
 
 /// The value of a key: any bytes, at most 512 KiB. Cheap to clone. Its debug format shows only its length.
 #[derive(Clone, Default, PartialEq, Eq, Hash)]
@@ -25,6 +25,9 @@ pub struct KeyEntry {
     pub create_revision: Revision,
     /// The holder, while the key is a lock.
     pub holder: Option<KeyHolder>,
+    /// The acquisitions through the Consul API since its last plain write. Only members know the number.
+    #[doc(hidden)]
+    pub lock_index: u64,
     /// The change that wrote this version.
     pub stamp: Stamp,
 }
@@ -39,6 +42,9 @@ pub struct KeyHolder {
     pub token: Revision,
     /// Whether the key is deleted when it becomes free.
     pub is_ephemeral: bool,
+    /// Whether the holder is a session with neither a TTL nor checks, which keeps the lock if its process dies.
+    pub never_ends: bool,
+    session_nonce: Option<Incarnation>,
 }
 
 /// When, by whom and why a key was changed.
@@ -134,6 +140,7 @@ impl KeyEntry {
             flags: 0,
             create_revision: stamp.revision,
             holder: None,
+            lock_index: 0,
             stamp,
         }
     }
@@ -163,7 +170,24 @@ impl KeyHolder {
             lease,
             token,
             is_ephemeral,
+            never_ends: false,
+            session_nonce: None,
         }
+    }
+
+    /// The same holder as a session of the Consul API, whose lease has this incarnation.
+    #[must_use]
+    pub fn of_session(self, nonce: Incarnation, never_ends: bool) -> Self {
+        Self {
+            never_ends,
+            session_nonce: Some(nonce),
+            ..self
+        }
+    }
+
+    /// The session, if the lock was acquired through the Consul API. Such a lock is advisory: any writer may change its key.
+    pub fn session(&self) -> Option<ConsulSessionId> {
+        Some(ConsulSessionId::new(self.session_nonce?.get(), self.lease))
     }
 }
 

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use quorate_model::{
     InvalidValue, LeaseId, NamespaceName, Revision,
     keys::{
-        Deletion, HistoryDepth, Key, KeyEntry, KeyHolder, KeyName, KeyPrefix, KeyRange, KeyVersion, Operation,
-        Requires, Stamp, Value,
+        ConsulSessionId, Deletion, HistoryDepth, Key, KeyEntry, KeyHolder, KeyName, KeyPrefix, KeyRange, KeyVersion,
+        Operation, Requires, Stamp, Value,
     },
 };
 
@@ -83,9 +83,21 @@ pub fn key_version(namespace: &NamespaceName, message: pb::KeyEntry) -> Result<K
     }
     let mut entry = KeyEntry::new(key, Value::new(message.value).field("value")?, stamp);
     (entry.flags, entry.create_revision) = (message.flags, Revision::new(message.create_revision));
-    let holder = message.holder;
-    entry.holder = holder.map(|it| KeyHolder::new(LeaseId::new(it.lease_id), Revision::new(it.token), it.ephemeral));
+    entry.holder = message.holder.as_ref().map(key_holder).transpose()?;
     Ok(KeyVersion::Put(Arc::new(entry)))
+}
+
+fn key_holder(message: &pb::key_entry::Holder) -> Result<KeyHolder, InvalidField> {
+    let holder = KeyHolder::new(
+        LeaseId::new(message.lease_id),
+        Revision::new(message.token),
+        message.ephemeral,
+    );
+    if message.consul_session.is_empty() {
+        return Ok(holder);
+    }
+    let session: ConsulSessionId = message.consul_session.parse().field("consul_session")?;
+    Ok(holder.of_session(session.nonce().try_into().field("consul_session")?, message.never_ends))
 }
 
 /// The condition for a revision in a request, where 0 means that the key does not exist.
@@ -126,6 +138,8 @@ impl From<&KeyEntry> for pb::KeyEntry {
                 lease_id: holder.lease.get(),
                 token: holder.token.get(),
                 ephemeral: holder.is_ephemeral,
+                consul_session: optional_to_wire(holder.session().as_ref()),
+                never_ends: holder.never_ends,
             }),
             ..stamped(&entry.key, &entry.stamp)
         }

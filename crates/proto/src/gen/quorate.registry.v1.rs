@@ -3104,6 +3104,9 @@ pub struct Lease {
     /// The number of its locks.
     #[prost(uint32, tag = "16")]
     pub locks: u32,
+    /// Whether it is a session of the Consul API without a TTL. `ttl_ms` has no meaning then.
+    #[prost(bool, tag = "17")]
+    pub never_lapses: bool,
 }
 /// Nested message and enum types in `Lease`.
 pub mod lease {
@@ -4628,7 +4631,7 @@ pub struct KeyEntry {
 /// Nested message and enum types in `KeyEntry`.
 pub mod key_entry {
     /// See `holder`.
-    #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
     pub struct Holder {
         /// Its strict lease.
         #[prost(uint64, tag = "1")]
@@ -4639,6 +4642,13 @@ pub mod key_entry {
         /// Whether the key is deleted when it becomes free.
         #[prost(bool, tag = "3")]
         pub ephemeral: bool,
+        /// The id of its session, if the lock was acquired through the Consul API. Such a lock is advisory: any writer may
+        /// change or delete its key.
+        #[prost(string, tag = "4")]
+        pub consul_session: ::prost::alloc::string::String,
+        /// Whether that session has neither a TTL nor a check that can fail. It keeps the lock if its process dies.
+        #[prost(bool, tag = "5")]
+        pub never_ends: bool,
     }
 }
 /// The result of a write of keys or locks.

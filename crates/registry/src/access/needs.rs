@@ -2,9 +2,9 @@
 
 use quorate_model::{
     Incarnation, LeaseId, Owner, Permission, ServiceAction,
-    keys::{KeyAction, KeyPermission, KeyScope, TransactionParts},
+    keys::{KeyAction, KeyPermission, KeyScope, Operation, TransactionParts},
 };
-use quorate_state::{Command, Mutation, Requirement};
+use quorate_state::{Command, ConsulCommand, Mutation, Requirement, Verbs};
 
 /// The length in bytes after which the audit only counts the operations of a transaction. With its escapes, a list of all
 /// keys could have megabytes.
@@ -44,6 +44,7 @@ impl Needs {
                 leases: write.leases().collect(),
                 ..Self::default()
             },
+            Requirement::Verbs(verbs) => Self::of_verbs(verbs),
             Requirement::Lease(lease) => Self {
                 accepts_strict_leases: true,
                 ..Self::of_lease(lease)
@@ -80,6 +81,15 @@ impl Needs {
             return KeyPermission::Any(KeyAction::Read).into();
         }
         KeyPermission::Scope(KeyAction::Read, scope.clone()).into()
+    }
+
+    /// The needs of verbs of the Consul API.
+    pub(crate) fn of_verbs(verbs: &Verbs) -> Self {
+        Self {
+            keys: verbs.permissions().collect(),
+            leases: verbs.leases().collect(),
+            ..Self::default()
+        }
     }
 
     /// The needs of one mutation.
@@ -135,6 +145,17 @@ pub(crate) fn target_of(command: &Command) -> String {
         Command::GrantLease { owner, .. } => owner.as_ref().map(ToString::to_string).unwrap_or_default(),
         Command::GrantStrictLease(grant, _) => grant.owner.as_ref().map(ToString::to_string).unwrap_or_default(),
         Command::WriteKeys(write) => target_of_transaction(&write.transaction),
+        Command::Consul(command) => match &**command {
+            ConsulCommand::Write(verbs) => {
+                let changes = verbs
+                    .verbs
+                    .iter()
+                    .filter_map(|verb| Some((verb.change()?, verb.scope())));
+                target_of_changes("", changes)
+            }
+            ConsulCommand::CreateSession(grant) => format!("session on node {:?}", grant.session.node),
+            ConsulCommand::DestroySession(id) => format!("session {id}"),
+        },
         Command::SetStoreSize(size) => format!("key store of {} bytes", size.get()),
         Command::Bootstrap { .. }
         | Command::AllocateMember { .. }
@@ -151,13 +172,18 @@ pub(crate) fn target_of(command: &Command) -> String {
 
 fn target_of_transaction(transaction: &TransactionParts) -> String {
     let force = if transaction.force { "force " } else { "" };
+    let operations = transaction.operations.iter().map(Operation::as_str);
+    target_of_changes(force, operations.zip(transaction.written()))
+}
+
+fn target_of_changes(force: &str, mut changes: impl Iterator<Item = (&'static str, KeyScope)>) -> String {
     let (mut targets, mut len) = (Vec::new(), 0);
-    for (operation, scope) in transaction.operations.iter().zip(transaction.written()) {
+    while let Some((operation, scope)) = changes.next() {
         if len >= TARGET_LEN_MAX {
-            targets.push(format!("and {} more", transaction.operations.len() - targets.len()));
+            targets.push(format!("and {} more", 1 + changes.count()));
             break;
         }
-        let target = format!("{force}{} {scope}", operation.as_str());
+        let target = format!("{force}{operation} {scope}");
         len += target.len();
         targets.push(target);
     }

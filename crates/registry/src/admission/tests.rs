@@ -131,10 +131,10 @@ async fn rollbacks_of_prefixes_are_admitted_one_at_a_time() {
         step: None,
         written_at_ms: 0,
     }));
-    let first = gate.enter_rollback(&rollback, &limit).await.unwrap();
-    let mut second = pin!(gate.enter_rollback(&rollback, &limit));
+    let first = gate.enter_costly(&rollback, &limit).await.unwrap();
+    let mut second = pin!(gate.enter_costly(&rollback, &limit));
     assert!(second.as_mut().now_or_never().is_none());
-    assert!(gate.enter_rollback(&register(0), &limit).await.unwrap().is_none());
+    assert!(gate.enter_costly(&register(0), &limit).await.unwrap().is_none());
     drop(first);
     assert!(second.await.unwrap().is_some());
 }

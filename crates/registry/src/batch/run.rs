@@ -199,6 +199,7 @@ fn item_outcomes(applied: Applied, count: usize) -> Result<(Revision, Vec<ItemOu
         | Outcome::FeatureLevelRaised { .. }
         | Outcome::AccessChanged { .. }
         | Outcome::AccessRemoved { .. }
+        | Outcome::Verbs(_)
         | Outcome::SettingsSet { .. } => Err(Error::outcome_mismatch()),
     }
 }

@@ -236,6 +236,7 @@ impl CallerRegistry {
             namespaces,
             consensus: self.shared.consensus.measurements(),
             keys: self.shared.consensus.view().keys().counts(),
+            sessions: self.shared.consensus.view().session_counts(),
         })
     }
 

@@ -10,7 +10,7 @@ use quorate_model::{
     InstanceSpec, Lifetime, Permission, Renewal, RequestKey, Revision, ServiceAction, Takeover, Verdict,
 };
 use quorate_state::{
-    Command, CommandProperties, Effect, Mutation, MutationOutcome, Outcome, RegistrationChange, Rejection,
+    Command, CommandProperties, Effect, Mutation, MutationOutcome, Outcome, RegistrationChange, Rejection, VerbOutcome,
 };
 
 use super::{CallerRegistry, Shared};
@@ -250,10 +250,9 @@ impl CallerRegistry {
             self.check_capacity(key, deadline).await?;
         }
         let encoded = gate.encode(command, access)?;
-        let _turn = gate.enter_rollback(command, deadline).await?;
+        let _turn = gate.enter_costly(command, deadline).await?;
         let _permit = gate.enter(self.caller_key(), 1, deadline).await?;
-        let is_transaction = matches!(command, Command::WriteKeys(_));
-        let _bytes = if is_transaction {
+        let _bytes = if command.is_transaction() {
             gate.enter_batch(&encoded, deadline).await?
         } else {
             None
@@ -336,6 +335,11 @@ fn audited(applied: &Result<(Revision, Outcome), Error>) -> Result<Revision, Err
     {
         return Err(rejection.clone().into());
     }
+    if let Outcome::Verbs(VerbOutcome::Failed(failures)) = outcome
+        && let Some(&(index, _)) = failures.first()
+    {
+        return Err(Rejection::ConditionFailed { index }.into());
+    }
     Ok(*revision)
 }
 
@@ -365,6 +369,7 @@ fn single_mutation(outcome: Outcome) -> Option<Result<MutationOutcome, Error>> {
         | Outcome::FeatureLevelRaised { .. }
         | Outcome::AccessChanged { .. }
         | Outcome::AccessRemoved { .. }
+        | Outcome::Verbs(_)
         | Outcome::Rejected(_) => None,
     }
 }

@@ -1,14 +1,17 @@
-//! `WriteKeys`: applies a transaction.
+//! `WriteKeys` and `Consul`: apply transactions on keys.
 
 mod locks;
 mod operations;
 mod plan;
+mod sessions;
+mod verbs;
 
-use quorate_model::keys::{Author, Stamp, StoreSize};
+use quorate_model::keys::{Author, Comment, Stamp, StoreSize};
 
 use super::Applied;
 use crate::{
-    Event, ItemOutcome, KeyWrite, MutationOutcome, Outcome, Rejection, Sender, State, TransactionOutcome,
+    ConsulCommand, Event, ItemOutcome, KeyWrite, MutationOutcome, Outcome, Rejection, Sender, State,
+    TransactionOutcome,
     format::transaction_digest,
     leases::{OutcomeKey, RetainedOutcome},
 };
@@ -16,6 +19,7 @@ use crate::{
 pub(super) use locks::grant;
 pub(crate) use locks::{LeaseEnd, end_lease};
 pub(crate) use operations::EXAMINED_MAX;
+pub(crate) use sessions::end_failed_sessions;
 
 /// With a request key, looks the outcome up before any validation: the state has changed since the first attempt.
 pub(super) fn apply(state: &mut State, write: &KeyWrite, sender: Option<Sender>) -> Applied {
@@ -43,6 +47,22 @@ pub(super) fn apply(state: &mut State, write: &KeyWrite, sender: Option<Sender>)
     Ok((outcome.into(), events))
 }
 
+pub(super) fn apply_consul(state: &mut State, command: &ConsulCommand, sender: Option<Sender>) -> Applied {
+    let write = match command {
+        ConsulCommand::Write(write) => write,
+        ConsulCommand::CreateSession(grant) => return sessions::create(state, grant, sender),
+        ConsulCommand::DestroySession(id) => return Ok(sessions::destroy(state, *id)),
+    };
+    let stamp = stamp(state, write.written_at_ms, sender, Comment::default());
+    locks::remove_past_delays(state);
+    let (outcome, plan) = verbs::plan(state, write, stamp)?;
+    let mut events = Vec::new();
+    if let Some(plan) = plan {
+        plan.commit(state, &mut events);
+    }
+    Ok((Outcome::Verbs(outcome), events))
+}
+
 /// `SetStoreSize`. A store that is above the new limit keeps its keys.
 pub(super) fn set_store_size(state: &mut State, size: StoreSize) -> (Outcome, Vec<Event>) {
     let outcome = TransactionOutcome {
@@ -53,13 +73,16 @@ pub(super) fn set_store_size(state: &mut State, size: StoreSize) -> (Outcome, Ve
 }
 
 fn execute(state: &mut State, write: &KeyWrite, sender: Option<Sender>, events: &mut Vec<Event>) -> ItemOutcome {
+    let stamp = stamp(state, write.written_at_ms, sender, write.transaction.comment.clone());
+    locks::remove_past_delays(state);
+    let plan = operations::plan(state, write, stamp)?;
+    Ok(MutationOutcome::Transacted(plan.commit(state, events)))
+}
+
+fn stamp(state: &State, written_at_ms: u64, sender: Option<Sender>, comment: Comment) -> Stamp {
     let author = sender.map(|sender| match sender {
         Sender::Token(id) => Author::Token(id),
         Sender::Administrator => Author::Administrator,
     });
-    let comment = write.transaction.comment.clone();
-    let stamp = Stamp::new(state.revision(), Some(write.written_at_ms), author, comment);
-    locks::remove_past_delays(state);
-    let plan = operations::plan(state, write, stamp)?;
-    Ok(MutationOutcome::Transacted(plan.commit(state, events)))
+    Stamp::new(state.revision(), Some(written_at_ms), author, comment)
 }

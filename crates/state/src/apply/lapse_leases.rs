@@ -17,7 +17,7 @@ pub(super) fn apply(state: &mut State, leases: &[(LeaseId, Revision)]) -> (Outco
         let Some(record) = state
             .leases()
             .get(*id)
-            .filter(|record| is_unchanged_since(record, *since))
+            .filter(|record| is_unchanged_since(record, *since) && record.lapses_after_ms().is_some())
         else {
             continue;
         };

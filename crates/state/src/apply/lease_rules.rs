@@ -28,6 +28,7 @@ fn leases_of(state: &State, requirement: &Requirement<'_>) -> BTreeSet<LeaseId> 
     match *requirement {
         Requirement::Member | Requirement::Permission(_) => BTreeSet::new(),
         Requirement::Keys(write) => write.leases().collect(),
+        Requirement::Verbs(verbs) => verbs.leases().collect(),
         Requirement::Grant(owner, incarnation) | Requirement::StrictGrant(owner, incarnation) => {
             state.lease_used_by_grant(owner, incarnation).into_iter().collect()
         }

@@ -4,7 +4,7 @@ use quorate_model::{
     ClusterAction, FeatureLevel, Incarnation, LeaseId, OverrideTarget, Owner, Permission, RequestKey, ServiceAction,
 };
 
-use crate::{AtomicBatch, Command, KeyWrite, Mutation};
+use crate::{AtomicBatch, Command, ConsulCommand, KeyWrite, Mutation, Verbs, consul::SESSION_OWNER};
 
 /// The properties of a command, which members need before they apply it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -45,6 +45,8 @@ pub enum Requirement<'a> {
     Keys(&'a KeyWrite),
     /// The permission to write any key, and the use of the lease that this holder may have already.
     StrictGrant(Option<&'a Owner>, Incarnation),
+    /// The permissions for the keys of these verbs, and the use of their sessions.
+    Verbs(&'a Verbs),
 }
 
 // === impl Command ===
@@ -89,6 +91,7 @@ impl Command {
                 let requirement = Requirement::StrictGrant(grant.owner.as_ref(), grant.incarnation);
                 CommandProperties::new(requirement).at(FeatureLevel::KEYS)
             }
+            Self::Consul(command) => CommandProperties::of_consul(command).at(FeatureLevel::KEYS),
             Self::SetStoreSize(_) => caller(Permission::Cluster(ClusterAction::Manage)).at(FeatureLevel::KEYS),
             Self::SetRole { role } if role.sets_key_rules() => access().growing().at(FeatureLevel::KEYS),
             Self::SetRole { .. } | Self::CreateToken { .. } => access().growing(),
@@ -117,6 +120,19 @@ impl<'a> CommandProperties<'a> {
             grows: false,
             level: FeatureLevel::ZERO,
             affects_other_instances: false,
+        }
+    }
+
+    fn of_consul(command: &'a ConsulCommand) -> Self {
+        match command {
+            ConsulCommand::Write(verbs) => Self {
+                grows: verbs.grows(),
+                ..Self::new(Requirement::Verbs(verbs))
+            },
+            ConsulCommand::CreateSession(grant) => {
+                Self::new(Requirement::StrictGrant(Some(&SESSION_OWNER), grant.nonce))
+            }
+            ConsulCommand::DestroySession(id) => Self::new(Requirement::Lease(id.lease())),
         }
     }
 

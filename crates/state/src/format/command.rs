@@ -2,7 +2,7 @@
 
 use quorate_model::{
     ClusterId, Epoch, ExpiresAfter, FeatureLevel, GuardScope, GuardTime, InvalidValue, JoinNonce, Leadership, LeaseId,
-    LeaseTtl, MemberId, RemoveAfter, RequestKey, Revision, Role, Term, keys::LockDelay,
+    LeaseTtl, MemberId, RemoveAfter, RequestKey, Revision, Role, ServiceKey, SettingsPatch, Term, keys::LockDelay,
 };
 use serde::{Deserialize, Serialize};
 
@@ -10,6 +10,7 @@ use super::{
     access::{RoleV1, TokenV1, key_rules_v1},
     atomic::AtomicBatchV1,
     check::{CheckOptionsV1, CheckReportV1},
+    consul::ConsulCommandV1,
     guard::GuardScopeV1,
     keys::KeyWriteV1,
     mutation::{
@@ -117,6 +118,7 @@ pub(crate) enum CommandV1 {
     GrantStrictLease(GrantV1, u64),
     SetStoreSize(u64),
     SetRoleWithKeys(RoleV1, Vec<Text>),
+    Consul(ConsulCommandV1),
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -188,11 +190,7 @@ impl From<&Command> for CommandV1 {
             },
             Command::ClearOverride { target } => Self::ClearOverride { target: target.into() },
             Command::ExpireOverrides => Self::ExpireOverrides,
-            Command::SetServiceSettings { service, patch, reset } => Self::SetServiceSettings {
-                service: service.into(),
-                patch: patch.into(),
-                reset: *reset,
-            },
+            Command::SetServiceSettings { service, patch, reset } => settings_v1(service, patch, *reset),
             Command::ClaimMember { id, reserved, nonce } => claim_v1(*id, *reserved, *nonce),
             Command::LapseLeases { by, leases } => Self::LapseLeases {
                 by: (*by).into(),
@@ -220,6 +218,7 @@ impl From<&Command> for CommandV1 {
             Command::WriteKeys(write) => Self::WriteKeys(write.as_ref().into()),
             Command::GrantStrictLease(grant, lock_delay) => Self::GrantStrictLease(grant.into(), lock_delay.as_ms()),
             Command::SetStoreSize(size) => Self::SetStoreSize(size.get()),
+            Command::Consul(command) => Self::Consul(command.as_ref().into()),
         }
     }
 }
@@ -266,11 +265,7 @@ impl TryFrom<CommandV1> for Command {
             },
             CommandV1::ClearOverride { target } => target.try_into().map(|target| Self::ClearOverride { target })?,
             CommandV1::ExpireOverrides => Self::ExpireOverrides,
-            CommandV1::SetServiceSettings { service, patch, reset } => Self::SetServiceSettings {
-                service: service.try_into()?,
-                patch: patch.try_into()?,
-                reset,
-            },
+            CommandV1::SetServiceSettings { service, patch, reset } => parse_settings(service, patch, reset)?,
             CommandV1::ClaimMember { id, reserved, nonce } => parse_claim(id, reserved, nonce)?,
             CommandV1::LapseLeases { by, leases } => Self::LapseLeases {
                 by: by.try_into()?,
@@ -295,6 +290,7 @@ impl TryFrom<CommandV1> for Command {
             CommandV1::RevokeToken { id } => id.try_into().map(|id| Self::RevokeToken { id })?,
             CommandV1::WriteKeys(write) => Self::WriteKeys(Box::new(write.try_into()?)),
             CommandV1::GrantStrictLease(grant, lock_delay_ms) => grant.parse_strict(lock_delay_ms)?,
+            CommandV1::Consul(command) => Self::Consul(Box::new(command.try_into()?)),
             CommandV1::SetStoreSize(size) => Self::SetStoreSize(size.try_into()?),
             CommandV1::SetRoleWithKeys(role, keys) => role.with_key_rules(&keys).map(|role| Self::SetRole { role })?,
         })
@@ -335,6 +331,16 @@ fn batch_v1(key: Option<&RequestKey>, items: &[(u32, Mutation)]) -> CommandV1 {
         key: key.map(RequestKeyV1::from),
         items: items.iter().map(|(part, item)| (*part, item.into())).collect(),
     }
+}
+
+fn settings_v1(service: &ServiceKey, patch: &SettingsPatch, reset: bool) -> CommandV1 {
+    let (service, patch) = (service.into(), patch.into());
+    CommandV1::SetServiceSettings { service, patch, reset }
+}
+
+fn parse_settings(service: ServiceKeyV1, patch: SettingsPatchV1, reset: bool) -> Result<Command, InvalidValue> {
+    let (service, patch) = (service.try_into()?, patch.try_into()?);
+    Ok(Command::SetServiceSettings { service, patch, reset })
 }
 
 fn claim_v1(id: MemberId, reserved: JoinNonce, nonce: JoinNonce) -> CommandV1 {

@@ -18,6 +18,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::{
     ObjectV1, SenderV1,
     command::RequestKeyV1,
+    consul::SessionV1,
     value::{Text, text},
 };
 use crate::{
@@ -123,6 +124,7 @@ pub(crate) struct StrictLeaseV1 {
     lock_delay_ms: u64,
     grantor: Vec<Text>,
     has_ended: bool,
+    session: Option<SessionV1>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -132,6 +134,8 @@ pub(crate) enum KeyObjectV1 {
         floor: u64,
         longest_delay_ms: u64,
         locks_from_ms: u64,
+        change_floor: u64,
+        sessions_changed_at: u64,
     },
     Depth {
         namespace: Text,
@@ -146,6 +150,12 @@ pub(crate) enum KeyObjectV1 {
         name: Text,
         until_ms: u64,
         lease: Option<u64>,
+    },
+    /// The deletion of an ephemeral key.
+    Mark {
+        namespace: Text,
+        name: Text,
+        revision: u64,
     },
 }
 
@@ -173,8 +183,17 @@ struct ContentV1 {
     value: Bytes,
     flags: u64,
     create_revision: u64,
-    /// The lease, the token, and whether the key is ephemeral.
-    holder: Option<(u64, u64, bool)>,
+    holder: Option<HolderV1>,
+    lock_index: u64,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+struct HolderV1 {
+    lease: u64,
+    token: u64,
+    is_ephemeral: bool,
+    /// The nonce of a session, and whether it never ends.
+    session: Option<(u64, bool)>,
 }
 
 /// Hash that identifies a retry of a transaction. Ignores the request key, and the timestamp, which is for display only.
@@ -452,6 +471,7 @@ impl From<&StrictLease> for StrictLeaseV1 {
             lock_delay_ms: lease.lock_delay.as_ms(),
             grantor: lease.grantor.iter().map(|pattern| pattern.to_string().into()).collect(),
             has_ended: lease.has_ended,
+            session: lease.session.as_deref().map(Into::into),
         }
     }
 }
@@ -466,6 +486,7 @@ impl TryFrom<StrictLeaseV1> for StrictLease {
                 .map(|text| text.parse::<KeyPattern>())
                 .collect::<Result<_, _>>()?,
             has_ended: lease.has_ended,
+            session: lease.session.map(SessionV1::parse).transpose()?,
             ..Self::new(LockDelay::from_ms(lease.lock_delay_ms)?, &[])
         })
     }
@@ -481,7 +502,12 @@ impl KeyObjectV1 {
                 pieces.extend_from_slice(piece);
                 return false;
             }
-            Self::Piece(_) | Self::Settings { .. } | Self::Depth { .. } | Self::Version(_) | Self::Delay { .. } => {}
+            Self::Piece(_)
+            | Self::Settings { .. }
+            | Self::Depth { .. }
+            | Self::Version(_)
+            | Self::Delay { .. }
+            | Self::Mark { .. } => {}
         }
         if let Some(value) = self.value_mut().filter(|_| !pieces.is_empty()) {
             *value = [pieces, &value[..]].concat().into();
@@ -504,6 +530,8 @@ impl From<KeyObject> for KeyObjectV1 {
                 floor: settings.floor.get(),
                 longest_delay_ms: settings.longest_delay_ms,
                 locks_from_ms: settings.locks_from.as_ms(),
+                change_floor: settings.change_floor.get(),
+                sessions_changed_at: settings.sessions_changed_at.get(),
             },
             KeyObject::Depth(scope, depth) => Self::Depth {
                 range: (&scope.range).into(),
@@ -511,6 +539,11 @@ impl From<KeyObject> for KeyObjectV1 {
                 depth: depth.get(),
             },
             KeyObject::Version(version, place) => Self::Version(VersionV1::new(&version, place)),
+            KeyObject::Mark(key, revision) => Self::Mark {
+                namespace: key.namespace.into(),
+                name: key.name.into(),
+                revision: revision.get(),
+            },
             KeyObject::Delay(key, delay) => Self::Delay {
                 namespace: key.namespace.into(),
                 name: key.name.into(),
@@ -531,11 +564,15 @@ impl TryFrom<KeyObjectV1> for KeyObject {
                 floor,
                 longest_delay_ms,
                 locks_from_ms,
+                change_floor,
+                sessions_changed_at,
             } => Self::Settings(Settings {
                 size_max: size_max.try_into()?,
                 floor: Revision::new(floor),
                 longest_delay_ms,
                 locks_from: LogTime::from_ms(locks_from_ms),
+                change_floor: Revision::new(change_floor),
+                sessions_changed_at: Revision::new(sessions_changed_at),
             }),
             KeyObjectV1::Depth {
                 namespace,
@@ -545,6 +582,11 @@ impl TryFrom<KeyObjectV1> for KeyObject {
                 KeyScope::new(namespace.try_into()?, KeyRange::try_from(range)?),
                 parse_depth(depth)?,
             ),
+            KeyObjectV1::Mark {
+                namespace,
+                name,
+                revision,
+            } => Self::Mark(parse_key(namespace, name)?, Revision::new(revision)),
             KeyObjectV1::Piece(_) => return Err(InvalidValue::new("value", "it has too many pieces")),
             KeyObjectV1::Version(version) => version.parse()?,
             KeyObjectV1::Delay {
@@ -583,7 +625,13 @@ impl VersionV1 {
                 value: entry.value.bytes().clone(),
                 flags: entry.flags,
                 create_revision: entry.create_revision.get(),
-                holder: (entry.holder).map(|it| (it.lease.get(), it.token.get(), it.is_ephemeral)),
+                holder: entry.holder.map(|holder| HolderV1 {
+                    lease: holder.lease.get(),
+                    token: holder.token.get(),
+                    is_ephemeral: holder.is_ephemeral,
+                    session: holder.session().map(|id| (id.nonce(), holder.never_ends)),
+                }),
+                lock_index: entry.lock_index,
             }),
         }
     }
@@ -601,9 +649,8 @@ impl VersionV1 {
             Some(content) => {
                 let mut entry = KeyEntry::new(key, Value::new(content.value)?, stamp);
                 (entry.flags, entry.create_revision) = (content.flags, Revision::new(content.create_revision));
-                entry.holder = content.holder.map(|(lease, token, is_ephemeral)| {
-                    KeyHolder::new(LeaseId::new(lease), Revision::new(token), is_ephemeral)
-                });
+                entry.holder = content.holder.as_ref().map(HolderV1::parse).transpose()?;
+                entry.lock_index = content.lock_index;
                 KeyVersion::Put(Arc::new(entry))
             }
         };
@@ -614,5 +661,17 @@ impl VersionV1 {
             PlaceV1::Replaced { at } => Place::Replaced { at: Revision::new(at) },
         };
         Ok(KeyObject::Version(version, place))
+    }
+}
+
+// === impl HolderV1 ===
+
+impl HolderV1 {
+    fn parse(&self) -> Result<KeyHolder, InvalidValue> {
+        let holder = KeyHolder::new(LeaseId::new(self.lease), Revision::new(self.token), self.is_ephemeral);
+        match self.session {
+            Some((nonce, never_ends)) => Ok(holder.of_session(nonce.try_into()?, never_ends)),
+            None => Ok(holder),
+        }
     }
 }

@@ -3,7 +3,9 @@
 use quorate_model::{FeatureLevel, Generation, InvalidValue, LeaseId, LeaseTtl, MemberId, RemoveAfter, Revision};
 use serde::{Deserialize, Serialize};
 
-use super::{keys::TransactionOutcomeV1, mirror::mirror, rejection::RejectionV1, settings::SettingsV1};
+use super::{
+    consul::VerbOutcomeV1, keys::TransactionOutcomeV1, mirror::mirror, rejection::RejectionV1, settings::SettingsV1,
+};
 use crate::{Effect, ItemOutcome, MutationOutcome, Outcome, RegistrationChange};
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -85,6 +87,7 @@ pub(crate) enum OutcomeV1 {
         existed: bool,
     },
     Transacted(TransactionOutcomeV1),
+    Verbs(VerbOutcomeV1),
 }
 
 /// Separate from [`OutcomeV1`], so that neither contains itself: hostile bytes cannot nest without limit.
@@ -197,6 +200,7 @@ impl From<&Outcome> for OutcomeV1 {
                 effect: (*effect).into(),
             },
             Outcome::AccessRemoved { existed } => Self::AccessRemoved { existed: *existed },
+            Outcome::Verbs(outcome) => Self::Verbs(outcome.into()),
             Outcome::Rejected(rejection) => Self::Rejected(rejection.into()),
         }
     }
@@ -249,6 +253,7 @@ impl TryFrom<OutcomeV1> for Outcome {
             OutcomeV1::ChecksReported { count } => Self::ChecksReported { count },
             OutcomeV1::CheckReported(changed) => of_item(ItemOutcomeV1::CheckReported(changed))?,
             OutcomeV1::Transacted(outcome) => of_item(ItemOutcomeV1::Transacted(outcome))?,
+            OutcomeV1::Verbs(outcome) => Self::Verbs(outcome.try_into()?),
             OutcomeV1::LeaseRevoked { existed } => Self::LeaseRevoked { existed },
             OutcomeV1::OverrideSet { revision, effect } => Self::OverrideSet {
                 revision: Revision::new(revision),

@@ -59,6 +59,11 @@ pub(crate) enum LimitV1 {
     HistoryDepths,
     LocksPerGroup,
     HistoryDepthsPerGroup,
+    Sessions,
+    EndlessSessions,
+    DependentLocks,
+    Read,
+    ReadWithWrites,
 }
 
 // === impl RejectionV1 ===
@@ -168,5 +173,10 @@ mirror!(
     LockDelays,
     HistoryDepths,
     LocksPerGroup,
-    HistoryDepthsPerGroup
+    HistoryDepthsPerGroup,
+    Sessions,
+    EndlessSessions,
+    DependentLocks,
+    Read,
+    ReadWithWrites
 );

@@ -102,7 +102,11 @@ impl KeyStore {
     /// Writes or deletes a key, at most once for each revision. Returns the change for watchers.
     pub(crate) fn write(&mut self, key: &Key, entry: Option<Arc<KeyEntry>>, stamp: &Stamp) -> KeyVersion {
         let now = stamp.revision;
-        let replaced = self.remove_entry(key).filter(|old| !old.version.is_ephemeral());
+        let replaced = self.remove_entry(key);
+        if entry.is_none() && replaced.as_ref().is_some_and(|old| old.version.is_ephemeral()) {
+            self.mark_deletion(key, now);
+        }
+        let replaced = replaced.filter(|old| !old.version.is_ephemeral());
         let is_lasting = entry.as_ref().is_some_and(|entry| !entry.is_ephemeral());
         let previous = match replaced {
             Some(old) => Some((KeyVersion::Put(old.version), old.since)),
@@ -143,6 +147,7 @@ impl KeyStore {
             && self.deletions.len() > DELETIONS_MAX
             && let Some((floor, key)) = self.deletions_by_age.get_min().cloned()
         {
+            self.cover_deletion(floor);
             self.remove_deletion(&key);
             dropped += 1 + self.trim_history(&key, HistoryDepth::NONE);
             self.set_settings(Settings { floor, ..self.settings });

@@ -10,7 +10,7 @@ use quorate_model::{
     },
 };
 
-use super::{Delay, Group, KeyStore, Latest, Settings};
+use super::{Delay, Group, KeyStore, Latest, Settings, last_change::MARKS_MAX};
 use crate::format::{ObjectV1, key_objects, object_hash};
 
 /// A part of the store.
@@ -20,6 +20,7 @@ pub(crate) enum KeyObject {
     Depth(KeyScope, HistoryDepth),
     Version(KeyVersion, Place),
     Delay(Key, Delay),
+    Mark(Key, Revision),
 }
 
 /// The place of a version among those of its key.
@@ -55,8 +56,9 @@ impl KeyStore {
         let history = self.history.into_iter();
         let history = history.map(|(_, (version, at))| KeyObject::Version(version, Place::Replaced { at }));
         let delays = self.delays.into_iter().map(|(key, delay)| KeyObject::Delay(key, delay));
+        let marks = self.marks.into_iter().map(|(key, at)| KeyObject::Mark(key, at));
         let all = settings.into_iter().chain(depths).chain(entries).chain(deletions);
-        all.chain(history).chain(delays).flat_map(key_objects)
+        all.chain(history).chain(delays).chain(marks).flat_map(key_objects)
     }
 
     /// Restores an object from a snapshot of the revision `now`. Returns false if it exists already, is newer than the
@@ -66,12 +68,19 @@ impl KeyStore {
             KeyObject::Settings(settings) if self.settings == Settings::default() => self.set_settings(settings),
             KeyObject::Depth(scope, depth) if !self.depths.contains_key(&scope) => self.set_depth(&scope, Some(depth)),
             KeyObject::Delay(key, delay) if !self.delays.contains_key(&key) => self.set_delay(&key, Some(delay)),
+            KeyObject::Mark(key, at) if !self.marks.contains_key(&key) && at <= now && self.marks.len() < MARKS_MAX => {
+                self.set_mark(&key, Some(at));
+            }
             KeyObject::Version(version, place) if self.is_free(&version, place, now) => match (version, place) {
                 (KeyVersion::Put(entry), Place::Latest { since }) => self.insert_entry(entry, since),
                 (KeyVersion::Deleted(deletion), Place::Latest { since }) => self.insert_deletion(deletion, since),
                 (version, Place::Replaced { at }) => self.insert_version(version, at),
             },
-            KeyObject::Settings(_) | KeyObject::Depth(..) | KeyObject::Delay(..) | KeyObject::Version(..) => {
+            KeyObject::Settings(_)
+            | KeyObject::Depth(..)
+            | KeyObject::Delay(..)
+            | KeyObject::Mark(..)
+            | KeyObject::Version(..) => {
                 return false;
             }
         }
@@ -174,6 +183,16 @@ impl KeyStore {
             self.delays_by_end.insert((delay.until, key.clone()));
             self.lock_usage.add(Group::of(key), 1);
             self.add(KeyObject::Delay(key.clone(), delay));
+        }
+    }
+
+    pub(super) fn set_mark(&mut self, key: &Key, at: Option<Revision>) {
+        if let Some(previous) = self.marks.remove(key) {
+            self.subtract(KeyObject::Mark(key.clone(), previous));
+        }
+        if let Some(at) = at {
+            self.marks.insert(key.clone(), at);
+            self.add(KeyObject::Mark(key.clone(), at));
         }
     }
 

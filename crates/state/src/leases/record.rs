@@ -1,11 +1,14 @@
 //! A lease with its state.
 
-use std::sync::Arc;
+use std::{num::NonZeroU32, sync::Arc};
 
-use quorate_model::{Lapse, Lease, LogTime, Revision, Sequence};
+use quorate_model::{
+    Lapse, Lease, LogTime, Revision, Sequence,
+    keys::{ConsulSessionId, limits::LOCK_TTL_MS_MAX},
+};
 
 use super::{Grantor, StrictLease, attached::AttachedInstances};
-use crate::lease_revision;
+use crate::{ConsulSession, keys::break_delay_ms, lease_revision};
 
 /// A lease with its lapse, its outcome window and its instances.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -123,6 +126,35 @@ impl LeaseRecord {
     /// The properties of a strict lease.
     pub fn strict(&self) -> Option<&StrictLease> {
         self.strict.as_deref()
+    }
+
+    /// The properties of a session of the Consul API.
+    pub fn session(&self) -> Option<&ConsulSession> {
+        self.strict()?.session.as_deref()
+    }
+
+    /// The id of such a session.
+    pub fn session_id(&self) -> Option<ConsulSessionId> {
+        (self.session()).map(|_| ConsulSessionId::new(self.lease.incarnation.get(), self.lease.id))
+    }
+
+    /// The milliseconds for which a renewal keeps the lease alive: its TTL, unless it is a session. None if it never
+    /// lapses.
+    pub fn lapses_after_ms(&self) -> Option<NonZeroU32> {
+        let own = Some(self.lease.ttl.as_ms());
+        NonZeroU32::new(
+            self.session()
+                .map_or(own, ConsulSession::lifetime_ms)?
+                .try_into()
+                .ok()?,
+        )
+    }
+
+    /// How long a key is delayed that is taken from this strict lease. Only a session can exceed the longest TTL of locks.
+    pub(crate) fn break_delay_ms(&self) -> u64 {
+        let ttl_ms = self.lapses_after_ms().map_or(0, |ms| ms.get().into());
+        let lock_delay = self.strict().map(|strict| strict.lock_delay).unwrap_or_default();
+        break_delay_ms(LOCK_TTL_MS_MAX.min(ttl_ms), lock_delay)
     }
 
     /// Number of held keys.

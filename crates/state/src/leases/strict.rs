@@ -1,12 +1,14 @@
 //! Strict leases, which hold locks.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, sync::Arc};
 
 use quorate_model::{
     Role,
     keys::{Key, KeyAction, KeyPattern, KeyPermission, KeyRule, LockDelay},
     limits::PATTERNS_PER_LEASE_MAX,
 };
+
+use crate::ConsulSession;
 
 /// What distinguishes a strict lease from others. It holds keys instead of instances, and its lapse is final.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -18,6 +20,7 @@ pub struct StrictLease {
     /// lessor measures when its holder must have noticed that.
     pub(crate) has_ended: bool,
     pub(crate) keys: BTreeSet<Key>,
+    pub(crate) session: Option<Arc<ConsulSession>>,
 }
 
 fn write_patterns(roles: &[Role]) -> impl Iterator<Item = &KeyPattern> {
@@ -35,6 +38,7 @@ impl StrictLease {
             grantor: sorted.into_iter().take(PATTERNS_PER_LEASE_MAX).cloned().collect(),
             has_ended: false,
             keys: BTreeSet::new(),
+            session: None,
         }
     }
 

@@ -4,12 +4,12 @@ use std::sync::Arc;
 
 use quorate_model::{
     ClusterAction, FeatureLevel, LeaseId, Permission, ServiceAction, TokenId,
-    keys::{Key, KeyAction, KeyEntry, KeyPermission, KeyVersion, Stamp, limits::KEYS_PER_LEASE_MAX},
+    keys::{ConsulSessionId, Key, KeyAction, KeyEntry, KeyPermission, KeyVersion, Stamp, limits::KEYS_PER_LEASE_MAX},
 };
 
 use super::State;
 use crate::{
-    Event, KeyStore, Sender, StrictLease,
+    Event, KeyStore, LeaseRecord, Sender, SessionCounts, StrictLease,
     apply::{LeaseEnd, end_strict_lease},
     format::ObjectV1,
     keys::{KeyObject, Place},
@@ -36,6 +36,25 @@ impl State {
         self.is_strict(id) && self.strict_lease(id).is_none()
     }
 
+    /// The lease of a session of the Consul API, if it exists.
+    pub fn consul_session(&self, id: ConsulSessionId) -> Option<&LeaseRecord> {
+        self.lease(id.lease()).filter(|record| record.session_id() == Some(id))
+    }
+
+    /// The leases of all such sessions, the oldest first.
+    pub fn consul_sessions(&self) -> impl Iterator<Item = &LeaseRecord> {
+        self.leases.sessions().ids().iter().filter_map(|id| self.lease(*id))
+    }
+
+    /// The numbers of such sessions.
+    pub fn session_counts(&self) -> SessionCounts {
+        let sessions = self.leases.sessions();
+        SessionCounts {
+            all: sessions.ids().len(),
+            endless: sessions.endless(),
+        }
+    }
+
     /// The milliseconds of log time until a free key can be acquired, if it is delayed. With 0, the delay ends when the
     /// lease of the last holder lapses.
     pub fn lock_delay(&self, key: &Key) -> Option<u64> {
@@ -58,16 +77,21 @@ impl State {
     pub(crate) fn write_key(&mut self, key: &Key, entry: Option<Arc<KeyEntry>>, stamp: &Stamp) -> Event {
         let lease_of = |entry: Option<&Arc<KeyEntry>>| Some(entry?.holder?.lease);
         let (old, new) = (lease_of(self.keys.get(key)), lease_of(entry.as_ref()));
-        if let Some(strict) = old.filter(|_| old != new).and_then(|id| self.leases.strict_mut(id)) {
-            strict.keys.remove(key);
+        if let Some(id) = old.filter(|_| old != new) {
+            self.leases.set_held(id, key, false);
         }
-        if let Some(strict) = new.filter(|_| old != new).and_then(|id| self.leases.strict_mut(id)) {
-            strict.keys.insert(key.clone());
+        if let Some(id) = new.filter(|_| old != new) {
+            self.leases.set_held(id, key, true);
         }
         Event::Key(self.keys.write(key, entry, stamp))
     }
 
+    /// Marks a strict lease as ended, or removes a session.
     pub(crate) fn end_strict_lease(&mut self, id: LeaseId) {
+        if self.leases.sessions().ids().contains(&id) {
+            self.remove_lease(id);
+            self.keys.note_session_change(self.revision());
+        }
         self.change_lease(id, |leases| {
             if let Some(strict) = leases.strict_mut(id) {
                 strict.has_ended = true;
@@ -90,11 +114,12 @@ impl State {
         if let KeyObject::Version(KeyVersion::Put(entry), Place::Latest { .. }) = &object
             && let Some(holder) = entry.holder
         {
-            let lease = self.leases.strict_mut(holder.lease);
-            let Some(lease) = lease.filter(|lease| !lease.has_ended && lease.keys.len() < KEYS_PER_LEASE_MAX) else {
+            let has_capacity = |lease: &StrictLease| lease.keys.len() < KEYS_PER_LEASE_MAX;
+            let session = self.lease(holder.lease).and_then(LeaseRecord::session_id);
+            if !self.strict_lease(holder.lease).is_some_and(has_capacity) || session != holder.session() {
                 return false;
-            };
-            lease.keys.insert(entry.key.clone());
+            }
+            self.leases.set_held(holder.lease, &entry.key, true);
         }
         let now = self.revision();
         self.feature_level >= FeatureLevel::KEYS && self.keys.restore(object, now)

@@ -85,6 +85,7 @@ impl Step {
             | Command::WriteKeys(_)
             | Command::GrantStrictLease(..)
             | Command::SetStoreSize(_)
+            | Command::Consul(_)
             | Command::RevokeToken { .. } => {}
             // 0 is a placeholder here, too.
             Command::ReportChecks { probers, items, .. } => {

@@ -2,6 +2,7 @@
 //!
 //! If one of these tests fails, the format has changed. Do not update the golden file. Add a new schema instead.
 
+mod consul;
 mod keys;
 mod outcomes;
 
@@ -95,6 +96,7 @@ fn commands() -> Vec<Command> {
     .chain(commands_of_feature_levels())
     .chain(commands_of_access())
     .chain(keys::commands())
+    .chain(consul::commands())
     .collect()
 }
 
@@ -539,6 +541,7 @@ fn encoded_snapshots_match_the_golden_files() {
             include_str!("golden/snapshot_of_grantors_v1.hex"),
         ),
         (keys::snapshot(), include_str!("golden/snapshot_of_keys_v1.hex")),
+        (consul::snapshot(), include_str!("golden/snapshot_of_sessions_v1.hex")),
     ] {
         check(chunks.iter().map(|bytes| hex(bytes)), golden);
         let mut decoder = Decoder::new();

@@ -31,7 +31,7 @@ fn states() -> impl Strategy<Value = (State, Vec<Outcome>)> {
         }
         (state, outcomes)
     });
-    prop_oneof![2 => of_catalog, 1 => keys::properties::states()]
+    prop_oneof![2 => of_catalog, 1 => keys::properties::states(), 1 => keys::consul::model::states()]
 }
 
 #[test]

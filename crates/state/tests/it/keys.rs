@@ -4,6 +4,7 @@
 
 mod access;
 pub(crate) mod arbitrary;
+pub(crate) mod consul;
 mod history;
 mod limits;
 mod locks;

@@ -155,6 +155,7 @@ impl Naive {
             | Command::Atomic(_)
             | Command::WriteKeys(_)
             | Command::GrantStrictLease(..)
+            | Command::Consul(_)
             | Command::SetStoreSize(_) => unreachable!("handled by `apply`, or never generated"),
             Command::AllocateMember { nonce } => self.allocate(nonce.get()),
             Command::ClaimMember { id, reserved, nonce } => self.claim(*id, reserved.get(), nonce.get()),
@@ -291,7 +292,11 @@ fn required_level(command: &Command) -> u8 {
         | Command::DeleteRole { .. }
         | Command::CreateToken { .. }
         | Command::RevokeToken { .. } => return 2,
-        Command::Atomic(_) | Command::WriteKeys(_) | Command::GrantStrictLease(..) | Command::SetStoreSize(_) => {
+        Command::Atomic(_)
+        | Command::WriteKeys(_)
+        | Command::GrantStrictLease(..)
+        | Command::SetStoreSize(_)
+        | Command::Consul(_) => {
             return 3;
         }
     };

@@ -12,7 +12,7 @@ use quorate_model::{
     keys::{Comment, Deletion, Key, KeyEntry, KeyName, KeyPrefix, KeyScope, KeyVersion, Stamp, Value},
 };
 
-use super::{KeySession, KeyTarget, KeyUpdate, STALLED_AFTER, index::ScopeIndex, watcher::EXAMINED_MAX};
+use super::{Awaited, KeySession, KeyTarget, KeyUpdate, STALLED_AFTER, index::ScopeIndex, watcher::EXAMINED_MAX};
 use crate::{AppliedChange, Hub, Limits, Watcher, WrittenScope, tests::ManualClock};
 
 const EPOCH: Epoch = Epoch::new(7);
@@ -293,4 +293,35 @@ fn write_waits_for_the_watchers_of_its_keys_also_after_a_disconnect() {
     drop(client);
     store.write(&[("a/1", Some(2))]);
     assert_eq!(lagging(&store), [false]);
+}
+
+#[test]
+fn waiters_are_woken_only_by_later_changes_of_their_scopes() {
+    let mut store = Store::new(1 << 20);
+    let waiter = |text, after| store.hub.waiter(Awaited::Keys(vec![scope(text)]), Revision::new(after));
+    let waiters = [
+        waiter("a", 1),
+        waiter("a/*", 1),
+        waiter("a/b", 3),
+        store.hub.waiter(Awaited::Sessions, Revision::ZERO),
+    ];
+    let woken = || waiters.each_ref().map(|it| it.woken().now_or_never().is_some());
+    store.write(&[("ab", Some(1)), ("b", None)]);
+    assert_eq!((woken(), store.hub.status().wakes), ([false; 4], 0));
+    store.write(&[("a/b", Some(1))]);
+    assert_eq!(woken(), [false, true, false, false]);
+    store.write(&[("a", None), ("a/b", None)]);
+    assert_eq!(woken(), [true, true, true, false]);
+    for (change, expected) in [
+        (AppliedChange::Sessions(Revision::new(5)), [false, false, false, true]),
+        (AppliedChange::Replaced(Revision::new(6)), [true; 4]),
+    ] {
+        store.hub.feed(EPOCH, vec![change], store.revision());
+        store.write(&[]);
+        assert_eq!(woken(), expected);
+    }
+    drop(waiters);
+    let wakes = store.hub.status().wakes;
+    store.write(&[("a", Some(1))]);
+    assert_eq!(store.hub.status().wakes, wakes);
 }

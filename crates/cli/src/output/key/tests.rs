@@ -39,7 +39,10 @@ fn reads_print_keys_versions_and_locks() {
     let keys = KeysView::of_keys(&header, &[(Arc::new(entry("shop/pool", b"", 32)), 2)], false);
     check("key-list", &keys);
     check_width(&keys);
-    let locks = KeysView::of_locks(&response(vec![lock()]));
+    let mut abandoned = entry("shop/job", b"", 46);
+    let holder = KeyHolder::new(LeaseId::new(45), Revision::new(46), false);
+    abandoned.holder = Some(holder.of_session(7.try_into().unwrap(), true));
+    let locks = KeysView::of_locks(&response(vec![Arc::new(abandoned), lock()]));
     check("lock-list", &locks);
     check_width(&locks);
     let versions = vec![deletion(33), KeyVersion::Put(Arc::new(entry("shop/pool", b"20", 32)))];

@@ -62,7 +62,10 @@ impl EventView {
             if entry.deleted {
                 return format!("{revision} - {}", entry.name());
             }
-            let held = entry.holder.map(|holder| format!(" (held, token {})", holder.token));
+            let held = entry
+                .holder
+                .as_ref()
+                .map(|holder| format!(" (held, token {})", holder.token));
             let held = held.unwrap_or_default();
             format!("{revision} {sign} {}{held}: {}", entry.name(), entry.preview())
         })

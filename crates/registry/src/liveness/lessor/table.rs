@@ -13,6 +13,7 @@ mod renewal_log;
 
 use std::{
     collections::{BTreeMap, BTreeSet, btree_map::Entry},
+    num::NonZeroU32,
     ops::Bound::{Excluded, Unbounded},
     sync::{
         Arc,
@@ -22,7 +23,7 @@ use std::{
 };
 
 use quorate_consensus::{LastRenewal, RenewalReplication, RenewalTable, ReplicationOutcome};
-use quorate_model::{Leadership, LeaseId, LeaseTtl, Load, Revision};
+use quorate_model::{Leadership, LeaseId, Load, Revision};
 use quorate_state::{LeaseRecord, State, lease_revision};
 
 use super::{
@@ -69,8 +70,8 @@ pub(super) struct LeaseTable {
 struct LeaseEntry {
     /// The last renewal, on the lease clock.
     renewed_ms: u64,
-    /// The TTL. Absent until the grant is applied here, and while the lease has lapsed.
-    ttl: Option<LeaseTtl>,
+    /// The TTL in milliseconds. Absent until the grant is applied here, while the lease has lapsed, and if it never does.
+    ttl: Option<NonZeroU32>,
     /// Whether no renewal was reported: the time is that at which the grant was applied here.
     is_estimate: bool,
     /// The wheel slot of the next check. Entries of the lease in other slots are outdated.
@@ -202,7 +203,7 @@ impl LeaseTable {
             self.proposed.remove(&id);
             return;
         }
-        let ttl = record.lease().ttl;
+        let Some(ttl) = record.lapses_after_ms() else { return };
         if entry.ttl.replace(ttl).is_some() {
             return;
         }
@@ -390,7 +391,7 @@ impl LeaseTable {
         let age_ms = now_ms.saturating_sub(entry.renewed_ms);
         Some(LeaseTiming {
             renewed_ago: Duration::from_millis(age_ms),
-            remaining: Duration::from_millis(ttl.as_ms().saturating_sub(age_ms)),
+            remaining: Duration::from_millis(u64::from(ttl.get()).saturating_sub(age_ms)),
         })
     }
 
@@ -614,8 +615,8 @@ impl LeaseEntry {
 
 /// Returns when a lease lapses that was renewed at `renewed_ms`: a twentieth later than its TTL, because the rates of
 /// two clocks may differ by that much.
-fn deadline_ms(renewed_ms: u64, ttl: LeaseTtl) -> u64 {
-    renewed_ms.saturating_add((ttl.as_ms() * 21).div_ceil(20))
+fn deadline_ms(renewed_ms: u64, ttl: NonZeroU32) -> u64 {
+    renewed_ms.saturating_add((u64::from(ttl.get()) * 21).div_ceil(20))
 }
 
 #[cfg(test)]

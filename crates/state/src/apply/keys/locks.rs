@@ -12,8 +12,7 @@ use quorate_model::{
 use super::plan::Plan;
 use crate::{
     Effect, Event, KeyRejection, LeaseGrant, LeaseRecord, Limit, Outcome, Rejection, Sender, State, StrictLease,
-    apply::Applied,
-    keys::{Delay, break_delay_ms},
+    apply::Applied, keys::Delay,
 };
 
 /// Why a strict lease ends.
@@ -25,6 +24,10 @@ pub(crate) enum LeaseEnd {
     Revocation,
     /// The cluster is restored from a snapshot.
     Restore,
+    /// A client of the Consul API has destroyed the session.
+    Destruction,
+    /// A check of the session has become critical, or was removed.
+    FailedCheck,
 }
 
 /// `GrantStrictLease`. Idempotent: the same incarnation of the same owner gets its existing lease.
@@ -34,7 +37,7 @@ pub(in crate::apply) fn grant(
     sender: Option<Sender>,
 ) -> Applied {
     let (lease, effect) = if let Some(record) = state.lease_of_holder(requested.owner.as_ref(), requested.incarnation) {
-        if state.strict_lease(record.lease().id).is_none() {
+        if state.strict_lease(record.lease().id).is_none() || record.session().is_some() {
             let reason =
                 "the owner and the incarnation were used for another lease: choose another incarnation".to_owned();
             return Err(Rejection::Invalid { reason });
@@ -70,11 +73,14 @@ pub(crate) fn end_lease(state: &mut State, id: LeaseId, end: LeaseEnd) -> Vec<Ev
         LeaseEnd::Lapse => "the lease has lapsed",
         LeaseEnd::Revocation => "the lease was revoked",
         LeaseEnd::Restore => "the cluster was restored",
+        LeaseEnd::Destruction => "the session was destroyed",
+        LeaseEnd::FailedCheck => "a check of the session has failed",
     };
     let comment = comment.parse().unwrap_or_default();
     let mut plan = Plan::new(Stamp::new(state.revision(), None, None, comment));
     let holds_keys = state.lease(id).is_some_and(|record| record.key_count() > 0);
-    plan.free_all(state, id, end == LeaseEnd::Lapse);
+    // Clients of the Consul API choose the lock delay for all ends that Consul knows.
+    plan.free_all(state, id, !matches!(end, LeaseEnd::Revocation | LeaseEnd::Restore));
     let mut events = Vec::new();
     plan.commit(state, &mut events);
     if end == LeaseEnd::Lapse || !holds_keys && end == LeaseEnd::Revocation {
@@ -104,6 +110,10 @@ impl Plan {
         if state.strict_lease(lease).is_none() || self.ended.contains(&lease) {
             return Err(Rejection::LeaseNotFound);
         }
+        if state.lease(lease).is_some_and(|it| it.session().is_some()) {
+            let reason = "the lease is a session of the Consul API: grant a strict lease".to_owned();
+            return Err(Rejection::Invalid { reason });
+        }
         if state
             .lease(lease)
             .is_some_and(|it| it.lease().ttl.as_ms() > LOCK_TTL_MS_MAX)
@@ -130,7 +140,7 @@ impl Plan {
         Ok(())
     }
 
-    fn check_acquirable(&self, state: &State, key: &Key, lease: LeaseId) -> Result<(), Rejection> {
+    pub(super) fn check_acquirable(&self, state: &State, key: &Key, lease: LeaseId) -> Result<(), Rejection> {
         if let remaining_ms @ 1.. = state.keys().locks_from().ms_since(state.log_time()) {
             return Err(KeyRejection::Restored { remaining_ms }.into());
         }
@@ -183,7 +193,7 @@ impl Plan {
     ///
     /// Unless the lease has lapsed, its holder relies on the locks for a TTL after its last acknowledged renewal. That
     /// renewal may be later than the log time of this entry, so the delay also lasts until the lessor lets the lease
-    /// lapse.
+    /// lapse. A session is removed at once, and has only the delay in log time.
     pub(super) fn free_all(&mut self, state: &State, id: LeaseId, has_lapsed: bool) {
         let Some((record, strict)) = state.lease(id).zip(state.strict_lease(id)) else {
             return;
@@ -191,14 +201,18 @@ impl Plan {
         let (lease, delay_ms) = if has_lapsed {
             (None, strict.lock_delay.as_ms())
         } else {
-            (Some(id), break_delay_ms(record.lease().ttl, strict.lock_delay))
+            (Some(id), record.break_delay_ms())
         };
         let until = state.log_time().plus_ms(delay_ms);
         for key in self.keys_of(state, id) {
             if delay_ms > 0 {
                 self.delays.insert(key.clone(), Delay { until, lease });
             }
-            self.free(state, key);
+            if record.session().is_some_and(|session| session.deletes_keys) {
+                self.set(state, key, None);
+            } else {
+                self.free(state, key);
+            }
         }
         self.ended.insert(id);
     }

@@ -6,7 +6,7 @@ use quorate_model::{
     Revision,
     keys::{
         HistoryDepth, Key, KeyEntry, KeyName, KeyScope, Operation, Requires, Stamp, TransactionParts, Value,
-        limits::{CHANGES_MAX, DEPTH_RULES_MAX, DEPTH_RULES_PER_GROUP_MAX, KEYS_MAX},
+        limits::{CHANGES_MAX, DEPTH_RULES_MAX, DEPTH_RULES_PER_GROUP_MAX},
     },
 };
 
@@ -18,14 +18,10 @@ use crate::{KeyRejection, KeyWrite, Limit, PastVersion, Rejection, State, keys::
 pub(crate) const EXAMINED_MAX: usize = 200_000;
 
 /// The same for a transaction that is not a step, so that repeating an operation does not multiply the work of an entry.
-const EXAMINED_AT_ONCE_MAX: usize = 2 * CHANGES_MAX;
+pub(super) const EXAMINED_AT_ONCE_MAX: usize = 2 * CHANGES_MAX;
 
 /// Comparing so many bytes takes about as long as looking up a version.
 const COMPARED_LEN_PER_KEY: usize = 8 << 10;
-
-/// What small locks may add to a full store: enough for the elections of a large cluster.
-const RESERVED_KEYS: usize = 10_000;
-const RESERVED_LEN: u64 = 16 << 20;
 
 /// A transaction that is being planned.
 struct Planner<'a> {
@@ -134,10 +130,10 @@ impl Planner<'_> {
     }
 
     /// Before a write: ends the lease that holds the key, or rejects the write. A lock that this transaction has acquired
-    /// is its own.
+    /// is its own, and that of a session is advisory.
     fn break_lock(&mut self, key: &Key, may_break: bool) -> Result<(), Rejection> {
         let holder = self.plan.get(self.state, key).and_then(|entry| entry.holder);
-        match holder.filter(|holder| holder.token != self.plan.stamp.revision) {
+        match holder.filter(|holder| holder.token != self.plan.stamp.revision && holder.session().is_none()) {
             Some(holder) if may_break => self.plan.free_all(self.state, holder.lease, false),
             Some(holder) => return Err(held(key, holder)),
             None => {}
@@ -148,7 +144,7 @@ impl Planner<'_> {
     fn delete(&mut self, scope: &KeyScope) -> Result<(), Rejection> {
         let (store, may_break) = (self.state.keys(), self.transaction.force || scope.range.is_prefix());
         let stored = store.list(scope, None).map(|entry| entry.key.clone());
-        for key in self.planned_in(scope).into_iter().chain(stored) {
+        for key in self.plan.planned_in(scope).into_iter().chain(stored) {
             self.examine(0)?;
             if self.must_stop()? {
                 break;
@@ -171,7 +167,7 @@ impl Planner<'_> {
         if scope.range.is_prefix() && !store.knows_keys_at(to) {
             return Err(gone(scope.range.as_str()));
         }
-        let mut others = self.planned_in(scope);
+        let mut others = self.plan.planned_in(scope);
         others.extend((!scope.range.is_prefix()).then(|| scope.first()));
         let stored = store.names(scope, None).filter(|key| !others.contains(key));
         for key in others.iter().chain(stored) {
@@ -214,12 +210,6 @@ impl Planner<'_> {
         Ok(())
     }
 
-    /// The keys of a scope that earlier operations have changed.
-    fn planned_in(&self, scope: &KeyScope) -> BTreeSet<Key> {
-        let rest = self.plan.writes.range(scope.first()..).map(|(key, _)| key);
-        rest.take_while(|key| scope.contains(key)).cloned().collect()
-    }
-
     fn examine(&mut self, value_len: usize) -> Result<(), Rejection> {
         self.examined += 1 + value_len / COMPARED_LEN_PER_KEY;
         let limit = Limit::ExaminedKeys;
@@ -250,35 +240,9 @@ impl Planner<'_> {
             .ok_or(Rejection::LimitExceeded { limit })
     }
 
-    /// Rejects a transaction that leaves the store above a limit, and larger than before.
     fn check_capacity(&self) -> Result<(), Rejection> {
-        let store = self.state.keys();
-        let before = store.counts();
-        let (mut keys, mut bytes) = (before.keys, before.bytes);
-        let grows = self.transaction.grows();
-        // A store that is far above a lowered limit has no reserve left, but elections must go on.
-        let is_exempt = |entry: &KeyEntry| !grows && entry.is_ephemeral() && before.locks < RESERVED_KEYS;
-        for (key, new) in &self.plan.writes {
-            let old = store.get(key);
-            keys = keys + usize::from(new.is_some()) - usize::from(old.is_some());
-            let counted = new.as_ref().filter(|entry| !is_exempt(entry));
-            // An ephemeral key may have been exempt, so its end makes no room for another key.
-            let freed = old.filter(|entry| !entry.is_ephemeral());
-            bytes = bytes + counted.map_or(0, |it| it.size() as u64) - freed.map_or(0, |it| it.size() as u64);
-        }
         let acquires = self.transaction.leases().next().is_some();
-        let (keys_max, bytes_max) = match (grows, acquires) {
-            (true, _) => (KEYS_MAX, before.bytes_max),
-            (false, true) => (KEYS_MAX + RESERVED_KEYS, before.bytes_max + RESERVED_LEN),
-            // The comment of a release may be longer than that of the acquisition.
-            (false, false) => (usize::MAX, u64::MAX),
-        };
-        if bytes > bytes_max.max(before.bytes) {
-            return Err(KeyRejection::Full(before.bytes_max).into());
-        }
-        if keys > keys_max.max(before.keys) {
-            return Err(Rejection::LimitExceeded { limit: Limit::Keys });
-        }
+        self.plan.check_size(self.state, self.transaction.grows(), acquires)?;
         self.check_depth_rules()
     }
 

@@ -7,13 +7,14 @@ use std::{
 
 use quorate_model::{
     LeaseId,
-    keys::{HistoryDepth, Key, KeyEntry, KeyScope, Stamp},
+    keys::{HistoryDepth, Key, KeyEntry, KeyScope, Stamp, limits::KEYS_MAX},
 };
 
-use crate::{
-    Event, State, StrictLease, TransactionOutcome,
-    keys::{Delay, break_delay_ms},
-};
+use crate::{Event, KeyRejection, LeaseRecord, Limit, Rejection, State, StrictLease, TransactionOutcome, keys::Delay};
+
+/// What small locks may add to a full store: enough for the elections of a large cluster.
+const RESERVED_KEYS: usize = 10_000;
+const RESERVED_LEN: u64 = 16 << 20;
 
 /// Changes that have not been made yet.
 #[derive(Debug)]
@@ -57,7 +58,10 @@ impl Plan {
     /// Plans a new entry for a key. If it has the content of the stored one, the key keeps its version.
     pub(super) fn set(&mut self, state: &State, key: Key, entry: Option<KeyEntry>) {
         let is_same = match (state.keys().get(&key), &entry) {
-            (Some(old), Some(new)) => (old.flags, old.holder) == (new.flags, new.holder) && old.value == new.value,
+            (Some(old), Some(new)) => {
+                (old.flags, old.holder, old.lock_index) == (new.flags, new.holder, new.lock_index)
+                    && old.value == new.value
+            }
             (None, None) => true,
             (Some(_), None) | (None, Some(_)) => false,
         };
@@ -86,6 +90,42 @@ impl Plan {
         unchanged.chain(changed).cloned().collect()
     }
 
+    /// The keys of a scope that earlier operations have changed.
+    pub(super) fn planned_in(&self, scope: &KeyScope) -> BTreeSet<Key> {
+        let rest = self.writes.range(scope.first()..).map(|(key, _)| key);
+        rest.take_while(|key| scope.contains(key)).cloned().collect()
+    }
+
+    /// Rejects changes that leave the store above a limit, and larger than before.
+    pub(super) fn check_size(&self, state: &State, grows: bool, acquires: bool) -> Result<(), Rejection> {
+        let store = state.keys();
+        let before = store.counts();
+        let (mut keys, mut bytes) = (before.keys, before.bytes);
+        // A store that is far above a lowered limit has no reserve left, but elections must go on.
+        let is_exempt = |entry: &KeyEntry| !grows && entry.is_ephemeral() && before.locks < RESERVED_KEYS;
+        for (key, new) in &self.writes {
+            let old = store.get(key);
+            keys = keys + usize::from(new.is_some()) - usize::from(old.is_some());
+            let counted = new.as_ref().filter(|entry| !is_exempt(entry));
+            // An ephemeral key may have been exempt, so its end makes no room for another key.
+            let freed = old.filter(|entry| !entry.is_ephemeral());
+            bytes = bytes + counted.map_or(0, |it| it.size() as u64) - freed.map_or(0, |it| it.size() as u64);
+        }
+        let (keys_max, bytes_max) = match (grows, acquires) {
+            (true, _) => (KEYS_MAX, before.bytes_max),
+            (false, true) => (KEYS_MAX + RESERVED_KEYS, before.bytes_max + RESERVED_LEN),
+            // The comment of a release may be longer than that of the acquisition.
+            (false, false) => (usize::MAX, u64::MAX),
+        };
+        if bytes > bytes_max.max(before.bytes) {
+            return Err(KeyRejection::Full(before.bytes_max).into());
+        }
+        if keys > keys_max.max(before.keys) {
+            return Err(Rejection::LimitExceeded { limit: Limit::Keys });
+        }
+        Ok(())
+    }
+
     /// Makes the changes, and adds an event for each changed key.
     pub(super) fn commit(self, state: &mut State, events: &mut Vec<Event>) -> TransactionOutcome {
         let mut outcome = self.outcome;
@@ -101,8 +141,7 @@ impl Plan {
             events.push(state.write_key(&key, entry, &self.stamp));
         }
         for id in self.held.into_keys() {
-            if let Some((record, strict)) = state.lease(id).zip(state.strict_lease(id)) {
-                let delay_ms = break_delay_ms(record.lease().ttl, strict.lock_delay);
+            if let Some(delay_ms) = state.lease(id).map(LeaseRecord::break_delay_ms) {
                 state.keys_mut().record_break_delay(delay_ms);
             }
         }

@@ -149,8 +149,9 @@ fn long_value_is_stored_in_pieces_of_16_kib() {
         &format!("{}{}z", "x".repeat(1 << 14), "y".repeat(1 << 14)),
     )));
     let piece = |byte| [&[KEYS, 2, 251, 0, 0x40][..], &vec![byte; 1 << 14]].concat();
-    // The key; the latest version since revision 2; the stamp; the end of the value, the flags and the creation.
-    let rest = [0, 2, 2, 1, 251, 0xE8, 3, 0, 0, 1, 1, b'z', 0, 2, 0];
+    // The key; the latest version since revision 2; the stamp; the end of the value, the flags, the creation, no
+    // holder and no acquisitions.
+    let rest = [0, 2, 2, 1, 251, 0xE8, 3, 0, 0, 1, 1, b'z', 0, 2, 0, 0];
     let version = [&[KEYS, 3][..], b"\x07default\x01a", &rest].concat();
     let hashes = [piece(b'x'), piece(b'y'), version].map(|object| xxhash_rust::xxh3::xxh3_128(&object));
     assert_eq!(node.state.hash(), hashes.into_iter().fold(before, StateHash::plus));

@@ -195,5 +195,10 @@ fn outcomes_of_access() -> Vec<Outcome> {
         Rejection::LimitExceeded { limit: Limit::Tokens },
     ];
     let rejections = rejections.into_iter().map(Outcome::Rejected);
-    outcomes.into_iter().chain(rejections).chain(keys::outcomes()).collect()
+    outcomes
+        .into_iter()
+        .chain(rejections)
+        .chain(keys::outcomes())
+        .chain(consul::outcomes())
+        .collect()
 }

@@ -107,6 +107,7 @@ pub(crate) fn command_of_any_kind() -> impl Strategy<Value = Command> {
     prop_oneof![
         12 => crate::arbitrary::command().boxed(),
         5 => write.prop_map(|(write, key, step)| super::command(KeyWrite { key, step, ..write })),
+        4 => super::consul::model::command().boxed(),
         1 => (1..3_u64, 0..60_000_u64).prop_map(|(incarnation, delay_ms)| grant_strict(incarnation, delay_ms)),
         1 => (1..2_048_u64).prop_map(|mib| set_store_size(mib << 20)),
         1 => Just(set_key_rules("a", &["key-read */*", "key-write default/a"])),

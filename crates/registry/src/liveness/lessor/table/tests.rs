@@ -1,6 +1,8 @@
 //! The renewals in the table, their replication, and due leases.
 
-use quorate_model::{ClusterId, Epoch, FeatureLevel, Incarnation, LogIndex, LogTime, MemberId, RemoveAfter, Term};
+use quorate_model::{
+    ClusterId, Epoch, FeatureLevel, Incarnation, LeaseTtl, LogIndex, LogTime, MemberId, RemoveAfter, Term,
+};
 use quorate_state::{Command, EntryPosition, State};
 
 use super::*;

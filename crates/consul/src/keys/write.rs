@@ -1,0 +1,84 @@
+//! `PUT` and `DELETE /v1/kv/KEY`.
+
+use std::{num::IntErrorKind, sync::Arc};
+
+use axum::response::Response;
+use bytes::Bytes;
+use http::StatusCode;
+use quorate_model::{
+    Revision,
+    keys::{ConsulSessionId, Value, limits::VALUE_LEN_MAX},
+};
+use quorate_state::{Content, KeyVerb, Verb, VerbFailure, VerbOutcome};
+
+use super::{key_name, native_lock, short_response};
+use crate::{call::Call, refusal::Refusal, request::session};
+
+pub(crate) async fn put(call: Arc<Call>) -> Result<Response, Refusal> {
+    call.parameters.read_options()?;
+    let name = key_name(&call)?;
+    call.parameters.check_exclusive(&["cas", "acquire", "release"])?;
+    let (flags, cas) = (number(&call, "flags")?.unwrap_or(0), number(&call, "cas")?);
+    let len = call.body().len();
+    if len > VALUE_LEN_MAX {
+        let text = format!("Request body({len} bytes) too large, max size: {VALUE_LEN_MAX} bytes. Split the value.");
+        return Err(Refusal::new(StatusCode::PAYLOAD_TOO_LARGE, text));
+    }
+    let value = Value::new(Bytes::copy_from_slice(call.body()))?;
+    let content = Content { value, flags };
+    let verb = match (cas, call.parameters.get("acquire"), call.parameters.get("release")) {
+        (Some(cas), ..) => KeyVerb::Cas(content, Revision::new(cas)),
+        (_, Some(""), _) | (.., Some("")) => return Err(Refusal::internal(session::MISSING)),
+        (_, Some(id), _) => KeyVerb::Lock(content, session::id(id).map_err(Refusal::internal)?),
+        (.., Some(id)) => KeyVerb::Unlock(content, id.parse().unwrap_or(ConsulSessionId::NIL)),
+        (None, None, None) => KeyVerb::Set(content),
+    };
+    write(&call, Verb::Key(name, verb)).await
+}
+
+pub(crate) async fn delete(call: Arc<Call>) -> Result<Response, Refusal> {
+    call.parameters.read_options()?;
+    call.parameters.check_exclusive(&["recurse", "cas"])?;
+    let verb = if call.parameters.has("recurse") {
+        Verb::DeleteTree(call.argument.parse()?)
+    } else {
+        let name = key_name(&call)?;
+        let cas = number(&call, "cas")?.map(Revision::new);
+        Verb::Key(name, cas.map_or(KeyVerb::Delete, KeyVerb::DeleteCas))
+    };
+    write(&call, verb).await
+}
+
+async fn write(call: &Call, verb: Verb) -> Result<Response, Refusal> {
+    call.check_scope()?;
+    let outcome = call
+        .registry()
+        .write_verbs(vec![verb], false, call.admitted.next_step());
+    let VerbOutcome::Failed(failures) = outcome.await? else {
+        return short_response(call, &true);
+    };
+    match failures.first() {
+        Some((_, VerbFailure::InvalidSession)) => {
+            let id = call.parameters.get("acquire").unwrap_or_default();
+            Err(Refusal::internal(format!("invalid session {id:?}")))
+        }
+        // Most clients ignore `false` for a write without a condition.
+        Some((_, VerbFailure::NativeLock(lease))) => Err(Refusal::locked(native_lock(&call.argument, *lease))),
+        Some(_) | None => short_response(call, &false),
+    }
+}
+
+/// A parameter with an unsigned number. Consul passes on the error of Go.
+fn number(call: &Call, name: &str) -> Result<Option<u64>, Refusal> {
+    let Some(text) = call.parameters.get(name) else {
+        return Ok(None);
+    };
+    let problem = match text.parse::<u64>() {
+        Ok(number) if !text.starts_with('+') => return Ok(Some(number)),
+        Err(error) if *error.kind() == IntErrorKind::PosOverflow => "value out of range",
+        Ok(_) | Err(_) => "invalid syntax",
+    };
+    Err(Refusal::internal(format!(
+        "strconv.ParseUint: parsing {text:?}: {problem}"
+    )))
+}

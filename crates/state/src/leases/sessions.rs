@@ -1,0 +1,65 @@
+//! The index of the leases that are sessions of the Consul API.
+
+use imbl::OrdSet;
+use quorate_model::{InstanceKey, LeaseId};
+
+use super::LeaseRecord;
+
+/// The sessions, by their ids and by the instances that they depend on. It is derived from the leases.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct Sessions {
+    ids: OrdSet<LeaseId>,
+    by_dependency: OrdSet<(InstanceKey, LeaseId)>,
+    endless: usize,
+    /// The sessions with dependencies, plus the keys that they hold.
+    pub(super) dependent_locks: usize,
+}
+
+impl Sessions {
+    pub(crate) fn ids(&self) -> &OrdSet<LeaseId> {
+        &self.ids
+    }
+
+    /// The number of sessions that never end.
+    pub(crate) fn endless(&self) -> usize {
+        self.endless
+    }
+
+    pub(crate) fn dependent_locks(&self) -> usize {
+        self.dependent_locks
+    }
+
+    /// The sessions that depend on an instance, in order.
+    pub(crate) fn depending_on<'a>(&'a self, instance: &'a InstanceKey) -> impl Iterator<Item = LeaseId> {
+        let rest = self.by_dependency.range((instance.clone(), LeaseId::new(0))..);
+        rest.take_while(move |(key, _)| key == instance).map(|(_, id)| *id)
+    }
+
+    pub(super) fn insert(&mut self, record: &LeaseRecord) {
+        let Some(session) = record.session() else { return };
+        let id = record.lease().id;
+        self.ids.insert(id);
+        self.endless += usize::from(session.never_ends());
+        self.dependent_locks += dependent_locks(record);
+        for dependency in &session.dependencies {
+            self.by_dependency.insert((dependency.instance.clone(), id));
+        }
+    }
+
+    pub(super) fn remove(&mut self, record: &LeaseRecord) {
+        let Some(session) = record.session() else { return };
+        let id = record.lease().id;
+        self.ids.remove(&id);
+        self.endless -= usize::from(session.never_ends());
+        self.dependent_locks -= dependent_locks(record);
+        for dependency in &session.dependencies {
+            self.by_dependency.remove(&(dependency.instance.clone(), id));
+        }
+    }
+}
+
+/// What a lease adds to [`Sessions::dependent_locks`].
+pub(super) fn dependent_locks(record: &LeaseRecord) -> usize {
+    let is_dependent = record.session().is_some_and(|it| !it.dependencies.is_empty());
+    if is_dependent { 1 + record.key_count() } else { 0 }
+}
