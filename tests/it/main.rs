@@ -15,6 +15,7 @@ mod churn;
 mod cli;
 mod client_histories;
 mod consul;
+mod consul_programs;
 mod costs;
 mod data_directory;
 mod dependencies;

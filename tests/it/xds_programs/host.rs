@@ -10,7 +10,7 @@ use std::{
 };
 
 use quorate_tests::{
-    Cluster, Finished, Process, ProcessEnvironment, READY_WITHIN, SETTLED_WITHIN, ensure, eventually, run, skip,
+    Cluster, Finished, ProcessEnvironment, Program, READY_WITHIN, SETTLED_WITHIN, ensure, eventually, run, skip,
 };
 use serde_json::{Value, json};
 
@@ -36,12 +36,6 @@ pub(super) struct Host {
     next_port: Cell<u16>,
     /// The global options of all commands.
     pub(super) options: Vec<String>,
-}
-
-/// A process that shows the end of its log if the test fails.
-pub(super) struct Program {
-    name: String,
-    pub(super) process: Process,
 }
 
 pub(super) struct Envoy {
@@ -186,31 +180,11 @@ impl Host {
             binary: Some(Path::new(INSTALLED).join(binary)),
             variables: Vec::from_iter(bootstrap.map(|file| ("GRPC_XDS_BOOTSTRAP".to_owned(), file.into()))),
         };
-        Program {
-            name: name.to_owned(),
-            process: Process::start_in(&environment, &self.files, name, arguments),
-        }
+        Program::start(&environment, &self.files, name, arguments)
     }
 
     fn free_address(&self) -> SocketAddr {
         SocketAddr::new(self.ip, self.next_port.replace(self.next_port.get() + 1))
-    }
-}
-
-// === impl Program ===
-
-impl Drop for Program {
-    #[expect(clippy::print_stderr, reason = "the test runner shows it with the failed test")]
-    fn drop(&mut self) {
-        let log = self.process.log();
-        if std::thread::panicking() && !log.is_empty() {
-            let lines: Vec<&str> = log.lines().collect();
-            eprintln!(
-                "== {}\n{}",
-                self.name,
-                lines[lines.len().saturating_sub(20)..].join("\n")
-            );
-        }
     }
 }
 
