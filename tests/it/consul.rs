@@ -9,8 +9,10 @@ mod entries;
 mod hosts;
 pub(crate) mod lists;
 mod malformed;
+mod observer;
 mod orders;
 mod programs;
+mod script;
 mod services;
 
 use std::{env, fmt::Display, net::SocketAddr, path::PathBuf};

@@ -1,184 +1,83 @@
 //! Compares the responses with those of Consul 1.8.7.
 
-use std::{process::Stdio, time::Duration};
+use std::{
+    collections::BTreeSet,
+    net::{IpAddr, TcpListener},
+    path::Path,
+    process::Stdio,
+    time::Duration,
+};
 
-use http::StatusCode;
 use quorate_tests::{READY_WITHIN, ensure, eventually, report_figure, skip};
 use serde_json::{Value, json};
 use tempfile::TempDir;
-use tokio::{process::Command, time::sleep};
+use tokio::{
+    process::{Child, Command},
+    time::sleep,
+};
 
-use super::{api, find_consul, start};
-use crate::json_api::client::{HttpApi, Reply};
-
-/// The requests, one in each line.
-const REQUESTS: &str = include_str!("requests.txt");
+use super::{
+    api, find_consul,
+    observer::{Observer, is_for_store},
+    script::requests,
+    start,
+};
+use crate::json_api::client::HttpApi;
 
 /// How long Consul may take to add a change of an agent to its catalog.
 const SYNC_MAX: Duration = Duration::from_secs(10);
 
-/// The requests with other responses, by their beginnings, and the reason.
-const DIFFERENCES: &[(&str, &str)] = &[
-    ("GET /v1/agent/self", "other configuration and statistics"),
-    ("GET /v1/agent/members", "other ports and protocol versions of members"),
-    ("GET /v1/status/", "other ports of members"),
-    ("GET /v1/coordinate/datacenters", "no network coordinates"),
-    ("GET /v1/operator/autopilot/health", "unsupported"),
-    ("GET /v1/operator/raft/configuration", "other ids of members"),
-    ("GET /v1/agent/metrics", "unsupported"),
-    ("GET /v1/agent/host", "unsupported"),
-    ("GET /v1/connect/", "unsupported"),
-    ("GET /v1/query", "unsupported"),
-    ("GET /v1/session/", "unsupported"),
-    ("GET /v1/config/", "unsupported"),
-    ("GET /v1/kv/", "unsupported"),
-    ("PUT /v1/event/fire/", "unsupported"),
-    ("PUT /v1/agent/service/register {\"Name\":\"x\",\"Kind\"", "unsupported"),
-    (
-        "PUT /v1/agent/service/register {\"Name\":\"x\",\"Check\":{\"Args\"",
-        "also says that scripts cannot be enabled",
-    ),
-    (
-        "PUT /v1/agent/service/register {\"Name\":\"x\",\"Port\":-1",
-        "invalid ports are refused",
-    ),
-    (
-        "PUT /v1/agent/service/register {\"Name\":\"x\",\"Port\":70000",
-        "invalid ports are refused",
-    ),
-    (
-        "PUT /v1/agent/service/register []",
-        "without the types of Consul's source code",
-    ),
-    (
-        "PUT /v1/agent/check/update/service:api-1 not json",
-        "the words of another parser",
-    ),
-    ("PUT /v1/catalog/register nope", "the words of another parser"),
-    (
-        "GET /v1/health/service/web?filter=not%20valid((",
-        "the words of another parser",
-    ),
-    (
-        "PUT /v1/agent/check/update/nope",
-        "404 for unknown ids, like Consul from 1.11 on",
-    ),
-    (
-        "PUT /v1/agent/check/pass/nope",
-        "404 for unknown ids, like Consul from 1.11 on",
-    ),
-    (
-        "PUT /v1/agent/check/deregister/nope",
-        "404 for unknown ids, like Consul from 1.11 on",
-    ),
-    (
-        "PUT /v1/agent/service/deregister/nope",
-        "404 for unknown ids, like Consul from 1.11 on",
-    ),
-    (
-        "PUT /v1/agent/service/deregister/x",
-        "404 for unknown ids, like Consul from 1.11 on",
-    ),
-    ("GET / ", "no web interface at this port"),
-];
+const SYNC_POLL: Duration = Duration::from_millis(50);
 
-/// The parts of a response that have to be the same.
-#[derive(Debug, PartialEq)]
-struct Comparable {
-    status: StatusCode,
-    headers: Vec<Option<String>>,
-    has_index: bool,
-    body: Value,
-}
-
-/// The method, the path and the body of each request.
-pub(super) fn requests() -> impl Iterator<Item = [&'static str; 3]> {
-    let lines = REQUESTS
-        .lines()
-        .filter(|line| !line.is_empty() && !line.starts_with('#'));
-    lines.map(|line| {
-        let mut parts = line.splitn(3, ' ');
-        std::array::from_fn(|_| parts.next().unwrap_or_default())
-    })
-}
-
-/// Removes the values that differ between two servers of the same kind.
-fn normalize(value: &mut Value) {
-    match value {
-        Value::Array(values) => values.iter_mut().for_each(normalize),
-        Value::Object(fields) => {
-            for name in ["CreateIndex", "ModifyIndex", "ContentHash"] {
-                fields.remove(name);
-            }
-            // External nodes have an empty one.
-            if let Some(Value::String(id)) = fields.get_mut("ID")
-                && id.len() == 36
-            {
-                "a UUID".clone_into(id);
-            }
-            let of_members = json!("consul");
-            if [fields.get("ID"), fields.get("ServiceID")].contains(&Some(&of_members)) {
-                for name in ["Meta", "ServiceMeta", "Port", "ServicePort"] {
-                    fields.remove(name);
-                }
-            }
-            fields.values_mut().for_each(normalize);
+/// The paths of the innermost fields that differ, each with a leading slash.
+fn differing_fields(path: &str, own: Option<&Value>, expected: Option<&Value>) -> Vec<String> {
+    let children: Vec<_> = match (own, expected) {
+        _ if own == expected => return Vec::new(),
+        (Some(Value::Object(own)), Some(Value::Object(expected))) => {
+            let names: BTreeSet<_> = own.keys().chain(expected.keys()).collect();
+            let child = |name: &String| (name.clone(), own.get(name), expected.get(name));
+            names.into_iter().map(child).collect()
         }
-        Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => {}
-    }
-}
-
-impl From<Reply> for Comparable {
-    fn from(reply: Reply) -> Self {
-        let text = || String::from_utf8_lossy(&reply.body).into();
-        let mut body = serde_json::from_slice(&reply.body).unwrap_or_else(|_| text());
-        normalize(&mut body);
-        let header = |name: &&str| Some(reply.headers.get(*name)?.to_str().unwrap().to_owned());
-        Self {
-            status: reply.status,
-            headers: ["content-type", "allow", "x-consul-reason", "x-cache"]
-                .iter()
-                .map(header)
-                .collect(),
-            has_index: reply.status != StatusCode::BAD_REQUEST && reply.headers.contains_key("x-consul-index"),
-            body,
-        }
-    }
-}
-
-async fn send(api: &HttpApi, [method, path, body]: &[String; 3]) -> Comparable {
-    let mut response = Comparable::from(api.send(method, path, body.clone()).await);
-    if let Some(services) = response
-        .body
-        .as_object_mut()
-        .filter(|_| path.starts_with("/v1/catalog/services"))
-    {
-        // Consul returns these tags in random order.
-        for tags in services.values_mut() {
-            tags.as_array_mut().unwrap().sort_by_key(ToString::to_string);
-        }
-    }
-    response
-}
-
-#[tokio::test]
-async fn responses_are_those_of_consul() {
-    let Some(binary) = find_consul() else {
-        return skip("QUORATE_TEST_CONSUL is not the path of Consul 1.8.7");
+        (Some(Value::Array(own)), Some(Value::Array(expected))) => (0..own.len().max(expected.len()))
+            .map(|place| (place.to_string(), own.get(place), expected.get(place)))
+            .collect(),
+        _ => return vec![path.to_owned()],
     };
-    let cluster = start(1, "").await;
-    let ours = api(&cluster, 1);
-    let node = cluster.addresses(1).client.ip();
-    let directory = TempDir::with_prefix("quorate-test-").unwrap();
-    let _consul = Command::new(binary)
+    children
+        .into_iter()
+        .flat_map(|(name, own, expected)| differing_fields(&format!("{path}/{name}"), own, expected))
+        .collect()
+}
+
+/// Describes each difference without an explanation, and each explanation without a difference.
+fn problems(own: &Value, expected: &Value, explained: &[&str]) -> Vec<String> {
+    let show = |response: &Value, field: &str| response.pointer(field).map_or("nothing".into(), Value::to_string);
+    let explains = |explanation: &str, field: &str| match (explanation.strip_suffix('*'), explanation.split_once('=')) {
+        (Some(parent), _) => field[1..].starts_with(parent),
+        (None, Some((name, value))) => field[1..] == *name && show(own, field) == value,
+        (None, None) => field[1..] == *explanation,
+    };
+    let fields = differing_fields("", Some(own), Some(expected));
+    let unexplained = fields
+        .iter()
+        .filter(|field| !explained.iter().any(|explanation| explains(explanation, field)))
+        .map(|field| {
+            let (expected, own) = (show(expected, field), show(own, field));
+            format!("{}: Consul {expected:.200}, Quorate {own:.200}", &field[1..])
+        });
+    let outdated = explained
+        .iter()
+        .filter(|explanation| !fields.iter().any(|field| explains(explanation, field)))
+        .map(|explanation| format!("{explanation}: there is no such difference"));
+    unexplained.chain(outdated).collect()
+}
+
+async fn start_consul(binary: &Path, node: IpAddr, directory: &Path) -> (Child, HttpApi) {
+    let process = Command::new(binary)
         .args(["agent", "-dev", "-dns-port=-1", "-grpc-port=-1", "-serf-wan-port=-1"])
-        .args([
-            format!("-bind={node}"),
-            format!("-client={node}"),
-            format!("-node={node}"),
-        ])
+        .args(["bind", "client", "node"].map(|flag| format!("-{flag}={node}")))
         .args(["-hcl", "disable_update_check = true"])
-        .current_dir(&directory)
+        .current_dir(directory)
         .stdin(Stdio::null())
         .stdout(Stdio::null())
         .kill_on_drop(true)
@@ -191,36 +90,55 @@ async fn responses_are_those_of_consul() {
         ensure(String::from_utf8_lossy(&found.body).contains("lan_ipv4"), "it is empty")
     })
     .await;
+    (process, consul)
+}
 
-    let (mut problems, mut seen) = (Vec::new(), vec![0; DIFFERENCES.len()]);
-    for request in requests() {
-        let request = request.map(|part| part.replace("NODE", &node.to_string()));
-        let line = request.join(" ");
-        let own = send(&ours, &request).await;
-        let mut expected = send(&consul, &request).await;
-        if let Some(index) = DIFFERENCES
-            .iter()
-            .position(|(beginning, _)| line.starts_with(beginning))
-        {
-            seen[index] += usize::from(own != expected);
-            continue;
-        }
+#[tokio::test]
+async fn responses_are_those_of_consul() {
+    let Some(binary) = find_consul() else {
+        return skip("QUORATE_TEST_CONSUL is not the path of Consul 1.8.7");
+    };
+    let cluster = start(1, "").await;
+    let node = cluster.addresses(1).client.ip();
+    let directory = TempDir::with_prefix("quorate-test-").unwrap();
+    let (_process, consul) = start_consul(&binary, node, directory.path()).await;
+    // HTTP checks of this port keep their first status until their timeout, whenever a server starts them.
+    let silent = TcpListener::bind((node, 0)).unwrap();
+    let [mut ours, mut consul] = [api(&cluster, 1), consul].map(|api| Observer::new(api, silent.local_addr().unwrap()));
+
+    let (requests, mut failed) = (requests(), 0);
+    for request in &requests {
+        let own = ours.observe(request).await;
+        let mut found = problems(&own, &consul.observe(request).await, &request.explained);
+        let may_lag = request.line.starts_with("GET") && !is_for_store(request);
         let mut waited = Duration::ZERO;
-        while own != expected && line.starts_with("GET") && waited < SYNC_MAX {
-            sleep(SYNC_MAX / 30).await;
-            waited += SYNC_MAX / 30;
-            expected = send(&consul, &request).await;
+        while !found.is_empty() && may_lag && waited < SYNC_MAX {
+            sleep(SYNC_POLL).await;
+            waited += SYNC_POLL;
+            found = problems(&own, &consul.observe(request).await, &request.explained);
         }
-        if own != expected {
-            problems.push(format!("{line}\n  Consul  {expected:?}\n  Quorate {own:?}"));
+        if !found.is_empty() {
+            println!("{} {}\n  {}", request.place, request.line, found.join("\n  "));
+            failed += 1;
         }
     }
-    assert!(problems.is_empty(), "{}", problems.join("\n"));
-    let outdated = DIFFERENCES.iter().zip(&seen).filter(|(_, seen)| **seen == 0);
-    let outdated: Vec<_> = outdated.map(|((line, _), _)| line).collect();
-    assert!(outdated.is_empty(), "these responses are the same: {outdated:?}");
-    let (all, explained) = (requests().count(), seen.iter().sum::<usize>());
+    assert_eq!(failed, 0, "the responses above have unexplained differences");
+    let explained = requests.iter().filter(|request| !request.explained.is_empty()).count();
     report_figure(format!(
-        "{all} calls compared with Consul, {explained} explained differences"
+        "{} calls compared with Consul, {explained} explained differences",
+        requests.len()
     ));
+}
+
+#[test]
+fn explanation_exempts_only_its_fields() {
+    let expected = json!({"status": 500, "body": [{"Port": 1, "Name": "a"}]});
+    let own = json!({"status": 404, "body": [{"Port": 2, "Name": "a"}]});
+    let count = |explained: &[&str]| problems(&own, &expected, explained).len();
+    assert_eq!(count(&["status=404", "body/0/Port"]), 0);
+    assert_eq!(count(&["status", "body/*"]), 0);
+    assert_eq!(count(&["status"]), 1, "the port has no explanation");
+    assert_eq!(count(&["status", "body/0/Port", "body/0/Name"]), 1, "the name is equal");
+    assert_eq!(count(&["status", "body"]), 2, "a part of the body is equal");
+    assert_eq!(count(&["status=501", "body/0/Port"]), 2, "the status is another");
 }

@@ -8,7 +8,7 @@ use tokio::{
     net::TcpStream,
 };
 
-use super::{address, api, comparison::requests, passing, register, start};
+use super::{address, api, passing, register, script, start};
 
 /// How often each request of the comparison is damaged.
 const ROUNDS: usize = 5;
@@ -49,8 +49,11 @@ async fn malformed_requests_do_not_affect_others() {
     let before = resident(&cluster)[0];
     let mut random = SmallRng::seed_from_u64(seed());
     // Members would probe the damaged addresses of checks.
-    let requests = || requests().filter(|[_, _, body]| !body.contains("Interval"));
-    for [method, path, body] in (0..ROUNDS).flat_map(|_| requests()) {
+    let mut requests = script::requests();
+    requests.retain(|request| !request.line.contains("Interval"));
+    for request in (0..ROUNDS).flat_map(|_| &requests) {
+        let line = script::expand_repetitions(request.line);
+        let [method, path, body] = script::parts(&line);
         let len = body.len();
         let mut bytes =
             format!("{method} {path} HTTP/1.1\r\nHost: x\r\nContent-Length: {len}\r\n\r\n{body}").into_bytes();
@@ -59,7 +62,7 @@ async fn malformed_requests_do_not_affect_others() {
         // The member may reset the connection at any time.
         let _sent = (connection.write_all(&bytes).await, connection.shutdown().await);
         let _closed = connection.read_to_end(&mut Vec::new()).await;
-        if let Ok(mut body) = serde_json::from_str(body) {
+        if let Ok(mut body @ (Value::Object(_) | Value::Array(_))) = serde_json::from_str(body) {
             damage_values(&mut body, &mut random);
             let reply = api.send(method, path, body.to_string()).await;
             assert!(reply.status.is_success() || !reply.body.is_empty(), "{path} {body}");
