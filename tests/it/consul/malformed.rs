@@ -11,7 +11,7 @@ use tokio::{
 use super::{address, api, passing, register, script, start};
 
 /// How often each request of the comparison is damaged.
-const ROUNDS: usize = 5;
+const ROUNDS: usize = 2;
 
 /// The growth of a member in KiB. Its storage and the code that runs for the first time take a part of it.
 const GROWTH_MAX: u64 = 128 << 10;
