@@ -4,6 +4,7 @@
 
 mod callers;
 mod consul_clients;
+mod consul_keys;
 mod dns_clients;
 mod matrix;
 mod revoked;

@@ -7,6 +7,7 @@ mod checks;
 mod comparison;
 mod entries;
 mod hosts;
+mod keys;
 pub(crate) mod lists;
 mod malformed;
 mod observer;
@@ -14,6 +15,8 @@ mod orders;
 mod programs;
 mod script;
 mod services;
+pub(crate) mod sessions;
+mod transactions;
 
 use std::{env, fmt::Display, net::SocketAddr, path::PathBuf};
 

@@ -170,6 +170,9 @@ async fn route(shared: Arc<Shared>, request: Request<Body>) -> Response {
     let Some(path) = decoded_path(&head.uri) else {
         return Refusal::bad_request("The path is not valid UTF-8").into_response();
     };
+    if path.starts_with("/v1/kv/") && has_stray_percent_sign(head.uri.path()) {
+        return Refusal::bad_request("400 Bad Request").into_response();
+    }
     if let Some(redirect) = redirect::to_clean_path(&head, &path) {
         return redirect;
     }
@@ -225,6 +228,12 @@ fn token<'a>(head: &'a Parts, parameters: Option<&'a Parameters>, bearer: Option
 fn decoded_path(uri: &Uri) -> Option<String> {
     let decoded = percent_encoding::percent_decode_str(uri.path()).decode_utf8().ok()?;
     Some(decoded.into_owned())
+}
+
+/// Whether a percent sign lacks its two hexadecimal digits.
+fn has_stray_percent_sign(encoded: &str) -> bool {
+    let is_byte = |rest: &str| rest.bytes().take(2).filter(u8::is_ascii_hexdigit).count() == 2;
+    !encoded.split('%').skip(1).all(is_byte)
 }
 
 fn unknown(path: &str) -> Response {

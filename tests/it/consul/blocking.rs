@@ -10,11 +10,11 @@ use crate::json_api::client::{HttpApi, Reply};
 
 const WEB: &str = "/v1/health/service/web";
 
-fn index(reply: &Reply) -> u64 {
+pub(super) fn index(reply: &Reply) -> u64 {
     reply.headers["x-consul-index"].to_str().unwrap().parse().unwrap()
 }
 
-async fn statistic(api: &HttpApi, name: &str) -> usize {
+pub(super) async fn statistic(api: &HttpApi, name: &str) -> usize {
     let agent = api.get("/v1/agent/self").await.ok();
     agent["Stats"]["blocking_queries"][name]
         .as_str()
@@ -23,7 +23,7 @@ async fn statistic(api: &HttpApi, name: &str) -> usize {
         .unwrap()
 }
 
-async fn wait_for_queries(api: &HttpApi, expected: usize) {
+pub(super) async fn wait_for_queries(api: &HttpApi, expected: usize) {
     eventually(READY_WITHIN, &format!("{expected} queries wait"), async || {
         let waiting = statistic(api, "waiting").await;
         ensure(waiting == expected, waiting.to_string())

@@ -71,6 +71,29 @@ async fn each_kind_of_refusal_has_a_line_with_the_name_of_its_route() {
 }
 
 #[tokio::test]
+async fn audit_names_the_keys_of_the_consul_api_without_their_values() {
+    let fixture = Fixture::enforcing("").await;
+    let admin = fixture.consul().with_token(ADMIN_TOKEN);
+    put_ok(&admin, "/v1/kv/a", "hunter2").await;
+    put_ok(&admin, "/v1/kv/a?cas=0", "hunter2").await;
+    let operations = [("get", "a"), ("set", "b"), ("delete-tree", "c/")];
+    let operations = operations.map(|(verb, key)| json!({"KV": {"Verb": verb, "Key": key, "Value": "aHVudGVyMg=="}}));
+    put_ok(&admin, "/v1/txn", json!(operations)).await;
+    for (method, target, result) in [
+        ("Consul.KeyPut", "put default/a", "ok"),
+        ("Consul.KeyPut", "put default/a", "STALE_GENERATION"),
+        ("Consul.Transaction", "put default/b,delete default/c/*", "ok"),
+    ] {
+        wait_for_line(&fixture, json!({"method": method, "target": target, "result": result})).await;
+    }
+    let written = fs::read_to_string(fixture.file("audit.log")).unwrap() + &fixture.member().log();
+    assert!(
+        !written.contains("hunter2") && !written.contains("aHVudGVyMg"),
+        "{written}"
+    );
+}
+
+#[tokio::test]
 async fn forwarded_address_counts_only_from_a_trusted_proxy() {
     let fixture = Fixture::open("trusted_proxies = ['127.0.0.9/32']").await;
     for (source, id) in [(8, "direct"), (9, "proxied")] {

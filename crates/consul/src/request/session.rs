@@ -56,16 +56,14 @@ struct ServiceCheck {
     namespace: String,
 }
 
-/// Parses an id. The error has the words of Consul.
+/// Parses an id. Consul accepts hyphens anywhere, and no session has such an id. The error has its words.
 pub(crate) fn id(text: &str) -> Result<ConsulSessionId, String> {
-    text.parse().map_err(|_| {
-        let problem = match text.chars().find(|c| *c != '-' && !c.is_ascii_hexdigit()) {
-            _ if text.len() != 36 => "UUID must be 36 characters".to_owned(),
-            Some(c) => format!("Invalid UUID: encoding/hex: invalid byte: U+{:04X} {c:?}", u32::from(c)),
-            None => "UUID should have 4 hyphens between groups of 8, 4, 4, 4 and 12 digits".to_owned(),
-        };
-        format!("failed session lookup: index error: {problem}")
-    })
+    let problem = match text.chars().find(|c| *c != '-' && !c.is_ascii_hexdigit()) {
+        _ if text.len() != 36 => "UUID must be 36 characters".to_owned(),
+        Some(c) => format!("Invalid UUID: encoding/hex: invalid byte: U+{:04X} {c:?}", u32::from(c)),
+        None => return Ok(text.parse().unwrap_or(ConsulSessionId::NIL)),
+    };
+    Err(format!("failed session lookup: index error: {problem}"))
 }
 
 // === impl SessionRequest ===

@@ -196,7 +196,7 @@ fn overwriting_the_same_keys_leaves_all_counts_flat() {
 }
 
 #[test]
-fn locks_that_are_lost_leave_no_objects_after_their_delay() {
+fn locks_that_are_lost_leave_only_their_marks_after_their_delay() {
     let mut store = Store::new();
     store.now_ms = 1;
     store.run(transaction());
@@ -209,10 +209,10 @@ fn locks_that_are_lost_leave_no_objects_after_their_delay() {
         }
         store.apply(&lapse(lease));
     }
-    assert_eq!(object_count(&store), before + 20);
+    assert_eq!(object_count(&store), before + 2 * 20);
     store.now_ms += TAKEN_DELAY_MS;
     store.run(transaction());
-    assert_eq!(object_count(&store), before);
+    assert_eq!(object_count(&store), before + 20);
 }
 
 #[test]

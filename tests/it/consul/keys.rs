@@ -1,0 +1,317 @@
+//! `/v1/kv`: indexes, blocking queries, and the same keys in the native API.
+
+use futures::future::join_all;
+use quorate_tests::{Cluster, ProcessEnvironment, READY_WITHIN, Release};
+use serde_json::{Value, json};
+use tokio::time::timeout;
+
+use super::{
+    address, api,
+    blocking::{index, statistic, wait_for_queries},
+    put, put_ok, start,
+};
+use crate::json_api::client::{HttpApi, Reply};
+
+/// Sends a write, and returns its `true` or `false`.
+pub(super) async fn write(api: &HttpApi, method: &str, target: &str, value: &str) -> bool {
+    let reply = api.send(method, &format!("/v1/kv/{target}"), value.to_owned()).await;
+    reply.ok().as_bool().unwrap()
+}
+
+/// The entry of a key; null if it does not exist.
+pub(super) async fn entry(api: &HttpApi, key: &str) -> Value {
+    let reply = api.get(&format!("/v1/kv/{key}")).await;
+    if reply.status == 404 {
+        Value::Null
+    } else {
+        reply.ok()[0].take()
+    }
+}
+
+/// Sends a blocking query with the current index. `target` ends with `?` or `&`.
+pub(super) async fn next_change(api: &HttpApi, target: &str) -> Reply {
+    let known = index(&api.get(target).await);
+    let reply = api.get(&format!("{target}index={known}")).await;
+    assert!(index(&reply) > known, "{target}");
+    reply
+}
+
+/// Acquires a lock through the native API, and returns the query that releases it.
+async fn lock_natively(native: &HttpApi, key: &str) -> String {
+    let lease = json!({ "incarnation": 7, "ttlMs": 600_000 }).to_string();
+    let lease = native.send("POST", "/v1/strict-leases", lease).await.ok()["leaseId"].take();
+    let request = json!({ "leaseId": lease }).to_string();
+    let token = native.send("PUT", &format!("/v1/locks/{key}"), request).await.ok()["token"].take();
+    format!("/v1/locks/{key}?token={token}&leaseId={lease}")
+}
+
+#[tokio::test]
+async fn all_members_return_the_same_indexes_also_after_a_restart() {
+    let cluster = start(3, "").await;
+    let apis = [1, 2, 3].map(|number| api(&cluster, number));
+    for (api, key) in apis.iter().cycle().zip(["app/a", "app/b", "app/old/c", "other"]) {
+        assert!(write(api, "PUT", key, key).await);
+    }
+    let written = entry(&apis[0], "app/b").await["ModifyIndex"].as_u64().unwrap();
+    assert!(write(&apis[1], "PUT", "app/b", "app/b").await, "the same value");
+    assert!(write(&apis[2], "DELETE", "app/old/?recurse", "").await);
+    assert!(write(&apis[0], "PUT", "later", "").await);
+    cluster.member(3).restart();
+    cluster.member(3).wait_ready().await;
+    let targets = [
+        "app/b",
+        "app/old/c",
+        "app/?recurse",
+        "app/?keys",
+        "app/old/?recurse",
+        "never",
+        "never/?recurse",
+    ];
+    let mut all = Vec::new();
+    for api in &apis {
+        let replies = join_all(targets.map(async |target| api.get(&format!("/v1/kv/{target}")).await)).await;
+        all.push(
+            replies
+                .iter()
+                .map(|reply| (reply.status.as_u16(), index(reply)))
+                .collect::<Vec<_>>(),
+        );
+    }
+    let deleted = all[0][1].1;
+    assert!(deleted > written && deleted < entry(&apis[0], "later").await["ModifyIndex"].as_u64().unwrap());
+    let expected = [
+        (200, written),
+        (404, deleted),
+        (200, deleted),
+        (200, deleted),
+        (404, deleted),
+        (404, 1),
+        (404, 1),
+    ];
+    assert_eq!(all, [expected; 3]);
+}
+
+#[tokio::test]
+async fn queries_are_woken_only_by_their_own_keys() {
+    let cluster = start(1, "").await;
+    let (api, native) = (api(&cluster, 1), HttpApi::of(cluster.member(1)));
+    assert!(write(&api, "PUT", "app/a", "1").await);
+    let release = lock_natively(&native, "jobs/a").await;
+    let targets = ["missing?", "app/a?", "app/?recurse&stale&", "jobs/?keys&"].repeat(10);
+    let queries = targets
+        .iter()
+        .map(async |target| next_change(&api, &format!("/v1/kv/{target}")).await);
+    let changes = async {
+        wait_for_queries(&api, 40).await;
+        for key in ["missing/below", "missin", "app", "apple", "jobs"] {
+            assert!(write(&api, "PUT", key, "1").await);
+        }
+        assert!(write(&api, "PUT", "app/a", "1").await && write(&api, "DELETE", "missing", "").await);
+        assert!(write(&api, "PUT", "app/b", "1").await);
+        wait_for_queries(&api, 30).await;
+        assert_eq!(statistic(&api, "wakeups").await, 10);
+        native.send("PUT", "/v1/keys/missing?raw", "1").await.ok();
+        native.send("DELETE", "/v1/keys/app/a", "").await.ok();
+        native.send("DELETE", &release, "").await.ok();
+    };
+    let (replies, ()) = tokio::join!(join_all(queries), changes);
+    assert_eq!(
+        replies.iter().map(|it| it.status.as_u16()).collect::<Vec<_>>(),
+        [200, 404, 200, 404].repeat(10)
+    );
+    assert_eq!(statistic(&api, "wakeups").await, 40);
+
+    let known = index(&replies[0]);
+    for query in [
+        format!("index={known}&wait=50ms"),
+        "wait=10m".to_owned(),
+        "index=999999&stale".to_owned(),
+    ] {
+        let reply = timeout(READY_WITHIN, api.get(&format!("/v1/kv/missing?{query}"))).await;
+        assert_eq!(index(&reply.expect(&query)), known);
+    }
+}
+
+#[tokio::test]
+async fn keys_have_history_rollback_and_watches_in_the_native_api() {
+    let cluster = start(1, "").await;
+    let (api, native) = (api(&cluster, 1), HttpApi::of(cluster.member(1)));
+    let mut events = native.events("/v1/watch/keys?prefix=app/").await;
+    events.next().await.unwrap();
+    assert!(write(&api, "PUT", &format!("app/pool?flags={}", u64::MAX), "first").await);
+    let first = entry(&api, "app/pool").await;
+    let watched = events.next_of("batch").await.data.to_string();
+    assert!(watched.contains("Zmlyc3Q="), "{watched}");
+    assert!(write(&api, "PUT", "app/pool", "second").await && write(&api, "DELETE", "app?recurse", "").await);
+    let history = cluster.run_ok(&["key", "history", "app/pool"]).await;
+    assert!(
+        ["first", "second", "(deleted)"].iter().all(|it| history.contains(it)),
+        "{history}"
+    );
+
+    let rollback = async {
+        wait_for_queries(&api, 1).await;
+        let to = first["ModifyIndex"].to_string();
+        cluster
+            .run_ok(&["key", "rollback", "--prefix", "app/", "--to", &to])
+            .await;
+    };
+    let restored = tokio::join!(next_change(&api, "/v1/kv/app/?recurse&"), rollback).0.ok();
+    assert_eq!(
+        (&restored[0]["Value"], &restored[0]["Flags"]),
+        (&first["Value"], &json!(u64::MAX))
+    );
+}
+
+#[tokio::test]
+async fn key_with_a_native_lock_cannot_be_changed() {
+    let cluster = start(1, "").await;
+    let api = api(&cluster, 1);
+    assert!(write(&api, "PUT", "jobs/a", "1").await);
+    lock_natively(&HttpApi::of(cluster.member(1)), "jobs/b").await;
+    let before = api.get("/v1/kv/?recurse").await.ok();
+    for (method, target) in [("PUT", "jobs/b"), ("DELETE", "jobs/b"), ("DELETE", "jobs/?recurse")] {
+        let reply = api.send(method, &format!("/v1/kv/{target}"), "").await;
+        let text = String::from_utf8_lossy(&reply.body);
+        assert!(
+            reply.status == 409 && text.contains("quorate lock list"),
+            "{method} {target}: {text}"
+        );
+    }
+    let (own, shown) = (
+        super::sessions::create(&api, json!({})).await,
+        before[1]["Session"].as_str().unwrap(),
+    );
+    for query in [format!("acquire={own}"), format!("release={shown}")] {
+        assert!(!write(&api, "PUT", &format!("jobs/b?{query}"), "").await);
+    }
+    assert_eq!(api.get("/v1/kv/?recurse").await.ok(), before);
+}
+
+#[tokio::test]
+async fn bad_input_is_refused_and_changes_nothing() {
+    let cluster = start(1, "").await;
+    let api = api(&cluster, 1);
+    let largest = "x".repeat(512 << 10);
+    let too_large = format!("{largest}x");
+    assert!(write(&api, "PUT", "a", &largest).await);
+    let (before, long_key) = (api.get("/v1/kv/?recurse").await, "k".repeat(1_025));
+    for (method, target, body, status, text) in [
+        ("PUT", "", "", 400, "Missing key name"),
+        ("DELETE", "", "", 400, "Missing key name"),
+        ("PUT", "a?cas=x", "", 500, "strconv.ParseUint"),
+        ("DELETE", "a?cas=", "", 500, "strconv.ParseUint"),
+        ("PUT", "a?flags=-1", "", 500, "strconv.ParseUint"),
+        (
+            "PUT",
+            "a?cas=1&acquire=x&token=secret",
+            "",
+            400,
+            "Conflicting flags: acquire=x&cas=1",
+        ),
+        ("DELETE", "?recurse&cas=1", "", 400, "Conflicting flags"),
+        ("PUT", "a?acquire=", "", 500, "missing session"),
+        (
+            "PUT",
+            "a?acquire=00000000-0000-0000-0000-000000000001",
+            "",
+            500,
+            "invalid session",
+        ),
+        ("DELETE", "a?dc=other", "", 500, "No path to datacenter"),
+        ("DELETE", "?recurse&ns=other", "", 501, "Quorate does not support"),
+        (
+            "PUT",
+            "a",
+            too_large.as_str(),
+            413,
+            "Request body(524289 bytes) too large",
+        ),
+        ("PUT", "a%00", "", 400, ""),
+        ("PUT", "a%zz", "", 400, "400 Bad Request"),
+        ("PUT", long_key.as_str(), "", 400, ""),
+        ("PUT", "/a", "", 301, ""),
+        ("POST", "a", "", 405, "method POST not allowed"),
+    ] {
+        let reply = api.send(method, &format!("/v1/kv/{target}"), body.to_owned()).await;
+        let found = String::from_utf8_lossy(&reply.body);
+        let is_expected = reply.status == status && found.starts_with(text) && !found.contains("secret");
+        assert!(is_expected, "{method} {target}: {} {found}", reply.status);
+    }
+    let after = api.get("/v1/kv/?recurse").await;
+    assert!((index(&after), &after.body) == (index(&before), &before.body));
+    assert!(api.get("/v1/kv/a?raw").await.body == largest);
+}
+
+#[tokio::test]
+async fn long_tree_is_current_after_each_change() {
+    let cluster = start(1, "").await;
+    let api = api(&cluster, 1);
+    // More keys than a handler examines, so that workers find the index and render the response.
+    let puts = (0..1_000).map(|number| json!({ "put": { "key": format!("app/{number}"), "value": "" } }));
+    let request = json!({ "operations": puts.collect::<Vec<_>>() }).to_string();
+    HttpApi::of(cluster.member(1))
+        .send("POST", "/v1/transaction", request)
+        .await
+        .ok();
+    for (method, key, count) in [
+        ("PUT", "app/x", 1_001),
+        ("DELETE", "app/0", 1_000),
+        ("DELETE", "app/1?recurse", 889),
+    ] {
+        assert!(write(&api, method, key, "").await);
+        for query in ["recurse", "keys", "recurse"] {
+            let found = api.get(&format!("/v1/kv/app/?{query}")).await.ok();
+            assert_eq!(found.as_array().unwrap().len(), count, "{key} {query}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn overload_has_the_status_that_holders_of_locks_retry() {
+    let cluster = start(1, "client_connections_max = 100\n").await;
+    let api = api(&cluster, 1);
+    let queries = (0..99).map(|_| Box::pin(api.get("/v1/kv/missing?index=1")));
+    let (refused, ..) = futures::future::select_all(queries).await;
+    let text = String::from_utf8_lossy(&refused.body);
+    assert!(
+        refused.status == 500 && text.contains("limit"),
+        "{} {text}",
+        refused.status
+    );
+}
+
+#[tokio::test]
+async fn keys_and_sessions_need_a_finished_upgrade() {
+    let Some(release) = Release::one() else { return };
+    let mut cluster = Cluster::empty();
+    let flags = [
+        "--bootstrap".to_owned(),
+        format!("--listen-consul={}", address(&cluster, 1)),
+    ];
+    cluster.add_with(release.environment(), cluster.addresses(1), &flags);
+    let (member, api) = (cluster.member(1), api(&cluster, 1));
+    member.wait_ready().await;
+    member.terminate().await;
+    member.set_environment(ProcessEnvironment::default());
+    member.start();
+    member.wait_ready().await;
+    let id = "00000000-0000-0000-0000-000000000001";
+    let paths = quorate_consul::routes()
+        .filter(|(_, path, _)| ["kv", "session", "txn"].iter().any(|it| path[4..].starts_with(it)));
+    for (method, path, _) in paths {
+        let (argument, body) = (
+            if path.ends_with('/') { id } else { "" },
+            if path == "/v1/txn" { "[]" } else { "" },
+        );
+        let reply = api.send(method.as_str(), &format!("{path}{argument}"), body).await;
+        let text = String::from_utf8_lossy(&reply.body);
+        assert!(
+            reply.status == 412 && text.contains("quorate upgrade finish"),
+            "{path}: {text}"
+        );
+    }
+    cluster.run_ok(&["upgrade", "finish"]).await;
+    put_ok(&api, "/v1/kv/a", "1").await;
+    assert_eq!(put(&api, "/v1/session/create", "").await.0, 200);
+}

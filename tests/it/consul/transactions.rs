@@ -1,0 +1,92 @@
+//! `/v1/txn`.
+
+use serde_json::{Value, json};
+
+use super::{
+    api,
+    keys::{entry, write},
+    put,
+    sessions::create,
+    start,
+};
+use crate::json_api::client::HttpApi;
+
+const TXN: &str = "/v1/txn";
+
+fn verb(verb: &str, key: &str) -> Value {
+    json!({ "KV": { "Verb": verb, "Key": key } })
+}
+
+fn with(mut operation: Value, field: &str, value: impl Into<Value>) -> Value {
+    operation["KV"][field] = value.into();
+    operation
+}
+
+async fn transact(api: &HttpApi, operations: &[Value]) -> (u16, Value) {
+    let reply = api.send("PUT", TXN, json!(operations).to_string()).await;
+    (reply.status.as_u16(), reply.json())
+}
+
+#[tokio::test]
+async fn follower_returns_the_results_of_reads_among_writes() {
+    let cluster = start(2, "").await;
+    let api = api(&cluster, cluster.followers().await[0].number());
+    let id = create(&api, json!({})).await;
+    assert!(write(&api, "PUT", "app/b", &"x".repeat(512 << 10)).await);
+    let operations = [
+        with(verb("lock", "app/lock"), "Session", &*id),
+        with(verb("check-session", "app/lock"), "Session", &*id),
+        with(verb("cas", "app/a"), "Value", "AP8="),
+        verb("get-tree", "app/"),
+        verb("delete", "app/b"),
+        verb("check-not-exists", "app/b"),
+    ];
+    let (status, body) = transact(&api, &operations).await;
+    assert_eq!((status, &body["Errors"]), (200, &Value::Null));
+    let results = body["Results"].as_array().unwrap().iter().map(|result| &result["KV"]);
+    let found = results.map(|entry| (entry["Key"].as_str().unwrap(), entry["Value"].as_str().map(str::len)));
+    let expected = [
+        ("app/lock", None),
+        ("app/lock", None),
+        ("app/a", None),
+        ("app/a", Some(4)),
+        ("app/b", Some(699_052)),
+        ("app/lock", None),
+    ];
+    assert_eq!(found.collect::<Vec<_>>(), expected);
+    assert_eq!(body["Results"][3]["KV"], entry(&api, "app/a").await);
+    assert_eq!(body["Results"][0]["KV"], entry(&api, "app/lock").await);
+}
+
+#[tokio::test]
+async fn refused_transaction_names_all_failed_operations_and_changes_nothing() {
+    let cluster = start(1, "").await;
+    let api = api(&cluster, 1);
+    assert!(write(&api, "PUT", "a", &"x".repeat(512 << 10)).await);
+    let (set, before) = (verb("set", "b"), entry(&api, "a").await);
+    let stale = json!({ "OpIndex": 2, "What": "failed to set key \"a\", index is stale" });
+    for (second, what) in [
+        (verb("check-not-exists", "b"), "key \"b\" exists"),
+        (verb("other", "b"), "unknown KV verb \"other\""),
+    ] {
+        let errors = json!({ "Results": null, "Errors": [{ "OpIndex": 1, "What": what }, stale] });
+        assert_eq!(
+            transact(&api, &[set.clone(), second, verb("cas", "a")]).await,
+            (409, errors)
+        );
+    }
+    let reads = |count| vec![verb("get-tree", "a"); count];
+    for (operations, status, text) in [
+        (json!([set, with(set.clone(), "Value", "!")]), 400, "illegal base64"),
+        (json!([set, with(set.clone(), "Other", 1)]), 400, "unknown field"),
+        (json!([set, { "Node": { "Verb": "set" } }]), 501, "catalog"),
+        (json!([set, verb("set", "")]), 409, "Must provide key"),
+        (json!(vec![set.clone(); 129]), 413, "too many operations"),
+        (json!([vec![set.clone()], reads(4)].concat()), 422, "request of its own"),
+        (json!(reads(128)), 422, "fewer keys"),
+    ] {
+        let found = put(&api, TXN, operations).await;
+        assert!(found.0 == status && found.1.contains(text), "{text}: {found:?}");
+    }
+    assert!(api.get("/v1/kv/?recurse").await.ok() == json!([before]));
+}
