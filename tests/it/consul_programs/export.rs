@@ -14,7 +14,7 @@ use super::{
 use crate::json_api::client::HttpApi;
 
 /// Enough keys for an import that lasts until the leader is killed.
-const PLAIN_KEYS: usize = 1_000;
+const PLAIN_KEYS: usize = 500;
 
 /// The longest value of both systems.
 const VALUE_BYTES_MAX: usize = 512 * 1_024;

@@ -18,8 +18,11 @@ use super::{
 };
 
 /// The commands that contend for one prefix.
-struct Job {
+struct Job<'a> {
+    prefix: String,
     limit: usize,
+    /// The host of each contender.
+    hosts: [&'a Host; 4],
     /// Each command appends `+NUMBER` when it starts, and `-NUMBER` when it ends.
     journal: PathBuf,
     contenders: BTreeMap<usize, Program>,
@@ -39,10 +42,12 @@ async fn contend(limit: usize) {
     site.kill_leader_behind_balancer().await;
     throughout(DEFAULT_SESSION_LIFE + MARGIN, async || {
         for job in &mut jobs {
-            job.assert_first_holders_and_waiters_run();
+            job.restart_disconnected_waiters(balanced);
+            assert_eq!(job.holders(), (0..limit).collect());
         }
     })
     .await;
+    jobs.iter_mut().for_each(Job::assert_all_run);
 
     let [first, second] = jobs;
     tokio::join!(first.kill_holder_and_finish(), second.kill_holder_and_finish());
@@ -62,26 +67,19 @@ async fn semaphore_has_two_holders_while_the_leader_and_a_holder_are_killed() {
 
 // === impl Job ===
 
-impl Job {
+impl<'a> Job<'a> {
     /// Starts a contender on each of the hosts. The first ones become the holders.
-    async fn start(site: &Site, limit: usize, hosts: [&Host; 4]) -> Self {
-        let prefix = format!("jobs/{}", hosts[0].name);
+    async fn start(site: &Site, limit: usize, hosts: [&'a Host; 4]) -> Self {
         let mut job = Self {
+            prefix: format!("jobs/{}", hosts[0].name),
             limit,
+            hosts,
             journal: hosts[0].directory.join("journal"),
             contenders: BTreeMap::new(),
         };
         fs::write(&job.journal, "").unwrap();
-        for (number, host) in hosts.into_iter().enumerate() {
-            let script = format!(
-                "echo +{number} >>'{journal}'; until [ -e '{journal}.{number}' ]; do sleep 0.5; done; \
-                 echo -{number} >>'{journal}'",
-                journal = job.journal.display()
-            );
-            let name = format!("{prefix}/{number}");
-            let arguments = ["lock", "-n", &limit.to_string(), "-name", &name, &prefix, &script];
-            job.contenders
-                .insert(number, host.start(&consul_binary(), &arguments, &[]));
+        for number in 0..hosts.len() {
+            let name = job.start_contender(number);
             eventually(READY_WITHIN, &format!("{name} has a session"), async || {
                 let sessions = site.consul.get("/v1/session/list").await.ok();
                 let mut names = sessions.as_array().unwrap().iter().map(|session| &session["Name"]);
@@ -91,6 +89,33 @@ impl Job {
             job.wait_for_holders().await;
         }
         job
+    }
+
+    /// Returns the name of its session.
+    fn start_contender(&mut self, number: usize) -> String {
+        let script = format!(
+            "echo +{number} >>'{journal}'; until [ -e '{journal}.{number}' ]; do sleep 0.5; done; \
+             echo -{number} >>'{journal}'",
+            journal = self.journal.display()
+        );
+        let (name, limit) = (format!("{}/{number}", self.prefix), self.limit.to_string());
+        let arguments = ["lock", "-n", &limit, "-name", &name, &self.prefix, &script];
+        let contender = self.hosts[number].start(&consul_binary(), &arguments, &[]);
+        self.contenders.insert(number, contender);
+        name
+    }
+
+    /// Starts the waiters again whose connection through the balancer broke: unlike a holder, a waiter may exit then.
+    fn restart_disconnected_waiters(&mut self, balanced: &Host) {
+        for number in self.limit..self.hosts.len() {
+            let process = &mut self.contenders.get_mut(&number).unwrap().process;
+            if self.hosts[number].ip == balanced.ip && process.exit_status().is_some() {
+                let log = process.log();
+                assert!(log.contains("EOF") || log.contains("connection reset"), "{log}");
+                report_figure("a waiter behind the balancer exited, and was started again");
+                self.start_contender(number);
+            }
+        }
     }
 
     /// The commands that run. Panics if more than the limit have ever run at once.
@@ -116,8 +141,7 @@ impl Job {
         .await
     }
 
-    fn assert_first_holders_and_waiters_run(&mut self) {
-        assert_eq!(self.holders(), (0..self.limit).collect());
+    fn assert_all_run(&mut self) {
         for contender in self.contenders.values_mut() {
             assert_eq!(contender.process.exit_status(), None, "{}", contender.name);
         }
