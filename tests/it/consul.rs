@@ -7,11 +7,16 @@ mod checks;
 mod comparison;
 mod entries;
 mod hosts;
+mod keys;
 pub(crate) mod lists;
 mod malformed;
+mod observer;
 mod orders;
 mod programs;
+mod script;
 mod services;
+pub(crate) mod sessions;
+mod transactions;
 
 use std::{env, fmt::Display, net::SocketAddr, path::PathBuf};
 

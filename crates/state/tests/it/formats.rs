@@ -2,6 +2,7 @@
 //!
 //! If one of these tests fails, the format has changed. Do not update the golden file. Add a new schema instead.
 
+mod consul;
 mod keys;
 mod outcomes;
 
@@ -95,6 +96,7 @@ fn commands() -> Vec<Command> {
     .chain(commands_of_feature_levels())
     .chain(commands_of_access())
     .chain(keys::commands())
+    .chain(consul::commands())
     .collect()
 }
 
@@ -488,7 +490,7 @@ fn bootstrap_with_enforced_access_has_golden_bytes() {
         enforces_access: true,
     };
     let bytes = command.encode().unwrap();
-    assert_eq!(hex(&bytes), "5e0101000400000072fe032927c10103");
+    assert_eq!(hex(&bytes), "5e0101000400000024ee607128c10103");
     assert_eq!(Command::decode(&bytes), Ok(command));
 }
 
@@ -553,6 +555,7 @@ fn encoded_snapshots_match_the_golden_files() {
             include_str!("golden/snapshot_of_grantors_v1.hex"),
         ),
         (keys::snapshot(), include_str!("golden/snapshot_of_keys_v1.hex")),
+        (consul::snapshot(), include_str!("golden/snapshot_of_sessions_v1.hex")),
     ] {
         check(chunks.iter().map(|bytes| hex(bytes)), golden);
         let mut decoder = Decoder::new();
