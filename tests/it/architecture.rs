@@ -94,6 +94,11 @@ const LAYERS: &[Layer] = &[
         may_use: &["model", "net"],
     },
     Layer {
+        name: "agent",
+        level: 3,
+        may_use: &["model", "files", "client", "prober"],
+    },
+    Layer {
         name: "registry",
         level: 3,
         may_use: &["model", "net", "state", "trace", "watch", "consensus", "prober", "tls"],
@@ -156,7 +161,7 @@ const LAYERS: &[Layer] = &[
     Layer {
         name: "cli",
         level: 7,
-        may_use: &["model", "files", "tls", "client", "server", "bench", "xds"],
+        may_use: &["model", "files", "tls", "client", "agent", "server", "bench", "xds"],
     },
 ];
 

@@ -2,6 +2,7 @@
 
 mod access;
 mod addresses;
+mod agent;
 mod architecture;
 mod atomic;
 mod audit;

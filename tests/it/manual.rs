@@ -100,10 +100,17 @@ async fn parse(command: &Command) -> Finished {
     if let Some(place) = words.iter().position(|word| word == "--config") {
         "../deploy/quorate.toml".clone_into(&mut words[place + 1]);
     }
+    // The words after `--` are those of another program.
+    if let Some(place) = words.iter().position(|word| word == "--") {
+        words.truncate(place);
+        words.push("--help".to_owned());
+    }
     let has = |name: &str| words.iter().any(|word| word == name);
     // Some commands start processes or write files, and a code span may contain only the beginning of a command. With
     // `--help` at the end, the program parses all arguments before it, and executes nothing.
     let has_effect = [
+        "agent",
+        "--exec",
         "dev",
         "bench",
         "snapshot",
@@ -117,7 +124,7 @@ async fn parse(command: &Command) -> Finished {
     .any(has);
     let is_partial = command.kind == Kind::Mentioned || has_effect;
     let more = match () {
-        () if has("help") => None,
+        () if has("help") || has("--help") => None,
         () if is_partial => Some("--help"),
         () if has("server") && !has("--check-config") => Some("--check-config"),
         () if has("server") || has("--timeout") => None,

@@ -213,8 +213,17 @@ fn package_restarts_no_member_when_it_is_upgraded_and_keeps_the_data_when_it_is_
     assert!(output.contains("the running member still uses version"), "{output}");
     root.run(Path::new("/"), "grep -q '^# changed' /etc/quorate/quorate.toml");
 
+    let unit = fs::read_to_string(root.join("/usr/lib/systemd/system/quorate-agent.service")).unwrap();
+    assert!(unit.contains("\nUser=quorate-agent\n") && unit.contains("\nExecStart=/usr/bin/quorate agent "));
+    let as_agent = "chroot --userspec quorate-agent:quorate-agent /";
+    let script = format!(
+        "echo 'service {{ name = \"a\", check {{ args = [\"true\"], interval = \"1s\" }} }}' >a.hcl && chmod 644 a.hcl &&
+         {as_agent} quorate agent --check --allow-scripts $PWD && ! {as_agent} ls /var/lib/quorate && rm a.hcl"
+    );
+    root.run(Path::new("/etc/quorate/services.d"), &script);
+
     root.run(Path::new("/"), "dpkg --purge quorate");
-    assert!(calls().contains("disable --now quorate.service quorate-backup.service"));
+    assert!(calls().contains("disable --now quorate.service quorate-backup.service quorate-agent.service"));
     assert!(root.join("/var/lib/quorate/data").exists() && !root.join("/etc/quorate").exists());
 }
 

@@ -13,6 +13,7 @@ use quorate_model::{
 use crate::failure::Failure;
 
 mod access;
+mod agent;
 mod batch;
 mod bench;
 mod check;
@@ -31,6 +32,7 @@ mod paths;
 mod pick;
 mod read;
 mod register;
+mod run;
 mod server;
 mod snapshot;
 mod target;
@@ -42,6 +44,7 @@ mod xds;
 pub(crate) use access::{
     AccessArgs, AccessCheckArgs, AccessVerb, RoleArgs, RoleVerb, TokenArgs, TokenCreateArgs, TokenRevokeArgs, TokenVerb,
 };
+pub(crate) use agent::AgentArgs;
 pub(crate) use batch::BatchArgs;
 pub(crate) use bench::{BenchArgs, BenchVerb, BenchWatchArgs, HoldArgs, LoadArgs};
 pub(crate) use check::ReportArgs;
@@ -67,6 +70,7 @@ pub(crate) use paths::with_home_in_paths;
 pub(crate) use pick::PickArgs;
 pub(crate) use read::{InstancesArgs, ReadArgs, ResolveArgs, ServicesArgs};
 pub(crate) use register::RegisterArgs;
+pub(crate) use run::RunArgs;
 pub(crate) use server::ServerArgs;
 pub(crate) use snapshot::{RestoreArgs, SaveArgs, SnapshotArgs, SnapshotVerb};
 pub(crate) use target::TargetArgs;
@@ -174,6 +178,16 @@ pub(crate) enum Verb {
 pub(crate) enum ClientVerb {
     /// Register an instance, or renew its registration.
     Register(Box<RegisterArgs>),
+    /// Run a command, and keep it registered while it runs.
+    ///
+    /// Registers the instance when its port accepts connections, or its checks pass. At SIGTERM, SIGINT or SIGQUIT it
+    /// drains the instance, waits, and then passes the signal on. Exits with the code of the command.
+    Run(Box<RunArgs>),
+    /// Keep the services in a directory of definition files registered, and run their checks on this host.
+    ///
+    /// Reads TOML files, and the JSON and HCL files of Consul, again after each change. When the agent is stopped, the
+    /// instances stay registered until their TTL has passed.
+    Agent(AgentArgs),
     /// Deregister an instance.
     ///
     /// Exits with 3 if the instance does not exist.

@@ -26,7 +26,7 @@ pub(crate) enum Failure {
     /// `lock run` has lost its lock.
     #[error("{0}")]
     LockLost(String),
-    /// The command of `lock run` cannot be started. The exit codes are those of shells.
+    /// The command of `lock run` or `run` cannot be started. The exit codes are those of shells.
     #[error("{message}")]
     NotStarted { message: String, is_missing: bool },
 }

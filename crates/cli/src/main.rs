@@ -30,8 +30,10 @@ fn main() -> ExitCode {
 }
 
 fn run(arguments: Vec<OsString>) -> Result<ExitCode, Failure> {
-    if arguments.first().is_some_and(|name| name == supervisor::NAME) {
-        return supervisor::run(&arguments[1..]);
+    if let Some((name, rest)) = arguments.split_first()
+        && let Some(result) = supervisor::run_helper(name, rest)
+    {
+        return result;
     }
     match contexts::parse_command_line(arguments) {
         Ok(cli) => verbs::run(cli?),

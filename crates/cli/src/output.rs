@@ -77,7 +77,7 @@ pub(crate) use status::StatusView;
 pub(crate) use tls::{CertificatesView, NewCertificateView};
 pub(crate) use upgrade::{UpgradeFinishedView, UpgradeStatusView};
 pub(crate) use view::{Detail, View};
-pub(crate) use watch::WatchView;
+pub(crate) use watch::{WatchStateView, WatchView};
 pub(crate) use watch_figures::WatchFiguresView;
 pub(crate) use xds::XdsClientsView;
 

@@ -1,14 +1,15 @@
-//! Runs the command of `lock run`, and ends it together with all processes that it has started.
+//! Runs the command of `lock run` or `run`, and ends it together with all processes that it has started.
 //!
 //! The command stays in the process group of its caller, so that it can use the terminal, and Ctrl-Z stops it together
 //! with the renewals. On Linux, its processes are found by their parents instead. A supervisor process runs between
-//! `lock run` and the command, and each of the two ends the command if the other one is killed. The supervisor also
-//! knows how long the lock is valid, so that it ends the command in time while `lock run` is paused.
+//! the caller and the command, and each of the two ends the command if the other one is killed. The supervisor also
+//! knows how long a lock is valid, so that it ends the command in time while `lock run` is paused.
 
-mod deadline;
+mod channel;
+mod exit;
 
 use std::{
-    ffi::OsString,
+    ffi::{OsStr, OsString},
     fmt::Display,
     future::poll_fn,
     io,
@@ -27,12 +28,20 @@ use tokio::{
     time::timeout,
 };
 
-use self::deadline::{DeadlineReceiver, DeadlineSender};
+use self::channel::{CallerChannel, Event};
+pub(crate) use self::{
+    channel::SupervisorChannel,
+    exit::{exit_code, exit_like, signal_code},
+};
 use crate::{failure::Failure, signals, verbs::run_on_this_thread};
 
-/// The program name with which this binary acts as the supervisor. Without `quorate` in it, the supervisor survives a
+/// The program names with which this binary acts as a supervisor. Without `quorate` in them, the supervisor survives a
 /// kill of all processes with that name.
-pub(crate) const NAME: &str = "lock-supervisor";
+const LOCK_NAME: &str = "lock-supervisor";
+const RUN_NAME: &str = "run-supervisor";
+
+/// This path stays valid if an upgrade replaces the binary.
+pub(crate) const OWN_BINARY: &str = "/proc/self/exe";
 
 /// The signals that are passed on to the command.
 const FORWARDED: [Signal; 6] = [
@@ -67,51 +76,78 @@ pub(crate) struct ProcessTree {
     /// Descendants from before this program was executed, such as the reader in `> >(tee log)`.
     inherited: Vec<Pid>,
     exits: unix::Signal,
+    /// Whether a signal has asked the child to stop.
+    is_interrupted: bool,
+    /// The signals from the keyboard that the caller has not passed on yet.
+    typed: usize,
+}
+
+/// Runs the helper process with this program name, if there is one.
+pub(crate) fn run_helper(name: &OsStr, arguments: &[OsString]) -> Option<Result<ExitCode, Failure>> {
+    match name.to_str()? {
+        LOCK_NAME => Some(supervise(LOCK_NAME, arguments).map(exit_code)),
+        RUN_NAME => Some(supervise(RUN_NAME, arguments).map(exit_like)),
+        exit::NAME => Some(Ok(exit::raise(arguments))),
+        _ => None,
+    }
 }
 
 /// The main function of the supervisor. Its arguments are the command.
-pub(crate) fn run(arguments: &[OsString]) -> Result<ExitCode, Failure> {
-    let misuse = |problem: &dyn Display| Failure::Usage(format!("{NAME} is a part of `quorate lock run`: {problem}"));
+fn supervise(name: &str, arguments: &[OsString]) -> Result<WaitStatus, Failure> {
+    let misuse = |problem: &dyn Display| Failure::Usage(format!("{name} is a part of `quorate`: {problem}"));
     let (program, arguments) = arguments.split_first().ok_or_else(|| misuse(&"no command"))?;
-    let (mut deadline, stdin) = DeadlineReceiver::open().map_err(|error| misuse(&error))?;
+    let (mut caller, stdin) = CallerChannel::open().map_err(|error| misuse(&error))?;
+    let ended = |reason: &str, effect: &str| match name {
+        LOCK_NAME => Failure::LockLost(format!("{reason}, so its command was {effect}")),
+        _ => Failure::Failed(format!("`quorate run` was killed, so its command was {effect}")),
+    };
     run_on_this_thread(async {
         let mut signals = ForwardedSignals::install()?;
-        if let Err(reason) = deadline.time_left() {
-            return Err(Failure::LockLost(format!("{reason}, so its command was not started")));
-        }
+        caller.time_left().map_err(|reason| ended(reason, "not started"))?;
         let mut tree = ProcessTree::spawn(Command::new(program).args(arguments).stdin(stdin))?;
-        let reason = tokio::select! {
-            code = tree.wait(&mut signals) => return Ok(code),
-            reason = deadline.expired() => reason,
+        let reason = loop {
+            tokio::select! {
+                biased;
+                _ = tree.wait_for_child(&mut signals) => {
+                    caller.report_exit();
+                    tokio::select! {
+                        status = tree.wait(&mut signals) => return Ok(status),
+                        reason = caller.ended() => break reason,
+                    }
+                }
+                event = caller.next() => match event {
+                    Event::Signal(signal) => tree.forward_unless_typed(signal),
+                    Event::End(reason) => break reason,
+                },
+            }
         };
         tree.end().await;
-        Err(Failure::LockLost(format!("{reason}, so its command was ended")))
+        Err(ended(reason, "ended"))
     })
 }
 
-/// A command that runs a program with its arguments. On Linux, a supervisor ends it at `deadline`, unless the sender
-/// extends that.
-pub(crate) fn supervised(words: &[OsString], deadline: Duration) -> Result<(Command, DeadlineSender), Failure> {
-    let opened = DeadlineSender::open(deadline);
-    let (sender, socket) = opened.map_err(|error| Failure::Failed(format!("cannot start {NAME}: {error}")))?;
+/// A command that runs a program with its arguments. On Linux, a supervisor ends it when the channel is dropped, and at
+/// the `deadline` of a lock, unless the channel extends that.
+pub(crate) fn supervised(
+    words: &[OsString],
+    deadline: Option<Duration>,
+) -> Result<(Command, SupervisorChannel), Failure> {
+    let name = if deadline.is_some() { LOCK_NAME } else { RUN_NAME };
+    let opened = SupervisorChannel::open(deadline.unwrap_or(Duration::MAX));
+    let (channel, socket) = opened.map_err(|error| Failure::Failed(format!("cannot start {name}: {error}")))?;
     if let Some((program, arguments)) = words.split_first().filter(|_| !cfg!(target_os = "linux")) {
         let mut command = Command::new(program);
         command.args(arguments);
-        return Ok((command, sender));
+        return Ok((command, channel));
     }
-    // This path stays valid if an upgrade replaces the binary while this process waits for the lock.
-    let mut command = Command::new("/proc/self/exe");
-    command.arg0(NAME).args(words).stdin(socket);
-    Ok((command, sender))
+    let mut command = Command::new(OWN_BINARY);
+    command.arg0(name).args(words).stdin(socket);
+    Ok((command, channel))
 }
 
-/// The exit code that shells report for a process that a signal has ended.
-pub(crate) fn signal_code(signal: i32) -> ExitCode {
-    exit_code(128 + signal)
-}
-
-fn exit_code(code: i32) -> ExitCode {
-    ExitCode::from(u8::try_from(code).unwrap_or(u8::MAX))
+/// Whether the terminal may have sent this signal, to the command as well.
+pub(crate) fn may_be_typed(signal: Signal) -> bool {
+    [Signal::INT, Signal::QUIT].contains(&signal) && is_in_foreground()
 }
 
 // === impl ForwardedSignals ===
@@ -158,39 +194,60 @@ impl ProcessTree {
             status: None,
             inherited,
             exits,
+            is_interrupted: false,
+            typed: 0,
         })
     }
 
-    /// Passes signals on until the child has exited, and returns its exit code.
+    /// Passes signals on until the child has exited, and returns its status.
     ///
-    /// The remaining processes would work without the lock, so they are ended: after [`LINGER`], or at once after an
-    /// interruption.
-    pub(crate) async fn wait(&mut self, signals: &mut ForwardedSignals) -> ExitCode {
-        let mut is_interrupted = false;
-        let status = loop {
-            self.reap();
-            if let Some(status) = self.status {
-                break status;
-            }
-            tokio::select! {
-                biased;
-                signal = signals.next() => {
-                    is_interrupted |= ![Signal::USR1, Signal::USR2].contains(&signal);
-                    self.forward(signal);
-                }
-                _ = self.exits.recv() => {}
-            }
-        };
-        if !is_interrupted && !status.signaled() {
+    /// The remaining processes would work without the lock or the registration, so they are ended: after [`LINGER`], or
+    /// at once after an interruption.
+    pub(crate) async fn wait(&mut self, signals: &mut ForwardedSignals) -> WaitStatus {
+        let status = self.wait_for_child(signals).await;
+        if !self.is_interrupted && !status.signaled() {
             tokio::select! {
                 _ = timeout(LINGER, self.all_exited()) => {}
                 _ = signals.next() => {}
             }
         }
         self.end().await;
-        match status.terminating_signal() {
-            Some(signal) => signal_code(signal),
-            None => status.exit_status().map_or(ExitCode::FAILURE, exit_code),
+        status
+    }
+
+    async fn wait_for_child(&mut self, signals: &mut ForwardedSignals) -> WaitStatus {
+        loop {
+            let signal = tokio::select! {
+                biased;
+                signal = signals.next() => signal,
+                status = self.child_exited() => return status,
+            };
+            self.is_interrupted |= ![Signal::USR1, Signal::USR2].contains(&signal);
+            // Many programs skip their cleanup after a second Ctrl-C.
+            if may_be_typed(signal) {
+                self.typed += 1;
+            } else {
+                self.signal(signal);
+            }
+        }
+    }
+
+    /// Waits for the exit of the child. Cancel safe.
+    pub(crate) async fn child_exited(&mut self) -> WaitStatus {
+        loop {
+            self.reap();
+            if let Some(status) = self.status {
+                return status;
+            }
+            self.exits.recv().await;
+        }
+    }
+
+    /// Sends a signal to the child.
+    pub(crate) fn signal(&self, signal: Signal) {
+        if self.status.is_none() {
+            // The child may have exited. Its id is not reused before it has been reaped.
+            let _result = kill_process(self.child, signal);
         }
     }
 
@@ -214,12 +271,11 @@ impl ProcessTree {
         }
     }
 
-    fn forward(&self, signal: Signal) {
-        // The terminal has sent it to the command as well. Many programs skip their cleanup after a second Ctrl-C.
-        let is_from_keyboard = [Signal::INT, Signal::QUIT].contains(&signal) && is_in_foreground();
-        if !is_from_keyboard {
-            // The child may have exited. Its id is not reused before it has been reaped.
-            let _result = kill_process(self.child, signal);
+    /// The terminal sends a signal to all processes of the group. One that only the caller has received is from `kill`.
+    fn forward_unless_typed(&mut self, signal: Signal) {
+        match self.typed.checked_sub(1) {
+            Some(typed) => self.typed = typed,
+            None => self.signal(signal),
         }
     }
 

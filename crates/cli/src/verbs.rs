@@ -1,6 +1,7 @@
 //! Implementations of the commands.
 
 mod access;
+mod agent;
 mod all_members;
 mod bench;
 mod change;
@@ -13,6 +14,7 @@ mod lock;
 mod member;
 mod operator;
 mod read;
+mod run;
 mod server;
 mod snapshot;
 mod tls;
@@ -129,6 +131,8 @@ impl Context {
     async fn run(&self, verb: ClientVerb) -> Result<ExitCode, Failure> {
         let result = match verb {
             ClientVerb::Register(args) => change::register(self, &args).await,
+            ClientVerb::Run(args) => return Box::pin(run::run(self, &args)).await,
+            ClientVerb::Agent(args) => return Box::pin(agent::run(self, &args)).await,
             ClientVerb::Deregister(args) => change::deregister(self, &args).await,
             ClientVerb::Report(args) => change::report(self, &args).await,
             ClientVerb::Batch(args) => change::batch(self, &args).await,

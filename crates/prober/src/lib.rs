@@ -37,7 +37,9 @@ pub use dial::Dial;
 pub use engine::{RandomDelay, run};
 pub use instance_client::InstanceClient;
 pub use policy::{ProbePolicy, parse_networks};
+pub use probe::{ProbeClient, ProbeResult};
 pub use quorate_net::BoxIo;
+pub use streak::Streak;
 pub use tls::{InvalidCertificates, Trust};
 
 /// A check of an instance that this member runs.

@@ -7,7 +7,7 @@ use std::{panic::AssertUnwindSafe, sync::Arc, time::Duration};
 
 use async_recursion::async_recursion as boxed;
 use futures::FutureExt as _;
-use quorate_model::{CheckOutput, Clock, Endpoint, Probe, Tls, Verdict};
+use quorate_model::{CheckOptions, CheckOutput, Clock, Endpoint, Probe, Tls, Verdict};
 use tokio::time::timeout;
 
 pub(crate) use http::describe;
@@ -16,16 +16,18 @@ use crate::{BoxIo, CheckTarget, ProbeConfig, dial, tls::TlsClient};
 
 /// The result of a probe.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct ProbeResult {
-    pub(crate) verdict: Verdict,
-    pub(crate) timed_out: bool,
+pub struct ProbeResult {
+    /// The health of the target.
+    pub verdict: Verdict,
+    /// Whether the target did not respond in time.
+    pub timed_out: bool,
     /// Describes the response or the failure.
-    pub(crate) output: CheckOutput,
+    pub output: CheckOutput,
 }
 
 /// Runs probes. Cheap to clone.
 #[derive(Debug, Clone)]
-pub(crate) struct ProbeClient {
+pub struct ProbeClient {
     config: ProbeConfig,
     tls: Arc<TlsClient>,
 }
@@ -56,7 +58,8 @@ impl From<Result<(Verdict, String), ProbeFailure>> for ProbeResult {
 // === impl ProbeClient ===
 
 impl ProbeClient {
-    pub(crate) fn new(config: ProbeConfig, clock: Arc<dyn Clock>) -> Self {
+    /// The clock decides whether certificates are valid.
+    pub fn new(config: ProbeConfig, clock: Arc<dyn Clock>) -> Self {
         Self {
             tls: Arc::new(TlsClient::new(config.trust.clone(), clock)),
             config,
@@ -64,12 +67,24 @@ impl ProbeClient {
     }
 
     /// Probes the target once, within the timeout of its check.
-    #[boxed]
     pub(crate) async fn probe(&self, target: &CheckTarget) -> ProbeResult {
-        let time_max = target.timeout();
+        let probe = &target.check().probe;
+        self.probe_endpoint(probe, target.options(), target.endpoint(), target.timeout())
+            .await
+    }
+
+    /// Probes an endpoint once, within `time_max`.
+    #[boxed]
+    pub async fn probe_endpoint(
+        &self,
+        probe: &Probe,
+        options: &CheckOptions,
+        endpoint: &Endpoint,
+        time_max: Duration,
+    ) -> ProbeResult {
         // Responses are untrusted. If one makes a library panic, the probe fails. The panic must not stop this member,
         // and then each member that takes over the check.
-        let probed = AssertUnwindSafe(timeout(time_max, self.request(target)))
+        let probed = AssertUnwindSafe(timeout(time_max, self.request(probe, options, endpoint)))
             .catch_unwind()
             .await;
         match probed {
@@ -82,14 +97,18 @@ impl ProbeClient {
         }
     }
 
-    async fn request(&self, target: &CheckTarget) -> Result<(Verdict, String), ProbeFailure> {
-        let endpoint = target.endpoint();
-        match &target.check().probe {
+    async fn request(
+        &self,
+        probe: &Probe,
+        options: &CheckOptions,
+        endpoint: &Endpoint,
+    ) -> Result<(Verdict, String), ProbeFailure> {
+        match probe {
             Probe::Tcp => {
                 self.connect(endpoint, None, &[]).await?;
                 Ok((Verdict::Passing, "connected".to_owned()))
             }
-            Probe::Http(probe) => http::check(self, probe, target.options(), endpoint).await,
+            Probe::Http(probe) => http::check(self, probe, options, endpoint).await,
             Probe::Grpc(probe) => {
                 let io = self.connect(endpoint, probe.tls.as_ref(), b"h2").await?;
                 Ok((Verdict::Passing, grpc::check_health(io, probe, endpoint).await?))

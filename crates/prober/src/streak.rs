@@ -4,7 +4,7 @@ use quorate_model::{Pace, Verdict};
 
 /// The latest probe results of a target: how many in a row were equal.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) struct Streak {
+pub struct Streak {
     verdict: Option<Verdict>,
     /// Saturates, which is enough: no threshold is higher than a `u8`.
     results: u8,
@@ -15,7 +15,7 @@ pub(crate) struct Streak {
 impl Streak {
     /// Adds a result, and returns it if the number of equal results in a row has reached the threshold of `pace`. A
     /// warning counts as a success.
-    pub(crate) fn add(&mut self, verdict: Verdict, pace: Pace) -> Option<Verdict> {
+    pub fn add(&mut self, verdict: Verdict, pace: Pace) -> Option<Verdict> {
         let has_failed = verdict == Verdict::Critical;
         let threshold = if has_failed { pace.fall() } else { pace.rise() };
         if self

@@ -72,6 +72,13 @@ impl Trust {
         Ok(Self { roots: Arc::new(roots) })
     }
 
+    /// Trusts these certificates, such as those of the operating system. Skips invalid ones.
+    pub fn from_der(certificates: Vec<CertificateDer<'static>>) -> Self {
+        let mut roots = RootCertStore::empty();
+        roots.add_parsable_certificates(certificates);
+        Self { roots: Arc::new(roots) }
+    }
+
     /// Trusts no authority. A check that uses TLS must then name its own authority or skip the verification.
     #[must_use]
     pub fn none() -> Self {

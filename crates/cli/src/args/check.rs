@@ -16,9 +16,22 @@ const TTL_CHECK: &str = "ttl";
 
 /// Health checks. The members run them at the address and port of the instance.
 #[derive(Debug, Args)]
-#[command(group = ArgGroup::new("check").args(["check_http", "check_tcp", "check_grpc"]).multiple(true))]
 #[command(group = ArgGroup::new("any_check").args(["check_http", "check_tcp", "check_grpc", "check_ttl"]).multiple(true))]
 pub(super) struct CheckArgs {
+    #[command(flatten)]
+    probes: ProbeArgs,
+    /// Add a check named `ttl`, which becomes critical unless `quorate report` reports a result within this time.
+    #[arg(id = "check_ttl", long = "check-ttl", value_name = "TIME", value_parser = lease_ttl)]
+    ttl: Option<LeaseTtl>,
+    /// Remove the instance if one of its checks stays critical for this time.
+    #[arg(id = "check_remove_after", long = "check-remove-after", value_name = "TIME", value_parser = remove_after, requires = "any_check")]
+    remove_after: Option<RemoveAfter>,
+}
+
+/// Checks that connect to the instance.
+#[derive(Debug, Args)]
+#[command(group = ArgGroup::new("check").args(["check_http", "check_tcp", "check_grpc"]).multiple(true))]
+pub(super) struct ProbeArgs {
     /// Check the instance with an HTTP GET of this path: a 2xx response passes.
     #[arg(id = "check_http", long = "check-http", value_name = "PATH")]
     http: Option<ProbePath>,
@@ -35,12 +48,6 @@ pub(super) struct CheckArgs {
     /// The timeout of a check. The default is 2 s, and at most the interval.
     #[arg(id = "check_timeout", long = "check-timeout", value_name = "TIME", value_parser = duration::parse, requires = "check")]
     timeout: Option<Duration>,
-    /// Add a check named `ttl`, which becomes critical unless `quorate report` reports a result within this time.
-    #[arg(id = "check_ttl", long = "check-ttl", value_name = "TIME", value_parser = lease_ttl)]
-    ttl: Option<LeaseTtl>,
-    /// Remove the instance if one of its checks stays critical for this time.
-    #[arg(id = "check_remove_after", long = "check-remove-after", value_name = "TIME", value_parser = remove_after, requires = "any_check")]
-    remove_after: Option<RemoveAfter>,
 }
 
 /// See [`ClientVerb::Report`](super::ClientVerb::Report).
@@ -77,6 +84,22 @@ enum ReportedHealth {
 impl CheckArgs {
     /// The requested checks, named after their kinds.
     pub(super) fn checks(&self) -> Result<Checks, Failure> {
+        let checks = self.probes.checks(self.ttl.map(|_| (TTL_CHECK, Probe::Reported)))?;
+        let checks = checks.into_iter().map(|check| {
+            let mut options = CheckOptions::default();
+            options.ttl = self.ttl.filter(|_| !check.probe.is_active());
+            options.remove_after = self.remove_after;
+            (check, options)
+        });
+        Checks::with_options(checks.collect()).map_err(|problem| Failure::Usage(problem.to_string()))
+    }
+}
+
+// === impl ProbeArgs ===
+
+impl ProbeArgs {
+    /// The requested checks, named after their kinds, and a `further` one.
+    pub(super) fn checks(&self, further: Option<(&'static str, Probe)>) -> Result<Vec<Check>, Failure> {
         let http = self.http.as_ref().map(http).transpose()?;
         let tcp = self.tcp.then_some(Probe::Tcp);
         let grpc = self.grpc.as_ref().map(|service| {
@@ -86,22 +109,13 @@ impl CheckArgs {
             })
         });
         let pace = self.pace()?;
-        let reported = self.ttl.map(|_| Probe::Reported);
-        let probes = [("http", http), ("tcp", tcp), ("grpc", grpc), (TTL_CHECK, reported)];
-        let checks = probes.into_iter().filter_map(|(name, probe)| {
-            let name = name.parse().expect("the name is valid");
-            probe.map(|probe| Check {
-                pace,
-                ..Check::new(name, probe)
-            })
+        let probes = [("http", http), ("tcp", tcp), ("grpc", grpc)].into_iter();
+        let probes = probes.filter_map(|(name, probe)| Some((name, probe?))).chain(further);
+        let checks = probes.map(|(name, probe)| Check {
+            pace,
+            ..Check::new(name.parse().expect("the name is valid"), probe)
         });
-        let checks = checks.map(|check| {
-            let mut options = CheckOptions::default();
-            options.ttl = self.ttl.filter(|_| !check.probe.is_active());
-            options.remove_after = self.remove_after;
-            (check, options)
-        });
-        Checks::with_options(checks.collect()).map_err(|problem| Failure::Usage(problem.to_string()))
+        Ok(checks.collect())
     }
 
     fn pace(&self) -> Result<Pace, Failure> {

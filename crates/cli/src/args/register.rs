@@ -21,27 +21,8 @@ pub(crate) struct RegisterArgs {
     /// The port of the instance.
     #[arg(long, value_name = "N")]
     port: Port,
-    /// The protocol of the instance, such as `grpc`.
-    #[arg(long, value_name = "P")]
-    protocol: Option<ProtocolName>,
-    /// The version of the instance.
-    #[arg(long, value_name = "V")]
-    version: Option<Version>,
-    /// The region of the instance.
-    #[arg(long)]
-    region: Option<RegionName>,
-    /// The zone of the instance.
-    #[arg(long)]
-    zone: Option<ZoneName>,
-    /// The share of the traffic, relative to the other instances.
-    #[arg(long, value_name = "N", default_value_t)]
-    weight: Weight,
-    /// A tag for filters; may be repeated.
-    #[arg(long = "tag", value_name = "T")]
-    tags: Vec<Tag>,
-    /// Metadata for filters; may be repeated.
-    #[arg(long = "meta", value_name = "K=V", value_parser = key_and_value)]
-    metadata: Vec<(String, String)>,
+    #[command(flatten)]
+    attributes: AttributeArgs,
     /// A stable name of the owner. Other owners cannot register the same id.
     #[arg(long, value_name = "O")]
     owner: Option<Owner>,
@@ -69,31 +50,44 @@ pub(crate) struct RegisterArgs {
     pub(crate) condition: ConditionArgs,
 }
 
+/// The attributes of an instance, by which clients select it.
+#[derive(Debug, Args)]
+pub(super) struct AttributeArgs {
+    /// The protocol of the instance, such as `grpc`.
+    #[arg(long, value_name = "P")]
+    protocol: Option<ProtocolName>,
+    /// The version of the instance.
+    #[arg(long, value_name = "V")]
+    version: Option<Version>,
+    /// The region of the instance.
+    #[arg(long)]
+    region: Option<RegionName>,
+    /// The zone of the instance.
+    #[arg(long)]
+    zone: Option<ZoneName>,
+    /// The share of the traffic, relative to the other instances.
+    #[arg(long, value_name = "N", default_value_t)]
+    weight: Weight,
+    /// A tag for filters; may be repeated.
+    #[arg(long = "tag", value_name = "T")]
+    tags: Vec<Tag>,
+    /// Metadata for filters; may be repeated.
+    #[arg(long = "meta", value_name = "K=V", value_parser = key_and_value)]
+    metadata: Vec<(String, String)>,
+}
+
 // === impl RegisterArgs ===
 
 impl RegisterArgs {
     /// The registration to send.
     pub(crate) fn registration(&self) -> Result<RegisterOptions, Failure> {
-        let endpoint = Endpoint {
-            address: self.address.clone(),
-            port: self.port,
-            protocol: self.protocol.clone(),
-        };
         let parts = SpecParts {
-            endpoints: endpoint.into(),
-            version: self.version.clone(),
-            weight: self.weight,
-            locality: Locality {
-                region: self.region.clone(),
-                zone: self.zone.clone(),
-            },
-            metadata: self.metadata()?,
-            tags: tag_set(&self.tags)?,
             holder: Holder {
                 owner: self.owner.clone(),
                 incarnation: None,
             },
             checks: self.check.checks()?,
+            ..self.attributes.parts(self.address.clone(), self.port)?
         };
         Ok(RegisterOptions {
             spec: InstanceSpec::new(parts).map_err(|problem| Failure::Usage(problem.to_string()))?,
@@ -106,18 +100,42 @@ impl RegisterArgs {
         })
     }
 
-    fn metadata(&self) -> Result<Metadata, Failure> {
-        let pairs = self.metadata.iter().map(|(key, value)| (key.as_str(), value.as_str()));
-        Metadata::parse(pairs).map_err(|problem| Failure::invalid_flag("--meta", &problem))
-    }
-
     fn lifetime(&self) -> Lifetime {
         self.ttl.map_or(Lifetime::Persistent, Lifetime::Ttl)
     }
 }
 
+// === impl AttributeArgs ===
+
+impl AttributeArgs {
+    /// An instance with these attributes, without a holder and checks.
+    pub(super) fn parts(&self, address: Address, port: Port) -> Result<SpecParts, Failure> {
+        let endpoint = Endpoint {
+            address,
+            port,
+            protocol: self.protocol.clone(),
+        };
+        Ok(SpecParts {
+            version: self.version.clone(),
+            weight: self.weight,
+            locality: Locality {
+                region: self.region.clone(),
+                zone: self.zone.clone(),
+            },
+            metadata: self.metadata()?,
+            tags: tag_set(&self.tags)?,
+            ..SpecParts::new(endpoint.into())
+        })
+    }
+
+    fn metadata(&self) -> Result<Metadata, Failure> {
+        let pairs = self.metadata.iter().map(|(key, value)| (key.as_str(), value.as_str()));
+        Metadata::parse(pairs).map_err(|problem| Failure::invalid_flag("--meta", &problem))
+    }
+}
+
 /// Parses the address of an instance. Clients must be able to connect to it.
-fn destination(text: &str) -> Result<Address, InvalidValue> {
+pub(super) fn destination(text: &str) -> Result<Address, InvalidValue> {
     let address = Address::from_input(text)?;
     address.check_destination().map(|()| address)
 }

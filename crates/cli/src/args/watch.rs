@@ -1,12 +1,12 @@
 //! Flags of `watch`.
 
-use std::num::NonZeroU64;
+use std::{ffi::OsString, num::NonZeroU64, time::Duration};
 
 use clap::Args;
 use quorate_client::WatchPosition;
 use quorate_model::{Epoch, Filter, NamePrefix, ServiceName, ZoneName};
 
-use super::read::FilterArgs;
+use super::{duration, read::FilterArgs};
 use crate::failure::Failure;
 
 /// See [`ClientVerb::Watch`](super::ClientVerb::Watch).
@@ -35,6 +35,15 @@ pub(crate) struct WatchArgs {
     /// Exit after this many batches of changes.
     #[arg(long, value_name = "N")]
     pub(crate) count: Option<NonZeroU64>,
+    /// Instead of printing, run this shell command with all instances as JSON on its input: at the start, and after
+    /// each change.
+    ///
+    /// A change is acknowledged when the command has succeeded. A command that fails is repeated.
+    #[arg(long, value_name = "COMMAND", conflicts_with_all = ["from", "loads", "progress", "count"])]
+    pub(crate) exec: Option<OsString>,
+    /// Kill the command of --exec after this time, and repeat it.
+    #[arg(long, value_name = "TIME", value_parser = duration::parse, default_value = "30s", requires = "exec")]
+    pub(crate) exec_timeout: Duration,
 }
 
 // === impl WatchArgs ===

@@ -1,7 +1,7 @@
 //! Output of `watch`: each object has one field that is set, the others are `null`.
 
-use quorate_client::{InstanceLoad, WatchChange, WatchEvent};
-use quorate_model::{InstanceKey, Load};
+use quorate_client::{InstanceLoad, WatchChange, WatchEvent, WatchPosition};
+use quorate_model::{InstanceKey, Load, ResolvedInstance};
 use serde::Serialize;
 
 use super::{
@@ -19,6 +19,14 @@ pub(crate) struct WatchView {
     batch: Option<BatchView>,
     progress: Option<ProgressView>,
     loads: Option<Vec<LoadView>>,
+}
+
+/// The input of the command of `watch --exec`.
+#[derive(Debug, Serialize)]
+pub(crate) struct WatchStateView {
+    epoch: u64,
+    revision: u64,
+    instances: Vec<InstanceView>,
 }
 
 /// The complete state.
@@ -76,6 +84,18 @@ struct DeletedView {
     namespace: String,
     service: String,
     id: String,
+}
+
+// === impl WatchStateView ===
+
+impl WatchStateView {
+    pub(crate) fn new<'a>(position: WatchPosition, instances: impl Iterator<Item = &'a ResolvedInstance>) -> Self {
+        Self {
+            epoch: position.epoch.get(),
+            revision: position.revision.get(),
+            instances: instances.map(InstanceView::from).collect(),
+        }
+    }
 }
 
 // === impl WatchView ===

@@ -72,7 +72,7 @@ async fn run_while_held(lock: &Lock, args: &LockRunArgs, signals: &mut Forwarded
     let Some(mut deadline) = lock.valid_beyond(Duration::ZERO).await else {
         return Err(lost("before the command was started"));
     };
-    let (mut command, supervisor) = supervisor::supervised(&args.command, deadline)?;
+    let (mut command, supervisor) = supervisor::supervised(&args.command, Some(deadline))?;
     command.env("QUORATE_LOCK_KEY", args.key.as_str());
     command.env("QUORATE_LOCK_TOKEN", lock.token().to_string());
     let mut tree = ProcessTree::spawn(&mut command)?;
@@ -83,7 +83,7 @@ async fn run_while_held(lock: &Lock, args: &LockRunArgs, signals: &mut Forwarded
         }
     };
     let code = tokio::select! {
-        code = tree.wait(signals) => Some(code),
+        status = tree.wait(signals) => Some(supervisor::exit_code(status)),
         () = extend_until_lost => None,
     };
     // If this process was paused, the command may have exited long after the loss.

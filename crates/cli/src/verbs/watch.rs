@@ -1,5 +1,7 @@
 //! The `watch` command.
 
+mod exec;
+
 use std::{io, num::NonZeroU64, time::Duration};
 
 use quorate_client::{Error, WatchEvent, Watcher};
@@ -26,10 +28,16 @@ pub(super) async fn run(context: &Context, args: &WatchArgs) -> Result<(), Failu
         progress: args.progress,
         batches_left: args.count.map(NonZeroU64::get),
     };
+    let follow = async {
+        match &args.exec {
+            Some(command) => Box::pin(exec::run(context, &mut watcher, command, args.exec_timeout)).await,
+            None => printer.run(&mut watcher).await,
+        }
+    };
     let end = tokio::select! {
-        end = printer.run(&mut watcher) => end,
+        end = follow => end,
         () = signals.next() => Ok(()),
-        () = output::stdout_closed() => Ok(()),
+        () = output::stdout_closed(), if args.exec.is_none() => Ok(()),
     };
     watcher.close().await;
     end
@@ -47,6 +55,9 @@ fn open(context: &Context, args: &WatchArgs) -> Result<Watcher, Failure> {
     }
     if args.loads {
         builder = builder.with_loads();
+    }
+    if args.exec.is_some() {
+        builder = builder.acknowledge_by_hand();
     }
     Ok(builder.open())
 }

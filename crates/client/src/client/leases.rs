@@ -39,6 +39,16 @@ impl Client {
         self.grant(options, self.random_incarnation()).await
     }
 
+    /// Like [`grant_lease`](Self::grant_lease), but returns the existing lease of this owner and incarnation if there is
+    /// one, with its own TTL. So a process can continue the lease of its predecessor.
+    pub async fn grant_lease_as(
+        &self,
+        options: LeaseOptions,
+        incarnation: Incarnation,
+    ) -> Result<ClusterResponse<LeaseGranted>, Error> {
+        self.grant(options, incarnation).await
+    }
+
     /// Renews 1 to 10,000 leases once. Returns the results in the same order.
     ///
     /// # Errors

@@ -99,7 +99,7 @@ impl CheckDefinition {
         if !scripts.is_empty() || !container.is_empty() {
             let text = "Scripts are disabled on this agent from remote calls; to enable, configure \
                         'enable_script_checks' to true";
-            let advice = "Quorate never runs scripts: use a TTL, HTTP, TCP or gRPC check";
+            let advice = "Members never run scripts: run them on the host with `quorate agent --allow-scripts`";
             return Err(Refusal::internal(format!("{text}. {advice}")));
         }
         check.kind = match (probe.parse()?, ttl) {

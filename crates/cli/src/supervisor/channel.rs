@@ -1,4 +1,4 @@
-//! Sends the end of the validity of a lock from `lock run` to its supervisor.
+//! The socket between a supervisor and its caller, which sends signals and the end of the validity of a lock.
 //!
 //! A deadline is a reading of [`SystemClock`], which is the same in all processes, so a late message extends nothing.
 //!
@@ -6,8 +6,11 @@
 //! the first message contains the standard input for the command.
 
 use std::{
+    collections::VecDeque,
+    future::pending,
     io::{self, IoSlice, IoSliceMut, Read as _, Write as _},
     mem::MaybeUninit,
+    net::Shutdown,
     os::{
         fd::{AsFd as _, OwnedFd},
         unix::net::UnixStream,
@@ -24,23 +27,36 @@ use rustix::{
         RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, SendAncillaryBuffer, SendAncillaryMessage, SendFlags,
         recvmsg, sendmsg,
     },
+    process::Signal,
 };
-use tokio::time::sleep;
+use tokio::{io::AsyncReadExt as _, time::sleep};
 
 use super::POLL_INTERVAL;
 
-/// The end of `lock run`. Dropping it ends the command.
-pub(crate) struct DeadlineSender(UnixStream);
+/// A message is a number: below this one that of a signal, and otherwise a deadline in milliseconds.
+const DEADLINE_MIN: u64 = 64;
 
-/// The end of the supervisor.
-pub(super) struct DeadlineReceiver {
-    socket: UnixStream,
-    deadline: Duration,
+/// A request of the caller.
+pub(super) enum Event {
+    /// The caller has received a signal that may be from the keyboard.
+    Signal(Signal),
+    /// The command must end, for this reason.
+    End(&'static str),
 }
 
-// === impl DeadlineSender ===
+/// The end of the caller. Dropping it ends the command.
+pub(crate) struct SupervisorChannel(UnixStream);
 
-impl DeadlineSender {
+/// The end of the supervisor.
+pub(super) struct CallerChannel {
+    socket: UnixStream,
+    deadline: Duration,
+    signals: VecDeque<Signal>,
+}
+
+// === impl SupervisorChannel ===
+
+impl SupervisorChannel {
     /// Also returns the standard input for the supervisor.
     pub(super) fn open(deadline: Duration) -> io::Result<(Self, OwnedFd)> {
         let (socket, other) = UnixStream::pair()?;
@@ -58,11 +74,24 @@ impl DeadlineSender {
     pub(crate) fn send(&self, deadline: Duration) {
         let _is_full_or_closed = (&self.0).write_all(&encode(deadline));
     }
+
+    /// Lets the supervisor pass a signal on, unless the terminal has sent it to the command already.
+    pub(crate) fn send_signal(&self, signal: Signal) {
+        let _is_full_or_closed = (&self.0).write_all(&u64::from(signal.as_raw().cast_unsigned()).to_ne_bytes());
+    }
+
+    /// Completes when the command has exited. Its remaining processes may still run.
+    pub(crate) async fn command_exited(&self) {
+        match self.0.try_clone().and_then(tokio::net::UnixStream::from_std) {
+            Ok(mut socket) if cfg!(target_os = "linux") => _ = socket.read_u8().await,
+            Ok(_) | Err(_) => pending().await,
+        }
+    }
 }
 
-// === impl DeadlineReceiver ===
+// === impl CallerChannel ===
 
-impl DeadlineReceiver {
+impl CallerChannel {
     /// Also returns the standard input for the command.
     pub(super) fn open() -> io::Result<(Self, OwnedFd)> {
         let socket = UnixStream::from(io::stdin().as_fd().try_clone_to_owned()?);
@@ -81,8 +110,16 @@ impl DeadlineReceiver {
         let stdin = descriptors.next().ok_or(io::ErrorKind::InvalidData)?;
         fcntl_setfd(&stdin, FdFlags::CLOEXEC)?;
         socket.set_nonblocking(true)?;
-        let deadline = decode(bytes);
-        Ok((Self { socket, deadline }, stdin))
+        let channel = Self {
+            socket,
+            deadline: Duration::from_millis(u64::from_ne_bytes(bytes)),
+            signals: VecDeque::new(),
+        };
+        Ok((channel, stdin))
+    }
+
+    pub(super) fn report_exit(&self) {
+        let _is_closed = self.socket.shutdown(Shutdown::Write);
     }
 
     /// Returns the time until the newest deadline, or the reason why the command must not run.
@@ -92,7 +129,10 @@ impl DeadlineReceiver {
         let mut bytes = [0; 8];
         loop {
             match self.socket.read_exact(&mut bytes) {
-                Ok(()) => self.deadline = decode(bytes),
+                Ok(()) => match u64::from_ne_bytes(bytes) {
+                    ms @ DEADLINE_MIN.. => self.deadline = Duration::from_millis(ms),
+                    number => (self.signals).extend(i32::try_from(number).ok().and_then(Signal::from_named_raw)),
+                },
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => break,
                 Err(_) => return Err("`lock run` was killed"),
             }
@@ -101,21 +141,31 @@ impl DeadlineReceiver {
         left.ok_or("the lock was not renewed within its TTL")
     }
 
-    /// Completes when the command must end, with the reason.
-    pub(super) async fn expired(&mut self) -> &'static str {
+    /// Waits for the next request. Cancel safe.
+    pub(super) async fn next(&mut self) -> Event {
         loop {
-            match self.time_left() {
-                Ok(left) => sleep(left.min(POLL_INTERVAL)).await,
-                Err(reason) => return reason,
+            let left = match self.time_left() {
+                Ok(left) => left,
+                Err(reason) => return Event::End(reason),
+            };
+            if let Some(signal) = self.signals.pop_front() {
+                return Event::Signal(signal);
+            }
+            sleep(left.min(POLL_INTERVAL)).await;
+        }
+    }
+
+    /// Completes when the command must end, with the reason.
+    pub(super) async fn ended(&mut self) -> &'static str {
+        loop {
+            if let Event::End(reason) = self.next().await {
+                return reason;
             }
         }
     }
 }
 
 fn encode(deadline: Duration) -> [u8; 8] {
-    u64::try_from(deadline.as_millis()).unwrap_or_default().to_ne_bytes()
-}
-
-fn decode(bytes: [u8; 8]) -> Duration {
-    Duration::from_millis(u64::from_ne_bytes(bytes))
+    let ms = u64::try_from(deadline.as_millis()).unwrap_or(u64::MAX);
+    ms.max(DEADLINE_MIN).to_ne_bytes()
 }

@@ -1,0 +1,283 @@
+//! Definition files. All formats have the fields of Consul, and some of Quorate.
+
+mod check;
+mod hcl;
+#[cfg(test)]
+mod tests;
+mod toml;
+mod tree;
+
+use std::{
+    net::{IpAddr, Ipv4Addr},
+    sync::Arc,
+};
+
+use quorate_model::{
+    Address, Endpoint, InstanceKey, InvalidValue, Locality, Metadata, NamespaceName, Port, ServiceName, SpecParts,
+    Tags, Weight, limits,
+};
+
+use self::tree::Fields;
+use crate::service::{FILE_KEY, HostCheck, Service, to_name};
+
+/// The port of services without one, as in the Consul API: each endpoint needs a port.
+const NO_PORT: u16 = 9;
+
+/// The weight that corresponds to the weight 1 in Consul: both are the default.
+const WEIGHT_UNIT: u16 = 100;
+
+const TOKEN_NOTE: &str = "is ignored: the agent uses its own token for all services";
+
+/// The syntax of a file.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Format {
+    Toml,
+    /// HCL or JSON. Such a file may also contain settings of the Consul agent.
+    Consul,
+}
+
+/// The context of a file.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Origin<'a> {
+    pub(crate) file: &'a str,
+    pub(crate) host_name: &'a str,
+    pub(crate) namespace: &'a NamespaceName,
+}
+
+/// An error or a note about a file.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Problem {
+    pub(crate) line: Option<usize>,
+    pub(crate) text: String,
+}
+
+/// The content of a valid file.
+#[derive(Debug, Default)]
+pub(crate) struct Definitions {
+    pub(crate) services: Vec<ServiceDefinition>,
+    pub(crate) checks: Vec<SeparateCheck>,
+    pub(crate) notes: Vec<Problem>,
+}
+
+/// A service in a file.
+#[derive(Debug)]
+pub(crate) struct ServiceDefinition {
+    pub(crate) line: usize,
+    /// The id as it is written, without the host name.
+    pub(crate) id: String,
+    pub(crate) key: InstanceKey,
+    pub(crate) service: Arc<Service>,
+    check_lines: Vec<usize>,
+}
+
+/// A check outside of a service.
+#[derive(Debug)]
+pub(crate) struct SeparateCheck {
+    pub(crate) line: usize,
+    /// Absent for a check of the node.
+    pub(crate) service_id: Option<String>,
+    pub(crate) check: Arc<HostCheck>,
+}
+
+pub(crate) fn parse(text: &str, format: Format, origin: Origin<'_>) -> Result<Definitions, Problem> {
+    // Editors truncate a file before they write it. A file with only comments is valid.
+    if text.trim().is_empty() {
+        return Err(Problem::of_file(
+            "the file is empty; delete it to deregister its services",
+        ));
+    }
+    let text = text.replace("\r\n", "\n").replace('\r', "\n");
+    let root = match format {
+        Format::Toml => toml::parse(&text)?,
+        Format::Consul => hcl::parse(&text)?,
+    };
+    let (mut root, mut definitions) = (root.into_fields("the file")?, Definitions::default());
+    for fields in root.blocks(&["service", "services"])? {
+        let service = service(fields, origin, &mut definitions.notes)?;
+        definitions.services.push(service);
+    }
+    for mut fields in root.blocks(&["check", "checks"])? {
+        definitions.checks.push(SeparateCheck {
+            line: fields.line,
+            service_id: fields.parse("service_id")?,
+            check: Arc::new(check::parse(fields, &mut definitions.notes)?),
+        });
+    }
+    definitions.notes.extend(other_settings(root, format)?);
+    Ok(definitions)
+}
+
+/// Accepts the settings of a Consul agent, but no misspelled or misplaced definition.
+fn other_settings(root: Fields, format: Format) -> Result<Option<Problem>, Problem> {
+    let entries = root.into_entries();
+    for (key, node) in &entries {
+        let lower = key.to_ascii_lowercase();
+        let is_similar = |name: &&str| strsim::damerau_levenshtein(&lower, name) <= 2;
+        let is_definition = lower == "name" || (lower.len() < 16 && ["service", "check"].iter().any(is_similar));
+        if format == Format::Toml || is_definition {
+            let text = format!("unexpected {key:?}: definitions are in service, services, check or checks");
+            return Err(Problem::at(node.line, text));
+        }
+    }
+    let keys: Vec<_> = entries.iter().map(|(key, _)| key.as_str()).collect();
+    let text = format!("settings of the Consul agent are ignored: {}", keys.join(", "));
+    Ok(entries.first().map(|(_, node)| Problem::at(node.line, text)))
+}
+
+fn service(mut fields: Fields, origin: Origin<'_>, notes: &mut Vec<Problem>) -> Result<ServiceDefinition, Problem> {
+    let line = fields.line;
+    let invalid = |problem: InvalidValue| Problem::at(line, problem.to_string());
+    fields.refuse(&["kind", "proxy"], "is not supported: Quorate has no service mesh")?;
+    fields.refuse(
+        &["socket_path"],
+        "is not supported: an instance has an address and a port",
+    )?;
+    notes.extend(fields.unsupported(&["connect"], "is ignored: Quorate has no service mesh"));
+    notes.extend(fields.unsupported(&["token"], TOKEN_NOTE));
+    notes.extend(fields.unsupported(&["tagged_addresses", "enable_tag_override", "partition"], "is ignored"));
+    let (name, id): (Option<ServiceName>, Option<String>) = (fields.parse("name")?, fields.parse("id")?);
+    let namespace = fields.parse("namespace")?.unwrap_or_else(|| origin.namespace.clone());
+    let (parts, uses_host_address) = attributes(&mut fields, origin.file, notes)?;
+    let (mut checks, mut check_lines) = (Vec::<Arc<HostCheck>>::new(), Vec::new());
+    for fields in fields.blocks(&["check", "checks"])? {
+        check_lines.push(fields.line);
+        let mut check = check::parse(fields, notes)?;
+        if checks.iter().any(|other| other.name == check.name) {
+            check.name = format!("{}-{}", check.name, checks.len() + 1)
+                .parse()
+                .map_err(invalid)?;
+        }
+        checks.push(Arc::new(check));
+        if checks.len() > limits::CHECKS_MAX {
+            return Err(Problem::at(
+                line,
+                format!("a service has at most {} checks", limits::CHECKS_MAX),
+            ));
+        }
+    }
+    fields.finish("a service")?;
+    let name = name.ok_or_else(|| Problem::at(line, "the service needs a name"))?;
+    let id = id.unwrap_or_else(|| name.to_string());
+    // An id is unique only on its host.
+    let unique = format!("{}-{}", origin.host_name, to_name(&id, limits::NAME_LEN_MAX));
+    let key = InstanceKey {
+        namespace,
+        service: name,
+        id: unique.parse().map_err(invalid)?,
+    };
+    let service = Service {
+        parts,
+        uses_host_address,
+        checks,
+    };
+    service.spec(&placeholder(), |_| None).map_err(invalid)?;
+    Ok(ServiceDefinition {
+        line,
+        id,
+        key,
+        service: Arc::new(service),
+        check_lines,
+    })
+}
+
+/// Stands for the address of the host, which is not known yet.
+fn placeholder() -> Address {
+    IpAddr::from(Ipv4Addr::LOCALHOST).into()
+}
+
+/// Also returns whether the service has no address of its own.
+fn attributes(fields: &mut Fields, file: &str, notes: &mut Vec<Problem>) -> Result<(SpecParts, bool), Problem> {
+    let line = fields.line;
+    let invalid = |problem: InvalidValue| Problem::at(line, problem.to_string());
+    let address = fields.convert("address", |text| {
+        let address = Address::from_input(text)?;
+        address.check_destination().map(|()| address)
+    })?;
+    let port = fields.number("port")?.filter(|port| *port > 0).unwrap_or_else(|| {
+        notes.push(Problem::at(
+            line,
+            format!("the service has no port, and gets the port {NO_PORT}"),
+        ));
+        NO_PORT
+    });
+    let uses_host_address = address.is_none();
+    let endpoint = Endpoint {
+        address: address.unwrap_or_else(placeholder),
+        port: Port::try_from(port).map_err(invalid)?,
+        protocol: fields.parse("protocol")?,
+    };
+    let mut parts = SpecParts::new(endpoint.into());
+    parts.version = fields.parse("version")?;
+    parts.weight = weight(fields, notes)?;
+    let mut locality = fields.merged("locality")?;
+    parts.locality = Locality {
+        region: fields.parse("region")?.or(locality.parse("region")?),
+        zone: fields.parse("zone")?.or(locality.parse("zone")?),
+    };
+    locality.finish("locality")?;
+    let mut tags = fields.texts(&["tags"])?;
+    tags.retain(|tag| !tag.is_empty());
+    tags.sort();
+    tags.dedup();
+    parts.tags = Tags::parse(tags.iter().map(String::as_str)).map_err(invalid)?;
+    let mut pairs = vec![(FILE_KEY.to_owned(), file.to_owned())];
+    for (key, node) in fields.merged("meta")?.into_entries() {
+        pairs.push((key, node.into_text("meta")?));
+    }
+    parts.metadata =
+        Metadata::parse(pairs.iter().map(|(key, value)| (key.as_str(), value.as_str()))).map_err(invalid)?;
+    Ok((parts, uses_host_address))
+}
+
+fn weight(fields: &mut Fields, notes: &mut Vec<Problem>) -> Result<Weight, Problem> {
+    let mut weights = fields.merged("weights")?;
+    let passing = weights.number("passing")?;
+    if passing.is_some_and(|passing| passing.checked_mul(WEIGHT_UNIT).is_none()) {
+        notes.push(Problem::at(weights.line, "weights above 655 are all equal"));
+    }
+    if weights.number("warning")?.is_some_and(|warning| warning != 1) {
+        notes.push(Problem::at(weights.line, "the weight for warnings is ignored"));
+    }
+    weights.finish("weights")?;
+    let weight = fields
+        .number("weight")?
+        .or(passing.map(|it| it.saturating_mul(WEIGHT_UNIT)));
+    Ok(weight.map(Weight::new).unwrap_or_default())
+}
+
+// === impl Format ===
+
+impl Format {
+    pub(crate) fn of(file: &str) -> Option<Self> {
+        match file.rsplit_once('.')?.1.to_ascii_lowercase().as_str() {
+            "toml" => Some(Self::Toml),
+            "json" | "hcl" => Some(Self::Consul),
+            _ => None,
+        }
+    }
+}
+
+// === impl Problem ===
+
+impl Problem {
+    pub(crate) fn at(line: usize, text: impl Into<String>) -> Self {
+        let (line, text) = (Some(line), text.into());
+        Self { line, text }
+    }
+
+    pub(crate) fn of_file(text: impl Into<String>) -> Self {
+        let (line, text) = (None, text.into());
+        Self { line, text }
+    }
+}
+
+// === impl Definitions ===
+
+impl Definitions {
+    /// The checks within and outside of services, with their lines.
+    pub(crate) fn all_checks(&self) -> impl Iterator<Item = (usize, &Arc<HostCheck>)> {
+        let services = self.services.iter();
+        let within = services.flat_map(|it| it.check_lines.iter().copied().zip(&it.service.checks));
+        within.chain(self.checks.iter().map(|it| (it.line, &it.check)))
+    }
+}

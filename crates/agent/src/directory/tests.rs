@@ -1,0 +1,172 @@
+//! Tests of changes to a directory.
+
+use std::os::unix::fs::{PermissionsExt as _, symlink};
+
+use rustix::fs::{CWD, FileType, mknodat};
+use tempfile::TempDir;
+
+use super::*;
+
+struct Fixture {
+    root: TempDir,
+    directory: Directory,
+}
+
+impl Fixture {
+    fn new(allows_scripts: bool) -> Self {
+        let root = tempfile::tempdir().unwrap();
+        fs::set_permissions(root.path(), fs::Permissions::from_mode(0o755)).unwrap();
+        let directory = Directory::new(
+            root.path().into(),
+            "h".to_owned(),
+            NamespaceName::default(),
+            allows_scripts,
+        );
+        Self { root, directory }
+    }
+
+    fn write(&self, name: &str, text: &str) {
+        fs::write(self.root.path().join(name), text).unwrap();
+        self.set_mode(name, 0o644);
+    }
+
+    fn set_mode(&self, name: &str, mode: u32) {
+        fs::set_permissions(self.root.path().join(name), fs::Permissions::from_mode(mode)).unwrap();
+    }
+
+    /// The services as `id:port/checks`, and the new messages.
+    fn scan(&mut self, times: u64) -> (String, String) {
+        for _ in 0..times {
+            self.directory.scan().unwrap();
+        }
+        let (catalog, messages) = self.directory.catalog_with_new_messages();
+        let services = catalog.services.iter().map(|(key, service)| {
+            let port = service.parts.endpoints.as_slice()[0].port;
+            format!("{}:{port}/{}", key.id, service.checks.len())
+        });
+        let messages: Vec<_> = messages.iter().map(ToString::to_string).collect();
+        (services.collect::<Vec<_>>().join(" "), messages.join("\n"))
+    }
+}
+
+fn service(name: &str, port: u16) -> String {
+    format!("service {{ name = \"{name}\", port = {port} }}")
+}
+
+#[test]
+fn invalid_file_keeps_its_last_valid_version_and_is_reported_once() {
+    let mut fixture = Fixture::new(false);
+    fixture.write("a.hcl", &format!("\u{feff}{}", service("a", 1)));
+    fixture.write("b.HCL", &service("b", 1));
+    assert_eq!(fixture.scan(1), ("h-a:1/0 h-b:1/0".to_owned(), String::new()));
+    for (text, message) in [
+        ("", "a.hcl: error: the file is empty"),
+        ("\nservice {", "a.hcl:2: error"),
+    ] {
+        fixture.write("a.hcl", text);
+        let (services, messages) = fixture.scan(2);
+        assert_eq!(services, "h-a:1/0 h-b:1/0");
+        assert!(messages.contains(message), "{messages}");
+        assert_eq!(fixture.scan(RETRY_SCANS).1, "");
+    }
+    fixture.write("a.hcl", "# Switched off.");
+    assert_eq!(fixture.scan(2).0, "h-b:1/0");
+}
+
+#[test]
+fn change_counts_only_after_two_scans() {
+    let mut fixture = Fixture::new(false);
+    fixture.write("a.hcl", &service("a", 1));
+    fixture.scan(1);
+    fs::remove_file(fixture.root.path().join("a.hcl")).unwrap();
+    assert_eq!(fixture.scan(1).0, "h-a:1/0");
+    fixture.write("a.hcl", "# The first half");
+    assert_eq!(fixture.scan(1).0, "h-a:1/0");
+    fixture.write("a.hcl", &service("a", 22));
+    assert_eq!(fixture.scan(2).0, "h-a:22/0");
+    fs::remove_file(fixture.root.path().join("a.hcl")).unwrap();
+    assert_eq!(fixture.scan(2).0, "");
+}
+
+#[test]
+fn duplicate_id_stays_with_its_first_file() {
+    let mut fixture = Fixture::new(false);
+    fixture.write("b.hcl", &service("web", 1));
+    fixture.scan(1);
+    fixture.write("a.hcl", &service("web", 2));
+    let (services, messages) = fixture.scan(2);
+    assert_eq!(services, "h-web:1/0");
+    assert!(
+        messages.contains("a.hcl:1: error: the id \"web\" is already used in b.hcl:1"),
+        "{messages}"
+    );
+    fs::remove_file(fixture.root.path().join("b.hcl")).unwrap();
+    assert_eq!(fixture.scan(2).0, "h-web:2/0");
+}
+
+#[test]
+fn separate_checks_apply_to_their_service_or_to_all() {
+    let mut fixture = Fixture::new(false);
+    fixture.write("a.hcl", &(service("a", 1) + &service("b", 1)));
+    let check = |fields| format!("check {{ tcp = \":1\", interval = \"1s\", {fields} }}\n");
+    let checks = [r#"id = "node""#, r#"service_id = "b""#, r#"service_id = "c""#];
+    fixture.write("checks.hcl", &checks.map(check).concat());
+    let (services, messages) = fixture.scan(1);
+    assert_eq!(services, "h-a:1/1 h-b:1/2");
+    assert!(
+        messages.ends_with("checks.hcl:3: error: no service has the id \"c\""),
+        "{messages}"
+    );
+}
+
+#[test]
+fn odd_entries_do_not_affect_the_others() {
+    let mut fixture = Fixture::new(false);
+    let root = fixture.root.path().to_owned();
+    for (version, port) in [("..1", 1), ("..2", 2)] {
+        fs::create_dir(root.join(version)).unwrap();
+        fixture.write(&format!("{version}/a.hcl"), &service("a", port));
+    }
+    symlink("..1", root.join("..data")).unwrap();
+    symlink("..data/a.hcl", root.join("a.hcl")).unwrap();
+    for name in [".a.hcl.swp", "a.hcl~", "#a.hcl#", ".#a.hcl", "a.yaml"] {
+        fixture.write(name, "{");
+    }
+    fixture.write("huge.json", &" ".repeat(2 << 20));
+    mknodat(CWD, root.join("fifo.json"), FileType::Fifo, Mode::RWXU, 0).unwrap();
+    let (services, messages) = fixture.scan(1);
+    assert_eq!(
+        (services.as_str(), messages.lines().count()),
+        ("h-a:1/0", 3),
+        "{messages}"
+    );
+    for expected in ["a.yaml: note: skipped", "not a regular file", "longer than 1 MiB"] {
+        assert!(messages.contains(expected), "{messages}");
+    }
+    symlink("..2", root.join("..new")).unwrap();
+    fs::rename(root.join("..new"), root.join("..data")).unwrap();
+    assert_eq!(fixture.scan(2).0, "h-a:2/0");
+}
+
+#[test]
+fn scripts_need_the_option_and_a_protected_directory() {
+    let text = "service { name = \"a\", port = 1\ncheck { args = [\"true\"], interval = \"1s\" } }";
+    let mut fixture = Fixture::new(false);
+    fixture.write("a.hcl", text);
+    assert!(
+        fixture
+            .scan(1)
+            .1
+            .ends_with("a.hcl:2: error: script checks need the option --allow-scripts")
+    );
+    let mut fixture = Fixture::new(true);
+    fixture.write("a.hcl", text);
+    fixture.set_mode("", 0o1777);
+    let (services, messages) = fixture.scan(1);
+    assert!(
+        services.is_empty() && messages.contains("refused: all users can write"),
+        "{messages}"
+    );
+    fixture.set_mode("", 0o755);
+    assert_eq!(fixture.scan(RETRY_SCANS).0, "h-a:1/1");
+}

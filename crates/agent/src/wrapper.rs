@@ -1,0 +1,211 @@
+//! The registration of the command of `quorate run`.
+
+use std::{process, sync::Arc, time::Duration};
+
+use quorate_client::{Error, LeaseOptions, Reason};
+use quorate_model::{
+    Address, Availability, Check, CheckOptions, Endpoint, InstanceKey, LeaseTtl, Pace, PaceParts, Port, Probe,
+    Propagate, SpecParts, Verdict, limits,
+};
+use quorate_prober::{ProbeClient, Trust};
+use tokio::{
+    sync::watch,
+    time::{Instant, sleep, timeout},
+};
+
+use crate::{
+    Host,
+    listeners::EarlierListeners,
+    registrar::{Registrar, Role},
+    service::{Catalog, CheckKind, HostCheck, Service},
+};
+
+/// The interval between probes of a starting command. It is a tenth of the time since the start, within these bounds.
+const READY_INTERVAL_MIN: Duration = Duration::from_millis(50);
+const READY_INTERVAL_MAX: Duration = Duration::from_secs(1);
+
+/// The time after which a message explains why the command is not registered yet.
+const READY_NOTICE_DELAY: Duration = Duration::from_secs(10);
+
+/// The longest delay of a stop by the drain, and again by the deregistration, if no member responds. It is longer than
+/// an election.
+const STOP_WRITE_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The instance of a command.
+#[derive(Debug, Clone)]
+pub struct WrapperOptions {
+    /// The service and the id.
+    pub key: InstanceKey,
+    /// The attributes. The address of the host replaces that of the endpoint.
+    pub parts: SpecParts,
+    /// The checks to run on the host. Without any, the command is ready when its port accepts a connection.
+    pub checks: Vec<Check>,
+    /// The target of checks, if it differs from the registered endpoint.
+    pub check_at: Option<(Address, Port)>,
+    /// The TTL of the lease.
+    pub ttl: LeaseTtl,
+}
+
+/// Registers the instance of a command, drains it, and deregisters it.
+#[derive(Debug)]
+pub struct Wrapper {
+    host: Host,
+    options: WrapperOptions,
+    earlier: EarlierListeners,
+    registrar: Option<Registrar>,
+}
+
+// === impl Wrapper ===
+
+impl Wrapper {
+    /// Has to be called before the command is started.
+    pub fn new(host: Host, options: WrapperOptions) -> Self {
+        let port = options.parts.endpoints.as_slice()[0].port;
+        Self {
+            earlier: EarlierListeners::find(options.check_at.as_ref().map_or(port, |(_, port)| *port)),
+            host,
+            options,
+            registrar: None,
+        }
+    }
+
+    /// Registers the instance when the command is ready, and keeps it registered. Never returns.
+    pub async fn keep_registered(&mut self) {
+        let address = self.host.find_address().await;
+        let mut target = self.options.parts.endpoints.as_slice()[0].clone();
+        target.address = address.clone();
+        let lease = self.lease_options(&target);
+        if let Some(check_at) = self.options.check_at.clone() {
+            (target.address, target.port) = check_at;
+        }
+        let prober = self.host.prober(Trust::none());
+        self.wait_until_ready(&prober, &target).await;
+        let service = Service {
+            parts: self.options.parts.clone(),
+            uses_host_address: true,
+            checks: self.options.checks.iter().map(|it| on_host(it, &target)).collect(),
+        };
+        let catalog = Catalog {
+            services: [(self.options.key.clone(), Arc::new(service))].into(),
+            ..Catalog::default()
+        };
+        let (_sender, catalogs) = watch::channel(Arc::new(catalog));
+        let registrar = Registrar::new(&self.host, Role::Wrapper, address, lease, prober);
+        self.registrar.insert(registrar).run(catalogs).await;
+    }
+
+    /// Drains the instance, and waits until all members and watchers have applied that. Returns whether it is drained.
+    pub async fn drain(&self, wait: Propagate) -> bool {
+        let (Some(registrar), key) = (&self.registrar, &self.options.key) else {
+            return false;
+        };
+        let (client, draining) = (&self.host.client, Availability::Draining);
+        // Without the barrier first, whose timeout would also apply to a member that hangs.
+        let write = async {
+            let generation = registrar.generation(key).await?;
+            while generation.is_some() {
+                match client
+                    .set_availability(&key.service, &key.id, generation, draining)
+                    .await
+                {
+                    Ok(_) => break,
+                    Err(Error::OutcomeUnknown { .. }) => sleep(READY_INTERVAL_MIN).await,
+                    Err(error) if matches!(error.reason(), Some(Reason::NotFound | Reason::StaleGeneration)) => {
+                        return Ok(None);
+                    }
+                    Err(error) => return Err(error),
+                }
+            }
+            Ok(generation)
+        };
+        let Some(generation) = self.write_in_time("drain", Box::pin(write)).await.flatten() else {
+            return false;
+        };
+        let client = client.with_propagation(wait);
+        let barrier = client.set_availability(&key.service, &key.id, Some(generation), draining);
+        let response = timeout(wait.as_duration() + STOP_WRITE_TIMEOUT, Box::pin(barrier)).await;
+        let propagation = response.ok().and_then(|response| response.ok()?.value.propagation);
+        if !propagation.is_some_and(|it| it.is_complete()) {
+            (self.host.log)(&format!(
+                "some members or watchers have not confirmed the drain of {key} in time"
+            ));
+        }
+        true
+    }
+
+    /// Deregisters the instance.
+    pub async fn close(&self) {
+        if let Some(registrar) = &self.registrar {
+            self.write_in_time("deregister", Box::pin(registrar.close())).await;
+        }
+    }
+
+    async fn write_in_time<T>(&self, verb: &str, write: impl Future<Output = Result<T, Error>>) -> Option<T> {
+        let problem = match timeout(STOP_WRITE_TIMEOUT, write).await {
+            Ok(Ok(value)) => return Some(value),
+            Ok(Err(error)) => error.to_string(),
+            Err(_) => format!("no response within {STOP_WRITE_TIMEOUT:?}"),
+        };
+        let key = &self.options.key;
+        (self.host.log)(&format!("cannot {verb} {key}, which lapses after its TTL: {problem}"));
+        None
+    }
+
+    /// The owner is the endpoint, so that a successor takes the id over at once, and a wrapper on another host does not.
+    fn lease_options(&self, endpoint: &Endpoint) -> (LeaseOptions, String) {
+        let mut owner = format!("run:{}:{}", endpoint.port, endpoint.address);
+        owner.truncate(limits::OWNER_LEN_MAX);
+        let options = LeaseOptions {
+            owner: owner.parse().ok(),
+            ttl: self.options.ttl,
+            remove_after: None,
+        };
+        (
+            options,
+            format!("{} {} {}", self.options.key, process::id(), self.host.clock.wall_ms()),
+        )
+    }
+
+    async fn wait_until_ready(&self, prober: &ProbeClient, target: &Endpoint) {
+        let (started, mut is_reported) = (Instant::now(), false);
+        while let Err(reason) = self.readiness(prober, target).await {
+            if !is_reported && started.elapsed() >= READY_NOTICE_DELAY {
+                (self.host.log)(&format!("{} is not registered yet: {reason}", self.options.key));
+                is_reported = true;
+            }
+            sleep((started.elapsed() / 10).clamp(READY_INTERVAL_MIN, READY_INTERVAL_MAX)).await;
+        }
+    }
+
+    async fn readiness(&self, prober: &ProbeClient, target: &Endpoint) -> Result<(), String> {
+        if self.earlier.hold(target) {
+            return Err(format!(
+                "another process has listened on {target} since before the command"
+            ));
+        }
+        let checks = self.options.checks.iter().map(|it| (&it.probe, it.pace));
+        let port = self.options.checks.is_empty().then(|| (&Probe::Tcp, Pace::default()));
+        let options = CheckOptions::default();
+        for (probe, pace) in checks.chain(port) {
+            let result = prober.probe_endpoint(probe, &options, target, pace.timeout()).await;
+            if result.verdict == Verdict::Critical {
+                return Err(result.output.to_string());
+            }
+        }
+        Ok(())
+    }
+}
+
+/// One success passes, so that a command that is ready gets traffic at once.
+fn on_host(check: &Check, target: &Endpoint) -> Arc<HostCheck> {
+    let parts = PaceParts {
+        rise: 1,
+        ..check.pace.parts()
+    };
+    Arc::new(HostCheck {
+        name: check.name.clone(),
+        kind: CheckKind::Probe(Box::new((check.probe.clone(), CheckOptions::default(), target.clone()))),
+        pace: Pace::new(parts).unwrap_or(check.pace),
+        timeout: check.pace.timeout(),
+    })
+}

@@ -1,0 +1,28 @@
+//! Flags of `agent`.
+
+use std::path::PathBuf;
+
+use clap::Args;
+use quorate_model::{Address, LeaseTtl};
+
+use super::{lease_ttl, register::destination};
+
+/// See [`ClientVerb::Agent`](super::ClientVerb::Agent).
+#[derive(Debug, Args)]
+pub(crate) struct AgentArgs {
+    /// The directory with the files `*.toml`, `*.json` and `*.hcl`.
+    #[arg(value_name = "DIR")]
+    pub(crate) directory: PathBuf,
+    /// Only validate the files, and list their services. Exits with 1 if a file has an error.
+    #[arg(long)]
+    pub(crate) check: bool,
+    /// Run script checks, from files that only root and the user of the agent can write.
+    #[arg(long)]
+    pub(crate) allow_scripts: bool,
+    /// The address of services without one. By default, the local address towards the cluster.
+    #[arg(long, value_name = "HOST", value_parser = destination)]
+    pub(crate) address: Option<Address>,
+    /// The instances lapse after this time without the agent. A restart may take two thirds of it.
+    #[arg(long, value_name = "TIME", value_parser = lease_ttl, default_value = "30s")]
+    pub(crate) ttl: LeaseTtl,
+}

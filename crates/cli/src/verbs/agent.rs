@@ -1,0 +1,80 @@
+//! The `agent` command.
+
+use std::{
+    env, io,
+    os::unix::process::CommandExt as _,
+    process::{self, Command, ExitCode},
+    sync::Arc,
+};
+
+use quorate_agent::{Agent, AgentOptions, Directory, Host, Severity};
+use quorate_model::Address;
+use quorate_server::{SystemClock, TcpDial};
+use rustix::process::Signal;
+use serde_json::json;
+
+use super::Context;
+use crate::{
+    args::{AgentArgs, OutputFormat},
+    failure::Failure,
+    output,
+    supervisor::{self, ForwardedSignals, ProcessTree},
+};
+
+pub(super) async fn run(context: &Context, args: &AgentArgs) -> Result<ExitCode, Failure> {
+    let (path, namespace) = (args.directory.clone(), context.namespace.clone());
+    let directory = Directory::new(path, Host::name(), namespace, args.allow_scripts);
+    if args.check {
+        return validate(directory, context.output);
+    }
+    let mut signals = ForwardedSignals::install()?;
+    if args.allow_scripts && process::id() == 1 {
+        // The first process of a container inherits the children of scripts, and has to reap them.
+        let mut command = Command::new(supervisor::OWN_BINARY);
+        let mut tree = ProcessTree::spawn(command.arg0("quorate").args(env::args_os().skip(1)))?;
+        return Ok(supervisor::exit_code(tree.wait(&mut signals).await));
+    }
+    let options = AgentOptions {
+        directory,
+        ttl: args.ttl,
+    };
+    let agent = Agent::open(host(context, args.address.clone())?, options);
+    let agent = agent.map_err(|error| Failure::Usage(error.to_string()))?;
+    // Scripts for Consul send SIGHUP after a change, which the agent notices by itself.
+    let stopped = async { while ![Signal::TERM, Signal::INT, Signal::QUIT].contains(&signals.next().await) {} };
+    tokio::select! {
+        error = agent.run() => Err(Failure::Failed(error.to_string())),
+        () = stopped => Ok(ExitCode::SUCCESS),
+    }
+}
+
+/// The environment of `agent` and `run`.
+pub(super) fn host(context: &Context, address: Option<Address>) -> Result<Host, Failure> {
+    Ok(Host {
+        client: context.discovering_client()?,
+        endpoints: context.endpoints.clone(),
+        address,
+        dial: Arc::new(TcpDial::default()),
+        clock: Arc::new(SystemClock),
+        log: |text| output::print_message(text),
+    })
+}
+
+fn validate(directory: Directory, format: OutputFormat) -> Result<ExitCode, Failure> {
+    let validation = directory.validate();
+    let validation = validation.map_err(|error| Failure::Usage(error.to_string()))?;
+    validation.messages.iter().for_each(output::print_message);
+    let text = match format {
+        OutputFormat::Json => output::json(&json!({ "services": validation.services })) + "\n",
+        OutputFormat::Table | OutputFormat::Wide => {
+            validation.services.iter().flat_map(|it| [it.as_str(), "\n"]).collect()
+        }
+    };
+    output::write(&mut io::stdout(), text.as_bytes())?;
+    let has_errors = validation.messages.iter().any(|it| it.severity == Severity::Error);
+    Ok(if has_errors {
+        ExitCode::FAILURE
+    } else {
+        ExitCode::SUCCESS
+    })
+}

@@ -1,0 +1,256 @@
+//! `quorate agent`.
+
+use std::{collections::BTreeSet, fs, path::Path};
+
+use quorate_client::{WatchChange, WatchEvent, Watcher};
+use quorate_model::{Filter, Health, Liveness};
+use quorate_tests::{Cluster, Process, SETTLED_WITHIN, ensure, eventually, id, parts, registration, service};
+use rustix::process::Signal;
+
+use super::{instances, new_directory, set_mode, start, states, wait_for_log, wait_for_states, write};
+
+fn agent(cluster: &Cluster, name: &str, directory: &Path, flags: &str) -> Process {
+    start(cluster, name, &format!("agent {flags}"), &[directory.to_str().unwrap()])
+}
+
+/// A service with a script check, in the format with this number.
+fn write_service(directory: &Path, name: &str, format: usize, script: &str, timing: (&str, &str)) {
+    let (args, (interval, timeout)) = (serde_json::json!(["sh", "-c", script, name]), timing);
+    let (ending, text) = match format % 3 {
+        0 => (
+            "toml",
+            "[service]\nname = NAME\nport = 80\n[service.check]\nargs = ARGS\ninterval = EVERY\ntimeout = LIMIT",
+        ),
+        1 => (
+            "hcl",
+            "service { name = NAME, port = 80\n check { args = ARGS, interval = EVERY, timeout = LIMIT } }",
+        ),
+        _ => (
+            "json",
+            r#"{"service": {"name": NAME, "port": 80, "checks": [{"args": ARGS, "interval": EVERY, "timeout": LIMIT}]}}"#,
+        ),
+    };
+    let texts = [("NAME", name), ("EVERY", interval), ("LIMIT", timeout)].into_iter();
+    let text = texts.fold(text.to_owned(), |text, (mark, value)| {
+        text.replace(mark, &format!("{value:?}"))
+    });
+    write(
+        directory,
+        &format!("{name}.{ending}"),
+        &text.replace("ARGS", &args.to_string()),
+    );
+}
+
+/// A script that counts its runs, and fails while the file `NAME.down` exists. Its output differs in each run.
+fn counting(cluster: &Cluster) -> String {
+    format!(
+        "cd '{}'; echo >>$0.runs; echo $$; [ ! -e $0.down ] || exit 2",
+        cluster.files().display()
+    )
+}
+
+async fn wait_for_runs(cluster: &Cluster, name: &str, more: usize) {
+    let runs = || fs::read(cluster.files().join(format!("{name}.runs"))).map_or(0, |it| it.len());
+    let before = runs();
+    eventually(SETTLED_WITHIN, "the check runs", async || {
+        ensure(runs() >= before + more, runs())
+    })
+    .await;
+}
+
+async fn stop(mut agent: Process) {
+    agent.signal(Signal::TERM);
+    assert_eq!(agent.wait_for_exit(SETTLED_WITHIN).await.code(), Some(0));
+}
+
+async fn watch_all(cluster: &Cluster) -> Watcher {
+    let mut watcher = cluster.client().watch_namespace(Filter::default()).open();
+    watcher.next().await.unwrap();
+    watcher
+}
+
+/// The services of the instances that have left default responses so far.
+async fn removed(cluster: &Cluster, mut watcher: Watcher) -> BTreeSet<String> {
+    let (client, options) = (cluster.client(), registration(parts(1)));
+    client.register(&service("end"), &id("end"), options).await.unwrap();
+    client.deregister(&service("end"), &id("end"), None).await.unwrap();
+    let mut removed = BTreeSet::new();
+    while !removed.remove("end") {
+        let event = watcher.next().await.unwrap();
+        assert!(!matches!(event, WatchEvent::Reset { .. }), "changes were skipped");
+        if let WatchEvent::Batch { changes, .. } = event {
+            for change in changes {
+                if let WatchChange::Deleted(key) = change {
+                    removed.insert(key.service.to_string());
+                }
+            }
+        }
+    }
+    removed
+}
+
+#[tokio::test]
+async fn script_in_a_file_that_others_can_write_is_refused_with_the_reason() {
+    let cluster = Cluster::start(1).await;
+    let directory = new_directory(&cluster, "services");
+    let secret = "[ -z \"$QUORATE_NAMESPACE\" ] || exit 2";
+    write_service(&directory, "safe", 0, secret, ("1s", "30s"));
+    write_service(&directory, "open", 1, &counting(&cluster), ("1s", "30s"));
+    set_mode(&directory.join("open.hcl"), 0o666);
+    let path = directory.to_str().unwrap();
+    let reason = ["open.hcl:2: error: the script is refused", "all users can write"];
+    let checked = cluster.run(&["agent", "--check", "--allow-scripts", path]).await;
+    checked.assert_stderr_line(&reason);
+    assert!(checked.exited_with(1).stdout.contains("default/safe/"));
+    assert!(states(&cluster).await.unwrap().is_empty(), "--check registers nothing");
+
+    let endpoints = format!("--endpoints={}", cluster.addresses(1).client);
+    let variables = [("QUORATE_NAMESPACE", "shop".as_ref())];
+    let agent = Process::start_with(
+        cluster.files(),
+        "agent",
+        ["agent", "--allow-scripts", path, &endpoints],
+        &variables,
+    );
+    wait_for_log(&agent, reason[1]).await;
+    wait_for_states(&cluster, &["safe passing enabled"]).await;
+    assert!(!cluster.files().join("open.runs").exists());
+    set_mode(&directory.join("open.hcl"), 0o644);
+    wait_for_states(&cluster, &["open passing enabled", "safe passing enabled"]).await;
+}
+
+#[tokio::test]
+async fn restart_keeps_drains_and_broken_files_and_removes_deleted_ones() {
+    let cluster = Cluster::start(1).await;
+    let directory = new_directory(&cluster, "services");
+    for name in ["broken", "deleted", "drained", "same"] {
+        write_service(&directory, name, 1, &counting(&cluster), ("1s", "30s"));
+    }
+    let first = agent(&cluster, "first", &directory, "--allow-scripts --ttl=1h");
+    let mut expected = vec![
+        "broken passing enabled",
+        "deleted passing enabled",
+        "drained passing enabled",
+        "same passing enabled",
+    ];
+    wait_for_states(&cluster, &expected).await;
+    let drained = instances(&cluster).await.unwrap()[2].key().id.to_string();
+    cluster.run_ok(&["drain", "drained", "--id", &drained]).await;
+    let watcher = watch_all(&cluster).await;
+    stop(first).await;
+    write(&directory, "broken.hcl", "service {");
+    fs::remove_file(directory.join("deleted.hcl")).unwrap();
+    write(
+        &directory,
+        "node.json",
+        r#"{"check": {"id": "new", "args": ["true"], "interval": "1s"}}"#,
+    );
+
+    let second = agent(&cluster, "second", &directory, "--allow-scripts --ttl=1h");
+    wait_for_log(&second, "broken.hcl:1: error").await;
+    wait_for_log(&second, "registered default/same/").await;
+    expected[2] = "drained passing draining";
+    expected.remove(1);
+    wait_for_states(&cluster, &expected).await;
+    assert_eq!(removed(&cluster, watcher).await, ["deleted".to_owned()].into());
+    fs::remove_file(directory.join("broken.hcl")).unwrap();
+    wait_for_states(&cluster, &expected[1..]).await;
+}
+
+#[tokio::test]
+#[ignore = "long: agent"]
+async fn results_are_written_only_when_they_change_and_lost_instances_return() {
+    let cluster = Cluster::start(1).await;
+    let directory = new_directory(&cluster, "services");
+    write_service(&directory, "web", 2, &counting(&cluster), ("1s", "30s"));
+    let _agent = agent(&cluster, "agent", &directory, "--allow-scripts --ttl=5s");
+    wait_for_states(&cluster, &["web passing enabled"]).await;
+    wait_for_runs(&cluster, "web", 2).await;
+    let before = instances(&cluster).await.unwrap().remove(0);
+    wait_for_runs(&cluster, "web", 3).await;
+    assert_eq!(
+        instances(&cluster).await.unwrap()[0].modify_revision(),
+        before.modify_revision()
+    );
+    write(cluster.files(), "web.down", "");
+    wait_for_states(&cluster, &["web critical enabled"]).await;
+
+    cluster.client().revoke_lease(before.lease().unwrap()).await.unwrap();
+    wait_for_states(&cluster, &["web critical enabled"]).await;
+    cluster
+        .run_ok(&["deregister", "web", "--id", before.key().id.as_str()])
+        .await;
+    wait_for_states(&cluster, &["web critical enabled"]).await;
+}
+
+#[tokio::test]
+#[ignore = "long: agent"]
+async fn lapsed_instance_does_not_return_with_its_old_result() {
+    let cluster = Cluster::start(1).await;
+    let directory = new_directory(&cluster, "services");
+    let script = format!("while [ -e '{}/hold' ]; do sleep 0.05; done", cluster.files().display());
+    write_service(&directory, "web", 0, &script, ("1s", "10m"));
+    let first = agent(&cluster, "first", &directory, "--allow-scripts --ttl=3s");
+    wait_for_states(&cluster, &["web passing enabled"]).await;
+    stop(first).await;
+    let wait_for = async |liveness| {
+        eventually(SETTLED_WITHIN, "the liveness changes", async || {
+            let instance = instances(&cluster).await?.remove(0);
+            ensure(instance.liveness() == liveness, format!("{instance:?}")).map(|()| instance.health())
+        })
+        .await
+    };
+    wait_for(Liveness::Lapsed).await;
+    write(cluster.files(), "hold", "");
+    let _second = agent(&cluster, "second", &directory, "--allow-scripts --ttl=3s");
+    assert_eq!(wait_for(Liveness::Live).await, Health::Critical);
+    fs::remove_file(cluster.files().join("hold")).unwrap();
+    wait_for_states(&cluster, &["web passing enabled"]).await;
+}
+
+#[tokio::test]
+#[ignore = "long: agent"]
+async fn five_hundred_services_are_checked_beside_bad_scripts_and_survive_a_restart() {
+    let cluster = Cluster::start(3).await;
+    let directory = new_directory(&cluster, "services");
+    for number in 0..499 {
+        let (script, timing) = match number % 25 {
+            0 => ("sleep 600", ("1s", "5s")),
+            1 => ("yes", ("1s", "5s")),
+            2 => ("sleep 600 & echo", ("10s", "30s")),
+            _ => ("echo $$", ("30s", "30s")),
+        };
+        write_service(&directory, &format!("s{number}"), number, script, timing);
+    }
+    write_service(&directory, "timely", 0, &counting(&cluster), ("1s", "30s"));
+    let wait_for_critical = async |expected: usize| {
+        eventually(SETTLED_WITHIN * 2, "all services have their health", async || {
+            let states = states(&cluster).await?;
+            let count = |health| states.iter().filter(|it| it.contains(health)).count();
+            let counts = (count("passing"), count("critical"));
+            ensure(counts == (500 - expected, expected), format!("{counts:?}"))
+        })
+        .await;
+    };
+    let first = agent(&cluster, "first", &directory, "--allow-scripts");
+    wait_for_critical(40).await;
+    let watcher = watch_all(&cluster).await;
+    stop(first).await;
+
+    // These scripts now hang for longer than the test runs. If they delayed other checks, those would never run.
+    for number in (0..499).filter(|number| number % 25 < 2) {
+        write_service(
+            &directory,
+            &format!("s{number}"),
+            number,
+            ["sleep 600", "yes"][number % 25],
+            ("1s", "1h"),
+        );
+    }
+    let second = agent(&cluster, "second", &directory, "--allow-scripts");
+    wait_for_runs(&cluster, "timely", 10).await;
+    write(cluster.files(), "timely.down", "");
+    wait_for_critical(41).await;
+    assert_eq!(removed(&cluster, watcher).await, ["timely".to_owned()].into());
+    stop(second).await;
+}
