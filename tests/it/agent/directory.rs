@@ -8,6 +8,7 @@ use quorate_tests::{Cluster, Process, SETTLED_WITHIN, ensure, eventually, id, pa
 use rustix::process::Signal;
 
 use super::{instances, new_directory, set_mode, start, states, wait_for_log, wait_for_states, write};
+use crate::access::setup::{create_token, enforce, set_role};
 
 fn agent(cluster: &Cluster, name: &str, directory: &Path, flags: &str) -> Process {
     start(cluster, name, &format!("agent {flags}"), &[directory.to_str().unwrap()])
@@ -253,4 +254,59 @@ async fn five_hundred_services_are_checked_beside_bad_scripts_and_survive_a_rest
     wait_for_critical(41).await;
     assert_eq!(removed(&cluster, watcher).await, ["timely".to_owned()].into());
     stop(second).await;
+}
+
+#[tokio::test]
+async fn service_that_the_token_may_not_register_does_not_block_the_others() {
+    let cluster = Cluster::start(1).await;
+    let admin = enforce(&cluster).await;
+    set_role(&admin, "host", &["register default/web"]).await;
+    write(
+        cluster.files(),
+        "token",
+        &create_token(&admin, &["host"], 0).await.secret,
+    );
+    let directory = new_directory(&cluster, "services");
+    write(
+        &directory,
+        "all.hcl",
+        r#"services = [{ name = "db", port = 1 }, { name = "web", port = 2 }]"#,
+    );
+    let flags = format!("--token-file={}/token", cluster.files().display());
+    let agent = agent(&cluster, "agent", &directory, &flags);
+    wait_for_log(&agent, "cannot write default/db/").await;
+    wait_for_log(&agent, "registered default/web/").await;
+    set_role(&admin, "host", &["register default/*"]).await;
+    wait_for_log(&agent, "registered default/db/").await;
+}
+
+#[tokio::test]
+#[ignore = "long: agent"]
+async fn restored_cluster_gets_the_current_services_and_results() {
+    let old = Cluster::start(1).await;
+    let directory = new_directory(&old, "services");
+    for name in ["deleted", "web"] {
+        write_service(&directory, name, 0, &counting(&old), ("1s", "30s"));
+    }
+    let _agent = agent(&old, "agent", &directory, "--allow-scripts --ttl=9s");
+    wait_for_states(&old, &["deleted passing enabled", "web passing enabled"]).await;
+    let file = format!("{}/saved", old.files().display());
+    old.run_ok(&["snapshot", "save", &file]).await;
+    write(old.files(), "web.down", "");
+    fs::remove_file(directory.join("deleted.toml")).unwrap();
+    write_service(&directory, "new", 0, "true", ("1s", "30s"));
+    let expected = ["new passing enabled", "web critical enabled"];
+    wait_for_states(&old, &expected).await;
+    old.kill_all();
+
+    let (mut new, addresses) = (Cluster::empty(), old.addresses(1));
+    let restore = format!(
+        "snapshot restore {file} --data-dir={}/member-1 --advertise-client={} --advertise-peer={}",
+        new.files().display(),
+        addresses.client,
+        addresses.peer,
+    );
+    quorate_tests::run(restore.split(' ')).await.exited_with(0);
+    new.add_at(addresses, &[]).wait_ready().await;
+    wait_for_states(&new, &expected).await;
 }
