@@ -202,7 +202,7 @@ mod tests {
     #[tokio::test]
     async fn exit_code_decides_the_verdict() {
         for (script, verdict, output) in [
-            ("echo fine; echo also >&2", Verdict::Passing, "fine also"),
+            ("echo fine; echo also >&2", Verdict::Passing, "fine\nalso"),
             ("echo slow; exit 1", Verdict::Warning, "slow"),
             ("exit 2", Verdict::Critical, "exit status: 2"),
             ("kill -KILL $$", Verdict::Critical, "signal: 9 (SIGKILL)"),
