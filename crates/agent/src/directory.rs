@@ -29,7 +29,7 @@ const FILE_LEN_MAX: u64 = 1 << 20;
 /// The most entries of a directory. A larger one is probably the wrong directory.
 const FILES_MAX: usize = 4_096;
 
-/// The number of scans after which an invalid file is read again: the permissions of a directory above it may have
+/// The number of scans after which a refused file is read again: the permissions of a directory above it may have
 /// been corrected.
 const RETRY_SCANS: u64 = 10;
 
@@ -87,6 +87,14 @@ struct DefinitionFile {
     definitions: Option<Definitions>,
     /// The reason why the current version is invalid.
     problem: Option<Problem>,
+    /// Whether the problem lies in the content, so that only a change of the file can solve it.
+    is_malformed: bool,
+}
+
+/// The reason why a file is invalid.
+enum ReadError {
+    Content(Problem),
+    Access(Problem),
 }
 
 /// The inode, the length, and the time of the last change of a file, of its permissions too. Absent if it is unreadable.
@@ -164,12 +172,15 @@ impl Directory {
             let is_settled = self.scans == 0 || self.seen.get(name) == Some(stamp);
             let known = self.files.get(name);
             let is_new = known.is_none_or(|file| file.stamp != *stamp);
-            let is_retried = self.scans.is_multiple_of(RETRY_SCANS) && known.is_some_and(|it| it.problem.is_some());
+            let is_retried = self.scans.is_multiple_of(RETRY_SCANS)
+                && known.is_some_and(|it| it.problem.is_some() && !it.is_malformed);
             if !is_settled || !(is_new || is_retried) {
                 continue;
             }
             let read = self.read(name);
             let file = self.files.entry(name.clone()).or_default();
+            file.is_malformed = matches!(read, Err(ReadError::Content(_)));
+            let read = read.map_err(|(ReadError::Content(problem) | ReadError::Access(problem))| problem);
             has_changed |= is_new || read.as_ref().err() != file.problem.as_ref();
             file.stamp = *stamp;
             file.problem = read.map(|definitions| file.definitions = Some(definitions)).err();
@@ -207,7 +218,7 @@ impl Directory {
         Ok(listed)
     }
 
-    fn read(&self, name: &str) -> Result<Definitions, Problem> {
+    fn read(&self, name: &str) -> Result<Definitions, ReadError> {
         let Some(format) = Format::of(name) else {
             let notes = vec![Problem::of_file(
                 "skipped: the name does not end with .toml, .json or .hcl",
@@ -218,21 +229,27 @@ impl Directory {
             });
         };
         let path = self.path.join(name);
-        let unreadable = |error: io::Error| Problem::of_file(format!("cannot read the file: {error}"));
+        let unreadable =
+            |error: io::Error| ReadError::Access(Problem::of_file(format!("cannot read the file: {error}")));
         let (bytes, opened) = read_regular(&path).map_err(unreadable)?;
         let origin = Origin {
             file: name,
             host_name: &self.host_name,
             namespace: &self.namespace,
         };
-        let definitions = definition::parse(quorate_files::decode_text(&bytes).map_err(unreadable)?, format, origin)?;
+        let text = quorate_files::decode_text(&bytes).map_err(unreadable)?;
+        let definitions = definition::parse(text, format, origin).map_err(ReadError::Content)?;
         let script = (definitions.all_checks()).find(|(_, check)| matches!(check.kind, CheckKind::Script(..)));
         if let Some((line, _)) = script {
             if !self.allows_scripts {
-                return Err(Problem::at(line, "script checks need the option --allow-scripts"));
+                return Err(ReadError::Content(Problem::at(
+                    line,
+                    "script checks need the option --allow-scripts",
+                )));
             }
             let verified = trust::verify_opened(&path, &opened);
-            verified.map_err(|reason| Problem::at(line, format!("the script is refused: {reason}")))?;
+            verified
+                .map_err(|reason| ReadError::Access(Problem::at(line, format!("the script is refused: {reason}"))))?;
         }
         Ok(definitions)
     }

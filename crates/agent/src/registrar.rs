@@ -61,7 +61,7 @@ pub(crate) struct Registrar {
     refusals: BTreeMap<InstanceKey, Refusal>,
     /// The interval between comparisons of the records with the cluster.
     verify_interval: Duration,
-    verified: Instant,
+    verify_at: Instant,
     /// False after the cluster has refused initial results, below feature level 3.
     sends_initial_results: bool,
     /// Whether a wrapper has registered and enabled its instance once.
@@ -72,11 +72,23 @@ pub(crate) struct Registrar {
 #[derive(Debug)]
 struct Record {
     lease: LeaseId,
+    origin: Origin,
     /// The last acknowledged registration of this process.
     registered: Option<(Arc<Service>, Generation)>,
     reported: BTreeMap<CheckName, CheckResult>,
     /// The file that defined it for an earlier process, once that is known.
     file: Option<String>,
+}
+
+/// How a record came about.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Origin {
+    /// This process has sent a registration.
+    Sent,
+    /// The instance was found on a lease. It gets results even before it is registered again.
+    Adopted,
+    /// The same, and it is not registered again while a file cannot be read.
+    AdoptedWithUnreadCheck,
 }
 
 /// A write that the cluster has refused.
@@ -109,7 +121,7 @@ impl Registrar {
     ) -> Self {
         let client = host.client.with_consistency(Consistency::Linearizable);
         let changed = Arc::new(Notify::new());
-        let verify_interval = options.ttl.into();
+        let verify_interval = Duration::from(options.ttl);
         let leases = Arc::new(Leases::new(client.clone(), options, seed, Arc::clone(&changed)));
         let mut renewals = JoinSet::new();
         renewals.spawn(Arc::clone(&leases).renew_without_end());
@@ -126,7 +138,7 @@ impl Registrar {
             records: BTreeMap::new(),
             refusals: BTreeMap::new(),
             verify_interval,
-            verified: Instant::now(),
+            verify_at: Instant::now() + verify_interval,
             sends_initial_results: true,
             has_enabled: false,
         }
@@ -186,9 +198,9 @@ impl Registrar {
     async fn pass(&mut self) -> Result<(), Error> {
         if self.leases.is_lost() {
             self.adopt().await?;
-        } else if self.verified.elapsed() >= self.verify_interval {
+        } else if Instant::now() >= self.verify_at {
             self.verify().await?;
-            self.verified = Instant::now();
+            self.verify_at = Instant::now() + self.verify_interval;
         }
         self.register().await?;
         self.report().await?;
@@ -205,6 +217,7 @@ impl Registrar {
                 || self.is_delayed(key)
                 || service.active_checks().any(|it| self.monitors.result(it).is_none())
                 || self.has_successor(key).await?
+                || self.lacks_unread_check(key, service).await?
             {
                 continue;
             }
@@ -242,6 +255,7 @@ impl Registrar {
             return;
         };
         record.registered = Some((Arc::clone(service), generation));
+        record.origin = Origin::Sent;
         record.file = None;
         record.reported.clear();
         self.refusals.remove(key);
@@ -279,6 +293,8 @@ impl Registrar {
         } else {
             let id = self.leases.grant(ids.len()).await?;
             self.leases.ids().push(id);
+            // It may hold instances of an earlier process.
+            self.verify_at = Instant::now();
             id
         };
         self.records.insert(key.clone(), Record::on(lease));
@@ -289,18 +305,17 @@ impl Registrar {
     async fn report(&mut self) -> Result<(), Error> {
         let (mut writes, mut results) = (Vec::new(), Vec::new());
         for (key, record) in self.records.iter().filter(|(key, _)| !self.is_delayed(key)) {
-            let Some((service, generation)) = &record.registered else {
-                continue;
+            let (service, generation) = match (&record.registered, self.catalog.services.get(key)) {
+                (Some((service, generation)), _) => (service, Some(*generation)),
+                (None, Some(service)) if record.origin != Origin::Sent => (service, None),
+                (None, _) => continue,
             };
             for check in service.active_checks() {
                 let result = self.monitors.result(check);
                 if let Some(result) = result.filter(|it| record.reported.get(&check.name) != Some(it)) {
                     let (service, id, name) = (key.service.clone(), key.id.clone(), check.name.clone());
                     results.push((name.clone(), result.clone()));
-                    writes.push((
-                        key.clone(),
-                        Write::report_check(service, id, Some(*generation), name, result),
-                    ));
+                    writes.push((key.clone(), Write::report_check(service, id, generation, name, result)));
                 }
             }
         }
@@ -317,6 +332,10 @@ impl Registrar {
                         let health = Health::from(result.0);
                         (self.log)(&format!("{key}: the check {name} is {health}: {}", result.1));
                     }
+                    record.reported.insert(name, result);
+                }
+                // The earlier definition did not have this check.
+                Err(error) if record.origin != Origin::Sent && is_refusal(&error) => {
                     record.reported.insert(name, result);
                 }
                 Err(error) => failure = self.note_error(&key, error).and(failure),
@@ -445,9 +464,17 @@ impl Record {
     fn on(lease: LeaseId) -> Self {
         Self {
             lease,
+            origin: Origin::Sent,
             registered: None,
             reported: BTreeMap::new(),
             file: None,
+        }
+    }
+
+    fn adopted(lease: LeaseId) -> Self {
+        Self {
+            origin: Origin::Adopted,
+            ..Self::on(lease)
         }
     }
 }

@@ -50,29 +50,43 @@ pub(crate) async fn run(program: &str, arguments: &[String], time_max: Duration)
     (verdict, CheckOutput::from_lossy(output.trim()))
 }
 
-/// Returns the path of a program, unless another user can change the program or the file that it interprets.
+/// Returns the path of a program, unless another user can change the program, or a file in its arguments that is
+/// executable or follows an interpreter.
 pub(crate) fn trusted_program(program: &str, arguments: &[String]) -> Result<PathBuf, String> {
     let path = locate(program).ok_or("it is not in the PATH")?;
     trust::verify(&path)?;
-    let name = program.rsplit('/').next().unwrap_or(program);
-    let is_interpreter = INTERPRETERS.contains(&name.trim_end_matches(|it: char| it.is_ascii_digit() || it == '.'));
-    if let Some(file) = arguments.first().filter(|it| is_interpreter && !it.starts_with('-')) {
-        trust::verify(Path::new(file))?;
+    let mut expects_script = is_interpreter(program);
+    for (index, argument) in arguments.iter().enumerate().filter(|(_, it)| !it.starts_with('-')) {
+        let file = Path::new(argument);
+        // A later argument may be something else, such as the text of `sh -c`.
+        let is_script = expects_script && (index == 0 || file.is_file());
+        if is_script || (argument.contains('/') && is_executable(file)) {
+            trust::verify(file)?;
+        }
+        expects_script = is_interpreter(argument);
     }
     Ok(path)
+}
+
+fn is_interpreter(program: &str) -> bool {
+    let name = program.rsplit('/').next().unwrap_or(program);
+    INTERPRETERS.contains(&name.trim_end_matches(|it: char| it.is_ascii_digit() || it == '.'))
+}
+
+fn is_executable(path: &Path) -> bool {
+    let metadata = path.metadata();
+    metadata.is_ok_and(|it| it.is_file() && it.permissions().mode() & 0o111 != 0)
 }
 
 fn locate(program: &str) -> Option<PathBuf> {
     if program.contains('/') {
         return Some(program.into());
     }
-    let is_executable = |path: &PathBuf| {
-        let metadata = path.metadata();
-        metadata.is_ok_and(|it| it.is_file() && it.permissions().mode() & 0o111 != 0)
-    };
     let search = env::var_os("PATH").unwrap_or_else(|| "/usr/bin:/bin".into());
     let directories = env::split_paths(&search).filter(|directory| directory.is_absolute());
-    directories.map(|directory| directory.join(program)).find(is_executable)
+    directories
+        .map(|directory| directory.join(program))
+        .find(|path| is_executable(path))
 }
 
 fn start(program: &str, arguments: &[String]) -> Result<(ProcessGroup, Receiver), String> {
@@ -234,8 +248,16 @@ mod tests {
         fs::write(&path, "#!/bin/sh\n").unwrap();
         fs::set_permissions(&path, fs::Permissions::from_mode(0o777)).unwrap();
         let path = path.to_str().unwrap();
-        for (program, arguments) in [(path, vec![]), ("sh", vec![path.to_owned()])] {
-            let (verdict, output) = run(program, &arguments, LONG).await;
+        for words in [
+            vec![path],
+            vec!["sh", path],
+            vec!["sh", "-e", path],
+            vec!["sh", "-c", path],
+            vec!["env", "sh", path],
+            vec!["timeout", "5", path],
+        ] {
+            let arguments: Vec<String> = words[1..].iter().map(ToString::to_string).collect();
+            let (verdict, output) = run(words[0], &arguments, LONG).await;
             assert_eq!(verdict, Verdict::Critical);
             assert!(output.as_str().contains(" can write "), "{output}");
         }

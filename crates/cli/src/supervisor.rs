@@ -207,7 +207,9 @@ impl ProcessTree {
         let status = self.wait_for_child(signals).await;
         if !self.is_interrupted && !status.signaled() {
             tokio::select! {
-                _ = timeout(LINGER, self.all_exited()) => {}
+                exited = timeout(LINGER, self.all_exited()) => if exited.is_err() {
+                    crate::output::print_message("ending the processes that the command has left: run it in the foreground");
+                },
                 _ = signals.next() => {}
             }
         }

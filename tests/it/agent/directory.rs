@@ -310,3 +310,90 @@ async fn restored_cluster_gets_the_current_services_and_results() {
     new.add_at(addresses, &[]).wait_ready().await;
     wait_for_states(&new, &expected).await;
 }
+
+#[tokio::test]
+#[ignore = "long: agent"]
+async fn results_are_written_after_the_role_has_lost_another_service() {
+    let cluster = Cluster::start(1).await;
+    let admin = enforce(&cluster).await;
+    set_role(&admin, "host", &["register default/*"]).await;
+    write(
+        cluster.files(),
+        "token",
+        &create_token(&admin, &["host"], 0).await.secret,
+    );
+    let directory = new_directory(&cluster, "services");
+    for name in ["other", "web"] {
+        write_service(&directory, name, 0, &counting(&cluster), ("1s", "30s"));
+    }
+    let flags = format!(
+        "--allow-scripts --ttl=3s --token-file={}/token",
+        cluster.files().display()
+    );
+    let agent = agent(&cluster, "agent", &directory, &flags);
+    wait_for_log(&agent, "registered default/other/").await;
+    wait_for_log(&agent, "registered default/web/").await;
+    set_role(&admin, "host", &["register default/web"]).await;
+    // More than one TTL, after which the agent reads its lease.
+    wait_for_runs(&cluster, "web", 6).await;
+    write(cluster.files(), "web.down", "");
+    wait_for_log(&agent, " is critical").await;
+}
+
+#[tokio::test]
+#[ignore = "long: agent"]
+async fn restart_hides_no_failure_behind_an_unread_or_undecided_check() {
+    let cluster = Cluster::start(1).await;
+    let directory = new_directory(&cluster, "services");
+    let slow = |rise| {
+        format!(
+            r#"check {{ id = "slow", service_id = "db", args = ["true"], interval = "1h", success_before_passing = {rise} }}"#
+        )
+    };
+    for name in ["db", "web"] {
+        write_service(&directory, name, 1, &counting(&cluster), ("1s", "30s"));
+    }
+    write(&directory, "slow.hcl", &slow(1));
+    let failing = r#"check { id = "bad", service_id = "web", args = ["sh", "-c", "exit 2"], interval = "1s" }"#;
+    write(&directory, "bad.hcl", failing);
+    let first = agent(&cluster, "first", &directory, "--allow-scripts --ttl=1h");
+    wait_for_states(&cluster, &["db passing enabled", "web critical enabled"]).await;
+    stop(first).await;
+    set_mode(&directory.join("bad.hcl"), 0o664);
+    write(&directory, "slow.hcl", &slow(3));
+    write(cluster.files(), "db.down", "");
+    let second = agent(&cluster, "second", &directory, "--allow-scripts --ttl=1h");
+    wait_for_log(&second, "keeps its earlier checks").await;
+    wait_for_states(&cluster, &["db critical enabled", "web critical enabled"]).await;
+    fs::remove_file(directory.join("bad.hcl")).unwrap();
+    wait_for_states(&cluster, &["db critical enabled", "web passing enabled"]).await;
+}
+
+#[tokio::test]
+#[ignore = "long: agent"]
+async fn deleted_service_on_a_later_lease_does_not_return() {
+    let cluster = Cluster::start(1).await;
+    let directory = new_directory(&cluster, "services");
+    let many: Vec<_> = (0..257)
+        .map(|number| format!(r#"service {{ name = "a{number}" }}"#))
+        .collect();
+    let wait_for_count = async |count: usize| {
+        eventually(SETTLED_WITHIN, "the number of instances", async || {
+            let found = instances(&cluster).await?.len();
+            ensure(found == count, found.to_string())
+        })
+        .await;
+    };
+    write(&directory, "many.hcl", &many.join("\n"));
+    write(&directory, "z.hcl", r#"service { name = "z" }"#);
+    let first = agent(&cluster, "first", &directory, "--ttl=1h");
+    wait_for_count(258).await;
+    fs::remove_file(directory.join("many.hcl")).unwrap();
+    wait_for_count(1).await;
+    stop(first).await;
+    fs::remove_file(directory.join("z.hcl")).unwrap();
+    write(&directory, "many.hcl", &many.join("\n"));
+    let second = agent(&cluster, "second", &directory, "--ttl=1h");
+    wait_for_log(&second, "deregistered default/z/").await;
+    wait_for_count(257).await;
+}

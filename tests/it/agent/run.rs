@@ -67,6 +67,15 @@ async fn stop_signal_reaches_the_command_after_watchers_have_seen_the_drain() {
 }
 
 #[tokio::test]
+#[ignore = "long: agent"]
+async fn command_that_goes_to_the_background_is_ended_with_a_message() {
+    let (cluster, host) = (Cluster::start(1).await, Loopback::claim());
+    let (wrapper, daemon) = wrap(&cluster, &host, "web", "", "sleep 600 & echo $!").await;
+    wait_for_log(&wrapper, "run it in the foreground").await;
+    wait_for_end(&daemon).await;
+}
+
+#[tokio::test]
 async fn second_signal_skips_the_delay_and_the_wrapper_ends_like_its_command() {
     let (cluster, host) = (Cluster::start(1).await, Loopback::claim());
     let (mut wrapper, _) = wrap(&cluster, &host, "web", "--stop-delay=1h", "echo; exec sleep 600").await;

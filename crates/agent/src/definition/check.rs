@@ -127,7 +127,7 @@ fn kind(fields: &mut Fields) -> Result<(&'static str, CheckKind), Problem> {
     let ttl_min = Duration::from_millis(limits::LEASE_TTL_MS_MIN);
     let ttl = fields.duration("ttl")?.map(|ttl| ttl.max(ttl_min));
     let ttl = ttl.map(LeaseTtl::try_from).transpose();
-    let ttl = ttl.map_err(|problem| Problem::at(fields.line, problem.to_string()))?;
+    let ttl = ttl.map_err(|_| Problem::at(fields.line, "ttl: the longest is 24h"))?;
     let ttl = ttl.map(|ttl| CheckKind::Ttl(ttl, status.unwrap_or(Verdict::Critical)));
     let kinds = [
         ("http", http),

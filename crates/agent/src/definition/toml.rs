@@ -9,10 +9,17 @@ use super::{
     tree::{Node, Value},
 };
 
+/// The most dots and opening brackets, each of which may begin a table. The parser needs more than 1 KiB for a table.
+const TABLES_MAX: usize = 20_000;
+
 /// The offsets of the line breaks of a text.
 struct Lines(Vec<usize>);
 
 pub(super) fn parse(text: &str) -> Result<Node, Problem> {
+    if text.matches(['.', '[', '{']).count() > TABLES_MAX {
+        let problem = format!("the file has more than {TABLES_MAX} dots and opening brackets; split it");
+        return Err(Problem::of_file(problem));
+    }
     let lines = Lines(text.match_indices('\n').map(|(offset, _)| offset).collect());
     let document = ImDocument::parse(text).map_err(|error| {
         let message = error.message().trim().replace('\n', ": ");

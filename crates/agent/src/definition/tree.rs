@@ -121,6 +121,11 @@ impl Fields {
 
     pub(super) fn number(&mut self, name: &str) -> Result<Option<u16>, Problem> {
         self.convert(name, |text| {
+            if text.trim().len() > 1 && text.trim().starts_with('0') {
+                return Err(format!(
+                    "HCL reads {text:?} as octal or hexadecimal: write a decimal number without a leading zero"
+                ));
+            }
             let number = text.trim().parse();
             number.map_err(|_| format!("{text:?} is not a number from 0 to 65535"))
         })
@@ -141,7 +146,9 @@ impl Fields {
             let signed = if text == "0" {
                 Ok(SignedDuration::ZERO)
             } else {
-                text.trim().parse()
+                // Go accepts `.5s`.
+                let zero = if text.trim().starts_with('.') { "0" } else { "" };
+                format!("{zero}{}", text.trim()).parse()
             };
             let duration = signed.ok().and_then(|signed| Duration::try_from(signed).ok());
             let duration = duration.filter(|duration| *duration <= DURATION_MAX);

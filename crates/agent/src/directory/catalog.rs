@@ -25,7 +25,9 @@ impl Directory {
     pub(super) fn build_catalog(&mut self) -> (Catalog, BTreeSet<Message>) {
         let (mut catalog, mut messages) = (Catalog::default(), BTreeSet::new());
         let accepted = self.accept(&mut messages);
+        let (mut by_id, mut node_checks) = (BTreeMap::<&str, Vec<&InstanceKey>>::new(), 0);
         for (key, (_, definition)) in &accepted {
+            by_id.entry(&definition.id).or_default().push(key);
             catalog.services.insert(key.clone(), Arc::clone(&definition.service));
         }
         for (name, file) in &self.files {
@@ -47,7 +49,18 @@ impl Directory {
                     .map(|it| self.message(name, Severity::Note, it)),
             );
             for check in &definitions.checks {
-                if let Err(text) = attach(check, &accepted, &mut catalog) {
+                node_checks += usize::from(check.service_id.is_none());
+                let attached = match &check.service_id {
+                    Some(id) => (by_id.get(id.as_str()))
+                        .ok_or_else(|| format!("no service has the id {id:?}"))
+                        .and_then(|keys| attach(check, keys.iter().copied(), &mut catalog)),
+                    None if node_checks > limits::CHECKS_MAX => Err(format!(
+                        "at most {} checks can apply to all services",
+                        limits::CHECKS_MAX
+                    )),
+                    None => attach(check, accepted.keys(), &mut catalog),
+                };
+                if let Err(text) = attached {
                     messages.insert(self.message(name, Severity::Error, &Problem::at(check.line, text)));
                 }
             }
@@ -87,16 +100,17 @@ impl Directory {
     }
 }
 
-/// Adds a check to the service with its id. One without an id is a check of the node, and applies to all services.
-fn attach(check: &SeparateCheck, accepted: &Accepted<'_>, catalog: &mut Catalog) -> Result<(), String> {
-    let mut result = match &check.service_id {
-        Some(id) if !accepted.values().any(|(_, it)| it.id == *id) => Err(format!("no service has the id {id:?}")),
-        Some(_) | None => Ok(()),
-    };
-    for ((key, service), (_, definition)) in catalog.services.iter_mut().zip(accepted.values()) {
-        if check.service_id.as_ref().is_some_and(|id| *id != definition.id) {
+/// Adds a check to these services.
+fn attach<'a>(
+    check: &SeparateCheck,
+    keys: impl Iterator<Item = &'a InstanceKey>,
+    catalog: &mut Catalog,
+) -> Result<(), String> {
+    let mut result = Ok(());
+    for key in keys {
+        let Some(service) = catalog.services.get_mut(key) else {
             continue;
-        }
+        };
         if service.checks.len() == limits::CHECKS_MAX {
             result = Err(format!("{key} cannot have more than {} checks", limits::CHECKS_MAX));
         } else if service.checks.iter().any(|other| other.name == check.check.name) {

@@ -170,3 +170,19 @@ fn scripts_need_the_option_and_a_protected_directory() {
     fixture.set_mode("", 0o755);
     assert_eq!(fixture.scan(RETRY_SCANS).0, "h-a:1/1");
 }
+
+#[test]
+fn costly_and_ambiguous_files_are_refused() {
+    let mut fixture = Fixture::new(false);
+    fixture.write("deep.toml", &format!("{}b = 1\n", "a.".repeat(60)).repeat(400));
+    fixture.write("octal.hcl", r#"service { name = "octal", port = 010 }"#);
+    let checks =
+        (0..9).map(|id| format!(r#"check {{ id = "c{id}", tcp = "localhost:1", interval = "1s", timeout = ".5s" }}"#));
+    fixture.write("node.hcl", &checks.collect::<Vec<_>>().join("\n"));
+    fixture.write("web.hcl", r#"service { name = "web", port = 1 }"#);
+    let (services, messages) = fixture.scan(1);
+    assert_eq!(services, "h-web:1/8");
+    for expected in ["opening brackets", "as octal", "node.hcl:9: error: at most 8 checks"] {
+        assert!(messages.contains(expected), "{messages}");
+    }
+}

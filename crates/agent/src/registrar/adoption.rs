@@ -1,11 +1,12 @@
 //! Finds the instances that the leases of a registrar hold, after a restart, an expiry or a restore.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
-use quorate_client::{Error, LeaseState, Write};
-use quorate_model::{CheckOutput, InstanceKey, LeaseId, Verdict};
+use quorate_client::{Error, LeaseState, Reason, Write};
+use quorate_model::{CheckName, CheckOutput, InstanceKey, LeaseId, Verdict};
 
-use super::{Record, Registrar, Role};
+use super::{Origin, Record, Registrar, Role};
+use crate::service::Service;
 
 // === impl Registrar ===
 
@@ -26,7 +27,7 @@ impl Registrar {
             self.client.renew(vec![id]).await?;
             ids.push(id);
             let is_last = state.instances.is_empty() || self.role == Role::Wrapper;
-            records.extend(state.instances.into_iter().map(|key| (key, Record::on(id))));
+            records.extend(state.instances.into_iter().map(|key| (key, Record::adopted(id))));
             if is_last {
                 break;
             }
@@ -38,19 +39,46 @@ impl Registrar {
         Ok(())
     }
 
-    /// Compares the records with the leases: an operator may have deregistered an instance.
+    /// Compares the records with the leases: an operator may have deregistered an instance, and a lease that was
+    /// added may hold instances of an earlier process.
     pub(super) async fn verify(&mut self) -> Result<(), Error> {
-        let (ids, mut held) = (self.leases.ids().clone(), BTreeSet::new());
+        let (ids, mut held) = (self.leases.ids().clone(), BTreeMap::new());
         for id in ids {
             match self.lease_state(id).await {
-                Ok(state) => held.extend(state.instances),
-                // The token has lost the permission for one of the instances. The others stay registered.
-                Err(Error::AccessDenied { .. }) => return Ok(()),
+                Ok(state) => held.extend(state.instances.into_iter().map(|key| (key, id))),
+                // The token has lost the permission for one of the instances, which hides the lease. The others stay
+                // registered. A renewal finds out if the lease has ended.
+                Err(error)
+                    if matches!(error, Error::AccessDenied { .. }) || error.reason() == Some(Reason::LeaseNotFound) =>
+                {
+                    return Ok(());
+                }
                 Err(error) => return Err(error),
             }
         }
-        self.records.retain(|key, _| held.contains(key));
+        self.records.retain(|key, _| held.contains_key(key));
+        for (key, id) in held {
+            self.records.entry(key).or_insert_with(|| Record::adopted(id));
+        }
         Ok(())
+    }
+
+    /// Whether an adopted instance has a check that a file may define which cannot be read. A registration without
+    /// that check could make the instance pass.
+    pub(super) async fn lacks_unread_check(&mut self, key: &InstanceKey, service: &Service) -> Result<bool, Error> {
+        let origin = self.records.get(key).map(|record| record.origin);
+        if self.catalog.unread_files.is_empty() || origin != Some(Origin::Adopted) {
+            return Ok(origin == Some(Origin::AdoptedWithUnreadCheck) && !self.catalog.unread_files.is_empty());
+        }
+        let is_defined = |name: &CheckName| service.checks.iter().any(|check| check.name == *name);
+        let instance = self.own_instance(key).await?;
+        let lacks_check =
+            instance.is_some_and(|it| it.spec().checks().as_slice().iter().any(|it| !is_defined(&it.name)));
+        if let Some(record) = self.records.get_mut(key).filter(|_| lacks_check) {
+            record.origin = Origin::AdoptedWithUnreadCheck;
+            (self.log)(&format!("{key} keeps its earlier checks until all files are valid"));
+        }
+        Ok(lacks_check)
     }
 
     async fn lease_state(&self, id: LeaseId) -> Result<LeaseState, Error> {

@@ -73,7 +73,9 @@ impl Leases {
         loop {
             let (started, ids) = (Instant::now(), self.ids().clone());
             let mut pause = RETRY_INTERVAL;
+            // Lost leases get no results, so their instances must lapse unless they are adopted again.
             if !ids.is_empty()
+                && !self.is_lost()
                 && let Ok(Ok(response)) = timeout(interval.max(RETRY_INTERVAL * 4), self.client.renew(ids)).await
             {
                 let current = (response.header.cluster_id, response.header.epoch);
