@@ -133,7 +133,8 @@ class Chart(release.Namespace):
                 {
                     "eval_time": "6m",
                     "alertname": rule["alert"],
-                    "exp_alerts": [{"exp_labels": rule["labels"], "exp_annotations": rule["annotations"]}] * (n in firing),
+                    "exp_alerts": [{"exp_labels": rule["labels"], "exp_annotations": rule["annotations"]}]
+                    * (n in firing),
                 }
                 for n, rule in enumerate(for_pods["rules"])
             ]
