@@ -75,13 +75,15 @@ impl Gate {
     }
 
     /// Waits until no other rollback of a prefix is in flight, if the command is one. A short one can examine 200,000 keys,
-    /// and a series of them would delay all later entries. Likewise limits the commands with long outcomes.
+    /// and a series of them would delay all later entries. The same holds for a deletion of a tree through the Consul API.
+    /// Also limits the commands with long outcomes.
     pub(crate) async fn enter_costly(
         &self,
         command: &Command,
         deadline: &Deadline,
     ) -> Result<Option<SemaphorePermit<'_>>, Error> {
-        let turns = if matches!(command, Command::WriteKeys(write) if write.transaction.rolls_prefix_back()) {
+        let rolls_back = matches!(command, Command::WriteKeys(write) if write.transaction.rolls_prefix_back());
+        let turns = if rolls_back || command.verbs().is_some_and(Verbs::deletes_tree) {
             &self.rollbacks
         } else if command.verbs().is_some_and(Verbs::returns_values) {
             &self.reading_writes

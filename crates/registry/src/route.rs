@@ -188,6 +188,7 @@ fn is_final_rejection(rejection: &Rejection) -> bool {
             | Limit::LocksPerGroup
             | Limit::Sessions
             | Limit::EndlessSessions
+            | Limit::DependentSessions
             | Limit::DependentLocks
             | Limit::Read
             | Limit::ReadWithWrites

@@ -8,7 +8,9 @@ mod verbs;
 use quorate_model::keys::ConsulSessionId;
 
 pub use session::{ConsulSession, Dependency, SessionCounts, SessionGrant};
-pub(crate) use session::{DEPENDENT_LOCKS_MAX, ENDLESS_SESSIONS_MAX, SESSION_OWNER, SESSIONS_MAX};
+pub(crate) use session::{
+    DEPENDENT_LOCKS_MAX, DEPENDENT_SESSIONS_MAX, ENDLESS_SESSIONS_MAX, SESSION_OWNER, SESSIONS_MAX,
+};
 pub use verbs::{ConsulEntry, Content, KeyVerb, Verb, VerbFailure, VerbOutcome, Verbs};
 pub(crate) use verbs::{READ_LEN_MAX, READ_WITH_WRITES_LEN_MAX};
 

@@ -83,6 +83,8 @@ pub(crate) struct Settings {
     /// No deletion or mark that was forgotten is later than this revision.
     pub(crate) change_floor: Revision,
     pub(crate) sessions_changed_at: Revision,
+    /// The size of the store when its limit was lowered below that; otherwise 0.
+    pub(crate) len_when_limited: u64,
 }
 
 /// The size of the store.
@@ -152,9 +154,19 @@ impl KeyStore {
 
     /// Returns whether the limit has changed.
     pub(crate) fn set_size_max(&mut self, size_max: StoreSize) -> bool {
-        let before = self.settings;
-        self.set_settings(Settings { size_max, ..before });
-        before.size_max != size_max
+        if self.settings.size_max == size_max {
+            return false;
+        }
+        self.set_settings(Settings {
+            size_max,
+            len_when_limited: if self.len > size_max.get() { self.len } else { 0 },
+            ..self.settings
+        });
+        true
+    }
+
+    pub(crate) fn len_when_limited(&self) -> u64 {
+        self.settings.len_when_limited
     }
 
     /// Records the delay that a break would cause for a lease that holds a key.

@@ -153,7 +153,9 @@ pub enum Limit {
     Sessions,
     /// Such sessions with neither a TTL nor checks.
     EndlessSessions,
-    /// Such sessions with checks, plus their keys.
+    /// Such sessions with checks.
+    DependentSessions,
+    /// Their keys beyond the first one of each.
     DependentLocks,
     /// Bytes that a transaction of the Consul API reads.
     Read,
@@ -208,6 +210,7 @@ impl Limit {
             Self::HistoryDepthsPerGroup => keys::limits::DEPTH_RULES_PER_GROUP_MAX as u64,
             Self::Sessions => consul::SESSIONS_MAX as u64,
             Self::EndlessSessions => consul::ENDLESS_SESSIONS_MAX as u64,
+            Self::DependentSessions => consul::DEPENDENT_SESSIONS_MAX as u64,
             Self::DependentLocks => consul::DEPENDENT_LOCKS_MAX as u64,
             Self::Read => consul::READ_LEN_MAX as u64,
             Self::ReadWithWrites => consul::READ_WITH_WRITES_LEN_MAX as u64,
@@ -246,7 +249,8 @@ impl std::fmt::Display for Limit {
             Self::EndlessSessions => {
                 "sessions with neither a TTL nor a check: give the session a TTL, or destroy others"
             }
-            Self::DependentLocks => "sessions with checks, counted with their keys: use a TTL instead of checks",
+            Self::DependentSessions => "sessions with checks: use a TTL instead of checks",
+            Self::DependentLocks => "further keys of sessions with checks: use a session for each key, or a TTL",
             Self::Read => "bytes that a transaction reads: read fewer keys at once",
             Self::ReadWithWrites => "bytes that a transaction with writes reads: read in a request of its own",
         })

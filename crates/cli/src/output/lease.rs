@@ -48,6 +48,7 @@ pub(crate) struct LeasesView {
 /// A lease.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
+#[expect(clippy::struct_excessive_bools, reason = "they are fields of the JSON")]
 struct LeaseStateView {
     id: u64,
     owner: String,

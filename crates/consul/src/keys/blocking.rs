@@ -7,6 +7,7 @@ use quorate_model::{
     keys::{ConsulSessionId, KeyScope},
 };
 use quorate_registry::{Awaited, Header, ReadableKeys, Waiter, WithHeader};
+use quorate_state::LeaseRecord;
 use tokio::time::{Instant, sleep_until};
 
 use crate::{
@@ -128,7 +129,7 @@ async fn read(call: &Call, target: &Target, mode: ReadMode) -> Result<Current, R
             Some(changed) => changed,
             None => Box::pin(last_change_of_many(call, keys.clone(), scope.clone())).await?,
         },
-        Target::Session(id) => (keys.session(*id)).map_or(keys.sessions_changed_at(), |record| record.changed_at()),
+        Target::Session(id) => (keys.session(*id)).map_or(keys.sessions_changed_at(), LeaseRecord::changed_at),
         Target::Sessions => keys.sessions_changed_at(),
     };
     let index = changed.max(Revision::new(1));

@@ -139,6 +139,23 @@ async fn rollbacks_of_prefixes_are_admitted_one_at_a_time() {
     assert!(second.await.unwrap().is_some());
 }
 
+#[tokio::test(start_paused = true)]
+async fn verbs_on_trees_are_admitted_few_at_a_time() {
+    use quorate_state::{ConsulCommand, Verb};
+
+    let (gate, limit, all) = (Gate::new(Limits::default()), deadline(LONG), KeyPrefix::default);
+    for (verb, count) in [(Verb::DeleteTree(all()), 1), (Verb::GetTree(all()), READING_WRITES_MAX)] {
+        let command = Command::Consul(Box::new(ConsulCommand::Write(Verbs {
+            verbs: vec![verb],
+            is_transaction: true,
+            written_at_ms: 0,
+        })));
+        let attempts = (0..9).filter_map(|_| gate.enter_costly(&command, &limit).now_or_never());
+        let permits: Vec<_> = attempts.collect();
+        assert_eq!(permits.len(), count);
+    }
+}
+
 #[test]
 fn command_length_limit_is_exact() {
     let command = register(0);

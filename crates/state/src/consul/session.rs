@@ -12,8 +12,11 @@ pub(crate) const SESSIONS_MAX: usize = 50_000;
 /// Maximum number of sessions with neither a TTL nor a dependency. A program that leaks them leaves the rest to others.
 pub(crate) const ENDLESS_SESSIONS_MAX: usize = 10_000;
 
-/// Maximum number of sessions with dependencies, plus the keys that they hold. One entry may have to end all of them.
-pub(crate) const DEPENDENT_LOCKS_MAX: usize = 20_000;
+/// Maximum number of sessions with dependencies. One entry may have to end all of them.
+pub(crate) const DEPENDENT_SESSIONS_MAX: usize = 10_000;
+
+/// Maximum number of keys that those sessions hold beyond the first one of each.
+pub(crate) const DEPENDENT_LOCKS_MAX: usize = 10_000;
 
 /// The owner of the leases of sessions.
 pub(crate) static SESSION_OWNER: LazyLock<Owner> =

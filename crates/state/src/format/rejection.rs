@@ -61,6 +61,7 @@ pub(crate) enum LimitV1 {
     HistoryDepthsPerGroup,
     Sessions,
     EndlessSessions,
+    DependentSessions,
     DependentLocks,
     Read,
     ReadWithWrites,
@@ -176,6 +177,7 @@ mirror!(
     HistoryDepthsPerGroup,
     Sessions,
     EndlessSessions,
+    DependentSessions,
     DependentLocks,
     Read,
     ReadWithWrites

@@ -11,7 +11,8 @@ pub(crate) struct Sessions {
     ids: OrdSet<LeaseId>,
     by_dependency: OrdSet<(InstanceKey, LeaseId)>,
     endless: usize,
-    /// The sessions with dependencies, plus the keys that they hold.
+    dependent: usize,
+    /// The keys of the sessions with dependencies, beyond the first one of each.
     pub(super) dependent_locks: usize,
 }
 
@@ -23,6 +24,11 @@ impl Sessions {
     /// The number of sessions that never end.
     pub(crate) fn endless(&self) -> usize {
         self.endless
+    }
+
+    /// The number of sessions with dependencies.
+    pub(crate) fn dependent(&self) -> usize {
+        self.dependent
     }
 
     pub(crate) fn dependent_locks(&self) -> usize {
@@ -40,6 +46,7 @@ impl Sessions {
         let id = record.lease().id;
         self.ids.insert(id);
         self.endless += usize::from(session.never_ends());
+        self.dependent += usize::from(!session.dependencies.is_empty());
         self.dependent_locks += dependent_locks(record);
         for dependency in &session.dependencies {
             self.by_dependency.insert((dependency.instance.clone(), id));
@@ -51,6 +58,7 @@ impl Sessions {
         let id = record.lease().id;
         self.ids.remove(&id);
         self.endless -= usize::from(session.never_ends());
+        self.dependent -= usize::from(!session.dependencies.is_empty());
         self.dependent_locks -= dependent_locks(record);
         for dependency in &session.dependencies {
             self.by_dependency.remove(&(dependency.instance.clone(), id));
@@ -61,5 +69,9 @@ impl Sessions {
 /// What a lease adds to [`Sessions::dependent_locks`].
 pub(super) fn dependent_locks(record: &LeaseRecord) -> usize {
     let is_dependent = record.session().is_some_and(|it| !it.dependencies.is_empty());
-    if is_dependent { 1 + record.key_count() } else { 0 }
+    if is_dependent {
+        record.key_count().saturating_sub(1)
+    } else {
+        0
+    }
 }

@@ -241,8 +241,9 @@ impl Planner<'_> {
     }
 
     fn check_capacity(&self) -> Result<(), Rejection> {
-        let acquires = self.transaction.leases().next().is_some();
-        self.plan.check_size(self.state, self.transaction.grows(), acquires)?;
+        let reserve_above = self.transaction.leases().next().map(|_| 0);
+        self.plan
+            .check_size(self.state, self.transaction.grows(), reserve_above)?;
         self.check_depth_rules()
     }
 

@@ -96,8 +96,9 @@ impl Plan {
         rest.take_while(|key| scope.contains(key)).cloned().collect()
     }
 
-    /// Rejects changes that leave the store above a limit, and larger than before.
-    pub(super) fn check_size(&self, state: &State, grows: bool, acquires: bool) -> Result<(), Rejection> {
+    /// Rejects changes that leave the store above a limit, and larger than before. Changes that acquire locks have
+    /// `reserve_above`: the reserve for small locks begins there, or at the limit if that is higher.
+    pub(super) fn check_size(&self, state: &State, grows: bool, reserve_above: Option<u64>) -> Result<(), Rejection> {
         let store = state.keys();
         let before = store.counts();
         let (mut keys, mut bytes) = (before.keys, before.bytes);
@@ -111,11 +112,14 @@ impl Plan {
             let freed = old.filter(|entry| !entry.is_ephemeral());
             bytes = bytes + counted.map_or(0, |it| it.size() as u64) - freed.map_or(0, |it| it.size() as u64);
         }
-        let (keys_max, bytes_max) = match (grows, acquires) {
+        let (keys_max, bytes_max) = match (grows, reserve_above) {
             (true, _) => (KEYS_MAX, before.bytes_max),
-            (false, true) => (KEYS_MAX + RESERVED_KEYS, before.bytes_max + RESERVED_LEN),
+            (false, Some(len)) => (
+                KEYS_MAX + RESERVED_KEYS,
+                before.bytes_max.max(len).saturating_add(RESERVED_LEN),
+            ),
             // The comment of a release may be longer than that of the acquisition.
-            (false, false) => (usize::MAX, u64::MAX),
+            (false, None) => (usize::MAX, u64::MAX),
         };
         if bytes > bytes_max.max(before.bytes) {
             return Err(KeyRejection::Full(before.bytes_max).into());

@@ -9,7 +9,7 @@ use crate::{
     Command, ConsulSession, Dependency, Effect, Event, LeaseRecord, Limit, Outcome, Rejection, Sender, SessionGrant,
     State, StrictLease,
     apply::Applied,
-    consul::{DEPENDENT_LOCKS_MAX, ENDLESS_SESSIONS_MAX, SESSION_OWNER, SESSIONS_MAX},
+    consul::{DEPENDENT_SESSIONS_MAX, ENDLESS_SESSIONS_MAX, SESSION_OWNER, SESSIONS_MAX},
 };
 
 /// Idempotent: the same nonce gets its existing session. A dependency that does not hold is a failed condition.
@@ -59,8 +59,8 @@ fn check_new(state: &State, session: &ConsulSession) -> Result<(), Rejection> {
         Limit::Sessions
     } else if session.never_ends() && sessions.endless() >= ENDLESS_SESSIONS_MAX {
         Limit::EndlessSessions
-    } else if !session.dependencies.is_empty() && sessions.dependent_locks() >= DEPENDENT_LOCKS_MAX {
-        Limit::DependentLocks
+    } else if !session.dependencies.is_empty() && sessions.dependent() >= DEPENDENT_SESSIONS_MAX {
+        Limit::DependentSessions
     } else {
         return Ok(());
     };
@@ -76,7 +76,7 @@ pub(super) fn destroy(state: &mut State, id: ConsulSessionId) -> (Outcome, Vec<E
 /// Ends the sessions whose dependencies no longer hold after a command with these events.
 pub(crate) fn end_failed_sessions(state: &mut State, command: &Command, events: &mut Vec<Event>) {
     let sessions = state.leases().sessions();
-    if sessions.dependent_locks() == 0 {
+    if sessions.dependent() == 0 {
         return;
     }
     let mut changed: BTreeSet<&InstanceKey> = events.iter().filter_map(Event::instance_key).collect();

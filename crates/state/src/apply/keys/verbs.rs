@@ -37,7 +37,7 @@ struct Planner<'a> {
     read_limit: Limit,
     read_len: usize,
     examined: usize,
-    /// The acquisitions by sessions with dependencies.
+    /// The further keys that sessions with dependencies acquire.
     dependent_locks: usize,
 }
 
@@ -73,7 +73,9 @@ pub(super) fn plan(state: &State, verbs: &Verbs, stamp: Stamp) -> Result<(VerbOu
         return Ok((VerbOutcome::Failed(failures), None));
     }
     let Planner { plan, results, .. } = planner;
-    plan.check_size(state, verbs.grows(), verbs.leases().next().is_some())?;
+    // The keys of sessions outlast their locks, so they cannot be exempt from a lowered limit.
+    let reserve_above = verbs.leases().next().map(|_| state.keys().len_when_limited());
+    plan.check_size(state, verbs.grows(), reserve_above)?;
     let outcome = if plan.outcome.has_more {
         VerbOutcome::Partial
     } else {
@@ -164,7 +166,8 @@ impl Planner<'_> {
             holder @ Some(_) => return Err(VerbFailure::OtherHolder(holder).into()),
             None => self.plan.check_acquirable(state, key, id.lease())?,
         }
-        if !session.dependencies.is_empty() {
+        // The first key always passes, so that other programs cannot stop an election.
+        if !session.dependencies.is_empty() && !self.plan.keys_of(state, id.lease()).is_empty() {
             self.dependent_locks += 1;
             if state.leases().sessions().dependent_locks() + self.dependent_locks > DEPENDENT_LOCKS_MAX {
                 return Err(Limit::DependentLocks.into());
@@ -229,6 +232,9 @@ impl Planner<'_> {
 
     fn delete_tree(&mut self, scope: &KeyScope) -> Result<(), Stop> {
         let store = self.state.keys();
+        if self.is_transaction && store.list(scope, None).nth(CHANGES_MAX).is_some() {
+            return Err(Limit::KeysPerTransaction.into());
+        }
         let mut keys = self.plan.planned_in(scope);
         if !self.is_transaction {
             // The first step finds a lock that would stop a later one.
@@ -236,7 +242,7 @@ impl Planner<'_> {
             held.try_for_each(|entry| check_not_native(Some(entry)))?;
         }
         for (count, entry) in store.list(scope, None).enumerate() {
-            if count == CHANGES_MAX && !self.is_transaction {
+            if count == CHANGES_MAX {
                 self.plan.outcome.has_more = true;
                 break;
             }

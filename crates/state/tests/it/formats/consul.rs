@@ -83,6 +83,7 @@ pub(super) fn outcomes() -> Vec<Outcome> {
     let limits = [
         Limit::Sessions,
         Limit::EndlessSessions,
+        Limit::DependentSessions,
         Limit::DependentLocks,
         Limit::Read,
         Limit::ReadWithWrites,

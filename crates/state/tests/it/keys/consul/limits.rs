@@ -97,25 +97,43 @@ fn sessions_without_an_end_leave_capacity_for_others() {
 }
 
 #[test]
-fn keys_that_one_check_can_free_are_limited() {
+fn sessions_with_many_keys_leave_a_first_key_to_other_sessions_with_checks() {
     let mut store = Store::new();
     store.apply(&register_checked());
-    for number in 0..200 {
+    for number in 0..100 {
         let id = store.session(dependent_session(), 0);
-        let locks = (0..99).map(|key| lock(&format!("{number}/{key}"), id));
+        let locks = (0..101).map(|key| lock(&format!("{number}/{key}"), id));
         assert!(matches!(store.verbs(locks.collect(), true), VerbOutcome::Done(_)));
     }
-    let id = store.state.consul_sessions().next().unwrap().session_id().unwrap();
+    let id = store.session(dependent_session(), 0);
+    assert_eq!(store.verb(lock("a", id)), DONE);
     assert_eq!(
-        store.apply(&write(vec![lock("a", id)], false)),
+        store.apply(&write(vec![lock("b", id)], false)),
         over(Limit::DependentLocks)
     );
+    for _ in 101..Limit::DependentSessions.max() {
+        store.session(dependent_session(), 0);
+    }
     assert_eq!(
         store.apply(&create(1, dependent_session(), 0)),
-        over(Limit::DependentLocks)
+        over(Limit::DependentSessions)
     );
     store.apply(&report(Verdict::Critical));
-    assert_eq!((store.changes.len(), store.state.session_counts().all), (19_800, 0));
+    assert_eq!((store.changes.len(), store.state.session_counts().all), (10_101, 0));
+}
+
+#[test]
+fn store_far_above_a_lowered_limit_accepts_small_locks() {
+    let mut store = Store::new();
+    for number in 0..36 {
+        store.put(&number.to_string(), &"x".repeat(512 << 10));
+    }
+    store.apply(&set_store_size(1 << 20));
+    let id = store.session(session(), 0);
+    assert_eq!(store.verb(lock("leader", id)), DONE);
+    assert_eq!(store.verb(on("leader", KeyVerb::Unlock(content("released"), id))), DONE);
+    let refused = store.apply(&write(vec![set("a", "")], false));
+    assert_eq!(refused, Outcome::Rejected(KeyRejection::Full(1 << 20).into()));
 }
 
 #[test]
