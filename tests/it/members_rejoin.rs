@@ -30,7 +30,7 @@ async fn id_of(member: &Member) -> u64 {
 
 fn lose_data(member: &Member) {
     member.kill();
-    fs::remove_dir_all(member.data()).unwrap();
+    fs::remove_dir_all(member.data()).expect("the data directory can be removed");
 }
 
 #[tokio::test]

@@ -73,7 +73,7 @@ fn rejoin_needs_other_nodes() {
 fn enforce_access_needs_an_administrator_and_a_protected_peer_port() {
     let directory = tempfile::tempdir().unwrap();
     let token = directory.path().join("token");
-    std::fs::write(&token, "0123456789abcdef".repeat(4)).unwrap();
+    fs::write(&token, "0123456789abcdef".repeat(4)).unwrap();
     let error = load("enforce_access = true").unwrap_err();
     assert!(error.contains("requires admin_token_file"), "{error}");
     let with_token = format!("enforce_access = true\nadmin_token_file = \"{}\"", token.display());
