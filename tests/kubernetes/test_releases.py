@@ -127,10 +127,9 @@ class Releases(release.Namespace):
 
         # The Job removes two members, and Kubernetes then refuses the StatefulSet.
         self.assertIn("Forbidden", self.refused(f"{shrink},storage.size=99Gi"))
-        self.shell("helm rollback quorate --no-hooks")
+        self.assertEqual(self.get("configmap/quorate-members")["data"]["REPLICAS"], "1")
         cluster.delete_pods(1, 2)
         self.assertEqual(cluster.wait_for_voters(3), cluster_id)
-        self.shell("""kubectl patch configmap quorate-members --field-manager helm -p '{"data": {"REPLICAS": "1"}}'""")
         self.shell(f"{shrink} --wait")
         self.assertEqual(cluster.wait_for_voters(1), cluster_id)
 
