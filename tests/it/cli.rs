@@ -62,6 +62,7 @@ const LEASE: &[&str] = &[
     "instances",
     "lapsed",
     "locks",
+    "neverLapses",
     "outcomes",
     "own",
     "owner",

@@ -124,7 +124,7 @@ async fn removed_member_creates_no_cluster_although_it_has_bootstrap() {
     cluster.member(2).kill();
     removed.terminate().await;
     removed.start();
-    wait_for_log(removed, "no member has accepted the node yet").await;
+    wait_for_log(removed, "has accepted the node yet").await;
     cluster.member(2).start();
     assert_eq!(id_of(removed).await, 3);
 }

@@ -118,7 +118,17 @@ fn build(directory: &Path) -> bool {
         Some("debug") | None => "test",
         Some(profile) => profile,
     };
-    let status = Command::new(env::var_os("CARGO").unwrap_or_else(|| "cargo".into()))
+    let mut cargo = Command::new(env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
+    // These variables describe the running test. Build scripts that read them would run again.
+    for (name, _) in env::vars_os() {
+        if ["CARGO_PKG_", "CARGO_MANIFEST_"]
+            .iter()
+            .any(|prefix| name.to_string_lossy().starts_with(prefix))
+        {
+            cargo.env_remove(name);
+        }
+    }
+    let status = cargo
         .current_dir(root())
         .args(BUILD_ARGUMENTS)
         .args(["--profile", profile, "--target-dir"])

@@ -19,7 +19,14 @@ const MONITORING: &str = "docs/monitoring.md";
 const EXAMPLE: &str = "deploy/quorate.toml";
 
 /// Keys whose line in the example is commented out: it shows the default of these, and an example for the others.
-const OPTIONAL_WITH_DEFAULT: [&str; 3] = ["memory", "bootstrap", "learner"];
+const OPTIONAL_WITH_DEFAULT: [&str; 6] = [
+    "memory",
+    "bootstrap",
+    "learner",
+    "rejoin",
+    "enforce_access",
+    "peer_network_is_private",
+];
 
 #[tokio::test]
 async fn configuration_reference_has_every_key_with_flag_variable_and_default() {

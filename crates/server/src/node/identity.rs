@@ -88,7 +88,7 @@ async fn join(
         match joined {
             Ok(identity) => return Ok(identity),
             Err(problems) => waiting.report(&format!(
-                "no member has accepted the node yet: {problems}; {LOSS_ADVICE}"
+                "no member in --join or --peers has accepted the node yet: {problems}; {LOSS_ADVICE}"
             )),
         }
         sleep(JOIN_RETRY).await;
