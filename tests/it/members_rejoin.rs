@@ -34,6 +34,7 @@ fn lose_data(member: &Member) {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn leader_that_lost_its_data_replaces_itself() {
     let cluster = start().await;
     let load = Load::start(&cluster, WRITERS, seed());

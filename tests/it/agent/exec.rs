@@ -43,6 +43,7 @@ async fn changes_during_a_run_are_combined_and_acknowledged_after_a_success() {
 }
 
 #[tokio::test]
+#[ignore = "long: agent"]
 async fn hanging_command_is_killed_and_one_that_reads_nothing_succeeds() {
     let cluster = Cluster::start(1).await;
     // More input than a pipe holds.

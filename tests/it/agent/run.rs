@@ -134,6 +134,7 @@ async fn killed_wrapper_leaves_no_command_and_its_successor_is_enabled() {
 }
 
 #[tokio::test]
+#[ignore = "long: agent"]
 async fn command_runs_while_the_registry_is_down_or_the_id_is_taken() {
     let (cluster, host) = (Cluster::start(1).await, Loopback::claim());
     let taken = "register web --id=one --address=10.0.0.1 --port=1 --owner=other";

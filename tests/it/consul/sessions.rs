@@ -29,6 +29,7 @@ async fn renew(api: &HttpApi, id: &str) -> u16 {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn holder_keeps_its_lock_when_the_leader_is_killed() {
     let cluster = start(3, "").await;
     let (leader, followers) = (cluster.leader().await, cluster.followers().await);
@@ -62,6 +63,7 @@ async fn holder_keeps_its_lock_when_the_leader_is_killed() {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn results_of_conditional_writes_are_true_while_the_leader_is_killed() {
     let cluster = start(3, "").await;
     let (leader, followers) = (cluster.leader().await, cluster.followers().await);
