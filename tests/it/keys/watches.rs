@@ -172,12 +172,11 @@ async fn propagation_waits_for_the_watchers_of_the_key_on_all_members() {
         writer.put_key(request).await.unwrap().propagation.unwrap()
     };
 
-    // On a busy machine, the member itself is listed too if its last report is late.
-    let laggards = write("1", 3_000).await.laggards;
+    let laggards = write("1", 1_000).await.laggards;
     let clients = laggards
         .iter()
-        .filter_map(|it| Some((it.member_id, it.session.as_ref()?.client_id.as_str())));
-    assert_eq!(clients.collect::<Vec<_>>(), [(2, "frozen")]);
+        .map(|it| (it.member_id, it.session.as_ref().map(|it| it.client_id.as_str())));
+    assert_eq!(clients.collect::<Vec<_>>(), [(2, Some("frozen"))]);
 
     let acknowledge = async {
         loop {
