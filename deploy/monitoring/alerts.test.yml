@@ -441,3 +441,38 @@ tests:
             value: 1
           - labels: '{job="quorate-full-disk"}'
             value: 1
+
+  - name: a service has fewer available instances than its minimum for two minutes
+    interval: 1m
+    input_series:
+      - series: quorate_service_instances{job="quorate", instance="1", namespace="default", service="below", state="available"}
+        values: 3 2 2 2
+      - series: quorate_service_instances{job="quorate", instance="2", namespace="default", service="below", state="available"}
+        values: 3 2 2 2
+      - series: quorate_service_instances{job="quorate", instance="1", namespace="default", service="below", state="draining"}
+        values: 5x3
+      - series: quorate_service_min_available{job="quorate", instance="1", namespace="default", service="below"}
+        values: 3x3
+      - series: quorate_service_instances{job="quorate", instance="1", namespace="default", service="empty", state="available"}
+        values: 0x3
+      - series: quorate_service_min_available{job="quorate", instance="1", namespace="default", service="empty"}
+        values: 1x3
+      - series: quorate_service_instances{job="quorate", instance="1", namespace="default", service="exact", state="available"}
+        values: 3x3
+      - series: quorate_service_min_available{job="quorate", instance="1", namespace="default", service="exact"}
+        values: 3x3
+      - series: quorate_service_instances{job="quorate", instance="1", namespace="default", service="brief", state="available"}
+        values: 3 3 2 2
+      - series: quorate_service_min_available{job="quorate", instance="1", namespace="default", service="brief"}
+        values: 3x3
+      # The same name in another namespace, without a minimum.
+      - series: quorate_service_instances{job="quorate", instance="1", namespace="test", service="exact", state="available"}
+        values: 0x3
+    promql_expr_test:
+      - expr: count by (alertname, namespace, service) (ALERTS{alertstate="firing"})
+        eval_time: 3m
+        exp_samples:
+          - labels: '{alertname="QuorateServiceBelowMinimum", namespace="default", service="below"}'
+            value: 1
+          - labels: '{alertname="QuorateServiceBelowMinimum", namespace="default", service="empty"}'
+            value: 1

@@ -191,6 +191,19 @@ groups:
           description: Responses contain instances whose leases have lapsed, because many leases lapsed at once or an operator raised the guard.
           runbook: docs/troubleshooting.md#a-guard-is-raised
 
+      # Needs the scrape job in docs/monitoring.md#services.
+      - alert: QuorateServiceBelowMinimum
+        expr: |
+          max by (job, namespace, service) (quorate_service_instances{state="available"})
+            < max by (job, namespace, service) (quorate_service_min_available)
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.namespace }}/{{ $labels.service }} in {{ $labels.job }} is below its minimum"
+          description: It has {{ $value }} available instances. `quorate events` shows which instances left, and why.
+          runbook: docs/governance.md#are-there-enough-instances
+
       - alert: QuorateLeasesLapsed
         expr: max by (job) (quorate_leases_lapsed) > 0.01 * max by (job) (quorate_leases)
         for: 10m

@@ -118,6 +118,15 @@ class Chart(release.Namespace):
         (monitor,) = self.render(f"main {package} -f all.json", "ServiceMonitor")
         job = monitor["spec"]["endpoints"][0]["relabelings"][0]["replacement"]
         self.assertEqual(job, f"quorate-main.{self.namespace}")
+        of_members, of_services = monitor["spec"]["endpoints"]
+        set_job, set_instance = of_members["relabelings"]
+        differences = {
+            "path": "/v1/metrics/services",
+            "honorLabels": True,
+            "relabelings": [{**set_job, "replacement": f"services-{job}"}, set_instance],
+            "metricRelabelings": [set_job],
+        }
+        self.assertEqual(of_services, {**of_members, **differences})
         groups = yaml.safe_load((REPOSITORY / "deploy/monitoring/alerts.yml").read_text())["groups"]
         expected = [
             {**rule, "expr": f'({rule["expr"].strip()}) and on (job) up{{job="{job}"}}'}

@@ -13,24 +13,33 @@ spec:
     matchLabels:
       {{- include "quorate.labels" (list . "members") | nindent 6 }}
   endpoints:
+    {{- /* The alerts count the targets of a job as members, so the second page is scraped under another name. */}}
+    {{- range $path, $scrapeJob := dict "/metrics" $job "/v1/metrics/services" (print "services-" $job) }}
     - port: client
-      path: /metrics
-      interval: {{ .Values.serviceMonitor.interval }}
-      relabelings:
+      path: {{ $path }}
+      interval: {{ $.Values.serviceMonitor.interval }}
+      {{- if ne $scrapeJob $job }}
+      # Keeps the labels `namespace` and `service` of Quorate, instead of those of Kubernetes.
+      honorLabels: true
+      metricRelabelings:
         - {action: replace, targetLabel: job, replacement: {{ $job }}}
+      {{- end }}
+      relabelings:
+        - {action: replace, targetLabel: job, replacement: {{ $scrapeJob }}}
         # The address of a pod changes with each restart.
         - {action: replace, targetLabel: instance, sourceLabels: [__meta_kubernetes_pod_name]}
-      {{- with .Values.tls.serverSecret }}
+      {{- with $.Values.tls.serverSecret }}
       scheme: https
       tlsConfig:
         serverName: {{ include "quorate.name" $ }}.{{ $.Release.Namespace }}.svc
         ca:
           secret: {name: {{ quote . }}, key: ca.crt}
       {{- end }}
-      {{- with .Values.serviceMonitor.tokenSecret }}
+      {{- with $.Values.serviceMonitor.tokenSecret }}
       authorization:
         credentials: {name: {{ quote . }}, key: token}
       {{- end }}
+    {{- end }}
 {{- end }}
 {{- if .Values.prometheusRule.enabled }}
 {{- /* alerts.yml is a link to deploy/monitoring/alerts.yml. `helm package` includes its content. */}}

@@ -2,7 +2,7 @@
     "dns" .Values.dns.rules
     "consul" .Values.consul.rules
     "backup" (list "cluster-read" "read */*" "key-read */*")
-    "metrics" (list "cluster-read") }}
+    "metrics" (list "cluster-read" "read */*") }}
 {{- $options := dict "dns" .Values.dns "consul" .Values.consul "backup" .Values.backup "metrics" .Values.serviceMonitor }}
 {{- $secrets := dict "ca" .Values.tls.serverSecret "client" .Values.access.adminSecret }}
 {{- $steps := list }}

@@ -116,13 +116,13 @@ async fn monitoring_page_has_every_metric_of_a_running_member() {
         .as_str()
         .expect("a member has an address");
     let response = eventually(READY_WITHIN, "the member has checked its token file", async || {
-        let response = scrape(address).await;
+        let response = send(address, "GET /metrics", "").await;
         ensure(response.contains("quorate_token_file_"), "no metric").map(|()| response)
     })
     .await;
-    let served = response
-        .lines()
-        .filter_map(|line| line.strip_prefix("# TYPE ")?.split_once(' '));
+    let of_services = scrape_services(&cluster, address).await;
+    let served =
+        (response.lines().chain(of_services.lines())).filter_map(|line| line.strip_prefix("# TYPE ")?.split_once(' '));
     let served: BTreeSet<_> = served.map(|(name, kind)| (name.to_owned(), kind.to_owned())).collect();
     let metrics = rows(MONITORING).into_iter().filter(|cells| cells.len() == 4);
     let described = metrics.map(|cells| (code(&cells[0]), cells[1].clone()));
@@ -265,9 +265,28 @@ struct Row {
     default: Option<String>,
 }
 
-async fn scrape(address: &str) -> String {
+/// Returns the metrics of services, including those that exist only with a minimum and with a reported load.
+async fn scrape_services(cluster: &Cluster, address: &str) -> String {
+    cluster.run_ok(&["service", "set", "web", "--min-available=1"]).await;
+    let instance = r#"{"endpoints": [{"address": "10.0.0.2", "port": 80}], "ttlMs": 600000}"#;
+    let registered = send(address, "PUT /v1/services/web/instances/b", instance).await;
+    let (_, body) = registered.split_once("\r\n\r\n").expect("the response has a body");
+    let lease = serde_json::from_str::<Value>(body).expect("it is JSON")["leaseId"].take();
+    let renewal = format!(r#"{{"leaseIds": [{lease}], "loads": [12]}}"#);
+    eventually(READY_WITHIN, "the service has a load", async || {
+        let renewed = send(address, "POST /v1/leases/renew", &renewal).await;
+        let response = send(address, "GET /v1/metrics/services", "").await;
+        ensure(response.contains("quorate_service_load{"), &renewed).map(|()| response)
+    })
+    .await
+}
+
+/// Sends an HTTP request such as `GET /metrics`, and returns the response with its headers.
+async fn send(address: &str, route: &str, body: &str) -> String {
     let mut stream = TcpStream::connect(address).await.expect("the member listens");
-    let request = "GET /metrics HTTP/1.1\r\nhost: quorate\r\nconnection: close\r\n\r\n";
+    let length = body.len();
+    let request =
+        format!("{route} HTTP/1.1\r\nhost: quorate\r\nconnection: close\r\ncontent-length: {length}\r\n\r\n{body}");
     stream.write_all(request.as_bytes()).await.expect("the member reads");
     let mut response = String::new();
     stream.read_to_string(&mut response).await.expect("the member responds");
