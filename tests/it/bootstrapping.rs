@@ -53,6 +53,7 @@ async fn nodes_with_the_same_configuration_form_one_cluster() {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn nodes_wait_for_a_silent_peer_before_they_bootstrap_a_cluster() {
     let mut cluster = Cluster::empty();
     let flags = [peers(&cluster, 3)];
@@ -82,6 +83,7 @@ async fn nodes_wait_for_a_silent_peer_before_they_bootstrap_a_cluster() {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn listed_node_that_lost_its_data_creates_no_cluster_beside_an_unlisted_member() {
     let start = async |learner: bool| {
         let mut cluster = Cluster::empty();

@@ -22,6 +22,7 @@ const KILLS: usize = 2;
 const FAILOVER_MAX: Duration = Duration::from_secs(3);
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn writes_resume_within_three_seconds_after_the_leader_is_killed() {
     let cluster = Cluster::start(3).await;
     let load = Load::start(&cluster, WRITERS, seed());

@@ -16,6 +16,7 @@ const LOCKS: &str = "quorate.registry.v1.Locks";
 const CLUSTER: &str = "quorate.cluster.v1.Cluster";
 const OPERATOR: &str = "quorate.cluster.v1.Operator";
 const ACCESS: &str = "quorate.cluster.v1.Access";
+const GOVERNANCE: &str = "quorate.cluster.v1.Governance";
 const XDS: &str = "quorate.cluster.v1.Xds";
 
 /// Calls one version of the reflection service. Both versions have the same messages, in different packages.
@@ -81,6 +82,7 @@ async fn reflection_lists_the_services_in_both_versions() {
                 own,
                 ACCESS,
                 CLUSTER,
+                GOVERNANCE,
                 OPERATOR,
                 XDS,
                 KEYS,
@@ -98,7 +100,7 @@ async fn reflection_lists_the_services_in_both_versions() {
 async fn member_is_serving_only_while_it_is_ready() {
     let cluster = Cluster::start(3).await;
     for service in [
-        "", REGISTRY, LEASES, WATCHES, KEYS, LOCKS, CLUSTER, OPERATOR, ACCESS, XDS,
+        "", REGISTRY, LEASES, WATCHES, KEYS, LOCKS, CLUSTER, OPERATOR, ACCESS, GOVERNANCE, XDS,
     ] {
         assert_eq!(
             health(cluster.member(1), service).await,

@@ -32,6 +32,7 @@ mod faults;
 mod flips;
 mod full_disk;
 mod gateway;
+mod governance;
 mod grpc;
 mod grpc_program;
 mod hanging_leader;

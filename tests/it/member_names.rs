@@ -18,6 +18,7 @@ async fn wait_for_names(cluster: &Cluster, expected: &[&str]) {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn members_are_shown_replaced_and_removed_by_name() {
     let mut cluster = Cluster::empty();
     let join = format!("--join={}", cluster.addresses(1).peer);

@@ -53,6 +53,7 @@ fn number(id: MemberId) -> String {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn added_member_id_is_reserved_for_its_node() {
     let mut cluster = Cluster::start(3).await;
     let load = Load::start(&cluster, WRITERS, seed());

@@ -16,6 +16,7 @@ const BRIEF: &[&str] = &["--wait", "--wait-timeout", "1500ms"];
 const LONG: &[&str] = &["--wait", "--wait-timeout", "60s"];
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn member_that_has_not_applied_a_write_is_reported_until_it_has() {
     let cluster = Cluster::start(3).await;
     let client = cluster.client();

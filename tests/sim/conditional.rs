@@ -1,9 +1,12 @@
-//! Clients of atomic batches and of checks with deadlines, which check what they read. These are errors:
+//! Clients of atomic batches, of checks with deadlines and of a minimum, which check what they read. These are errors:
 //!
 //! - a read shows a part of an atomic batch;
 //! - two batches with a condition on the same revision succeed, or a successful one is lost;
 //! - a check becomes critical within its TTL after an answered report was sent, or removes its instance too early;
-//! - a check that is no longer reported does not remove its instance, although no guard is raised.
+//! - a check that is no longer reported does not remove its instance, although no guard is raised;
+//! - concurrent drains leave fewer instances than the minimum of their service.
+
+mod minimum;
 
 use std::{
     collections::BTreeSet,
@@ -14,7 +17,7 @@ use std::{
     time::Duration,
 };
 
-use futures::future::join3;
+use futures::future::join4;
 use quorate_client::{Client, Write};
 use quorate_model::{
     Check, CheckOptions, CheckOutput, Checks, Consistency, Filter, Health, Include, Probe, RemoveAfter,
@@ -41,6 +44,7 @@ struct Observations {
     /// The values that successful batches have written.
     written: BTreeSet<u16>,
     is_removal_settled: bool,
+    has_refused_drain: bool,
     problems: BTreeSet<String>,
 }
 
@@ -63,7 +67,8 @@ impl ConditionalClients {
     /// Runs the clients. The check is reported until `abandon_at`.
     pub(crate) async fn run(self, client: Client, ttl: Duration, abandon_at: Duration, stop: Arc<AtomicBool>) {
         let counting = || self.count(&client, &stop);
-        Box::pin(join3(counting(), counting(), self.report(&client, ttl, abandon_at))).await;
+        let (reporting, draining) = (self.report(&client, ttl, abandon_at), self.drain(&client, &stop));
+        Box::pin(join4(counting(), counting(), reporting, draining)).await;
     }
 
     /// Increments a counter that is stored twice: as the ports of two instances.
@@ -163,7 +168,8 @@ impl ConditionalClients {
             .written
             .is_empty()
             .then(|| "no atomic batch has succeeded".to_owned());
-        observations.problems.iter().cloned().chain(idle).collect()
+        let untested = (!observations.has_refused_drain).then(|| "the minimum has refused no drain".to_owned());
+        (observations.problems.iter().cloned().chain(idle).chain(untested)).collect()
     }
 
     fn check(&self, holds: bool, problem: String) {

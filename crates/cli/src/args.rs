@@ -6,8 +6,8 @@ use clap::{Args, Parser, Subcommand, ValueEnum};
 use clap_complete::Shell;
 use quorate_client::{Builder, Client};
 use quorate_model::{
-    DrainTime, Generation, InstanceId, LeaseTtl, MemberAddress, MemberUrl, NamespaceName, Propagate, ServiceName, Tag,
-    Tags,
+    DrainTime, Generation, InstanceId, LeaseTtl, MemberAddress, MemberUrl, NamespaceName, Owner, Propagate,
+    ServiceName, Tag, Tags,
 };
 
 use crate::failure::Failure;
@@ -22,6 +22,7 @@ mod connection;
 mod context;
 mod dev;
 mod duration;
+mod governance;
 mod guard;
 mod key;
 mod lease;
@@ -52,6 +53,7 @@ pub(crate) use condition::ConditionArgs;
 pub(crate) use connection::TOKEN as TOKEN_VARIABLE;
 pub(crate) use context::{ContextArgs, ContextNameArgs, ContextSetArgs, ContextVerb};
 pub(crate) use dev::DevArgs;
+pub(crate) use governance::{CallersArgs, EventsArgs};
 pub(crate) use guard::{GuardArgs, GuardDropArgs, GuardRaiseArgs, GuardVerb};
 pub(crate) use key::{
     KeyArgs, KeyDeleteArgs, KeyDiffArgs, KeyEditArgs, KeyExportArgs, KeyGetArgs, KeyImportArgs, KeyListArgs,
@@ -63,8 +65,8 @@ pub(crate) use member::{
     AddArgs, KeepArgs, MemberArgs, MemberRefArgs, MemberVerb, PromoteArgs, ReplaceArgs, TransferLeaderArgs, UpdateArgs,
 };
 pub(crate) use operator::{
-    OverrideArgs, OverrideClearArgs, OverrideListArgs, OverrideSetArgs, OverrideVerb, ServiceArgs, ServiceSetArgs,
-    ServiceShowArgs, ServiceVerb,
+    AnyOverride, AnyTarget, OverrideArgs, OverrideClearArgs, OverrideListArgs, OverrideSetArgs, OverrideVerb,
+    ServiceArgs, ServiceMetricsArgs, ServiceSetArgs, ServiceShowArgs, ServiceVerb,
 };
 pub(crate) use paths::with_home_in_paths;
 pub(crate) use pick::PickArgs;
@@ -83,7 +85,8 @@ pub(crate) use xds::{BootstrapArgs, BootstrapVerb, EnvoyArgs, XdsArgs, XdsVerb};
 const GLOBAL: &str = "Global options";
 
 const EXIT_CODES: &str = "Exit codes: 0 success, 1 rejected or failed, 2 invalid usage, 3 not found, \
-                          4 unavailable or timed out, 5 outcome unknown, 6 lock lost.";
+                          4 unavailable or timed out, 5 outcome unknown, 6 lock lost, \
+                          7 below the minimum of available instances.";
 
 /// A clustered service registry.
 #[derive(Debug, Parser)]
@@ -124,6 +127,9 @@ pub(crate) struct GlobalArgs {
     /// The timeout of a request, including retries, such as `500ms`, `1.5s` or `1m30s`.
     #[arg(long, global = true, help_heading = GLOBAL, value_parser = duration::parse, value_name = "TIME", default_value = "5s")]
     pub(crate) timeout: Duration,
+    /// Count the lookups of this command under this name, as those of an application: see `quorate callers`.
+    #[arg(long, global = true, help_heading = GLOBAL, value_name = "NAME")]
+    client_id: Option<Owner>,
     #[command(flatten)]
     pub(crate) connection: connection::ConnectionArgs,
 }
@@ -224,7 +230,7 @@ pub(crate) enum ClientVerb {
     Instances(InstancesArgs),
     /// Drain an instance or a host, so that it completes its current requests and gets no new ones.
     ///
-    /// Exits with 3 if the instance does not exist.
+    /// Exits with 3 if the instance does not exist, and with 7 if its service would fall below its minimum.
     Drain(DrainArgs),
     /// Enable an instance or a host, so that it receives traffic.
     ///
@@ -232,12 +238,21 @@ pub(crate) enum ClientVerb {
     Enable(AvailabilityArgs),
     /// Disable an instance or a host: it stays registered and receives no traffic.
     ///
-    /// Exits with 3 if the instance does not exist.
-    Disable(AvailabilityArgs),
-    /// Set, clear or list operator overrides for an instance or a zone.
+    /// Exits with 3 if the instance does not exist, and with 7 if its service would fall below its minimum.
+    Disable(DisableArgs),
+    /// Set, clear or list operator overrides for an instance, a version or a zone.
     Override(OverrideArgs),
-    /// Show or change the settings of a service.
+    /// Show or change the settings of a service, or show the metrics of services.
     Service(ServiceArgs),
+    /// List the clients that resolve or watch a service, or all services.
+    ///
+    /// Each member counts lookups in its memory, so the output states the time that it covers. A client can keep
+    /// calling an address without another lookup. Exits with 4 if a member does not respond.
+    Callers(CallersArgs),
+    /// List when the instances of a service entered or left default responses, and why.
+    ///
+    /// Each member keeps its own history in memory. The output is that of the first member that responds.
+    Events(EventsArgs),
     /// Show the leases of clients.
     Lease(LeaseArgs),
     /// List, raise or drop guards, which keep instances available when many leases lapse at once.
@@ -288,7 +303,7 @@ pub(crate) struct PropagateArgs {
     wait_timeout: Propagate,
 }
 
-/// See [`ClientVerb::Enable`] and [`ClientVerb::Disable`].
+/// See [`ClientVerb::Enable`].
 #[derive(Debug, Args)]
 pub(crate) struct AvailabilityArgs {
     #[command(flatten)]
@@ -299,6 +314,16 @@ pub(crate) struct AvailabilityArgs {
     pub(crate) wait: PropagateArgs,
 }
 
+/// See [`ClientVerb::Disable`].
+#[derive(Debug, Args)]
+pub(crate) struct DisableArgs {
+    #[command(flatten)]
+    pub(crate) change: AvailabilityArgs,
+    /// Disable even if a service then has fewer available instances than its minimum.
+    #[arg(long)]
+    pub(crate) force: bool,
+}
+
 /// See [`ClientVerb::Drain`].
 #[derive(Debug, Args)]
 pub(crate) struct DrainArgs {
@@ -307,6 +332,9 @@ pub(crate) struct DrainArgs {
     /// Disable the instance after this time, such as `30s`. By default it drains without a time limit.
     #[arg(long = "for", value_parser = drain_time, value_name = "TIME")]
     pub(crate) time: Option<DrainTime>,
+    /// Drain even if a service then has fewer available instances than its minimum.
+    #[arg(long)]
+    pub(crate) force: bool,
 }
 
 /// See [`ClientVerb::Deregister`].
@@ -364,6 +392,10 @@ impl GlobalArgs {
             .urls(self.urls())
             .namespace(self.namespace.clone())
             .deadline(self.timeout);
+        let builder = match &self.client_id {
+            Some(id) => builder.client_id(id.clone()),
+            None => builder.operator(true),
+        };
         self.connection.configure(builder, &self.urls())
     }
 }

@@ -26,6 +26,9 @@ pub(crate) enum Failure {
     /// `lock run` has lost its lock.
     #[error("{0}")]
     LockLost(String),
+    /// The write would leave too few available instances. It may succeed later.
+    #[error("{0}")]
+    BelowMinimum(String),
     /// The command of `lock run` or `run` cannot be started. The exit codes are those of shells.
     #[error("{message}")]
     NotStarted { message: String, is_missing: bool },
@@ -53,6 +56,7 @@ impl Failure {
                 Self::Unavailable(format!("{message} (--endpoints {})", addresses.join(",")))
             }
             Error::OutcomeUnknown { .. } => Self::OutcomeUnknown(message),
+            Error::BelowMinimum { .. } => Self::BelowMinimum(message),
             // The enum is non-exhaustive: later versions of the client may add errors.
             Error::Refused { .. }
             | Error::AccessDenied { .. }
@@ -76,6 +80,7 @@ impl Failure {
             Self::Unavailable(_) => 4,
             Self::OutcomeUnknown(_) => 5,
             Self::LockLost(_) => 6,
+            Self::BelowMinimum(_) => 7,
             Self::NotStarted { is_missing: false, .. } => 126,
             Self::NotStarted { is_missing: true, .. } => 127,
         }
@@ -117,6 +122,7 @@ mod tests {
             ),
             (Error::Deadline { message: message() }, 4),
             (Error::OutcomeUnknown { message: message() }, 5),
+            (Error::BelowMinimum { message: message() }, 7),
         ];
         for (error, code) in cases {
             assert_eq!(Failure::from_request_error(&error, &[]).code(), code, "{error}");

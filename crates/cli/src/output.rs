@@ -13,6 +13,7 @@ use crate::{args::OutputFormat, failure::Failure};
 
 mod access;
 mod batch;
+mod callers;
 mod catalog;
 mod checks;
 mod cluster;
@@ -30,6 +31,7 @@ mod lease;
 mod load_figures;
 mod member_names;
 mod members;
+mod metrics;
 mod operator;
 mod progress;
 mod propagation;
@@ -38,6 +40,7 @@ mod security;
 mod snapshot;
 mod status;
 mod table;
+mod timeline;
 mod tls;
 mod upgrade;
 mod view;
@@ -50,6 +53,7 @@ pub(crate) use access::{
     TokenStoredView, TokensView,
 };
 pub(crate) use batch::BatchView;
+pub(crate) use callers::{CallersView, GraphView};
 pub(crate) use catalog::{
     AvailabilityView, DeregisteredView, InstancesView, PickView, RegisteredView, ReportedView, ServicesView,
 };
@@ -69,11 +73,13 @@ pub(crate) use member_names::{has_member_names, member_label, set_member_names};
 pub(crate) use members::{
     LeaderTransferredView, MemberAddedView, MemberChangedView, MemberRemovedView, MembersKeptView, MembersView,
 };
+pub(crate) use metrics::MetricsView;
 pub(crate) use operator::{OverrideClearedView, OverrideSetView, OverridesView, SettingsSetView, SettingsView};
 pub(crate) use progress::ProgressLine;
 pub(crate) use search::{FoundView, HostChangedView, NamespacesView};
 pub(crate) use snapshot::SnapshotView;
 pub(crate) use status::StatusView;
+pub(crate) use timeline::TimelineView;
 pub(crate) use tls::{CertificatesView, NewCertificateView};
 pub(crate) use upgrade::{UpgradeFinishedView, UpgradeStatusView};
 pub(crate) use view::{Detail, View};

@@ -6,6 +6,7 @@ mod all_members;
 mod bench;
 mod change;
 mod context;
+mod governance;
 mod guard;
 mod host;
 mod key;
@@ -100,6 +101,7 @@ fn with_wait_notice<F: Future>(wait: &PropagateArgs, write: F) -> impl Future<Ou
 }
 
 /// The clients and options of a client command.
+#[derive(Clone)]
 struct Context {
     client: Client,
     builder: Builder,
@@ -137,10 +139,18 @@ impl Context {
             ClientVerb::Report(args) => change::report(self, &args).await,
             ClientVerb::Batch(args) => change::batch(self, &args).await,
             ClientVerb::Drain(args) => {
-                change::set_availability(self, &args.change, Availability::Draining, args.time).await
+                change::set_availability(
+                    &self.forced(args.force),
+                    &args.change,
+                    Availability::Draining,
+                    args.time,
+                )
+                .await
             }
             ClientVerb::Enable(args) => change::set_availability(self, &args, Availability::Enabled, None).await,
-            ClientVerb::Disable(args) => change::set_availability(self, &args, Availability::Disabled, None).await,
+            ClientVerb::Disable(args) => {
+                change::set_availability(&self.forced(args.force), &args.change, Availability::Disabled, None).await
+            }
             ClientVerb::Resolve(args) => read::resolve(self, &args).await,
             ClientVerb::Pick(args) => read::pick(self, &args).await,
             ClientVerb::Watch(args) => watch::run(self, &args).await,
@@ -149,6 +159,8 @@ impl Context {
             ClientVerb::Instances(args) => read::instances(self, &args).await,
             ClientVerb::Override(args) => operator::overrides(self, &args).await,
             ClientVerb::Service(args) => operator::service(self, &args).await,
+            ClientVerb::Callers(args) => Box::pin(governance::callers(self, &args)).await,
+            ClientVerb::Events(args) => governance::events(self, &args).await,
             ClientVerb::Lease(args) => lease::run(self, &args).await,
             ClientVerb::Guard(args) => guard::run(self, &args).await,
             ClientVerb::Key(args) => Box::pin(key::run(self, &args)).await,
@@ -162,6 +174,15 @@ impl Context {
             ClientVerb::Access(args) => access::access(self, &args).await,
         };
         result.map(|()| ExitCode::SUCCESS)
+    }
+
+    /// With `force`, the writes of the returned context overrule the minimum of available instances.
+    fn forced(&self, force: bool) -> Self {
+        let mut context = self.clone();
+        if force {
+            context.client = self.client.forced();
+        }
+        context
     }
 
     /// The keys of the namespace.

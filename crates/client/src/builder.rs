@@ -47,6 +47,7 @@ pub struct Builder {
     seed: Option<u64>,
     clock: Arc<dyn Clock>,
     client_id: Option<Owner>,
+    is_operator: bool,
     progress_interval: Duration,
 }
 
@@ -68,6 +69,7 @@ impl Builder {
             seed: None,
             clock: Arc::new(SystemClock),
             client_id: None,
+            is_operator: false,
             progress_interval: PROGRESS_INTERVAL_DEFAULT,
         }
     }
@@ -171,10 +173,19 @@ impl Builder {
     }
 
     /// The name of this client for operators, such as the name of its pod. Writes with a propagation barrier report it
-    /// if this client has not acknowledged a change. There is no default.
+    /// if this client has not acknowledged a change, and lists of [callers](Client::callers) show it unless the token
+    /// has a description. There is no default.
     #[must_use]
     pub fn client_id(mut self, client_id: Owner) -> Self {
         self.client_id = Some(client_id);
+        self
+    }
+
+    /// Whether this client is a tool of an operator. Members do not count its lookups, so it does not appear among the
+    /// [callers](Client::callers) of the services that it inspects. The default is `false`.
+    #[must_use]
+    pub fn operator(mut self, is_operator: bool) -> Self {
+        self.is_operator = is_operator;
         self
     }
 
@@ -232,6 +243,7 @@ impl Builder {
             ));
         }
         let interval_ms = u64::try_from(self.progress_interval.as_millis()).unwrap_or(u64::MAX);
+        let credentials = Credentials::new(self.token)?.with_caller(self.client_id.as_ref(), self.is_operator);
         let watch_options = watch_multiplexer::WatchOptions {
             client_id: self.client_id,
             progress_interval: ProgressInterval::try_from(interval_ms)
@@ -244,7 +256,7 @@ impl Builder {
         let rpc = RpcClient::new(RpcClientParts {
             endpoints: self.endpoints.into_iter().map(|url| url.address).collect(),
             connector,
-            credentials: Arc::new(Credentials::new(self.token)?),
+            credentials: Arc::new(credentials),
             connect_timeout: self.connect_timeout,
             deadline: self.deadline,
             cluster_id: self.cluster_id,

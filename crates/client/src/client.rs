@@ -19,6 +19,7 @@ use crate::{
 
 mod access;
 mod batch;
+mod governance;
 mod leases;
 mod members;
 mod operator;
@@ -32,6 +33,7 @@ mod xds;
 
 pub(crate) use batch::{check_outcome_count, not_sent};
 pub use leases::LeaseOptions;
+pub(crate) use reads::Paged;
 pub use snapshot::SnapshotStream;
 
 /// A client for one cluster and one namespace. Cheap to clone; clones share their connections.
@@ -58,6 +60,8 @@ pub struct Client {
     pub(crate) propagate: Option<Propagate>,
     /// The condition of single writes, see [`with_precondition`](Self::with_precondition).
     condition: Option<Precondition>,
+    /// Whether single writes overrule the minimum of available instances, see [`forced`](Self::forced).
+    force: bool,
 }
 
 // === impl Client ===
@@ -85,6 +89,7 @@ impl Client {
             consistency,
             propagate: None,
             condition: None,
+            force: false,
         }
     }
 
@@ -117,9 +122,8 @@ impl Client {
     }
 
     /// Returns a client with a propagation barrier: [`deregister`](Self::deregister),
-    /// [`set_availability`](Self::set_availability), [`drain`](Self::drain), [`set_override`](Self::set_override) and
-    /// [`clear_override`](Self::clear_override) return when every member has applied the write, and every affected
-    /// watcher has acknowledged it.
+    /// [`set_availability`](Self::set_availability), [`drain`](Self::drain) and the methods that set or clear overrides
+    /// return when every member has applied the write, and every affected watcher has acknowledged it.
     ///
     /// The wait is added to the deadline of the request. If it times out, the response lists the members and watchers
     /// that may still use the previous state. No other one does.
@@ -158,11 +162,24 @@ impl Client {
         }
     }
 
-    /// Returns a client without a propagation barrier and without a condition.
+    /// Returns a client whose [`drain`](Self::drain), [`set_availability`](Self::set_availability),
+    /// [`set_override`](Self::set_override) and [`set_version_override`](Self::set_version_override) never fail with
+    /// [`Error::BelowMinimum`]. Nor do the single writes of its sessions. The audit file marks such writes. For items
+    /// of batches, see [`Write::forced`](crate::Write::forced).
+    #[must_use]
+    pub fn forced(&self) -> Self {
+        Self {
+            force: true,
+            ..self.clone()
+        }
+    }
+
+    /// Returns a client without a propagation barrier, a condition and force.
     pub(crate) fn without_write_options(&self) -> Self {
         Self {
             propagate: None,
             condition: None,
+            force: false,
             ..self.clone()
         }
     }

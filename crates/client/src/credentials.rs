@@ -1,4 +1,4 @@
-//! The token that authenticates a client.
+//! The headers that identify a client: its token and its id.
 
 use std::{
     fmt,
@@ -10,9 +10,9 @@ use std::{
     time::Duration,
 };
 
-use http::HeaderValue;
+use http::{HeaderMap, HeaderName, HeaderValue, header::AUTHORIZATION};
 use quorate_files::{display_path, read_text};
-use quorate_model::MemberAddress;
+use quorate_model::{MemberAddress, Owner};
 use tokio::time::Instant;
 
 use crate::Error;
@@ -26,6 +26,12 @@ const LEN_MIN: usize = 32;
 /// The longest text: far longer than tokens are, and far below the limit for headers.
 const LEN_MAX: usize = 1_024;
 
+/// The header with the name under which members record the lookups of a client.
+const CLIENT_ID: HeaderName = HeaderName::from_static("quorate-client-id");
+
+/// The header that excludes the lookups of a client from these records.
+const OPERATOR: HeaderName = HeaderName::from_static("quorate-operator");
+
 /// The origin of a token.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) enum TokenSource {
@@ -35,10 +41,12 @@ pub(crate) enum TokenSource {
     File(PathBuf),
 }
 
-/// The token of a client, as a header value.
+/// The token and the id of a client, as header values.
 #[derive(Debug, Default)]
 pub(crate) struct Credentials {
     token: Token,
+    client_id: Option<HeaderValue>,
+    is_operator: bool,
     /// Whether the log contains the warning about unencrypted connections.
     has_warned: AtomicBool,
 }
@@ -102,12 +110,34 @@ impl Credentials {
         };
         Ok(Self {
             token,
-            has_warned: AtomicBool::new(false),
+            ..Self::default()
         })
     }
 
+    /// Adds the id of the client, unless a header cannot contain it, and whether the client is a tool of an operator.
+    pub(crate) fn with_caller(self, client_id: Option<&Owner>, is_operator: bool) -> Self {
+        Self {
+            client_id: client_id.and_then(|id| HeaderValue::try_from(id.to_string()).ok()),
+            is_operator,
+            ..self
+        }
+    }
+
+    /// Adds the headers to a request.
+    pub(crate) fn add_headers(&self, headers: &mut HeaderMap) {
+        if let Some(token) = self.header() {
+            headers.insert(AUTHORIZATION, token);
+        }
+        if let Some(id) = &self.client_id {
+            headers.insert(CLIENT_ID, id.clone());
+        }
+        if self.is_operator {
+            headers.insert(OPERATOR, HeaderValue::from_static("1"));
+        }
+    }
+
     /// Returns the value of the header `authorization`, if there is a token.
-    pub(crate) fn header(&self) -> Option<HeaderValue> {
+    fn header(&self) -> Option<HeaderValue> {
         match &self.token {
             Token::None => None,
             Token::Text(header) => Some(header.clone()),
@@ -222,6 +252,19 @@ mod tests {
         file.close().unwrap();
         tokio::time::advance(READ_INTERVAL).await;
         assert_eq!(header_text(&credentials), format!("Bearer {}", token("c")));
+    }
+
+    #[test]
+    fn client_id_and_operator_mark_are_sent_only_if_set() {
+        let headers = |id: Option<&str>, is_operator| {
+            let (id, mut headers) = (id.map(|id| id.parse().unwrap()), HeaderMap::new());
+            let credentials = Credentials::default().with_caller(id.as_ref(), is_operator);
+            credentials.add_headers(&mut headers);
+            format!("{headers:?}")
+        };
+        assert_eq!(headers(None, false), "{}");
+        assert_eq!(headers(Some("cart"), false), r#"{"quorate-client-id": "cart"}"#);
+        assert_eq!(headers(None, true), r#"{"quorate-operator": "1"}"#);
     }
 
     #[test]

@@ -21,6 +21,13 @@ pub enum Error {
         /// The error message of the member.
         message: String,
     },
+    /// The write would leave a service fewer available instances than its minimum, and had no effect. It may succeed
+    /// when more instances are available, or with [`Client::forced`](crate::Client::forced).
+    #[error("{message} (BELOW_MINIMUM)")]
+    BelowMinimum {
+        /// The error message of the member, with the service and its minimum.
+        message: String,
+    },
     /// The cluster denies access: the client needs a token, or one with another role. The request had no effect. It is
     /// not repeated automatically, because it is refused until an operator changes the token or its roles.
     #[error("access denied: {message} ({reason})")]
@@ -95,7 +102,13 @@ impl Error {
         matches!(self, Self::AccessDenied { .. })
     }
 
-    /// Returns the reason code, see `docs/errors.md`; absent if no member has sent one.
+    /// Whether the minimum of available instances has prevented the write.
+    pub fn is_below_minimum(&self) -> bool {
+        matches!(self, Self::BelowMinimum { .. })
+    }
+
+    /// Returns the reason code, see `docs/errors.md`; absent if no member has sent one, and for
+    /// [`BelowMinimum`](Self::BelowMinimum).
     pub fn reason(&self) -> Option<Reason> {
         match self {
             Self::Refused { reason, .. } | Self::AccessDenied { reason, .. } => Some(*reason),
@@ -103,6 +116,7 @@ impl Error {
             Self::OutcomeUnknown { .. } => Some(Reason::OutcomeUnknown),
             Self::SessionLost { .. } => Some(Reason::LeaseNotFound),
             Self::InvalidArgument { .. }
+            | Self::BelowMinimum { .. }
             | Self::Deadline { .. }
             | Self::WrongCluster { .. }
             | Self::BadAnswer { .. } => None,
@@ -116,6 +130,7 @@ impl Error {
             Self::Unavailable { .. } | Self::Deadline { .. } => true,
             Self::Refused { reason, .. } => reason.retry() == Retry::AnyMember,
             Self::InvalidArgument { .. }
+            | Self::BelowMinimum { .. }
             | Self::AccessDenied { .. }
             | Self::OutcomeUnknown { .. }
             | Self::SessionLost { .. }

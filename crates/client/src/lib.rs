@@ -70,6 +70,7 @@
 //! | Response lost: `OUTCOME_UNKNOWN`, a broken connection, a timeout. | next member | next member, same key | [`Error::OutcomeUnknown`] |
 //! | Rejected permanently: `INVALID_ARGUMENT`, `NOT_FOUND`, `ALREADY_EXISTS`, `STALE_GENERATION`, `LEASE_LAPSED`, `SEQUENCE_TOO_OLD`, `KEY_REUSED`, `REVISION_AHEAD`, `LIMIT_EXCEEDED`, `REQUEST_TOO_LARGE`, `MEMBER_NOT_FOUND`, `MEMBERSHIP_REFUSED`, `UPGRADE_PENDING`, `UNIMPLEMENTED`, `ACCESS_CHANGE_REFUSED`, `TLS_REQUIRED`, `WRONG_CLUSTER`, `WRONG_MEMBER`, `INTERNAL`; over HTTP also `AMBIGUOUS`, `INSTANCE_FAILED`, `FOREIGN_ORIGIN`, `ROUTE_NOT_FOUND`, `METHOD_NOT_ALLOWED`. | [`Error::Refused`] | [`Error::Refused`] | [`Error::Refused`] |
 //! | Access denied: `UNAUTHENTICATED`, `PERMISSION_DENIED`. | [`Error::AccessDenied`] | [`Error::AccessDenied`] | [`Error::AccessDenied`] |
+//! | Too few available instances would remain: `BELOW_MINIMUM`. | – | [`Error::BelowMinimum`] | [`Error::BelowMinimum`] |
 //! | Lease not found: `LEASE_NOT_FOUND`. | [`Error::Refused`] | [`Error::SessionLost`] | – |
 //! | Catalog restored from a snapshot: `EPOCH_MISMATCH`. | repeated once, for the restored catalog | – | – |
 //!
@@ -243,14 +244,16 @@ pub use registration::{LostReason, Registration, RegistrationBuilder, Registrati
 #[expect(deprecated, reason = "they are re-exported for users of the first release")]
 pub use renamed::{Added, Answer, Calling, Change, Changed, Lost, Removed, Transferred, Vitality};
 pub use response::{
-    AccessReport, AccessStatus, CheckReported, ClusterResponse, Deregistered, EnforcementSet, Explained, GuardDropped,
-    GuardRaised, GuardState, Header, InstanceUpdated, Instances, Laggard, LaggingSession, Leader, LeaderTransferred,
-    LeaseGranted, LeaseReport, LeaseRevoked, LeaseState, LeaseStatus, ListenerSecurity, Member, MemberAdded,
-    MemberList, MemberRemoved, MemberVersion, NamespaceSummary, OverrideCleared, OverrideSet, OverrideState,
-    PeerSecurity, Picked, ProcessStatus, Propagation, RefusedCaller, RefusedCallers, RegisterChange, Registered,
-    Renewed, Role, RoleDeleted, RoleSet, SecurityStatus, ServiceSummary, SettingsSet, SettingsState, SilentMember,
-    Status, StatusReport, TargetRole, TokenCreated, TokenRevoked, TokenState, TokenStored, UpgradeFinished,
-    UpgradeReport, UpgradeStatus, XdsClient, XdsRejection,
+    AccessReport, AccessStatus, Caller, CallerEdge, Callers, CheckReported, ClusterResponse, Deregistered,
+    EnforcementSet, EventKind, Explained, GuardDropped, GuardRaised, GuardState, Header, InstanceUpdated, Instances,
+    Laggard, LaggingSession, Leader, LeaderTransferred, LeaseGranted, LeaseReport, LeaseRevoked, LeaseState,
+    LeaseStatus, ListenerSecurity, Member, MemberAdded, MemberList, MemberObservation, MemberRemoved, MemberVersion,
+    NameSource, NamespaceSummary, Observation, OverrideCleared, OverrideSet, OverrideState, Overrides, PeerSecurity,
+    Picked, ProcessStatus, Propagation, RefusedCaller, RefusedCallers, RegisterChange, Registered, Renewed, Role,
+    RoleDeleted, RoleSet, SecurityStatus, ServiceConfig, ServiceConfigured, ServiceEvent, ServiceMetrics,
+    ServiceSummary, SettingsSet, SettingsState, SilentMember, Status, StatusReport, TargetRole, Timeline, TokenCreated,
+    TokenRevoked, TokenState, TokenStored, UpgradeFinished, UpgradeReport, UpgradeStatus, VersionOverrideState,
+    XdsClient, XdsRejection,
 };
 pub use service_cache::{CacheBuilder, CacheState, ServiceCache};
 pub use service_channel::{ChannelBuilder, INSTANCE_WAIT_DEFAULT, ServiceChannel, ServiceUri};

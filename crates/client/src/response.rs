@@ -9,17 +9,20 @@ use quorate_model::{
 
 mod access;
 mod batch;
+mod callers;
 mod explain;
 #[cfg(test)]
 mod fuzz;
 mod guard;
 mod lease;
 mod members;
+mod metrics;
 mod operator;
 mod parse;
 mod pick;
 mod propagation;
 mod security;
+mod timeline;
 mod upgrade;
 mod xds;
 
@@ -28,15 +31,22 @@ pub use access::{
     TokenCreated, TokenRevoked, TokenState, TokenStored,
 };
 pub(crate) use batch::ItemOutcomes;
+pub(crate) use callers::MemberCallers;
+pub use callers::{Caller, CallerEdge, Callers, MemberObservation, NameSource, Observation};
 pub use explain::Explained;
 pub use guard::{GuardDropped, GuardRaised, GuardState};
 pub use lease::{LeaseGranted, LeaseReport, LeaseRevoked, LeaseState, Renewed};
 pub use members::{LeaderTransferred, MemberAdded, MemberList, MemberRemoved, TargetRole};
-pub use operator::{OverrideCleared, OverrideSet, OverrideState, SettingsSet, SettingsState};
+pub use metrics::ServiceMetrics;
+pub use operator::{
+    OverrideCleared, OverrideSet, OverrideState, Overrides, ServiceConfig, ServiceConfigured, SettingsSet,
+    SettingsState, VersionOverrideState,
+};
 pub(crate) use parse::{ResponsePage, parse_list, parse_optional};
 pub use pick::Picked;
 pub use propagation::{Laggard, LaggingSession, Propagation};
 pub use security::{ListenerSecurity, SecurityStatus};
+pub use timeline::{EventKind, ServiceEvent, Timeline};
 pub use upgrade::{MemberVersion, UpgradeFinished, UpgradeReport, UpgradeStatus};
 pub use xds::{XdsClient, XdsRejection};
 

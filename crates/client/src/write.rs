@@ -18,6 +18,7 @@ pub struct Write {
     id: InstanceId,
     operation: Operation,
     condition: Option<Precondition>,
+    force: bool,
 }
 
 /// The type of the write, with its parameters.
@@ -64,6 +65,7 @@ impl Write {
             id,
             operation,
             condition: None,
+            force: false,
         }
     }
 
@@ -135,6 +137,13 @@ impl Write {
         self.with_precondition(Precondition::Absent)
     }
 
+    /// Lets a drain or a change of availability overrule the minimum of available instances. Has no effect on other
+    /// writes.
+    #[must_use]
+    pub fn forced(self) -> Self {
+        Self { force: true, ..self }
+    }
+
     /// Returns the options of a registration.
     pub(crate) fn registration_mut(&mut self) -> Option<&mut RegisterOptions> {
         match &mut self.operation {
@@ -153,6 +162,7 @@ impl Write {
             id,
             operation,
             condition,
+            force,
         } = self;
         let key = InstanceKey { namespace, service, id };
         let write = match operation {
@@ -180,6 +190,7 @@ impl Write {
                     generation,
                     availability,
                     drain,
+                    force,
                 })
             }
             Operation::ReportCheck(generation, check, verdict, output) => request::Write::ReportCheck(ReportCheck {

@@ -12,14 +12,16 @@ use std::{sync::Arc, time::Duration};
 
 use axum::response::{IntoResponse as _, Response};
 use http::StatusCode;
+use quorate_consul_mapping::attributes::SERVICES;
 use quorate_model::{ReadableServices, Revision};
+use quorate_registry::Watching;
 use serde_json::Value as Json;
 use tokio::time::{sleep, timeout};
 
 use crate::{
     call::{Call, Read},
     index::Topic,
-    mapping::view::View,
+    mapping::view::{View, service_key},
     refusal::Refusal,
     reply::{self, Reply},
     request::{
@@ -67,6 +69,7 @@ async fn query_cached(
 ) -> Result<Response, Refusal> {
     let options = call.parameters.read_options()?;
     let responded = async {
+        let _watching = count_lookup(call, &topic);
         let Read { view, header } = wait(call, &topic, shape, options).await?;
         let (revision, topic) = (view.0.revision(), visible_topic(call, &view, &topic));
         let changed = call.shared.index.entries().topics.last_change(&topic);
@@ -90,6 +93,16 @@ async fn query_cached(
         StatusCode::INTERNAL_SERVER_ERROR => refusal.of_query(),
         _ => refusal,
     })
+}
+
+/// Counts the client among the callers of a service, or among the readers of all checks.
+fn count_lookup(call: &Call, topic: &Topic) -> Option<Watching> {
+    if *topic == Topic::All {
+        call.registry().count_reader(&SERVICES);
+    }
+    let is_of_service = matches!(topic, Topic::Service(_) | Topic::Health(_));
+    let service = is_of_service.then(|| service_key(&call.argument))??;
+    call.registry().count_in_any_case(&service, None)
 }
 
 /// A query for objects that Quorate does not have.

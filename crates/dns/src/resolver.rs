@@ -137,11 +137,16 @@ impl Resolver {
         since: Option<Revision>,
     ) -> Option<(Domain, Arc<Records>)> {
         self.cache.get(key, |version| {
-            version.expires.is_none_or(|expires| Instant::now() < expires)
+            let is_current = version.expires.is_none_or(|expires| Instant::now() < expires)
                 && registry.catalog_with(version.permission.clone()).is_ok_and(|catalog| {
                     let since = since.unwrap_or(catalog.revision());
                     version.sources.are_current(registry, &catalog, since)
-                })
+                });
+            // A query that has waited for a worker is counted already.
+            if is_current && since.is_none() {
+                count_lookup(registry, &version.permission);
+            }
+            is_current
         })
     }
 
@@ -236,6 +241,7 @@ impl Resolver {
         let registry = call.registry();
         (registry.authorize(permission.clone(), Consistency::Stale, call.time_left())).await?;
         let catalog = registry.catalog_with(permission.clone())?;
+        count_lookup(registry, &permission);
         let mut reader = Reader::new(registry, &catalog, &self.datacenter, SHORT_BUDGET);
         reader.needs_instances = question.kind == RecordType::SRV || asks_for_hosts(question.kind);
         let endpoints = reader.read(question.domain, &question.subject);
@@ -388,6 +394,13 @@ impl Resolver {
 
     fn random(&self) -> MutexGuard<'_, SmallRng> {
         self.random.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Counts a query for the service that the permission is about.
+fn count_lookup(registry: &CallerRegistry, permission: &Permission) {
+    if let Permission::Service(_, service) = permission {
+        registry.count_lookup(service, None);
     }
 }
 

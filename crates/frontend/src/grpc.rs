@@ -4,6 +4,7 @@ mod access;
 mod admission;
 mod cluster;
 mod error;
+mod governance;
 mod health;
 mod keys;
 mod leases;
@@ -21,8 +22,8 @@ mod xds;
 
 use quorate_proto::{
     cluster::{
-        access_server::AccessServer, cluster_server::ClusterServer, operator_server::OperatorServer,
-        xds_server::XdsServer,
+        access_server::AccessServer, cluster_server::ClusterServer, governance_server::GovernanceServer,
+        operator_server::OperatorServer, xds_server::XdsServer,
     },
     registry::{
         keys_server::KeysServer, leases_server::LeasesServer, locks_server::LocksServer,
@@ -36,6 +37,7 @@ use tonic::service::Routes;
 
 use access::AccessService;
 use cluster::ClusterService;
+use governance::GovernanceService;
 use keys::KeysService;
 use leases::LeasesService;
 use limits::Limits;
@@ -73,6 +75,7 @@ pub fn services(registry: &Registry, serving: watch::Receiver<bool>, stopping: &
         .add_service(ClusterServer::new(ClusterService).max_decoding_message_size(len_max))
         .add_service(OperatorServer::new(OperatorService).max_decoding_message_size(len_max))
         .add_service(AccessServer::new(AccessService).max_decoding_message_size(len_max))
+        .add_service(GovernanceServer::new(GovernanceService).max_decoding_message_size(len_max))
         .add_service(XdsServer::new(XdsService).max_decoding_message_size(len_max))
         .add_service(health::service(serving, stopping.clone()).max_decoding_message_size(limits.name_request_len_max));
     // These two encode their responses without the generated code.

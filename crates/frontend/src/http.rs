@@ -104,7 +104,12 @@ fn endpoints() -> impl Iterator<Item = Endpoint> {
         .chain(simple::endpoints())
         .chain(health::endpoints())
         .chain(ui::endpoints())
-        .chain([discovery::endpoint(), openapi::endpoint(), metrics::endpoint()])
+        .chain([
+            discovery::endpoint(),
+            openapi::endpoint(),
+            metrics::endpoint(),
+            metrics::services::endpoint(),
+        ])
 }
 
 async fn method_not_allowed(request: Request) -> Response {

@@ -7,6 +7,7 @@
 //! [text format]: https://prometheus.io/docs/instrumenting/exposition_formats/#text-based-format
 
 mod histograms;
+pub(crate) mod services;
 
 use std::{collections::BTreeMap, time::Duration};
 

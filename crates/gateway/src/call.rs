@@ -19,7 +19,7 @@ use tokio::{sync::oneshot, task::yield_now, time::Instant};
 use tracing::{Instrument as _, Span};
 
 use crate::{
-    BodyMemory, Error, Failure, Operation, ReadBody, Reason, RequestBody, Requirement, UnreadResponses, Worker,
+    BodyMemory, Error, Failure, Operation, ReadBody, RequestBody, Requirement, UnreadResponses, Worker,
     bodies::DECODED_SMALL_LEN_MAX, deadline::Deadline, gateway::Shared, request_metrics::RequestMetrics,
     turns::Account,
 };
@@ -125,7 +125,7 @@ impl Call {
         let result = parts.deadline.limit(in_turns).await;
         let result = result.unwrap_or_else(|error| Err(error.into()));
         let blocked_for = std::mem::take(&mut *self.held()).blocked_for.unwrap_or_default();
-        let failure = result.as_ref().err().map(Failure::reason);
+        let failure = result.as_ref().err().map(Failure::word);
         parts.record.finish(&parts.gateway.metrics, blocked_for, failure);
         result
     }
@@ -301,17 +301,17 @@ impl Record {
     }
 
     /// `blocked_for` is the time for which the client has asked to wait. It does not count as latency.
-    pub(crate) fn finish(&self, metrics: &RequestMetrics, blocked_for: Duration, failure: Option<Reason>) {
+    pub(crate) fn finish(&self, metrics: &RequestMetrics, blocked_for: Duration, failure: Option<&'static str>) {
         let mut span = self.span.lock().unwrap_or_else(PoisonError::into_inner);
         let span = std::mem::replace(&mut *span, Span::none());
-        if let Some(reason) = failure {
-            quorate_trace::record_failure(&span, reason.word());
+        if let Some(word) = failure {
+            quorate_trace::record_failure(&span, word);
         }
         let duration = self.arrived.elapsed().saturating_sub(blocked_for);
         metrics.record(self.operation, duration, failure);
         tracing::debug!(
             method = self.operation.name,
-            result = failure.map_or("ok", Reason::word),
+            result = failure.unwrap_or("ok"),
             duration_ms = duration.as_millis(),
             "responded"
         );

@@ -9,11 +9,18 @@ use http::{
     uri::Authority,
 };
 use ipnet::IpNet;
+use quorate_registry::CallerLabel;
 
-use crate::ClientConnection;
+use crate::{ClientConnection, Protocol, browser::OWN_PAGE};
 
 /// The scheme of the `authorization` header.
 const BEARER: &str = "bearer ";
+
+/// The name of a client in the lists of callers.
+const CLIENT_ID: HeaderName = HeaderName::from_static("quorate-client-id");
+
+/// Marks the requests of operators, which are no callers of services.
+const OPERATOR: HeaderName = HeaderName::from_static("quorate-operator");
 
 const FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
 const FORWARDED_HOST: HeaderName = HeaderName::from_static("x-forwarded-host");
@@ -61,6 +68,16 @@ impl<'a> Credentials<'a> {
             headers: None,
             authority: None,
         }
+    }
+
+    /// How the lookups of the request are counted. An invalid client id is ignored: it is only a label.
+    pub(crate) fn label(&self, protocol: Protocol) -> Option<CallerLabel> {
+        let header = |name| self.headers.and_then(|headers| headers.get(name));
+        (header(OPERATOR).is_none() && header(OWN_PAGE).is_none()).then(|| CallerLabel {
+            api: protocol.name(),
+            client: header(CLIENT_ID).and_then(|id| str::from_utf8(id.as_bytes()).ok()?.parse().ok()),
+            has_own_token: self.token.is_some(),
+        })
     }
 
     pub(crate) fn client(&self, trusted_proxies: &[IpNet]) -> Client<'a> {

@@ -2,6 +2,7 @@
 
 use std::{fmt::Display, time::Duration};
 
+use quorate_proto::status::{self, Row};
 use quorate_registry as registry;
 use quorate_state::{KeyRejection, Rejection};
 use tonic::Status;
@@ -16,12 +17,19 @@ pub struct Error {
     message: String,
     /// The delay before a retry, if it is not that of the reason.
     retry_after: Option<Duration>,
+    /// Whether the error is [`status::BELOW_MINIMUM`], for which `reason` is only the closest match.
+    is_below_minimum: bool,
 }
 
 /// The error of a front end.
 pub trait Failure: From<Error> {
-    /// The reason under which the request is counted.
+    /// The reason from the error table.
     fn reason(&self) -> Reason;
+
+    /// The word under which the request is counted.
+    fn word(&self) -> &'static str {
+        self.reason().word()
+    }
 }
 
 // === impl Error ===
@@ -33,6 +41,7 @@ impl Error {
             reason,
             message: message.into(),
             retry_after: None,
+            is_below_minimum: false,
         }
     }
 
@@ -46,6 +55,15 @@ impl Error {
     pub fn reason(&self) -> Reason {
         self.reason
     }
+
+    /// The word for the error in the API.
+    pub fn word(&self) -> &'static str {
+        if self.is_below_minimum {
+            status::BELOW_MINIMUM.word
+        } else {
+            self.reason.word()
+        }
+    }
 }
 
 impl From<&registry::Error> for Error {
@@ -53,6 +71,9 @@ impl From<&registry::Error> for Error {
         let mut converted = Self::new(reason(error), error.to_string());
         if let registry::Error::Overloaded { retry_after, .. } = error {
             converted.retry_after = Some(*retry_after);
+        }
+        if let registry::Error::Rejected(rejection) | registry::Error::BatchRejected { rejection, .. } = error {
+            converted.is_below_minimum = matches!(rejection, Rejection::BelowMinimum { .. });
         }
         converted
     }
@@ -68,10 +89,17 @@ impl Failure for Error {
     fn reason(&self) -> Reason {
         self.reason
     }
+
+    fn word(&self) -> &'static str {
+        Self::word(self)
+    }
 }
 
 impl From<Error> for Status {
     fn from(error: Error) -> Self {
+        if error.is_below_minimum {
+            return status::below_minimum(error.message);
+        }
         match error.retry_after {
             Some(delay) => error.reason.status_retry_after(error.message, delay),
             None => error.reason.status(error.message),
@@ -82,6 +110,10 @@ impl From<Error> for Status {
 impl Failure for Status {
     fn reason(&self) -> Reason {
         Reason::of(self)
+    }
+
+    fn word(&self) -> &'static str {
+        Row::of(self).word
     }
 }
 
@@ -121,9 +153,10 @@ fn reason_of_rejection(rejection: &Rejection) -> Reason {
         Rejection::Invalid { .. } => Reason::InvalidArgument,
         Rejection::AlreadyExists { .. } => Reason::AlreadyExists,
         // The released client has no further reason, and cannot gain one.
-        Rejection::StaleGeneration { .. } | Rejection::ConditionFailed { .. } | Rejection::Aborted => {
-            Reason::StaleGeneration
-        }
+        Rejection::StaleGeneration { .. }
+        | Rejection::ConditionFailed { .. }
+        | Rejection::Aborted
+        | Rejection::BelowMinimum { .. } => Reason::StaleGeneration,
         Rejection::NotFound | Rejection::CheckNotFound => Reason::NotFound,
         Rejection::Keys(rejection) => match rejection {
             KeyRejection::NotFound(_) | KeyRejection::VersionGone(_) => Reason::NotFound,

@@ -157,7 +157,7 @@ impl Gateway {
         match admitting.instrument(record.span()).await {
             Ok(admitted) => Ok(Call::new(Arc::clone(&self.shared), record, deadline, admitted)),
             Err(error) => {
-                record.finish(&self.shared.metrics, Duration::ZERO, Some(error.reason()));
+                record.finish(&self.shared.metrics, Duration::ZERO, Some(error.word()));
                 Err(error)
             }
         }
@@ -223,6 +223,7 @@ impl Gateway {
             method: operation.name,
             address: client.address,
             certificate: certificate.map(str::to_owned),
+            label: credentials.label(operation.protocol),
         };
         let default = self.default_token.borrow();
         let registry = &self.shared.registry;

@@ -11,7 +11,7 @@ use std::{
 
 use quorate_model::{DurationCounts, DurationHistogram};
 
-use crate::{Operation, Protocol, Reason};
+use crate::{Operation, Protocol};
 
 /// The requests of a member. The route tables limit the number of entries: names are never texts of clients.
 #[derive(Debug, Default)]
@@ -43,7 +43,7 @@ pub struct MethodCounts {
 
 impl RequestMetrics {
     /// Counts a request. `failure` is its reason, if it failed.
-    pub(crate) fn record(&self, operation: Operation, duration: Duration, failure: Option<Reason>) {
+    pub(crate) fn record(&self, operation: Operation, duration: Duration, failure: Option<&'static str>) {
         let key = (operation.protocol, operation.name);
         if let Some(method) = self.0.read().unwrap_or_else(PoisonError::into_inner).get(&key) {
             return method.record(duration, failure);
@@ -72,21 +72,21 @@ impl RequestMetrics {
 // === impl MethodMetrics ===
 
 impl MethodMetrics {
-    fn record(&self, duration: Duration, failure: Option<Reason>) {
+    fn record(&self, duration: Duration, failure: Option<&'static str>) {
         self.durations.record(duration);
-        let Some(reason) = failure else {
+        let Some(word) = failure else {
             self.succeeded.fetch_add(1, Ordering::Relaxed);
             return;
         };
         let mut failed = self.failed.lock().unwrap_or_else(PoisonError::into_inner);
-        *failed.entry(reason.word()).or_default() += 1;
+        *failed.entry(word).or_default() += 1;
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Class, Effect, Requirement};
+    use crate::{Class, Effect, Reason, Requirement};
 
     #[test]
     fn requests_are_counted_by_protocol_method_and_result() {
@@ -104,7 +104,7 @@ mod tests {
                 effect: Effect::Reads,
                 is_for_operators: false,
             };
-            metrics.record(operation, Duration::from_millis(1), failure);
+            metrics.record(operation, Duration::from_millis(1), failure.map(Reason::word));
         }
         let counts = metrics.counts().into_iter();
         let found = counts.map(|counts| format!("{} {} {:?}", counts.protocol, counts.method, counts.results));

@@ -40,6 +40,7 @@ mod selector;
 mod settings;
 mod spec;
 mod time;
+mod version_overrides;
 mod watch;
 
 pub mod clock;
@@ -99,7 +100,8 @@ pub use requirement::VersionRequirement;
 pub use resolved_instance::ResolvedInstance;
 pub use search::InstanceSearch;
 pub use selector::{Selector, Selectors};
-pub use settings::{GuardShare, ProtectMinimum, ServiceSettings, SettingsPatch};
+pub use settings::{GuardShare, MinAvailable, ProtectMinimum, ServiceSettings, SettingsPatch};
 pub use spec::{Holder, InstancePatch, InstanceSpec, Locality, Patch, SpecParts, Takeover};
 pub use time::LogTime;
+pub use version_overrides::{VersionEffect, VersionOverride, VersionOverrideSpec, VersionTarget};
 pub use watch::{ResetReason, ResumePoint, WatchScope, WatchTarget};

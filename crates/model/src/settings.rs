@@ -12,6 +12,11 @@ pub struct GuardShare(u8);
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ProtectMinimum(u16);
 
+/// Number of available instances that drains and overrides of operators must leave: 0 (no minimum) to
+/// [`limits::INSTANCES_PER_SERVICE_MAX`].
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct MinAvailable(u16);
+
 /// Settings of a service.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
 pub struct ServiceSettings {
@@ -77,12 +82,7 @@ impl TryFrom<u32> for ProtectMinimum {
     type Error = InvalidValue;
 
     fn try_from(count: u32) -> Result<Self, InvalidValue> {
-        let max = limits::INSTANCES_PER_SERVICE_MAX;
-        u16::try_from(count)
-            .ok()
-            .filter(|count| usize::from(*count) <= max)
-            .map(Self)
-            .ok_or_else(|| InvalidValue::new("protected minimum", format!("{count} is not one of 0–{max}")))
+        instance_count("protected minimum", count).map(Self)
     }
 }
 
@@ -90,6 +90,46 @@ impl fmt::Display for ProtectMinimum {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.fmt(f)
     }
+}
+
+// === impl MinAvailable ===
+
+impl MinAvailable {
+    /// No minimum.
+    pub const NONE: Self = Self(0);
+
+    /// The number.
+    pub const fn get(self) -> u16 {
+        self.0
+    }
+
+    /// Whether there is a minimum.
+    pub const fn is_set(self) -> bool {
+        self.0 > 0
+    }
+}
+
+impl TryFrom<u32> for MinAvailable {
+    type Error = InvalidValue;
+
+    fn try_from(count: u32) -> Result<Self, InvalidValue> {
+        instance_count("minimum of available instances", count).map(Self)
+    }
+}
+
+impl fmt::Display for MinAvailable {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}
+
+/// Validates a number of instances of one service.
+fn instance_count(name: &'static str, count: u32) -> Result<u16, InvalidValue> {
+    let max = limits::INSTANCES_PER_SERVICE_MAX;
+    u16::try_from(count)
+        .ok()
+        .filter(|count| usize::from(*count) <= max)
+        .ok_or_else(|| InvalidValue::new(name, format!("{count} is not one of 0–{max}")))
 }
 
 // === impl ServiceSettings ===
@@ -122,6 +162,7 @@ mod tests {
         }
         for (count, fits) in [(0_u32, true), (10_000, true), (10_001, false), (65_536, false)] {
             assert_eq!(ProtectMinimum::try_from(count).is_ok(), fits, "{count}");
+            assert_eq!(MinAvailable::try_from(count).is_ok(), fits, "{count}");
         }
     }
 

@@ -11,6 +11,7 @@ mod access;
 mod batch;
 mod check;
 mod condition;
+mod governance;
 mod guard;
 mod key;
 mod keys;
@@ -28,11 +29,15 @@ pub use access::{CreateToken, DeleteRole, ListTokens, RevokeToken, SetEnforcemen
 pub use batch::{AtomicWrites, BATCH_ITEMS_MAX, Write, WriteBatch};
 pub use check::ReportCheck;
 pub use condition::Conditional;
+pub use governance::{ListCallers, ListEvents, ListServiceMetrics};
 pub use guard::{DropGuard, ListGuards, RaiseGuard};
 pub use key::Keyed;
 pub use keys::{AcquireLock, GetKey, GrantStrictLease, ListKeys, ListVersions, WatchKeys, WriteKeys};
 pub use lease::{GetLease, GrantLease, KeepAlive, ListLeases, Renew, Renewals, RevokeLease};
-pub use operator::{ClearOverride, GetServiceSettings, ListOverrides, SetOverride, SetServiceSettings};
+pub use operator::{
+    ClearOverride, ClearVersionOverride, GetServiceSettings, ListOverrides, SetOverride, SetServiceSettings,
+    SetVersionOverride,
+};
 pub use propagation::WithPropagation;
 pub use quorate_model::Lifetime;
 
@@ -80,6 +85,8 @@ pub struct SetAvailability {
     pub availability: Availability,
     /// How long a draining instance drains before it is disabled; unlimited if absent.
     pub drain: Option<DrainTime>,
+    /// Whether the service may fall below its minimum of available instances.
+    pub force: bool,
 }
 
 /// See `Registry.GetInstance`.

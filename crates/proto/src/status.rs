@@ -20,6 +20,17 @@ pub const RETRY_AFTER_KEY: &str = "retry-after-ms";
 /// The maximum length of a message. It is sent as a percent-encoded header, and headers are limited to about 16 KiB.
 pub const MESSAGE_LEN_MAX: usize = 1 << 10;
 
+/// The refusal of a change that would leave too few available instances. It is no [`Reason`], because programs match
+/// that enum exhaustively. [`Reason::of`] returns a reason that is never retried.
+pub const BELOW_MINIMUM: Row = Row {
+    word: "BELOW_MINIMUM",
+    code: Code::FailedPrecondition,
+    http: 409,
+    retry: Retry::Never,
+    retry_after_ms: None,
+    meaning: "The drain, disable or override would leave too few available instances, and had no effect: wait, or force it.",
+};
+
 /// Whether a failed request may be retried.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Retry {
@@ -180,12 +191,12 @@ impl Reason {
     /// The gRPC status for this reason. `message` contains what is wrong and what to do.
     pub fn status(self, message: impl Into<String>) -> Status {
         let after = self.row().retry_after_ms.map(u64::from);
-        self.build(message.into(), after.map(Duration::from_millis))
+        self.row().status(message.into(), after.map(Duration::from_millis))
     }
 
     /// Like [`Reason::status`], with a specific delay before a retry, rounded up to milliseconds.
     pub fn status_retry_after(self, message: impl Into<String>, retry_after: Duration) -> Status {
-        self.build(message.into(), Some(retry_after))
+        self.row().status(message.into(), Some(retry_after))
     }
 
     /// The reason of a failed call. If the status was not created by Quorate, it is derived from the code; ambiguous
@@ -220,22 +231,48 @@ impl Reason {
             | Code::Ok => Self::OutcomeUnknown,
         }
     }
-
-    fn build(self, message: String, retry_after: Option<Duration>) -> Status {
-        let mut metadata = MetadataMap::new();
-        let word = self.word().parse().expect("a word of the table is ASCII");
-        metadata.insert(REASON_KEY, word);
-        if let Some(wait) = retry_after {
-            metadata.insert(RETRY_AFTER_KEY, round_up_to_ms(wait).into());
-        }
-        Status::with_metadata(self.row().code, truncated(message), metadata)
-    }
 }
 
 impl fmt::Display for Reason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.pad(self.word())
     }
+}
+
+// === impl Row ===
+
+impl Row {
+    /// The row of a failed call: [`BELOW_MINIMUM`], or that of its [`Reason`].
+    pub fn of(status: &Status) -> Self {
+        if is_below_minimum(status) {
+            BELOW_MINIMUM
+        } else {
+            Reason::of(status).row()
+        }
+    }
+
+    fn status(self, message: String, retry_after: Option<Duration>) -> Status {
+        let mut metadata = MetadataMap::new();
+        let word = self.word.parse().expect("a word of the table is ASCII");
+        metadata.insert(REASON_KEY, word);
+        if let Some(wait) = retry_after {
+            metadata.insert(RETRY_AFTER_KEY, round_up_to_ms(wait).into());
+        }
+        Status::with_metadata(self.code, truncated(message), metadata)
+    }
+}
+
+/// The gRPC status for [`BELOW_MINIMUM`].
+pub fn below_minimum(message: impl Into<String>) -> Status {
+    BELOW_MINIMUM.status(message.into(), None)
+}
+
+/// Whether a call failed with [`BELOW_MINIMUM`].
+pub fn is_below_minimum(status: &Status) -> bool {
+    status
+        .metadata()
+        .get(REASON_KEY)
+        .is_some_and(|word| word == BELOW_MINIMUM.word)
 }
 
 /// The delay that `status` recommends before a retry, if any.

@@ -23,7 +23,7 @@ mod needs;
 mod refused_callers;
 
 pub use audit::{AuditEvent, AuditLog, AuditRecord, AuditStatus};
-pub use caller::{AdminToken, Caller, Credential, InvalidAdminToken, RequestSource};
+pub use caller::{AdminToken, Caller, CallerLabel, Credential, InvalidAdminToken, RequestSource};
 pub use caller_key::CallerKey;
 pub use refused_callers::{RefusedCaller, RefusedCallerList};
 
@@ -32,5 +32,5 @@ pub(crate) use caller::{TokenProblem, hash_secret};
 pub(crate) use grants::Grants;
 pub(crate) use judge::{Judge, Refusal};
 pub(crate) use load_reporter::LoadReporter;
-pub(crate) use needs::{Needs, target_of};
+pub(crate) use needs::{Needs, target_of, target_of_mutation};
 pub(crate) use refused_callers::RefusedCallers;

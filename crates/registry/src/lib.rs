@@ -28,6 +28,7 @@ mod follower;
 mod gather;
 mod limits;
 mod liveness;
+mod lookups;
 mod membership;
 mod pick_state;
 mod propagation;
@@ -41,12 +42,13 @@ mod shares;
 mod tasks;
 #[cfg(test)]
 mod testing;
+mod timeline;
 mod types;
 mod watches;
 
 pub use access::{
-    AdminToken, AuditEvent, AuditLog, AuditRecord, AuditStatus, Caller, CallerKey, Credential, InvalidAdminToken,
-    RefusedCaller, RefusedCallerList, RequestSource,
+    AdminToken, AuditEvent, AuditLog, AuditRecord, AuditStatus, Caller, CallerKey, CallerLabel, Credential,
+    InvalidAdminToken, RefusedCaller, RefusedCallerList, RequestSource,
 };
 pub use batch::{BatchOutcomes, Done};
 pub use error::Error;
@@ -56,6 +58,7 @@ pub use liveness::{
     BoxIo, Dial, InstanceClient, InvalidCertificates, LeaseStatus, LeaseTiming, ProbeConfig, ProbePolicy, Trust,
     parse_networks,
 };
+pub use lookups::{Observation, Versions, Watching};
 pub use membership::MemberVersion;
 pub use propagation::{Laggard, LaggingSession, Propagation};
 pub use quorate_consensus::{
@@ -69,9 +72,11 @@ pub use registry::{
     InstancesVersion, KeyPage, KeyStoreStatus, NamespacePage, Parts, ReadableCatalog, ReadableKeys, Registry,
     ServiceState, ServiceVersion, SnapshotStream, UpgradeStatus,
 };
+pub use registry::{CallerPage, CallerQuery, NameSource, ServiceCaller, ServiceMetrics, ServiceMetricsPage};
 pub use security::{ConnectionSecurity, ListenerSecurity, SecurityStatus, Traffic};
 pub use shares::{Admission, CallerLimit, FairQueue, LimitReached, LimitReports, Share, Shares};
 pub use tasks::{StillRunning, TaskFailure, TaskPolicy, Tasks};
+pub use timeline::{EventKind, EventList, ServiceEvent};
 pub use types::{
     ExplainedPage, Granted, GuardList, Header, InstancePage, Leader, LeasePage, LeaseView, MemberMetrics,
     NamespaceCounts, NodeStatus, OverridePage, Picked, ProcessUsage, Registered, Renewed, ServicePage, ServiceSummary,

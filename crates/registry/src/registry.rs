@@ -5,9 +5,11 @@ mod atomic;
 mod authorization;
 mod available;
 mod batch;
+mod callers;
 mod catalog;
 mod consul;
 mod disk;
+mod events;
 mod explain;
 mod guards;
 mod keys;
@@ -19,6 +21,7 @@ mod operator;
 mod propagation;
 mod reads;
 mod search;
+mod service_metrics;
 mod snapshot;
 mod watches;
 mod writes;
@@ -43,26 +46,31 @@ use crate::{
     deadline::Deadline,
     expiry,
     liveness::{Lessor, prober},
+    lookups::Lookups,
     membership::Membership,
     pick_state::PickState,
     propagation::{LocalProgress, PropagationBarrier},
     read::{ReadView, Reader},
     readiness::Readiness,
     route::Route,
+    timeline::Timeline,
     watches::LoadTopics,
 };
 
 pub use access::AccessStatus;
 pub use authorization::CallerRegistry;
 pub use available::{AvailableInstances, ServiceState, ServiceVersion};
+pub use callers::{CallerPage, CallerQuery, NameSource, ServiceCaller};
 pub use catalog::ReadableCatalog;
 pub use consul::{Evaluation, ReadableKeys};
 pub use disk::DiskSpace;
+pub(crate) use explain::{excluded, explain, lapsed_lease};
 pub use keys::{KeyPage, KeyStoreStatus};
 pub use leases::CHECK_TIMER_OWNER;
 pub use members::UpgradeStatus;
 pub use names::InstancesVersion;
 pub use search::{FoundInstances, NamespacePage};
+pub use service_metrics::{ServiceMetrics, ServiceMetricsPage};
 pub use snapshot::SnapshotStream;
 
 /// The maximum time that is reserved for the response: enough for any distance on earth.
@@ -146,6 +154,8 @@ struct Shared {
     security: Arc<dyn ConnectionSecurity>,
     /// For reverse lookups.
     addresses: AddressIndex,
+    lookups: Lookups,
+    timeline: Arc<Timeline>,
 }
 
 // === impl Registry ===
@@ -181,20 +191,20 @@ impl Registry {
         start_leader_failover(consensus.clone(), &urgent_tasks);
         tasks.spawn("hub", TaskPolicy::Essential, consensus.hub().clone().run());
         expiry::start(consensus.identity().member_id, consensus.clone(), &tasks);
-        prober::start(
-            prober::Parts {
-                consensus: consensus.clone(),
-                reader: reader.clone(),
-                probing,
-                clock: Arc::clone(&clock),
-                // Not the seed of the picks.
-                seed: seed.rotate_left(u64::BITS / 2),
-            },
-            &tasks,
-        );
+        let prober_parts = prober::Parts {
+            consensus: consensus.clone(),
+            reader: reader.clone(),
+            probing,
+            clock: Arc::clone(&clock),
+            // Not the seed of the picks.
+            seed: seed.rotate_left(u64::BITS / 2),
+        };
+        prober::start(prober_parts, &tasks);
         let propagation = start_propagation(&consensus, &clock, limits, &tasks);
         let new_limit = |limit, max| Arc::new(Shares::new(limit, max, Arc::clone(&limit_reports)));
         let shared = Shared {
+            lookups: Lookups::new(Arc::clone(&clock)),
+            timeline: events::start(&consensus, &clock, &readiness, &tasks),
             watch_streams: new_limit(CallerLimit::WatchStreams, consensus.hub().sessions_max()),
             renewals: new_limit(CallerLimit::Renewals, leases::RENEWALS_MAX),
             limit_reports,
@@ -222,9 +232,8 @@ impl Registry {
             lessor,
             addresses: AddressIndex::default(),
         };
-        Self {
-            shared: Arc::new(shared),
-        }
+        let shared = Arc::new(shared);
+        Self { shared }
     }
 
     /// Whether this member is ready: a quorum confirms its leader, and it has caught up.

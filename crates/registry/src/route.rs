@@ -153,6 +153,7 @@ fn is_conclusive(outcome: &Outcome) -> bool {
         | Outcome::ProbersSet { .. }
         | Outcome::ChecksReported { .. }
         | Outcome::SettingsSet { .. }
+        | Outcome::MinimumSet { .. }
         | Outcome::FeatureLevelRaised { .. }
         | Outcome::AccessChanged { .. }
         | Outcome::Verbs(_)
@@ -209,6 +210,7 @@ fn is_final_rejection(rejection: &Rejection) -> bool {
         | Rejection::BuiltInRole
         | Rejection::ConditionFailed { .. }
         | Rejection::Aborted
+        | Rejection::BelowMinimum { .. }
         | Rejection::Keys(_)
         | Rejection::TokenExists => true,
     }

@@ -5,8 +5,8 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use quorate_consensus::{Measurements, Member, Role, SilentMember};
 use quorate_model::{
     ClusterId, Epoch, ExplainedInstance, Generation, InstanceId, InstanceKey, LeaseId, LeaseTtl, LogIndex, LogTime,
-    MemberAddress, MemberId, NamespaceName, Override, OverrideTarget, RemoveAfter, Renewal, ResolvedInstance, Revision,
-    ServiceName, ServiceSettings, StateHash, Term,
+    MemberAddress, MemberId, MinAvailable, NamespaceName, Override, OverrideTarget, RemoveAfter, Renewal,
+    ResolvedInstance, Revision, ServiceName, ServiceSettings, StateHash, Term, VersionOverride,
 };
 use quorate_state::{Effect, LeaseRecord, RaisedGuard, RegistrationChange};
 use quorate_watch::HubStatus;
@@ -92,6 +92,8 @@ pub struct ServiceSummary {
     pub instances: usize,
     /// The number of available instances.
     pub available: usize,
+    /// The minimum of available instances.
+    pub min_available: MinAvailable,
 }
 
 /// A page of the instances that match a request.
@@ -215,6 +217,8 @@ pub struct LeasePage {
 pub struct OverridePage {
     /// The overrides, by target.
     pub overrides: Vec<Arc<Override>>,
+    /// The overrides of versions, by target. The first page has all of them.
+    pub versions: Vec<Arc<VersionOverride>>,
     /// The log time from which their remaining time is counted.
     pub now: LogTime,
     /// The target of the last override of this page, if more follow.
@@ -226,6 +230,10 @@ pub struct OverridePage {
 pub struct SettingsSet {
     /// The current settings.
     pub settings: ServiceSettings,
+    /// The minimum of available instances.
+    pub min_available: MinAvailable,
+    /// The instances that count towards the minimum. 0 if the service has none, and the request sets none.
+    pub available: u32,
     /// Whether anything changed.
     pub effect: Effect,
 }

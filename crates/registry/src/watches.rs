@@ -8,7 +8,12 @@ mod pending;
 #[cfg(test)]
 mod tests;
 
-use std::{collections::VecDeque, fmt, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, VecDeque},
+    fmt,
+    sync::Arc,
+    time::Duration,
+};
 
 use quorate_consensus::Consensus;
 use quorate_model::{Clock, Epoch, ResetReason, ResumePoint, Revision, SubscriptionId, VisibleTarget, WatchTarget};
@@ -17,7 +22,7 @@ use quorate_watch::{
 };
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at};
 
-use crate::{CallerRegistry, Error, Share, read::Reader, selection::watched_instances};
+use crate::{CallerRegistry, Error, Share, Watching, read::Reader, selection::watched_instances};
 use access::WatchAccess;
 use catch_up::{CatchUp, FreshnessMark};
 use loads::LoadSubscriptions;
@@ -76,6 +81,8 @@ pub struct WatchStream {
     /// The freshness of the member when progress markers were requested last.
     freshness_mark: FreshnessMark,
     access: WatchAccess,
+    /// Keeps the client among the present callers of each subscription.
+    watching: BTreeMap<SubscriptionId, Watching>,
     /// Subscriptions that have ended because the watcher lost permissions.
     narrowed: VecDeque<(SubscriptionId, Error)>,
     /// Whether the client sends no more requests, but still receives updates.
@@ -120,6 +127,7 @@ impl WatchStream {
             freshness_mark: catch_up.freshness_mark(),
             catch_up,
             access: WatchAccess::new(caller),
+            watching: BTreeMap::new(),
             narrowed: VecDeque::new(),
             is_one_way: false,
             _share: share,
@@ -152,7 +160,11 @@ impl WatchStream {
     ) -> Result<(), Error> {
         let watched = self.access.authorize(watched).await?;
         let load_target = with_loads.then(|| watched.clone());
+        let (scope, version) = (watched.scope.clone(), watched.filter.version.clone());
         self.start_subscription(id, watched, from)?;
+        let client = self.session.watcher().client.as_ref();
+        let watching = self.access.caller().count_watch(scope, version.as_ref(), client);
+        self.watching.extend(watching.map(|watching| (id, watching)));
         if let Some(watched) = load_target {
             self.loads.add(id, watched);
         }
@@ -193,6 +205,7 @@ impl WatchStream {
         self.batches.retain(|(other, _)| *other != id);
         self.load_update.take_if(|(other, _)| *other == id);
         self.loads.remove(id);
+        self.watching.remove(&id);
         // No short circuit: both have to be called.
         self.pending.remove(id) | self.session.unsubscribe(id)
     }

@@ -14,11 +14,13 @@ mod delete_role;
 mod deregister;
 mod drop_guard;
 mod expire_overrides;
+mod governance;
 mod grant_lease;
 mod guard_rules;
 mod keys;
 mod lapse_leases;
 mod lease_rules;
+mod minimum_rules;
 mod pass_time;
 mod raise_feature_level;
 mod raise_guard;
@@ -96,7 +98,7 @@ pub(crate) fn dispatch(
         Command::ClearOverride { target } => Ok(clear_override::apply(state, target)),
         Command::ExpireOverrides => Ok(expire_overrides::apply(state)),
         Command::SetServiceSettings { service, patch, reset } => {
-            set_service_settings::apply(state, service, patch, *reset)
+            set_service_settings::apply(state, service, (patch, None), *reset)
         }
         Command::ClaimMember { id, reserved, nonce } => claim_member::apply(state, *id, *reserved, *nonce),
         // Findings of another leader have no effect.
@@ -123,6 +125,7 @@ pub(crate) fn dispatch(
         Command::GrantStrictLease(grant, lock_delay) => keys::grant(state, (grant, *lock_delay), sender),
         Command::SetStoreSize(size) => Ok(keys::set_store_size(state, *size)),
         Command::Consul(command) => keys::apply_consul(state, command, sender),
+        Command::Governance(command) => governance::apply(state, command),
     }
 }
 
@@ -154,6 +157,7 @@ fn if_current(by: Leadership, leadership: Leadership, leases: &[(LeaseId, Revisi
 }
 
 fn mutate_alone(state: &mut State, mutation: &Mutation) -> Applied {
+    minimum_rules::AvailableCounts::default().check(state, mutation, &[])?;
     let (mutated, event) = mutate(state, mutation)?;
     let mut events: Vec<Event> = event.into_iter().collect();
     guard_rules::drop_recovered(state, &mut events);
@@ -182,6 +186,12 @@ fn mutate(state: &mut State, mutation: &Mutation) -> MutationApplied {
             drain,
             generation,
         } => set_availability::apply(state, key, *availability, *drain, *generation),
+        Mutation::ForceAvailability {
+            key,
+            availability,
+            drain,
+            ..
+        } => set_availability::apply(state, key, *availability, *drain, None),
         Mutation::ReportCheck {
             key,
             generation,

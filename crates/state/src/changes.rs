@@ -151,6 +151,7 @@ fn guard_change(affected: &AffectedInstances<'_>, event: &Event) -> Option<Guard
         | Event::Delete { .. }
         | Event::OverrideSet { .. }
         | Event::OverrideCleared { .. }
+        | Event::VersionOverride(_)
         | Event::Key(_) => {
             return None;
         }
@@ -231,6 +232,9 @@ impl<'a> AffectedInstances<'a> {
             }
             Event::OverrideSet { current, .. } => self.add_target(current.spec.target()),
             Event::OverrideCleared { previous } => self.add_target(previous.spec.target()),
+            Event::VersionOverride(target) => self.scan(WatchScope::Service(target.service.clone()), |instance| {
+                instance.spec().version() == Some(&target.version)
+            }),
             Event::GuardRaised { scope, .. } | Event::GuardDropped { scope } => self.add_guarded(scope),
             Event::Key(_) => {}
         }

@@ -13,7 +13,7 @@ use quorate_model::{
 };
 
 use crate::{
-    AtomicBatch, Authorization, ConsulCommand, KeyWrite, LeaseGrant, Mutation, Verbs,
+    AtomicBatch, Authorization, ConsulCommand, GovernanceCommand, KeyWrite, LeaseGrant, Mutation, Verbs,
     format::{CommandV1, SCHEMA, SCHEMA_AUTHORIZED, SCHEMA_WITH_SENDER, SenderV1},
 };
 
@@ -200,6 +200,8 @@ pub enum Command {
     SetStoreSize(StoreSize),
     /// Changes keys or sessions by the rules of the Consul API.
     Consul(Box<ConsulCommand>),
+    /// Sets a minimum of available instances, overrules it, or changes an override of a version.
+    Governance(Box<GovernanceCommand>),
 }
 
 /// Result of one check, run by a member.

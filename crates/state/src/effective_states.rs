@@ -1,6 +1,6 @@
 //! Effective states of instances, which result from their leases, overrides and guards.
 
-use quorate_model::{EffectiveState, Instance, Liveness, LogTime, Override};
+use quorate_model::{EffectiveState, Instance, Liveness, LogTime, Override, VersionOverride};
 
 use crate::{Guard, guards::ServiceGuards, overrides::ServiceOverrides};
 
@@ -48,6 +48,11 @@ impl EffectiveStates {
     /// The override that disables an instance of the service, if there is one.
     pub fn disabling_override(&self, instance: &Instance) -> Option<&Override> {
         self.overrides.disabling(instance).map(AsRef::as_ref)
+    }
+
+    /// The override that disables the version of an instance of the service, if there is one.
+    pub fn disabling_version_override(&self, instance: &Instance) -> Option<&VersionOverride> {
+        self.overrides.disabling_version(instance).map(AsRef::as_ref)
     }
 
     /// The guard that keeps an instance of the service suspect, if there is one.

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use quorate_model::{GuardScope, Instance, InstanceKey, Override, OverrideTarget, keys::KeyVersion};
+use quorate_model::{GuardScope, Instance, InstanceKey, Override, OverrideTarget, VersionTarget, keys::KeyVersion};
 
 use crate::Guard;
 
@@ -33,6 +33,8 @@ pub enum Event {
         /// The old value.
         previous: Arc<Override>,
     },
+    /// An override of a version was set, removed or has expired. Its effect on instances has no events.
+    VersionOverride(VersionTarget),
     /// A guard was raised, or its end was changed. Its effect on instances has no events.
     GuardRaised {
         /// The scope of the guard.
@@ -61,6 +63,7 @@ impl Event {
             | Self::OverrideCleared { .. }
             | Self::GuardRaised { .. }
             | Self::GuardDropped { .. }
+            | Self::VersionOverride(_)
             | Self::Key(_) => None,
         }
     }
@@ -74,6 +77,7 @@ impl Event {
             | Self::OverrideCleared { .. }
             | Self::GuardRaised { .. }
             | Self::GuardDropped { .. }
+            | Self::VersionOverride(_)
             | Self::Key(_) => None,
         }
     }
@@ -87,6 +91,7 @@ impl Event {
             | Self::OverrideCleared { .. }
             | Self::GuardRaised { .. }
             | Self::GuardDropped { .. }
+            | Self::VersionOverride(_)
             | Self::Key(_) => None,
         }
     }
@@ -98,6 +103,7 @@ impl Event {
             | Self::Delete { .. }
             | Self::GuardRaised { .. }
             | Self::GuardDropped { .. }
+            | Self::VersionOverride(_)
             | Self::Key(_) => None,
             Self::OverrideSet { current, .. } => Some(current.spec.target()),
             Self::OverrideCleared { previous } => Some(previous.spec.target()),

@@ -12,6 +12,8 @@
 //! - A clone costs O(1) and never changes. Readers use it as their view.
 //! - A requested availability (draining, disabled) lasts until the next request or deregistration. Neither a repeated
 //!   registration, nor a new incarnation, nor a takeover makes an instance available again.
+//! - A drain, disable or override of an operator never lowers the available instances of a service below its minimum,
+//!   unless it is forced.
 //! - A write with a request key takes effect once. While its outcome is retained, a retry gets that outcome without any
 //!   other validation. Afterwards, a retry is rejected.
 //! - Check results of members count only for the current set of probers and the current generation of the instance.
@@ -31,6 +33,7 @@ mod consul;
 mod effective_states;
 mod event;
 mod format;
+mod governance;
 mod guards;
 mod keys;
 mod leases;
@@ -58,6 +61,7 @@ pub use consul::{
 };
 pub use effective_states::EffectiveStates;
 pub use event::Event;
+pub use governance::{Exemption, GovernanceCommand, Shortfall};
 pub use guards::{Guard, RaisedGuard};
 pub use keys::{KeyCounts, KeyRejection, KeyStore, KeyWrite, PastVersion, TransactionOutcome};
 pub use leases::{Grantor, LapseState, LeaseRecord, StrictLease};

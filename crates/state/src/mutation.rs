@@ -5,7 +5,7 @@ use quorate_model::{
     InstanceSpec, LeaseId, Lifetime, Permission, ServiceAction, Takeover, Verdict,
 };
 
-use crate::format;
+use crate::{Exemption, format};
 
 /// A change of one instance.
 ///
@@ -41,7 +41,7 @@ pub enum Mutation {
         /// The generation to remove. Any, if absent.
         generation: Option<Generation>,
     },
-    /// Sets the intended availability.
+    /// Sets the intended availability. Without a generation, it must leave the minimum of available instances.
     SetAvailability {
         /// The instance.
         key: InstanceKey,
@@ -65,6 +65,17 @@ pub enum Mutation {
         /// Output of the check.
         output: CheckOutput,
     },
+    /// Sets the intended availability of any generation, without regard to the minimum of the service.
+    ForceAvailability {
+        /// The instance.
+        key: InstanceKey,
+        /// The new availability.
+        availability: Availability,
+        /// Time of draining, after which the instance is disabled. Unlimited, if absent. Ignored unless it drains.
+        drain: Option<DrainTime>,
+        /// Why the minimum does not apply.
+        exemption: Exemption,
+    },
 }
 
 // === impl Mutation ===
@@ -77,7 +88,39 @@ impl Mutation {
             | Self::Update { key, .. }
             | Self::Deregister { key, .. }
             | Self::SetAvailability { key, .. }
+            | Self::ForceAvailability { key, .. }
             | Self::ReportCheck { key, .. } => key,
+        }
+    }
+
+    /// Whether an operator overrules the minimum of available instances.
+    pub const fn is_forced(&self) -> bool {
+        matches!(
+            self,
+            Self::ForceAvailability {
+                exemption: Exemption::Force,
+                ..
+            }
+        )
+    }
+
+    /// The same mutation for a feature level that has no minimums, and so no exemptions.
+    #[must_use]
+    pub fn without_exemption(self) -> Self {
+        let Self::ForceAvailability {
+            key,
+            availability,
+            drain,
+            ..
+        } = self
+        else {
+            return self;
+        };
+        Self::SetAvailability {
+            key,
+            availability,
+            drain,
+            generation: None,
         }
     }
 
@@ -87,7 +130,7 @@ impl Mutation {
             Self::Register { .. } | Self::Update { .. } | Self::Deregister { .. } | Self::ReportCheck { .. } => {
                 ServiceAction::Register
             }
-            Self::SetAvailability { .. } => ServiceAction::SetAvailability,
+            Self::SetAvailability { .. } | Self::ForceAvailability { .. } => ServiceAction::SetAvailability,
         };
         Permission::Service(action, self.key().service_key())
     }
@@ -111,6 +154,7 @@ impl Mutation {
             Self::Register { spec, .. } => spec.required_level(),
             Self::Update { patch, .. } => patch.required_level(),
             Self::Deregister { .. } | Self::SetAvailability { .. } | Self::ReportCheck { .. } => FeatureLevel::ZERO,
+            Self::ForceAvailability { .. } => FeatureLevel::GOVERNANCE,
         };
         content.max(self.key().id.required_level())
     }
@@ -119,7 +163,10 @@ impl Mutation {
     pub const fn grows(&self) -> bool {
         match self {
             Self::Register { .. } | Self::Update { .. } => true,
-            Self::Deregister { .. } | Self::SetAvailability { .. } | Self::ReportCheck { .. } => false,
+            Self::Deregister { .. }
+            | Self::SetAvailability { .. }
+            | Self::ForceAvailability { .. }
+            | Self::ReportCheck { .. } => false,
         }
     }
 

@@ -2,7 +2,8 @@
 
 use bytes::Bytes;
 use quorate_model::{
-    FeatureLevel, Generation, InvalidValue, LeaseId, LeaseTtl, MemberId, RemoveAfter, Revision, ServiceSettings,
+    FeatureLevel, Generation, InvalidValue, LeaseId, LeaseTtl, MemberId, MinAvailable, RemoveAfter, Revision,
+    ServiceSettings,
     envelope::{self, DecodeError, EncodeError, Kind},
 };
 
@@ -64,6 +65,17 @@ pub enum Outcome {
     SettingsSet {
         /// All settings of the service.
         settings: ServiceSettings,
+        /// Whether this command changed anything.
+        effect: Effect,
+    },
+    /// The settings are as requested, and the command has set a minimum or the service has one.
+    MinimumSet {
+        /// The other settings of the service.
+        settings: ServiceSettings,
+        /// The minimum.
+        min_available: MinAvailable,
+        /// The instances that count towards the minimum.
+        available: u32,
         /// Whether this command changed anything.
         effect: Effect,
     },

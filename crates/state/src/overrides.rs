@@ -4,8 +4,8 @@ use std::{ops::Bound, sync::Arc};
 
 use imbl::{OrdMap, OrdSet};
 use quorate_model::{
-    EffectiveState, Instance, InstanceId, LogTime, NamespaceName, Override, OverrideKind, OverrideTarget, ServiceKey,
-    ServiceName, ZoneName, limits,
+    EffectiveState, Filter, Instance, InstanceId, LogTime, NamespaceName, Override, OverrideKind, OverrideTarget,
+    ServiceKey, ServiceName, Version, VersionEffect, VersionOverride, VersionTarget, ZoneName, limits,
 };
 
 use crate::{Limit, Rejection};
@@ -15,8 +15,15 @@ use crate::{Limit, Rejection};
 pub(crate) struct Overrides {
     scopes: OrdMap<Scope, Arc<ScopeOverrides>>,
     /// The overrides that expire.
-    expiries: OrdSet<(LogTime, OverrideTarget)>,
+    expiries: OrdSet<(LogTime, AnyTarget)>,
     len: usize,
+}
+
+/// The target of an override of any kind.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum AnyTarget {
+    InstanceOrZone(OverrideTarget),
+    Version(VersionTarget),
 }
 
 /// Scope by which overrides are looked up: a service, or a whole namespace, which sorts first.
@@ -32,6 +39,7 @@ struct ScopeOverrides {
     disabled: OrdMap<InstanceId, Arc<Override>>,
     weights: OrdMap<InstanceId, Arc<Override>>,
     zones_out: OrdMap<ZoneName, Arc<Override>>,
+    versions: OrdMap<(Version, VersionEffect), Arc<VersionOverride>>,
 }
 
 /// The overrides that affect the instances of one service. Immutable and cheap to clone.
@@ -65,7 +73,8 @@ impl Overrides {
     pub(crate) fn put(&mut self, current: &Arc<Override>) -> Option<Arc<Override>> {
         let target = current.spec.target();
         if let Some(expires_at) = current.expires_at {
-            self.expiries.insert((expires_at, target.clone()));
+            self.expiries
+                .insert((expires_at, AnyTarget::InstanceOrZone(target.clone())));
         }
         let scope = self.scopes.entry(Scope::of(target)).or_default();
         let previous = Arc::make_mut(scope).put(Arc::clone(current));
@@ -93,8 +102,45 @@ impl Overrides {
 
     fn remove_expiry(&mut self, removed: &Override) {
         if let Some(expires_at) = removed.expires_at {
-            self.expiries.remove(&(expires_at, removed.spec.target().clone()));
+            let target = AnyTarget::InstanceOrZone(removed.spec.target().clone());
+            self.expiries.remove(&(expires_at, target));
         }
+    }
+
+    pub(crate) fn get_version(&self, target: &VersionTarget) -> Option<&Arc<VersionOverride>> {
+        let overrides = self.scopes.get(&Scope::of_service(&target.service))?;
+        overrides.of_version(&target.version, target.effect)
+    }
+
+    /// Inserts an override of a version. Returns the override that it replaced.
+    pub(crate) fn put_version(&mut self, current: VersionOverride) -> Option<Arc<VersionOverride>> {
+        let target = current.spec.target().clone();
+        let previous = self.remove_version(&target);
+        if let Some(expires_at) = current.expires_at {
+            self.expiries.insert((expires_at, AnyTarget::Version(target.clone())));
+        }
+        let scope = self.scopes.entry(Scope::of_service(&target.service)).or_default();
+        Arc::make_mut(scope)
+            .versions
+            .insert((target.version, target.effect), Arc::new(current));
+        self.len += 1;
+        previous
+    }
+
+    /// Removes an override of a version.
+    pub(crate) fn remove_version(&mut self, target: &VersionTarget) -> Option<Arc<VersionOverride>> {
+        self.get_version(target)?;
+        let scope = Scope::of_service(&target.service);
+        let overrides = Arc::make_mut(self.scopes.get_mut(&scope)?);
+        let removed = overrides.versions.remove(&(target.version.clone(), target.effect))?;
+        if overrides.is_empty() {
+            self.scopes.remove(&scope);
+        }
+        if let Some(expires_at) = removed.expires_at {
+            self.expiries.remove(&(expires_at, AnyTarget::Version(target.clone())));
+        }
+        self.len -= 1;
+        Some(removed)
     }
 
     /// When the next override expires.
@@ -103,7 +149,7 @@ impl Overrides {
     }
 
     /// The overrides that have expired at `now`, the oldest first.
-    pub(crate) fn expired(&self, now: LogTime) -> impl Iterator<Item = &OverrideTarget> {
+    pub(crate) fn expired(&self, now: LogTime) -> impl Iterator<Item = &AnyTarget> {
         self.expiries
             .iter()
             .take_while(move |(expires_at, _)| *expires_at <= now)
@@ -150,7 +196,29 @@ impl Overrides {
             .flat_map(|(_, overrides)| overrides.iter())
     }
 
-    /// All overrides in order, without borrowing.
+    /// The overrides of versions in a namespace, in the order of their targets: all, or those of one service.
+    pub(crate) fn versions_in<'a>(
+        &'a self,
+        namespace: &'a NamespaceName,
+        service: Option<&'a ServiceName>,
+    ) -> impl Iterator<Item = &'a Arc<VersionOverride>> {
+        let first = Scope {
+            namespace: namespace.clone(),
+            service: service.cloned(),
+        };
+        self.scopes
+            .range(first..)
+            .take_while(move |(scope, _)| scope.namespace == *namespace && scope.touches(service))
+            .flat_map(|(_, overrides)| overrides.versions.values())
+    }
+
+    /// All overrides of versions in order, without borrowing.
+    pub(crate) fn into_versions(self) -> impl Iterator<Item = Arc<VersionOverride>> + Send {
+        let scopes = self.scopes.into_iter();
+        scopes.flat_map(|(_, overrides)| overrides.versions.clone().into_iter().map(|(_, current)| current))
+    }
+
+    /// All overrides of instances and zones in order, without borrowing.
     pub(crate) fn into_iter(self) -> impl Iterator<Item = Arc<Override>> + Send {
         self.scopes
             .into_iter()
@@ -165,6 +233,13 @@ impl Scope {
         Self {
             namespace: target.namespace().clone(),
             service: target.service().cloned(),
+        }
+    }
+
+    fn of_service(key: &ServiceKey) -> Self {
+        Self {
+            namespace: key.namespace.clone(),
+            service: Some(key.service.clone()),
         }
     }
 
@@ -205,10 +280,10 @@ impl ScopeOverrides {
     }
 
     fn is_empty(&self) -> bool {
-        self.disabled.is_empty() && self.weights.is_empty() && self.zones_out.is_empty()
+        self.disabled.is_empty() && self.weights.is_empty() && self.zones_out.is_empty() && self.versions.is_empty()
     }
 
-    /// Iterates over the overrides in the order of their targets.
+    /// Iterates over the overrides of instances and zones in the order of their targets.
     fn iter(&self) -> impl Iterator<Item = &Arc<Override>> {
         let instances = self.disabled.values().chain(self.weights.values());
         instances.chain(self.zones_out.values())
@@ -216,6 +291,13 @@ impl ScopeOverrides {
 
     fn zone_out(&self, zone: Option<&ZoneName>) -> Option<&Arc<Override>> {
         self.zones_out.get(zone?)
+    }
+
+    fn of_version(&self, version: &Version, effect: VersionEffect) -> Option<&Arc<VersionOverride>> {
+        if self.versions.is_empty() {
+            return None;
+        }
+        self.versions.get(&(version.clone(), effect))
     }
 }
 
@@ -236,10 +318,12 @@ impl ServiceOverrides {
         let (id, zone) = (&instance.key().id, instance.spec().locality().zone.as_ref());
         let of_service = self.of_service.as_deref();
         let weight = of_service.and_then(|overrides| overrides.weights.get(id)?.spec.weight());
+        let weight = weight.or_else(|| self.of_version(instance, VersionEffect::Weight)?.spec.weight());
         if let Some(weight) = weight {
             state = state.with_weight(weight);
         }
-        if of_service.is_some_and(|overrides| overrides.disabled.contains_key(id)) {
+        let is_disabled = of_service.is_some_and(|overrides| overrides.disabled.contains_key(id));
+        if is_disabled || self.disabling_version(instance).is_some() {
             state = state.disabled_by(OverrideKind::Disable);
         }
         if self.zone_out(zone).is_some() {
@@ -254,6 +338,21 @@ impl ServiceOverrides {
         let of_service = self.of_service.as_deref();
         let disabled = of_service.and_then(|overrides| overrides.disabled.get(&instance.key().id));
         disabled.or_else(|| self.zone_out(zone))
+    }
+
+    /// The override that disables the version of an instance of the service, if there is one.
+    pub(crate) fn disabling_version(&self, instance: &Instance) -> Option<&Arc<VersionOverride>> {
+        self.of_version(instance, VersionEffect::Disable)
+    }
+
+    /// Whether an instance of the service counts towards its minimum. Guards are left out, so that suspect instances
+    /// do not count.
+    pub(crate) fn counts_as_available(&self, instance: &Instance) -> bool {
+        Filter::default().matches(instance, &self.effective_state(instance))
+    }
+
+    fn of_version(&self, instance: &Instance, effect: VersionEffect) -> Option<&Arc<VersionOverride>> {
+        self.of_service.as_ref()?.of_version(instance.spec().version()?, effect)
     }
 
     /// The override that disables a zone, for the service or for its whole namespace.

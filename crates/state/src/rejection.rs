@@ -2,7 +2,7 @@
 
 use quorate_model::{ClusterId, Generation, InvalidValue, Owner, RoleName, Sequence, keys, limits};
 
-use crate::{KeyRejection, apply::EXAMINED_KEYS_MAX, consul};
+use crate::{KeyRejection, Shortfall, apply::EXAMINED_KEYS_MAX, consul};
 
 /// Why a command has no effect.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -100,6 +100,17 @@ pub enum Rejection {
     /// A transaction or a read of keys failed.
     #[error(transparent)]
     Keys(#[from] KeyRejection),
+    /// The change would leave too few available instances.
+    #[error(
+        "too few available instances would remain, nothing was done; wait for more instances, or force the change: {}",
+        list(services, *more)
+    )]
+    BelowMinimum {
+        /// The first of the affected services.
+        services: Vec<Shortfall>,
+        /// The number of further affected services.
+        more: u32,
+    },
 }
 
 /// A limit of the state.
@@ -178,6 +189,12 @@ fn describe(owner: Option<&Owner>) -> String {
         || "a registration without an owner".to_owned(),
         |owner| format!("the owner {:?}", owner.as_str()),
     )
+}
+
+fn list(services: &[Shortfall], more: u32) -> String {
+    let more = (more > 0).then(|| format!("and {more} more"));
+    let parts: Vec<String> = services.iter().map(Shortfall::to_string).chain(more).collect();
+    parts.join(", ")
 }
 
 // === impl Limit ===

@@ -1,5 +1,6 @@
 //! The replicated state, and how log entries change it.
 
+mod governance;
 mod keys;
 mod objects;
 mod restore;
@@ -9,8 +10,8 @@ use std::ops::Range;
 
 use imbl::{OrdMap, OrdSet};
 use quorate_model::{
-    ClusterId, Epoch, FeatureLevel, InstanceKey, LogIndex, LogTime, MemberId, Revision, ServiceKey, ServiceSettings,
-    StateHash, envelope::DecodeError,
+    ClusterId, Epoch, FeatureLevel, InstanceKey, LogIndex, LogTime, MemberId, MinAvailable, Revision, ServiceKey,
+    ServiceSettings, StateHash, envelope::DecodeError,
 };
 
 use crate::{
@@ -72,6 +73,8 @@ pub struct State {
     overrides: Overrides,
     /// Settings that differ from the defaults.
     settings: OrdMap<ServiceKey, ServiceSettings>,
+    /// The minimums of available instances that are set.
+    minimums: OrdMap<ServiceKey, MinAvailable>,
     /// The members that run checks, once they are set.
     probers: Option<Probers>,
     /// Number of instances with a check that members run.

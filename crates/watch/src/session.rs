@@ -154,6 +154,11 @@ impl WatchSession {
         Ok(())
     }
 
+    /// The client of the stream.
+    pub fn watcher(&self) -> &Watcher {
+        &self.session.watcher
+    }
+
     /// The targets of all subscriptions.
     pub fn targets(&self) -> Vec<(SubscriptionId, VisibleTarget)> {
         let subscriptions = self.subscriptions();

@@ -7,7 +7,7 @@ use envoy_types::pb::{
 };
 use prost::Message;
 use quorate_gateway::{Call, Error, Reason};
-use quorate_model::{InvalidValue, Locality, ReadableServices, ServicePattern};
+use quorate_model::{InvalidValue, Locality, Owner, ReadableServices, ServicePattern};
 use quorate_registry::{CallerKey, ProxyClient};
 
 use crate::request::{Variant, malformed, short_text};
@@ -104,6 +104,16 @@ impl Node {
             }
         }
         Ok(())
+    }
+
+    /// The cluster of the node, or else its id: as much as fits.
+    pub(crate) fn client_id(&self) -> Option<Owner> {
+        let name = if self.cluster.is_empty() {
+            &self.id
+        } else {
+            &self.cluster
+        };
+        (0..=name.len()).rev().find_map(|len| name.get(..len)?.parse().ok())
     }
 
     /// The client as operators and barriers see it.

@@ -3,12 +3,12 @@
 mod requests;
 mod responses;
 
-use std::{mem, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, mem, sync::Arc, time::Duration};
 
 use axum::body::Body;
 use quorate_gateway::{Call, Error, Reason};
-use quorate_model::{Consistency, Epoch, Locality, MaxStaleness, ReadableServices};
-use quorate_registry::{ProxySession, ReadableCatalog, Share, WithHeader};
+use quorate_model::{Consistency, Epoch, Locality, MaxStaleness, Owner, ReadableServices, ServiceKey};
+use quorate_registry::{ProxySession, ReadableCatalog, Share, Watching, WithHeader};
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at};
 use tokio_util::sync::CancellationToken;
 
@@ -48,6 +48,10 @@ pub(crate) struct Stream {
     /// The first request, until it is handled.
     first: Option<Box<Request>>,
     session: ProxySession,
+    /// The name of the client among the callers of services: its cluster, or else its node.
+    client_id: Option<Owner>,
+    /// Keeps it among the present callers of the services whose endpoints it receives.
+    watching: BTreeMap<ServiceKey, Watching>,
     epoch: Epoch,
     /// The services that the client could read at the last response.
     readable: ReadableServices,
@@ -122,6 +126,8 @@ impl Stream {
             messages,
             first: Some(Box::new(first)),
             session,
+            client_id: node.client_id(),
+            watching: BTreeMap::new(),
             epoch: header.epoch,
             readable: ReadableServices::matching([]),
             preferred: node.preferred,

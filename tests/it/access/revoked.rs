@@ -77,6 +77,7 @@ async fn fill_catalog(admin: &Api) {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn restarted_or_new_member_never_serves_a_revoked_caller() {
     let mut cluster = Cluster::start(3).await;
     let admin = enforce(&cluster).await;

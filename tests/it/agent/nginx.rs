@@ -1,16 +1,19 @@
-//! A rolling restart of servers under `quorate run`, behind nginx with the example of the manual.
+//! Rolling restarts behind nginx with the examples of the manual: under `quorate run`, and by a shell loop.
 
 use std::{
     cell::{Cell, RefCell},
     collections::BTreeMap,
     fs, io,
     net::SocketAddr,
-    path::Path,
+    path::{Path, PathBuf},
     process::{Child, Command},
 };
 
-use futures::future::join_all;
-use quorate_tests::{Cluster, Loopback, Process, SETTLED_WITHIN, ensure, eventually, missing, report_figure, skip};
+use futures::{FutureExt as _, future::join_all};
+use quorate_tests::{
+    Cluster, Loopback, Process, ProcessEnvironment, SETTLED_WITHIN, binary_under_test, ensure, eventually, missing,
+    report_figure, skip,
+};
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
@@ -72,6 +75,86 @@ async fn get(address: SocketAddr) -> io::Result<String> {
     }
 }
 
+/// nginx in front of the service `web`, and the results of its clients.
+struct Front {
+    address: SocketAddr,
+    directory: PathBuf,
+    /// The number of responses by their body.
+    responses: RefCell<BTreeMap<String, usize>>,
+    _nginx: Nginx,
+    watch: Process,
+}
+
+// === impl Front ===
+
+impl Front {
+    async fn start(cluster: &Cluster, address: SocketAddr) -> Self {
+        let directory = new_directory(cluster, "nginx");
+        write(&directory, "conf", &configuration(&directory, address));
+        let (example, path) = (
+            tree::root().join("docs/examples/nginx/upstream.sh"),
+            directory.display(),
+        );
+        let script = format!("{} {path}/servers {path}/pid -c {path}/conf && echo", example.display());
+        let watch = start(cluster, "watch", "watch web", &["--exec", &script]);
+        super::line(&watch, 0).await;
+        let nginx = Command::new("nginx").arg("-c").arg(directory.join("conf")).spawn();
+        let nginx = Nginx(nginx.unwrap());
+        eventually(SETTLED_WITHIN, "nginx runs with the empty service", async || {
+            let response = format!("{:?}", get(address).await);
+            ensure(response.contains("502 Bad Gateway"), response)
+        })
+        .await;
+        Self {
+            address,
+            directory,
+            responses: RefCell::default(),
+            _nginx: nginx,
+            watch,
+        }
+    }
+
+    async fn wait_for_traffic(&self, name: &str) {
+        eventually(SETTLED_WITHIN, &format!("{name} gets requests"), async || {
+            let count = self.responses.borrow().get(name).copied().unwrap_or_default();
+            ensure(count >= RESPONSES, self.watch.log())
+        })
+        .await;
+    }
+
+    /// Sends requests until `restart` ends, and asserts that none fails. Returns their number.
+    async fn load_during(&self, restart: impl Future<Output = ()>) -> usize {
+        let (failures, is_done) = (RefCell::new(Vec::new()), Cell::new(false));
+        let client = async || {
+            while !is_done.get() {
+                match get(self.address).await {
+                    Ok(body) => *self.responses.borrow_mut().entry(body).or_default() += 1,
+                    Err(error) => failures.borrow_mut().push(error.to_string()),
+                }
+            }
+        };
+        let restart = restart.map(|()| is_done.set(true));
+        tokio::join!(join_all((0..CLIENTS).map(|_| client())), restart);
+        let failures = failures.into_inner();
+        let errors = fs::read_to_string(self.directory.join("errors")).unwrap();
+        assert!(
+            failures.is_empty(),
+            "{} failed: {}\n{errors}",
+            failures.len(),
+            failures[0]
+        );
+        self.responses.borrow().values().sum()
+    }
+}
+
+async fn wait_for_body(address: SocketAddr, expected: &str) {
+    eventually(SETTLED_WITHIN, &format!("{address} reaches {expected}"), async || {
+        let body = get(address).await.map_err(|error| error.to_string())?;
+        ensure(body == expected, body)
+    })
+    .await;
+}
+
 #[tokio::test]
 #[ignore = "long: agent"]
 async fn rolling_restart_behind_nginx_fails_no_request() {
@@ -79,70 +162,103 @@ async fn rolling_restart_behind_nginx_fails_no_request() {
         return skip(&problem);
     }
     let (cluster, host) = (Cluster::start(3).await, Loopback::claim());
-    let (directory, front) = (new_directory(&cluster, "nginx"), host.port(8_080));
-    write(&directory, "conf", &configuration(&directory, front));
-    let (example, path) = (
-        tree::root().join("docs/examples/nginx/upstream.sh"),
-        directory.display(),
-    );
-    let script = format!("{} {path}/servers {path}/pid -c {path}/conf && echo", example.display());
-    let watch = start(&cluster, "watch", "watch web", &["--exec", &script]);
-    super::line(&watch, 0).await;
-    let _nginx = Nginx(
-        Command::new("nginx")
-            .arg("-c")
-            .arg(directory.join("conf"))
-            .spawn()
-            .unwrap(),
-    );
-    eventually(SETTLED_WITHIN, "nginx runs with the empty service", async || {
-        let response = format!("{:?}", get(front).await);
-        ensure(response.contains("502 Bad Gateway"), response)
-    })
-    .await;
+    let front = Front::start(&cluster, host.port(8_080)).await;
     let mut servers = PORTS.map(|port| server(&cluster, &host, port, &format!("old-{port}")));
     for port in PORTS {
-        eventually(SETTLED_WITHIN, "nginx reaches the server", async || {
-            let body = get(front).await.map_err(|error| error.to_string())?;
-            ensure(body == format!("old-{port}"), body)
-        })
-        .await;
+        wait_for_body(front.address, &format!("old-{port}")).await;
     }
 
-    let (responses, failures) = (RefCell::new(BTreeMap::<String, usize>::new()), RefCell::new(Vec::new()));
-    let is_done = Cell::new(false);
-    let client = async || {
-        while !is_done.get() {
-            match get(front).await {
-                Ok(body) => *responses.borrow_mut().entry(body).or_default() += 1,
-                Err(error) => failures.borrow_mut().push(error.to_string()),
-            }
-        }
-    };
     let restart = async {
         for (port, process) in PORTS.into_iter().zip(&mut servers) {
             process.signal(Signal::TERM);
             process.wait_for_exit(SETTLED_WITHIN * 2).await;
             let name = format!("new-{port}");
             *process = server(&cluster, &host, port, &name);
-            eventually(SETTLED_WITHIN, "the new server gets requests", async || {
-                let count = responses.borrow().get(&name).copied().unwrap_or_default();
-                ensure(count >= RESPONSES, watch.log())
-            })
-            .await;
+            front.wait_for_traffic(&name).await;
         }
-        is_done.set(true);
     };
-    tokio::join!(join_all((0..CLIENTS).map(|_| client())), restart);
-    let (count, failures) = (responses.borrow().values().sum::<usize>(), failures.into_inner());
-    let errors = fs::read_to_string(directory.join("errors")).unwrap();
-    assert!(
-        failures.is_empty(),
-        "{} failed: {}\n{errors}",
-        failures.len(),
-        failures[0]
-    );
+    let count = front.load_during(restart).await;
     report_figure(format_args!(
         "0 of {count} requests failed in a rolling restart behind nginx"
+    ));
+}
+
+/// A server that responds with its name, and does not register itself.
+async fn plain_server(cluster: &Cluster, address: SocketAddr, name: &str) -> Process {
+    let root = new_directory(cluster, name);
+    write(&root, "index.html", name);
+    let (ip, port, root) = (address.ip(), address.port(), root.display());
+    let arguments = format!("-m http.server {port} --bind {ip} --directory {root}");
+    let python = ProcessEnvironment {
+        binary: Some("/usr/bin/python3".into()),
+        ..ProcessEnvironment::default()
+    };
+    let process = Process::start_in(&python, cluster.files(), name, arguments.split(' '));
+    wait_for_body(address, name).await;
+    process
+}
+
+/// Starts the loop of the manual. Its `restart_instance` prints the id, and waits for a file with that name.
+fn start_restart_loop(cluster: &Cluster, restarted: &Path) -> Process {
+    let page = tree::file("docs/governance.md").text;
+    let (_, section) = page.split_once("## Restart instances one by one").unwrap();
+    let (_language, block) = section.split("```").nth(1).unwrap().split_once('\n').unwrap();
+    let script = format!(
+        "quorate() {{ '{}' \"$@\" --endpoints={}; }}
+         restart_instance() {{ echo \"restart $1\"; until [ -e '{}'/\"$1\" ]; do sleep 0.05; done; }}
+         {block}",
+        binary_under_test().display(),
+        cluster.addresses(2).client,
+        restarted.display(),
+    );
+    let bash = ProcessEnvironment {
+        binary: Some("bash".into()),
+        ..ProcessEnvironment::default()
+    };
+    Process::start_in(&bash, cluster.files(), "loop", ["-c", &script])
+}
+
+#[tokio::test]
+#[ignore = "long: agent"]
+async fn loop_of_the_manual_waits_for_the_minimum_and_restarts_ten_instances_without_a_failed_request() {
+    if let Some(problem) = missing(&["nginx", "jq", "pgrep", "python3", "bash"]) {
+        return skip(&problem);
+    }
+    let (cluster, host) = (Cluster::start(3).await, Loopback::claim());
+    let front = Front::start(&cluster, host.port(8_080)).await;
+    let mut servers = BTreeMap::new();
+    for port in 8_081..=8_090 {
+        let (name, ip) = (format!("old-{port}"), host.port(port).ip());
+        servers.insert(port, plain_server(&cluster, host.port(port), &name).await);
+        let line = format!("register web --id={port} --address={ip} --port={port}");
+        cluster.run_ok(&line.split(' ').collect::<Vec<_>>()).await;
+        wait_for_body(front.address, &name).await;
+    }
+    cluster.run_ok(&["service", "set", "web", "--min-available=10"]).await;
+
+    let restarted = new_directory(&cluster, "restarted");
+    let mut script = start_restart_loop(&cluster, &restarted);
+    let restart = async {
+        super::wait_for_log(&script, "BELOW_MINIMUM").await;
+        cluster.run_ok(&["service", "set", "web", "--min-available=9"]).await;
+        for (port, process) in &mut servers {
+            eventually(SETTLED_WITHIN, &format!("the loop restarts {port}"), async || {
+                ensure(script.output().contains(&format!("restart {port}\n")), script.log())
+            })
+            .await;
+            process.kill();
+            let name = format!("new-{port}");
+            *process = plain_server(&cluster, host.port(*port), &name).await;
+            write(&restarted, &port.to_string(), "");
+        }
+        assert!(script.wait_for_exit(SETTLED_WITHIN).await.success(), "{}", script.log());
+        for port in servers.keys() {
+            front.wait_for_traffic(&format!("new-{port}")).await;
+        }
+    };
+    let count = front.load_during(restart).await;
+    report_figure(format_args!(
+        "0 of {count} requests failed while the loop of the manual restarted {} instances",
+        servers.len()
     ));
 }

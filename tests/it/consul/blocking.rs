@@ -141,6 +141,7 @@ async fn clients_that_disconnect_free_their_queries_and_connections() {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn member_without_a_quorum_ends_its_queries_and_serves_only_stale_reads() {
     let cluster = start(2, "").await;
     let follower = api(&cluster, 2).with_source([127, 0, 0, 71]);

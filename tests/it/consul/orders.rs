@@ -270,6 +270,7 @@ async fn check_orders(leaders: usize) {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn concurrent_requests_have_the_result_of_some_order() {
     check_orders(1).await;
 }

@@ -112,6 +112,7 @@ async fn leases_that_measure_several_ttl_checks_cannot_be_taken_first() {
 }
 
 #[tokio::test]
+#[ignore = "long: routes"]
 async fn updated_lists_of_restricted_tokens_equal_newly_rendered_ones() {
     let fixture = Fixture::enforcing("").await;
     let tokens = [

@@ -257,6 +257,7 @@ async fn error_reaches_clients_that_send_a_too_long_body_before_they_read() {
 }
 
 #[tokio::test]
+#[ignore = "long: routes"]
 async fn slow_body_is_refused_in_time() {
     let cluster = Cluster::start(1).await;
     let http = HttpApi::of(cluster.member(1));

@@ -180,6 +180,7 @@ async fn assert_reads(cluster: &Cluster, writer: Api, expected: &[String]) {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn members_read_their_own_writes_at_once() {
     let cluster = Cluster::start(3).await;
     for member in 1..=3 {

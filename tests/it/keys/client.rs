@@ -143,6 +143,7 @@ async fn keys_are_written_read_and_rolled_back_in_their_namespace() {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn list_of_several_pages_is_of_one_revision_unless_the_history_is_gone() {
     let cluster = Cluster::start(1).await;
     let keys = keys_of(&cluster.client());

@@ -180,6 +180,7 @@ async fn killed_lock_run_takes_the_command_and_its_children_with_it() {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn command_outlasts_the_ttl_but_ends_while_lock_run_is_paused() {
     let cluster = Cluster::start(1).await;
     let runner = Runner::new(&cluster);

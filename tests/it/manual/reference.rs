@@ -223,7 +223,8 @@ fn mentioned_flags(text: &str) -> impl Iterator<Item = String> {
 /// The flags of each command and its subcommands, without those that all have, as the completion for fish lists them:
 /// `complete -c quorate -n "__fish_quorate_using_subcommand drain" -l id -d 'The id' -r`.
 fn flags_by_command(script: &str) -> BTreeMap<String, BTreeSet<String>> {
-    const OF_ALL: [&str; 12] = [
+    const OF_ALL: [&str; 13] = [
+        "client-id",
         "context",
         "endpoints",
         "namespace",

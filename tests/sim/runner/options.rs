@@ -32,9 +32,12 @@ pub(super) const PLANTED: &str = "QUORATE_PLANTED";
 #[cfg(quorate_planted)]
 const ALL_PLANTED: &str = "all";
 
-/// Default seeds: the first consecutive ones that together have every kind of fault, and clusters with 3, 5 and 7
-/// members.
-const DEFAULT_SEEDS: Range<u64> = 84..88;
+/// The first consecutive seeds that together have every kind of fault, and clusters with 3, 5 and 7 members.
+/// `.ci/long seeds` runs them.
+const COVERING_SEEDS: Range<u64> = 84..88;
+
+/// Default seeds: one for each processor of a small machine.
+const DEFAULT_SEEDS: Range<u64> = 84..86;
 
 /// Smallest number of seeds for which the frequency of faults is checked.
 const CHECKED_SEEDS_MIN: u64 = 24;
@@ -72,7 +75,7 @@ impl Options {
         let summary_file = variable(SUMMARY_FILE).map(PathBuf::from);
         Ok(Some(Self {
             one,
-            checks_fault_counts: seeds == DEFAULT_SEEDS || seeds.end - seeds.start >= CHECKED_SEEDS_MIN,
+            checks_fault_counts: seeds == COVERING_SEEDS || seeds.end - seeds.start >= CHECKED_SEEDS_MIN,
             seeds,
             processes: processes.max(1),
             summary_file,

@@ -11,7 +11,8 @@ use quorate_model::Availability;
 use serde_json::Value;
 
 use super::{
-    AvailabilityArgs, ConditionArgs, DeregisterArgs, DrainArgs, InstanceArgs, PropagateArgs, RegisterArgs, ReportArgs,
+    AvailabilityArgs, ConditionArgs, DeregisterArgs, DisableArgs, DrainArgs, InstanceArgs, PropagateArgs, RegisterArgs,
+    ReportArgs,
 };
 use crate::failure::Failure;
 
@@ -42,7 +43,7 @@ enum Item {
     Deregister(DeregisterArgs),
     Drain(DrainArgs),
     Enable(AvailabilityArgs),
-    Disable(AvailabilityArgs),
+    Disable(DisableArgs),
     Report(ReportArgs),
 }
 
@@ -104,6 +105,10 @@ fn write(command: &[Value]) -> Result<Write, String> {
 
 impl Item {
     fn write(self) -> Result<Write, Failure> {
+        let is_forced = matches!(
+            self,
+            Self::Drain(DrainArgs { force: true, .. }) | Self::Disable(DisableArgs { force: true, .. })
+        );
         let (write, condition) = match self {
             Self::Register(args) => {
                 if args.keep_alive {
@@ -127,7 +132,7 @@ impl Item {
                 (write, args.change.condition)
             }
             Self::Enable(args) => set_availability(args, Availability::Enabled)?,
-            Self::Disable(args) => set_availability(args, Availability::Disabled)?,
+            Self::Disable(args) => set_availability(args.change, Availability::Disabled)?,
             Self::Report(args) => {
                 let result = args.result();
                 let InstanceArgs { service, id } = args.instance;
@@ -137,6 +142,7 @@ impl Item {
                 )
             }
         };
+        let write = if is_forced { write.forced() } else { write };
         Ok(match condition.precondition() {
             Some(condition) => write.with_precondition(condition),
             None => write,
@@ -172,6 +178,16 @@ mod tests {
         assert_eq!(parse(EXAMPLE), Ok(vec![write.clone()]));
         let conditional = parse(r#"[["deregister", "web", "--id=web-1", "--if-revision", 0]]"#);
         assert_eq!(conditional, Ok(vec![write.if_absent()]));
+        let write = Write::set_availability(
+            "web".parse().unwrap(),
+            "a".parse().unwrap(),
+            None,
+            Availability::Disabled,
+        );
+        assert_eq!(
+            parse(r#"[["disable", "web", "--id=a", "--force"]]"#),
+            Ok(vec![write.forced()])
+        );
     }
 
     #[test]

@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use clap::{ArgGroup, Args, Subcommand};
 use quorate_model::{
-    ExpiresAfter, GuardShare, InstanceId, InstanceKey, LeaseTtl, NamespaceName, OverrideReason, OverrideSpec,
-    OverrideTarget, ProtectMinimum, ServiceName, SettingsPatch, Weight, ZoneName,
+    ExpiresAfter, GuardShare, InstanceId, InstanceKey, LeaseTtl, MinAvailable, NamespaceName, OverrideReason,
+    OverrideSpec, OverrideTarget, ProtectMinimum, ServiceKey, ServiceName, SettingsPatch, Version, VersionEffect,
+    VersionOverrideSpec, VersionTarget, Weight, ZoneName,
 };
 
 use super::{PropagateArgs, ReadArgs, duration, lease_ttl};
@@ -21,10 +22,10 @@ pub(crate) struct OverrideArgs {
 /// The override command to run.
 #[derive(Debug, Subcommand)]
 pub(crate) enum OverrideVerb {
-    /// Set an override: disable an instance or a zone, or change the weight of an instance.
+    /// Set an override: disable an instance, a version or a zone, or change the weight of an instance or a version.
     ///
     /// An override does not need an existing instance. It stays in effect until it is cleared or expires, even if the
-    /// instance is registered again.
+    /// instance is registered again. Exits with 7 if too few instances would remain available.
     Set(Box<OverrideSetArgs>),
     /// Clear an override.
     ///
@@ -43,12 +44,15 @@ pub(crate) struct OverrideSetArgs {
     #[arg(required_unless_present = "zone_out")]
     service: Option<ServiceName>,
     /// The instance id.
-    #[arg(long, conflicts_with = "zone_out", required_unless_present = "zone_out")]
+    #[arg(long, conflicts_with = "zone_out", required_unless_present_any = ["zone_out", "version"])]
     id: Option<InstanceId>,
-    /// Disable the instance.
+    /// All instances with exactly this version instead, also those that register later.
+    #[arg(long, value_name = "V", conflicts_with_all = ["id", "zone_out"])]
+    version: Option<Version>,
+    /// Disable the instance or the version.
     #[arg(long, group = "kind")]
     disable: bool,
-    /// Override the weight of the instance: 0–65535.
+    /// Override the weight of the instance, or of each instance of the version: 0–65535.
     #[arg(long, value_name = "N", group = "kind")]
     weight: Option<Weight>,
     /// Disable all instances in this zone.
@@ -60,6 +64,9 @@ pub(crate) struct OverrideSetArgs {
     /// Clear the override automatically after this time, such as `30m`, `24h` or `7d`.
     #[arg(long, value_parser = duration::parse_long, value_name = "TIME")]
     expires_after: Option<Duration>,
+    /// Set the override even if a service then has fewer available instances than its minimum, or none.
+    #[arg(long)]
+    pub(crate) force: bool,
     #[command(flatten)]
     pub(crate) wait: PropagateArgs,
 }
@@ -72,12 +79,15 @@ pub(crate) struct OverrideClearArgs {
     #[arg(required_unless_present = "zone_out")]
     service: Option<ServiceName>,
     /// The instance id.
-    #[arg(long, conflicts_with = "zone_out", required_unless_present = "zone_out")]
+    #[arg(long, conflicts_with = "zone_out", required_unless_present_any = ["zone_out", "version"])]
     id: Option<InstanceId>,
-    /// Clear the override that disables the instance.
+    /// All instances with exactly this version instead, also those that register later.
+    #[arg(long, value_name = "V", conflicts_with_all = ["id", "zone_out"])]
+    version: Option<Version>,
+    /// Clear the override that disables the instance or the version.
     #[arg(long, group = "kind")]
     disable: bool,
-    /// Clear the override of the weight of the instance.
+    /// Clear the override of the weight of the instance or the version.
     #[arg(long, group = "kind")]
     weight: bool,
     /// Clear the override that disables this zone.
@@ -103,13 +113,17 @@ pub(crate) struct ServiceArgs {
     pub(crate) verb: ServiceVerb,
 }
 
-/// The settings command to run.
+/// The service command to run.
 #[derive(Debug, Subcommand)]
 pub(crate) enum ServiceVerb {
     /// Change settings. Omitted settings keep their values.
     Set(ServiceSetArgs),
     /// Show the settings, including defaults.
     Show(ServiceShowArgs),
+    /// Show the instances by state, the minimum, the load and the lookups of services.
+    ///
+    /// Exits with 3 if the service has neither instances nor settings.
+    Metrics(ServiceMetricsArgs),
 }
 
 /// See [`ServiceVerb::Set`].
@@ -125,8 +139,11 @@ pub(crate) struct ServiceSetArgs {
     #[arg(long, value_parser = lease_ttl, value_name = "TIME", group = "setting")]
     default_ttl: Option<LeaseTtl>,
     /// Keep at least this many instances available when leases lapse. The default is 0.
-    #[arg(long, value_parser = parse_minimum, value_name = "N", group = "setting")]
+    #[arg(long, value_parser = parse_minimum::<ProtectMinimum>, value_name = "N", group = "setting")]
     protect_minimum: Option<ProtectMinimum>,
+    /// Refuse drains, disables and overrides that would leave fewer available instances. 0 removes the minimum.
+    #[arg(long, value_parser = parse_minimum::<MinAvailable>, value_name = "N", group = "setting")]
+    pub(crate) min_available: Option<MinAvailable>,
     /// Reset all settings to their defaults first.
     #[arg(long, group = "setting")]
     pub(crate) reset: bool,
@@ -141,14 +158,43 @@ pub(crate) struct ServiceShowArgs {
     pub(crate) read: ReadArgs,
 }
 
+/// See [`ServiceVerb::Metrics`].
+#[derive(Debug, Args)]
+pub(crate) struct ServiceMetricsArgs {
+    /// The service. By default, all services of the namespace.
+    pub(crate) service: Option<ServiceName>,
+    /// List the services of all namespaces.
+    #[arg(long, short = 'A', conflicts_with = "service")]
+    pub(crate) all_namespaces: bool,
+}
+
+/// The override that `override set` requests.
+#[derive(Debug)]
+pub(crate) enum AnyOverride {
+    InstanceOrZone(OverrideSpec),
+    Version(VersionOverrideSpec),
+}
+
+/// The target of `override clear`.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum AnyTarget {
+    InstanceOrZone(OverrideTarget),
+    Version(VersionTarget),
+}
+
 // === impl OverrideSetArgs ===
 
 impl OverrideSetArgs {
     /// The override to set, in a namespace.
-    pub(crate) fn spec(&self, namespace: &NamespaceName) -> Result<OverrideSpec, Failure> {
-        let target = target(namespace, self.service.as_ref(), self.id.as_ref(), self.subject())?;
-        OverrideSpec::new(target, self.weight, self.reason.clone())
-            .map_err(|problem| Failure::invalid_flag("--weight", &problem))
+    pub(crate) fn spec(&self, namespace: &NamespaceName) -> Result<AnyOverride, Failure> {
+        let (weight, reason) = (self.weight, self.reason.clone());
+        let spec = match target(namespace, self.service.as_ref(), self.id.as_ref(), self.subject())? {
+            AnyTarget::InstanceOrZone(target) => {
+                OverrideSpec::new(target, weight, reason).map(AnyOverride::InstanceOrZone)
+            }
+            AnyTarget::Version(target) => VersionOverrideSpec::new(target, weight, reason).map(AnyOverride::Version),
+        };
+        spec.map_err(|problem| Failure::invalid_flag("--weight", &problem))
     }
 
     /// The lifetime of the override; unlimited if absent.
@@ -159,11 +205,7 @@ impl OverrideSetArgs {
     }
 
     fn subject(&self) -> OverrideSubject<'_> {
-        match (&self.zone_out, self.weight) {
-            (Some(zone), _) => OverrideSubject::Zone(zone),
-            (None, Some(_)) => OverrideSubject::Weight,
-            (None, None) => OverrideSubject::Availability,
-        }
+        OverrideSubject::new(self.zone_out.as_ref(), self.version.as_ref(), self.weight.is_some())
     }
 }
 
@@ -171,12 +213,8 @@ impl OverrideSetArgs {
 
 impl OverrideClearArgs {
     /// The override to clear, in a namespace.
-    pub(crate) fn target(&self, namespace: &NamespaceName) -> Result<OverrideTarget, Failure> {
-        let subject = match (&self.zone_out, self.weight) {
-            (Some(zone), _) => OverrideSubject::Zone(zone),
-            (None, true) => OverrideSubject::Weight,
-            (None, false) => OverrideSubject::Availability,
-        };
+    pub(crate) fn target(&self, namespace: &NamespaceName) -> Result<AnyTarget, Failure> {
+        let subject = OverrideSubject::new(self.zone_out.as_ref(), self.version.as_ref(), self.weight);
         target(namespace, self.service.as_ref(), self.id.as_ref(), subject)
     }
 }
@@ -200,6 +238,19 @@ enum OverrideSubject<'a> {
     Availability,
     Weight,
     Zone(&'a ZoneName),
+    Version(&'a Version, VersionEffect),
+}
+
+impl<'a> OverrideSubject<'a> {
+    fn new(zone: Option<&'a ZoneName>, version: Option<&'a Version>, is_weight: bool) -> Self {
+        match (zone, version, is_weight) {
+            (Some(zone), ..) => Self::Zone(zone),
+            (None, Some(version), true) => Self::Version(version, VersionEffect::Weight),
+            (None, Some(version), false) => Self::Version(version, VersionEffect::Disable),
+            (None, None, true) => Self::Weight,
+            (None, None, false) => Self::Availability,
+        }
+    }
 }
 
 fn target(
@@ -207,7 +258,7 @@ fn target(
     service: Option<&ServiceName>,
     id: Option<&InstanceId>,
     subject: OverrideSubject<'_>,
-) -> Result<OverrideTarget, Failure> {
+) -> Result<AnyTarget, Failure> {
     let instance = || match (service, id) {
         (Some(service), Some(id)) => Ok(InstanceKey {
             namespace: namespace.clone(),
@@ -216,7 +267,7 @@ fn target(
         }),
         (None, _) | (_, None) => Err(Failure::Usage("specify an instance with SERVICE and --id".to_owned())),
     };
-    Ok(match subject {
+    Ok(AnyTarget::InstanceOrZone(match subject {
         OverrideSubject::Availability => OverrideTarget::Disable { key: instance()? },
         OverrideSubject::Weight => OverrideTarget::Weight { key: instance()? },
         OverrideSubject::Zone(zone) => OverrideTarget::ZoneOut {
@@ -224,7 +275,15 @@ fn target(
             service: service.cloned(),
             zone: zone.clone(),
         },
-    })
+        OverrideSubject::Version(version, effect) => {
+            let service = service.ok_or_else(|| Failure::Usage("specify the SERVICE of --version".to_owned()))?;
+            let service = ServiceKey {
+                namespace: namespace.clone(),
+                service: service.clone(),
+            };
+            return Ok(AnyTarget::Version(VersionTarget::new(service, version.clone(), effect)));
+        }
+    }))
 }
 
 fn milliseconds(time: Duration) -> u64 {
@@ -239,9 +298,9 @@ fn parse_share(text: &str) -> Result<GuardShare, String> {
     GuardShare::from_percent(percent).map_err(|problem| problem.to_string())
 }
 
-fn parse_minimum(text: &str) -> Result<ProtectMinimum, String> {
+fn parse_minimum<T: TryFrom<u32, Error = quorate_model::InvalidValue>>(text: &str) -> Result<T, String> {
     let count: u32 = text.parse().map_err(|_| format!("{text:?} is not a number"))?;
-    ProtectMinimum::try_from(count).map_err(|problem| problem.to_string())
+    T::try_from(count).map_err(|problem| problem.to_string())
 }
 
 #[cfg(test)]
@@ -299,6 +358,22 @@ mod tests {
         }
     }
 
+    /// The target of an override, its text, and the weight.
+    fn parts(args: &OverrideSetArgs) -> (AnyTarget, String, Option<Weight>) {
+        match args.spec(&NamespaceName::default()).unwrap() {
+            AnyOverride::InstanceOrZone(spec) => (
+                AnyTarget::InstanceOrZone(spec.target().clone()),
+                spec.target().to_string(),
+                spec.weight(),
+            ),
+            AnyOverride::Version(spec) => (
+                AnyTarget::Version(spec.target().clone()),
+                spec.target().to_string(),
+                spec.weight(),
+            ),
+        }
+    }
+
     #[test]
     fn override_is_cleared_with_the_same_options() {
         let namespace = NamespaceName::default();
@@ -306,18 +381,21 @@ mod tests {
             ("web --id a --disable", "disable default/web/a"),
             ("web --zone-out eu-1", "zone-out default/web/eu-1"),
             ("--zone-out eu-1", "zone-out default/*/eu-1"),
+            ("web --version 2.0.1 --disable", "version-disable default/web/2.0.1"),
         ] {
             let spec = set(&format!("override set {options} --reason because"));
-            let target = spec.spec(&namespace).unwrap().target().clone();
-            assert_eq!(target.to_string(), text);
+            let (target, shown, _) = parts(&spec);
+            assert_eq!(shown, text);
             let cleared = clear(&format!("override clear {options}")).target(&namespace).unwrap();
             assert_eq!(cleared, target);
         }
         let weight = set("override set web --id a --weight 7 --reason because --expires-after 7d");
-        assert_eq!(weight.spec(&namespace).unwrap().weight(), Some(Weight::new(7)));
         assert_eq!(weight.expires_after().unwrap().unwrap().as_ms(), 7 * 24 * 3_600_000);
-        let cleared = clear("override clear web --id a --weight").target(&namespace).unwrap();
-        assert_eq!(cleared, *weight.spec(&namespace).unwrap().target());
+        for subject in ["--id a", "--version 2.0.1"] {
+            let (target, _, weight) = parts(&set(&format!("override set web {subject} --weight 7 --reason r")));
+            let cleared = clear(&format!("override clear web {subject} --weight")).target(&namespace);
+            assert_eq!((cleared.unwrap(), weight), (target, Some(Weight::new(7))));
+        }
     }
 
     #[test]
@@ -330,6 +408,9 @@ mod tests {
             "override set --id a --disable --reason r",
             "override set web --id a --zone-out z --reason r",
             "override set web --id a --disable --reason r --expires-after 366d",
+            "override set web --id a --version 2.0 --disable --reason r",
+            "override set web --version 2.0 --zone-out z --reason r",
+            "override set --version 2.0 --disable --reason r",
             "override clear web --id a",
             "override clear web --zone-out z --disable",
         ] {
@@ -372,6 +453,7 @@ mod tests {
             "service set web --guard-share 101%",
             "service set web --default-ttl 1s",
             "service set web --protect-minimum 10001",
+            "service set web --min-available 10001",
         ] {
             assert!(parse(line).is_err(), "{line}");
         }

@@ -346,7 +346,8 @@ fn writes_accept_wait_options() {
         let verb = parse(line).verb;
         let args = match verb {
             Verb::Client(ClientVerb::Drain(args)) => args.change.wait,
-            Verb::Client(ClientVerb::Enable(args) | ClientVerb::Disable(args)) => args.wait,
+            Verb::Client(ClientVerb::Disable(args)) => args.change.wait,
+            Verb::Client(ClientVerb::Enable(args)) => args.wait,
             Verb::Client(ClientVerb::Deregister(args)) => args.wait,
             Verb::Client(ClientVerb::Override(OverrideArgs {
                 verb: OverrideVerb::Set(args),

@@ -2,12 +2,19 @@
 
 use std::time::Duration;
 
+use super::escape::escape_invisible;
+
 /// Shown for a missing value.
 const DASH: &str = "-";
 
 /// The text, or a dash if it is empty.
 pub(super) fn or_dash(text: &str) -> String {
     if text.is_empty() { DASH } else { text }.to_owned()
+}
+
+/// A text of a client, on one line: otherwise it could imitate the row of another client.
+pub(super) fn cell(text: &str) -> String {
+    or_dash(&escape_invisible(text).replace('\n', "\\n").replace('\t', "\\t"))
 }
 
 /// The value, or a dash if it is absent.

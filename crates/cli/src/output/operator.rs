@@ -1,7 +1,12 @@
 //! Overrides and service settings.
 
-use quorate_client::{ClusterResponse, OverrideCleared, OverrideSet, OverrideState, SettingsSet, SettingsState};
-use quorate_model::{OverrideKind, OverrideTarget, ServiceName, ServiceSettings, Weight};
+use quorate_client::{
+    ClusterResponse, OverrideCleared, OverrideSet, OverrideState, Overrides, ServiceConfig, ServiceConfigured,
+    VersionOverrideState,
+};
+use quorate_model::{
+    MinAvailable, OverrideKind, OverrideTarget, ServiceName, ServiceSettings, VersionEffect, VersionTarget, Weight,
+};
 use serde::Serialize;
 
 use super::{
@@ -36,6 +41,7 @@ pub(crate) struct OverrideClearedView {
 pub(crate) struct OverridesView {
     header: HeaderView,
     overrides: Vec<OverrideView>,
+    version_overrides: Vec<OverrideView>,
 }
 
 /// An override.
@@ -50,19 +56,39 @@ struct OverrideView {
     remaining_ms: Option<u64>,
 }
 
-/// The target of an override: one of the last three fields is set, the others are `null`.
+/// The target of an override: one of the fields of its subject is set, the others are `null`.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 struct OverrideTargetView {
     namespace: String,
     service: String,
-    disable: Option<InstanceTargetView>,
-    weight: Option<InstanceTargetView>,
-    zone_out: Option<ZoneTargetView>,
+    #[serde(flatten)]
+    fields: SubjectView,
     #[serde(skip)]
     kind: OverrideKind,
     #[serde(skip)]
     subject: String,
+}
+
+/// The fields of the subject. Overrides of versions are a list of their own, with other fields.
+#[derive(Debug, Serialize)]
+#[serde(untagged, rename_all_fields = "camelCase")]
+enum SubjectView {
+    InstanceOrZone {
+        disable: Option<InstanceTargetView>,
+        weight: Option<InstanceTargetView>,
+        zone_out: Option<ZoneTargetView>,
+    },
+    Version {
+        version_disable: Option<VersionTargetView>,
+        version_weight: Option<VersionTargetView>,
+    },
+}
+
+/// A version of the service.
+#[derive(Debug, Serialize)]
+struct VersionTargetView {
+    version: String,
 }
 
 /// An instance of the service.
@@ -86,6 +112,8 @@ pub(crate) struct SettingsSetView {
     header: HeaderView,
     settings: ServiceSettingsView,
     changed: bool,
+    /// The instances that count towards the minimum; absent unless the command sets it.
+    available: Option<u32>,
 }
 
 /// The output of `service show`.
@@ -104,13 +132,14 @@ struct ServiceSettingsView {
     guard_share_percent: u8,
     default_ttl_ms: u64,
     protect_minimum: u16,
+    min_available: u16,
 }
 
 const OVERRIDE_COLUMNS: &[Column<OverrideView>] = &[
     Column::brief("OVERRIDE", OverrideView::effect),
     Column::wide("OVERRIDE", |current| current.target.kind.to_string()),
     Column::new("SERVICE", OverrideView::service),
-    Column::new("INSTANCE OR ZONE", |current| current.target.subject.clone()),
+    Column::new("TARGET", |current| current.target.subject.clone()),
     Column::wide("WEIGHT", |current| value_or_dash(current.new_weight())),
     Column::new("EXPIRES IN", |current| {
         value_or_dash(current.remaining_ms.map(duration_text))
@@ -141,8 +170,12 @@ impl View for OverrideClearedView {
 
 impl View for OverridesView {
     fn text(&self, detail: Detail) -> String {
-        let overrides = table(OVERRIDE_COLUMNS, &self.overrides, detail);
-        let count = count_text(self.overrides.len() as u64, "override");
+        let overrides = table(
+            OVERRIDE_COLUMNS,
+            self.overrides.iter().chain(&self.version_overrides),
+            detail,
+        );
+        let count = count_text((self.overrides.len() + self.version_overrides.len()) as u64, "override");
         format!("{overrides}\n\n{count}; {}", self.header.line())
     }
 }
@@ -188,11 +221,21 @@ impl OverrideView {
 // === impl ServiceSettingsView ===
 
 impl ServiceSettingsView {
+    fn new(settings: ServiceSettings, min_available: MinAvailable) -> Self {
+        Self {
+            guard_share_percent: settings.guard_share.as_percent(),
+            default_ttl_ms: settings.default_ttl.as_ms(),
+            protect_minimum: settings.protect_minimum.get(),
+            min_available: min_available.get(),
+        }
+    }
+
     fn text(&self, detail: Detail) -> String {
         let settings = [
             ("guard share", format!("{} %", self.guard_share_percent)),
             ("default TTL", format!("{} ms", self.default_ttl_ms)),
             ("protected minimum", self.protect_minimum.to_string()),
+            ("minimum available", self.min_available.to_string()),
         ];
         table(SETTING_COLUMNS, &settings, detail)
     }
@@ -218,11 +261,17 @@ impl From<&ClusterResponse<OverrideCleared>> for OverrideClearedView {
     }
 }
 
-impl From<&ClusterResponse<Vec<OverrideState>>> for OverridesView {
-    fn from(response: &ClusterResponse<Vec<OverrideState>>) -> Self {
+impl From<&ClusterResponse<Overrides>> for OverridesView {
+    fn from(response: &ClusterResponse<Overrides>) -> Self {
         Self {
             header: (&response.header).into(),
-            overrides: response.value.iter().map(OverrideView::from).collect(),
+            overrides: response.value.overrides.iter().map(OverrideView::from).collect(),
+            version_overrides: response
+                .value
+                .version_overrides
+                .iter()
+                .map(OverrideView::from)
+                .collect(),
         }
     }
 }
@@ -241,6 +290,43 @@ impl From<&OverrideState> for OverrideView {
     }
 }
 
+impl From<&VersionOverrideState> for OverrideView {
+    fn from(current: &VersionOverrideState) -> Self {
+        let spec = &current.spec;
+        Self {
+            target: spec.target().into(),
+            weight: spec.weight().map_or(0, Weight::get),
+            reason: spec.reason().to_string(),
+            revision: current.revision.get(),
+            set_at_ms: current.set_at_ms,
+            remaining_ms: current.remaining.map(milliseconds),
+        }
+    }
+}
+
+impl From<&VersionTarget> for OverrideTargetView {
+    fn from(target: &VersionTarget) -> Self {
+        let version = |wanted| {
+            (target.effect == wanted).then(|| VersionTargetView {
+                version: target.version.to_string(),
+            })
+        };
+        Self {
+            namespace: target.service.namespace.to_string(),
+            service: target.service.service.to_string(),
+            fields: SubjectView::Version {
+                version_disable: version(VersionEffect::Disable),
+                version_weight: version(VersionEffect::Weight),
+            },
+            kind: match target.effect {
+                VersionEffect::Disable => OverrideKind::Disable,
+                VersionEffect::Weight => OverrideKind::Weight,
+            },
+            subject: format!("version {}", target.version),
+        }
+    }
+}
+
 impl From<&OverrideTarget> for OverrideTargetView {
     fn from(target: &OverrideTarget) -> Self {
         let kind = target.kind();
@@ -249,41 +335,34 @@ impl From<&OverrideTarget> for OverrideTargetView {
         Self {
             namespace: target.namespace().to_string(),
             service: target.service().map(ServiceName::to_string).unwrap_or_default(),
-            disable: instance(OverrideKind::Disable),
-            weight: instance(OverrideKind::Weight),
-            zone_out: (kind == OverrideKind::ZoneOut).then(|| ZoneTargetView { zone: subject() }),
+            fields: SubjectView::InstanceOrZone {
+                disable: instance(OverrideKind::Disable),
+                weight: instance(OverrideKind::Weight),
+                zone_out: (kind == OverrideKind::ZoneOut).then(|| ZoneTargetView { zone: subject() }),
+            },
             kind,
             subject: subject(),
         }
     }
 }
 
-impl From<&ClusterResponse<SettingsSet>> for SettingsSetView {
-    fn from(response: &ClusterResponse<SettingsSet>) -> Self {
+impl SettingsSetView {
+    pub(crate) fn new(response: &ClusterResponse<ServiceConfigured>, available: Option<u32>) -> Self {
         Self {
             header: (&response.header).into(),
-            settings: response.value.settings.into(),
+            settings: ServiceSettingsView::new(response.value.settings, response.value.min_available),
+            available,
             changed: response.value.changed,
         }
     }
 }
 
-impl From<&ClusterResponse<SettingsState>> for SettingsView {
-    fn from(response: &ClusterResponse<SettingsState>) -> Self {
+impl From<&ClusterResponse<ServiceConfig>> for SettingsView {
+    fn from(response: &ClusterResponse<ServiceConfig>) -> Self {
         Self {
             header: (&response.header).into(),
-            settings: response.value.settings.into(),
+            settings: ServiceSettingsView::new(response.value.settings, response.value.min_available),
             customized: response.value.customized,
-        }
-    }
-}
-
-impl From<ServiceSettings> for ServiceSettingsView {
-    fn from(settings: ServiceSettings) -> Self {
-        Self {
-            guard_share_percent: settings.guard_share.as_percent(),
-            default_ttl_ms: settings.default_ttl.as_ms(),
-            protect_minimum: settings.protect_minimum.get(),
         }
     }
 }
@@ -293,7 +372,7 @@ mod tests {
     use std::time::Duration;
 
     use quorate_client::Propagation;
-    use quorate_model::{InstanceKey, OverrideSpec, Revision};
+    use quorate_model::{InstanceKey, OverrideSpec, Revision, ServiceKey, VersionOverrideSpec};
 
     use super::{super::tests::*, *};
 
@@ -319,11 +398,25 @@ mod tests {
             service: None,
             zone: "eu-1".parse().unwrap(),
         };
-        let list = vec![
+        let mut list = Overrides::default();
+        list.overrides = vec![
             current(zone_out, None, Some(Duration::from_millis(5_400_001))),
             current(OverrideTarget::Disable { key: key() }, None, None),
             current(OverrideTarget::Weight { key: key() }, Some(0), Some(Duration::ZERO)),
         ];
+        let InstanceKey { namespace, service, .. } = key();
+        let canary = VersionTarget::new(
+            ServiceKey { namespace, service },
+            "2.0.1".parse().unwrap(),
+            VersionEffect::Weight,
+        );
+        let canary = VersionOverrideSpec::new(canary, Some(Weight::new(5)), "canary".parse().unwrap()).unwrap();
+        list.version_overrides = vec![VersionOverrideState::new(
+            canary,
+            Revision::new(41),
+            1_760_000_000_000,
+            None,
+        )];
         check("override-list", &OverridesView::from(&response(list)));
         let pod = InstanceKey {
             id: "payments-7d9f8b6c5-x2k4q".parse().unwrap(),
@@ -334,7 +427,9 @@ mod tests {
             Some(10),
             Some(Duration::from_secs(3_600)),
         );
-        check_width(&OverridesView::from(&response(vec![weight])));
+        let mut list = Overrides::default();
+        list.overrides.push(weight);
+        check_width(&OverridesView::from(&response(list)));
     }
 
     #[test]
@@ -363,15 +458,9 @@ mod tests {
 
     #[test]
     fn service_set_and_show_print_the_settings() {
-        let settings = ServiceSettings::default();
-        let (changed, customized) = (true, false);
-        check(
-            "service-set",
-            &SettingsSetView::from(&response(SettingsSet { settings, changed })),
-        );
-        check(
-            "service-show",
-            &SettingsView::from(&response(SettingsState { settings, customized })),
-        );
+        let mut set = ServiceConfigured::default();
+        (set.min_available, set.changed) = (3.try_into().unwrap(), true);
+        check("service-set", &SettingsSetView::new(&response(set), Some(5)));
+        check("service-show", &SettingsView::from(&response(ServiceConfig::default())));
     }
 }

@@ -7,8 +7,7 @@ use quorate_model::{MemberId, Revision};
 use serde::Serialize;
 
 use super::{
-    escape::escape_invisible,
-    format::{count_text, duration_text, milliseconds, or_dash, text_or_empty, value_or_dash},
+    format::{cell, count_text, duration_text, milliseconds, or_dash, text_or_empty, value_or_dash},
     header::HeaderView,
     member_label,
     table::{Column, table},
@@ -153,11 +152,6 @@ impl ClientView {
         let line = |note| format!("{} at {} {note}", cell(&self.node_id), cell(&self.address));
         notes.into_iter().flatten().map(line)
     }
-}
-
-/// A text of a client, on one line: otherwise it could imitate the row of another client.
-fn cell(text: &str) -> String {
-    or_dash(&escape_invisible(text).replace('\n', "\\n").replace('\t', "\\t"))
 }
 
 /// The first names of `count` services.

@@ -72,10 +72,9 @@ pub(super) async fn set_availability(
     context.print(&HostChangedView::new(&header, &results))?;
     // An instance that was deregistered meanwhile gets no traffic either.
     let errors = results.iter().filter_map(|(_, result)| result.as_ref().err());
-    if let Some(error) = errors
-        .into_iter()
-        .find(|error| error.reason() != Some(Reason::NotFound))
-    {
+    let errors = errors.filter(|error| error.reason() != Some(Reason::NotFound));
+    // Scripts repeat the command after a refusal because of a minimum, which must not hide another error.
+    if let Some(error) = errors.min_by_key(|error| error.is_below_minimum()) {
         return Err(context.failure(error));
     }
     let mut updated = results.iter().filter_map(|(_, result)| result.as_ref().ok());

@@ -1,18 +1,22 @@
 //! Commands for overrides and service settings.
 
-use super::{Context, change::require_propagated};
+use super::{
+    Context,
+    change::{require_atomic_level, require_propagated},
+    governance,
+};
 use crate::{
     args::{
-        OverrideArgs, OverrideClearArgs, OverrideListArgs, OverrideSetArgs, OverrideVerb, ServiceArgs, ServiceSetArgs,
-        ServiceShowArgs, ServiceVerb,
+        AnyOverride, AnyTarget, OverrideArgs, OverrideClearArgs, OverrideListArgs, OverrideSetArgs, OverrideVerb,
+        ServiceArgs, ServiceSetArgs, ServiceShowArgs, ServiceVerb,
     },
     failure::Failure,
-    output::{OverrideClearedView, OverrideSetView, OverridesView, SettingsSetView, SettingsView},
+    output::{self, OverrideClearedView, OverrideSetView, OverridesView, SettingsSetView, SettingsView},
 };
 
 pub(super) async fn overrides(context: &Context, args: &OverrideArgs) -> Result<(), Failure> {
     match &args.verb {
-        OverrideVerb::Set(args) => set(context, args).await,
+        OverrideVerb::Set(args) => set(&context.forced(args.force), args).await,
         OverrideVerb::Clear(args) => clear(context, args).await,
         OverrideVerb::List(args) => list(context, args).await,
     }
@@ -21,8 +25,20 @@ pub(super) async fn overrides(context: &Context, args: &OverrideArgs) -> Result<
 async fn set(context: &Context, args: &OverrideSetArgs) -> Result<(), Failure> {
     let spec = args.spec(&context.namespace)?;
     let client = context.client_with_propagation(&args.wait);
-    let setting = client.set_override(spec, args.expires_after()?);
-    let response = context.send_write(&args.wait, setting).await?;
+    let (wait, expires_after) = (&args.wait, args.expires_after()?);
+    let response = match spec {
+        AnyOverride::InstanceOrZone(spec) => {
+            context
+                .send_write(wait, client.set_override(spec, expires_after))
+                .await?
+        }
+        AnyOverride::Version(spec) => {
+            require_atomic_level(context).await?;
+            context
+                .send_write(wait, client.set_version_override(spec, expires_after))
+                .await?
+        }
+    };
     context.print(&OverrideSetView::from(&response))?;
     require_propagated(response.value.propagation.as_ref())
 }
@@ -30,9 +46,21 @@ async fn set(context: &Context, args: &OverrideSetArgs) -> Result<(), Failure> {
 async fn clear(context: &Context, args: &OverrideClearArgs) -> Result<(), Failure> {
     let target = args.target(&context.namespace)?;
     let client = context.client_with_propagation(&args.wait);
-    let response = context
-        .send_write(&args.wait, client.clear_override(target.clone()))
-        .await?;
+    let (target, response) = match target {
+        AnyTarget::InstanceOrZone(target) => (
+            target.to_string(),
+            context.send_write(&args.wait, client.clear_override(target)).await?,
+        ),
+        AnyTarget::Version(target) => {
+            require_atomic_level(context).await?;
+            (
+                target.to_string(),
+                context
+                    .send_write(&args.wait, client.clear_version_override(target))
+                    .await?,
+            )
+        }
+    };
     context.print(&OverrideClearedView::from(&response))?;
     require_propagated(response.value.propagation.as_ref())?;
     if response.value.existed {
@@ -43,7 +71,7 @@ async fn clear(context: &Context, args: &OverrideClearArgs) -> Result<(), Failur
 
 async fn list(context: &Context, args: &OverrideListArgs) -> Result<(), Failure> {
     let client = context.client.with_consistency(args.read.consistency);
-    let response = context.send(client.list_overrides(args.service.as_ref())).await?;
+    let response = context.send(client.list_all_overrides(args.service.as_ref())).await?;
     context.print(&OverridesView::from(&response))
 }
 
@@ -51,19 +79,34 @@ pub(super) async fn service(context: &Context, args: &ServiceArgs) -> Result<(),
     match &args.verb {
         ServiceVerb::Set(args) => set_settings(context, args).await,
         ServiceVerb::Show(args) => show_settings(context, args).await,
+        ServiceVerb::Metrics(args) => governance::metrics(context, args).await,
     }
 }
 
 async fn set_settings(context: &Context, args: &ServiceSetArgs) -> Result<(), Failure> {
+    if args.min_available.is_some() {
+        require_atomic_level(context).await?;
+    }
     let setting = context
         .client
-        .set_service_settings(&args.service, args.patch(), args.reset);
+        .configure_service(&args.service, args.patch(), args.min_available, args.reset);
     let response = context.send(setting).await?;
-    context.print(&SettingsSetView::from(&response))
+    let available = args.min_available.map(|_| response.value.available);
+    context.print(&SettingsSetView::new(&response, available))?;
+    let minimum = response.value.min_available;
+    if let Some(available) = available.filter(|count| minimum.is_set() && *count <= minimum.get().into()) {
+        output::print_message(format_args!(
+            "warning: {} has {}, and its minimum is {minimum}: every drain of an available instance is refused until \
+             it has more",
+            args.service,
+            output::count_text(available.into(), "available instance")
+        ));
+    }
+    Ok(())
 }
 
 async fn show_settings(context: &Context, args: &ServiceShowArgs) -> Result<(), Failure> {
     let client = context.client.with_consistency(args.read.consistency);
-    let response = context.send(client.get_service_settings(&args.service)).await?;
+    let response = context.send(client.service_config(&args.service)).await?;
     context.print(&SettingsView::from(&response))
 }

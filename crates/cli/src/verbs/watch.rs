@@ -44,7 +44,12 @@ pub(super) async fn run(context: &Context, args: &WatchArgs) -> Result<(), Failu
 }
 
 fn open(context: &Context, args: &WatchArgs) -> Result<Watcher, Failure> {
-    let (client, filter) = (context.discovering_client()?, args.filter()?);
+    let mut client = context.builder.clone();
+    if args.exec.is_some() {
+        // The command configures an application, which depends on the service.
+        client = client.operator(false);
+    }
+    let (client, filter) = (client.build().map_err(|error| context.failure(&error))?, args.filter()?);
     let mut builder = match (&args.service, &args.prefix) {
         (Some(service), _) => client.watch(service, filter),
         (None, Some(prefix)) => client.watch_prefix(prefix.clone(), filter),

@@ -5,20 +5,21 @@
 //! to see the outcome.
 
 use quorate_model::{
-    ExpiresAfter, GuardScope, GuardTime, OverrideSpec, OverrideTarget, PageRequest, ServiceName, SettingsPatch,
+    ExpiresAfter, GuardScope, GuardTime, MinAvailable, OverrideSpec, OverrideTarget, PageRequest, ServiceKey,
+    ServiceName, SettingsPatch, VersionOverrideSpec, VersionTarget,
 };
 use quorate_proto::{
     cluster::{self as pb, operator_client::OperatorClient},
     request::{
-        ClearOverride, DropGuard, GetServiceSettings, ListGuards, ListOverrides, RaiseGuard, SetOverride,
-        SetServiceSettings,
+        ClearOverride, ClearVersionOverride, DropGuard, GetServiceSettings, ListGuards, ListOverrides, RaiseGuard,
+        SetOverride, SetServiceSettings, SetVersionOverride,
     },
 };
 
 use super::Client;
 use crate::{
     ClusterResponse, Error, GuardDropped, GuardRaised, GuardState, OverrideCleared, OverrideSet, OverrideState,
-    SettingsSet, SettingsState,
+    Overrides, Reason, ServiceConfig, ServiceConfigured, SettingsSet, SettingsState,
     rpc::{RequestKind, operator_client},
 };
 
@@ -46,7 +47,8 @@ impl Client {
     /// # Errors
     ///
     /// [`Error::Refused`] with `LIMIT_EXCEEDED` if there are too many overrides. [`Error::Unavailable`] with
-    /// `READ_ONLY` while the cluster is short of disk space.
+    /// `READ_ONLY` while the cluster is short of disk space. [`Error::BelowMinimum`] if a service would fall below its
+    /// minimum, unless the client is [`forced`](Self::forced).
     pub async fn set_override(
         &self,
         spec: OverrideSpec,
@@ -56,7 +58,32 @@ impl Client {
             spec,
             expires_after,
             propagate: self.propagate,
+            force: self.force,
         });
+        self.send_override(request).await
+    }
+
+    /// As [`set_override`](Self::set_override), for all instances of a service with one version, including those that
+    /// register later. Needs feature level 3.
+    ///
+    /// # Errors
+    ///
+    /// Those of `set_override`. [`Error::BelowMinimum`] also if no instance would remain available.
+    pub async fn set_version_override(
+        &self,
+        spec: VersionOverrideSpec,
+        expires_after: Option<ExpiresAfter>,
+    ) -> Result<ClusterResponse<OverrideSet>, Error> {
+        let request = SetVersionOverride {
+            spec,
+            expires_after,
+            propagate: self.propagate,
+            force: self.force,
+        };
+        self.send_override(request.into()).await
+    }
+
+    async fn send_override(&self, request: pb::SetOverrideRequest) -> Result<ClusterResponse<OverrideSet>, Error> {
         let send = |channel, request| async move { operator_client(channel).set_override(request).await };
         let deadline = self.propagation_deadline();
         self.rpc.call_until(deadline, RequestKind::Write, &request, &send).await
@@ -65,18 +92,39 @@ impl Client {
     /// Clears an override. Succeeds if it is not set.
     pub async fn clear_override(&self, target: OverrideTarget) -> Result<ClusterResponse<OverrideCleared>, Error> {
         let propagate = self.propagate;
-        let request = pb::ClearOverrideRequest::from(ClearOverride { target, propagate });
+        self.send_clearing(ClearOverride { target, propagate }.into()).await
+    }
+
+    /// Clears an override of a version. Succeeds if it is not set.
+    pub async fn clear_version_override(
+        &self,
+        target: VersionTarget,
+    ) -> Result<ClusterResponse<OverrideCleared>, Error> {
+        let propagate = self.propagate;
+        self.send_clearing(ClearVersionOverride { target, propagate }.into())
+            .await
+    }
+
+    async fn send_clearing(
+        &self,
+        request: pb::ClearOverrideRequest,
+    ) -> Result<ClusterResponse<OverrideCleared>, Error> {
         let send = |channel, request| async move { operator_client(channel).clear_override(request).await };
         let deadline = self.propagation_deadline();
         self.rpc.call_until(deadline, RequestKind::Write, &request, &send).await
     }
 
-    /// Lists the overrides of the namespace, ordered by target: all of them, or those that affect `service`. Requests
-    /// several pages if necessary, each with its own deadline. The header is that of the last page.
+    /// As [`list_all_overrides`](Self::list_all_overrides), without the overrides of versions.
     pub async fn list_overrides(
         &self,
         service: Option<&ServiceName>,
     ) -> Result<ClusterResponse<Vec<OverrideState>>, Error> {
+        Ok(self.list_all_overrides(service).await?.map(|all| all.overrides))
+    }
+
+    /// Lists the overrides of the namespace, ordered by target: all of them, or those that affect `service`. Requests
+    /// several pages if necessary, each with its own deadline. The header is that of the last page.
+    pub async fn list_all_overrides(&self, service: Option<&ServiceName>) -> Result<ClusterResponse<Overrides>, Error> {
         let list = |consistency| ListOverrides {
             namespace: self.namespace.clone(),
             service: service.cloned(),
@@ -99,14 +147,64 @@ impl Client {
         patch: SettingsPatch,
         reset: bool,
     ) -> Result<ClusterResponse<SettingsSet>, Error> {
+        let response = self.configure_service(service, patch, None, reset).await?;
+        Ok(response.map(|ServiceConfigured { settings, changed, .. }| SettingsSet { settings, changed }))
+    }
+
+    /// Sets the number of available instances that drains and overrides of operators must leave. They fail with
+    /// [`Error::BelowMinimum`] otherwise. The service need not exist. Needs feature level 3.
+    ///
+    /// # Errors
+    ///
+    /// Those of [`configure_service`](Self::configure_service).
+    pub async fn set_min_available(
+        &self,
+        service: &ServiceKey,
+        minimum: MinAvailable,
+    ) -> Result<ClusterResponse<ServiceConfigured>, Error> {
+        let client = self.with_namespace(service.namespace.clone());
+        client
+            .configure_service(&service.service, SettingsPatch::default(), Some(minimum), false)
+            .await
+    }
+
+    /// As [`set_service_settings`](Self::set_service_settings), and changes the minimum of available instances in the
+    /// same write. `reset` also removes the previous minimum.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Refused`] with `UPGRADE_PENDING` for a minimum below feature level 3. If the member is older than 0.3.0,
+    /// it has applied the other changes.
+    pub async fn configure_service(
+        &self,
+        service: &ServiceName,
+        patch: SettingsPatch,
+        min_available: Option<MinAvailable>,
+        reset: bool,
+    ) -> Result<ClusterResponse<ServiceConfigured>, Error> {
         let service = self.service_key(service);
-        let request = pb::SetServiceSettingsRequest::from(SetServiceSettings { service, patch, reset });
+        let request = pb::SetServiceSettingsRequest::from(SetServiceSettings {
+            service,
+            patch,
+            min_available,
+            reset,
+        });
         let send = |channel, request| async move { OperatorClient::new(channel).set_service_settings(request).await };
-        self.rpc.call(RequestKind::Write, request, send).await
+        require_minimum(self.rpc.call(RequestKind::Write, request, send).await?, min_available)
     }
 
     /// Returns the settings of a service, defaults included.
     pub async fn get_service_settings(&self, service: &ServiceName) -> Result<ClusterResponse<SettingsState>, Error> {
+        let response = self.service_config(service).await?;
+        Ok(response.map(
+            |ServiceConfig {
+                 settings, customized, ..
+             }| SettingsState { settings, customized },
+        ))
+    }
+
+    /// As [`get_service_settings`](Self::get_service_settings), with the minimum of available instances.
+    pub async fn service_config(&self, service: &ServiceName) -> Result<ClusterResponse<ServiceConfig>, Error> {
         let request = |consistency| {
             let service = self.service_key(service);
             pb::GetServiceSettingsRequest::from(GetServiceSettings { service, consistency })
@@ -144,5 +242,36 @@ impl Client {
         let request = |consistency| pb::ListGuardsRequest::from(ListGuards { consistency });
         let send = |channel, request| async move { OperatorClient::new(channel).list_guards(request).await };
         self.read(request, send).await
+    }
+}
+
+/// Fails if the member has ignored the requested minimum, as members before 0.3.0 do.
+fn require_minimum(
+    response: ClusterResponse<ServiceConfigured>,
+    requested: Option<MinAvailable>,
+) -> Result<ClusterResponse<ServiceConfigured>, Error> {
+    if requested.is_none_or(|minimum| minimum == response.value.min_available) {
+        return Ok(response);
+    }
+    let message = format!(
+        "member {} is older than 0.3.0, and has applied the settings without the minimum; upgrade all members, and run \
+         `quorate upgrade finish`",
+        response.header.member_id
+    );
+    Err(Error::refused(Reason::UpgradePending, message))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::header;
+
+    #[test]
+    fn minimum_that_an_older_member_has_ignored_is_an_error() {
+        let without_minimum = || ClusterResponse::new(Some(header(7)), ServiceConfigured::default()).unwrap();
+        assert!(require_minimum(without_minimum(), None).is_ok());
+        assert!(require_minimum(without_minimum(), Some(MinAvailable::NONE)).is_ok());
+        let error = require_minimum(without_minimum(), Some(3.try_into().unwrap())).unwrap_err();
+        assert_eq!(error.reason(), Some(Reason::UpgradePending));
     }
 }

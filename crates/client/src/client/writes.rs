@@ -96,7 +96,8 @@ impl Client {
     /// # Errors
     ///
     /// [`Error::Refused`] with `NOT_FOUND` if there is no such instance, or with `STALE_GENERATION` if its generation
-    /// has changed.
+    /// has changed. Without a generation, [`Error::BelowMinimum`] if the service would fall below its minimum, unless
+    /// the client is [`forced`](Self::forced).
     pub async fn set_availability(
         &self,
         service: &ServiceName,
@@ -218,6 +219,7 @@ impl Client {
                 generation,
                 availability,
                 drain,
+                force: self.force,
             },
             propagate: self.propagate,
         }

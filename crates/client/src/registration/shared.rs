@@ -448,6 +448,7 @@ fn classify_error(error: Error) -> RegisterError {
         Error::InvalidArgument { .. } => true,
         // An operator may restore access.
         Error::AccessDenied { .. }
+        | Error::BelowMinimum { .. }
         | Error::Unavailable { .. }
         | Error::Deadline { .. }
         | Error::OutcomeUnknown { .. }

@@ -4,7 +4,7 @@ use quorate_model::{Generation, InvalidValue, LeaseId, Revision};
 use quorate_proto::{
     convert::InvalidField,
     registry::{self as pb, write_batch_response as parts},
-    status::{Reason, Retry},
+    status::{BELOW_MINIMUM, Reason, Retry},
 };
 
 use super::parse;
@@ -77,6 +77,9 @@ fn parse_written(done: parts::Done) -> Result<Written, InvalidField> {
 /// Maps the failure of an item to an error. With an unknown reason, of a later version, the item may have taken effect.
 fn parse_failure(failed: parts::Failed) -> Error {
     let parts::Failed { reason, message } = failed;
+    if reason == BELOW_MINIMUM.word {
+        return Error::BelowMinimum { message };
+    }
     let Some(reason) = Reason::from_word(&reason) else {
         let message = format!("{message} ({reason})");
         return Error::OutcomeUnknown { message };
@@ -94,6 +97,12 @@ fn parse_failure(failed: parts::Failed) -> Error {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn item_that_the_minimum_refuses_has_a_known_outcome() {
+        let (reason, message) = (BELOW_MINIMUM.word.to_owned(), "why".to_owned());
+        assert!(parse_failure(parts::Failed { reason, message }).is_below_minimum());
+    }
 
     #[test]
     fn response_of_an_older_member_to_an_atomic_batch_is_rejected() {

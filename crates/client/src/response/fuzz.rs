@@ -11,9 +11,10 @@ use quorate_proto::{cluster, registry as pb};
 use super::{
     AccessReport, CheckReported, ClusterResponse, Deregistered, EnforcementSet, Explained, GuardDropped, GuardRaised,
     GuardState, InstanceUpdated, Instances, ItemOutcomes, LeaderTransferred, LeaseGranted, LeaseReport, LeaseRevoked,
-    LeaseState, MemberAdded, MemberList, MemberRemoved, OverrideCleared, OverrideSet, OverrideState, Picked,
-    RefusedCallers, Registered, Renewed, ResponsePage, RoleDeleted, RoleSet, ServiceSummary, SettingsSet,
-    SettingsState, Status, TokenCreated, TokenRevoked, TokenState, UpgradeReport, UpgradeStatus, XdsClient,
+    LeaseState, MemberAdded, MemberCallers, MemberList, MemberRemoved, OverrideCleared, OverrideSet, OverrideState,
+    Overrides, Picked, RefusedCallers, Registered, Renewed, ResponsePage, RoleDeleted, RoleSet, ServiceConfig,
+    ServiceConfigured, ServiceMetrics, ServiceSummary, Status, Timeline, TokenCreated, TokenRevoked, TokenState,
+    UpgradeReport, UpgradeStatus, XdsClient,
 };
 use crate::keys::{KeyPage, KeyStore, Written};
 
@@ -284,6 +285,7 @@ fn read_responses_reject_damaged_messages() {
         name: "payments".into(),
         instances: 7,
         available: 6,
+        min_available: 2,
     };
     let listed = messages!(pb::ListServicesResponse {
         services: vec![summary(); 3]
@@ -424,6 +426,22 @@ fn xds_responses_reject_damaged_messages() {
 }
 
 #[test]
+fn reports_on_services_reject_damaged_messages() {
+    let callers = messages!(cluster::ListCallersResponse {
+        callers: vec![cluster::Caller::default(); 3]
+    });
+    fuzz::<ClusterResponse<ResponsePage<MemberCallers>>, _>("ListCallersResponse", callers);
+    let events = messages!(cluster::ListEventsResponse {
+        events: vec![cluster::ServiceEvent::default(); 3]
+    });
+    fuzz::<ClusterResponse<Timeline>, _>("ListEventsResponse", events);
+    let metrics = messages!(cluster::ListServiceMetricsResponse {
+        services: vec![cluster::ServiceMetrics::default(); 3]
+    });
+    fuzz::<ClusterResponse<ResponsePage<Vec<ServiceMetrics>>>, _>("ListServiceMetricsResponse", metrics);
+}
+
+#[test]
 fn access_responses_reject_damaged_messages() {
     let role = cluster::AccessRole {
         name: "payments".to_owned(),
@@ -500,7 +518,7 @@ fn operator_responses_reject_damaged_messages() {
     let listed = messages!(cluster::ListOverridesResponse {
         overrides: vec![set.clone(); 3]
     });
-    fuzz::<ClusterResponse<ResponsePage<Vec<OverrideState>>>, _>("ListOverridesResponse", listed);
+    fuzz::<ClusterResponse<ResponsePage<Overrides>>, _>("ListOverridesResponse", listed);
     fuzz::<ClusterResponse<OverrideSet>, _>(
         "SetOverrideResponse",
         messages!(cluster::SetOverrideResponse { changed: true }),
@@ -509,9 +527,9 @@ fn operator_responses_reject_damaged_messages() {
     fuzz::<ClusterResponse<OverrideCleared>, _>("ClearOverrideResponse", cleared);
     let settings = || Some(cluster::ServiceSettings::from(quorate_model::ServiceSettings::default()));
     let shown = messages!(cluster::GetServiceSettingsResponse { settings: settings() });
-    fuzz::<ClusterResponse<SettingsState>, _>("GetServiceSettingsResponse", shown);
+    fuzz::<ClusterResponse<ServiceConfig>, _>("GetServiceSettingsResponse", shown);
     let set = messages!(cluster::SetServiceSettingsResponse { settings: settings() });
-    fuzz::<ClusterResponse<SettingsSet>, _>("SetServiceSettingsResponse", set);
+    fuzz::<ClusterResponse<ServiceConfigured>, _>("SetServiceSettingsResponse", set);
 }
 
 #[test]

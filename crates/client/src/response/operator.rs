@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use quorate_model::{OverrideKind, OverrideSpec, Revision, ServiceSettings, Weight};
+use quorate_model::{
+    MinAvailable, OverrideKind, OverrideSpec, Revision, ServiceSettings, VersionEffect, VersionOverrideSpec, Weight,
+};
 use quorate_proto::{
     cluster as pb,
     convert::{self, FieldContext as _, InvalidField},
@@ -12,6 +14,7 @@ use super::{
     ClusterResponse, Propagation, ResponsePage,
     parse::{parse_list, parse_optional},
 };
+use crate::client::Paged;
 
 /// An override.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -24,6 +27,30 @@ pub struct OverrideState {
     pub set_at_ms: u64,
     /// Its remaining time, in log time, counted from the state that was read. Absent if it does not expire.
     pub remaining: Option<Duration>,
+}
+
+/// An override of a version.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct VersionOverrideState {
+    /// Its target, weight and reason.
+    pub spec: VersionOverrideSpec,
+    /// The revision at which it was last set.
+    pub revision: Revision,
+    /// Milliseconds since the Unix epoch when it was set, by the clock of a member. For display only.
+    pub set_at_ms: u64,
+    /// Its remaining time, in log time, counted from the state that was read. Absent if it does not expire.
+    pub remaining: Option<Duration>,
+}
+
+/// The overrides of all kinds, each list ordered by target.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Overrides {
+    /// The overrides of instances and zones.
+    pub overrides: Vec<OverrideState>,
+    /// The overrides of versions.
+    pub version_overrides: Vec<VersionOverrideState>,
 }
 
 /// The result of setting an override.
@@ -64,6 +91,81 @@ pub struct SettingsSet {
     pub changed: bool,
 }
 
+/// The settings of a service, with its minimum of available instances.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ServiceConfig {
+    /// The settings in effect, defaults included.
+    pub settings: ServiceSettings,
+    /// The minimum of available instances.
+    pub min_available: MinAvailable,
+    /// Whether any setting differs from its default.
+    pub customized: bool,
+}
+
+/// The result of changing the settings of a service or its minimum.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ServiceConfigured {
+    /// The settings after the change.
+    pub settings: ServiceSettings,
+    /// The minimum of available instances after the change.
+    pub min_available: MinAvailable,
+    /// The instances that count towards the minimum now. Members report it only if the request sets the minimum.
+    pub available: u32,
+    /// Whether anything changed.
+    pub changed: bool,
+}
+
+// === impl VersionOverrideState ===
+
+impl VersionOverrideState {
+    /// Creates it from its fields.
+    pub const fn new(
+        spec: VersionOverrideSpec,
+        revision: Revision,
+        set_at_ms: u64,
+        remaining: Option<Duration>,
+    ) -> Self {
+        Self {
+            spec,
+            revision,
+            set_at_ms,
+            remaining,
+        }
+    }
+}
+
+impl TryFrom<pb::Override> for VersionOverrideState {
+    type Error = InvalidField;
+
+    fn try_from(message: pb::Override) -> Result<Self, InvalidField> {
+        let target = convert::version_target(message.target)?;
+        let weight = match target.effect {
+            VersionEffect::Weight => Some(Weight::try_from(message.weight).field("weight")?),
+            VersionEffect::Disable => None,
+        };
+        let reason = message.reason.parse().field("reason")?;
+        let spec = VersionOverrideSpec::new(target, weight, reason).field("weight")?;
+        let remaining = message.remaining_ms.map(Duration::from_millis);
+        Ok(Self::new(
+            spec,
+            Revision::new(message.revision),
+            message.set_at_ms,
+            remaining,
+        ))
+    }
+}
+
+impl Paged for Overrides {
+    fn append_page(self, next: Self) -> Self {
+        Self {
+            overrides: self.overrides.append_page(next.overrides),
+            version_overrides: self.version_overrides.append_page(next.version_overrides),
+        }
+    }
+}
+
 impl TryFrom<pb::SetOverrideResponse> for ClusterResponse<OverrideSet> {
     type Error = InvalidField;
 
@@ -88,11 +190,14 @@ impl TryFrom<pb::ClearOverrideResponse> for ClusterResponse<OverrideCleared> {
     }
 }
 
-impl TryFrom<pb::ListOverridesResponse> for ClusterResponse<ResponsePage<Vec<OverrideState>>> {
+impl TryFrom<pb::ListOverridesResponse> for ClusterResponse<ResponsePage<Overrides>> {
     type Error = InvalidField;
 
     fn try_from(message: pb::ListOverridesResponse) -> Result<Self, InvalidField> {
-        let items = parse_list("overrides", message.overrides)?;
+        let items = Overrides {
+            overrides: parse_list("overrides", message.overrides)?,
+            version_overrides: parse_list("version_overrides", message.version_overrides)?,
+        };
         let next_page_token = message.next_page_token;
         Self::new(message.header, ResponsePage { items, next_page_token })
     }
@@ -117,33 +222,40 @@ impl TryFrom<pb::Override> for OverrideState {
     }
 }
 
-impl TryFrom<pb::GetServiceSettingsResponse> for ClusterResponse<SettingsState> {
+impl TryFrom<pb::GetServiceSettingsResponse> for ClusterResponse<ServiceConfig> {
     type Error = InvalidField;
 
     fn try_from(message: pb::GetServiceSettingsResponse) -> Result<Self, InvalidField> {
-        let state = SettingsState {
-            settings: settings(message.settings)?,
+        let (settings, min_available) = settings(message.settings)?;
+        let state = ServiceConfig {
+            settings,
+            min_available,
             customized: message.customized,
         };
         Self::new(message.header, state)
     }
 }
 
-impl TryFrom<pb::SetServiceSettingsResponse> for ClusterResponse<SettingsSet> {
+impl TryFrom<pb::SetServiceSettingsResponse> for ClusterResponse<ServiceConfigured> {
     type Error = InvalidField;
 
     fn try_from(message: pb::SetServiceSettingsResponse) -> Result<Self, InvalidField> {
-        let set = SettingsSet {
-            settings: settings(message.settings)?,
+        let (settings, min_available) = settings(message.settings)?;
+        let set = ServiceConfigured {
+            settings,
+            min_available,
+            available: message.available,
             changed: message.changed,
         };
         Self::new(message.header, set)
     }
 }
 
-fn settings(message: Option<pb::ServiceSettings>) -> Result<ServiceSettings, InvalidField> {
+fn settings(message: Option<pb::ServiceSettings>) -> Result<(ServiceSettings, MinAvailable), InvalidField> {
     let message = message.ok_or_else(|| InvalidField::missing("settings", "the settings"))?;
-    ServiceSettings::try_from(message).map_err(|error| error.within("settings"))
+    let minimum = MinAvailable::try_from(message.min_available).field("settings.min_available")?;
+    let settings = ServiceSettings::try_from(message).map_err(|error| error.within("settings"))?;
+    Ok((settings, minimum))
 }
 
 #[cfg(test)]
@@ -166,9 +278,9 @@ mod tests {
         let message = pb::ListOverridesResponse {
             header: Some(header(7)),
             overrides,
-            next_page_token: String::new(),
+            ..pb::ListOverridesResponse::default()
         };
-        ClusterResponse::<ResponsePage<Vec<OverrideState>>>::try_from(message).map(|response| response.value.items)
+        ClusterResponse::<ResponsePage<Overrides>>::try_from(message).map(|response| response.value.items.overrides)
     }
 
     #[test]
@@ -198,7 +310,7 @@ mod tests {
             ..pb::GetServiceSettingsResponse::default()
         };
         assert_eq!(
-            ClusterResponse::<SettingsState>::try_from(without_settings)
+            ClusterResponse::<ServiceConfig>::try_from(without_settings)
                 .unwrap_err()
                 .field(),
             "settings"

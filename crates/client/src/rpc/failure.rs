@@ -39,6 +39,11 @@ pub(super) enum Failure {
         /// The error message of the member.
         message: String,
     },
+    /// The state machine rejected the write because of the minimum of available instances.
+    BelowMinimum {
+        /// The error message of the member.
+        message: String,
+    },
 }
 
 // === impl Failure ===
@@ -52,6 +57,10 @@ impl Failure {
         // The connection of the channel was closed and could not be reestablished: nothing was sent.
         if is_caused_by::<ConnectError>(status) {
             return Self::unreachable(address, &status.message());
+        }
+        if status::is_below_minimum(status) {
+            let message = status.message().to_owned();
+            return Self::BelowMinimum { message };
         }
         let reason = Reason::of(status);
         match reason.retry() {
@@ -126,7 +135,7 @@ impl Failure {
         match self {
             Self::Unreachable { .. } => true,
             Self::ResponseLost { is_unresponsive, .. } => *is_unresponsive,
-            Self::NotExecuted { .. } | Self::Refused { .. } => false,
+            Self::NotExecuted { .. } | Self::Refused { .. } | Self::BelowMinimum { .. } => false,
         }
     }
 
@@ -134,7 +143,9 @@ impl Failure {
     pub(super) fn retry_after(&self) -> Duration {
         match self {
             Self::NotExecuted { retry_after, .. } => *retry_after,
-            Self::Unreachable { .. } | Self::ResponseLost { .. } | Self::Refused { .. } => Duration::ZERO,
+            Self::Unreachable { .. } | Self::ResponseLost { .. } | Self::Refused { .. } | Self::BelowMinimum { .. } => {
+                Duration::ZERO
+            }
         }
     }
 
@@ -148,6 +159,7 @@ impl Failure {
             | Self::NotExecuted { message, .. }
             | Self::ResponseLost { message, .. }
             | Self::Refused { message, .. }
+            | Self::BelowMinimum { message }
                 if may_have_effect =>
             {
                 Error::OutcomeUnknown { message }
@@ -160,6 +172,7 @@ impl Failure {
             Self::ResponseLost { message, .. } if changes => Error::OutcomeUnknown { message },
             Self::ResponseLost { message, .. } => Error::Deadline { message },
             Self::Refused { reason, message } => Error::refused(reason, message),
+            Self::BelowMinimum { message } => Error::BelowMinimum { message },
         }
     }
 
@@ -194,6 +207,14 @@ pub(crate) fn error_chain<'a>(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn refusal_because_of_the_minimum_has_its_own_error() {
+        let failure = Failure::from_status(&"10.0.0.1:7300".parse().unwrap(), &status::below_minimum("why"));
+        let error = failure.into_error(RequestKind::Write, false);
+        assert!(error.is_below_minimum() && !error.is_retryable(), "{error:?}");
+        assert_eq!(error.to_string(), "why (BELOW_MINIMUM)");
+    }
 
     #[test]
     fn server_without_the_called_method_is_named_in_the_error() {

@@ -5,7 +5,7 @@ use std::{
     task::{Context, Poll},
 };
 
-use http::{Request, Response, header::AUTHORIZATION};
+use http::{Request, Response};
 use tonic::{
     body::Body,
     transport::{self, Channel},
@@ -14,7 +14,7 @@ use tower::Service;
 
 use crate::credentials::Credentials;
 
-/// A channel to a member that adds the token of the client to each request. Cheap to clone.
+/// A channel to a member that adds the token and the id of the client to each request. Cheap to clone.
 #[derive(Debug, Clone)]
 pub(crate) struct MemberService {
     channel: Channel,
@@ -39,9 +39,7 @@ impl Service<Request<Body>> for MemberService {
     }
 
     fn call(&mut self, mut request: Request<Body>) -> Self::Future {
-        if let Some(header) = self.credentials.header() {
-            request.headers_mut().insert(AUTHORIZATION, header);
-        }
+        self.credentials.add_headers(request.headers_mut());
         self.channel.call(request)
     }
 }

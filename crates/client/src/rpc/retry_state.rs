@@ -131,7 +131,7 @@ impl RetryState {
     /// Records a failed attempt. Returns the failure if another attempt may succeed, or else the final error.
     pub(super) fn record_failure(&mut self, failure: Failure) -> Result<Failure, Error> {
         let is_final = match &failure {
-            Failure::Refused { .. } => true,
+            Failure::Refused { .. } | Failure::BelowMinimum { .. } => true,
             Failure::ResponseLost { .. } => {
                 self.reached = true;
                 if self.lost_response.is_none() || !failure.is_unresponsive() {

@@ -96,6 +96,7 @@ impl Certainty {
             Error::OutcomeUnknown { .. } => Self::Unknown,
             Error::Unavailable { .. } | Error::Deadline { .. } => Self::Retryable,
             Error::Refused { .. }
+            | Error::BelowMinimum { .. }
             | Error::AccessDenied { .. }
             | Error::InvalidArgument { .. }
             | Error::SessionLost { .. }

@@ -363,6 +363,7 @@ impl Task {
         self.may_succeed_later |= match error {
             Error::Refused { .. } | Error::AccessDenied { .. } | Error::WrongCluster { .. } => false,
             Error::InvalidArgument { .. }
+            | Error::BelowMinimum { .. }
             | Error::Unavailable { .. }
             | Error::Deadline { .. }
             | Error::OutcomeUnknown { .. }

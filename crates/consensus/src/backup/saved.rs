@@ -126,7 +126,7 @@ impl SnapshotSummary {
             leases: state.lease_count() as u64,
             retained_outcomes: state.retained_outcome_count() as u64,
             overrides: state.override_count() as u64,
-            service_settings: state.settings_count() as u64,
+            service_settings: state.configured_service_count() as u64,
             keys: state.keys().counts().keys as u64,
             members: members(membership),
             file_len,

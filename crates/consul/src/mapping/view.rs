@@ -22,6 +22,12 @@ const AGENT_META: (&str, &str) = ("consul-network-segment", "");
 #[derive(Debug, Clone)]
 pub(crate) struct View(pub(crate) ReadableCatalog, pub(crate) Arc<str>);
 
+/// The key of the service with this name, if a service can have it.
+pub(crate) fn service_key(name: &str) -> Option<ServiceKey> {
+    let (namespace, service) = (SERVICES.clone(), names::encode(name, false).parse().ok()?);
+    Some(ServiceKey { namespace, service })
+}
+
 // === impl View ===
 
 impl View {
@@ -44,11 +50,9 @@ impl View {
 
     /// Whether the client may read the service with this name, or one that has it in another letter case.
     pub(crate) fn may_read_service(&self, name: &str) -> bool {
-        let Ok(service) = names::encode(name, false).parse() else {
+        let Some(key) = service_key(name) else {
             return false;
         };
-        let namespace = SERVICES.clone();
-        let key = ServiceKey { namespace, service };
         self.0.readable().contains(&key) || self.0.services_in_any_case(&SERVICES, &key.service).next().is_some()
     }
 

@@ -109,9 +109,9 @@ async fn mutate(call: &Call, mutation: Mutation) -> Result<Revision, quorate_reg
         }
         Mutation::Update { key, patch, .. } => registry.update(key, None, patch, None, time).await?.header,
         Mutation::Deregister { key, .. } => registry.deregister(key, None, None, time).await?.header,
-        Mutation::SetAvailability { key, availability, .. } => {
+        mutation @ (Mutation::SetAvailability { .. } | Mutation::ForceAvailability { .. }) => {
             registry
-                .set_availability(key, availability, None, None, None, time)
+                .set_availability(mutation.without_exemption(), None, time)
                 .await?
                 .header
         }

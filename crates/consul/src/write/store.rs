@@ -6,7 +6,7 @@ use quorate_model::{
     Availability, CheckName, CheckOutput, FeatureLevel, Incarnation, InstanceKey, Lease, LeaseId, LeaseTtl, Lifetime,
     Owner, RemoveAfter, ResolvedInstance, Takeover, Verdict,
 };
-use quorate_state::{AtomicBatch, LeaseGrant, Mutation, Operation};
+use quorate_state::{AtomicBatch, Exemption, LeaseGrant, Mutation, Operation};
 
 use super::{edit::Edit, plan::Plan};
 use crate::{
@@ -158,12 +158,13 @@ impl Plan<'_> {
         });
     }
 
+    /// The minimum of the service does not apply.
     pub(super) fn set_availability(&mut self, key: &InstanceKey, availability: Availability) {
-        self.mutate(Mutation::SetAvailability {
+        self.mutate(Mutation::ForceAvailability {
             key: key.clone(),
             availability,
             drain: None,
-            generation: None,
+            exemption: Exemption::ForeignApi,
         });
     }
 

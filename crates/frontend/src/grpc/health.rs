@@ -5,7 +5,7 @@ use futures::{
     stream::{self, BoxStream},
 };
 use quorate_proto::{
-    cluster::{access_server, cluster_server, operator_server, xds_server},
+    cluster::{access_server, cluster_server, governance_server, operator_server, xds_server},
     registry::{keys_server, leases_server, locks_server, registry_server, watches_server},
     status::Reason,
 };
@@ -29,6 +29,7 @@ pub(super) const SERVICES: &[&str] = &[
     cluster_server::SERVICE_NAME,
     operator_server::SERVICE_NAME,
     access_server::SERVICE_NAME,
+    governance_server::SERVICE_NAME,
     xds_server::SERVICE_NAME,
 ];
 

@@ -129,6 +129,13 @@ const CLUSTER: &[Method] = methods! {
     Xds.ListXdsClients          one    Unary  CLUSTER_READ   Reads;
 };
 
+const GOVERNANCE: &[Method] = methods! {
+    "quorate.cluster.v1", for_operators: true;
+    Governance.ListCallers        one Unary OPERATE Reads;
+    Governance.ListEvents         one Unary READ    Reads;
+    Governance.ListServiceMetrics one Unary TOKEN   Reads;
+};
+
 const HEALTH: &[Method] = methods! {
     "grpc.health.v1", for_operators: true;
     Health.Check one    Exempt NOTHING Reads;
@@ -171,7 +178,7 @@ impl Method {
 
 /// All methods, the most frequent ones first.
 pub fn methods() -> impl Iterator<Item = &'static Method> {
-    [REGISTRY, KEYS, CLUSTER, HEALTH, REFLECTION, OLD_REFLECTION]
+    [REGISTRY, KEYS, CLUSTER, GOVERNANCE, HEALTH, REFLECTION, OLD_REFLECTION]
         .into_iter()
         .flatten()
 }

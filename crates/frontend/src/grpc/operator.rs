@@ -5,8 +5,8 @@ use quorate_proto::{
     cluster::{self as pb, operator_server},
     convert,
     request::{
-        ClearOverride, DropGuard, GetServiceSettings, ListGuards, ListOverrides, RaiseGuard, SetOverride,
-        SetServiceSettings,
+        ClearOverride, ClearVersionOverride, DropGuard, GetServiceSettings, ListGuards, ListOverrides, RaiseGuard,
+        SetOverride, SetServiceSettings, SetVersionOverride,
     },
 };
 use quorate_registry::OverridePage;
@@ -31,17 +31,38 @@ impl operator_server::Operator for OperatorService {
     ) -> Result<Response<pb::SetOverrideResponse>, Status> {
         let (admitted, message) = accept_call(request);
         let (registry, time_left) = (admitted.registry(), admitted.time_left());
-        let SetOverride {
-            spec,
-            expires_after,
-            propagate,
-        } = message.try_into()?;
-        let (wait, scope) = (
-            PropagationWait::new(&admitted, propagate),
-            WatchScope::from(spec.target()),
-        );
-        let call = registry.set_override(spec, expires_after, time_left);
-        let result = call.await.map_err(|error| status(&error))?;
+        let (wait, scope, result) = if convert::is_version_target(message.target.as_ref()) {
+            let SetVersionOverride {
+                spec,
+                expires_after,
+                propagate,
+                force,
+            } = message.try_into()?;
+            let wait = PropagationWait::new(&admitted, propagate);
+            let scope = WatchScope::Service(spec.target().service.clone());
+            (
+                wait,
+                scope,
+                registry
+                    .set_version_override(spec, expires_after, force, time_left)
+                    .await,
+            )
+        } else {
+            let SetOverride {
+                spec,
+                expires_after,
+                propagate,
+                force,
+            } = message.try_into()?;
+            let wait = PropagationWait::new(&admitted, propagate);
+            let scope = WatchScope::from(spec.target());
+            (
+                wait,
+                scope,
+                registry.set_override(spec, expires_after, force, time_left).await,
+            )
+        };
+        let result = result.map_err(|error| status(&error))?;
         let propagation = wait.finish(scope, &result.header).await;
         Ok(Response::new(pb::SetOverrideResponse {
             header: Some(response::header(result.header)),
@@ -56,10 +77,17 @@ impl operator_server::Operator for OperatorService {
     ) -> Result<Response<pb::ClearOverrideResponse>, Status> {
         let (admitted, message) = accept_call(request);
         let (registry, time_left) = (admitted.registry(), admitted.time_left());
-        let ClearOverride { target, propagate } = message.try_into()?;
-        let (wait, scope) = (PropagationWait::new(&admitted, propagate), WatchScope::from(&target));
-        let call = registry.clear_override(target, time_left);
-        let result = call.await.map_err(|error| status(&error))?;
+        let (wait, scope, result) = if convert::is_version_target(message.target.as_ref()) {
+            let ClearVersionOverride { target, propagate } = message.try_into()?;
+            let wait = PropagationWait::new(&admitted, propagate);
+            let scope = WatchScope::Service(target.service.clone());
+            (wait, scope, registry.clear_version_override(target, time_left).await)
+        } else {
+            let ClearOverride { target, propagate } = message.try_into()?;
+            let (wait, scope) = (PropagationWait::new(&admitted, propagate), WatchScope::from(&target));
+            (wait, scope, registry.clear_override(target, time_left).await)
+        };
+        let result = result.map_err(|error| status(&error))?;
         let propagation = wait.finish(scope, &result.header).await;
         Ok(Response::new(pb::ClearOverrideResponse {
             header: Some(response::header(result.header)),
@@ -81,11 +109,20 @@ impl operator_server::Operator for OperatorService {
         } = message.try_into()?;
         let call = registry.list_overrides(&namespace, service.as_ref(), &page, consistency, time_left);
         let result = call.await.map_err(|error| status(&error))?;
-        let OverridePage { overrides, now, next } = result.value;
+        let OverridePage {
+            overrides,
+            versions,
+            now,
+            next,
+        } = result.value;
+        let versions = versions
+            .iter()
+            .map(|current| convert::version_override_to_wire(current, now));
         let overrides = overrides.iter().map(|current| convert::override_to_wire(current, now));
         Ok(Response::new(pb::ListOverridesResponse {
             header: Some(response::header(result.header)),
             overrides: overrides.collect(),
+            version_overrides: versions.collect(),
             next_page_token: next.as_ref().map(convert::override_target_to_token).unwrap_or_default(),
         }))
     }
@@ -95,12 +132,21 @@ impl operator_server::Operator for OperatorService {
         request: Request<pb::SetServiceSettingsRequest>,
     ) -> Result<Response<pb::SetServiceSettingsResponse>, Status> {
         let (registry, message, time_left) = accept(request);
-        let SetServiceSettings { service, patch, reset } = message.try_into()?;
-        let call = registry.set_service_settings(service, patch, reset, time_left);
+        let SetServiceSettings {
+            service,
+            patch,
+            min_available,
+            reset,
+        } = message.try_into()?;
+        let call = registry.set_service_settings(service, (patch, min_available), reset, time_left);
         let result = call.await.map_err(|error| status(&error))?;
         Ok(Response::new(pb::SetServiceSettingsResponse {
             header: Some(response::header(result.header)),
-            settings: Some(result.value.settings.into()),
+            settings: Some(convert::settings_to_wire(
+                result.value.settings,
+                result.value.min_available,
+            )),
+            available: result.value.available,
             changed: response::changed(result.value.effect),
         }))
     }
@@ -113,10 +159,11 @@ impl operator_server::Operator for OperatorService {
         let GetServiceSettings { service, consistency } = message.try_into()?;
         let call = registry.get_service_settings(&service, consistency, time_left);
         let result = call.await.map_err(|error| status(&error))?;
+        let (settings, min_available) = result.value;
         Ok(Response::new(pb::GetServiceSettingsResponse {
             header: Some(response::header(result.header)),
-            settings: Some(result.value.into()),
-            customized: result.value.is_customized(),
+            settings: Some(convert::settings_to_wire(settings, min_available)),
+            customized: settings.is_customized() || min_available.is_set(),
         }))
     }
 

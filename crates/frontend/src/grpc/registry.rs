@@ -213,13 +213,7 @@ impl registry_server::Registry for RegistryService {
             let (header, done) = atomic::write_if(registry, write, request_key, time_left).await?;
             (header, done.generation, done.changed)
         } else {
-            let SetAvailability {
-                key,
-                generation,
-                availability,
-                drain,
-            } = write;
-            let call = registry.set_availability(key, availability, drain, generation, request_key, time_left);
+            let call = registry.set_availability(batch::availability_mutation(write), request_key, time_left);
             let result = call.await.map_err(|error| status(&error))?;
             let Updated { generation, effect } = result.value;
             (result.header, generation.get(), response::changed(effect))
@@ -442,5 +436,6 @@ fn summary(service: ServiceSummary) -> pb::ServiceSummary {
         name: service.name.into(),
         instances: response::count(service.instances),
         available: response::count(service.available),
+        min_available: service.min_available.get().into(),
     }
 }

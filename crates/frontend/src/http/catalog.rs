@@ -83,6 +83,10 @@ impl<'a> InstanceList<'a> {
         if !query.service.is_empty() {
             return Ok(vec![query.service.clone()]);
         }
+        let namespace = Some(query.namespace.as_str()).filter(|name| !name.is_empty());
+        if let Ok(namespace) = namespace.map(str::parse).transpose() {
+            self.rpc.call.registry().count_reader(&namespace.unwrap_or_default());
+        }
         let mut names = Vec::new();
         let mut request = ListServicesRequest {
             namespace: query.namespace.clone(),

@@ -11,7 +11,7 @@ use http::{
 use quorate_gateway::Failure as _;
 use quorate_proto::{
     convert::InvalidField,
-    status::{Reason, Retry, retry_after},
+    status::{Reason, Retry, Row, retry_after},
 };
 use serde_json::{Value as Json, json};
 use tonic::Status;
@@ -47,7 +47,7 @@ impl Failure {
     /// The error object.
     pub(super) fn value(&self) -> Json {
         let mut error = json!({
-            "reason": self.reason().word(),
+            "reason": self.word(),
             "message": self.status.message(),
             "retryable": self.reason().retry() == Retry::AnyMember,
         });
@@ -74,6 +74,10 @@ impl quorate_gateway::Failure for Failure {
     fn reason(&self) -> Reason {
         Reason::of(&self.status)
     }
+
+    fn word(&self) -> &'static str {
+        Row::of(&self.status).word
+    }
 }
 
 impl From<InvalidField> for Failure {
@@ -85,7 +89,7 @@ impl From<InvalidField> for Failure {
 impl IntoResponse for Failure {
     fn into_response(self) -> Response {
         let mut response = Response::new(Body::from(self.value().to_string()));
-        let code = StatusCode::from_u16(self.reason().row().http);
+        let code = StatusCode::from_u16(Row::of(&self.status).http);
         *response.status_mut() = code.expect("a test checks the codes of the table");
         let headers = response.headers_mut();
         headers.insert(CONTENT_TYPE, JSON);

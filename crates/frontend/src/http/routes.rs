@@ -119,6 +119,12 @@ const OPERATOR: [Route; 6] = [
     delete("/v1/guards", "cluster.v1.Operator/DropGuard").nested("scope"),
 ];
 
+const GOVERNANCE: [Route; 3] = [
+    get("/v1/callers", "cluster.v1.Governance/ListCallers"),
+    get("/v1/services/{service}/events", "cluster.v1.Governance/ListEvents"),
+    get("/v1/service-metrics", "cluster.v1.Governance/ListServiceMetrics"),
+];
+
 const CLUSTER: [Route; 13] = [
     get("/v1/status", "cluster.v1.Cluster/Status"),
     get("/v1/members", "cluster.v1.Cluster/ListMembers"),
@@ -151,7 +157,7 @@ const ACCESS: [Route; 9] = [
 
 /// All routes.
 pub(super) fn routes() -> impl Iterator<Item = Route> {
-    let tables: [&[Route]; 6] = [&REGISTRY, &LEASES, &KEYS, &OPERATOR, &CLUSTER, &ACCESS];
+    let tables: [&[Route]; 7] = [&REGISTRY, &LEASES, &KEYS, &OPERATOR, &GOVERNANCE, &CLUSTER, &ACCESS];
     tables.into_iter().flatten().copied()
 }
 

@@ -56,7 +56,8 @@ fn rule(number: i32) -> Result<Option<ResolveRule>, InvalidField> {
     Ok(Some(rule))
 }
 
-const fn rule_to_wire(rule: ResolveRule) -> pb::ResolveRule {
+/// The message value of a rule.
+pub const fn rule_to_wire(rule: ResolveRule) -> pb::ResolveRule {
     match rule {
         ResolveRule::Filter => pb::ResolveRule::Filter,
         ResolveRule::Zone => pb::ResolveRule::Zone,

@@ -1,8 +1,9 @@
 //! Conversions of overrides and service settings.
 
 use quorate_model::{
-    GuardShare, InstanceKey, InvalidValue, LeaseTtl, LogTime, NamespaceName, Override, OverrideKind, OverrideTarget,
-    ProtectMinimum, ServiceName, ServiceSettings,
+    GuardShare, InstanceKey, InvalidValue, LeaseTtl, LogTime, MinAvailable, NamespaceName, Override, OverrideKind,
+    OverrideTarget, ProtectMinimum, ServiceKey, ServiceName, ServiceSettings, VersionEffect, VersionOverride,
+    VersionTarget,
 };
 
 use crate::{
@@ -37,10 +38,13 @@ fn target_from_wire(message: pb::OverrideTarget) -> Result<OverrideTarget, Inval
             service,
             zone: text("zone", zone)?,
         }),
+        Some(parts::Target::VersionDisable(_) | parts::Target::VersionWeight(_)) => {
+            Err(InvalidField::missing("target", "an instance or a zone"))
+        }
         // The kind of a newer API version is decoded as no kind.
         None => Err(InvalidField::missing(
             "target",
-            "a kind that this version supports: disable, weight or zone_out",
+            "a kind that this version supports: disable, weight, zone_out, version_disable or version_weight",
         )),
     }
 }
@@ -122,15 +126,79 @@ pub fn override_to_wire(current: &Override, now: LogTime) -> pb::Override {
     }
 }
 
+/// Whether the target of an override is a version.
+pub fn is_version_target(message: Option<&pb::OverrideTarget>) -> bool {
+    let target = message.and_then(|message| message.target.as_ref());
+    matches!(
+        target,
+        Some(parts::Target::VersionDisable(_) | parts::Target::VersionWeight(_))
+    )
+}
+
+/// Parses the target of an override, which must be a version.
+pub fn version_target(message: Option<pb::OverrideTarget>) -> Result<VersionTarget, InvalidField> {
+    let message = message.ok_or_else(|| InvalidField::missing("target", "the target of the override"))?;
+    version_target_from_wire(message).map_err(|error| error.within("target"))
+}
+
+fn version_target_from_wire(message: pb::OverrideTarget) -> Result<VersionTarget, InvalidField> {
+    let (parts::Version { version }, effect) = match message.target {
+        Some(parts::Target::VersionDisable(version)) => (version, VersionEffect::Disable),
+        Some(parts::Target::VersionWeight(version)) => (version, VersionEffect::Weight),
+        Some(parts::Target::Disable(_) | parts::Target::Weight(_) | parts::Target::ZoneOut(_)) | None => {
+            return Err(InvalidField::missing("target", "version_disable or version_weight"));
+        }
+    };
+    let service = ServiceKey {
+        namespace: field::namespace(message.namespace)?,
+        service: text("service", message.service)?,
+    };
+    Ok(VersionTarget::new(service, text("version", version)?, effect))
+}
+
+/// The message for the target of an override of a version.
+pub fn version_target_to_wire(target: &VersionTarget) -> pb::OverrideTarget {
+    let version = parts::Version {
+        version: target.version.to_string(),
+    };
+    pb::OverrideTarget {
+        namespace: target.service.namespace.to_string(),
+        service: target.service.service.to_string(),
+        target: Some(match target.effect {
+            VersionEffect::Disable => parts::Target::VersionDisable(version),
+            VersionEffect::Weight => parts::Target::VersionWeight(version),
+        }),
+    }
+}
+
+/// The message for an override of a version, with its remaining time at the log time `now`.
+pub fn version_override_to_wire(current: &VersionOverride, now: LogTime) -> pb::Override {
+    let spec = &current.spec;
+    pb::Override {
+        target: Some(version_target_to_wire(spec.target())),
+        weight: spec.weight().map_or(0, |weight| weight.get().into()),
+        reason: spec.reason().to_string(),
+        revision: current.revision.get(),
+        set_at_ms: current.set_at_ms,
+        remaining_ms: current.expires_at.map(|at| at.ms_since(now)),
+    }
+}
+
 // === impl ServiceSettings ===
+
+/// The message for the settings of a service and its minimum of available instances.
+pub fn settings_to_wire(settings: ServiceSettings, min_available: MinAvailable) -> pb::ServiceSettings {
+    pb::ServiceSettings {
+        guard_share_percent: settings.guard_share.as_percent().into(),
+        default_ttl_ms: settings.default_ttl.as_ms(),
+        protect_minimum: settings.protect_minimum.get().into(),
+        min_available: min_available.get().into(),
+    }
+}
 
 impl From<ServiceSettings> for pb::ServiceSettings {
     fn from(settings: ServiceSettings) -> Self {
-        Self {
-            guard_share_percent: settings.guard_share.as_percent().into(),
-            default_ttl_ms: settings.default_ttl.as_ms(),
-            protect_minimum: settings.protect_minimum.get().into(),
-        }
+        settings_to_wire(settings, MinAvailable::NONE)
     }
 }
 

@@ -1757,7 +1757,7 @@ pub struct OverrideTarget {
     #[prost(string, tag = "2")]
     pub service: ::prost::alloc::string::String,
     /// The kind of the override and its subject.
-    #[prost(oneof = "override_target::Target", tags = "3, 4, 5")]
+    #[prost(oneof = "override_target::Target", tags = "3, 4, 5, 6, 7")]
     pub target: ::core::option::Option<override_target::Target>,
 }
 /// Nested message and enum types in `OverrideTarget`.
@@ -1783,6 +1783,13 @@ pub mod override_target {
         #[prost(string, tag = "1")]
         pub zone: ::prost::alloc::string::String,
     }
+    /// See `version_disable` and `version_weight`.
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Version {
+        /// The exact version.
+        #[prost(string, tag = "1")]
+        pub version: ::prost::alloc::string::String,
+    }
     /// The kind of the override and its subject.
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
     pub enum Target {
@@ -1795,6 +1802,13 @@ pub mod override_target {
         /// Disables all instances in a zone.
         #[prost(message, tag = "5")]
         ZoneOut(ZoneOut),
+        /// Disables all instances of the service with a version, also those that register later. Needs feature level 3.
+        #[prost(message, tag = "6")]
+        VersionDisable(Version),
+        /// Overrides the weight of each instance of the service with a version, unless the instance has an override of its
+        /// weight. Needs feature level 3.
+        #[prost(message, tag = "7")]
+        VersionWeight(Version),
     }
 }
 /// An override, as stored by the cluster.
@@ -1839,6 +1853,9 @@ pub struct SetOverrideRequest {
     /// Wait until the write has propagated.
     #[prost(message, optional, tag = "5")]
     pub propagate: ::core::option::Option<super::super::registry::v1::Propagate>,
+    /// Set the override even if too few instances remain available.
+    #[prost(bool, tag = "6")]
+    pub force: bool,
 }
 /// See `Operator.SetOverride`.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -1902,12 +1919,15 @@ pub struct ListOverridesResponse {
     /// Response header.
     #[prost(message, optional, tag = "1")]
     pub header: ::core::option::Option<super::super::registry::v1::ResponseHeader>,
-    /// The overrides.
+    /// The overrides of instances and zones.
     #[prost(message, repeated, tag = "2")]
     pub overrides: ::prost::alloc::vec::Vec<Override>,
     /// The token of the next page; empty if this is the last one.
     #[prost(string, tag = "3")]
     pub next_page_token: ::prost::alloc::string::String,
+    /// The overrides of versions. The first page has all of them, in addition to its `page_size` other overrides.
+    #[prost(message, repeated, tag = "4")]
+    pub version_overrides: ::prost::alloc::vec::Vec<Override>,
 }
 /// The settings of a service.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1922,6 +1942,10 @@ pub struct ServiceSettings {
     /// The minimum number of instances that the guard keeps in responses when leases lapse: 0–10,000.
     #[prost(uint32, tag = "3")]
     pub protect_minimum: u32,
+    /// The number of available instances below which drains, disables and overrides of operators are refused: 0–10,000;
+    /// 0 means no minimum. Needs feature level 3.
+    #[prost(uint32, tag = "4")]
+    pub min_available: u32,
 }
 /// See `Operator.SetServiceSettings`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1944,6 +1968,9 @@ pub struct SetServiceSettingsRequest {
     /// Reset all settings to their defaults before the changes are applied.
     #[prost(bool, tag = "6")]
     pub reset: bool,
+    /// See `ServiceSettings`; absent keeps the current value. Members before 0.3.0 ignore it.
+    #[prost(uint32, optional, tag = "7")]
+    pub min_available: ::core::option::Option<u32>,
 }
 /// See `Operator.SetServiceSettings`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1957,6 +1984,10 @@ pub struct SetServiceSettingsResponse {
     /// Whether anything changed.
     #[prost(bool, tag = "3")]
     pub changed: bool,
+    /// The number of instances that count towards `min_available` now: those that are available and not suspect. Only set
+    /// if the service has a minimum, or the request sets `min_available`.
+    #[prost(uint32, tag = "4")]
+    pub available: u32,
 }
 /// See `Operator.GetServiceSettings`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2068,7 +2099,8 @@ pub mod operator_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
-        /// Sets an override. Replaces an existing override with the same target and kind.
+        /// Sets an override. Replaces an existing override with the same target and kind. Fails with BELOW_MINIMUM if it would
+        /// leave a service fewer available instances than its minimum, or if an override of a version would leave none.
         pub async fn set_override(
             &mut self,
             request: impl tonic::IntoRequest<super::SetOverrideRequest>,
@@ -2289,7 +2321,8 @@ pub mod operator_server {
     /// Generated trait containing gRPC methods that should be implemented for use with OperatorServer.
     #[async_trait]
     pub trait Operator: std::marker::Send + std::marker::Sync + 'static {
-        /// Sets an override. Replaces an existing override with the same target and kind.
+        /// Sets an override. Replaces an existing override with the same target and kind. Fails with BELOW_MINIMUM if it would
+        /// leave a service fewer available instances than its minimum, or if an override of a version would leave none.
         async fn set_override(
             &self,
             request: tonic::Request<super::SetOverrideRequest>,

@@ -733,6 +733,10 @@ pub struct SetAvailabilityRequest {
     /// A condition instead of `if_revision`: the instance exists.
     #[prost(bool, tag = "10")]
     pub if_exists: bool,
+    /// Drain or disable the instance even if its service then has fewer available instances than its minimum.
+    /// BELOW_MINIMUM otherwise. A request with a `generation` is never refused for that reason.
+    #[prost(bool, tag = "11")]
+    pub force: bool,
 }
 /// See `Registry.SetAvailability`.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -1103,6 +1107,9 @@ pub struct ServiceSummary {
     /// The number of instances that may be called.
     #[prost(uint32, tag = "3")]
     pub available: u32,
+    /// Its minimum of available instances; 0 if it has none. A service with a minimum is listed even without instances.
+    #[prost(uint32, tag = "4")]
+    pub min_available: u32,
 }
 /// See `Registry.ListServices`.
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -1,8 +1,9 @@
 //! Requests about overrides and service settings.
 
 use quorate_model::{
-    Consistency, ExpiresAfter, GuardShare, LeaseTtl, NamespaceName, OverrideReason, OverrideSpec, OverrideTarget,
-    PageRequest, Propagate, ProtectMinimum, ServiceKey, ServiceName, SettingsPatch,
+    Consistency, ExpiresAfter, GuardShare, LeaseTtl, MinAvailable, NamespaceName, OverrideReason, OverrideSpec,
+    OverrideTarget, PageRequest, Propagate, ProtectMinimum, ServiceKey, ServiceName, SettingsPatch,
+    VersionOverrideSpec, VersionTarget,
 };
 
 use crate::{
@@ -24,6 +25,30 @@ pub struct SetOverride {
     pub spec: OverrideSpec,
     /// The lifetime; unlimited if absent.
     pub expires_after: Option<ExpiresAfter>,
+    /// How long to wait for propagation; not at all if absent.
+    pub propagate: Option<Propagate>,
+    /// Whether services may fall below their minimums of available instances.
+    pub force: bool,
+}
+
+/// See `Operator.SetOverride`, with a version as the target.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct SetVersionOverride {
+    /// The override.
+    pub spec: VersionOverrideSpec,
+    /// The lifetime; unlimited if absent.
+    pub expires_after: Option<ExpiresAfter>,
+    /// How long to wait for propagation; not at all if absent.
+    pub propagate: Option<Propagate>,
+    /// Whether the service may fall below its minimum, or have no available instance.
+    pub force: bool,
+}
+
+/// See `Operator.ClearOverride`, with a version as the target.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ClearVersionOverride {
+    /// The target of the override.
+    pub target: VersionTarget,
     /// How long to wait for propagation; not at all if absent.
     pub propagate: Option<Propagate>,
 }
@@ -57,6 +82,8 @@ pub struct SetServiceSettings {
     pub service: ServiceKey,
     /// The changes.
     pub patch: SettingsPatch,
+    /// The new minimum of available instances; unchanged if absent.
+    pub min_available: Option<MinAvailable>,
     /// Whether all settings are reset to their defaults first.
     pub reset: bool,
 }
@@ -79,14 +106,12 @@ impl TryFrom<pb::SetOverrideRequest> for SetOverride {
         let target = convert::override_target(message.target)?;
         let weight = convert::weight(message.weight)?;
         let reason: OverrideReason = text("reason", message.reason)?;
-        let expires_after = match message.expires_after_ms {
-            0 => None,
-            ms => Some(ExpiresAfter::from_ms(ms).field("expires_after_ms")?),
-        };
+        let expires_after = expires_after(message.expires_after_ms)?;
         Ok(Self {
             spec: OverrideSpec::new(target, weight, reason).field("weight")?,
             expires_after,
             propagate: propagation::from_wire(message.propagate)?,
+            force: message.force,
         })
     }
 }
@@ -99,6 +124,68 @@ impl From<SetOverride> for pb::SetOverrideRequest {
             weight: spec.weight().map(|weight| weight.get().into()),
             reason: spec.reason().to_string(),
             expires_after_ms: request.expires_after.map_or(0, ExpiresAfter::as_ms),
+            propagate: propagation::to_wire(request.propagate),
+            force: request.force,
+        }
+    }
+}
+
+fn expires_after(ms: u64) -> Result<Option<ExpiresAfter>, InvalidField> {
+    (ms > 0)
+        .then(|| ExpiresAfter::from_ms(ms))
+        .transpose()
+        .field("expires_after_ms")
+}
+
+// === impl SetVersionOverride ===
+
+impl TryFrom<pb::SetOverrideRequest> for SetVersionOverride {
+    type Error = InvalidField;
+
+    fn try_from(message: pb::SetOverrideRequest) -> Result<Self, InvalidField> {
+        let target = convert::version_target(message.target)?;
+        let weight = convert::weight(message.weight)?;
+        let reason: OverrideReason = text("reason", message.reason)?;
+        Ok(Self {
+            spec: VersionOverrideSpec::new(target, weight, reason).field("weight")?,
+            expires_after: expires_after(message.expires_after_ms)?,
+            propagate: propagation::from_wire(message.propagate)?,
+            force: message.force,
+        })
+    }
+}
+
+impl From<SetVersionOverride> for pb::SetOverrideRequest {
+    fn from(request: SetVersionOverride) -> Self {
+        let spec = &request.spec;
+        Self {
+            target: Some(convert::version_target_to_wire(spec.target())),
+            weight: spec.weight().map(|weight| weight.get().into()),
+            reason: spec.reason().to_string(),
+            expires_after_ms: request.expires_after.map_or(0, ExpiresAfter::as_ms),
+            propagate: propagation::to_wire(request.propagate),
+            force: request.force,
+        }
+    }
+}
+
+// === impl ClearVersionOverride ===
+
+impl TryFrom<pb::ClearOverrideRequest> for ClearVersionOverride {
+    type Error = InvalidField;
+
+    fn try_from(message: pb::ClearOverrideRequest) -> Result<Self, InvalidField> {
+        Ok(Self {
+            target: convert::version_target(message.target)?,
+            propagate: propagation::from_wire(message.propagate)?,
+        })
+    }
+}
+
+impl From<ClearVersionOverride> for pb::ClearOverrideRequest {
+    fn from(request: ClearVersionOverride) -> Self {
+        Self {
+            target: Some(convert::version_target_to_wire(&request.target)),
             propagate: propagation::to_wire(request.propagate),
         }
     }
@@ -169,6 +256,7 @@ impl TryFrom<pb::SetServiceSettingsRequest> for SetServiceSettings {
         let guard_share = message.guard_share_percent.map(GuardShare::from_percent).transpose();
         let default_ttl = message.default_ttl_ms.map(LeaseTtl::from_ms).transpose();
         let protect_minimum = message.protect_minimum.map(ProtectMinimum::try_from).transpose();
+        let min_available = message.min_available.map(MinAvailable::try_from).transpose();
         Ok(Self {
             service: service_key(message.namespace, message.service)?,
             patch: SettingsPatch {
@@ -176,6 +264,7 @@ impl TryFrom<pb::SetServiceSettingsRequest> for SetServiceSettings {
                 default_ttl: default_ttl.field("default_ttl_ms")?,
                 protect_minimum: protect_minimum.field("protect_minimum")?,
             },
+            min_available: min_available.field("min_available")?,
             reset: message.reset,
         })
     }
@@ -190,6 +279,7 @@ impl From<SetServiceSettings> for pb::SetServiceSettingsRequest {
             guard_share_percent: patch.guard_share.map(|share| share.as_percent().into()),
             default_ttl_ms: patch.default_ttl.map(LeaseTtl::as_ms),
             protect_minimum: patch.protect_minimum.map(|minimum| minimum.get().into()),
+            min_available: request.min_available.map(|minimum| minimum.get().into()),
             reset: request.reset,
         }
     }

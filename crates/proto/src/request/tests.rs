@@ -92,7 +92,7 @@ proptest! {
         generation in strategies::generation(),
         (availability, drain) in availability_and_drain(),
     ) {
-        let request = SetAvailability { key, generation, availability, drain };
+        let request = SetAvailability { key, generation, availability, drain, force: drain.is_some() };
         prop_assert_eq!(round_trip::<_, pb::SetAvailabilityRequest>(request.clone()), request);
     }
 

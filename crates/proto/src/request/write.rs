@@ -211,6 +211,7 @@ impl TryFrom<pb::SetAvailabilityRequest> for SetAvailability {
             generation: message.generation.map(Generation::new),
             availability,
             drain: drain(availability, message.drain_ms)?,
+            force: message.force,
         })
     }
 }
@@ -227,6 +228,7 @@ impl From<SetAvailability> for pb::SetAvailabilityRequest {
             if_revision: None,
             if_exists: false,
             drain_ms: request.drain.map_or(0, DrainTime::as_ms),
+            force: request.force,
             propagate: None,
         }
     }

@@ -95,10 +95,17 @@ fn only_temporary_failures_may_be_retried_on_any_member() {
 }
 
 #[test]
+fn below_minimum_has_its_own_row_and_is_never_retried() {
+    let status = below_minimum("why");
+    assert!(is_below_minimum(&status) && !is_below_minimum(&Reason::StaleGeneration.status("why")));
+    assert_eq!((Row::of(&status), status.message()), (BELOW_MINIMUM, "why"));
+    assert_eq!(Reason::of(&status).retry(), Retry::Never);
+}
+
+#[test]
 fn documentation_contains_the_error_table() {
     let mut expected = String::new();
-    for reason in Reason::ALL {
-        let row = reason.row();
+    for row in Reason::ALL.iter().map(|reason| reason.row()).chain([BELOW_MINIMUM]) {
         let retry = match row.retry {
             Retry::Never => "no",
             Retry::AnyMember => "any member",

@@ -1,8 +1,15 @@
 //! Callers, and the credentials that they present.
 
-use std::{future, net::SocketAddr, sync::Arc};
+use std::{
+    future,
+    net::SocketAddr,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+};
 
-use quorate_model::{RoleName, Token, TokenHash, TokenId, TokenText};
+use quorate_model::{Owner, RoleName, Token, TokenHash, TokenId, TokenText};
 use quorate_state::{Access, Sender};
 use ring::digest::{SHA256, digest};
 use tokio::sync::watch;
@@ -25,6 +32,8 @@ struct Parts {
     /// Absent for other credentials, and for tasks of this member that act as its administrator.
     admin_token: Option<PresentedAdminToken>,
     loads: LoadReporter,
+    /// Whether the request reads a whole namespace, service by service.
+    is_reader: AtomicBool,
 }
 
 /// The administrator token that a caller presented, and the one that the member has now.
@@ -43,6 +52,19 @@ pub struct RequestSource {
     pub address: Option<SocketAddr>,
     /// The subject of the client's certificate, if it has one.
     pub certificate: Option<String>,
+    /// How the lookups of the request are counted; not at all for operators and for tasks of this member.
+    pub label: Option<CallerLabel>,
+}
+
+/// Describes a client in the lists of the callers of services.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct CallerLabel {
+    /// The name of the API.
+    pub api: &'static str,
+    /// The id that the client has sent.
+    pub client: Option<Owner>,
+    /// Whether it has sent a token. The default token of a port names no caller.
+    pub has_own_token: bool,
 }
 
 /// The credential of a caller. Contains no secret.
@@ -140,6 +162,7 @@ impl Parts {
             source,
             admin_token: None,
             loads: LoadReporter::default(),
+            is_reader: AtomicBool::new(false),
         }
     }
 }
@@ -187,6 +210,15 @@ impl Caller {
     /// Where the request comes from.
     pub(crate) fn source(&self) -> &RequestSource {
         &self.0.source
+    }
+
+    /// Records that the request reads a whole namespace.
+    pub(crate) fn set_reader(&self) {
+        self.0.is_reader.store(true, Ordering::Relaxed);
+    }
+
+    pub(crate) fn is_reader(&self) -> bool {
+        self.0.is_reader.load(Ordering::Relaxed)
     }
 
     /// The id of the token, valid or not.

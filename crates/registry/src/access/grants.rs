@@ -3,7 +3,7 @@
 use std::cell::LazyCell;
 
 use quorate_model::{
-    ClusterAction, Permission, ReadableServices, Role, Rule, ServiceAction,
+    ClusterAction, Permission, ReadableServices, Role, Rule, RuleAction, ServiceAction,
     keys::{KeyAction, KeyPermission, KeyScope},
 };
 use quorate_state::{LeaseRecord, RaisedGuard};
@@ -76,6 +76,18 @@ impl Grants {
         ReadableServices::matching(all_rules.filter_map(|rule| match rule {
             Rule::Service(_, pattern) => Some(pattern.clone()),
             Rule::Cluster(_) => None,
+        }))
+    }
+
+    /// The services that the caller may operate.
+    pub(crate) fn operable(&self) -> ReadableServices {
+        let Self::Roles(roles) = self else {
+            return ReadableServices::All;
+        };
+        let all_rules = roles.iter().flat_map(Role::rules);
+        ReadableServices::matching(all_rules.filter_map(|rule| match rule {
+            Rule::Service(RuleAction::Operate, pattern) => Some(pattern.clone()),
+            Rule::Service(..) | Rule::Cluster(_) => None,
         }))
     }
 

@@ -4,7 +4,7 @@ use quorate_model::{
     Incarnation, LeaseId, Owner, Permission, ServiceAction,
     keys::{KeyAction, KeyPermission, KeyScope, Operation, TransactionParts},
 };
-use quorate_state::{Command, ConsulCommand, Mutation, Requirement, Verbs};
+use quorate_state::{Command, ConsulCommand, GovernanceCommand, Mutation, Requirement, Verbs};
 
 /// The length in bytes after which the audit only counts the operations of a transaction. With its escapes, a list of all
 /// keys could have megabytes.
@@ -122,13 +122,13 @@ impl From<KeyPermission> for Needs {
 /// The objects that a caller's command changes, for the audit. Values of keys are never among them.
 pub(crate) fn target_of(command: &Command) -> String {
     match command {
-        Command::Mutate(mutation) => mutation.key().to_string(),
+        Command::Mutate(mutation) => target_of_mutation(mutation),
         Command::Batch { items, .. } => {
-            let keys: Vec<String> = items.iter().map(|(_, mutation)| mutation.key().to_string()).collect();
+            let keys: Vec<String> = items.iter().map(|(_, mutation)| target_of_mutation(mutation)).collect();
             keys.join(",")
         }
         Command::Atomic(batch) => {
-            let mut keys: Vec<String> = batch.mutations().map(|mutation| mutation.key().to_string()).collect();
+            let mut keys: Vec<String> = batch.mutations().map(target_of_mutation).collect();
             keys.dedup();
             keys.join(",")
         }
@@ -156,6 +156,15 @@ pub(crate) fn target_of(command: &Command) -> String {
             ConsulCommand::CreateSession(grant) => format!("session on node {:?}", grant.session.node),
             ConsulCommand::DestroySession(id) => format!("session {id}"),
         },
+        Command::Governance(command) => match &**command {
+            GovernanceCommand::SetMinimum {
+                service, min_available, ..
+            } => format!("{service} min-available={min_available}"),
+            GovernanceCommand::ForceOverride { spec, .. } => format!("force {}", spec.target()),
+            GovernanceCommand::SetVersionOverride { spec, force: true, .. } => format!("force {}", spec.target()),
+            GovernanceCommand::SetVersionOverride { spec, .. } => spec.target().to_string(),
+            GovernanceCommand::ClearVersionOverride(target) => target.to_string(),
+        },
         Command::SetStoreSize(size) => format!("key store of {} bytes", size.get()),
         Command::Bootstrap { .. }
         | Command::AllocateMember { .. }
@@ -168,6 +177,12 @@ pub(crate) fn target_of(command: &Command) -> String {
         | Command::ReportChecks { .. }
         | Command::RaiseFeatureLevel { .. } => String::new(),
     }
+}
+
+/// The instance that a mutation changes, for the audit.
+pub(crate) fn target_of_mutation(mutation: &Mutation) -> String {
+    let force = if mutation.is_forced() { "force " } else { "" };
+    format!("{force}{}", mutation.key())
 }
 
 fn target_of_transaction(transaction: &TransactionParts) -> String {

@@ -39,6 +39,7 @@ fn check(state: &State, mutation: &Mutation) -> Result<(), Rejection> {
         Mutation::Update { .. }
         | Mutation::Deregister { .. }
         | Mutation::SetAvailability { .. }
+        | Mutation::ForceAvailability { .. }
         | Mutation::ReportCheck { .. } => Ok(()),
     }
 }

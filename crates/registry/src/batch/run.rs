@@ -200,6 +200,7 @@ fn item_outcomes(applied: Applied, count: usize) -> Result<(Revision, Vec<ItemOu
         | Outcome::AccessChanged { .. }
         | Outcome::AccessRemoved { .. }
         | Outcome::Verbs(_)
+        | Outcome::MinimumSet { .. }
         | Outcome::SettingsSet { .. } => Err(Error::outcome_mismatch()),
     }
 }

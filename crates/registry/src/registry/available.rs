@@ -48,6 +48,7 @@ impl CallerRegistry {
         time_left: Duration,
     ) -> Result<WithHeader<AvailableInstances>, Error> {
         self.read(read_service(key), consistency, time_left, |state, grants| {
+            self.count_lookup(key, None);
             let service = state.service(key).filter(|_| state.raised_guard_count() == 0);
             if let Some(service) = service {
                 return AvailableInstances::Cacheable(ServiceState {

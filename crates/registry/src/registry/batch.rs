@@ -9,7 +9,7 @@ use quorate_state::Mutation;
 use super::{CallerRegistry, Shared};
 use crate::{
     BatchOutcomes, Error, WithHeader,
-    access::Needs,
+    access::{Needs, target_of_mutation},
     admission::check_certificates,
     batch::{
         AuthorizeItems, AuthorizedItems, BatchContext, BatchRun, Entry, PackedBatch, Packer, common_failure,
@@ -34,7 +34,7 @@ impl CallerRegistry {
     #[boxed]
     pub async fn write_batch(
         &self,
-        mutations: Vec<(u32, Mutation)>,
+        mut mutations: Vec<(u32, Mutation)>,
         request_key: Option<RequestKey>,
         time_left: Duration,
     ) -> Result<WithHeader<BatchOutcomes>, Error> {
@@ -46,6 +46,10 @@ impl CallerRegistry {
             ..
         } = &*self.shared;
         let deadline = self.shared.deadline(time_left);
+        if mutations.iter().any(|(_, mutation)| mutation.is_forced()) && !self.has_minimums(&deadline).await? {
+            let ordinary = |(position, mutation): (u32, Mutation)| (position, mutation.without_exemption());
+            mutations = mutations.into_iter().map(ordinary).collect();
+        }
         let authorizer = BatchAuthorizer {
             registry: self,
             request_key,
@@ -59,7 +63,7 @@ impl CallerRegistry {
         // The refused items have records already.
         let targets = permitted
             .iter()
-            .map(|(position, mutation)| (*position, mutation.key().to_string()));
+            .map(|(position, mutation)| (*position, target_of_mutation(mutation)));
         let (positions, targets): (Vec<u32>, Vec<String>) =
             if audit.is_on() { targets.unzip() } else { <_>::default() };
         let mut accepted = Entry::with_capacity(permitted.len());

@@ -49,7 +49,11 @@ impl CallerRegistry {
     }
 }
 
-fn explain(effective_states: &EffectiveStates, filter: &Filter, instance: &Arc<Instance>) -> ExplainedInstance {
+pub(crate) fn explain(
+    effective_states: &EffectiveStates,
+    filter: &Filter,
+    instance: &Arc<Instance>,
+) -> ExplainedInstance {
     let standing = effective_states.effective_state(instance);
     let resolved = ResolvedInstance {
         instance: Arc::clone(instance),
@@ -69,7 +73,7 @@ fn explain(effective_states: &EffectiveStates, filter: &Filter, instance: &Arc<I
 }
 
 /// The cause of a mismatch that does not depend on overrides.
-fn excluded(mismatch: Mismatch, filter: &Filter, instance: &Instance) -> Cause {
+pub(crate) fn excluded(mismatch: Mismatch, filter: &Filter, instance: &Instance) -> Cause {
     let changed = instance.modify_revision();
     let (rule, explanation, since) = match mismatch {
         Mismatch::Version => (ResolveRule::Filter, wrong_version(filter, instance), changed),
@@ -103,7 +107,8 @@ fn unavailable(effective_states: &EffectiveStates, filter: &Filter, resolved: &R
     let is_own = !filter.matches_availability(instance.availability());
     let disabling = effective_states.disabling_override(instance).filter(|_| !is_own);
     let Some(disabling) = disabling else {
-        return excluded(Mismatch::Availability, filter, instance);
+        let withdrawn = withdrawn(effective_states, instance).filter(|_| !is_own);
+        return withdrawn.unwrap_or_else(|| excluded(Mismatch::Availability, filter, instance));
     };
     let (target, reason) = (disabling.spec.target(), disabling.spec.reason());
     let explanation = match target.kind() {
@@ -115,6 +120,17 @@ fn unavailable(effective_states: &EffectiveStates, filter: &Filter, resolved: &R
         explanation,
         since: disabling.revision,
     }
+}
+
+/// The cause for an instance whose version is disabled.
+fn withdrawn(effective_states: &EffectiveStates, instance: &Instance) -> Option<Cause> {
+    let disabling = effective_states.disabling_version_override(instance)?;
+    let (version, reason) = (&disabling.spec.target().version, disabling.spec.reason());
+    Some(Cause {
+        rule: ResolveRule::Override,
+        explanation: format!("an override disables version {version}: {reason}"),
+        since: disabling.revision,
+    })
 }
 
 fn kept_by_guard(effective_states: &EffectiveStates, instance: &Instance) -> Option<Cause> {
@@ -173,7 +189,7 @@ fn wrong_health(instance: &Instance) -> String {
     }
 }
 
-fn lapsed_lease(instance: &Instance) -> String {
+pub(crate) fn lapsed_lease(instance: &Instance) -> String {
     let lease = instance.lease().map_or(0, LeaseId::get);
     format!("its lease {lease} was not renewed in time")
 }

@@ -3,55 +3,88 @@
 use std::{sync::Arc, time::Duration};
 
 use quorate_model::{
-    Consistency, ExpiresAfter, NamespaceName, OverrideSpec, OverrideTarget, PageRequest, Permission, ServiceKey,
-    ServiceName, ServiceSettings, SettingsPatch, WatchScope,
+    Consistency, ExpiresAfter, MinAvailable, NamespaceName, OverrideSpec, OverrideTarget, PageRequest, Permission,
+    ServiceKey, ServiceName, ServiceSettings, SettingsPatch, VersionOverrideSpec, VersionTarget, WatchScope,
 };
-use quorate_state::{Command, Effect, Outcome};
+use quorate_state::{Command, Effect, GovernanceCommand, Outcome};
 
 use super::{CallerRegistry, reads::read_service};
 use crate::{Error, OverridePage, SettingsSet, WithHeader, route::Retry};
 
 impl CallerRegistry {
-    /// Sets an override, and replaces the one with the same target. Returns whether anything changed.
+    /// Sets an override, and replaces the one with the same target. `force` overrules the minimums of services. Returns
+    /// whether anything changed.
     pub async fn set_override(
         &self,
         spec: OverrideSpec,
         expires_after: Option<ExpiresAfter>,
+        force: bool,
         time_left: Duration,
     ) -> Result<WithHeader<Effect>, Error> {
-        let command = Command::SetOverride {
+        let (deadline, set_at_ms) = (self.shared.deadline(time_left), self.shared.clock.wall_ms());
+        let command = if force && self.has_minimums(&deadline).await? {
+            governance(GovernanceCommand::ForceOverride {
+                spec,
+                expires_after,
+                set_at_ms,
+            })
+        } else {
+            Command::SetOverride {
+                spec,
+                expires_after,
+                set_at_ms,
+            }
+        };
+        self.write(&command, Retry::NotIdempotent, &deadline, |outcome| {
+            effect_of_set(&outcome)
+        })
+        .await
+    }
+
+    /// The same for an override of a version.
+    pub async fn set_version_override(
+        &self,
+        spec: VersionOverrideSpec,
+        expires_after: Option<ExpiresAfter>,
+        force: bool,
+        time_left: Duration,
+    ) -> Result<WithHeader<Effect>, Error> {
+        let (deadline, set_at_ms) = (self.shared.deadline(time_left), self.shared.clock.wall_ms());
+        let command = governance(GovernanceCommand::SetVersionOverride {
             spec,
             expires_after,
-            set_at_ms: self.shared.clock.wall_ms(),
-        };
-        self.write(
-            &command,
-            Retry::NotIdempotent,
-            &self.shared.deadline(time_left),
-            |outcome| {
-                let Outcome::OverrideSet { effect, .. } = outcome else {
-                    return None;
-                };
-                Some(effect)
-            },
-        )
+            set_at_ms,
+            force,
+        });
+        self.write(&command, Retry::NotIdempotent, &deadline, |outcome| {
+            effect_of_set(&outcome)
+        })
         .await
     }
 
     /// Clears an override. Returns whether it existed.
     pub async fn clear_override(&self, target: OverrideTarget, time_left: Duration) -> Result<WithHeader<bool>, Error> {
-        let command = Command::ClearOverride { target };
-        self.write(
-            &command,
-            Retry::NotIdempotent,
-            &self.shared.deadline(time_left),
-            |outcome| {
-                let Outcome::OverrideCleared { existed } = outcome else {
-                    return None;
-                };
-                Some(existed)
-            },
-        )
+        self.write_clear(&Command::ClearOverride { target }, time_left).await
+    }
+
+    /// The same for an override of a version.
+    pub async fn clear_version_override(
+        &self,
+        target: VersionTarget,
+        time_left: Duration,
+    ) -> Result<WithHeader<bool>, Error> {
+        self.write_clear(&governance(GovernanceCommand::ClearVersionOverride(target)), time_left)
+            .await
+    }
+
+    async fn write_clear(&self, command: &Command, time_left: Duration) -> Result<WithHeader<bool>, Error> {
+        let deadline = self.shared.deadline(time_left);
+        self.write(command, Retry::NotIdempotent, &deadline, |outcome| {
+            let Outcome::OverrideCleared { existed } = outcome else {
+                return None;
+            };
+            Some(existed)
+        })
         .await
     }
 
@@ -78,7 +111,14 @@ impl CallerRegistry {
                 WatchScope::Prefix(..) | WatchScope::Namespace(_) => readable.reaches(namespace),
             });
             let (overrides, next) = page.paginate(size_max, all, |current| current.spec.target());
+            let versions = page
+                .after
+                .is_none()
+                .then(|| state.version_overrides_in(namespace, service));
+            let versions = versions.into_iter().flatten();
+            let versions = versions.filter(|current| readable.contains(&current.spec.target().service));
             OverridePage {
+                versions: versions.map(Arc::clone).collect(),
                 overrides: overrides.into_iter().map(Arc::clone).collect(),
                 // The last entry may be old, and the leader knows the current log time.
                 now: consensus.log_time().max(state.log_time()),
@@ -92,35 +132,73 @@ impl CallerRegistry {
     pub async fn set_service_settings(
         &self,
         service: ServiceKey,
-        patch: SettingsPatch,
+        (patch, min_available): (SettingsPatch, Option<MinAvailable>),
         reset: bool,
         time_left: Duration,
     ) -> Result<WithHeader<SettingsSet>, Error> {
-        let command = Command::SetServiceSettings { service, patch, reset };
+        let command = match min_available {
+            Some(min_available) => governance(GovernanceCommand::SetMinimum {
+                service,
+                min_available,
+                patch,
+                reset,
+            }),
+            None => Command::SetServiceSettings { service, patch, reset },
+        };
         self.write(
             &command,
             Retry::NotIdempotent,
             &self.shared.deadline(time_left),
             |outcome| {
+                if let Outcome::MinimumSet {
+                    settings,
+                    min_available,
+                    available,
+                    effect,
+                } = outcome
+                {
+                    return Some(SettingsSet {
+                        settings,
+                        min_available,
+                        available,
+                        effect,
+                    });
+                }
                 let Outcome::SettingsSet { settings, effect } = outcome else {
                     return None;
                 };
-                Some(SettingsSet { settings, effect })
+                Some(SettingsSet {
+                    settings,
+                    min_available: MinAvailable::NONE,
+                    available: 0,
+                    effect,
+                })
             },
         )
         .await
     }
 
-    /// Returns the settings of a service; the defaults if they were never changed.
+    /// Returns the settings of a service and its minimum; the defaults if they were never changed.
     pub async fn get_service_settings(
         &self,
         service: &ServiceKey,
         consistency: Consistency,
         time_left: Duration,
-    ) -> Result<WithHeader<ServiceSettings>, Error> {
+    ) -> Result<WithHeader<(ServiceSettings, MinAvailable)>, Error> {
         self.read(read_service(service), consistency, time_left, |state, _| {
-            state.settings(service)
+            (state.settings(service), state.min_available(service))
         })
         .await
     }
+}
+
+fn governance(command: GovernanceCommand) -> Command {
+    Command::Governance(Box::new(command))
+}
+
+fn effect_of_set(outcome: &Outcome) -> Option<Effect> {
+    let Outcome::OverrideSet { effect, .. } = outcome else {
+        return None;
+    };
+    Some(*effect)
 }

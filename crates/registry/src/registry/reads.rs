@@ -18,6 +18,26 @@ use crate::{
     selection::{select_after, select_instances},
 };
 
+/// The services of a namespace that have instances or a minimum, in the order of their names. Those up to `after` may
+/// be left out.
+fn listed_services<'a>(
+    state: &'a State,
+    namespace: &'a NamespaceName,
+    after: Option<&ServiceName>,
+) -> impl Iterator<Item = &'a ServiceKey> + use<'a> {
+    let mut existing = state
+        .services_after(namespace, after)
+        .map(|service| service.key())
+        .peekable();
+    let mut with_minimum = state.minimums_in(namespace).map(|(key, _)| key).peekable();
+    std::iter::from_fn(move || {
+        let next = *existing.peek().into_iter().chain(with_minimum.peek()).min()?;
+        existing.next_if_eq(&next);
+        with_minimum.next_if_eq(&next);
+        Some(next)
+    })
+}
+
 // === impl Registry ===
 
 impl Registry {
@@ -65,6 +85,9 @@ impl CallerRegistry {
         time_left: Duration,
     ) -> Result<WithHeader<InstancePage>, Error> {
         self.read(read_service(key), consistency, time_left, |state, grants| {
+            if page.after.is_none() {
+                self.count_lookup(key, filter.version.as_ref());
+            }
             self.instances(state, grants, key, filter, page, limits::INSTANCES_PER_SERVICE_MAX)
         })
         .await
@@ -88,6 +111,7 @@ impl CallerRegistry {
             | Policy::LeastLoad => self.shared.pick_state.random(),
         };
         self.read(read_service(key), consistency, time_left, |state, _| {
+            self.count_lookup(key, filter.version.as_ref());
             let service = state.service(key);
             let mut matching: Vec<ResolvedInstance> = service
                 .as_deref()
@@ -120,13 +144,16 @@ impl CallerRegistry {
         let size_max = self.shared.limits.page_size_max;
         self.read(Permission::Token, consistency, time_left, |state, grants| {
             let readable = grants.readable();
-            let all = state.services_after(namespace, page.after.as_ref());
-            let all = all.filter(|service| readable.contains(service.key()));
-            let (services, next) = page.paginate(size_max, all, |service| &service.key().service);
-            let services = services.into_iter().map(|service| ServiceSummary {
-                name: service.key().service.clone(),
-                instances: service.len(),
-                available: state.available_count(service),
+            let all = listed_services(state, namespace, page.after.as_ref()).filter(|key| readable.contains(key));
+            let (services, next) = page.paginate(size_max, all, |key| &key.service);
+            let services = services.into_iter().map(|key| {
+                let service = state.service(key);
+                ServiceSummary {
+                    name: key.service.clone(),
+                    instances: service.as_ref().map_or(0, |service| service.len()),
+                    available: service.map_or(0, |service| state.available_count(&service)),
+                    min_available: state.min_available(key),
+                }
             });
             ServicePage {
                 services: services.collect(),
@@ -150,6 +177,9 @@ impl CallerRegistry {
             ..Filter::default()
         };
         self.read(read_service(key), consistency, time_left, |state, grants| {
+            if page.after.is_none() {
+                self.count_lookup(key, None);
+            }
             self.instances(state, grants, key, &all_instances, page, size_max)
         })
         .await

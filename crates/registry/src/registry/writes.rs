@@ -6,8 +6,8 @@ use async_recursion::async_recursion as boxed;
 use bytes::Bytes;
 use quorate_consensus::Applied;
 use quorate_model::{
-    Availability, CheckName, CheckOutput, Consistency, DrainTime, FeatureLevel, Generation, InstanceKey, InstancePatch,
-    InstanceSpec, Lifetime, Permission, Renewal, RequestKey, Revision, ServiceAction, Takeover, Verdict,
+    CheckName, CheckOutput, Consistency, FeatureLevel, Generation, InstanceKey, InstancePatch, InstanceSpec, Lifetime,
+    Permission, Renewal, RequestKey, Revision, ServiceAction, Takeover, Verdict,
 };
 use quorate_state::{
     Command, CommandProperties, Effect, Mutation, MutationOutcome, Outcome, RegistrationChange, Rejection, VerbOutcome,
@@ -109,23 +109,18 @@ impl CallerRegistry {
         .await
     }
 
-    /// Sets the availability of an instance. `drain` limits the duration of draining.
+    /// Applies a mutation that sets the availability of an instance.
     pub async fn set_availability(
         &self,
-        key: InstanceKey,
-        availability: Availability,
-        drain: Option<DrainTime>,
-        generation: Option<Generation>,
+        mut mutation: Mutation,
         request_key: Option<RequestKey>,
         time_left: Duration,
     ) -> Result<WithHeader<Updated>, Error> {
-        let mutation = Mutation::SetAvailability {
-            key,
-            availability,
-            drain,
-            generation,
-        };
-        self.mutate(mutation, request_key, &self.shared.deadline(time_left), |mutated| {
+        let deadline = self.shared.deadline(time_left);
+        if mutation.is_forced() && !self.has_minimums(&deadline).await? {
+            mutation = mutation.without_exemption();
+        }
+        self.mutate(mutation, request_key, &deadline, |mutated| {
             let MutationOutcome::AvailabilitySet { generation, effect, .. } = mutated else {
                 return None;
             };
@@ -310,6 +305,14 @@ impl CallerRegistry {
         Ok(())
     }
 
+    /// Whether the feature level has minimums of available instances. Below it, a forced write is an ordinary one.
+    pub(super) async fn has_minimums(&self, deadline: &Deadline) -> Result<bool, Error> {
+        match self.check_level(FeatureLevel::GOVERNANCE, deadline).await {
+            Err(Error::UpgradePending { .. }) => Ok(false),
+            checked => checked.map(|()| true),
+        }
+    }
+
     /// Rejects an instance that exceeds a capacity limit. Confirms that with a linearizable read, because this member
     /// may lag behind.
     ///
@@ -366,6 +369,7 @@ fn single_mutation(outcome: Outcome) -> Option<Result<MutationOutcome, Error>> {
         | Outcome::ProbersSet { .. }
         | Outcome::ChecksReported { .. }
         | Outcome::SettingsSet { .. }
+        | Outcome::MinimumSet { .. }
         | Outcome::FeatureLevelRaised { .. }
         | Outcome::AccessChanged { .. }
         | Outcome::AccessRemoved { .. }

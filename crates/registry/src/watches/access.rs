@@ -33,6 +33,10 @@ impl WatchAccess {
         access
     }
 
+    pub(super) fn caller(&self) -> &CallerRegistry {
+        &self.caller
+    }
+
     /// Authorizes a subscription, and restricts it to the services that the watcher may read.
     pub(super) async fn authorize(&self, target: WatchTarget) -> Result<VisibleTarget, Error> {
         let permission = permission(&target.scope);

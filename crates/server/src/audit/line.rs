@@ -43,6 +43,7 @@ pub(super) fn append_lines(event: &AuditEvent, lines: &mut Vec<u8>) {
         method,
         address,
         certificate,
+        ..
     } = source;
     let time = format!("{:.3}", timestamp(*at_ms));
     let token = match token {
@@ -59,7 +60,7 @@ pub(super) fn append_lines(event: &AuditEvent, lines: &mut Vec<u8>) {
             certificate: certificate.as_deref(),
             address: address.map(|address| SocketAddr::new(address.ip().to_canonical(), address.port())),
             target,
-            result: error.map_or(OK, |error| quorate_gateway::Error::from(error).reason().word()),
+            result: error.map_or(OK, |error| quorate_gateway::Error::from(error).word()),
             message: error.map(ToString::to_string),
             revision: result.as_ref().ok().map(|revision| revision.get()),
         };
@@ -89,6 +90,7 @@ mod tests {
                 method: "Registry.Register",
                 address: Some("[::ffff:10.0.0.7]:4711".parse().unwrap()),
                 certificate: None,
+                label: None,
             },
             token: None,
             is_administrator: false,

@@ -2,7 +2,7 @@
 
 use quorate_model::{LeaseId, Lifetime, RequestKey, Revision, Role, limits};
 
-use super::{Applied, grant_lease, guard_rules, mutate};
+use super::{Applied, grant_lease, guard_rules, minimum_rules::AvailableCounts, mutate};
 use crate::{
     AtomicBatch, Condition, Event, InstanceSet, ItemOutcome, Limit, Mutation, Operation, Outcome, Rejection, Sender,
     State,
@@ -85,11 +85,13 @@ fn execute(
     let roles = roles.as_deref();
     check_conditions(state, &batch.conditions, roles).map_err(|rejection| (None, rejection))?;
     let (mut outcomes, mut events, mut granted) = (Vec::new(), Vec::new(), None);
+    let mut counts = AvailableCounts::default();
     for operation in &batch.operations {
         match operation {
             Operation::Mutate(mutation) => {
                 let attached = granted.and_then(|lease| mutation.with_granted(lease));
-                let mutated = mutate(state, attached.as_ref().unwrap_or(mutation));
+                let checked = counts.check(state, mutation, &events);
+                let mutated = checked.and_then(|()| mutate(state, attached.as_ref().unwrap_or(mutation)));
                 let (outcome, event) = mutated.map_err(|rejection| (Some(outcomes.len()), rejection))?;
                 outcomes.push(Ok(outcome));
                 events.extend(event);

@@ -2,7 +2,7 @@
 
 use quorate_model::{RequestKey, limits};
 
-use super::{Applied, MutationApplied, guard_rules, mutate};
+use super::{Applied, MutationApplied, guard_rules, minimum_rules::AvailableCounts, mutate};
 use crate::{
     Event, ItemOutcome, Limit, Mutation, Outcome, Rejection, State,
     leases::{OutcomeKey, RetainedOutcome},
@@ -18,10 +18,10 @@ pub(super) fn apply(state: &mut State, key: Option<&RequestKey>, items: &[(u32, 
         state.leases().check_request_key(key)?;
         state.move_window(key.lease(), key.window_start());
     }
-    let mut events = Vec::new();
+    let (mut events, mut counts) = (Vec::new(), AvailableCounts::default());
     let outcomes = items.iter().map(|(part, mutation)| match key {
-        None => collect_event(mutate(state, mutation), &mut events),
-        Some(key) => apply_once(state, key, *part, mutation, &mut events),
+        None => apply_item(state, mutation, &mut counts, &mut events),
+        Some(key) => apply_once(state, key, *part, mutation, &mut counts, &mut events),
     });
     let outcomes = outcomes.collect();
     guard_rules::drop_recovered(state, &mut events);
@@ -35,6 +35,7 @@ fn apply_once(
     key: &RequestKey,
     part: u32,
     mutation: &Mutation,
+    counts: &mut AvailableCounts,
     events: &mut Vec<Event>,
 ) -> ItemOutcome {
     let digest = mutation.digest();
@@ -48,7 +49,7 @@ fn apply_once(
     }
     // An item is not applied if its outcome cannot be retained: a retry would apply it again.
     state.ensure_outcome_capacity(item_key.lease)?;
-    let outcome = collect_event(mutate(state, mutation), events);
+    let outcome = apply_item(state, mutation, counts, events);
     let retained = RetainedOutcome {
         digest,
         outcome: outcome.clone(),
@@ -56,6 +57,16 @@ fn apply_once(
     state.retain_outcome(item_key, retained);
     state.record_lease_use(item_key.lease);
     outcome
+}
+
+fn apply_item(
+    state: &mut State,
+    mutation: &Mutation,
+    counts: &mut AvailableCounts,
+    events: &mut Vec<Event>,
+) -> ItemOutcome {
+    counts.check(state, mutation, events)?;
+    collect_event(mutate(state, mutation), events)
 }
 
 fn collect_event(applied: MutationApplied, events: &mut Vec<Event>) -> ItemOutcome {

@@ -1,6 +1,6 @@
 //! `PassTime`: performs the changes that are due by the log time.
 
-use quorate_model::{Availability, GuardScope, InstanceKey, LeaseId, LogTime, OverrideTarget, limits};
+use quorate_model::{Availability, GuardScope, InstanceKey, LeaseId, LogTime, limits};
 
 use super::{check_rules, guard_rules, update_instance};
 use crate::{
@@ -31,10 +31,10 @@ fn remaining_events(events: &[Event]) -> usize {
 }
 
 fn expire_overrides(state: &mut State, now: LogTime, events: &mut Vec<Event>) -> usize {
-    let expired = state.overrides().expired(now).take(remaining_events(events));
-    let targets: Vec<OverrideTarget> = expired.cloned().collect();
-    events.extend(targets.iter().filter_map(|target| state.remove_override(target)));
-    targets.len()
+    let expired = state.remove_expired_overrides(now, remaining_events(events));
+    let count = expired.len();
+    events.extend(expired);
+    count
 }
 
 fn disable_drained(state: &mut State, now: LogTime, events: &mut Vec<Event>) -> usize {

@@ -2,11 +2,22 @@
 
 use quorate_model::{ExpiresAfter, Override, OverrideSpec};
 
-use super::Applied;
+use super::{Applied, minimum_rules};
 use crate::{Effect, Outcome, State};
 
-/// Sets the override. Another `set_at_ms` alone does not count as a change, another expiry does.
+/// Sets the override, unless a service would have fewer available instances than its minimum.
 pub(super) fn apply(
+    state: &mut State,
+    spec: &OverrideSpec,
+    expires_after: Option<ExpiresAfter>,
+    set_at_ms: u64,
+) -> Applied {
+    minimum_rules::check_override(state, spec.target())?;
+    force(state, spec, expires_after, set_at_ms)
+}
+
+/// Sets the override. Another `set_at_ms` alone does not count as a change, another expiry does.
+pub(super) fn force(
     state: &mut State,
     spec: &OverrideSpec,
     expires_after: Option<ExpiresAfter>,

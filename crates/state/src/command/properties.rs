@@ -4,7 +4,7 @@ use quorate_model::{
     ClusterAction, FeatureLevel, Incarnation, LeaseId, OverrideTarget, Owner, Permission, RequestKey, ServiceAction,
 };
 
-use crate::{AtomicBatch, Command, ConsulCommand, KeyWrite, Mutation, Verbs, consul::SESSION_OWNER};
+use crate::{AtomicBatch, Command, ConsulCommand, GovernanceCommand, KeyWrite, Mutation, Verbs, consul::SESSION_OWNER};
 
 /// The properties of a command, which members need before they apply it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -92,6 +92,7 @@ impl Command {
                 CommandProperties::new(requirement).at(FeatureLevel::KEYS)
             }
             Self::Consul(command) => CommandProperties::of_consul(command).at(FeatureLevel::KEYS),
+            Self::Governance(command) => CommandProperties::of_governance(command).at(FeatureLevel::GOVERNANCE),
             Self::SetStoreSize(_) => caller(Permission::Cluster(ClusterAction::Manage)).at(FeatureLevel::KEYS),
             Self::SetRole { role } if role.sets_key_rules() => access().growing().at(FeatureLevel::KEYS),
             Self::SetRole { .. } | Self::CreateToken { .. } => access().growing(),
@@ -133,6 +134,17 @@ impl<'a> CommandProperties<'a> {
                 Self::new(Requirement::StrictGrant(Some(&SESSION_OWNER), grant.nonce))
             }
             ConsulCommand::DestroySession(id) => Self::new(Requirement::Lease(id.lease())),
+        }
+    }
+
+    fn of_governance(command: &GovernanceCommand) -> Self {
+        let properties = Self::new(Requirement::Permission(command.permission()));
+        match command {
+            GovernanceCommand::SetMinimum { .. } => properties.growing(),
+            GovernanceCommand::ForceOverride { .. } | GovernanceCommand::SetVersionOverride { .. } => {
+                properties.growing().affecting_others()
+            }
+            GovernanceCommand::ClearVersionOverride(_) => properties.affecting_others(),
         }
     }
 

@@ -11,11 +11,12 @@ use super::{
     atomic::AtomicBatchV1,
     check::{CheckOptionsV1, CheckReportV1},
     consul::ConsulCommandV1,
+    governance::GovernanceCommandV1,
     guard::GuardScopeV1,
     keys::KeyWriteV1,
     mutation::{
-        DeregisterV1, DrainV1, MutationV1, RegisterCheckedV1, RegisterV1, RegisterWithLeaseV1, ReportCheckV1,
-        SetAvailabilityV1, UpdateV1,
+        DeregisterV1, DrainV1, ForceAvailabilityV1, MutationV1, RegisterCheckedV1, RegisterV1, RegisterWithLeaseV1,
+        ReportCheckV1, SetAvailabilityV1, UpdateV1,
     },
     overrides::{OverrideSpecV1, OverrideTargetV1},
     settings::SettingsPatchV1,
@@ -121,6 +122,8 @@ pub(crate) enum CommandV1 {
     Consul(ConsulCommandV1),
     /// The cluster id, the epoch and the level of a cluster that enforces access.
     BootstrapEnforced(u128, u64, u8),
+    Governance(GovernanceCommandV1),
+    ForceAvailability(ForceAvailabilityV1),
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -222,6 +225,7 @@ impl From<&Command> for CommandV1 {
             Command::GrantStrictLease(grant, lock_delay) => Self::GrantStrictLease(grant.into(), lock_delay.as_ms()),
             Command::SetStoreSize(size) => Self::SetStoreSize(size.get()),
             Command::Consul(command) => Self::Consul(command.as_ref().into()),
+            Command::Governance(command) => Self::Governance(command.as_ref().into()),
         }
     }
 }
@@ -246,6 +250,7 @@ impl TryFrom<CommandV1> for Command {
             CommandV1::Deregister(deregister) => mutate(MutationV1::Deregister(deregister))?,
             CommandV1::SetAvailability(set) => mutate(MutationV1::SetAvailability(set))?,
             CommandV1::RegisterWithLease(register) => mutate(MutationV1::RegisterWithLease(register))?,
+            CommandV1::ForceAvailability(force) => mutate(MutationV1::ForceAvailability(force))?,
             CommandV1::Drain(drain) => mutate(MutationV1::Drain(drain))?,
             CommandV1::RegisterChecked(checked) => mutate(MutationV1::RegisterChecked(checked))?,
             CommandV1::RegisterWithOptions(base, options) => mutate(MutationV1::RegisterWithOptions(base, options))?,
@@ -280,10 +285,7 @@ impl TryFrom<CommandV1> for Command {
                 leases: parse_leases(leases),
             },
             CommandV1::PassTime => Self::PassTime,
-            CommandV1::RaiseGuard { scope, lasts_ms } => Self::RaiseGuard {
-                scope: scope.try_into()?,
-                lasts: GuardTime::from_ms(lasts_ms)?,
-            },
+            CommandV1::RaiseGuard { scope, lasts_ms } => parse_raise_guard(scope, lasts_ms)?,
             CommandV1::DropGuard { scope } => scope.try_into().map(|scope| Self::DropGuard { scope })?,
             CommandV1::SetProbers { members } => parse_each(members).map(|members| Self::SetProbers { members })?,
             CommandV1::ReportChecks(report) => report.parse()?,
@@ -295,6 +297,7 @@ impl TryFrom<CommandV1> for Command {
             CommandV1::WriteKeys(write) => Self::WriteKeys(Box::new(write.try_into()?)),
             CommandV1::GrantStrictLease(grant, lock_delay_ms) => grant.parse_strict(lock_delay_ms)?,
             CommandV1::Consul(command) => Self::Consul(Box::new(command.try_into()?)),
+            CommandV1::Governance(command) => Self::Governance(Box::new(command.try_into()?)),
             CommandV1::SetStoreSize(size) => Self::SetStoreSize(size.try_into()?),
             CommandV1::SetRoleWithKeys(role, keys) => role.with_key_rules(&keys).map(|role| Self::SetRole { role })?,
         })
@@ -389,6 +392,13 @@ fn raise_guard_v1(scope: &GuardScope, lasts: GuardTime) -> CommandV1 {
         scope: scope.into(),
         lasts_ms: lasts.as_ms(),
     }
+}
+
+fn parse_raise_guard(scope: GuardScopeV1, lasts_ms: u64) -> Result<Command, InvalidValue> {
+    Ok(Command::RaiseGuard {
+        scope: scope.try_into()?,
+        lasts: GuardTime::from_ms(lasts_ms)?,
+    })
 }
 
 fn leases_v1(leases: &[(LeaseId, Revision)]) -> Vec<(u64, u64)> {
@@ -526,6 +536,7 @@ impl From<MutationV1> for CommandV1 {
             MutationV1::RegisterChecked(checked) => Self::RegisterChecked(checked),
             MutationV1::RegisterWithOptions(checked, options) => Self::RegisterWithOptions(checked, options),
             MutationV1::ReportCheck(report) => Self::ReportCheck(report),
+            MutationV1::ForceAvailability(force) => Self::ForceAvailability(force),
         }
     }
 }

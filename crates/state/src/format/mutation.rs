@@ -2,14 +2,15 @@
 
 use bincode::Options as _;
 use quorate_model::{
-    Availability, Checks, DrainTime, Generation, InstancePatch, InvalidValue, LeaseId, LeaseTtl, Lifetime, Metadata,
-    Patch, Tags, Takeover, Version, Weight,
+    Availability, Checks, DrainTime, Generation, InstanceKey, InstancePatch, InstanceSpec, InvalidValue, LeaseId,
+    LeaseTtl, Lifetime, Metadata, Patch, Tags, Takeover, Version, Weight,
 };
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::{
     check::{CheckOptionsV1, CheckV1, VerdictV1, checks_v1, options_v1, parse_checks},
+    governance::ExemptionV1,
     value::{
         AvailabilityV1, EndpointV1, KeyV1, LocalityV1, SpecV1, Text, endpoints_v1, metadata_v1, parse_endpoints,
         tags_v1, text,
@@ -31,6 +32,15 @@ pub(crate) enum MutationV1 {
     RegisterChecked(RegisterCheckedV1),
     ReportCheck(ReportCheckV1),
     RegisterWithOptions(RegisterCheckedV1, Vec<CheckOptionsV1>),
+    ForceAvailability(ForceAvailabilityV1),
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct ForceAvailabilityV1 {
+    key: KeyV1,
+    availability: AvailabilityV1,
+    drain_ms: Option<u64>,
+    exemption: ExemptionV1,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -152,6 +162,7 @@ impl MutationV1 {
             | Self::Deregister(_)
             | Self::SetAvailability(_)
             | Self::Drain(_)
+            | Self::ForceAvailability(_)
             | Self::ReportCheck(_) => {}
         }
     }
@@ -166,15 +177,7 @@ impl From<&Mutation> for MutationV1 {
                 takeover,
                 lifetime,
                 registered_at_ms,
-            } => {
-                let register = RegisterV1 {
-                    key: key.into(),
-                    spec: spec.into(),
-                    takeover: (*takeover).into(),
-                    registered_at_ms: *registered_at_ms,
-                };
-                register.into_mutation(*lifetime, spec.checks())
-            }
+            } => RegisterV1::new(key, spec, *takeover, *registered_at_ms).into_mutation(*lifetime, spec.checks()),
             Mutation::Update { key, generation, patch } => Self::Update(UpdateV1 {
                 key: key.into(),
                 generation: generation.map(Generation::get),
@@ -203,6 +206,17 @@ impl From<&Mutation> for MutationV1 {
                 key: key.into(),
                 availability: (*availability).into(),
                 generation: generation.map(Generation::get),
+            }),
+            Mutation::ForceAvailability {
+                key,
+                availability,
+                drain,
+                exemption,
+            } => Self::ForceAvailability(ForceAvailabilityV1 {
+                key: key.into(),
+                availability: (*availability).into(),
+                drain_ms: drain.map(DrainTime::as_ms),
+                exemption: (*exemption).into(),
             }),
             Mutation::ReportCheck {
                 key,
@@ -273,6 +287,12 @@ impl TryFrom<MutationV1> for Mutation {
                 drain: None,
                 generation: set.generation.map(Generation::new),
             },
+            MutationV1::ForceAvailability(force) => Self::ForceAvailability {
+                key: force.key.try_into()?,
+                availability: force.availability.into(),
+                drain: force.drain_ms.map(DrainTime::from_ms).transpose()?,
+                exemption: force.exemption.into(),
+            },
             MutationV1::Drain(drain) => Self::SetAvailability {
                 key: drain.key.try_into()?,
                 availability: Availability::Draining,
@@ -304,6 +324,15 @@ impl RegisterCheckedV1 {
 // === impl RegisterV1 ===
 
 impl RegisterV1 {
+    fn new(key: &InstanceKey, spec: &InstanceSpec, takeover: Takeover, registered_at_ms: u64) -> Self {
+        Self {
+            key: key.into(),
+            spec: spec.into(),
+            takeover: takeover.into(),
+            registered_at_ms,
+        }
+    }
+
     /// Uses the oldest format that can contain the registration.
     fn into_mutation(self, lifetime: Lifetime, checks: &Checks) -> MutationV1 {
         let (register, lease) = (self, lease_source_v1(lifetime));

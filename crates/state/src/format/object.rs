@@ -12,6 +12,7 @@ use xxhash_rust::xxh3::xxh3_128;
 use super::{
     access::{RoleV1, TokenV1, key_rules_v1},
     check::{CheckOptionsV1, CheckStateV1, CheckV1, checks_v1, options_v1, parse_checks},
+    governance::{GovernanceObject, GovernanceObjectV1},
     guard::{GuardScopeV1, GuardStateV1},
     keys::{KeyObjectV1, StrictLeaseV1},
     outcome::ItemOutcomeV1,
@@ -104,6 +105,7 @@ pub(crate) enum ObjectV1 {
     BackupToken {
         id: u64,
     },
+    Governance(GovernanceObjectV1),
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -210,6 +212,7 @@ pub(crate) enum Object {
     Deadlines(CheckKey, Deadlines),
     Keys(KeyObject),
     BackupToken(TokenId),
+    Governance(GovernanceObject),
 }
 
 /// Hash of an object, which is part of the state hash.
@@ -439,6 +442,7 @@ impl TryFrom<ObjectV1> for Object {
             ObjectV1::CheckedInstance(checked) => Self::Instance(checked.parse(Vec::new())?),
             ObjectV1::InstanceWithOptions(checked, options) => Self::Instance(checked.parse(options)?),
             ObjectV1::Deadlines(deadlines) => deadlines.parse()?,
+            ObjectV1::Governance(object) => Self::Governance(object.try_into()?),
             ObjectV1::Keys(object) => Self::Keys(object.try_into()?),
             ObjectV1::StrictLease(lease, strict) => {
                 Self::Lease(lease.parse(None, false)?.with_strict(strict.try_into()?))

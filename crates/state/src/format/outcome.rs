@@ -88,6 +88,12 @@ pub(crate) enum OutcomeV1 {
     },
     Transacted(TransactionOutcomeV1),
     Verbs(VerbOutcomeV1),
+    MinimumSet {
+        settings: SettingsV1,
+        min_available: u32,
+        available: u32,
+        effect: EffectV1,
+    },
 }
 
 /// Separate from [`OutcomeV1`], so that neither contains itself: hostile bytes cannot nest without limit.
@@ -154,22 +160,7 @@ impl From<&Outcome> for OutcomeV1 {
                 ttl,
                 remove_after,
                 effect,
-            } if *remove_after == RemoveAfter::default_for(*ttl) => Self::LeaseGranted {
-                id: id.get(),
-                ttl_ms: ttl.as_ms(),
-                effect: (*effect).into(),
-            },
-            Outcome::LeaseGranted {
-                id,
-                ttl,
-                remove_after,
-                effect,
-            } => Self::LeaseGrantedRemoveAfter {
-                id: id.get(),
-                ttl_ms: ttl.as_ms(),
-                remove_after_ms: remove_after.as_ms(),
-                effect: (*effect).into(),
-            },
+            } => granted_v1(*id, *ttl, *remove_after, *effect),
             Outcome::LeasesLapsed { count } => Self::LeasesLapsed { count: *count },
             Outcome::LeasesRevived { count } => Self::LeasesRevived { count: *count },
             Outcome::TimePassed { count } => Self::TimePassed { count: *count },
@@ -188,6 +179,17 @@ impl From<&Outcome> for OutcomeV1 {
             },
             Outcome::OverrideCleared { existed } => Self::OverrideCleared { existed: *existed },
             Outcome::OverridesExpired { count } => Self::OverridesExpired { count: *count },
+            Outcome::MinimumSet {
+                settings,
+                min_available,
+                available,
+                effect,
+            } => Self::MinimumSet {
+                settings: (*settings).into(),
+                min_available: min_available.get().into(),
+                available: *available,
+                effect: (*effect).into(),
+            },
             Outcome::SettingsSet { settings, effect } => Self::SettingsSet {
                 settings: (*settings).into(),
                 effect: (*effect).into(),
@@ -204,6 +206,32 @@ impl From<&Outcome> for OutcomeV1 {
             Outcome::Rejected(rejection) => Self::Rejected(rejection.into()),
         }
     }
+}
+
+/// Uses the oldest format that can contain the grant.
+fn granted_v1(id: LeaseId, ttl: LeaseTtl, remove_after: RemoveAfter, effect: Effect) -> OutcomeV1 {
+    let (id, ttl_ms, effect) = (id.get(), ttl.as_ms(), effect.into());
+    if remove_after == RemoveAfter::default_for(ttl) {
+        return OutcomeV1::LeaseGranted { id, ttl_ms, effect };
+    }
+    OutcomeV1::LeaseGrantedRemoveAfter {
+        id,
+        ttl_ms,
+        remove_after_ms: remove_after.as_ms(),
+        effect,
+    }
+}
+
+/// `remove_after` is twice the TTL, if absent.
+fn parse_granted(id: u64, ttl_ms: u64, remove_after_ms: Option<u64>, effect: Effect) -> Result<Outcome, InvalidValue> {
+    let ttl = LeaseTtl::from_ms(ttl_ms)?;
+    let remove_after = remove_after_ms.map(RemoveAfter::from_ms).transpose()?;
+    Ok(Outcome::LeaseGranted {
+        id: LeaseId::new(id),
+        ttl,
+        remove_after: remove_after.unwrap_or_else(|| RemoveAfter::default_for(ttl)),
+        effect,
+    })
 }
 
 impl TryFrom<OutcomeV1> for Outcome {
@@ -224,26 +252,13 @@ impl TryFrom<OutcomeV1> for Outcome {
                 let items: Result<_, InvalidValue> = items.into_iter().map(ItemOutcome::try_from).collect();
                 Self::Batch(items?)
             }
-            OutcomeV1::LeaseGranted { id, ttl_ms, effect } => {
-                let ttl = LeaseTtl::from_ms(ttl_ms)?;
-                Self::LeaseGranted {
-                    id: LeaseId::new(id),
-                    ttl,
-                    remove_after: RemoveAfter::default_for(ttl),
-                    effect: effect.into(),
-                }
-            }
+            OutcomeV1::LeaseGranted { id, ttl_ms, effect } => parse_granted(id, ttl_ms, None, effect.into())?,
             OutcomeV1::LeaseGrantedRemoveAfter {
                 id,
                 ttl_ms,
                 remove_after_ms,
                 effect,
-            } => Self::LeaseGranted {
-                id: LeaseId::new(id),
-                ttl: LeaseTtl::from_ms(ttl_ms)?,
-                remove_after: RemoveAfter::from_ms(remove_after_ms)?,
-                effect: effect.into(),
-            },
+            } => parse_granted(id, ttl_ms, Some(remove_after_ms), effect.into())?,
             OutcomeV1::LeasesLapsed { count } => Self::LeasesLapsed { count },
             OutcomeV1::LeasesRevived { count } => Self::LeasesRevived { count },
             OutcomeV1::TimePassed { count } => Self::TimePassed { count },
@@ -267,6 +282,17 @@ impl TryFrom<OutcomeV1> for Outcome {
             OutcomeV1::AccessChanged { effect } => Self::AccessChanged { effect: effect.into() },
             OutcomeV1::AccessRemoved { existed } => Self::AccessRemoved { existed },
             OutcomeV1::OverridesExpired { count } => Self::OverridesExpired { count },
+            OutcomeV1::MinimumSet {
+                settings,
+                min_available,
+                available,
+                effect,
+            } => Self::MinimumSet {
+                settings: settings.try_into()?,
+                min_available: min_available.try_into()?,
+                available,
+                effect: effect.into(),
+            },
             OutcomeV1::SettingsSet { settings, effect } => Self::SettingsSet {
                 settings: settings.try_into()?,
                 effect: effect.into(),

@@ -4,6 +4,7 @@ use quorate_model::{ClusterId, Generation, InvalidValue};
 use serde::{Deserialize, Serialize};
 
 use super::{
+    governance::ShortfallV1,
     keys::KeyRejectionV1,
     mirror::mirror,
     value::{Text, optional_text, parse_optional},
@@ -33,6 +34,7 @@ pub(crate) enum RejectionV1 {
     ConditionFailed { index: u32 },
     Aborted,
     Keys(KeyRejectionV1),
+    BelowMinimum { services: Vec<ShortfallV1>, more: u32 },
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -101,6 +103,10 @@ impl From<&Rejection> for RejectionV1 {
             Rejection::BuiltInRole => Self::BuiltInRole,
             Rejection::TokenExists => Self::TokenExists,
             Rejection::ConditionFailed { index } => Self::ConditionFailed { index: *index },
+            Rejection::BelowMinimum { services, more } => Self::BelowMinimum {
+                services: services.iter().map(ShortfallV1::from).collect(),
+                more: *more,
+            },
             Rejection::Aborted => Self::Aborted,
             Rejection::Keys(rejection) => Self::Keys(rejection.into()),
         }
@@ -143,6 +149,10 @@ impl TryFrom<RejectionV1> for Rejection {
             RejectionV1::BuiltInRole => Self::BuiltInRole,
             RejectionV1::TokenExists => Self::TokenExists,
             RejectionV1::ConditionFailed { index } => Self::ConditionFailed { index },
+            RejectionV1::BelowMinimum { services, more } => Self::BelowMinimum {
+                services: services.into_iter().map(ShortfallV1::parse).collect::<Result<_, _>>()?,
+                more,
+            },
             RejectionV1::Aborted => Self::Aborted,
             RejectionV1::Keys(rejection) => Self::Keys(rejection.into()),
         })

@@ -46,7 +46,7 @@ impl State {
         self.hash = self.hash.plus(object_hash(object));
     }
 
-    fn remove_from_hash(&mut self, object: &ObjectV1) {
+    pub(super) fn remove_from_hash(&mut self, object: &ObjectV1) {
         self.hash = self.hash.minus(object_hash(object));
     }
 

@@ -55,6 +55,7 @@ impl State {
             .chain(tokens.into_iter().map(|(_, token)| ObjectV1::from(&*token)))
             .chain(deadlines.filter_map(|(check, deadlines)| ObjectV1::deadlines(&check, deadlines)))
             .chain(backup_tokens.map(|id| ObjectV1::BackupToken { id: id.get() }))
+            .chain(self.governance_objects())
             .chain(self.keys.clone().into_objects())
     }
 
@@ -73,6 +74,7 @@ impl State {
             + self.retained_outcome_count()
             + self.override_count()
             + self.settings_count()
+            + self.minimum_count()
             + self.guards.len()
             + usize::from(self.probers.is_some())
             + usize::from(ObjectV1::enforcement(self.access.enforcement()).is_some())
@@ -142,6 +144,7 @@ impl State {
                 is_valid && self.put_token(token)
             }
             Object::BackupToken(id) => self.feature_level >= FeatureLevel::KEYS && self.add_backup_token(id),
+            Object::Governance(object) => self.restore_governance(object),
             Object::Keys(object) => self.restore_key_object(object),
             Object::Deadlines(check, deadlines) => self.restore_deadlines(&check, deadlines),
             Object::Lease(record) => self.bootstrapped.is_some() && self.restore_lease(record),

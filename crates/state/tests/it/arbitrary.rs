@@ -84,6 +84,7 @@ impl Step {
             | Command::Atomic(_)
             | Command::WriteKeys(_)
             | Command::GrantStrictLease(..)
+            | Command::Governance(_)
             | Command::SetStoreSize(_)
             | Command::Consul(_)
             | Command::RevokeToken { .. } => {}
@@ -103,6 +104,7 @@ impl Step {
 
     fn resolve_mutation(&self, mutation: &mut Mutation, naive: &Naive) {
         match mutation {
+            Mutation::ForceAvailability { .. } => unreachable!("never generated"),
             Mutation::Update { key, generation, .. }
             | Mutation::Deregister { key, generation }
             | Mutation::SetAvailability { key, generation, .. }

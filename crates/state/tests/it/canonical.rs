@@ -288,6 +288,7 @@ fn mutation(mutation: &Mutation) -> Canonical {
             .key(key)
             .optional(*generation, |bytes, generation| bytes.number(generation.get()))
             .patch(patch),
+        Mutation::ForceAvailability { .. } => unreachable!("never generated"),
         Mutation::Deregister { key, generation } => Canonical::of(2)
             .key(key)
             .optional(*generation, |bytes, generation| bytes.number(generation.get())),
@@ -519,6 +520,7 @@ impl Canonical {
             | Rejection::BuiltInRole
             | Rejection::ConditionFailed { .. }
             | Rejection::Aborted
+            | Rejection::BelowMinimum { .. }
             | Rejection::Keys(_)
             | Rejection::TokenExists => panic!("an unexpected rejection: {rejection}"),
         }

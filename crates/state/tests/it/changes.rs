@@ -20,7 +20,7 @@ use crate::{
 type Instances = BTreeMap<InstanceKey, ResolvedInstance>;
 
 /// All instances as a read returns them.
-fn all_instances(state: &State) -> Instances {
+pub(crate) fn all_instances(state: &State) -> Instances {
     let mut instances = Instances::new();
     for service in state.all_services() {
         let effective_states = state.effective_states(service.key());
@@ -51,7 +51,7 @@ fn as_watched(resolved: &ResolvedInstance) -> ResolvedInstance {
     }
 }
 
-fn apply_changes(watched: &mut Instances, changes: &Changes) {
+pub(crate) fn apply_changes(watched: &mut Instances, changes: &Changes) {
     assert!(
         changes.anew.is_empty(),
         "these tests have too few instances for a resync: {:?}",

@@ -97,6 +97,7 @@ fn commands() -> Vec<Command> {
     .chain(commands_of_access())
     .chain(keys::commands())
     .chain(consul::commands())
+    .chain(crate::governance::commands())
     .collect()
 }
 
@@ -575,4 +576,14 @@ fn encoded_snapshot_of_keys_matches_the_golden_file() {
 fn encoded_snapshot_of_sessions_matches_the_golden_file() {
     let golden = include_str!("golden/snapshot_of_sessions_v1.hex");
     check(consul::snapshot().iter().map(|bytes| hex(bytes)), golden);
+}
+
+#[test]
+fn encoded_snapshot_of_governance_matches_the_golden_file() {
+    let state = crate::governance::populated().state;
+    let chunks = Encoder::new(&state, RaftMeta::default()).unwrap();
+    check(
+        chunks.map(|bytes| hex(&bytes)),
+        include_str!("golden/snapshot_of_governance_v1.hex"),
+    );
 }

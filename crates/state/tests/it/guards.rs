@@ -93,6 +93,7 @@ impl Fleet {
             | Event::Delete { .. }
             | Event::OverrideSet { .. }
             | Event::OverrideCleared { .. }
+            | Event::VersionOverride(_)
             | Event::GuardDropped { .. }
             | Event::Key(_) => None,
         });
@@ -147,6 +148,7 @@ pub(super) fn dropped(events: &[Event]) -> Vec<GuardScope> {
         | Event::Delete { .. }
         | Event::OverrideSet { .. }
         | Event::OverrideCleared { .. }
+        | Event::VersionOverride(_)
         | Event::GuardRaised { .. }
         | Event::Key(_) => None,
     });

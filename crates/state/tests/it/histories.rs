@@ -151,6 +151,7 @@ fn check_events(before: &State, command: &Command, outcome: &Outcome, events: &[
             | Event::Delete { .. }
             | Event::OverrideSet { .. }
             | Event::OverrideCleared { .. }
+            | Event::VersionOverride(_)
             | Event::GuardRaised { .. }
             | Event::Key(_) => {}
         }
@@ -164,6 +165,7 @@ fn check_expired_instances(before: &State, after: &State, events: &[Event]) {
         Event::Put { .. }
         | Event::OverrideSet { .. }
         | Event::OverrideCleared { .. }
+        | Event::VersionOverride(_)
         | Event::GuardRaised { .. }
         | Event::GuardDropped { .. }
         | Event::Key(_) => None,
@@ -322,7 +324,7 @@ fn record_cases(seen: &mut BTreeMap<&str, usize>, command: &Command, outcome: &O
             Event::Delete { .. } if by_time => saw("expired"),
             Event::Put { .. } if by_time => saw("disabled"),
             Event::Delete { .. } | Event::Put { .. } | Event::Key(_) => saw("changed"),
-            Event::OverrideSet { .. } | Event::OverrideCleared { .. } => saw("overridden"),
+            Event::OverrideSet { .. } | Event::OverrideCleared { .. } | Event::VersionOverride(_) => saw("overridden"),
         }
     }
 }

@@ -10,6 +10,7 @@ mod checks;
 mod feature_level;
 mod formats;
 mod fuzz;
+mod governance;
 mod grantors;
 mod guards;
 mod histories;

@@ -157,6 +157,7 @@ impl Naive {
             | Command::WriteKeys(_)
             | Command::GrantStrictLease(..)
             | Command::Consul(_)
+            | Command::Governance(_)
             | Command::SetStoreSize(_) => unreachable!("handled by `apply`, or never generated"),
             Command::AllocateMember { nonce } => self.allocate(nonce.get()),
             Command::ClaimMember { id, reserved, nonce } => self.claim(*id, reserved.get(), nonce.get()),
@@ -303,6 +304,7 @@ fn required_level(command: &Command) -> u8 {
         Command::Atomic(_)
         | Command::WriteKeys(_)
         | Command::GrantStrictLease(..)
+        | Command::Governance(_)
         | Command::SetStoreSize(_)
         | Command::Consul(_) => {
             return 3;

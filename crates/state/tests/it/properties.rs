@@ -287,6 +287,7 @@ impl Replica {
             Event::GuardDropped { scope } => {
                 assert!(self.guards.remove(&scope).is_some());
             }
+            Event::VersionOverride(target) => panic!("these commands override no versions: {target}"),
             Event::Key(version) => panic!("these commands write no keys: {version:?}"),
         }
     }

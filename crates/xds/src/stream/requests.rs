@@ -178,6 +178,9 @@ impl Stream {
             ));
         } else if let (Kind::Endpoints, Some(service)) = (kind, new_service) {
             self.session.watch(service);
+            let watching = self.call.registry().count_in_any_case(service, self.client_id.as_ref());
+            self.watching
+                .extend(watching.map(|watching| (service.clone(), watching)));
             // While access is open, this records a caller that would be refused.
             drop((self.call.registry()).catalog_with(Permission::Service(ServiceAction::Read, service.clone())));
         }
@@ -190,6 +193,7 @@ impl Stream {
             let unused = (name.service.as_ref()).filter(|service| !subscriptions.has_service(service));
             if let (Kind::Endpoints, Some(service)) = (kind, unused) {
                 self.session.unwatch(service);
+                self.watching.remove(service);
             }
         }
         if kind == Kind::Endpoints {

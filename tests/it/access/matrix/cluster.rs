@@ -87,6 +87,54 @@ pub(super) fn operator_rows() -> Vec<Row> {
     ]
 }
 
+/// The earlier rows have looked up the service, and changed its instances.
+pub(super) fn governance_rows() -> Vec<Row> {
+    let (read, operate): (&[_], &[_]) = (&["read default/payments"], &["operate default/payments"]);
+    let callers = |service: &str| {
+        let request = cl::ListCallersRequest {
+            service: service.to_owned(),
+            ..cl::ListCallersRequest::default()
+        };
+        let has_service = reads(|message| message["callers"].to_string().contains(SERVICE));
+        row(
+            "cluster.v1.Governance/ListCallers",
+            operate,
+            ".......x",
+            has_service,
+            request,
+        )
+    };
+    let metrics = |service: &str| {
+        let request = cl::ListServiceMetricsRequest {
+            service: service.to_owned(),
+            ..cl::ListServiceMetricsRequest::default()
+        };
+        row(
+            "cluster.v1.Governance/ListServiceMetrics",
+            read,
+            "......xx",
+            shows(SERVICE),
+            request,
+        )
+    };
+    vec![
+        callers(SERVICE),
+        callers(""),
+        row(
+            "cluster.v1.Governance/ListEvents",
+            read,
+            "......xx",
+            reads(|message| message["events"][0].is_object()),
+            cl::ListEventsRequest {
+                namespace: String::new(),
+                service: SERVICE.to_owned(),
+            },
+        ),
+        metrics(SERVICE),
+        metrics(""),
+    ]
+}
+
 #[expect(clippy::too_many_lines, reason = "a table")]
 pub(super) fn cluster_rows(objects: &Objects, unused: MemberAddresses) -> Vec<Row> {
     let (read, manage): (&[_], &[_]) = (&["cluster-read"], &["cluster-manage"]);

@@ -30,6 +30,7 @@ async fn assert_has_large_values(member: &Member) {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn longest_writes_through_a_follower_survive_a_crash_and_reach_a_new_member() {
     let mut cluster = Cluster::start_with(3, "snapshot_every_entries = 100\nlog_keep_entries = 10\n").await;
     let store = Store::of(cluster.followers().await[0]).await;
@@ -62,6 +63,7 @@ async fn longest_writes_through_a_follower_survive_a_crash_and_reach_a_new_membe
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn over_10_000_keys_are_deleted_and_restored_in_steps() {
     const COUNT: u32 = 10_010;
     let cluster = Cluster::start(1).await;

@@ -10,10 +10,10 @@ use quorate_proto::{
         write_batch_response::{Done, Failed, ItemOutcome, item_outcome},
     },
     request,
-    status::Reason,
+    status::{Reason, Row},
 };
 use quorate_registry::{self as registry, BatchOutcomes};
-use quorate_state::Mutation;
+use quorate_state::{Exemption, Mutation};
 use tonic::Status;
 
 use super::{response, status};
@@ -64,17 +64,7 @@ pub(super) fn mutation(item: request::Write, now_ms: u64) -> Mutation {
             Mutation::Update { key, generation, patch }
         }
         request::Write::Deregister(request::Deregister { key, generation }) => Mutation::Deregister { key, generation },
-        request::Write::SetAvailability(request::SetAvailability {
-            key,
-            generation,
-            availability,
-            drain,
-        }) => Mutation::SetAvailability {
-            key,
-            availability,
-            drain,
-            generation,
-        },
+        request::Write::SetAvailability(write) => availability_mutation(write),
         request::Write::ReportCheck(report) => Mutation::ReportCheck {
             key: report.key,
             generation: report.generation,
@@ -82,6 +72,31 @@ pub(super) fn mutation(item: request::Write, now_ms: u64) -> Mutation {
             verdict: report.verdict,
             output: report.output,
         },
+    }
+}
+
+/// `force` has no meaning with a generation: the minimum of the service does not apply to an owner.
+pub(super) fn availability_mutation(write: request::SetAvailability) -> Mutation {
+    let request::SetAvailability {
+        key,
+        generation,
+        availability,
+        drain,
+        force,
+    } = write;
+    if force && generation.is_none() {
+        return Mutation::ForceAvailability {
+            key,
+            availability,
+            drain,
+            exemption: Exemption::Force,
+        };
+    }
+    Mutation::SetAvailability {
+        key,
+        availability,
+        drain,
+        generation,
     }
 }
 
@@ -125,7 +140,7 @@ pub(super) fn succeeded(done: Done) -> ItemOutcome {
 
 fn failed(status: &Status) -> ItemOutcome {
     let failed = Failed {
-        reason: Reason::of(status).word().to_owned(),
+        reason: Row::of(status).word.to_owned(),
         message: status.message().to_owned(),
     };
     ItemOutcome {

@@ -56,6 +56,7 @@ fn contract() -> DescriptorPool {
         "cluster/v1/cluster",
         "cluster/v1/operator",
         "cluster/v1/access",
+        "cluster/v1/governance",
         "cluster/v1/xds",
     ];
     compiler

@@ -46,13 +46,15 @@ fn damaged_write_requests_do_not_panic() {
     fuzz::<_, pb::UpdateRequest>("UpdateRequest", keyed(updates));
     let deregisters = named().prop_map(|(key, generation)| Deregister { key, generation });
     fuzz::<_, pb::DeregisterRequest>("DeregisterRequest", keyed(propagated(deregisters)));
-    let changes =
-        (named(), availability_and_drain()).prop_map(|((key, generation), (availability, drain))| SetAvailability {
+    let changes = (named(), availability_and_drain(), any::<bool>()).prop_map(
+        |((key, generation), (availability, drain), force)| SetAvailability {
             key,
             generation,
             availability,
             drain,
-        });
+            force,
+        },
+    );
     fuzz::<_, pb::SetAvailabilityRequest>("SetAvailabilityRequest", keyed(propagated(changes)));
 }
 
@@ -165,6 +167,7 @@ fn damaged_override_and_settings_requests_do_not_panic() {
     let key = strategies::key;
     let set = (spec(), option::of(1..=31_536_000_000_u64), propagate());
     let set = set.prop_map(|(spec, ms, propagate)| SetOverride {
+        force: ms.is_some(),
         spec,
         expires_after: ms.map(|ms| ExpiresAfter::from_ms(ms).unwrap()),
         propagate,
@@ -188,6 +191,9 @@ fn damaged_override_and_settings_requests_do_not_panic() {
     fuzz::<_, cluster::ListOverridesRequest>("ListOverridesRequest", lists);
     let settings = (key(), patch(), any::<bool>()).prop_map(|(key, patch, reset)| SetServiceSettings {
         service: key.service_key(),
+        min_available: patch
+            .protect_minimum
+            .map(|count| u32::from(count.get()).try_into().unwrap()),
         patch,
         reset,
     });

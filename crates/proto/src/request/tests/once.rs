@@ -27,6 +27,7 @@ pub(super) fn write() -> impl Strategy<Value = Write> {
                     generation,
                     availability,
                     drain,
+                    force: drain.is_some(),
                 })
             }
         ),

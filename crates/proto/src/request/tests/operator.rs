@@ -51,7 +51,7 @@ proptest! {
         let clear = ClearOverride { target: spec.target().clone(), propagate };
         prop_assert_eq!(round_trip::<_, cluster::ClearOverrideRequest>(clear.clone()), clear);
         let expires_after = expires_after_ms.map(|ms| ExpiresAfter::from_ms(ms).unwrap());
-        let set = SetOverride { spec, expires_after, propagate };
+        let set = SetOverride { spec, expires_after, propagate, force: expires_after.is_some() };
         prop_assert_eq!(round_trip::<_, cluster::SetOverrideRequest>(set.clone()), set);
     }
 
@@ -84,7 +84,8 @@ proptest! {
         let service = key.service_key();
         let get = GetServiceSettings { service: service.clone(), consistency };
         prop_assert_eq!(round_trip::<_, cluster::GetServiceSettingsRequest>(get.clone()), get);
-        let set = SetServiceSettings { service, patch, reset };
+        let min_available = patch.protect_minimum.map(|count| u32::from(count.get() / 2).try_into().unwrap());
+        let set = SetServiceSettings { service, patch, min_available, reset };
         prop_assert_eq!(round_trip::<_, cluster::SetServiceSettingsRequest>(set.clone()), set);
         let settings = ServiceSettings::default().patched(&patch);
         prop_assert_eq!(cluster::ServiceSettings::from(settings).try_into(), Ok(settings));
@@ -204,4 +205,40 @@ fn remaining_time_of_an_override_is_log_time() {
     assert_eq!(remaining_ms(Some(130)), Some(30));
     // The override has expired, but was not removed yet.
     assert_eq!(remaining_ms(Some(70)), Some(0));
+}
+
+#[test]
+fn version_overrides_survive_the_conversion_and_need_a_service() {
+    use quorate_model::{ServiceKey, VersionEffect, VersionOverrideSpec, VersionTarget};
+
+    use crate::request::{ClearVersionOverride, SetVersionOverride};
+
+    let (namespace, service) = ("prod".parse().unwrap(), "web".parse().unwrap());
+    let service = ServiceKey { namespace, service };
+    for (effect, weight) in [
+        (VersionEffect::Disable, None),
+        (VersionEffect::Weight, Some(Weight::new(0))),
+    ] {
+        let target = VersionTarget::new(service.clone(), "2.0".parse().unwrap(), effect);
+        let set = SetVersionOverride {
+            spec: VersionOverrideSpec::new(target.clone(), weight, "why".parse().unwrap()).unwrap(),
+            expires_after: ExpiresAfter::from_ms(5).ok(),
+            propagate: None,
+            force: true,
+        };
+        assert_eq!(round_trip::<_, cluster::SetOverrideRequest>(set.clone()), set);
+        let clear = ClearVersionOverride {
+            target,
+            propagate: None,
+        };
+        assert_eq!(round_trip::<_, cluster::ClearOverrideRequest>(clear.clone()), clear);
+
+        let mut message = cluster::SetOverrideRequest::from(set);
+        message.weight = message.weight.xor(Some(1));
+        let error = SetVersionOverride::try_from(message.clone()).unwrap_err();
+        assert!(error.to_string().starts_with("weight: "), "{error}");
+        message.target.as_mut().unwrap().service.clear();
+        let error = SetVersionOverride::try_from(message).unwrap_err();
+        assert!(error.to_string().starts_with("target.service: "), "{error}");
+    }
 }

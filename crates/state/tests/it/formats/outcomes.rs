@@ -200,5 +200,6 @@ fn outcomes_of_access() -> Vec<Outcome> {
         .chain(rejections)
         .chain(keys::outcomes())
         .chain(consul::outcomes())
+        .chain(crate::governance::outcomes())
         .collect()
 }

@@ -57,6 +57,7 @@ impl Naive {
                 })?;
                 Ok((as_availability_set(outcome), events))
             }
+            Mutation::ForceAvailability { .. } => unreachable!("never generated"),
             Mutation::Deregister { key, generation } => self.deregister(key, *generation),
         }
     }

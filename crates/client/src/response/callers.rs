@@ -1,0 +1,407 @@
+//! The callers of services, merged from the records of all members.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use quorate_model::MemberId;
+use quorate_proto::{cluster as pb, convert::InvalidField};
+
+use super::{ClusterResponse, ResponsePage};
+use crate::client::Paged;
+
+/// The clients that have looked services up. A lookup does not prove a call, and a client can keep calling an address
+/// without another lookup.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Callers {
+    /// The callers of single services, ordered by service and name.
+    pub callers: Vec<Caller>,
+    /// The clients that read many services at once. Their lookups do not show which services they use.
+    pub readers: Vec<Caller>,
+    /// The time for which each member has complete records, ordered by id.
+    pub members: Vec<MemberObservation>,
+}
+
+/// The lookups of one service by one caller, from one address, over one API.
+///
+/// Callers choose their client ids, so `name` may contain control characters.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Caller {
+    /// The namespace of the service.
+    pub namespace: String,
+    /// The service. For a reader, the prefix of the names that it reads; empty for the whole namespace.
+    pub service: String,
+    /// The name of the caller.
+    pub name: String,
+    /// The source of the name.
+    pub name_source: NameSource,
+    /// The API: `grpc`, `http`, `dns`, `consul` or `xds`.
+    pub api: String,
+    /// The version filter; empty without a filter, and `?` if the address has used too many names and filters.
+    pub version: String,
+    /// The IP address; empty if it is not known.
+    pub address: String,
+    /// The number of lookups.
+    pub lookups: u64,
+    /// The time since the last lookup, or since the end of the last watch. Zero while the caller is watching.
+    pub idle: Duration,
+    /// The time of the last lookup in milliseconds since the Unix epoch, by the clock of a member.
+    pub last_lookup_at_ms: u64,
+    /// Whether the caller has an open watch, xDS subscription or blocking query.
+    pub watching: bool,
+    /// Whether the service has no instances. False for a reader.
+    pub service_missing: bool,
+}
+
+/// The source of the name of a caller. Members use the first source that has a name.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
+pub enum NameSource {
+    /// The description of its token.
+    Token,
+    /// Its [client id](crate::Builder::client_id).
+    Client,
+    /// The only service that is registered at its address.
+    Service,
+    /// Its address.
+    Address,
+    /// A source that a later release has added.
+    #[default]
+    Unknown,
+}
+
+/// The records of one member.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct MemberObservation {
+    /// The member.
+    pub id: MemberId,
+    /// The time that its records cover.
+    pub observation: Observation,
+}
+
+/// The time that the records of a member cover.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Observation {
+    /// The records are complete since the member started, or since it dropped a record.
+    Since {
+        /// The length of that time.
+        observed: Duration,
+        /// Its beginning in milliseconds since the Unix epoch, by the clock of the member.
+        since_ms: u64,
+        /// Whether the member has dropped records.
+        dropped: bool,
+    },
+    /// The member did not respond, so its callers are missing.
+    Silent,
+    /// The release of the member does not record callers.
+    Unsupported,
+}
+
+/// An edge in the graph of services: all lookups of a service by the callers with one name.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct CallerEdge {
+    /// The name of the callers.
+    pub caller: String,
+    /// The service.
+    pub service: String,
+    /// The number of lookups.
+    pub lookups: u64,
+    /// Whether one of the callers is watching.
+    pub watching: bool,
+}
+
+/// The response of one member.
+#[derive(Debug, Clone)]
+pub(crate) struct MemberCallers {
+    callers: Vec<Caller>,
+    readers: Vec<Caller>,
+    observation: Observation,
+}
+
+// === impl Callers ===
+
+impl Callers {
+    /// Adds up the records that several members have of the same caller.
+    pub(crate) fn merge(responses: BTreeMap<MemberId, MemberCallers>) -> Self {
+        let mut all = Self::default();
+        for (id, response) in responses {
+            all.callers.extend(response.callers);
+            all.readers.extend(response.readers);
+            all.members.push(MemberObservation::new(id, response.observation));
+        }
+        Self {
+            callers: merge_records(all.callers),
+            readers: merge_records(all.readers),
+            members: all.members,
+        }
+    }
+
+    /// Returns the time for which the list is complete: the shortest time of all members. Absent if the records of a
+    /// member are missing.
+    pub fn observed(&self) -> Option<Duration> {
+        // `None` is less than any time.
+        self.members.iter().map(|member| member.observation.time()).min()?
+    }
+
+    /// Removes the callers and readers with this name, such as a monitoring system.
+    pub fn ignore(&mut self, name: &str) {
+        self.callers.retain(|caller| caller.name != name);
+        self.readers.retain(|reader| reader.name != name);
+    }
+
+    /// Returns the graph of services, ordered by caller and service. Readers are not part of it.
+    pub fn edges(&self) -> Vec<CallerEdge> {
+        let mut totals = BTreeMap::<_, (u64, bool)>::new();
+        for caller in &self.callers {
+            let (lookups, watching) = totals.entry((&caller.name, &caller.service)).or_default();
+            *lookups = lookups.saturating_add(caller.lookups);
+            *watching |= caller.watching;
+        }
+        let edges = totals.into_iter();
+        edges
+            .map(|((caller, service), (lookups, watching))| CallerEdge {
+                caller: caller.clone(),
+                service: service.clone(),
+                lookups,
+                watching,
+            })
+            .collect()
+    }
+
+    /// Returns the graph in the DOT language of Graphviz, without a final line break. Readers are comments.
+    pub fn to_dot(&self) -> String {
+        let mut readers: Vec<&str> = self.readers.iter().map(|reader| reader.name.as_str()).collect();
+        readers.sort_unstable();
+        readers.dedup();
+        let mut lines = vec!["digraph callers {".to_owned()];
+        let edge = |edge: &CallerEdge| format!("  {} -> {};", dot_id(&edge.caller), dot_id(&edge.service));
+        lines.extend(self.edges().iter().map(edge));
+        let comment = |name| format!("  // {} reads many services", dot_id(name));
+        lines.extend(readers.into_iter().map(comment));
+        lines.push("}".to_owned());
+        lines.join("\n")
+    }
+}
+
+fn merge_records(mut records: Vec<Caller>) -> Vec<Caller> {
+    records.sort_by(|one, other| one.key().cmp(&other.key()));
+    records.dedup_by(|next, kept| {
+        let is_same = next.key() == kept.key();
+        if is_same {
+            kept.add(next);
+        }
+        is_same
+    });
+    records
+}
+
+/// Quotes a name. Escapes keep it on one line, and keep Graphviz from expanding sequences such as `\N`.
+fn dot_id(name: &str) -> String {
+    let mut id = String::from('"');
+    for c in name.chars() {
+        match c {
+            '"' | '\\' => id.extend(['\\', c]),
+            _ if c.is_control() => id.extend(['\\'].into_iter().chain(c.escape_unicode())),
+            _ => id.push(c),
+        }
+    }
+    id.push('"');
+    id
+}
+
+// === impl Caller ===
+
+impl Caller {
+    fn key(&self) -> impl Ord + '_ {
+        let name = (&self.name, self.name_source);
+        (&self.service, name, &self.api, &self.version, &self.address)
+    }
+
+    fn add(&mut self, other: &Self) {
+        self.lookups = self.lookups.saturating_add(other.lookups);
+        // The clocks of members differ, so the shorter idle time decides.
+        if other.idle < self.idle {
+            (self.idle, self.last_lookup_at_ms) = (other.idle, other.last_lookup_at_ms);
+        }
+        self.watching |= other.watching;
+        self.service_missing &= other.service_missing;
+    }
+}
+
+// === impl NameSource ===
+
+impl NameSource {
+    /// Returns the name in lower case.
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Token => "token",
+            Self::Client => "client",
+            Self::Service => "service",
+            Self::Address => "address",
+            Self::Unknown => "unknown",
+        }
+    }
+}
+
+// === impl MemberObservation ===
+
+impl MemberObservation {
+    /// Creates the entry of a member.
+    pub const fn new(id: MemberId, observation: Observation) -> Self {
+        Self { id, observation }
+    }
+}
+
+// === impl Observation ===
+
+impl Observation {
+    /// Returns the time for which the records are complete; absent without records.
+    pub const fn time(self) -> Option<Duration> {
+        match self {
+            Self::Since { observed, .. } => Some(observed),
+            Self::Silent | Self::Unsupported => None,
+        }
+    }
+}
+
+// === impl MemberCallers ===
+
+impl MemberCallers {
+    pub(crate) const fn without_records(observation: Observation) -> Self {
+        Self {
+            callers: Vec::new(),
+            readers: Vec::new(),
+            observation,
+        }
+    }
+}
+
+impl Paged for MemberCallers {
+    fn append_page(self, next: Self) -> Self {
+        // The member may have dropped records, or restarted, between two pages.
+        let is_shorter = next.observation.time() < self.observation.time();
+        Self {
+            callers: self.callers.append_page(next.callers),
+            readers: self.readers.append_page(next.readers),
+            observation: if is_shorter { next.observation } else { self.observation },
+        }
+    }
+}
+
+impl TryFrom<pb::ListCallersResponse> for ClusterResponse<ResponsePage<MemberCallers>> {
+    type Error = InvalidField;
+
+    fn try_from(message: pb::ListCallersResponse) -> Result<Self, InvalidField> {
+        let items = MemberCallers {
+            callers: message.callers.into_iter().map(caller).collect(),
+            readers: message.readers.into_iter().map(caller).collect(),
+            observation: Observation::Since {
+                observed: Duration::from_millis(message.observed_ms),
+                since_ms: message.since_ms,
+                dropped: message.dropped,
+            },
+        };
+        let next_page_token = message.next_page_token;
+        Self::new(message.header, ResponsePage { items, next_page_token })
+    }
+}
+
+fn caller(message: pb::Caller) -> Caller {
+    Caller {
+        name_source: match message.name_source() {
+            pb::NameSource::Token => NameSource::Token,
+            pb::NameSource::Client => NameSource::Client,
+            pb::NameSource::Service => NameSource::Service,
+            pb::NameSource::Address => NameSource::Address,
+            pb::NameSource::Unspecified => NameSource::Unknown,
+        },
+        namespace: message.namespace,
+        service: message.service,
+        name: message.name,
+        api: message.api,
+        version: message.version,
+        address: message.address,
+        lookups: message.lookups,
+        idle: Duration::from_millis(message.idle_ms),
+        last_lookup_at_ms: message.last_lookup_at_ms,
+        watching: message.watching,
+        service_missing: message.service_missing,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn record(name: &str, api: &str, lookups: u64, idle_s: u64) -> Caller {
+        Caller {
+            service: "payments".to_owned(),
+            name: name.to_owned(),
+            api: api.to_owned(),
+            lookups,
+            idle: Duration::from_secs(idle_s),
+            last_lookup_at_ms: 100 - idle_s,
+            watching: idle_s == 0,
+            ..Caller::default()
+        }
+    }
+
+    fn member(callers: Vec<Caller>, observed_s: u64) -> MemberCallers {
+        MemberCallers {
+            callers,
+            readers: vec![record("prometheus", "http", 1, 5)],
+            observation: Observation::Since {
+                observed: Duration::from_secs(observed_s),
+                since_ms: 0,
+                dropped: false,
+            },
+        }
+    }
+
+    fn merge(members: Vec<MemberCallers>) -> Callers {
+        Callers::merge((1..).map(|id: u64| id.try_into().unwrap()).zip(members).collect())
+    }
+
+    #[test]
+    fn records_of_the_same_caller_are_added_up() {
+        let mut merged = merge(vec![
+            member(vec![record("shop", "http", 1, 9), record("cart", "grpc", 2, 30)], 60),
+            member(vec![record("cart", "grpc", 5, 0), record("cart", "dns", 1, 7)], 20),
+        ]);
+        let expected = [("cart", "dns", 1, 7), ("cart", "grpc", 7, 0), ("shop", "http", 1, 9)];
+        let expected = expected.map(|(name, api, lookups, idle)| record(name, api, lookups, idle));
+        assert_eq!(merged.callers, expected);
+        assert_eq!(merged.readers, [record("prometheus", "http", 2, 5)]);
+        merged.ignore("shop");
+        merged.ignore("prometheus");
+        let [edge] = &merged.edges()[..] else {
+            panic!("{merged:?}");
+        };
+        assert_eq!((edge.caller.as_str(), edge.lookups, edge.watching), ("cart", 8, true));
+        assert_eq!(merged.readers, []);
+    }
+
+    #[test]
+    fn observed_time_is_the_shortest_and_unknown_without_the_records_of_a_member() {
+        let restarted_between_pages = member(vec![], 90).append_page(member(vec![], 20));
+        let observed = merge(vec![member(vec![], 60), restarted_between_pages]).observed();
+        assert_eq!(observed, Some(Duration::from_secs(20)));
+        for missing in [Observation::Silent, Observation::Unsupported] {
+            let members = vec![member(vec![], 60), MemberCallers::without_records(missing)];
+            assert_eq!(merge(members).observed(), None, "{missing:?}");
+        }
+    }
+
+    #[test]
+    fn names_cannot_add_statements_to_the_graph() {
+        let merged = merge(vec![member(vec![record("a\" -> \"b\n\\", "grpc", 1, 1)], 1)]);
+        let expected = r#"digraph callers {
+  "a\" -> \"b\\u{a}\\" -> "payments";
+  // "prometheus" reads many services
+}"#;
+        assert_eq!(merged.to_dot(), expected);
+    }
+}

@@ -1,0 +1,152 @@
+//! The service that reports on services: callers, events and metrics.
+
+use std::time::Duration;
+
+use quorate_model::{ServiceKey, WatchScope};
+use quorate_proto::{
+    cluster::{self as pb, governance_server},
+    convert,
+    request::{ListCallers, ListEvents, ListServiceMetrics},
+};
+use quorate_registry::{
+    CallerQuery, EventKind, NameSource, ServiceCaller, ServiceEvent, ServiceMetrics, Versions, WithHeader,
+};
+use tonic::{Request, Response, Status};
+
+use super::{admission::accept, error::status, response};
+
+/// Implements the service.
+#[derive(Debug, Clone)]
+pub(super) struct GovernanceService;
+
+#[tonic::async_trait]
+impl governance_server::Governance for GovernanceService {
+    async fn list_callers(
+        &self,
+        request: Request<pb::ListCallersRequest>,
+    ) -> Result<Response<pb::ListCallersResponse>, Status> {
+        let (registry, message, time_left) = accept(request);
+        let ListCallers {
+            namespace,
+            service,
+            page,
+        } = message.try_into()?;
+        let call = registry.list_callers(CallerQuery { namespace, service }, &page, time_left);
+        let WithHeader { header, value } = call.await.map_err(|error| status(&error))?;
+        let (now_ms, observed_ms) = (registry.clock().wall_ms(), response::ms(value.observation.duration));
+        let (mut callers, mut readers) = (Vec::new(), Vec::new());
+        for found in value.callers {
+            let is_reader = !matches!(found.scope, WatchScope::Service(_));
+            let list = if is_reader { &mut readers } else { &mut callers };
+            list.push(caller(found, now_ms));
+        }
+        Ok(Response::new(pb::ListCallersResponse {
+            header: Some(response::header(header)),
+            callers,
+            readers,
+            observed_ms,
+            since_ms: now_ms.saturating_sub(observed_ms),
+            dropped: value.observation.has_dropped,
+            next_page_token: value.next.map(|number| number.to_string()).unwrap_or_default(),
+        }))
+    }
+
+    async fn list_events(
+        &self,
+        request: Request<pb::ListEventsRequest>,
+    ) -> Result<Response<pb::ListEventsResponse>, Status> {
+        let (registry, message, time_left) = accept(request);
+        let ListEvents { service } = message.try_into()?;
+        let call = registry.list_events(&service, time_left);
+        let WithHeader { header, value } = call.await.map_err(|error| status(&error))?;
+        Ok(Response::new(pb::ListEventsResponse {
+            header: Some(response::header(header)),
+            events: value.events.into_iter().map(event).collect(),
+            since_ms: value.since_ms,
+            dropped: value.has_dropped,
+        }))
+    }
+
+    async fn list_service_metrics(
+        &self,
+        request: Request<pb::ListServiceMetricsRequest>,
+    ) -> Result<Response<pb::ListServiceMetricsResponse>, Status> {
+        let (registry, message, time_left) = accept(request);
+        let ListServiceMetrics { scope, page } = message.try_into()?;
+        let call = registry.service_metrics(scope.as_ref(), &page, time_left);
+        let WithHeader { header, value } = call.await.map_err(|error| status(&error))?;
+        Ok(Response::new(pb::ListServiceMetricsResponse {
+            header: Some(response::header(header)),
+            services: value.services.into_iter().map(metrics).collect(),
+            next_page_token: value.next.map(|key| key.to_string()).unwrap_or_default(),
+        }))
+    }
+}
+
+fn caller(caller: ServiceCaller, now_ms: u64) -> pb::Caller {
+    let idle_ms = response::ms(caller.idle.unwrap_or(Duration::ZERO));
+    let name_source = match caller.name_source {
+        NameSource::Token => pb::NameSource::Token,
+        NameSource::Client => pb::NameSource::Client,
+        NameSource::Service => pb::NameSource::Service,
+        NameSource::Address => pb::NameSource::Address,
+    };
+    pb::Caller {
+        namespace: caller.scope.namespace().to_string(),
+        service: match caller.scope {
+            WatchScope::Service(key) => key.service.into(),
+            WatchScope::Prefix(_, prefix) => prefix.to_string(),
+            WatchScope::Namespace(_) => String::new(),
+        },
+        name: caller.name,
+        name_source: name_source.into(),
+        api: caller.api.to_owned(),
+        version: match caller.versions {
+            Versions::Any => String::new(),
+            Versions::Matching(required) => required.to_string(),
+            Versions::Unknown => "?".to_owned(),
+        },
+        address: caller.address.map(|address| address.to_string()).unwrap_or_default(),
+        lookups: caller.lookups,
+        idle_ms,
+        last_lookup_at_ms: now_ms.saturating_sub(idle_ms),
+        watching: caller.idle.is_none(),
+        service_missing: caller.is_service_missing,
+    }
+}
+
+fn event(event: ServiceEvent) -> pb::ServiceEvent {
+    let kind = match event.kind {
+        EventKind::Entered => pb::EventKind::Entered,
+        EventKind::Left => pb::EventKind::Left,
+        EventKind::Kept => pb::EventKind::Kept,
+        EventKind::Changed => pb::EventKind::Changed,
+        EventKind::GuardRaised => pb::EventKind::GuardRaised,
+        EventKind::GuardDropped => pb::EventKind::GuardDropped,
+        EventKind::Gap => pb::EventKind::Gap,
+    };
+    pb::ServiceEvent {
+        at_ms: event.at_ms,
+        revision: event.revision.get(),
+        kind: kind.into(),
+        id: event.id.map(String::from).unwrap_or_default(),
+        rule: event.rule.map(convert::rule_to_wire).unwrap_or_default().into(),
+        explanation: event.explanation.into_owned(),
+    }
+}
+
+fn metrics((key, metrics): (ServiceKey, ServiceMetrics)) -> pb::ServiceMetrics {
+    pb::ServiceMetrics {
+        namespace: key.namespace.into(),
+        service: key.service.into(),
+        available: metrics.available,
+        suspect: metrics.suspect,
+        unhealthy: metrics.unhealthy,
+        lapsed: metrics.lapsed,
+        draining: metrics.draining,
+        disabled: metrics.disabled,
+        min_available: metrics.min_available,
+        load: metrics.load,
+        lookups: metrics.lookups,
+    }
+}

@@ -1,0 +1,106 @@
+//! Tests of the limits and the pages of the tables of lookups.
+
+use super::*;
+use crate::testing::ManualClock;
+
+fn lookup(service: &str, client: Option<&str>) -> Lookup {
+    Lookup {
+        scope: WatchScope::Service(ServiceKey {
+            namespace: "default".parse().unwrap(),
+            service: service.parse().unwrap(),
+        }),
+        api: "grpc",
+        address: Some([10, 0, 0, 1].into()),
+        token: None,
+        client: client.map(|client| client.parse().unwrap()),
+        versions: Versions::Any,
+    }
+}
+
+fn is_real(scope: &WatchScope) -> bool {
+    matches!(scope, WatchScope::Service(key) if key.service.as_str().starts_with("real"))
+}
+
+fn start() -> (Lookups, Arc<ManualClock>) {
+    let clock = Arc::new(ManualClock::default());
+    (Lookups::new(clock.clone()), clock)
+}
+
+fn find(lookups: &Lookups, wanted: &Lookup) -> Option<Counted> {
+    lookups.list(&PageRequest::default(), |other| other == wanted).0.pop()
+}
+
+#[test]
+fn million_invented_services_displace_no_caller_of_an_existing_one() {
+    let (lookups, clock) = start();
+    lookups.count(lookup("real", Some("shop")), is_real);
+    lookups.count(lookup("appears", Some("shop")), is_real);
+    clock.advance(Duration::from_secs(1));
+    let appeared = lookup("appears", None).scope;
+    for number in 0..1_000_000 {
+        lookups.count(lookup(&format!("n{number}"), None), |scope| *scope == appeared);
+    }
+    assert!(find(&lookups, &lookup("real", Some("shop"))).is_some());
+    assert!(find(&lookups, &lookup("appears", Some("shop"))).is_some());
+    assert!(!lookups.observation(false).has_dropped);
+    assert!(lookups.observation(true).has_dropped);
+    let tables = lookups.tables();
+    assert!(tables.missing.records.capacity() <= 4 * MISSING_MAX);
+    assert_eq!((tables.existing.records.len(), tables.totals.len()), (2, 2));
+}
+
+#[test]
+fn invented_client_ids_of_an_address_share_a_record() {
+    let (lookups, _) = start();
+    for number in 0..2 * EXISTING_MAX {
+        lookups.count(lookup("real", Some(&format!("c{number}"))), is_real);
+    }
+    assert_eq!(lookups.tables().existing.records.len(), LABELLED_PER_ADDRESS_MAX + 1);
+    assert!(find(&lookups, &lookup("real", Some("c0"))).is_some());
+    let shared = Lookup {
+        versions: Versions::Unknown,
+        ..lookup("real", None)
+    };
+    let count = find(&lookups, &shared).unwrap().count;
+    assert_eq!(count, (2 * EXISTING_MAX - LABELLED_PER_ADDRESS_MAX) as u64);
+    assert_eq!(lookups.total(shared.service().unwrap()), 2 * EXISTING_MAX as u64);
+}
+
+#[test]
+fn full_table_drops_idle_callers_first_and_shortens_the_observation() {
+    let (lookups, clock) = start();
+    let watching = lookups.watch(lookup("real-watched", None), is_real);
+    lookups.count(lookup("real-idle", None), is_real);
+    clock.advance(Duration::from_secs(10));
+    for number in 0..EXISTING_MAX {
+        lookups.count(lookup(&format!("real{number}"), None), is_real);
+    }
+    clock.advance(Duration::from_secs(5));
+    assert!(find(&lookups, &lookup("real-idle", None)).is_none());
+    assert_eq!(find(&lookups, &lookup("real-watched", None)).unwrap().idle, None);
+    let observation = lookups.observation(false);
+    assert_eq!((observation.duration.as_secs(), observation.has_dropped), (5, true));
+    drop(watching);
+    clock.advance(Duration::from_secs(2));
+    let idle = find(&lookups, &lookup("real-watched", None)).unwrap().idle;
+    assert_eq!(idle, Some(Duration::from_secs(2)));
+}
+
+#[test]
+fn pages_contain_each_record_once() {
+    let (lookups, _) = start();
+    let all: Vec<_> = ["real1", "b", "real2", "a", "c"].map(|name| lookup(name, None)).into();
+    for one in &all {
+        lookups.count(one.clone(), is_real);
+    }
+    let (mut listed, mut page) = (Vec::new(), PageRequest::new(2, None));
+    loop {
+        let (records, next) = lookups.list(&page, |_| true);
+        listed.extend(records.into_iter().map(|record| record.lookup));
+        page.after = next;
+        if next.is_none() {
+            break;
+        }
+    }
+    assert_eq!(listed, all);
+}

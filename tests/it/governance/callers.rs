@@ -1,0 +1,229 @@
+//! The callers of services.
+
+use std::ops::Range;
+
+use futures::future::join_all;
+use hickory_proto::rr::RecordType;
+use quorate_proto::registry::ResolveRequest;
+use quorate_tests::{Cluster, READY_WITHIN, SETTLED_WITHIN, ensure, eventually, report_figure, resident};
+use serde_json::{Value, json};
+use tokio::{net::UdpSocket, time::timeout};
+
+use super::{line, list, register, run_ok, start, texts};
+use crate::{
+    consul,
+    dns::{self, DnsClient},
+    json_api::client::HttpApi,
+    wire,
+    xds::client::{Ads, ENDPOINTS, node},
+};
+
+const CLIENT_ID: &str = "quorate-client-id";
+
+/// The records that a member keeps for missing services.
+const MISSING_MAX: usize = 5_000;
+
+const INVENTED_NAMES: u32 = 1_000_000;
+
+/// The records of a member for a query, from all pages: sorted, each as a line with these fields.
+async fn callers(api: &HttpApi, query: &str, fields: &[&str]) -> Vec<String> {
+    let (mut lines, mut token) = (Vec::new(), json!(""));
+    loop {
+        let body = json!({"pageToken": token}).to_string();
+        let mut page = api.send("GET", &format!("/v1/callers?{query}"), body).await.ok();
+        lines.extend(list(&page["callers"]).iter().map(|caller| line(caller, fields)));
+        token = page["nextPageToken"].take();
+        if token == "" {
+            lines.sort();
+            return lines;
+        }
+    }
+}
+
+async fn wait_for_callers(api: &HttpApi, fields: &[&str], expected: &[&str]) {
+    eventually(READY_WITHIN, &format!("the callers are {expected:?}"), async || {
+        let found = callers(api, "service=web", fields).await;
+        ensure(found == expected, format!("{found:?}"))
+    })
+    .await;
+}
+
+async fn look_up(api: &HttpApi, name: &str, query: &str) {
+    let path = format!("/v1/services/web/instances?{query}");
+    api.with(CLIENT_ID, name).get(&path).await.ok();
+}
+
+#[tokio::test]
+async fn lookups_of_all_protocols_are_counted_also_when_responses_are_cached() {
+    let cluster = start(1).await;
+    let (member, dns) = (cluster.member(1), DnsClient::of(&cluster, 1));
+    let (api, mut grpc) = (HttpApi::of(member), wire::registry(member).await);
+    register(&api, "web", 1, json!({})).await;
+    // DNS queries come from the address of this service.
+    let shop = json!({"endpoints": [{"address": dns.0.ip(), "port": 80}]}).to_string();
+    api.send("PUT", "/v1/services/shop/instances/1", shop).await.ok();
+    let consul = consul::api(&cluster, 1).with_source([127, 0, 0, 9]);
+
+    // The catalog does not change, so the caches respond from the second round on.
+    let mut proxies = Vec::new();
+    for round in 0..3 {
+        let mut request = tonic::Request::new(ResolveRequest {
+            service: "web".to_owned(),
+            ..ResolveRequest::default()
+        });
+        request.metadata_mut().insert(CLIENT_ID, "billing".parse().unwrap());
+        assert_eq!(grpc.resolve(request).await.unwrap().into_inner().instances.len(), 1);
+        look_up(&api, "script", "").await;
+        assert_eq!(dns.ask("web.service.quorate.", RecordType::A).await.1, ["10.0.0.1"]);
+        assert_eq!(list(&consul.get("/v1/health/service/web?passing").await.ok()).len(), 1);
+        let proxy = node(&format!("proxy-{round}"), &[]);
+        let mut ads = Ads::new(wire::channel(member).await, round == 1, proxy, None);
+        ads.subscribe(ENDPOINTS, &["web"]);
+        assert_eq!(ads.accept().await.ports(), ["web 1"]);
+        proxies.push(ads);
+    }
+    // Operators are not callers.
+    for command in ["resolve web", "instances web", "pick web"] {
+        run_ok(&cluster, command).await;
+    }
+    let expected = [
+        "consul 127.0.0.9 address 3 false",
+        "dns shop service 3 false",
+        "grpc billing client 3 false",
+        "http script client 3 false",
+        "xds proxy-0 client 1 true",
+        "xds proxy-1 client 1 true",
+        "xds proxy-2 client 1 true",
+    ];
+    wait_for_callers(&api, &["api", "name", "nameSource", "lookups", "watching"], &expected).await;
+
+    let (table, graph) = (
+        run_ok(&cluster, "callers web").await,
+        run_ok(&cluster, "callers --dot").await,
+    );
+    for name in ["127.0.0.9", "shop", "billing", "script", "proxy-2"] {
+        assert!(table.contains(name), "{name}: {table}");
+        assert!(graph.contains(&format!("\"{name}\" -> \"web\"")), "{name}: {graph}");
+    }
+}
+
+#[tokio::test]
+async fn watches_and_blocking_queries_are_present_until_they_end_and_readers_are_apart() {
+    let cluster = start(1).await;
+    let api = HttpApi::of(cluster.member(1));
+    let revision = register(&api, "web", 1, json!({})).await["header"]["revision"].clone();
+    let mut watch = api.with(CLIENT_ID, "cache").events("/v1/watch?service=web").await;
+    watch.next_of("reset").await;
+    let mut reader = api.with(CLIENT_ID, "mirror").events("/v1/watch").await;
+    reader.next_of("reset").await;
+
+    let fields = ["api", "watching"];
+    let (consul, path) = (
+        consul::api(&cluster, 1),
+        format!("/v1/health/service/web?index={revision}"),
+    );
+    let release = async {
+        wait_for_callers(&api, &fields, &["consul true", "http true"]).await;
+        register(&api, "web", 2, json!({})).await;
+    };
+    tokio::join!(consul.get(&path), release).0.ok();
+    drop(watch);
+    wait_for_callers(&api, &fields, &["consul false", "http false"]).await;
+    let listed = api.get("/v1/callers?service=web").await.ok();
+    assert_eq!(texts(&listed["readers"], "/name"), ["mirror"]);
+}
+
+#[tokio::test]
+async fn version_selects_the_callers_that_no_other_version_satisfies() {
+    let cluster = Cluster::start(1).await;
+    let api = HttpApi::of(cluster.member(1));
+    register(&api, "web", 1, json!({"version": "1.4.0"})).await;
+    register(&api, "web", 2, json!({"version": "2.0.0"})).await;
+    look_up(&api, "old", "version=%5E1").await;
+    look_up(&api, "new", "version=2.0.0").await;
+    look_up(&api, "any", "").await;
+    assert_eq!(callers(&api, "service=web&version=1.4.0", &["name"]).await, ["old"]);
+    register(&api, "web", 3, json!({"version": "1.5.0"})).await;
+    assert_eq!(callers(&api, "service=web&version=1.4.0", &["name"]).await, [""; 0]);
+}
+
+#[tokio::test]
+async fn command_merges_the_members_and_states_the_shorter_observation_after_a_restart() {
+    let cluster = Cluster::start(3).await;
+    let api = |number| HttpApi::of(cluster.member(number));
+    register(&api(1), "web", 1, json!({})).await;
+    cluster.converge(SETTLED_WITHIN).await;
+    for number in 1..=3 {
+        look_up(&api(number), &format!("client-{number}"), "").await;
+    }
+    let merged = async || serde_json::from_str::<Value>(&run_ok(&cluster, "callers web -o json").await).unwrap();
+    let since = async |number| api(number).get("/v1/callers").await.ok()["sinceMs"].as_u64().unwrap();
+    let before = merged().await;
+    assert_eq!(texts(&before["callers"], "/name"), ["client-1", "client-2", "client-3"]);
+
+    let (restarted, youngest) = (cluster.member(2), since(3).await);
+    restarted.kill();
+    let stopped_at = tokio::time::Instant::now();
+    restarted.start();
+    restarted.wait_ready().await;
+    assert!(since(2).await > youngest);
+    let after = merged().await;
+    assert_eq!(texts(&after["callers"], "/name"), ["client-1", "client-3"]);
+    let observed = after["observedMs"].as_u64().unwrap();
+    assert!(u128::from(observed) <= stopped_at.elapsed().as_millis(), "{after}");
+    let output = cluster.run(&["callers", "web"]).await.exited_with(0);
+    let text = output.stdout + &output.stderr;
+    assert!(text.contains("member 2") && !text.contains("unused"), "{text}");
+}
+
+/// Asks for the services `invented-NUMBER`, over several sockets.
+async fn ask_for_invented_names(dns: DnsClient, numbers: Range<u32>) {
+    const SOCKETS: usize = 16;
+    let asking = (0..SOCKETS).map(async |first| {
+        let socket = UdpSocket::bind((dns.0.ip(), 0)).await.unwrap();
+        let template = dns::query("invented-0000000.service.quorate.", RecordType::A);
+        let (mut query, mut response) = (template.to_vec().unwrap(), [0; 512]);
+        let at = query.windows(7).position(|digits| digits == b"0000000").unwrap();
+        for number in numbers.clone().skip(first).step_by(SOCKETS) {
+            query[at..at + 7].copy_from_slice(format!("{number:07}").as_bytes());
+            socket.send_to(&query, dns.0).await.unwrap();
+            timeout(READY_WITHIN, socket.recv(&mut response))
+                .await
+                .unwrap()
+                .unwrap();
+        }
+    });
+    join_all(asking).await;
+}
+
+#[tokio::test]
+#[ignore = "long: routes"]
+async fn invented_names_fill_only_their_share_and_displace_no_real_caller() {
+    let cluster = start(1).await;
+    let (api, dns) = (HttpApi::of(cluster.member(1)), DnsClient::of(&cluster, 1));
+    register(&api, "web", 1, json!({})).await;
+    // These records are older than all others, and one has the address of the invented lookups.
+    look_up(&api, "billing", "").await;
+    dns.ask("web.service.quorate.", RecordType::A).await;
+
+    let tenth = INVENTED_NAMES / 10;
+    ask_for_invented_names(dns, 0..tenth).await;
+    let early = resident(&cluster)[0];
+    ask_for_invented_names(dns, tenth..INVENTED_NAMES).await;
+    let late = resident(&cluster)[0];
+
+    let real = callers(&api, "service=web", &["api", "lookups"]).await;
+    assert_eq!(real, ["dns 1", "http 1"]);
+    let listed = api.get("/v1/callers?service=web").await.ok();
+    assert_eq!(
+        listed["dropped"], false,
+        "the observation of a real service is complete"
+    );
+    let all = callers(&api, "", &["serviceMissing"]).await;
+    assert_eq!(all.iter().filter(|missing| *missing == "true").count(), MISSING_MAX);
+    let metrics = api.get("/v1/service-metrics").await.ok();
+    assert_eq!(texts(&metrics["services"], "/service"), ["web"]);
+    report_figure(format_args!(
+        "resident memory: {early} KiB after {tenth} invented names, {late} KiB after {INVENTED_NAMES}"
+    ));
+}

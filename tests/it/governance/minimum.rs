@@ -1,0 +1,115 @@
+//! The minimum of available instances.
+
+use futures::future::join_all;
+use quorate_tests::{Cluster, report_figure};
+use serde_json::json;
+
+use super::{change, register, resolve, run_ok, set_minimum};
+use crate::{
+    consul,
+    json_api::client::{HttpApi, Reply},
+};
+
+const INSTANCES: u16 = 20;
+
+/// The exit code of a command that the minimum refuses.
+const BELOW_MINIMUM: i32 = 7;
+
+#[track_caller]
+fn assert_refused(reply: &Reply) {
+    let error = reply.json();
+    assert_eq!(reply.status, 409, "{error}");
+    assert!(
+        error["reason"] == "BELOW_MINIMUM" && error["retryable"] == false,
+        "{error}"
+    );
+}
+
+#[tokio::test]
+async fn concurrent_drains_through_three_members_take_exactly_the_spare_instances() {
+    let cluster = Cluster::start(3).await;
+    let apis: Vec<HttpApi> = cluster.members().iter().map(HttpApi::of).collect();
+    let api = |number: u16| &apis[usize::from(number) % apis.len()];
+    let numbers = || 1..=INSTANCES;
+    join_all(numbers().map(|number| register(api(number), "web", number, json!({})))).await;
+
+    let minimums = [19, 17, 10, 1, 20];
+    for minimum in minimums {
+        set_minimum(&apis[0], "web", minimum).await;
+        let replies = join_all(numbers().map(|number| change(api(number), "web", number, "drain"))).await;
+        let mut refused = Vec::new();
+        for (number, reply) in numbers().zip(&replies).filter(|(_, reply)| reply.status != 200) {
+            assert_refused(reply);
+            refused.push(number.to_string());
+        }
+        refused.sort();
+        // No instance was enabled meanwhile, so the final number is the lowest.
+        assert_eq!(refused.len(), minimum);
+        for api in &apis {
+            assert_eq!(resolve(api, "web").await, refused);
+        }
+        join_all(numbers().map(async |number| change(api(number), "web", number, "enable").await.ok())).await;
+    }
+    report_figure(format_args!(
+        "{INSTANCES} concurrent drains left exactly the minimums {minimums:?}"
+    ));
+}
+
+#[tokio::test]
+async fn commands_below_the_minimum_have_an_exit_code_of_their_own_and_need_force() {
+    let cluster = Cluster::start(1).await;
+    let api = HttpApi::of(cluster.member(1));
+    register(&api, "web", 1, json!({"zone": "a", "version": "1.0"})).await;
+    register(&api, "web", 2, json!({"zone": "b", "version": "2.0"})).await;
+    let set = cluster.run(&["service", "set", "web", "--min-available=2"]).await;
+    set.exited_with(0).assert_stderr_line(&["warning"]);
+
+    for (command, undo) in [
+        ("drain web --id=1", "enable web --id=1"),
+        ("disable web --id=1", "enable web --id=1"),
+        (
+            "override set web --id=1 --disable --reason=test",
+            "override clear web --id=1 --disable",
+        ),
+        ("override set --zone-out=a --reason=test", "override clear --zone-out=a"),
+        (
+            "override set web --version=1.0 --disable --reason=test",
+            "override clear web --version=1.0 --disable",
+        ),
+    ] {
+        let refused = cluster.run(&command.split(' ').collect::<Vec<_>>()).await;
+        refused
+            .exited_with(BELOW_MINIMUM)
+            .assert_stderr_line(&["web", "minimum"]);
+        assert_eq!(resolve(&api, "web").await, ["1", "2"], "{command}");
+        run_ok(&cluster, &format!("{command} --force")).await;
+        assert_eq!(resolve(&api, "web").await, ["2"], "{command}");
+        run_ok(&cluster, undo).await;
+    }
+}
+
+#[tokio::test]
+async fn owners_deregistrations_consul_clients_and_unavailable_instances_are_exempt() {
+    let cluster = super::start(1).await;
+    let (api, consul) = (HttpApi::of(cluster.member(1)), consul::api(&cluster, 1));
+    let generation = register(&api, "web", 1, json!({})).await["generation"].clone();
+    register(&api, "web", 2, json!({})).await;
+    register(&api, "web", 3, json!({"checks": [{"name": "works", "reported": {}}]})).await;
+    register(&api, "web", 4, json!({})).await;
+    let service = json!({"ID": "5", "Name": "web", "Address": "10.0.0.5", "Port": 5});
+    consul::put_ok(&consul, "/v1/agent/service/register", service).await;
+    set_minimum(&api, "web", 4).await;
+    assert_refused(&change(&api, "web", 1, "drain").await);
+
+    // Its check has no result yet.
+    change(&api, "web", 3, "drain").await.ok();
+    let as_owner = format!("drain?generation={generation}");
+    change(&api, "web", 1, &as_owner).await.ok();
+    api.send("DELETE", "/v1/services/web/instances/2", "").await.ok();
+    consul::put_ok(&consul, "/v1/agent/service/maintenance/5?enable=true", "").await;
+    assert_eq!(resolve(&api, "web").await, ["4"]);
+
+    assert_refused(&change(&api, "web", 4, "disable").await);
+    set_minimum(&api, "web", 0).await;
+    change(&api, "web", 4, "disable").await.ok();
+}
