@@ -80,7 +80,6 @@ mod tree;
 mod typed_input;
 mod upgrade;
 mod watches;
-mod web_interface;
 mod wire;
 mod workflows;
 mod xds;

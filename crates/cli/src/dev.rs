@@ -6,6 +6,7 @@
 //! * The only output on stdout is the line `ready`; everything else is on stderr.
 
 mod certificates;
+mod demo;
 mod member;
 mod plan;
 mod readiness;
@@ -20,6 +21,7 @@ use crate::{
     output::{self, print_message},
     signals::Signals,
 };
+use demo::Demo;
 use member::Member;
 use plan::Plan;
 use readiness::Readiness;
@@ -43,7 +45,7 @@ pub(crate) fn run(args: &DevArgs) -> Result<ExitCode, Failure> {
         .enable_all()
         .build()
         .map_err(os_failure)?;
-    runtime.block_on(supervise(&plan))?;
+    runtime.block_on(supervise(&plan, args))?;
     Ok(ExitCode::SUCCESS)
 }
 
@@ -53,14 +55,14 @@ fn os_failure(error: io::Error) -> Failure {
     Failure::Failed(format!("cannot start the cluster: {error}"))
 }
 
-async fn supervise(plan: &Plan) -> Result<(), Failure> {
+async fn supervise(plan: &Plan, args: &DevArgs) -> Result<(), Failure> {
     let mut signals = Signals::install()?;
     let mut cluster = Cluster {
         plan,
         members: Vec::new(),
     };
     let result = tokio::select! {
-        result = cluster.run_members() => result,
+        result = cluster.run_members(args) => result,
         () = signals.next() => Ok(()),
     };
     tokio::select! {
@@ -70,6 +72,15 @@ async fn supervise(plan: &Plan) -> Result<(), Failure> {
     }
     cluster.kill().await;
     result
+}
+
+async fn start_demo(plan: &Plan) -> Result<Demo, Failure> {
+    let problem = match tokio::time::timeout(START_MAX, Demo::start(plan)).await {
+        Ok(Ok(demo)) => return Ok(demo),
+        Ok(Err(error)) => error.to_string(),
+        Err(_) => format!("its checks have no result after {} s", START_MAX.as_secs()),
+    };
+    Err(Failure::Failed(format!("cannot start the demo: {problem}")))
 }
 
 /// The running members.
@@ -82,13 +93,18 @@ struct Cluster<'a> {
 
 impl Cluster<'_> {
     /// Starts the members, prints `ready`, and monitors the members until all have exited.
-    async fn run_members(&mut self) -> Result<(), Failure> {
+    async fn run_members(&mut self, args: &DevArgs) -> Result<(), Failure> {
         let deadline = Instant::now() + START_MAX;
         for number in 1..=self.plan.nodes() {
             self.start(number, deadline).await?;
         }
         let readiness = Readiness::for_cluster(self.plan)?;
         self.wait_until(deadline, async || readiness.is_ready().await).await?;
+        let _demo = if args.demo {
+            Some(Box::pin(start_demo(self.plan)).await?)
+        } else {
+            None
+        };
         output::write(&mut io::stdout(), b"ready\n")?;
         self.print_hints();
         self.report_exits().await
@@ -181,6 +197,8 @@ impl Cluster<'_> {
         if let Some(authority) = &authority {
             print_message(format_args!("export QUORATE_TLS_CA_FILE={authority}"));
         }
+        let scheme = if authority.is_some() { "https" } else { "http" };
+        print_message(format_args!("web interface: {scheme}://{}/ui/", plan.client_address(1)));
         match plan.dns_address(1) {
             Ok(address) => print_message(format_args!(
                 "DNS: dig @{} -p {} NAME.service.quorate",

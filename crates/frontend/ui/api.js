@@ -6,95 +6,73 @@ const ROOT = new URL("..", import.meta.url).href;
 // Clusters under different paths of a host share the storage, and must not receive each other's tokens.
 const TOKEN = `quorate-token ${ROOT}`;
 
-const NO_TOKEN = "This cluster requires a token. Enter one with the button “Token”.";
-const REFUSED_TOKEN = "The token of this tab was refused. Enter another one with the button “Token”.";
+/** A member responds within 10 seconds, also without a quorum. */
+const TIMEOUT_MS = 12_000;
+
+/** The refusal of a member, or the lack of a response. */
+export class ApiError extends Error {
+  /** @param {string} reason @param {string} message */
+  constructor(reason, message) {
+    super(message);
+    this.reason = reason;
+  }
+}
+
+/** @param {unknown} error @returns {Problem} */
+export function problemOf(error) {
+  return { reason: error instanceof ApiError ? error.reason : "", message: error instanceof Error ? error.message : String(error) };
+}
 
 /** The token of this tab; empty without one. It is forgotten with the tab. */
-export function token() {
-  return sessionStorage.getItem(TOKEN) ?? "";
-}
+export const token = () => sessionStorage.getItem(TOKEN) ?? "";
 
-export function setToken(value) {
-  sessionStorage.setItem(TOKEN, value);
-}
+/** @param {string} value */
+export const setToken = (value) => sessionStorage.setItem(TOKEN, value);
 
-/** The namespace of this tab. It is part of the address, so that it changes only when the page is loaded again. */
-export function namespace() {
-  return new URLSearchParams(location.search).get("namespace") || "default";
-}
+/** The namespace of this tab. It is part of the address, and changes only when the page is loaded again. */
+export const namespace = () => new URLSearchParams(location.search).get("namespace") || "default";
 
-export function setNamespace(value) {
-  location.search = new URLSearchParams(value ? { namespace: value } : {});
-}
-
-/**
- * The URL of a path of the API.
- * @param {string} path
- * @returns {string}
- */
-export const url = (path) => `${ROOT}${path.slice(1)}`;
-
-/**
- * The text for an error of the member. Its advice about tokens is for programs, so the page has its own.
- * @param {{ reason: string, message: string }} error
- * @param {string} sentToken
- * @returns {string}
- */
-export function explainError({ reason, message }, sentToken) {
-  if (reason !== "UNAUTHENTICATED") return message;
-  return sentToken ? REFUSED_TOKEN : NO_TOKEN;
+/** A query without its empty parameters. @param {Params} params */
+export function queryOf(params) {
+  const present = Object.entries(params).filter(([, value]) => value !== "" && value !== null && value !== undefined);
+  const text = new URLSearchParams(present.map(([name, value]) => [name, String(value)])).toString();
+  return text && `?${text}`;
 }
 
 /**
- * Whether a text of `explainError` asks for a token.
- * @param {string} problem
- * @returns {boolean}
+ * The URL of a route. Names are parameters, with `_` in the path, because browsers remove names like `..` from paths.
+ * @param {string} path @param {Params} params
  */
-export const needsToken = (problem) => problem === NO_TOKEN || problem === REFUSED_TOKEN;
+export const url = (path, params = {}) => `${ROOT}v1/${path}${queryOf(params)}`;
 
-/** The path of a service in the namespace. Names that programs remove from paths are given in the query. */
-export function servicePath(service, ...rest) {
-  const parts = ["namespaces", namespace(), "services", service, ...rest];
-  return `/v1/${parts.map(encodeURIComponent).join("/")}`;
+/** @param {string} secret @returns {Record<string, string>} */
+export function headersFor(secret) {
+  // The second header proves to the member that its own page sends the request, also if a proxy replaces the host.
+  return { ...(secret ? { authorization: `Bearer ${secret}` } : {}), "x-quorate-page": "1" };
 }
 
-/** Sends a request, and returns the JSON of the response. Throws an error with the message of the member. */
-export async function request(method, path, body = undefined) {
-  const headers = token() ? { authorization: `Bearer ${token()}` } : {};
-  // Proves to the member that its own page sends the request, also if a proxy replaces the host.
-  headers["x-quorate-page"] = "1";
-  const init = { method, headers, cache: "no-store" };
-  if (body !== undefined) init.body = JSON.stringify(body);
+/**
+ * Sends a request, and returns the text of the response.
+ * @param {string} method @param {string} address @param {object} [body] @param {string} [secret]
+ */
+export async function send(method, address, body, secret = token()) {
+  const silence = method === "GET" ? "This member does not respond." : "This member did not respond: the change may have taken effect.";
   let response;
+  let text;
   try {
-    response = await fetch(url(path), init);
+    const signal = AbortSignal.timeout(TIMEOUT_MS);
+    response = await fetch(address, { method, headers: headersFor(secret), cache: "no-store", signal, body: body && JSON.stringify(body) });
+    text = await response.text();
   } catch {
-    throw new Error("This member does not respond.");
+    throw new ApiError("NO_RESPONSE", silence);
   }
-  const json = await response.json().catch(() => null);
-  if (!response.ok) throw new Error(json?.message ? explainError(json, token()) : `The member responded with ${response.status}.`);
-  return json;
+  if (response.ok) return text;
+  // A proxy responds with a page of its own.
+  if (!text.startsWith("{")) throw new ApiError("NO_RESPONSE", `${silence} The status was ${response.status}.`);
+  const { reason, message } = JSON.parse(text);
+  // The member's advice about tokens is for programs.
+  throw new ApiError(reason, reason === "UNAUTHENTICATED" ? "The token of this tab was refused." : message);
 }
 
-export const get = (path) => request("GET", path);
-
-/** Whether the rules of a role allow an action on a service. Without access control, everything is allowed. */
-export function allows(access, actions, service, inNamespace = namespace()) {
-  if (!access || !access.enforced) return true;
-  const matches = (pattern, name) => (pattern.endsWith("*") ? name.startsWith(pattern.slice(0, -1)) : name === pattern);
-  return access.rules.some((rule) => {
-    const [action, pattern = ""] = rule.split(" ");
-    if (!actions.includes(action)) return false;
-    const [space, name] = pattern.split("/");
-    return !pattern || (matches(space, inNamespace) && (service === null || matches(name, service)));
-  });
-}
-
-/**
- * Whether the caller may see a service, or with `*` all services of a namespace. Each rule for services allows reading.
- * @param {{ enforced: boolean, rules: string[] } | null} access
- * @param {string} service
- * @param {string} [inNamespace]
- * @returns {boolean}
- */
-export const mayRead = (access, service, inNamespace) => allows(access, ["read", "register", "operate"], service, inNamespace);
+/** Sends a write, whose body has all parameters. @param {string} method @param {string} path @param {object} body */
+export const write = async (method, path, body) => JSON.parse(await send(method, url(path), body));

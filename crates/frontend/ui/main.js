@@ -1,151 +1,85 @@
 // Shows the page that the address names, and keeps it up to date.
 
-import { get, namespace, needsToken, setNamespace, setToken, token } from "./api.js";
-import { loadGuards, loadMembers, loadOverrides, renderGuards, renderMembers, renderOverrides } from "./cluster.js";
-import { ask, input } from "./dialog.js";
-import { element, replaceContent } from "./dom.js";
-import { feed, start } from "./feed.js";
-import * as service from "./service.js";
-import * as services from "./services.js";
+import { openCatalog } from "./catalog/client.js";
+import { useAccess } from "./data/access.js";
+import { useStatus } from "./data/cluster.js";
+import { dropUnused, readDue } from "./data/resources.js";
+import { accessPage } from "./pages/access.js";
+import { graphPage } from "./pages/graph.js";
+import { hostPage, hostsPage } from "./pages/hosts.js";
+import { keyPage } from "./pages/key.js";
+import { keysPage, locksPage } from "./pages/keys.js";
+import { loginPage } from "./pages/login.js";
+import { membersPage } from "./pages/members.js";
+import { guardsPage, overridesPage } from "./pages/overrides.js";
+import { overviewPage } from "./pages/overview.js";
+import { searchPage } from "./pages/search.js";
+import { servicePage } from "./pages/service.js";
+import { servicesPage } from "./pages/services.js";
+import { empty, heading, link, loaded } from "./view/components.js";
+import { onRedraw, redraw, render, visible } from "./view/dom.js";
+import { href, readRoute, route } from "./view/route.js";
+import { shell, unreachable } from "./view/shell.js";
 
-/** How often pages without a stream are read again. */
-const RELOAD_MS = 2000;
+/** How often the resources are checked for their age. */
+const TICK_MS = 250;
 
-const main = document.getElementById("main");
-const notice = document.getElementById("notice");
+/** The catalog for the search is loaded after the first page has had time for its own requests. */
+const CATALOG_DELAY_MS = 1500;
 
-/** Pages that are read again and again. */
-const LOADED = {
-  members: { title: "Members", load: loadMembers, render: renderMembers },
-  guards: { title: "Guards", load: loadGuards, render: renderGuards },
-  overrides: { title: "Overrides", load: loadOverrides, render: renderOverrides },
-};
+/** The title of each page, its content, and that of its items. @type {Map<string, [string, () => Child, ((item: string) => Child)?]>} */
+const PAGES = new Map([
+  ["overview", ["Overview", overviewPage]],
+  ["services", ["Services", servicesPage, servicePage]],
+  ["graph", ["Graph", graphPage]],
+  ["hosts", ["Hosts", hostsPage, hostPage]],
+  ["keys", ["Keys", keysPage, keyPage]],
+  ["locks", ["Locks", locksPage]],
+  ["overrides", ["Overrides", overridesPage]],
+  ["guards", ["Guards", guardsPage]],
+  ["members", ["Members", membersPage]],
+  ["access", ["Access", accessPage]],
+  ["search", ["Search", searchPage]],
+]);
 
-const page = { name: "services", service: null, data: null };
-let access = null;
-let hasAskedForToken = false;
+const missingPage = () => [heading("No such page", ""), empty("This address names no page", link(href("overview"), "Open the overview"))];
 
-function warn(message) {
-  if (notice.textContent !== message) notice.textContent = message;
-  notice.hidden = !message;
-  askForToken(message);
+let wantsCatalog = false;
+
+function draw() {
+  const { page, item } = route();
+  const [title, list, one] = PAGES.get(page) ?? ["No such page", missingPage];
+  const [access, status] = [useAccess(), useStatus()];
+  // Every valid token has an id, apart from the administrator token of the member, which has all rules.
+  const needsToken = access.data?.enforced && !access.data.tokenId && access.data.rules.length === 0;
+  const isLogin = needsToken || page === "login" || [access, status].some(({ error }) => error?.reason === "UNAUTHENTICATED");
+  const content = () => (status.error ? unreachable(status.error) : loaded(access, () => (item && one ? one(item) : list())));
+  render(/** @type {HTMLElement} */ (document.getElementById("app")), isLogin ? loginPage(access.data) : shell(access.data, content()));
+  document.title = visible(`${isLogin ? "Sign in" : item || title} – Quorate`);
+  if (wantsCatalog && !isLogin) openCatalog();
+  dropUnused();
 }
 
-/**
- * Opens the dialog for the token if a problem requires one. Does so once, so that the dialog can be cancelled.
- * @param {string} problem
- * @returns {void}
- */
-function askForToken(problem) {
-  if (hasAskedForToken || !needsToken(problem) || document.querySelector("dialog[open]")) return;
-  hasAskedForToken = true;
-  signIn();
-}
-
-function show() {
-  document.getElementById("connection").textContent = feed.problem || "Live";
-  askForToken(feed.problem);
-  const loaded = LOADED[page.name];
-  if (loaded) {
-    if (page.data) replaceContent(main, ...loaded.render(page.data, { access, reload }));
-    return;
-  }
-  warn(feed.problem === "Connecting…" ? "" : feed.problem);
-  if (!feed.isLoaded) return replaceContent(main, element("p", {}, notice.hidden ? "Loading…" : ""));
-  const render = page.service === null ? services.render : service.render;
-  replaceContent(main, ...render(refresh, { name: page.service, access }));
-}
-
-/** Shows new data, unless a dialog is open or text is selected: both belong to what the person sees. */
-function update() {
-  if (!document.querySelector("dialog[open]") && getSelection().isCollapsed) show();
-}
-
-/** Changes what a person has selected, and shows the result. */
-function refresh(change) {
-  change();
-  show();
-}
-
-async function reload() {
-  const { name } = page;
-  const loaded = LOADED[name];
-  if (!loaded || document.hidden) return;
-  try {
-    const data = await loaded.load();
-    if (page.name !== name) return;
-    page.data = data;
-    warn("");
-  } catch (problem) {
-    if (page.name !== name) return;
-    // The old data would show dead members as healthy.
-    page.data = null;
-    replaceContent(main);
-    warn(problem.message);
-  }
-  update();
-}
-
-function navigate() {
-  const [, name = "services", selected = ""] = location.hash.split("/");
-  page.name = name in LOADED ? name : "services";
-  page.service = page.name === "services" && selected ? decodeURIComponent(selected) : null;
-  page.data = null;
-  for (const link of document.querySelectorAll("nav a")) {
-    if (link.hash === `#/${page.name}`) {
-      link.setAttribute("aria-current", "page");
-    } else {
-      link.removeAttribute("aria-current");
-    }
-  }
-  document.title = `${page.service ?? LOADED[page.name]?.title ?? "Services"} – Quorate`;
-  warn("");
-  if (LOADED[page.name]) replaceContent(main, element("p", {}, "Loading…"));
-  show();
-  reload();
-  feed.readNow();
-}
-
-async function signIn() {
-  const state = token() ? "This tab has a token." : "This tab has no token.";
-  const problem = token() ? "The token of this tab was refused." : "This cluster requires a token.";
-  const isDone = await ask({
-    title: "Token",
-    text: needsToken(feed.problem) || needsToken(notice.textContent) ? problem : state,
-    fields: [input("New token (empty: none)", { name: "token", type: "password" })],
-    confirm: "Use",
-    submit: async ({ token: value }) => {
-      // A browser sends no request with such a header.
-      if (/[^ -~]/.test(value.trim())) throw new Error("This is not a token: copy it again.");
-      setToken(value.trim());
-    },
-  });
-  if (isDone) location.reload();
-}
-
-document.getElementById("token").addEventListener("click", signIn);
-const space = document.getElementById("namespace");
-space.value = namespace();
-space.addEventListener("change", () => setNamespace(space.value.trim()));
-// A page from the back/forward cache has lost its stream, and shows the namespace that was typed to leave it.
-addEventListener("pageshow", ({ persisted }) => persisted && location.reload());
 addEventListener("hashchange", () => {
-  navigate();
-  main.focus();
+  const before = route();
+  readRoute();
+  draw();
+  if (before.page === route().page && before.item === route().item) return;
+  document.querySelector("main")?.focus({ preventScroll: true });
+  scrollTo(0, 0);
 });
 addEventListener("keydown", (event) => {
-  const isTyping = event.target.matches("input, select, textarea");
-  if (event.key === "/" && !isTyping) {
-    event.preventDefault();
-    document.getElementById("filter")?.focus();
-  }
+  if (event.key !== "/" || /** @type {Element} */ (event.target).closest("input, select, textarea, dialog")) return;
+  event.preventDefault();
+  document.getElementById("search")?.focus();
 });
+// A page from the back/forward cache has lost its worker.
+addEventListener("pageshow", ({ persisted }) => persisted && location.reload());
 
-feed.onChange = update;
-setInterval(reload, RELOAD_MS);
-navigate();
-start(() => page.service);
-get("/v1/access").then(
-  (found) => refresh(() => (access = found)),
-  () => {},
-);
+onRedraw(draw);
+setInterval(readDue, TICK_MS);
+setTimeout(() => {
+  wantsCatalog = true;
+  redraw();
+}, CATALOG_DELAY_MS);
+draw();

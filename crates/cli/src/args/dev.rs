@@ -37,4 +37,7 @@ pub(crate) struct DevArgs {
     /// The certificates are created in the data directory. Clients need the printed variable `QUORATE_TLS_CA_FILE`.
     #[arg(long)]
     pub(crate) tls: bool,
+    /// Fill the cluster with a small shop: services with checks and callers, keys, a lock, and a failing instance.
+    #[arg(long, conflicts_with = "data_dir")]
+    pub(crate) demo: bool,
 }

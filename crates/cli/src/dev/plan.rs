@@ -324,6 +324,7 @@ mod tests {
             data_dir: Some(directory.to_owned()),
             base_port: free_base_port(),
             tls: false,
+            demo: false,
         }
     }
 

@@ -16,6 +16,7 @@ const ROOT: &str = "/ui/";
 const POLICY: &str = "default-src 'none'; script-src 'self'; worker-src 'self'; style-src 'self'; img-src 'self'; \
                       connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
 
+const CSS: &str = "text/css; charset=utf-8";
 const JAVASCRIPT: &str = "text/javascript; charset=utf-8";
 
 /// The files with their content types.
@@ -25,21 +26,51 @@ macro_rules! files {
     };
 }
 
-const FILES: [(&str, &str, &str); 14] = files! {
+const FILES: &[(&str, &str, &str)] = &files! {
     "index.html" "text/html; charset=utf-8";
-    "style.css" "text/css; charset=utf-8";
     "icon.svg" "image/svg+xml";
+    "actions/access.js" JAVASCRIPT;
+    "actions/instances.js" JAVASCRIPT;
+    "actions/keys.js" JAVASCRIPT;
+    "actions/overrides.js" JAVASCRIPT;
     "api.js" JAVASCRIPT;
-    "catalog.js" JAVASCRIPT;
-    "cluster.js" JAVASCRIPT;
-    "dialog.js" JAVASCRIPT;
-    "dom.js" JAVASCRIPT;
-    "feed.js" JAVASCRIPT;
+    "catalog/catalog.js" JAVASCRIPT;
+    "catalog/client.js" JAVASCRIPT;
+    "catalog/stream.js" JAVASCRIPT;
+    "catalog/worker.js" JAVASCRIPT;
+    "data/access.js" JAVASCRIPT;
+    "data/cluster.js" JAVASCRIPT;
+    "data/health.js" JAVASCRIPT;
+    "data/resources.js" JAVASCRIPT;
+    "data/services.js" JAVASCRIPT;
+    "data/values.js" JAVASCRIPT;
     "main.js" JAVASCRIPT;
-    "service.js" JAVASCRIPT;
-    "services.js" JAVASCRIPT;
-    "stream.js" JAVASCRIPT;
-    "worker.js" JAVASCRIPT;
+    "pages/access.js" JAVASCRIPT;
+    "pages/callers.js" JAVASCRIPT;
+    "pages/graph.js" JAVASCRIPT;
+    "pages/hosts.js" JAVASCRIPT;
+    "pages/key.js" JAVASCRIPT;
+    "pages/keys.js" JAVASCRIPT;
+    "pages/login.js" JAVASCRIPT;
+    "pages/members.js" JAVASCRIPT;
+    "pages/overrides.js" JAVASCRIPT;
+    "pages/overview.js" JAVASCRIPT;
+    "pages/search.js" JAVASCRIPT;
+    "pages/service.js" JAVASCRIPT;
+    "pages/services.js" JAVASCRIPT;
+    "pages/timeline.js" JAVASCRIPT;
+    "style/components.css" CSS;
+    "style/layout.css" CSS;
+    "view/components.js" JAVASCRIPT;
+    "view/dialog.js" JAVASCRIPT;
+    "view/difference.js" JAVASCRIPT;
+    "view/dom.js" JAVASCRIPT;
+    "view/format.js" JAVASCRIPT;
+    "view/instances.js" JAVASCRIPT;
+    "view/layers.js" JAVASCRIPT;
+    "view/route.js" JAVASCRIPT;
+    "view/shell.js" JAVASCRIPT;
+    "view/table.js" JAVASCRIPT;
 };
 
 pub(super) fn endpoints() -> impl Iterator<Item = Endpoint> {
@@ -47,7 +78,7 @@ pub(super) fn endpoints() -> impl Iterator<Item = Endpoint> {
     // Relative, so that it works behind a proxy that serves the member under a path.
     let to_root = async |_| Ok(Redirect::temporary(ROOT.trim_start_matches('/')).into_response());
     let redirects = ["/", "/ui"].map(|path| Endpoint::new(&[Method::GET], path, operation, to_root));
-    let files = FILES.map(|(name, kind, content)| {
+    let files = FILES.iter().map(|&(name, kind, content)| {
         let name = if name == "index.html" { "" } else { name };
         let handler = move |_| async move { Ok(file(kind, content)) };
         Endpoint::new(&[Method::GET], format!("{ROOT}{name}"), operation, handler)

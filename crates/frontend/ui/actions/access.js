@@ -1,0 +1,93 @@
+// Changes of tokens and roles.
+
+import { write } from "../api.js";
+import { callout } from "../view/components.js";
+import { ask, choice, field } from "../view/dialog.js";
+import { h } from "../view/dom.js";
+
+const scope = "In all namespaces";
+
+/** @param {Role} role */
+export const rulesOf = ({ rules, keyRules }) => [...rules, ...(keyRules?.rules ?? [])];
+
+/** @param {Role[]} roles */
+export async function createToken(roles) {
+  let secret = "";
+  await ask({
+    title: "Create a token",
+    scope,
+    content: () => [
+      h("p", {}, "The holder of the token may do everything that its roles allow."),
+      field("Description, which names its holder", { name: "description", maxlength: 256 }),
+      h("fieldset", {}, h("legend", {}, "Roles"), roles.map(({ name }) => h("label", { class: "switch" }, h("input", { type: "checkbox", name: "role", value: name }), name))),
+      choice("Expires", "days", [["0", "never"], ["1", "in 1 day"], ["30", "in 30 days"], ["365", "in 1 year"]]),
+    ],
+    confirm: "Create",
+    submit: async ({ description, days }, data) => {
+      ({ secret } = await write("POST", "tokens", { description, roles: data.getAll("role"), expiresAfterMs: Number(days) * 86_400_000 }));
+    },
+  });
+  if (!secret) return;
+  const onfocus = (/** @type {Event} */ event) => /** @type {HTMLTextAreaElement} */ (event.target).select();
+  await ask({
+    title: "The new token",
+    scope,
+    content: () => [callout("warn", "Copy it now: the cluster cannot show it again."), field("Secret", { readonly: true, rows: 3, value: secret, onfocus }, "textarea")],
+    confirm: "Done",
+    isFinal: true,
+    submit: async () => {},
+  });
+}
+
+/** @param {Token} token @param {boolean} isOwn */
+export function revokeToken({ id, description }, isOwn) {
+  return ask({
+    title: `Revoke the token ${id}?`,
+    scope,
+    content: () => [
+      h("p", {}, `Members refuse the token${description && ` “${description}”`} at once, and end its streams. This cannot be undone.`),
+      isOwn && callout("warn", "This tab uses this token."),
+    ],
+    confirm: "Revoke",
+    isDangerous: true,
+    done: "The token is revoked.",
+    submit: () => write("DELETE", `tokens/${id}`, {}),
+  });
+}
+
+/** Edits a role, or creates one. @param {Role[]} roles @param {Role} [role] */
+export function editRole(roles, role) {
+  const placeholder = "read default/*\noperate default/payments\nkey-read default/shop/*\ncluster-read";
+  return ask({
+    title: role ? `Edit the role ${role.name}` : "New role",
+    scope,
+    content: () => [
+      h("p", {}, "The rules apply at once to all tokens with this role."),
+      !role && field("Name", { name: "name", required: true }),
+      field("Rules, one on each line", { name: "text", rows: 8, placeholder, value: role ? rulesOf(role).join("\n") : "" }, "textarea"),
+    ],
+    confirm: "Save",
+    done: "The role is saved.",
+    submit: async ({ name = role?.name ?? "", text }) => {
+      if (!role && roles.some((other) => other.name === name)) throw new Error("A role with this name exists: edit that role.");
+      const lines = text.split("\n").map((line) => line.trim()).filter(Boolean);
+      const forKeys = lines.filter((line) => line.startsWith("key-"));
+      // Without the field, a role keeps its rules for keys.
+      const keyRules = forKeys.length || role?.keyRules ? { rules: forKeys } : undefined;
+      await write("PUT", "roles/_", { name, rules: lines.filter((line) => !forKeys.includes(line)), keyRules });
+    },
+  });
+}
+
+/** @param {Role} role */
+export function deleteRole({ name }) {
+  return ask({
+    title: `Delete the role ${name}?`,
+    scope,
+    content: () => h("p", {}, "Its rules are lost. The cluster refuses this while a token has the role."),
+    confirm: "Delete",
+    isDangerous: true,
+    done: "The role is deleted.",
+    submit: () => write("DELETE", "roles/_", { name }),
+  });
+}

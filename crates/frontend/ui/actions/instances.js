@@ -1,0 +1,59 @@
+// Changes of instances and services.
+
+import { namespace, write } from "../api.js";
+import { ask, field } from "../view/dialog.js";
+import { h } from "../view/dom.js";
+
+/**
+ * Offers to repeat a change with `force` if the minimum of available instances refuses it.
+ * @param {(values: Record<string, string>, force?: boolean) => Promise<unknown>} send
+ * @returns {Pick<import("../view/dialog.js").Question, "submit" | "remedy">}
+ */
+export const forcible = (send) => ({
+  submit: (values) => send(values),
+  remedy: ({ reason }, values) => reason === "BELOW_MINIMUM" && { label: "Overrule the minimum", run: () => send(values, true) },
+});
+
+const EFFECTS = {
+  Drain: ["Clients finish their calls to it, and send no new ones.", "is draining"],
+  Disable: ["Clients stop calling it at once.", "is disabled"],
+  Enable: ["Clients call it again while its checks pass and no override disables it.", "is enabled"],
+};
+
+/** @param {keyof EFFECTS} verb @param {Instance} instance */
+export function setAvailability(verb, { namespace: space, service, id }) {
+  const [effect, result] = EFFECTS[verb];
+  return ask({
+    title: `${verb} ${id}?`,
+    content: () => h("p", {}, `${id} is an instance of ${service}. ${effect}`),
+    confirm: verb,
+    done: `${id} ${result}.`,
+    ...forcible((_, force) => write("POST", `services/_/instances/_/${verb.toLowerCase()}`, { namespace: space, service, id, force })),
+  });
+}
+
+/** @param {Instance} instance */
+export function deregister({ namespace: space, service, id }) {
+  return ask({
+    title: `Deregister ${id}?`,
+    content: () => h("p", {}, `This removes the instance from ${service}, regardless of a minimum. Only its owner can register it again.`),
+    confirm: "Deregister",
+    isDangerous: true,
+    done: `${id} is deregistered.`,
+    submit: () => write("DELETE", "services/_/instances/_", { namespace: space, service, id }),
+  });
+}
+
+/** @param {string} service @param {number} current */
+export function setMinimum(service, current) {
+  return ask({
+    title: `Set the minimum of ${service}`,
+    content: () => [
+      h("p", {}, "The cluster refuses drains and overrides that leave fewer available instances. A minimum as high as the number of instances blocks every drain."),
+      field("Available instances (0: no minimum)", { name: "minimum", type: "number", min: 0, required: true, value: current }),
+    ],
+    confirm: "Set",
+    done: `The minimum of ${service} is set.`,
+    submit: ({ minimum }) => write("PATCH", "services/_/settings", { namespace: namespace(), service, minAvailable: Number(minimum) }),
+  });
+}

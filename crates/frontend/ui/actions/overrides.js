@@ -1,0 +1,107 @@
+// Changes of overrides and guards.
+
+import { namespace, write } from "../api.js";
+import { ask, choice, field } from "../view/dialog.js";
+import { h } from "../view/dom.js";
+import { forcible } from "./instances.js";
+
+/** The kinds of overrides: their label, the field of their target, and its label. @type {Record<string, [string, string, string]>} */
+const KINDS = {
+  disable: ["No calls to an instance", "id", "Instance"],
+  weight: ["Another weight for an instance", "id", "Instance"],
+  versionDisable: ["No calls to a version", "version", "Version"],
+  versionWeight: ["Another weight for a version", "version", "Version"],
+  zoneOut: ["No calls to a zone", "zone", "Zone"],
+};
+
+/** @param {Override} override */
+export function overrideEffect({ target, weight }) {
+  if (target.disable) return `no calls to ${target.disable.id}`;
+  if (target.zoneOut) return `no calls to zone ${target.zoneOut.zone}`;
+  if (target.versionDisable) return `no calls to version ${target.versionDisable.version}`;
+  return `weight ${weight} for ${target.versionWeight ? `version ${target.versionWeight.version}` : target.weight?.id}`;
+}
+
+/** Asks for an override. The service and the instance provide the first values. @param {Instance} [instance] */
+export function setOverride(service = "", instance = undefined) {
+  /** @type {Record<string, string | undefined>} */
+  const suggested = { id: instance?.id, version: instance?.version, zone: instance?.zone };
+  const hasWeight = (/** @type {string} */ kind) => kind === "weight" || kind === "versionWeight";
+  return ask({
+    title: "Set an override",
+    content: ({ kind = "disable" }) => [
+      h("p", {}, "An override stays until it is cleared or expires, also for instances that register again or later."),
+      choice("Effect", "kind", Object.entries(KINDS).map(([name, [label]]) => [name, label])),
+      field(kind === "zoneOut" ? "Service (empty: all services)" : "Service", { name: "service", value: service, required: kind !== "zoneOut" }),
+      field(KINDS[kind][2], { name: "subject", value: suggested[KINDS[kind][1]] ?? "", required: true }),
+      hasWeight(kind) && field("Weight", { name: "weight", type: "number", min: 0, max: 65_535, required: true, value: instance?.weight ?? 100 }),
+      field("Reason, for other operators", { name: "reason", required: true, maxlength: 256 }),
+      choice("Expires", "hours", [["0", "never"], ["1", "in 1 hour"], ["8", "in 8 hours"], ["24", "in 1 day"], ["168", "in 1 week"]]),
+    ],
+    confirm: "Set",
+    done: "The override is set.",
+    ...forcible(({ kind, service: name, subject, weight, reason, hours }, force) =>
+      write("PUT", "overrides", {
+        target: { namespace: namespace(), service: name.trim(), [kind]: { [KINDS[kind][1]]: subject.trim() } },
+        weight: hasWeight(kind) ? Number(weight) : undefined,
+        reason,
+        expiresAfterMs: Number(hours) * 3_600_000,
+        force,
+      }),
+    ),
+  });
+}
+
+/** @param {Override} override */
+export function clearOverride(override) {
+  return ask({
+    title: "Clear this override?",
+    content: () => h("p", {}, `For ${override.target.service || "all services"}, this ends the override “${overrideEffect(override)}”.`),
+    confirm: "Clear",
+    done: "The override is cleared.",
+    submit: () => write("DELETE", "overrides", { target: override.target }),
+  });
+}
+
+/** @param {GuardScope} scope */
+export function scopeText({ service, zone, namespace: space }) {
+  if (service) return `service ${service.namespace}/${service.service}`;
+  if (zone) return `zone ${zone}`;
+  return space ? `namespace ${space}` : "the cluster";
+}
+
+export function raiseGuard() {
+  /** @type {Record<string, (name: string) => GuardScope>} */
+  const scopes = {
+    service: (service) => ({ service: { namespace: namespace(), service } }),
+    namespace: () => ({ namespace: namespace() }),
+    zone: (zone) => ({ zone }),
+    cluster: () => ({ cluster: {} }),
+  };
+  return ask({
+    title: "Raise a guard",
+    content: ({ kind = "service" }) => [
+      h("p", {}, "While the guard is raised, instances whose leases lapse stay in responses, also if they are dead."),
+      choice("Protects", "kind", [["service", "a service"], ["namespace", "this namespace"], ["zone", "a zone, in all namespaces"], ["cluster", "all namespaces"]]),
+      (kind === "service" || kind === "zone") && field(kind === "zone" ? "Zone" : "Service", { name: "name", required: true }),
+      field("Minutes", { name: "minutes", type: "number", min: 1, max: 1440, required: true, value: 10 }),
+    ],
+    confirm: "Raise",
+    done: "The guard is raised.",
+    submit: ({ kind, name = "", minutes }) => write("PUT", "guards", { scope: scopes[kind](name.trim()), lastsMs: Number(minutes) * 60_000 }),
+  });
+}
+
+/** @param {Guard} guard */
+export function dropGuard({ scope }) {
+  const space = scope.service?.namespace ?? scope.namespace;
+  return ask({
+    title: `Drop the guard of ${scopeText(scope)}?`,
+    scope: space ? `In the namespace ${space}` : "In all namespaces",
+    content: () => h("p", {}, "Its suspect instances leave the responses at once."),
+    confirm: "Drop",
+    isDangerous: true,
+    done: "The guard is dropped.",
+    submit: () => write("DELETE", "guards", { scope }),
+  });
+}

@@ -1,0 +1,37 @@
+// The states of instances and services. The worker uses this module too.
+
+/** Tones from the worst to the best. @type {Tone[]} */
+const ORDER = ["bad", "warn", "unknown", "idle", "good"];
+
+/** Sorts the worst first. @param {{ tone: Tone }} state */
+export const rank = ({ tone }) => ORDER.indexOf(tone);
+
+/** Whether a lookup without a filter returns an instance. @param {Instance} instance */
+export function isAvailable({ availability, health, liveness }) {
+  return availability === "enabled" && (health === "passing" || health === "warning") && liveness !== "lapsed";
+}
+
+/** @param {Instance} instance @returns {State} */
+export function instanceState({ availability, health, liveness }) {
+  const also = availability === "enabled" ? "" : `, ${availability}`;
+  if (liveness === "lapsed") return { tone: "bad", label: `lapsed${also}` };
+  if (health === "critical") return { tone: "bad", label: `critical${also}` };
+  if (availability !== "enabled") return { tone: "idle", label: availability };
+  if (health === "unknown") return { tone: "unknown", label: "not checked yet" };
+  if (liveness === "suspect") return { tone: "warn", label: "suspect" };
+  return health === "warning" ? { tone: "warn", label: "warning" } : { tone: "good", label: "available" };
+}
+
+/** The state of a service or a host. @param {{ instances: number, available: number, minAvailable?: number }} counts @returns {State} */
+export function groupState({ instances, available, minAvailable = 0 }) {
+  if (available === 0 && instances > 0) return { tone: "bad", label: "none available" };
+  if (available < minAvailable) return { tone: "bad", label: "below minimum" };
+  if (instances === 0) return { tone: "idle", label: "no instances" };
+  return available < instances ? { tone: "warn", label: "degraded" } : { tone: "good", label: "available" };
+}
+
+/** Sorts the worst first: by state, then by the share of available instances. @param {Omit<Summary, "name">} counts */
+export const groupRank = (counts) => 2 * rank(groupState(counts)) + counts.available / Math.max(1, counts.instances);
+
+/** @param {Endpoint} endpoint */
+export const hostAndPort = ({ address, port }) => `${address.includes(":") ? `[${address}]` : address}:${port}`;

@@ -1,0 +1,69 @@
+// The members of the cluster.
+
+import { write } from "../api.js";
+import { mayManageCluster } from "../data/access.js";
+import { memberName, memberState, membersOf, tolerance, useCluster } from "../data/cluster.js";
+import { rank } from "../data/health.js";
+import { badge, button, callout, card, facts, heading, loaded, unknown, userText } from "../view/components.js";
+import { ask } from "../view/dialog.js";
+import { h } from "../view/dom.js";
+import { duration, number, size } from "../view/format.js";
+import { table } from "../view/table.js";
+
+/** @param {Member} member */
+function transferLeadership(member) {
+  return ask({
+    title: `Make ${memberName(member)} the leader?`,
+    scope: "In all namespaces",
+    content: () => h("p", {}, "Writes wait for a moment while the leader changes."),
+    confirm: "Transfer",
+    done: `${memberName(member)} leads.`,
+    submit: () => write("POST", "transfer-leader", { memberId: member.id }),
+  });
+}
+
+/** @param {Cluster} cluster */
+function memberTable(cluster) {
+  const { status, list } = cluster;
+  const leads = (/** @type {Member} */ { id }) => id === list?.header.leaderId;
+  const role = (/** @type {Member} */ member) => (leads(member) ? "leader" : member.voter ? "voter" : "learner");
+  const detail = (/** @type {number | null} */ value, /** @type {(value: number) => string} */ show) =>
+    status.detailsHidden || !list || value === null ? unknown() : show(value);
+  const mayLead = (/** @type {Member} */ member) => member.voter && !leads(member) && memberState(member, cluster).tone === "good" && list;
+  const needs = !mayManageCluster() && "cluster-manage";
+  /** @type {Column<Member>[]} */
+  const columns = [
+    { title: "Member", cell: (member) => [h("strong", {}, userText(memberName(member))), h("small", {}, `id ${member.id}${member.id === status.header.memberId ? ", serves this page" : ""}`)], sort: ({ id }) => id },
+    { title: "State", cell: (member) => badge(memberState(member, cluster)), sort: (member) => rank(memberState(member, cluster)) },
+    { title: "Role", cell: role, sort: role },
+    { title: "Address", cell: ({ clientAddress }) => userText(clientAddress) },
+    { title: "Entries behind", kind: "number", cell: ({ matchedIndex }) => detail(matchedIndex, (index) => number(Math.max(0, (list?.lastLogIndex ?? 0) - index))) },
+    { title: "Last contact", kind: "number", cell: (member) => (leads(member) ? userText("") : detail(member.lastHeardMs, (ms) => (ms < 1000 ? "just now" : `${duration(ms)} ago`))) },
+    { title: "Free disk", kind: "number", cell: ({ freeDiskBytes }) => detail(freeDiskBytes, size) },
+    { title: "Actions", kind: "actions", cell: (member) => mayLead(member) && button("Make leader", () => transferLeadership(member), { of: memberName(member), needs }) },
+  ];
+  return table({ label: "Members", columns, rows: membersOf(cluster), key: ({ id }) => id, order: "Member" });
+}
+
+/** @param {Listener | null | undefined} listener */
+function tls(listener) {
+  if (!listener) return unknown();
+  const ms = listener.certificateExpiresMs;
+  return [listener.mode, ms !== null && (ms ? `; the certificate expires in ${duration(ms)}` : "; the certificate has expired")];
+}
+
+export function membersPage() {
+  return loaded(useCluster(), (cluster) => {
+    const { status } = cluster;
+    const survival = tolerance(cluster);
+    const security = status.detailsHidden ? null : status.security;
+    /** @type {[Child, Child][]} */
+    const about = [["Version", status.version], ["TLS for clients", tls(security?.client)], ["TLS for members", tls(security?.peer)]];
+    return [
+      heading("Members", [badge(survival), h("span", {}, survival.detail)]),
+      status.readOnly && callout("bad", `The cluster is read-only: ${status.readOnly}`),
+      card("All members", null, memberTable(cluster)),
+      card("This member", null, h("div", { class: "padded" }, facts(about))),
+    ];
+  });
+}

@@ -1,0 +1,121 @@
+// The messages of the HTTP API, as far as the pages use them, and the types that all modules share.
+
+type Params = Record<string, string | number | boolean | null | undefined>;
+type Tone = "good" | "warn" | "bad" | "idle" | "unknown";
+type State = { tone: Tone; label: string };
+type Problem = { reason: string; message: string };
+type Resource<T> = { data: T | null; error: Problem | null };
+type Paged = { nextPageToken: string };
+
+type Attributes = Record<string, string | number | boolean | null | undefined | ((event: Event) => unknown)>;
+type View = { tag: string; attributes: Attributes; children: (View | string)[] };
+type Child = View | string | number | false | null | undefined | Child[];
+type Column<T> = {
+  title: string;
+  cell: (row: T) => Child;
+  sort?: (row: T) => string | number;
+  kind?: "number" | "actions" | "wide";
+};
+
+type Header = { memberId: number; leaderId: number; revision: number; epoch: number | string };
+type Access = { enforced: boolean; tokenId: string; roles: string[]; rules: string[]; keyRules: string[]; tokenProblem: string };
+type Member = {
+  id: number;
+  name: string;
+  voter: boolean;
+  clientAddress: string;
+  peerAddress: string;
+  matchedIndex: number | null;
+  lastHeardMs: number | null;
+  freeDiskBytes: number | null;
+};
+type Listener = { mode: string; certificateExpiresMs: number | null; problem: string };
+type Status = {
+  header: Header;
+  version: string;
+  ready: boolean;
+  instances: number;
+  readOnly: string;
+  detailsHidden: boolean;
+  members: Member[];
+  silentMembers: { memberId: number }[];
+  security: { client: Listener | null; peer: Listener | null } | null;
+};
+type MemberList = { header: Header; members: Member[]; lastLogIndex: number };
+type Cluster = { status: Status; list: MemberList | null };
+
+type Endpoint = { address: string; port: number; protocol: string };
+type Check = {
+  name: string;
+  endpoint: number;
+  intervalMs: number;
+  http: { method: string; path: string } | null;
+  tcp: object | null;
+  grpc: { service: string } | null;
+  options: { method: string } | null;
+};
+type CheckState = { check: Check; health: string; output: string };
+type Instance = {
+  namespace: string;
+  service: string;
+  id: string;
+  version: string;
+  endpoints: Endpoint[];
+  weight: number;
+  region: string;
+  zone: string;
+  metadata: Record<string, string>;
+  tags: string[];
+  health: string;
+  availability: string;
+  liveness: string;
+  owner: string;
+  registeredAtMs: number;
+  overrides: string[];
+  leaseId: number;
+  checks: CheckState[];
+  load: number | null;
+};
+type Explained = { instance: Instance; explanation?: string };
+type Summary = { name: string; instances: number; available: number; minAvailable?: number };
+type Host = { address: string; instances: number; available: number; services: string[]; zones: string[] };
+type CatalogQuery = { kind: "search" | "hosts" | "host"; text: string };
+type CatalogResult = { total: number; instances: Instance[]; hosts: Host[] };
+type CatalogUpdate = { problem: string; isLoaded: boolean };
+
+type GuardScope = {
+  service?: { namespace: string; service: string } | null;
+  zone?: string | null;
+  namespace?: string | null;
+  cluster?: object | null;
+};
+type Guard = { scope: GuardScope; cause: string; suspect: number; leased: number; remainingMs: number };
+type OverrideTarget = {
+  namespace: string;
+  service: string;
+  disable?: { id: string } | null;
+  weight?: { id: string } | null;
+  zoneOut?: { zone: string } | null;
+  versionDisable?: { version: string } | null;
+  versionWeight?: { version: string } | null;
+};
+type Override = { target: OverrideTarget; weight: number; reason: string; setAtMs: number; remainingMs: number | null };
+type TimelineEvent = { atMs: number; revision: number; id: string; kind: string; explanation: string };
+type Timeline = { events: TimelineEvent[]; sinceMs: number };
+type Caller = { name: string; service: string; api: string; version: string; lastLookupAtMs: number; watching: boolean };
+type Callers = { callers: Caller[]; sinceMs: number } & Paged;
+
+type KeyEntry = {
+  key: string;
+  value: string;
+  size: number;
+  flags: number | string;
+  revision: number;
+  deleted: boolean;
+  holder: { leaseId: number; token: number; consulSession: string; neverEnds: boolean } | null;
+  writtenAtMs: number | null;
+  author: string;
+  comment: string;
+};
+type Role = { name: string; rules: string[]; keyRules: { rules: string[] } | null };
+type Token = { id: string; roles: string[]; description: string; createdAtMs: number; expiresAtMs: number | null; expired: boolean };
