@@ -20,7 +20,10 @@ export class ApiError extends Error {
 
 /** @param {unknown} error @returns {Problem} */
 export function problemOf(error) {
-  return { reason: error instanceof ApiError ? error.reason : "", message: error instanceof Error ? error.message : String(error) };
+  return {
+    reason: error instanceof ApiError ? error.reason : "",
+    message: error instanceof Error ? error.message : String(error),
+  };
 }
 
 /** The token of this tab; empty without one. It is forgotten with the tab. */
@@ -56,12 +59,21 @@ export function headersFor(secret) {
  * @param {string} method @param {string} address @param {object} [body] @param {string} [secret]
  */
 export async function send(method, address, body, secret = token()) {
-  const silence = method === "GET" ? "This member does not respond." : "This member did not respond: the change may have taken effect.";
+  const silence =
+    method === "GET"
+      ? "This member does not respond."
+      : "This member did not respond: the change may have taken effect.";
   let response;
   let text;
   try {
     const signal = AbortSignal.timeout(TIMEOUT_MS);
-    response = await fetch(address, { method, headers: headersFor(secret), cache: "no-store", signal, body: body && JSON.stringify(body) });
+    response = await fetch(address, {
+      method,
+      headers: headersFor(secret),
+      cache: "no-store",
+      signal,
+      body: body && JSON.stringify(body),
+    });
     text = await response.text();
   } catch {
     throw new ApiError("NO_RESPONSE", silence);

@@ -42,7 +42,10 @@ const PAGES = new Map([
   ["search", ["Search", searchPage]],
 ]);
 
-const missingPage = () => [heading("No such page", ""), empty("This address names no page", link(href("overview"), "Open the overview"))];
+const missingPage = () => [
+  heading("No such page", ""),
+  empty("This address names no page", link(href("overview"), "Open the overview")),
+];
 
 let wantsCatalog = false;
 
@@ -52,9 +55,14 @@ function draw() {
   const [access, status] = [useAccess(), useStatus()];
   // Every valid token has an id, apart from the administrator token of the member, which has all rules.
   const needsToken = access.data?.enforced && !access.data.tokenId && access.data.rules.length === 0;
-  const isLogin = needsToken || page === "login" || [access, status].some(({ error }) => error?.reason === "UNAUTHENTICATED");
-  const content = () => (status.error ? unreachable(status.error) : loaded(access, () => (item && one ? one(item) : list())));
-  render(/** @type {HTMLElement} */ (document.getElementById("app")), isLogin ? loginPage(access.data) : shell(access.data, content()));
+  const isLogin =
+    needsToken || page === "login" || [access, status].some(({ error }) => error?.reason === "UNAUTHENTICATED");
+  const content = () =>
+    status.error ? unreachable(status.error) : loaded(access, () => (item && one ? one(item) : list()));
+  render(
+    /** @type {HTMLElement} */ (document.getElementById("app")),
+    isLogin ? loginPage(access.data) : shell(access.data, content()),
+  );
   document.title = visible(`${isLogin ? "Sign in" : item || title} – Quorate`);
   if (wantsCatalog && !isLogin) openCatalog();
   dropUnused();

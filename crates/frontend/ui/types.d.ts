@@ -18,7 +18,14 @@ type Column<T> = {
 };
 
 type Header = { memberId: number; leaderId: number; revision: number; epoch: number | string };
-type Access = { enforced: boolean; tokenId: string; roles: string[]; rules: string[]; keyRules: string[]; tokenProblem: string };
+type Access = {
+  enforced: boolean;
+  tokenId: string;
+  roles: string[];
+  rules: string[];
+  keyRules: string[];
+  tokenProblem: string;
+};
 type Member = {
   id: number;
   name: string;
@@ -102,7 +109,14 @@ type OverrideTarget = {
 type Override = { target: OverrideTarget; weight: number; reason: string; setAtMs: number; remainingMs: number | null };
 type TimelineEvent = { atMs: number; revision: number; id: string; kind: string; explanation: string };
 type Timeline = { events: TimelineEvent[]; sinceMs: number };
-type Caller = { name: string; service: string; api: string; version: string; lastLookupAtMs: number; watching: boolean };
+type Caller = {
+  name: string;
+  service: string;
+  api: string;
+  version: string;
+  lastLookupAtMs: number;
+  watching: boolean;
+};
 type Callers = { callers: Caller[]; sinceMs: number } & Paged;
 
 type KeyEntry = {
@@ -118,4 +132,11 @@ type KeyEntry = {
   comment: string;
 };
 type Role = { name: string; rules: string[]; keyRules: { rules: string[] } | null };
-type Token = { id: string; roles: string[]; description: string; createdAtMs: number; expiresAtMs: number | null; expired: boolean };
+type Token = {
+  id: string;
+  roles: string[];
+  description: string;
+  createdAtMs: number;
+  expiresAtMs: number | null;
+  expired: boolean;
+};

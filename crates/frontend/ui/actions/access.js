@@ -19,12 +19,28 @@ export async function createToken(roles) {
     content: () => [
       h("p", {}, "The holder of the token may do everything that its roles allow."),
       field("Description, which names its holder", { name: "description", maxlength: 256 }),
-      h("fieldset", {}, h("legend", {}, "Roles"), roles.map(({ name }) => h("label", { class: "switch" }, h("input", { type: "checkbox", name: "role", value: name }), name))),
-      choice("Expires", "days", [["0", "never"], ["1", "in 1 day"], ["30", "in 30 days"], ["365", "in 1 year"]]),
+      h(
+        "fieldset",
+        {},
+        h("legend", {}, "Roles"),
+        roles.map(({ name }) =>
+          h("label", { class: "switch" }, h("input", { type: "checkbox", name: "role", value: name }), name),
+        ),
+      ),
+      choice("Expires", "days", [
+        ["0", "never"],
+        ["1", "in 1 day"],
+        ["30", "in 30 days"],
+        ["365", "in 1 year"],
+      ]),
     ],
     confirm: "Create",
     submit: async ({ description, days }, data) => {
-      ({ secret } = await write("POST", "tokens", { description, roles: data.getAll("role"), expiresAfterMs: Number(days) * 86_400_000 }));
+      ({ secret } = await write("POST", "tokens", {
+        description,
+        roles: data.getAll("role"),
+        expiresAfterMs: Number(days) * 86_400_000,
+      }));
     },
   });
   if (!secret) return;
@@ -32,7 +48,10 @@ export async function createToken(roles) {
   await ask({
     title: "The new token",
     scope,
-    content: () => [callout("warn", "Copy it now: the cluster cannot show it again."), field("Secret", { readonly: true, rows: 3, value: secret, onfocus }, "textarea")],
+    content: () => [
+      callout("warn", "Copy it now: the cluster cannot show it again."),
+      field("Secret", { readonly: true, rows: 3, value: secret, onfocus }, "textarea"),
+    ],
     confirm: "Done",
     isFinal: true,
     submit: async () => {},
@@ -45,7 +64,11 @@ export function revokeToken({ id, description }, isOwn) {
     title: `Revoke the token ${id}?`,
     scope,
     content: () => [
-      h("p", {}, `Members refuse the token${description && ` “${description}”`} at once, and end its streams. This cannot be undone.`),
+      h(
+        "p",
+        {},
+        `Members refuse the token${description && ` “${description}”`} at once, and end its streams. This cannot be undone.`,
+      ),
       isOwn && callout("warn", "This tab uses this token."),
     ],
     confirm: "Revoke",
@@ -64,13 +87,21 @@ export function editRole(roles, role) {
     content: () => [
       h("p", {}, "The rules apply at once to all tokens with this role."),
       !role && field("Name", { name: "name", required: true }),
-      field("Rules, one on each line", { name: "text", rows: 8, placeholder, value: role ? rulesOf(role).join("\n") : "" }, "textarea"),
+      field(
+        "Rules, one on each line",
+        { name: "text", rows: 8, placeholder, value: role ? rulesOf(role).join("\n") : "" },
+        "textarea",
+      ),
     ],
     confirm: "Save",
     done: "The role is saved.",
     submit: async ({ name = role?.name ?? "", text }) => {
-      if (!role && roles.some((other) => other.name === name)) throw new Error("A role with this name exists: edit that role.");
-      const lines = text.split("\n").map((line) => line.trim()).filter(Boolean);
+      if (!role && roles.some((other) => other.name === name))
+        throw new Error("A role with this name exists: edit that role.");
+      const lines = text
+        .split("\n")
+        .map((line) => line.trim())
+        .filter(Boolean);
       const forKeys = lines.filter((line) => line.startsWith("key-"));
       // Without the field, a role keeps its rules for keys.
       const keyRules = forKeys.length || role?.keyRules ? { rules: forKeys } : undefined;

@@ -11,7 +11,8 @@ import { h } from "../view/dom.js";
  */
 export const forcible = (send) => ({
   submit: (values) => send(values),
-  remedy: ({ reason }, values) => reason === "BELOW_MINIMUM" && { label: "Overrule the minimum", run: () => send(values, true) },
+  remedy: ({ reason }, values) =>
+    reason === "BELOW_MINIMUM" && { label: "Overrule the minimum", run: () => send(values, true) },
 });
 
 const EFFECTS = {
@@ -28,7 +29,9 @@ export function setAvailability(verb, { namespace: space, service, id }) {
     content: () => h("p", {}, `${id} is an instance of ${service}. ${effect}`),
     confirm: verb,
     done: `${id} ${result}.`,
-    ...forcible((_, force) => write("POST", `services/_/instances/_/${verb.toLowerCase()}`, { namespace: space, service, id, force })),
+    ...forcible((_, force) =>
+      write("POST", `services/_/instances/_/${verb.toLowerCase()}`, { namespace: space, service, id, force }),
+    ),
   });
 }
 
@@ -36,7 +39,12 @@ export function setAvailability(verb, { namespace: space, service, id }) {
 export function deregister({ namespace: space, service, id }) {
   return ask({
     title: `Deregister ${id}?`,
-    content: () => h("p", {}, `This removes the instance from ${service}, regardless of a minimum. Only its owner can register it again.`),
+    content: () =>
+      h(
+        "p",
+        {},
+        `This removes the instance from ${service}, regardless of a minimum. Only its owner can register it again.`,
+      ),
     confirm: "Deregister",
     isDangerous: true,
     done: `${id} is deregistered.`,
@@ -49,11 +57,22 @@ export function setMinimum(service, current) {
   return ask({
     title: `Set the minimum of ${service}`,
     content: () => [
-      h("p", {}, "The cluster refuses drains and overrides that leave fewer available instances. A minimum as high as the number of instances blocks every drain."),
-      field("Available instances (0: no minimum)", { name: "minimum", type: "number", min: 0, required: true, value: current }),
+      h(
+        "p",
+        {},
+        "The cluster refuses drains and overrides that leave fewer available instances. A minimum as high as the number of instances blocks every drain.",
+      ),
+      field("Available instances (0: no minimum)", {
+        name: "minimum",
+        type: "number",
+        min: 0,
+        required: true,
+        value: current,
+      }),
     ],
     confirm: "Set",
     done: `The minimum of ${service} is set.`,
-    submit: ({ minimum }) => write("PATCH", "services/_/settings", { namespace: namespace(), service, minAvailable: Number(minimum) }),
+    submit: ({ minimum }) =>
+      write("PATCH", "services/_/settings", { namespace: namespace(), service, minAvailable: Number(minimum) }),
   });
 }

@@ -53,15 +53,33 @@ export function editKey(name, entry) {
       const showNewer = async () => {
         base = await latest(key);
         const changes = difference(contentOf(seen), contentOf(base), "Changes of the other writer");
-        conflict = h("div", { class: "fields" }, callout("warn", "Another writer made these changes. Add them to your text below to keep them."), changes);
+        conflict = h(
+          "div",
+          { class: "fields" },
+          callout("warn", "Another writer made these changes. Add them to your text below to keep them."),
+          changes,
+        );
       };
       await ask({
         title: `Save ${key}?`,
         isWide: true,
-        content: () => [h("p", {}, "Watchers receive this change at once."), difference(contentOf(seen), readable(value)), commentField()],
+        content: () => [
+          h("p", {}, "Watchers receive this change at once."),
+          difference(contentOf(seen), readable(value)),
+          commentField(),
+        ],
         confirm: "Save",
         submit: async ({ comment }) => {
-          await unlessNewer(write("PUT", "keys/_", { namespace: namespace(), key, value, flags: seen?.flags, ifRevision: revisionOf(seen), comment }));
+          await unlessNewer(
+            write("PUT", "keys/_", {
+              namespace: namespace(),
+              key,
+              value,
+              flags: seen?.flags,
+              ifRevision: revisionOf(seen),
+              comment,
+            }),
+          );
           isSaved = true;
         },
         remedy: ({ reason }) => reason === "STALE_GENERATION" && { label: "Show the newer version", run: showNewer },
@@ -81,12 +99,19 @@ export function rollBack(current, version) {
   return ask({
     title: `Roll back ${key}?`,
     isWide: true,
-    content: () => [h("p", {}, "This writes the earlier value as a new version."), difference(contentOf(current), contentOf(version)), commentField()],
+    content: () => [
+      h("p", {}, "This writes the earlier value as a new version."),
+      difference(contentOf(current), contentOf(version)),
+      commentField(),
+    ],
     confirm: "Roll back",
     done: "The key is rolled back.",
     submit: async ({ comment }) => {
-      const result = await unlessNewer(write("POST", "transaction", { namespace: namespace(), conditions, operations, comment }));
-      if (/** @type {{ skipped: number }} */ (result).skipped) throw new Error("The key is held as a lock. Nothing was written.");
+      const result = await unlessNewer(
+        write("POST", "transaction", { namespace: namespace(), conditions, operations, comment }),
+      );
+      if (/** @type {{ skipped: number }} */ (result).skipped)
+        throw new Error("The key is held as a lock. Nothing was written.");
     },
   });
 }
@@ -95,20 +120,33 @@ export function rollBack(current, version) {
 export function deleteKey({ key, revision }) {
   return ask({
     title: `Delete ${key}?`,
-    content: () => [h("p", {}, "Watchers lose the key at once. A rollback can restore it while its history is kept."), commentField()],
+    content: () => [
+      h("p", {}, "Watchers lose the key at once. A rollback can restore it while its history is kept."),
+      commentField(),
+    ],
     confirm: "Delete",
     isDangerous: true,
     done: "The key is deleted.",
-    submit: ({ comment }) => unlessNewer(write("DELETE", "keys/_", { namespace: namespace(), key, ifRevision: revision, comment })),
+    submit: ({ comment }) =>
+      unlessNewer(write("DELETE", "keys/_", { namespace: namespace(), key, ifRevision: revision, comment })),
   });
 }
 
 /** @param {KeyEntry} entry */
 export function breakLock({ key, revision }) {
-  const body = { namespace: namespace(), conditions: [{ key, revision }], operations: [{ release: { key, force: true } }] };
+  const body = {
+    namespace: namespace(),
+    conditions: [{ key, revision }],
+    operations: [{ release: { key, force: true } }],
+  };
   return ask({
     title: `Break the lock ${key}?`,
-    content: () => h("p", {}, "This ends the lease of the holder, and frees all its locks. Another process can acquire them after one TTL."),
+    content: () =>
+      h(
+        "p",
+        {},
+        "This ends the lease of the holder, and frees all its locks. Another process can acquire them after one TTL.",
+      ),
     confirm: "Break",
     isDangerous: true,
     done: "The lock is broken.",

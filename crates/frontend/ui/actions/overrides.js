@@ -31,12 +31,34 @@ export function setOverride(service = "", instance = undefined) {
     title: "Set an override",
     content: ({ kind = "disable" }) => [
       h("p", {}, "An override stays until it is cleared or expires, also for instances that register again or later."),
-      choice("Effect", "kind", Object.entries(KINDS).map(([name, [label]]) => [name, label])),
-      field(kind === "zoneOut" ? "Service (empty: all services)" : "Service", { name: "service", value: service, required: kind !== "zoneOut" }),
+      choice(
+        "Effect",
+        "kind",
+        Object.entries(KINDS).map(([name, [label]]) => [name, label]),
+      ),
+      field(kind === "zoneOut" ? "Service (empty: all services)" : "Service", {
+        name: "service",
+        value: service,
+        required: kind !== "zoneOut",
+      }),
       field(KINDS[kind][2], { name: "subject", value: suggested[KINDS[kind][1]] ?? "", required: true }),
-      hasWeight(kind) && field("Weight", { name: "weight", type: "number", min: 0, max: 65_535, required: true, value: instance?.weight ?? 100 }),
+      hasWeight(kind) &&
+        field("Weight", {
+          name: "weight",
+          type: "number",
+          min: 0,
+          max: 65_535,
+          required: true,
+          value: instance?.weight ?? 100,
+        }),
       field("Reason, for other operators", { name: "reason", required: true, maxlength: 256 }),
-      choice("Expires", "hours", [["0", "never"], ["1", "in 1 hour"], ["8", "in 8 hours"], ["24", "in 1 day"], ["168", "in 1 week"]]),
+      choice("Expires", "hours", [
+        ["0", "never"],
+        ["1", "in 1 hour"],
+        ["8", "in 8 hours"],
+        ["24", "in 1 day"],
+        ["168", "in 1 week"],
+      ]),
     ],
     confirm: "Set",
     done: "The override is set.",
@@ -56,7 +78,12 @@ export function setOverride(service = "", instance = undefined) {
 export function clearOverride(override) {
   return ask({
     title: "Clear this override?",
-    content: () => h("p", {}, `For ${override.target.service || "all services"}, this ends the override “${overrideEffect(override)}”.`),
+    content: () =>
+      h(
+        "p",
+        {},
+        `For ${override.target.service || "all services"}, this ends the override “${overrideEffect(override)}”.`,
+      ),
     confirm: "Clear",
     done: "The override is cleared.",
     submit: () => write("DELETE", "overrides", { target: override.target }),
@@ -82,13 +109,20 @@ export function raiseGuard() {
     title: "Raise a guard",
     content: ({ kind = "service" }) => [
       h("p", {}, "While the guard is raised, instances whose leases lapse stay in responses, also if they are dead."),
-      choice("Protects", "kind", [["service", "a service"], ["namespace", "this namespace"], ["zone", "a zone, in all namespaces"], ["cluster", "all namespaces"]]),
-      (kind === "service" || kind === "zone") && field(kind === "zone" ? "Zone" : "Service", { name: "name", required: true }),
+      choice("Protects", "kind", [
+        ["service", "a service"],
+        ["namespace", "this namespace"],
+        ["zone", "a zone, in all namespaces"],
+        ["cluster", "all namespaces"],
+      ]),
+      (kind === "service" || kind === "zone") &&
+        field(kind === "zone" ? "Zone" : "Service", { name: "name", required: true }),
       field("Minutes", { name: "minutes", type: "number", min: 1, max: 1440, required: true, value: 10 }),
     ],
     confirm: "Raise",
     done: "The guard is raised.",
-    submit: ({ kind, name = "", minutes }) => write("PUT", "guards", { scope: scopes[kind](name.trim()), lastsMs: Number(minutes) * 60_000 }),
+    submit: ({ kind, name = "", minutes }) =>
+      write("PUT", "guards", { scope: scopes[kind](name.trim()), lastsMs: Number(minutes) * 60_000 }),
   });
 }
 

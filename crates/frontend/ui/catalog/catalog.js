@@ -16,7 +16,9 @@ const keyOf = ({ service, id }) => `${service}/${id}`;
 /** The text in which a search looks. @param {Instance} instance */
 export function searchText({ service, id, version, region, zone, owner, tags, endpoints, metadata }) {
   const pairs = Object.entries(metadata).map(([name, value]) => `${name}=${value}`);
-  return [service, id, version, region, zone, owner, ...tags, ...endpoints.map(hostAndPort), ...pairs].join("\n").toLowerCase();
+  return [service, id, version, region, zone, owner, ...tags, ...endpoints.map(hostAndPort), ...pairs]
+    .join("\n")
+    .toLowerCase();
 }
 
 /** Returns a test whether a lower-case text contains all words of a search. @param {string} search */
@@ -63,14 +65,17 @@ export class Catalog {
     const matches = matcher(text);
     if (kind === "hosts") {
       this.#hosts ??= this.#groupByHost();
-      const hosts = this.#hosts.filter(({ address, services, zones }) => matches(`${address} ${services} ${zones}`.toLowerCase()));
+      const hosts = this.#hosts.filter(({ address, services, zones }) =>
+        matches(`${address} ${services} ${zones}`.toLowerCase()),
+      );
       return { total: hosts.length, instances: [], hosts: hosts.slice(0, ROWS_MAX) };
     }
     /** @type {Instance[][]} */
     const byRank = [];
     let total = 0;
     for (const entry of this.#entries.values()) {
-      if (kind === "host" ? !entry.instance.endpoints.some(({ address }) => address === text) : !matches(entry.text)) continue;
+      if (kind === "host" ? !entry.instance.endpoints.some(({ address }) => address === text) : !matches(entry.text))
+        continue;
       total += 1;
       byRank[entry.rank] ??= [];
       if (byRank[entry.rank].length < ROWS_MAX) byRank[entry.rank].push(entry.instance);

@@ -18,7 +18,8 @@ let isOutdated = false;
 let isWaiting = false;
 
 /** Distinguishes tokens without showing them. @param {string} text */
-const fingerprint = (text) => [...text].reduce((hash, character) => (Math.imul(hash, 31) + character.charCodeAt(0)) | 0, 0);
+const fingerprint = (text) =>
+  [...text].reduce((hash, character) => (Math.imul(hash, 31) + character.charCodeAt(0)) | 0, 0);
 
 /** Starts to load the catalog, unless it is too large or the token may read none of it. */
 export function openCatalog() {
@@ -38,7 +39,9 @@ export function openCatalog() {
     }
     redraw();
   };
-  port.postMessage({ watch: { address: url("watch", { include: "all", clientId: "ui", namespace: namespace() }), token: token() } });
+  port.postMessage({
+    watch: { address: url("watch", { include: "all", clientId: "ui", namespace: namespace() }), token: token() },
+  });
   addEventListener("pagehide", () => port?.postMessage({}));
 }
 
@@ -50,7 +53,9 @@ export function useCatalog(query) {
   const failed = (/** @type {string} */ message) => ({ data: null, error: { reason: "", message } });
   openCatalog();
   if (!port && (useStatus().data?.instances ?? 0) > INSTANCES_MAX) {
-    return failed("This cluster has too many instances to search them in a browser. The page of each service can filter its instances.");
+    return failed(
+      "This cluster has too many instances to search them in a browser. The page of each service can filter its instances.",
+    );
   }
   if (update.problem) return failed(update.problem);
   const isSame = last?.query.kind === query.kind && last.query.text === query.text;

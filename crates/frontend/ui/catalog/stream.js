@@ -20,7 +20,11 @@ export async function follow(address, token, onEvent, onState) {
     const connection = new AbortController();
     let timer = setTimeout(() => connection.abort(), SILENCE_MS);
     try {
-      const headers = { ...headersFor(token), accept: "text/event-stream", ...(lastId ? { "last-event-id": lastId } : {}) };
+      const headers = {
+        ...headersFor(token),
+        accept: "text/event-stream",
+        ...(lastId ? { "last-event-id": lastId } : {}),
+      };
       const response = await fetch(address, { headers, cache: "no-store", signal: connection.signal });
       if (!response.ok || !response.body) {
         problem = (await response.json()).message;
@@ -49,6 +53,7 @@ async function* events(body) {
   const reader = body.pipeThrough(new TextDecoderStream()).getReader();
   /** @type {Record<string, string | undefined>} */
   let event = {};
+  /** @type {string[]} */
   let pieces = [];
   for (;;) {
     const { done, value } = await reader.read();

@@ -26,7 +26,10 @@ function allows(actions, name = null, space = namespace()) {
   if (!access.enforced) return true;
   return [...access.rules, ...access.keyRules].some((rule) => {
     const [, action = "", spaces, names = ""] = /^(\S+)(?: ([^/]*)\/(.*))?$/s.exec(rule) ?? [];
-    return actions.includes(action) && (spaces === undefined || (matches(spaces, space) && (name === null || matches(names, name))));
+    return (
+      actions.includes(action) &&
+      (spaces === undefined || (matches(spaces, space) && (name === null || matches(names, name))))
+    );
   });
 }
 

@@ -37,19 +37,24 @@ export function memberState({ id, lastHeardMs }, { status, list }) {
   if (id === list?.header.leaderId || id === status.header.memberId) return { tone: "good", label: "responds" };
   if (status.detailsHidden) return { tone: "unknown", label: "unknown" };
   // A leader has no time of contact for a member that was already dead at its election.
-  const isSilent = list ? (lastHeardMs ?? Infinity) > SILENT_MS : status.silentMembers.some(({ memberId }) => memberId === id);
+  const isSilent = list
+    ? (lastHeardMs ?? Infinity) > SILENT_MS
+    : status.silentMembers.some(({ memberId }) => memberId === id);
   if (isSilent) return { tone: "bad", label: "no response" };
   return list ? { tone: "good", label: "responds" } : { tone: "unknown", label: "unknown" };
 }
 
 /** How many more voters may fail. @param {Cluster} cluster @returns {State & { detail: string }} */
 export function tolerance(cluster) {
-  if (!cluster.list) return { tone: "bad", label: "No leader", detail: "This member reaches no leader, and accepts no writes." };
+  if (!cluster.list)
+    return { tone: "bad", label: "No leader", detail: "This member reaches no leader, and accepts no writes." };
   const voters = membersOf(cluster).filter(({ voter }) => voter);
-  if (cluster.status.detailsHidden) return { tone: "unknown", label: "Unknown", detail: "The health of members needs the rule cluster-read." };
+  if (cluster.status.detailsHidden)
+    return { tone: "unknown", label: "Unknown", detail: "The health of members needs the rule cluster-read." };
   const responding = voters.filter((member) => memberState(member, cluster).tone === "good").length;
   const spare = responding - (Math.floor(voters.length / 2) + 1);
   const detail = `${responding} of ${count(voters.length, "voter")} ${responding === 1 ? "responds" : "respond"}`;
-  if (spare > 0) return { tone: responding < voters.length ? "warn" : "good", label: `Survives ${count(spare, "failure")}`, detail };
+  if (spare > 0)
+    return { tone: responding < voters.length ? "warn" : "good", label: `Survives ${count(spare, "failure")}`, detail };
   return { tone: responding < voters.length ? "bad" : "idle", label: "Survives no failure", detail };
 }

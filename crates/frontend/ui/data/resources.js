@@ -38,7 +38,18 @@ export function noteRevision(header) {
 export function use(key, load, isVolatile = false) {
   let entry = entries.get(key);
   if (!entry) {
-    entry = { load, isVolatile, isUsed: true, isLoading: false, readAt: 0, pauseMs: 0, revision, writes, data: null, error: null };
+    entry = {
+      load,
+      isVolatile,
+      isUsed: true,
+      isLoading: false,
+      readAt: 0,
+      pauseMs: 0,
+      revision,
+      writes,
+      data: null,
+      error: null,
+    };
     entries.set(key, entry);
     refresh(entry);
   }
@@ -100,6 +111,10 @@ async function refresh(entry) {
     // The old data would show dead members and instances as healthy.
     Object.assign(entry, { data: null, error: problemOf(error) });
   }
-  Object.assign(entry, { isLoading: false, readAt: performance.now(), pauseMs: Math.max(READ_MS, bytes / BYTES_PER_MS) });
+  Object.assign(entry, {
+    isLoading: false,
+    readAt: performance.now(),
+    pauseMs: Math.max(READ_MS, bytes / BYTES_PER_MS),
+  });
   redraw();
 }

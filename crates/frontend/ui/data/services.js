@@ -23,16 +23,25 @@ export function useAllServices() {
     const { namespaces } = /** @type {Namespaces} */ (await get("namespaces", {}, "namespaces"));
     const names = [...new Set([namespace(), ...namespaces.map(({ name }) => name)])];
     const lists = names.slice(0, NAMESPACES_MAX).map(async (space) => {
-      const page = /** @type {{ services: Summary[] } & Paged} */ (await get("services", { namespace: space }, "services"));
-      return { services: page.services.map((service) => ({ ...service, space })), isPartial: page.nextPageToken !== "" };
+      const page = /** @type {{ services: Summary[] } & Paged} */ (
+        await get("services", { namespace: space }, "services")
+      );
+      return {
+        services: page.services.map((service) => ({ ...service, space })),
+        isPartial: page.nextPageToken !== "",
+      };
     });
     const pages = await Promise.all(lists);
-    return { services: pages.flatMap(({ services }) => services), isPartial: names.length > NAMESPACES_MAX || pages.some((page) => page.isPartial) };
+    return {
+      services: pages.flatMap(({ services }) => services),
+      isPartial: names.length > NAMESPACES_MAX || pages.some((page) => page.isPartial),
+    };
   });
 }
 
 /** @param {string} service @returns {Resource<{ instances: Explained[] } & Paged>} */
-export const useInstances = (service, space = namespace()) => read("services/_/explain", { namespace: space, service }, "instances");
+export const useInstances = (service, space = namespace()) =>
+  read("services/_/explain", { namespace: space, service }, "instances");
 
 /** @param {string} service @returns {Resource<{ settings: { minAvailable?: number } }>} */
 export const useSettings = (service) => read("services/_/settings", { namespace: namespace(), service });

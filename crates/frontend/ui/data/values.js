@@ -5,7 +5,9 @@
 /** The text of a value; null if it is not UTF-8. @param {string} value */
 export function textOf(value) {
   try {
-    return new TextDecoder("utf-8", { fatal: true, ignoreBOM: true }).decode(Uint8Array.from(atob(value), (byte) => byte.charCodeAt(0)));
+    return new TextDecoder("utf-8", { fatal: true, ignoreBOM: true }).decode(
+      Uint8Array.from(atob(value), (byte) => byte.charCodeAt(0)),
+    );
   } catch {
     return null;
   }

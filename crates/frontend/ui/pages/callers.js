@@ -8,12 +8,18 @@ import { table } from "../view/table.js";
 
 /** States what a list of callers proves. @param {Callers} callers */
 export const observation = ({ sinceMs, nextPageToken }) =>
-  note("The observation began ", time(sinceMs), ". A client can keep an address without another lookup.", nextPageToken && " There are more callers than shown.");
+  note(
+    "The observation began ",
+    time(sinceMs),
+    ". A client can keep an address without another lookup.",
+    nextPageToken && " There are more callers than shown.",
+  );
 
 /** @param {Caller[]} rows @param {("name" | "service")[]} ends The sides of a lookup that have a column. */
 export function callerTable(rows, ends, prefix = "") {
   const services = new Set(useServices().data?.services.map(({ name }) => name));
-  const named = (/** @type {string} */ name) => (services.has(name) ? link(href("services", name, { tab: "callers" }), name) : userText(name));
+  const named = (/** @type {string} */ name) =>
+    services.has(name) ? link(href("services", name, { tab: "callers" }), name) : userText(name);
   /** @type {Column<Caller & { position: number }>[]} */
   const columns = [
     ...ends.map((end) => ({
@@ -25,12 +31,20 @@ export function callerTable(rows, ends, prefix = "") {
     { title: "Version filter", cell: ({ version }) => userText(version), sort: ({ version }) => version },
     {
       title: "Last lookup",
-      cell: ({ watching, lastLookupAtMs }) => (watching ? badge({ tone: "good", label: "watching now" }) : time(lastLookupAtMs)),
+      cell: ({ watching, lastLookupAtMs }) =>
+        watching ? badge({ tone: "good", label: "watching now" }) : time(lastLookupAtMs),
       sort: ({ watching, lastLookupAtMs }) => (watching ? Number.MAX_SAFE_INTEGER : lastLookupAtMs),
     },
   ];
   const numbered = rows.map((row, position) => ({ ...row, position }));
-  return table({ label: ends.includes("name") ? "Callers" : "Used services", columns, rows: numbered, key: ({ position }) => position, order: columns[0].title, prefix });
+  return table({
+    label: ends.includes("name") ? "Callers" : "Used services",
+    columns,
+    rows: numbered,
+    key: ({ position }) => position,
+    order: columns[0].title,
+    prefix,
+  });
 }
 
 /** @param {string} service */
@@ -42,8 +56,14 @@ export function callerCards(service) {
   ]);
   const uses = loaded(useCallers(), ({ callers }) => {
     const rows = callers.filter(({ name }) => name === service);
-    const none = empty("No lookups were observed", `A lookup counts here if its token, its client id or its address names ${service}.`);
-    return [rows.length ? callerTable(rows, ["service"], "uses-") : none, !mayOperate("*") && note("Only the services that this token may operate are shown.")];
+    const none = empty(
+      "No lookups were observed",
+      `A lookup counts here if its token, its client id or its address names ${service}.`,
+    );
+    return [
+      rows.length ? callerTable(rows, ["service"], "uses-") : none,
+      !mayOperate("*") && note("Only the services that this token may operate are shown."),
+    ];
   });
   return [card("Used by", null, usedBy), card("Uses", null, uses)];
 }

@@ -23,16 +23,27 @@ export function graphPage() {
   const [resource, services] = [useCallers(), useServices()];
   const matches = matcher(param("filter"));
   const rows = resource.data?.callers.filter(({ name, service }) => matches(`${name} ${service}`.toLowerCase())) ?? [];
-  const pairs = new Map(rows.filter(({ name, service }) => service && name !== service).map(({ name, service }) => [`${service}/${name}`, { from: name, to: service }]));
+  const pairs = new Map(
+    rows
+      .filter(({ name, service }) => service && name !== service)
+      .map(({ name, service }) => [`${service}/${name}`, { from: name, to: service }]),
+  );
   const edges = [...pairs.values()];
-  const none = param("filter") ? empty("No lookup matches the filter") : empty("No lookups were observed", "Arrows appear when clients resolve or watch services.");
+  const none = param("filter")
+    ? empty("No lookup matches the filter")
+    : empty("No lookups were observed", "Arrows appear when clients resolve or watch services.");
   const content = loaded(resource, (data) => [
     edges.length ? loaded(services, (list) => drawing(edges.slice(0, EDGES_MAX), list.services)) : none,
-    edges.length > EDGES_MAX && note(`The drawing has ${EDGES_MAX} of ${count(edges.length, "arrow")}. Filter by a name to see its neighbours.`),
+    edges.length > EDGES_MAX &&
+      note(`The drawing has ${EDGES_MAX} of ${count(edges.length, "arrow")}. Filter by a name to see its neighbours.`),
     !mayOperate("*") && note("Only the callers of services that this token may operate are shown."),
     observation(data),
   ]);
-  return [title, card("Services and callers", filterField("Filter by name"), content), rows.length > 0 && card("Lookups", null, callerTable(rows, ["name", "service"]))];
+  return [
+    title,
+    card("Services and callers", filterField("Filter by name"), content),
+    rows.length > 0 && card("Lookups", null, callerTable(rows, ["name", "service"])),
+  ];
 }
 
 /** @param {{ from: string, to: string }[]} edges @param {Summary[]} services */
@@ -43,7 +54,11 @@ function drawing(edges, services) {
   const boxes = nodes.map(({ name, x, y }) => {
     const summary = summaries.get(name);
     const tone = summary ? groupState(summary).tone : used.has(name) ? "bad" : "unknown";
-    const text = summary ? `${number(summary.available)} of ${number(summary.instances)} available` : used.has(name) ? "not registered" : "client";
+    const text = summary
+      ? `${number(summary.available)} of ${number(summary.instances)} available`
+      : used.has(name)
+        ? "not registered"
+        : "client";
     const parts = [
       h("title", {}, name),
       h("rect", { width: NODE.width, height: NODE.height, rx: 8 }),
@@ -52,9 +67,21 @@ function drawing(edges, services) {
       h("text", { x: 32, y: 41, class: "counts" }, text),
     ];
     const box = h("g", { class: `node ${tone}`, transform: `translate(${x} ${y})` }, parts);
-    return summary || used.has(name) ? h("a", { href: href("services", name), "aria-label": `${name}, ${text}` }, box) : box;
+    return summary || used.has(name)
+      ? h("a", { href: href("services", name), "aria-label": `${name}, ${text}` }, box)
+      : box;
   });
-  const arrow = h("marker", { id: "arrow", viewBox: "0 0 8 8", refX: 8, refY: 4, markerWidth: 6, markerHeight: 6, orient: "auto" }, h("path", { d: "M0 0l8 4-8 4z" }));
-  const svg = h("svg", { width, height }, arrow, paths.map((d) => h("path", { class: "edge", d, "marker-end": "url(#arrow)" })), boxes);
+  const arrow = h(
+    "marker",
+    { id: "arrow", viewBox: "0 0 8 8", refX: 8, refY: 4, markerWidth: 6, markerHeight: 6, orient: "auto" },
+    h("path", { d: "M0 0l8 4-8 4z" }),
+  );
+  const svg = h(
+    "svg",
+    { width, height },
+    arrow,
+    paths.map((d) => h("path", { class: "edge", d, "marker-end": "url(#arrow)" })),
+    boxes,
+  );
   return h("div", { class: "graph", tabindex: "0", role: "group", "aria-label": "Drawing of the lookups" }, svg);
 }

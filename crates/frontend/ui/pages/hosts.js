@@ -3,7 +3,19 @@
 import { useCatalog } from "../catalog/client.js";
 import { mayRead } from "../data/access.js";
 import { groupRank, groupState, isAvailable } from "../data/health.js";
-import { badge, card, empty, filterField, forbidden, heading, healthBar, link, loaded, note, userText } from "../view/components.js";
+import {
+  badge,
+  card,
+  empty,
+  filterField,
+  forbidden,
+  heading,
+  healthBar,
+  link,
+  loaded,
+  note,
+  userText,
+} from "../view/components.js";
 import { count, number, some } from "../view/format.js";
 import { instanceTable } from "../view/instances.js";
 import { href, param } from "../view/route.js";
@@ -25,26 +37,43 @@ export const omissions = (shown, total) => [
 ];
 
 export function hostsPage() {
-  if (!mayRead(null)) return [heading("Hosts", ""), card("All hosts", null, forbidden("the services of this namespace", "read"))];
+  if (!mayRead(null))
+    return [heading("Hosts", ""), card("All hosts", null, forbidden("the services of this namespace", "read"))];
   const resource = useCatalog({ kind: "hosts", text: param("filter") });
-  const none = param("filter") ? empty("No host matches the filter") : empty("No hosts", "A host appears when an instance registers with its address.");
+  const none = param("filter")
+    ? empty("No host matches the filter")
+    : empty("No hosts", "A host appears when an instance registers with its address.");
   const content = loaded(resource, ({ hosts, total }) => [
-    total ? table({ label: "Hosts", columns: COLUMNS, rows: hosts, key: ({ address }) => address, order: "State" }) : none,
+    total
+      ? table({ label: "Hosts", columns: COLUMNS, rows: hosts, key: ({ address }) => address, order: "State" })
+      : none,
     omissions(hosts.length, total),
   ]);
-  return [heading("Hosts", resource.data && count(resource.data.total, "host")), card("All hosts", filterField("Filter hosts"), content)];
+  return [
+    heading("Hosts", resource.data && count(resource.data.total, "host")),
+    card("All hosts", filterField("Filter hosts"), content),
+  ];
 }
 
 /** @param {string} address */
 export function hostPage(address) {
-  if (!mayRead(null)) return [heading(userText(address), ""), card("Instances", null, forbidden("the services of this namespace", "read"))];
+  if (!mayRead(null))
+    return [
+      heading(userText(address), ""),
+      card("Instances", null, forbidden("the services of this namespace", "read")),
+    ];
   const resource = useCatalog({ kind: "host", text: address });
   const { instances: all = [], total: instances = 0 } = resource.data ?? {};
   const counts = { instances, available: all.filter(isAvailable).length };
   const content = loaded(resource, () => [
-    instances ? instanceTable(all.map((instance) => ({ instance }))) : empty("No instances", "No instance of this namespace has this address."),
+    instances
+      ? instanceTable(all.map((instance) => ({ instance })))
+      : empty("No instances", "No instance of this namespace has this address."),
     omissions(all.length, instances),
   ]);
   const isCounted = instances > 0 && all.length === instances;
-  return [heading(userText(address), isCounted && [badge(groupState(counts)), healthBar(counts)]), card("Instances", null, content)];
+  return [
+    heading(userText(address), isCounted && [badge(groupState(counts)), healthBar(counts)]),
+    card("Instances", null, content),
+  ];
 }

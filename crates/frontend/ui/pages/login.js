@@ -30,7 +30,8 @@ async function signIn(event) {
 
 /** @param {Access | null} access */
 export function loginPage(access) {
-  const refusal = problem || (token() && access?.tokenProblem && `The token of this tab was refused: ${access.tokenProblem}.`);
+  const refusal =
+    problem || (token() && access?.tokenProblem && `The token of this tab was refused: ${access.tokenProblem}.`);
   const isOpen = access?.enforced === false;
   return h(
     "main",
@@ -40,7 +41,12 @@ export function loginPage(access) {
       { class: "card", onsubmit: signIn },
       brand(),
       h("h1", {}, "Sign in"),
-      h("p", {}, isOpen ? "This cluster does not require a token." : "This cluster requires a token.", " The token stays in this tab until you close it."),
+      h(
+        "p",
+        {},
+        isOpen ? "This cluster does not require a token." : "This cluster requires a token.",
+        " The token stays in this tab until you close it.",
+      ),
       field("Token", { name: "token", type: "password", required: true, autofocus: true, placeholder: "qrt_…" }),
       h("div", { role: "alert" }, refusal && callout("bad", refusal)),
       h("button", { type: "submit", class: "primary" }, "Sign in"),

@@ -29,18 +29,47 @@ function memberTable(cluster) {
   const role = (/** @type {Member} */ member) => (leads(member) ? "leader" : member.voter ? "voter" : "learner");
   const detail = (/** @type {number | null} */ value, /** @type {(value: number) => string} */ show) =>
     status.detailsHidden || !list || value === null ? unknown() : show(value);
-  const mayLead = (/** @type {Member} */ member) => member.voter && !leads(member) && memberState(member, cluster).tone === "good" && list;
+  const mayLead = (/** @type {Member} */ member) =>
+    member.voter && !leads(member) && memberState(member, cluster).tone === "good" && list;
   const needs = !mayManageCluster() && "cluster-manage";
   /** @type {Column<Member>[]} */
   const columns = [
-    { title: "Member", cell: (member) => [h("strong", {}, userText(memberName(member))), h("small", {}, `id ${member.id}${member.id === status.header.memberId ? ", serves this page" : ""}`)], sort: ({ id }) => id },
-    { title: "State", cell: (member) => badge(memberState(member, cluster)), sort: (member) => rank(memberState(member, cluster)) },
+    {
+      title: "Member",
+      cell: (member) => [
+        h("strong", {}, userText(memberName(member))),
+        h("small", {}, `id ${member.id}${member.id === status.header.memberId ? ", serves this page" : ""}`),
+      ],
+      sort: ({ id }) => id,
+    },
+    {
+      title: "State",
+      cell: (member) => badge(memberState(member, cluster)),
+      sort: (member) => rank(memberState(member, cluster)),
+    },
     { title: "Role", cell: role, sort: role },
     { title: "Address", cell: ({ clientAddress }) => userText(clientAddress) },
-    { title: "Entries behind", kind: "number", cell: ({ matchedIndex }) => detail(matchedIndex, (index) => number(Math.max(0, (list?.lastLogIndex ?? 0) - index))) },
-    { title: "Last contact", kind: "number", cell: (member) => (leads(member) ? userText("") : detail(member.lastHeardMs, (ms) => (ms < 1000 ? "just now" : `${duration(ms)} ago`))) },
+    {
+      title: "Entries behind",
+      kind: "number",
+      cell: ({ matchedIndex }) =>
+        detail(matchedIndex, (index) => number(Math.max(0, (list?.lastLogIndex ?? 0) - index))),
+    },
+    {
+      title: "Last contact",
+      kind: "number",
+      cell: (member) =>
+        leads(member)
+          ? userText("")
+          : detail(member.lastHeardMs, (ms) => (ms < 1000 ? "just now" : `${duration(ms)} ago`)),
+    },
     { title: "Free disk", kind: "number", cell: ({ freeDiskBytes }) => detail(freeDiskBytes, size) },
-    { title: "Actions", kind: "actions", cell: (member) => mayLead(member) && button("Make leader", () => transferLeadership(member), { of: memberName(member), needs }) },
+    {
+      title: "Actions",
+      kind: "actions",
+      cell: (member) =>
+        mayLead(member) && button("Make leader", () => transferLeadership(member), { of: memberName(member), needs }),
+    },
   ];
   return table({ label: "Members", columns, rows: membersOf(cluster), key: ({ id }) => id, order: "Member" });
 }
@@ -49,7 +78,10 @@ function memberTable(cluster) {
 function tls(listener) {
   if (!listener) return unknown();
   const ms = listener.certificateExpiresMs;
-  return [listener.mode, ms !== null && (ms ? `; the certificate expires in ${duration(ms)}` : "; the certificate has expired")];
+  return [
+    listener.mode,
+    ms !== null && (ms ? `; the certificate expires in ${duration(ms)}` : "; the certificate has expired"),
+  ];
 }
 
 export function membersPage() {
@@ -58,7 +90,11 @@ export function membersPage() {
     const survival = tolerance(cluster);
     const security = status.detailsHidden ? null : status.security;
     /** @type {[Child, Child][]} */
-    const about = [["Version", status.version], ["TLS for clients", tls(security?.client)], ["TLS for members", tls(security?.peer)]];
+    const about = [
+      ["Version", status.version],
+      ["TLS for clients", tls(security?.client)],
+      ["TLS for members", tls(security?.peer)],
+    ];
     return [
       heading("Members", [badge(survival), h("span", {}, survival.detail)]),
       status.readOnly && callout("bad", `The cluster is read-only: ${status.readOnly}`),

@@ -25,19 +25,31 @@ const CERTIFICATE_MS = 14 * 86_400_000;
 /** @param {Cluster} cluster @returns {Finding[]} */
 function clusterFindings(cluster) {
   /** @type {(tone: Tone, label: string, name: string, detail: string) => Finding} */
-  const finding = (tone, label, name, detail) => ({ tone, label, name, address: href("members"), rank: 2 * rank({ tone }) - 1, detail: () => detail });
+  const finding = (tone, label, name, detail) => ({
+    tone,
+    label,
+    name,
+    address: href("members"),
+    rank: 2 * rank({ tone }) - 1,
+    detail: () => detail,
+  });
   const { status, list } = cluster;
   const survival = tolerance(cluster);
   const silent = membersOf(cluster).filter((member) => memberState(member, cluster).tone === "bad");
-  const certificates = Object.entries({ clients: status.security?.client, members: status.security?.peer }).flatMap(([peers, listener]) => {
-    const ms = listener?.certificateExpiresMs ?? Infinity;
-    const problem = listener?.problem || (ms < CERTIFICATE_MS && (ms ? `It expires in ${duration(ms)}.` : "It has expired."));
-    return problem ? [finding(ms ? "warn" : "bad", "certificate", `TLS for ${peers}`, problem)] : [];
-  });
+  const certificates = Object.entries({ clients: status.security?.client, members: status.security?.peer }).flatMap(
+    ([peers, listener]) => {
+      const ms = listener?.certificateExpiresMs ?? Infinity;
+      const problem =
+        listener?.problem || (ms < CERTIFICATE_MS && (ms ? `It expires in ${duration(ms)}.` : "It has expired."));
+      return problem ? [finding(ms ? "warn" : "bad", "certificate", `TLS for ${peers}`, problem)] : [];
+    },
+  );
   return [
     ...(list ? [] : [finding("bad", "no leader", "Cluster", survival.detail)]),
     ...(status.readOnly ? [finding("bad", "read-only", "Cluster", status.readOnly)] : []),
-    ...silent.map((member) => finding("bad", "no response", memberName(member), `The member at ${member.clientAddress} is silent.`)),
+    ...silent.map((member) =>
+      finding("bad", "no response", memberName(member), `The member at ${member.clientAddress} is silent.`),
+    ),
     ...certificates,
   ];
 }
@@ -52,40 +64,79 @@ function guardFinding({ scope, remainingMs }) {
 function serviceFinding(service, position) {
   const { name, space, instances, available, minAvailable = 0 } = service;
   const detail = () => {
-    const rows = position < CAUSES_MAX && instances <= CAUSE_INSTANCES_MAX ? useInstances(name, space).data?.instances : null;
-    const worst = rows?.map(({ instance }) => instance).sort((one, other) => rank(instanceState(one)) - rank(instanceState(other)))[0];
-    const cause = worst && instanceState(worst).tone !== "good" && `${worst.id}: ${failure(worst) || instanceState(worst).label}`;
-    const counts = available < minAvailable ? `Needs ${count(minAvailable, "available instance")}.` : `${count(instances - available, "instance")} unavailable.`;
+    const rows =
+      position < CAUSES_MAX && instances <= CAUSE_INSTANCES_MAX ? useInstances(name, space).data?.instances : null;
+    const worst = rows
+      ?.map(({ instance }) => instance)
+      .sort((one, other) => rank(instanceState(one)) - rank(instanceState(other)))[0];
+    const cause =
+      worst && instanceState(worst).tone !== "good" && `${worst.id}: ${failure(worst) || instanceState(worst).label}`;
+    const counts =
+      available < minAvailable
+        ? `Needs ${count(minAvailable, "available instance")}.`
+        : `${count(instances - available, "instance")} unavailable.`;
     return [counts, cause && h("small", {}, userText(cause))];
   };
   const shown = space === namespace() ? name : `${space}/${name}`;
-  return { ...groupState(service), name: shown, address: href("services", name, {}, space), rank: groupRank(service), detail, counts: service };
+  return {
+    ...groupState(service),
+    name: shown,
+    address: href("services", name, {}, space),
+    rank: groupRank(service),
+    detail,
+    counts: service,
+  };
 }
 
 /** @param {string} title @param {string} page @param {State & { detail: string } | null} state */
 function tile(title, page, state) {
   const { tone, label, detail } = state ?? { tone: "unknown", label: "Unknown", detail: "" };
-  return h("a", { class: "tile", href: href(page) }, h("span", {}, title), h("strong", {}, icon(tone), label), h("span", {}, detail));
+  return h(
+    "a",
+    { class: "tile", href: href(page) },
+    h("span", {}, title),
+    h("strong", {}, icon(tone), label),
+    h("span", {}, detail),
+  );
 }
 
 /** @param {Summary[] | undefined} services @param {boolean} isComplete */
 function serviceTiles(services, isComplete) {
-  if (!services || (services.length === 0 && !isComplete)) return [tile("Services", "services", null), tile("Instances", "hosts", null)];
+  if (!services || (services.length === 0 && !isComplete))
+    return [tile("Services", "services", null), tile("Instances", "hosts", null)];
   const having = (/** @type {Tone} */ tone) => services.filter((service) => groupState(service).tone === tone).length;
-  const sum = (/** @type {"instances" | "available"} */ name) => services.reduce((total, service) => total + service[name], 0);
+  const sum = (/** @type {"instances" | "available"} */ name) =>
+    services.reduce((total, service) => total + service[name], 0);
   const [bad, warn, missing] = [having("bad"), having("warn"), sum("instances") - sum("available")];
   const label = `${number(having("good"))} of ${number(services.length)} healthy`;
   return [
-    tile("Services", "services", { tone: bad ? "bad" : warn ? "warn" : "good", label, detail: `${number(bad)} failing, ${number(warn)} degraded` }),
-    tile("Instances", "hosts", { tone: missing ? "warn" : "good", label: `${number(sum("available"))} available`, detail: `${number(missing)} unavailable` }),
+    tile("Services", "services", {
+      tone: bad ? "bad" : warn ? "warn" : "good",
+      label,
+      detail: `${number(bad)} failing, ${number(warn)} degraded`,
+    }),
+    tile("Instances", "hosts", {
+      tone: missing ? "warn" : "good",
+      label: `${number(sum("available"))} available`,
+      detail: `${number(missing)} unavailable`,
+    }),
   ];
 }
 
 /** @param {Guard[] | undefined} guards */
 function guardTile(guards) {
-  if (guards?.length) return tile("Guards", "guards", { tone: "warn", label: `${number(guards.length)} raised`, detail: "Lapsed instances stay in responses" });
+  if (guards?.length)
+    return tile("Guards", "guards", {
+      tone: "warn",
+      label: `${number(guards.length)} raised`,
+      detail: "Lapsed instances stay in responses",
+    });
   const isKnown = guards && (mayReadCluster() || mayRead("*", "*"));
-  return tile("Guards", "guards", isKnown ? { tone: "good", label: "None raised", detail: "Leases lapse as usual" } : null);
+  return tile(
+    "Guards",
+    "guards",
+    isKnown ? { tone: "good", label: "None raised", detail: "Leases lapse as usual" } : null,
+  );
 }
 
 /** @type {Column<Finding>[]} */
@@ -109,21 +160,42 @@ export function overviewPage() {
   const isKnown = isComplete && mayReadCluster();
   const nothing = () => {
     if (!isKnown) return empty("No problem is visible", "Parts of the cluster are unknown to this page.");
-    if (services?.length) return empty("Nothing is wrong", "All members respond, all instances are available, and no guard is raised.");
-    return empty("Nothing is registered yet", "Register a first instance:", "quorate register web --address 10.0.0.1 --port 8080");
+    if (services?.length)
+      return empty("Nothing is wrong", "All members respond, all instances are available, and no guard is raised.");
+    return empty(
+      "Nothing is registered yet",
+      "Register a first instance:",
+      "quorate register web --address 10.0.0.1 --port 8080",
+    );
   };
   const pending = [cluster, all, guards].find(({ data }) => !data);
-  const summary = findings.length ? `${count(findings.length, "problem")} in all namespaces, the worst first` : "All namespaces";
+  const summary = findings.length
+    ? `${count(findings.length, "problem")} in all namespaces, the worst first`
+    : "All namespaces";
   return [
     heading("Overview", summary),
-    h("div", { class: "tiles" }, tile("Cluster", "members", cluster.data && tolerance(cluster.data)), serviceTiles(services, isComplete), guardTile(guards.data?.guards)),
+    h(
+      "div",
+      { class: "tiles" },
+      tile("Cluster", "members", cluster.data && tolerance(cluster.data)),
+      serviceTiles(services, isComplete),
+      guardTile(guards.data?.guards),
+    ),
     card(
       "Needs attention",
       null,
-      findings.length > 0 && table({ label: "Problems", columns: COLUMNS, rows: findings, key: ({ label, name }) => `${label} ${name}`, order: "State" }),
+      findings.length > 0 &&
+        table({
+          label: "Problems",
+          columns: COLUMNS,
+          rows: findings,
+          key: ({ label, name }) => `${label} ${name}`,
+          order: "State",
+        }),
       pending ? loaded({ data: null, error: pending.error }, nothing) : findings.length === 0 && nothing(),
       !mayRead("*", "*") && note("Only the services that this token may read are shown and counted."),
-      all.data?.isPartial && note("The cluster has more namespaces or services than this page reads. Open a namespace to include it."),
+      all.data?.isPartial &&
+        note("The cluster has more namespaces or services than this page reads. Open a namespace to include it."),
     ),
   ];
 }

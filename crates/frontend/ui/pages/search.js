@@ -16,11 +16,13 @@ import { serviceTable } from "./services.js";
 const SERVICES_MAX = 5;
 
 export function searchPage() {
-  if (!mayRead(null)) return [heading("Search", ""), card("Instances", null, forbidden("the services of this namespace", "read"))];
+  if (!mayRead(null))
+    return [heading("Search", ""), card("Instances", null, forbidden("the services of this namespace", "read"))];
   const text = param("q").trim();
   const [resource, matches] = [useCatalog({ kind: "search", text }), matcher(text)];
   const services = (useServices().data?.services ?? []).filter(({ name }) => matches(name.toLowerCase()));
-  const hint = "The search finds names, ids, addresses, versions, zones, owners, tags and metadata, such as team=shop. All words must match.";
+  const hint =
+    "The search finds names, ids, addresses, versions, zones, owners, tags and metadata, such as team=shop. All words must match.";
   const content = loaded(resource, ({ instances, total }) => [
     total ? instanceTable(instances.map((instance) => ({ instance }))) : empty("No instance matches", hint),
     omissions(instances.length, total),
@@ -28,8 +30,17 @@ export function searchPage() {
   const { data } = resource;
   const shown = services.sort((one, other) => one.name.length - other.name.length).slice(0, SERVICES_MAX);
   return [
-    heading("Search", data && userText(`${count(data.total, "instance")} in ${namespace()}${data.text && ` for “${data.text}”`}`)),
-    text && shown.length > 0 && card("Services", shown.length < services.length && `${shown.length} of ${count(services.length, "service")}`, serviceTable(shown, "services-")),
+    heading(
+      "Search",
+      data && userText(`${count(data.total, "instance")} in ${namespace()}${data.text && ` for “${data.text}”`}`),
+    ),
+    text &&
+      shown.length > 0 &&
+      card(
+        "Services",
+        shown.length < services.length && `${shown.length} of ${count(services.length, "service")}`,
+        serviceTable(shown, "services-"),
+      ),
     card("Instances", null, content),
   ];
 }

@@ -7,7 +7,23 @@ import { matcher, searchText } from "../catalog/catalog.js";
 import { mayOperate, mayRead } from "../data/access.js";
 import { groupState, instanceState, isAvailable } from "../data/health.js";
 import { useGuards, useInstances, useOverrides, useSettings, useTimeline } from "../data/services.js";
-import { badge, button, callout, card, empty, filterField, forbidden, heading, healthBar, link, loaded, note, problemsSwitch, tabs, userText } from "../view/components.js";
+import {
+  badge,
+  button,
+  callout,
+  card,
+  empty,
+  filterField,
+  forbidden,
+  heading,
+  healthBar,
+  link,
+  loaded,
+  note,
+  problemsSwitch,
+  tabs,
+  userText,
+} from "../view/components.js";
 import { h } from "../view/dom.js";
 import { number } from "../view/format.js";
 import { instanceTable } from "../view/instances.js";
@@ -22,18 +38,34 @@ export function servicePage(name) {
   const [resource, settings] = [useInstances(name), useSettings(name).data?.settings];
   const instances = resource.data?.instances.map(({ instance }) => instance);
   const minAvailable = settings?.minAvailable ?? 0;
-  const counts = instances && settings && !resource.data?.nextPageToken && { instances: instances.length, available: instances.filter(isAvailable).length, minAvailable };
+  const counts = instances &&
+    settings &&
+    !resource.data?.nextPageToken && {
+      instances: instances.length,
+      available: instances.filter(isAvailable).length,
+      minAvailable,
+    };
   const needs = !mayOperate(name) && "operate";
   const tab = ["timeline", "callers"].includes(param("tab")) ? param("tab") : "";
   const guards = (useGuards().data?.guards ?? []).filter(({ scope }) => protects(scope, name, instances ?? []));
   return [
     heading(
       userText(name),
-      counts && [badge(groupState(counts)), healthBar(counts), h("span", {}, minAvailable ? `minimum ${number(minAvailable)}` : "no minimum")],
+      counts && [
+        badge(groupState(counts)),
+        healthBar(counts),
+        h("span", {}, minAvailable ? `minimum ${number(minAvailable)}` : "no minimum"),
+      ],
       button("Set minimum", () => setMinimum(name, minAvailable), { needs }),
       button("Set override", () => setOverride(name), { needs }),
     ),
-    guards.map(({ scope }) => callout("warn", link(href("guards"), `A guard of ${scopeText(scope)}`), " keeps instances with lapsed leases in responses.")),
+    guards.map(({ scope }) =>
+      callout(
+        "warn",
+        link(href("guards"), `A guard of ${scopeText(scope)}`),
+        " keeps instances with lapsed leases in responses.",
+      ),
+    ),
     tabs("Parts of the service", [
       ["Instances", href("services", name), tab === ""],
       ["Timeline", href("services", name, { tab: "timeline" }), tab === "timeline"],
@@ -52,13 +84,20 @@ function protects({ service, zone, namespace: space }, name, instances) {
 /** @param {string} name @param {ReturnType<typeof useInstances>} resource */
 function instanceCards(name, resource) {
   const events = useTimeline(name).data?.events ?? [];
-  const changedAt = new Map([...events].sort((one, other) => one.revision - other.revision).map(({ id, atMs }) => [id, atMs]));
+  const changedAt = new Map(
+    [...events].sort((one, other) => one.revision - other.revision).map(({ id, atMs }) => [id, atMs]),
+  );
   const overrides = useOverrides(name).data?.overrides ?? [];
   const matches = matcher(param("filter"));
   const content = loaded(resource, ({ instances, nextPageToken }) => {
-    if (instances.length === 0) return empty("No instances", "This service has no instance now. Its timeline shows those that have left.");
-    const rows = instances.filter(({ instance }) => matches(searchText(instance)) && !(param("problems") && instanceState(instance).tone === "good"));
-    const limit = nextPageToken && note(`Only the first ${number(instances.length)} instances are shown. The search finds all.`);
+    if (instances.length === 0)
+      return empty("No instances", "This service has no instance now. Its timeline shows those that have left.");
+    const rows = instances.filter(
+      ({ instance }) =>
+        matches(searchText(instance)) && !(param("problems") && instanceState(instance).tone === "good"),
+    );
+    const limit =
+      nextPageToken && note(`Only the first ${number(instances.length)} instances are shown. The search finds all.`);
     return [rows.length ? instanceTable(rows, changedAt) : empty("No instance matches the filters"), limit];
   });
   return [

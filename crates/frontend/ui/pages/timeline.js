@@ -14,15 +14,32 @@ const TONES = { entered: "good", left: "bad", "guard-raised": "warn", gap: "unkn
 export function timelineCard(service) {
   /** @type {Column<TimelineEvent & { position: number }>[]} */
   const columns = [
-    { title: "Time", cell: ({ atMs }) => [time(atMs), h("small", {}, new Date(atMs).toLocaleString())], sort: ({ revision }) => revision },
-    { title: "Event", cell: ({ kind }) => badge({ tone: TONES[kind] ?? "idle", label: kind.replaceAll("-", " ") }), sort: ({ kind }) => kind },
-    { title: "Instance", cell: ({ id }) => (id ? link(href("services", service, { instance: id }), id) : userText("")), sort: ({ id }) => id },
+    {
+      title: "Time",
+      cell: ({ atMs }) => [time(atMs), h("small", {}, new Date(atMs).toLocaleString())],
+      sort: ({ revision }) => revision,
+    },
+    {
+      title: "Event",
+      cell: ({ kind }) => badge({ tone: TONES[kind] ?? "idle", label: kind.replaceAll("-", " ") }),
+      sort: ({ kind }) => kind,
+    },
+    {
+      title: "Instance",
+      cell: ({ id }) => (id ? link(href("services", service, { instance: id }), id) : userText("")),
+      sort: ({ id }) => id,
+    },
     { title: "Cause", kind: "wide", cell: ({ explanation }) => userText(explanation) },
   ];
   const matches = matcher(param("filter"));
   const content = loaded(useTimeline(service), ({ events, sinceMs }) => {
-    const rows = events.map((event, position) => ({ ...event, position })).filter(({ id, kind, explanation }) => matches(`${id} ${kind} ${explanation}`.toLowerCase()));
-    const none = empty(events.length ? "No event matches the filter" : "No events", "Events appear when instances enter or leave the responses.");
+    const rows = events
+      .map((event, position) => ({ ...event, position }))
+      .filter(({ id, kind, explanation }) => matches(`${id} ${kind} ${explanation}`.toLowerCase()));
+    const none = empty(
+      events.length ? "No event matches the filter" : "No events",
+      "Events appear when instances enter or leave the responses.",
+    );
     return [
       rows.length ? table({ label: "Events", columns, rows, key: ({ position }) => position, order: "-Time" }) : none,
       note("The history of this member began ", time(sinceMs), "."),

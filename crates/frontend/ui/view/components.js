@@ -15,7 +15,8 @@ export const SHAPES = {
 };
 
 /** @param {Tone} tone */
-export const icon = (tone) => h("svg", { class: `icon ${tone}`, viewBox: "0 0 12 12", "aria-hidden": "true" }, h("path", { d: SHAPES[tone] }));
+export const icon = (tone) =>
+  h("svg", { class: `icon ${tone}`, viewBox: "0 0 12 12", "aria-hidden": "true" }, h("path", { d: SHAPES[tone] }));
 
 /** @param {State} state */
 export const badge = ({ tone, label }) => h("span", { class: `badge ${tone}` }, icon(tone), label);
@@ -30,7 +31,14 @@ export const userText = (text) => (text === "" ? h("span", { class: "faint" }, "
 export const link = (address, text) => h("a", { href: address }, userText(text));
 
 /** @param {string[]} texts */
-export const chips = (texts) => (texts.length ? h("span", { class: "chips" }, texts.map((text) => h("bdi", {}, text))) : userText(""));
+export const chips = (texts) =>
+  texts.length
+    ? h(
+        "span",
+        { class: "chips" },
+        texts.map((text) => h("bdi", {}, text)),
+      )
+    : userText("");
 
 /** The share of available instances as a small bar. @param {Omit<Summary, "name">} counts */
 export function healthBar(counts) {
@@ -38,7 +46,12 @@ export function healthBar(counts) {
   // One unavailable instance among thousands stays visible.
   const width = available === instances ? (instances ? 100 : 0) : Math.min(94, (100 * available) / instances);
   const rest = h("rect", { class: groupState(counts).tone, x: `${width}%`, width: `${100 - width}%`, height: "100%" });
-  const bar = h("svg", { class: "bar", "aria-hidden": "true" }, h("rect", { class: "good", width: `${width}%`, height: "100%" }), rest);
+  const bar = h(
+    "svg",
+    { class: "bar", "aria-hidden": "true" },
+    h("rect", { class: "good", width: `${width}%`, height: "100%" }),
+    rest,
+  );
   return h("span", { class: "health" }, bar, `${number(available)} of ${number(instances)}`);
 }
 
@@ -56,7 +69,11 @@ export function time(atMs) {
  */
 export function button(label, onclick, { of, kind, needs } = {}) {
   const title = needs && `This needs the rule ${needs}.`;
-  return h("button", { type: "button", class: kind, "aria-label": of && `${label} ${of}`, disabled: Boolean(needs), title, onclick }, label);
+  return h(
+    "button",
+    { type: "button", class: kind, "aria-label": of && `${label} ${of}`, disabled: Boolean(needs), title, onclick },
+    label,
+  );
 }
 
 /** @param {Child[]} buttons */
@@ -64,21 +81,38 @@ export const actions = (...buttons) => h("div", { class: "actions" }, buttons);
 
 /** @param {Child} title @param {Child} summary @param {Child[]} buttons */
 export function heading(title, summary, ...buttons) {
-  return h("div", { class: "heading" }, h("div", {}, h("h1", {}, title), h("div", { class: "summary" }, summary)), actions(buttons));
+  return h(
+    "div",
+    { class: "heading" },
+    h("div", {}, h("h1", {}, title), h("div", { class: "summary" }, summary)),
+    actions(buttons),
+  );
 }
 
 /** @param {string} title @param {Child} tools @param {Child[]} content */
 export function card(title, tools, ...content) {
-  return h("section", { class: "card", key: title }, h("div", { class: "card-head" }, h("h2", {}, title), actions(tools)), content);
+  return h(
+    "section",
+    { class: "card", key: title },
+    h("div", { class: "card-head" }, h("h2", {}, title), actions(tools)),
+    content,
+  );
 }
 
 /** An empty state, with a command that changes it. @param {string} title @param {Child} text */
 export function empty(title, text = "", command = "") {
-  return h("div", { class: "empty" }, h("strong", {}, title), text && h("p", {}, text), command && h("code", {}, command));
+  return h(
+    "div",
+    { class: "empty" },
+    h("strong", {}, title),
+    text && h("p", {}, text),
+    command && h("code", {}, command),
+  );
 }
 
 /** The state of content that the token may not read. @param {string} what @param {string} rule */
-export const forbidden = (what, rule) => empty("Unknown", `This token may not read ${what}. That needs the rule ${rule}.`);
+export const forbidden = (what, rule) =>
+  empty("Unknown", `This token may not read ${what}. That needs the rule ${rule}.`);
 
 /** @param {Child[]} text */
 export const note = (...text) => h("p", { class: "note" }, text);
@@ -93,22 +127,41 @@ export function loaded({ data, error }, show) {
 }
 
 /** Names with their values. @param {[Child, Child][]} entries */
-export const facts = (entries) => h("dl", {}, entries.map(([name, value]) => [h("dt", {}, name), h("dd", {}, value)]));
+export const facts = (entries) =>
+  h(
+    "dl",
+    {},
+    entries.map(([name, value]) => [h("dt", {}, name), h("dd", {}, value)]),
+  );
 
 /** A field whose text is the parameter `filter`. @param {string} label */
 export function filterField(label) {
   const oninput = (/** @type {Event} */ event) => setParams({ filter: typed(event), page: "" });
-  return h("input", { type: "search", placeholder: label, "aria-label": label, spellcheck: "false", value: param("filter"), oninput });
+  return h("input", {
+    type: "search",
+    placeholder: label,
+    "aria-label": label,
+    spellcheck: "false",
+    value: param("filter"),
+    oninput,
+  });
 }
 
 /** A switch for the parameter `problems`. */
 export function problemsSwitch() {
   const onchange = () => setParams({ problems: param("problems") ? "" : "1", page: "" });
-  return h("label", { class: "switch" }, h("input", { type: "checkbox", checked: param("problems") !== "", onchange }), "Only problems");
+  return h(
+    "label",
+    { class: "switch" },
+    h("input", { type: "checkbox", checked: param("problems") !== "", onchange }),
+    "Only problems",
+  );
 }
 
 /** Links to the parts of a page. @param {string} label @param {[title: string, address: string, isCurrent: boolean][]} items */
 export function tabs(label, items) {
-  const links = items.map(([title, address, isCurrent]) => h("a", { href: address, "aria-current": isCurrent && "page" }, title));
+  const links = items.map(([title, address, isCurrent]) =>
+    h("a", { href: address, "aria-current": isCurrent && "page" }, title),
+  );
   return h("nav", { class: "tabs", "aria-label": label }, links);
 }

@@ -66,14 +66,23 @@ export function ask(question) {
   };
   const draw = () => {
     const remedy = problem && question.remedy?.(problem, values());
-    const refusal = problem && callout("bad", problem.reason && h("code", {}, problem.reason), h("p", {}, problem.message));
-    const confirm = h("button", { type: "submit", class: question.isDangerous ? "danger" : "primary", "aria-disabled": isBusy && "true" }, question.confirm);
+    const refusal =
+      problem && callout("bad", problem.reason && h("code", {}, problem.reason), h("p", {}, problem.message));
+    const confirm = h(
+      "button",
+      { type: "submit", class: question.isDangerous ? "danger" : "primary", "aria-disabled": isBusy && "true" },
+      question.confirm,
+    );
     const parts = [
       h("h2", { id }, question.title),
       h("p", { class: "scope" }, question.scope ?? ["In the namespace ", h("strong", {}, namespace())]),
       h("div", { class: "fields" }, question.content(values())),
       h("div", { role: "alert", tabindex: "-1" }, refusal),
-      actions(remedy && button(remedy.label, () => run(remedy.run), { kind: "danger" }), !question.isFinal && button("Cancel", () => dialog.close()), confirm),
+      actions(
+        remedy && button(remedy.label, () => run(remedy.run), { kind: "danger" }),
+        !question.isFinal && button("Cancel", () => dialog.close()),
+        confirm,
+      ),
     ];
     render(dialog, h("form", { onsubmit, onchange: draw }, parts));
   };
@@ -97,5 +106,14 @@ export function field(label, attributes, tag = "input") {
 
 /** A labelled list of options. @param {string} label @param {string} name @param {[value: string, text: string][]} options */
 export function choice(label, name, options) {
-  return h("label", { key: label }, label, h("select", { name }, options.map(([value, text]) => h("option", { value }, text))));
+  return h(
+    "label",
+    { key: label },
+    label,
+    h(
+      "select",
+      { name },
+      options.map(([value, text]) => h("option", { value }, text)),
+    ),
+  );
 }

@@ -40,7 +40,10 @@ export function compareLines(old, now) {
     if (isSmall && left[i] === right[j]) {
       add(" ", left[i++]);
       j += 1;
-    } else if (i < left.length && (!isSmall || j === right.length || common[(i + 1) * width + j] >= common[i * width + j + 1])) {
+    } else if (
+      i < left.length &&
+      (!isSmall || j === right.length || common[(i + 1) * width + j] >= common[i * width + j + 1])
+    ) {
       add("-", left[i++]);
     } else {
       add("+", right[j++]);
@@ -61,7 +64,11 @@ export function difference(old, now, label = "Difference") {
     };
     const skipped = lines.length - 2 * CONTEXT;
     if (sign !== " " || skipped < 2) return show(lines);
-    return [show(lines.slice(0, CONTEXT)), h("span", { class: "faint" }, `⋯ ${count(skipped, "unchanged line")}`), show(lines.slice(-CONTEXT))];
+    return [
+      show(lines.slice(0, CONTEXT)),
+      h("span", { class: "faint" }, `⋯ ${count(skipped, "unchanged line")}`),
+      show(lines.slice(-CONTEXT)),
+    ];
   });
   return h("pre", { class: "difference", tabindex: "0", role: "group", "aria-label": label }, rows);
 }

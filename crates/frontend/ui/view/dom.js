@@ -7,7 +7,8 @@ const SVG = "http://www.w3.org/2000/svg";
 const INVISIBLE = /(?![\n\t])[\p{Cc}\p{Cf}\p{Zl}\p{Zp}]/gu;
 
 /** The text with invisible characters as escapes. @param {string} text */
-export const visible = (text) => text.replace(INVISIBLE, (character) => `\\u{${character.codePointAt(0)?.toString(16)}}`);
+export const visible = (text) =>
+  text.replace(INVISIBLE, (character) => `\\u{${character.codePointAt(0)?.toString(16)}}`);
 
 /**
  * Describes an element. Attributes that are functions are listeners, and `key` identifies an element among its siblings.
@@ -34,9 +35,12 @@ function patchChildren(parent, views) {
   const identity = (/** @type {string} */ tag, /** @type {unknown} */ key, /** @type {number} */ index) =>
     key === undefined ? `${tag}@${index}` : `${tag}=${key}`;
   const before = [...parent.childNodes];
-  const old = new Map(before.map((node, index) => [identity(node.nodeName.toLowerCase(), applied.get(node)?.key, index), node]));
+  const old = new Map(
+    before.map((node, index) => [identity(node.nodeName.toLowerCase(), applied.get(node)?.key, index), node]),
+  );
   const nodes = views.map((view, index) => {
-    const id = typeof view === "string" ? identity("#text", undefined, index) : identity(view.tag, view.attributes.key, index);
+    const id =
+      typeof view === "string" ? identity("#text", undefined, index) : identity(view.tag, view.attributes.key, index);
     const node = old.get(id) ?? create(parent, view);
     old.delete(id);
     if (typeof view !== "string") {
@@ -58,7 +62,9 @@ function patchChildren(parent, views) {
 /** @param {Element} parent @param {View | string} view @returns {ChildNode} */
 function create(parent, view) {
   if (typeof view === "string") return document.createTextNode(view);
-  return view.tag === "svg" || parent.namespaceURI === SVG ? document.createElementNS(SVG, view.tag) : document.createElement(view.tag);
+  return view.tag === "svg" || parent.namespaceURI === SVG
+    ? document.createElementNS(SVG, view.tag)
+    : document.createElement(view.tag);
 }
 
 /** @param {Element} element @param {View} view */
@@ -76,7 +82,10 @@ function patch(element, { attributes, children }) {
     } else if (value === false || value === null || value === undefined) {
       element.removeAttribute(name);
     } else {
-      element.setAttribute(name, value === true ? "" : name === "aria-label" || name === "title" ? visible(String(value)) : String(value));
+      element.setAttribute(
+        name,
+        value === true ? "" : name === "aria-label" || name === "title" ? visible(String(value)) : String(value),
+      );
     }
   }
 }
@@ -101,6 +110,7 @@ export function redraw() {
     const focused = document.activeElement;
     draw();
     // A row that moves loses the focus.
-    if (focused instanceof HTMLElement && focused.isConnected && document.activeElement === document.body) focused.focus({ preventScroll: true });
+    if (focused instanceof HTMLElement && focused.isConnected && document.activeElement === document.body)
+      focused.focus({ preventScroll: true });
   });
 }

@@ -23,4 +23,5 @@ export function size(bytes) {
 }
 
 /** The first names of a list. @param {string[]} names */
-export const some = (names, most = 4) => names.slice(0, most).join(", ") + (names.length > most ? ` and ${number(names.length - most)} more` : "");
+export const some = (names, most = 4) =>
+  names.slice(0, most).join(", ") + (names.length > most ? ` and ${number(names.length - most)} more` : "");

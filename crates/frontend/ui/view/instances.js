@@ -22,7 +22,8 @@ function probeText({ name, http, tcp, grpc, options }) {
 
 /** The first check that fails, with its output; empty if there is none. @param {Instance} instance */
 export function failure({ checks }) {
-  const failing = checks.find(({ health }) => health === "critical") ?? checks.find(({ health }) => health === "warning");
+  const failing =
+    checks.find(({ health }) => health === "critical") ?? checks.find(({ health }) => health === "warning");
   return failing ? `${probeText(failing.check)}${failing.output && ` → ${failing.output}`}` : "";
 }
 
@@ -36,36 +37,70 @@ function address({ endpoints }) {
 function rowActions(instance) {
   const { service, id, availability, overrides } = instance;
   if (availability === "disabled" && overrides.some((kind) => !kind.endsWith("weight"))) {
-    return h("a", { class: "button", href: href("overrides", "", { filter: service }), "aria-label": `Overrides of ${id}` }, "Overrides");
+    return h(
+      "a",
+      { class: "button", href: href("overrides", "", { filter: service }), "aria-label": `Overrides of ${id}` },
+      "Overrides",
+    );
   }
   const verb = availability === "enabled" ? "Drain" : "Enable";
-  return button(verb, () => setAvailability(verb, instance), { of: id, needs: !mayDrain(service) && "register or operate" });
+  return button(verb, () => setAvailability(verb, instance), {
+    of: id,
+    needs: !mayDrain(service) && "register or operate",
+  });
 }
 
 /** @param {Explained} row */
 function details({ instance, explanation }) {
   const { service, id, endpoints } = instance;
   const checks = instance.checks.map(({ check, health, output }) => {
-    const target = check.http || check.tcp || check.grpc ? ` at ${hostAndPort(endpoints[check.endpoint])}, every ${duration(check.intervalMs)}` : "";
+    const target =
+      check.http || check.tcp || check.grpc
+        ? ` at ${hostAndPort(endpoints[check.endpoint])}, every ${duration(check.intervalMs)}`
+        : "";
     const state = badge({ tone: HEALTH_TONES[health] ?? "unknown", label: health });
-    return h("div", {}, state, " ", h("strong", {}, check.name), " ", h("code", {}, probeText(check)), target, output && h("pre", {}, output));
+    return h(
+      "div",
+      {},
+      state,
+      " ",
+      h("strong", {}, check.name),
+      " ",
+      h("code", {}, probeText(check)),
+      target,
+      output && h("pre", {}, output),
+    );
   });
   return [
     facts([
       ["Lookups", userText(explanation ? explanation : "return this instance")],
       ["Checks", checks.length ? checks : "none"],
-      ["Endpoints", chips(endpoints.map((endpoint) => `${endpoint.protocol && `${endpoint.protocol}://`}${hostAndPort(endpoint)}`))],
+      [
+        "Endpoints",
+        chips(endpoints.map((endpoint) => `${endpoint.protocol && `${endpoint.protocol}://`}${hostAndPort(endpoint)}`)),
+      ],
       ["Registered", [time(instance.registeredAtMs), instance.owner && [" by ", userText(instance.owner)]]],
-      ["Lease", instance.leaseId ? `${instance.leaseId}, ${instance.liveness}` : "none: it stays until it is deregistered"],
+      [
+        "Lease",
+        instance.leaseId ? `${instance.leaseId}, ${instance.liveness}` : "none: it stays until it is deregistered",
+      ],
       ["Region", userText(instance.region)],
       ["Load", instance.load ?? "not reported"],
       ["Tags", chips(instance.tags)],
       ["Metadata", chips(Object.entries(instance.metadata).map(([name, value]) => `${name}=${value}`))],
     ]),
     actions(
-      instance.availability !== "disabled" && button("Disable", () => setAvailability("Disable", instance), { of: id, needs: !mayDrain(service) && "register or operate" }),
+      instance.availability !== "disabled" &&
+        button("Disable", () => setAvailability("Disable", instance), {
+          of: id,
+          needs: !mayDrain(service) && "register or operate",
+        }),
       button("Override", () => setOverride(service, instance), { of: id, needs: !mayOperate(service) && "operate" }),
-      button("Deregister", () => deregister(instance), { of: id, kind: "danger", needs: !mayRegister(service) && "register" }),
+      button("Deregister", () => deregister(instance), {
+        of: id,
+        kind: "danger",
+        needs: !mayRegister(service) && "register",
+      }),
     ),
   ];
 }
@@ -79,22 +114,43 @@ export function instanceTable(rows, changedAt) {
   const name = (/** @type {Instance} */ { service, id }) => {
     if (!changedAt) return link(href("services", service, { instance: id }), id);
     const onclick = () => setParams({ instance: selected === id ? "" : id });
-    return h("button", { type: "button", class: "disclosure", "aria-expanded": String(selected === id), onclick }, userText(id));
+    return h(
+      "button",
+      { type: "button", class: "disclosure", "aria-expanded": String(selected === id), onclick },
+      userText(id),
+    );
   };
   const state = (/** @type {Explained} */ { instance, explanation }) => {
     const [current, atMs] = [instanceState(instance), changedAt?.get(instance.id)];
     const reason = failure(instance) || (instance.overrides.length > 0 && explanation);
-    return [badge(current), current.tone !== "good" && atMs && h("span", { class: "faint" }, " ", time(atMs)), reason && h("small", {}, userText(reason))];
+    return [
+      badge(current),
+      current.tone !== "good" && atMs && h("span", { class: "faint" }, " ", time(atMs)),
+      reason && h("small", {}, userText(reason)),
+    ];
   };
   /** @type {Column<Explained>[]} */
   const columns = [
     { title: "Instance", cell: ({ instance }) => name(instance), sort: ({ instance }) => instance.id },
-    { title: "Service", cell: ({ instance }) => link(href("services", instance.service), instance.service), sort: ({ instance }) => instance.service },
+    {
+      title: "Service",
+      cell: ({ instance }) => link(href("services", instance.service), instance.service),
+      sort: ({ instance }) => instance.service,
+    },
     { title: "State", kind: "wide", cell: state, sort: ({ instance }) => rank(instanceState(instance)) },
-    { title: "Address", cell: ({ instance }) => address(instance), sort: ({ instance }) => hostAndPort(instance.endpoints[0]) },
+    {
+      title: "Address",
+      cell: ({ instance }) => address(instance),
+      sort: ({ instance }) => hostAndPort(instance.endpoints[0]),
+    },
     { title: "Version", cell: ({ instance }) => userText(instance.version), sort: ({ instance }) => instance.version },
     { title: "Zone", cell: ({ instance }) => userText(instance.zone), sort: ({ instance }) => instance.zone },
-    { title: "Weight", kind: "number", cell: ({ instance }) => instance.weight, sort: ({ instance }) => instance.weight },
+    {
+      title: "Weight",
+      kind: "number",
+      cell: ({ instance }) => instance.weight,
+      sort: ({ instance }) => instance.weight,
+    },
     { title: "Actions", kind: "actions", cell: ({ instance }) => rowActions(instance) },
   ];
   return table({

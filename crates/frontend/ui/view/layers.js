@@ -35,7 +35,9 @@ export function layOut(edges) {
   // An edge has an empty slot in each column that it crosses, so that it does not pass behind a node.
   const routes = edges.map(({ from, to }) => {
     const [first, last] = /** @type {Slot[]} */ ([nodes.get(from), nodes.get(to)]);
-    const between = Array.from({ length: Math.max(0, last.column - first.column - 1) }, (_, step) => add("", first.column + step + 1, 0));
+    const between = Array.from({ length: Math.max(0, last.column - first.column - 1) }, (_, step) =>
+      add("", first.column + step + 1, 0),
+    );
     const route = [first, ...between, last];
     for (let step = 1; step < route.length; step += 1) route[step].sources.push(route[step - 1]);
     return route;
@@ -43,7 +45,8 @@ export function layOut(edges) {
   const heightOf = (/** @type {Slot[]} */ slots) => slots.reduce((sum, slot) => sum + slot.height + GAP.y, -GAP.y);
   const height = Math.max(...columns.map(heightOf));
   const middle = (/** @type {Slot} */ slot) => slot.y + slot.height / 2;
-  const pull = (/** @type {Slot} */ { sources }) => sources.reduce((sum, source) => sum + middle(source), 0) / Math.max(1, sources.length);
+  const pull = (/** @type {Slot} */ { sources }) =>
+    sources.reduce((sum, source) => sum + middle(source), 0) / Math.max(1, sources.length);
   for (const slots of columns) {
     let y = MARGIN + (height - heightOf(slots)) / 2;
     for (const slot of slots.sort((one, other) => pull(one) - pull(other))) {
@@ -65,5 +68,10 @@ export function layOut(edges) {
     });
     return `M${first.x + NODE.width} ${middle(first)}${curves.join("")}`;
   });
-  return { nodes: [...nodes.values()], paths, width: columns.length * (NODE.width + GAP.x) - GAP.x + 2 * MARGIN, height: height + 2 * MARGIN };
+  return {
+    nodes: [...nodes.values()],
+    paths,
+    width: columns.length * (NODE.width + GAP.x) - GAP.x + 2 * MARGIN,
+    height: height + 2 * MARGIN,
+  };
 }

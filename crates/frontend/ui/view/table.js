@@ -31,19 +31,31 @@ export function table({ label, columns, rows, key, order = "", prefix = "", deta
   const pages = Math.ceil(rows.length / PAGE_ROWS);
   const page = Math.max(1, Math.min(pages, Number.parseInt(param(`${prefix}page`), 10) || revealed));
   const body = sorted.slice((page - 1) * PAGE_ROWS, page * PAGE_ROWS).map((row) => {
-    const cells = columns.map(({ title, kind, cell }) => h("td", { class: kind && `is-${kind}`, "data-label": title }, h("div", {}, cell(row))));
+    const cells = columns.map(({ title, kind, cell }) =>
+      h("td", { class: kind && `is-${kind}`, "data-label": title }, h("div", {}, cell(row))),
+    );
     const more = details?.(row);
-    const further = more ? [h("tr", { key: `details ${key(row)}`, class: "details" }, h("td", { colspan: columns.length }, more))] : [];
+    const further = more
+      ? [h("tr", { key: `details ${key(row)}`, class: "details" }, h("td", { colspan: columns.length }, more))]
+      : [];
     return [h("tr", { key: `row ${key(row)}` }, cells), further];
   });
-  const head = h("tr", {}, columns.map((column) => header(column, chosen, prefix)));
-  return [h("table", { "aria-label": label }, h("thead", {}, head), h("tbody", {}, body)), pages > 1 && pager(page, pages, rows.length, prefix)];
+  const head = h(
+    "tr",
+    {},
+    columns.map((column) => header(column, chosen, prefix)),
+  );
+  return [
+    h("table", { "aria-label": label }, h("thead", {}, head), h("tbody", {}, body)),
+    pages > 1 && pager(page, pages, rows.length, prefix),
+  ];
 }
 
 /** @template T @param {Column<T>} column @param {string} chosen @param {string} prefix */
 function header({ title, sort, kind }, chosen, prefix) {
   const direction = (chosen === title && "ascending") || (chosen === `-${title}` && "descending");
-  const onclick = () => setParams({ [`${prefix}sort`]: chosen === title ? `-${title}` : title, [`${prefix}page`]: "1" });
+  const onclick = () =>
+    setParams({ [`${prefix}sort`]: chosen === title ? `-${title}` : title, [`${prefix}page`]: "1" });
   const content = sort ? h("button", { type: "button", onclick }, title) : h("span", {}, title);
   return h("th", { scope: "col", class: kind && `is-${kind}`, "aria-sort": direction }, content);
 }
@@ -52,5 +64,10 @@ function header({ title, sort, kind }, chosen, prefix) {
 function pager(page, pages, total, prefix) {
   const turn = (/** @type {number} */ to) => () => setParams({ [`${prefix}page`]: String(to) });
   const range = `${number((page - 1) * PAGE_ROWS + 1)}–${number(Math.min(total, page * PAGE_ROWS))} of ${number(total)}`;
-  return h("div", { class: "pager" }, range, actions(page > 1 && button("Previous", turn(page - 1)), page < pages && button("Next", turn(page + 1))));
+  return h(
+    "div",
+    { class: "pager" },
+    range,
+    actions(page > 1 && button("Previous", turn(page - 1)), page < pages && button("Next", turn(page + 1))),
+  );
 }

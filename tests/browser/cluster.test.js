@@ -1,0 +1,94 @@
+// Members, tokens and roles.
+
+import assert from "node:assert/strict";
+
+export async function overview_shows_killed_members_until_the_last_one_is_gone({ start, open }) {
+  const cluster = await start({ nodes: 3 });
+  const tab = await open(`${cluster.url(2)}/ui/#/members`);
+  tab.expected = /Failed to load resource/;
+  await tab.click("Make leader dev-3");
+  await tab.confirm("Transfer");
+  assert.equal((await cluster.call("GET", "status", undefined, 3)).header.leaderId, 3);
+  await tab.go("#/overview");
+  await tab.sees("Survives 1 failure");
+  await cluster.kill(3);
+  await tab.sees("Survives no failure", "2 of 3 voters respond");
+  await tab.seesRows("Problems", ["dev-3"]);
+  await cluster.kill(1);
+  await tab.sees("No leader", "may be outdated");
+  await cluster.kill(2);
+  await tab.sees("This member does not respond", "dev-1 at 127.0.0.1");
+  await tab.audit();
+}
+
+export async function token_that_may_only_read_sees_unknown_values_and_no_action({ start, open }) {
+  const cluster = await start();
+  await cluster.register("orders", "a");
+  await cluster.registerFailing("secret", "a", "down");
+  await cluster.put("public/a", "1");
+  await cluster.call("PUT", "guards", { scope: { cluster: {} } });
+  const { secret, token } = await cluster.enforce(["read default/orders"], ["key-read default/public/*"]);
+  const tab = await open(cluster.url());
+  await tab.sees("This cluster requires a token");
+  await tab.signIn("qrt_wrong");
+  await tab.sees("The token was refused");
+  await tab.audit();
+  await tab.signIn(secret);
+  await tab.sees("needs the rule cluster-read", "Only the services that this token may read", "1 of 1 healthy");
+  const pages = {
+    "services/orders?instance=a": "Endpoints",
+    "services/orders?tab=callers": "needs the rule operate",
+    "services/secret": "may not read this service",
+    graph: "needs the rule operate",
+    hosts: "1 of 1",
+    "keys/public%2Fa": "History",
+    "keys/other": "may not read this key",
+    locks: "Only the keys that",
+    overrides: "Only the overrides",
+    guards: "unknown",
+    members: "TLS for clients\nunknown",
+    access: "needs the rule access-manage",
+  };
+  for (const [page, text] of Object.entries(pages)) {
+    await tab.go(`#/${page}`);
+    await tab.sees(text);
+    assert.deepEqual(
+      await tab.page.locator("main .actions button:enabled, .is-actions div button:enabled").allInnerTexts(),
+      [],
+      page,
+    );
+  }
+  assert.deepEqual(tab.errors, []);
+  tab.expected = /status of 401/;
+  await cluster.call("DELETE", `tokens/${token.id}`);
+  await tab.sees("The token of this tab was refused");
+}
+
+export async function roles_and_tokens_are_created_changed_and_removed({ start, open }) {
+  const cluster = await start();
+  await cluster.enforce([]);
+  const tab = await open(`${cluster.url()}/ui/#/access`);
+  await tab.signIn(cluster.token);
+  await tab.click("New role");
+  await tab.fill({ Name: "shop", Rules: "read default/*\nkey-read default/shop/*" });
+  await tab.confirm("Save");
+  await tab.sees("key-read default/shop/*");
+  await tab.click("Edit shop");
+  await tab.fill({ Rules: "operate default/web" });
+  await tab.confirm("Save");
+  const role = (await cluster.call("GET", "roles")).roles.find(({ name }) => name === "shop");
+  assert.deepEqual(role, { name: "shop", rules: ["operate default/web"], keyRules: null });
+  await tab.click("New token");
+  await tab.click("shop", "checkbox");
+  await tab.audit();
+  await tab.click("Create");
+  const [, id] = (await tab.page.getByLabel("Secret").inputValue()).split("_");
+  await tab.confirm("Done");
+  await tab.click(`Revoke ${id}`);
+  await tab.confirm("Revoke");
+  await tab.click("Delete shop");
+  await tab.confirm("Delete");
+  await tab.seesRows("Roles", ["admin", "limited"]);
+  await tab.click("Sign out");
+  await tab.sees("This cluster requires a token");
+}

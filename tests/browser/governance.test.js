@@ -1,0 +1,62 @@
+// The demo, and the pages for minimums, timelines, callers and versions.
+
+import assert from "node:assert/strict";
+
+export async function start_page_shows_the_problems_of_the_demo({ start, open }) {
+  const cluster = await start({ flags: ["--demo"] });
+  const tab = await open(cluster.url());
+  await tab.seesRows("Problems", ["payments", "catalog"]);
+  await tab.sees("below minimum", "payments-3: GET /health → HTTP 503", "catalog-4: draining", "17 available");
+}
+
+export async function demo_has_a_timeline_callers_a_graph_keys_and_a_lock({ start, open }) {
+  const cluster = await start({ flags: ["--demo"] });
+  const tab = await open(`${cluster.url()}/ui/#/services/payments`);
+  await tab.click("Timeline", "link");
+  await tab.sees("payments-3", "HTTP 503");
+  await tab.audit();
+  await tab.go("#/services/checkout?tab=callers");
+  await tab.seesRows("Callers", ["storefront"]);
+  await tab.seesRows("Used services", ["cart", "inventory", "payments", "shipping"]);
+  await tab.audit();
+  await tab.go("#/graph");
+  assert.equal(await tab.page.locator(".edge").count(), 10);
+  await tab.audit();
+  await tab.choose("payments, 2 of 3 available");
+  await tab.seesRows("Instances", ["payments-3", "payments-1", "payments-2"]);
+  await tab.go("#/keys/shop%2Fdb%2Fpool");
+  await tab.sees("for the sale", "first deployment");
+  await tab.go("#/locks");
+  await tab.seesRows("Locks", ["shop/locks/stock-import"]);
+}
+
+export async function drain_below_the_minimum_shows_the_refusal_and_can_be_forced({ start, open }) {
+  const cluster = await start();
+  for (const id of ["a", "b"]) await cluster.register("web", id);
+  const tab = await open(`${cluster.url()}/ui/#/services/web`);
+  tab.expected = /status of 4.*\/drain/;
+  await tab.click("Set minimum");
+  await tab.fill({ "Available instances": "2" });
+  await tab.confirm("Set");
+  await tab.sees("minimum 2");
+  await tab.click("Drain a");
+  await tab.click("Drain");
+  await tab.sees("BELOW_MINIMUM");
+  assert.deepEqual(await cluster.resolve("web"), ["a", "b"]);
+  await tab.confirm("Overrule the minimum");
+  await tab.sees("below minimum");
+}
+
+export async function override_of_a_version_withdraws_it_until_it_is_cleared({ start, open }) {
+  const cluster = await start();
+  await cluster.register("web", "old", { version: "1.0" });
+  await cluster.register("web", "new", { version: "2.0" });
+  const tab = await open(`${cluster.url()}/ui/#/services/web`);
+  await tab.click("Set override");
+  await tab.fill({ Effect: "No calls to a version", Version: "2.0", Reason: "crashes" });
+  await tab.confirm("Set");
+  assert.deepEqual(await cluster.resolve("web"), ["old"]);
+  await tab.click("Clear no calls to version 2.0");
+  await tab.confirm("Clear");
+  assert.deepEqual(await cluster.resolve("web"), ["new", "old"]);
+}

@@ -1,0 +1,154 @@
+// A cluster of `quorate dev`, and nginx in front of it.
+
+import assert from "node:assert/strict";
+import { spawn } from "node:child_process";
+import { once } from "node:events";
+import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { createServer } from "node:net";
+import { tmpdir } from "node:os";
+import { setTimeout as pause } from "node:timers/promises";
+import { fileURLToPath } from "node:url";
+
+const BINARY =
+  process.env.QUORATE_TEST_BINARY ?? fileURLToPath(new URL("../../../target/debug/quorate", import.meta.url));
+
+/** How long tests wait for a condition. */
+export const PATIENCE_MS = 15_000 * Number(process.env.QUORATE_TEST_PATIENCE ?? 1);
+
+/** Repeats a check until it throws no error, and returns its result. */
+export async function eventually(check) {
+  for (const deadline = Date.now() + PATIENCE_MS; ; await pause(50)) {
+    try {
+      return await check();
+    } catch (error) {
+      if (Date.now() > deadline) throw error;
+    }
+  }
+}
+
+async function isFree(port) {
+  const server = createServer().listen(port, "127.0.0.1");
+  return await once(server, "listening").then(
+    () => new Promise((resolve) => server.close(() => resolve(true))),
+    () => false,
+  );
+}
+
+/** A base port below those that the system assigns. The port itself is left for nginx. */
+async function freeBasePort() {
+  for (let base = 20_000 + (process.pid % 40) * 200; ; base += 10) {
+    const free = await Promise.all([0, 1, 2, 3, 101, 102, 103].map((offset) => isFree(base + offset)));
+    if (free.every(Boolean)) return base;
+  }
+}
+
+export class Cluster {
+  /** The token of the requests of `call`. */
+  token = "";
+  #stops = [];
+
+  static async start({ nodes = 1, flags = [], binary = BINARY } = {}) {
+    const cluster = Object.assign(new Cluster(), { base: await freeBasePort() });
+    const child = cluster.#run(binary, [
+      "dev",
+      "--memory",
+      `--nodes=${nodes}`,
+      `--base-port=${cluster.base}`,
+      ...flags,
+    ]);
+    let log = "";
+    child.stderr.on("data", (text) => {
+      log += text;
+    });
+    const [first] = await Promise.race([once(child.stdout, "data"), once(child, "close")]);
+    assert.equal(String(first), "ready\n", log);
+    return cluster;
+  }
+
+  #run(program, args) {
+    const child = spawn(program, args, { stdio: ["ignore", "pipe", "pipe"] });
+    const exited = once(child, "exit");
+    this.#stops.push(() => child.kill() && exited);
+    return child;
+  }
+
+  url(member = 1) {
+    return `http://127.0.0.1:${this.base + member}`;
+  }
+
+  /** Sends a request to the HTTP API, which must succeed. */
+  async call(method, path, body, member = 1) {
+    const headers = this.token ? { authorization: `Bearer ${this.token}` } : {};
+    const response = await fetch(`${this.url(member)}/v1/${path}`, { method, headers, body: JSON.stringify(body) });
+    const json = await response.json();
+    assert.ok(response.ok, `${method} ${path}: ${json.message}`);
+    return json;
+  }
+
+  register(service, id, { address = "10.0.0.1", ...fields } = {}) {
+    return this.call("PUT", "services/_/instances/_", { service, id, endpoints: [{ address, port: 80 }], ...fields });
+  }
+
+  /** Registers an instance whose check has failed with an output. */
+  async registerFailing(service, id, output, fields = {}) {
+    await this.register(service, id, { checks: [{ name: "own", reported: {} }], ...fields });
+    await this.call("PUT", `services/${service}/instances/${id}/checks/own`, {
+      health: "critical",
+      output,
+      namespace: fields.namespace,
+    });
+  }
+
+  /** The ids that a lookup returns. */
+  async resolve(service, namespace = "default") {
+    return (await this.call("GET", `services/${service}/instances?namespace=${namespace}`)).instances.map(
+      ({ id }) => id,
+    );
+  }
+
+  put(key, value, fields = {}) {
+    return this.call("PUT", "keys/_", { key, value: Buffer.from(value).toString("base64"), ...fields });
+  }
+
+  async value(key) {
+    return Buffer.from(
+      (await this.call("GET", `keys/_?key=${encodeURIComponent(key)}`)).entry.value,
+      "base64",
+    ).toString();
+  }
+
+  async lock(key, value = "") {
+    const lease = await this.call("POST", "strict-leases", { incarnation: Date.now(), ttlMs: 600_000 });
+    await this.call("PUT", "locks/_", { key, leaseId: lease.leaseId, value: Buffer.from(value).toString("base64") });
+  }
+
+  /** Enforces access, and returns a token with these rules. */
+  async enforce(rules, keyRules = []) {
+    await this.call("PUT", "roles/limited", { rules, keyRules: { rules: keyRules } });
+    this.token = (await this.call("POST", "tokens", { roles: ["admin"] })).secret;
+    await this.call("PUT", "access", { enforced: true, peerNetworkIsPrivate: true });
+    return await this.call("POST", "tokens", { roles: ["limited"] });
+  }
+
+  async kill(member) {
+    process.kill((await this.call("GET", "status", undefined, member)).process.pid, "SIGKILL");
+  }
+
+  /** Starts nginx with its defaults, which serves the first member under a path, and nothing else. Returns that address. */
+  async behindNginx() {
+    const directory = mkdtempSync(`${tmpdir()}/quorate-nginx-`);
+    this.#stops.push(() => rmSync(directory, { recursive: true }));
+    const server = `listen 127.0.0.1:${this.base}; location /registry/ { proxy_pass ${this.url()}/; } location / { return 404; }`;
+    writeFileSync(
+      `${directory}/nginx.conf`,
+      `daemon off; master_process off; pid nginx.pid; events {} http { access_log off; server { ${server} } }`,
+    );
+    this.#run("nginx", ["-e", "stderr", "-c", "nginx.conf", "-p", directory]);
+    await eventually(() => fetch(`${this.url(0)}/registry/livez`));
+    return `${this.url(0)}/registry`;
+  }
+
+  async stop() {
+    for (const stop of this.#stops.reverse()) await stop();
+  }
+}
