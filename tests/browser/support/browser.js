@@ -95,7 +95,7 @@ export class Tab {
     for (let presses = 0; presses < TABS_MAX; presses += 1) {
       await this.page.keyboard.press("Tab");
       const focused = await this.page.evaluate(
-        () => document.activeElement.ariaLabel ?? document.activeElement.innerText,
+        () => document.activeElement.ariaLabel ?? document.activeElement.textContent,
       );
       if (focused === name) return await this.page.keyboard.press("Enter");
     }

@@ -60,7 +60,9 @@ const FILES: &[(&str, &str, &str)] = &files! {
     "pages/services.js" JAVASCRIPT;
     "pages/timeline.js" JAVASCRIPT;
     "style/components.css" CSS;
+    "style/forms.css" CSS;
     "style/layout.css" CSS;
+    "style/tables.css" CSS;
     "view/components.js" JAVASCRIPT;
     "view/dialog.js" JAVASCRIPT;
     "view/difference.js" JAVASCRIPT;
@@ -78,7 +80,7 @@ pub(super) fn endpoints() -> impl Iterator<Item = Endpoint> {
     // Relative, so that it works behind a proxy that serves the member under a path.
     let to_root = async |_| Ok(Redirect::temporary(ROOT.trim_start_matches('/')).into_response());
     let redirects = ["/", "/ui"].map(|path| Endpoint::new(&[Method::GET], path, operation, to_root));
-    let files = FILES.iter().map(|&(name, kind, content)| {
+    let files = FILES.iter().map(move |&(name, kind, content)| {
         let name = if name == "index.html" { "" } else { name };
         let handler = move |_| async move { Ok(file(kind, content)) };
         Endpoint::new(&[Method::GET], format!("{ROOT}{name}"), operation, handler)

@@ -40,11 +40,7 @@ export function deregister({ namespace: space, service, id }) {
   return ask({
     title: `Deregister ${id}?`,
     content: () =>
-      h(
-        "p",
-        {},
-        `This removes the instance from ${service}, regardless of a minimum. Only its owner can register it again.`,
-      ),
+      h("p", {}, `This removes the instance from ${service}, regardless of a minimum. This page cannot undo that.`),
     confirm: "Deregister",
     isDangerous: true,
     done: `${id} is deregistered.`,

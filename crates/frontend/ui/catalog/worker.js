@@ -13,16 +13,16 @@ const ports = new Set();
 /** @type {CatalogUpdate} */
 const update = { problem: "", isLoaded: false };
 let isStarted = false;
-let timer = 0;
+let isScheduled = false;
 
 function notify() {
-  timer ||= setTimeout(
-    () => {
-      timer = 0;
-      for (const port of ports) port.postMessage({ update });
-    },
-    update.isLoaded ? NOTIFY_MS : 0,
-  );
+  if (isScheduled) return;
+  isScheduled = true;
+  const send = () => {
+    isScheduled = false;
+    for (const port of ports) port.postMessage({ update });
+  };
+  setTimeout(send, update.isLoaded ? NOTIFY_MS : 0);
 }
 
 /** @param {{ address: string, token: string }} watch */

@@ -54,6 +54,7 @@ export function tolerance(cluster) {
   const responding = voters.filter((member) => memberState(member, cluster).tone === "good").length;
   const spare = responding - (Math.floor(voters.length / 2) + 1);
   const detail = `${responding} of ${count(voters.length, "voter")} ${responding === 1 ? "responds" : "respond"}`;
+  if (spare < 0) return { tone: "bad", label: "No quorum", detail };
   if (spare > 0)
     return { tone: responding < voters.length ? "warn" : "good", label: `Survives ${count(spare, "failure")}`, detail };
   return { tone: responding < voters.length ? "bad" : "idle", label: "Survives no failure", detail };

@@ -25,7 +25,7 @@ export const badge = ({ tone, label }) => h("span", { class: `badge ${tone}` }, 
 export const unknown = () => h("span", { class: "faint" }, "unknown");
 
 /** A text of users, isolated from the direction of the text around it. @param {string} text */
-export const userText = (text) => (text === "" ? h("span", { class: "faint" }, "–") : h("bdi", {}, text));
+export const userText = (text) => (text === "" ? h("span", { class: "faint none" }, "–") : h("bdi", {}, text));
 
 /** @param {string} address @param {string} text */
 export const link = (address, text) => h("a", { href: address }, userText(text));

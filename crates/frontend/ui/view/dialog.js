@@ -87,6 +87,11 @@ export function ask(question) {
     render(dialog, h("form", { onsubmit, onchange: draw }, parts));
   };
 
+  // One press of Escape must not discard an edited text.
+  dialog.addEventListener("input", ({ target }) => {
+    if (target instanceof HTMLTextAreaElement) dialog.oncancel = (event) => event.preventDefault();
+  });
+
   draw();
   document.body.append(dialog);
   dialog.showModal();

@@ -124,7 +124,7 @@ function connection() {
   const member = data?.members.find(({ id }) => id === data.header.memberId);
   const state = error
     ? badge({ tone: "bad", label: "No response" })
-    : member && `Served by ${memberName(member)}, version ${data?.version}`;
+    : member && `Served by ${memberName(member)}\nVersion ${data?.version}`;
   return h("p", { class: "connection" }, state);
 }
 
