@@ -71,7 +71,7 @@ export async function search_finds_every_field_and_follows_changes({ start, open
 export async function filters_order_page_and_selection_survive_a_reload({ start, open }) {
   const cluster = await start();
   const endpoints = [{ address: "10.0.0.1", port: 80 }];
-  const items = Array.from({ length: 104 }, (_, index) => ({
+  const items = Array.from({ length: 54 }, (_, index) => ({
     register: { service: "web", id: `i${index}`, endpoints, zone: index % 2 ? "odd" : "even" },
   }));
   await cluster.call("POST", "batch", { items });
@@ -80,7 +80,7 @@ export async function filters_order_page_and_selection_survive_a_reload({ start,
   for (const name of ["Instance", "Instance", "Next", "i3"]) await tab.click(name);
   await tab.page.reload();
   await tab.seesRows("Instances", ["i3", "i1"]);
-  await tab.sees("51–52 of 52", "Endpoints");
+  await tab.sees("26–27 of 27", "Endpoints");
 }
 
 export async function each_tab_acts_in_the_namespace_that_it_shows({ start, open }) {

@@ -32,8 +32,10 @@ export const token = () => sessionStorage.getItem(TOKEN) ?? "";
 /** @param {string} value */
 export const setToken = (value) => sessionStorage.setItem(TOKEN, value);
 
+const NAMESPACE = new URLSearchParams(location.search).get("namespace") || "default";
+
 /** The namespace of this tab. It is part of the address, and changes only when the page is loaded again. */
-export const namespace = () => new URLSearchParams(location.search).get("namespace") || "default";
+export const namespace = () => NAMESPACE;
 
 /** A query without its empty parameters. @param {Params} params */
 export function queryOf(params) {

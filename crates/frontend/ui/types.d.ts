@@ -46,7 +46,7 @@ type Status = {
   detailsHidden: boolean;
   members: Member[];
   silentMembers: { memberId: number }[];
-  security: { client: Listener | null; peer: Listener | null } | null;
+  security: { accessEnforced: boolean; client: Listener | null; peer: Listener | null } | null;
 };
 type MemberList = { header: Header; members: Member[]; lastLogIndex: number };
 type Cluster = { status: Status; list: MemberList | null };
@@ -84,7 +84,12 @@ type Instance = {
   load: number | null;
 };
 type Explained = { instance: Instance; explanation?: string };
-type Summary = { name: string; instances: number; available: number; minAvailable?: number };
+type Summary = { name: string; instances: number; available: number; suspect?: number; minAvailable?: number };
+type Metrics = { namespace: string; service: string; minAvailable: number } & Record<
+  "available" | "suspect" | "unhealthy" | "lapsed" | "draining" | "disabled",
+  number
+>;
+type Service = Summary & Metrics;
 type Host = { address: string; instances: number; available: number; services: string[]; zones: string[] };
 type CatalogQuery = { kind: "search" | "hosts" | "host"; text: string };
 type CatalogResult = { total: number; instances: Instance[]; hosts: Host[] };
@@ -111,13 +116,14 @@ type TimelineEvent = { atMs: number; revision: number; id: string; kind: string;
 type Timeline = { events: TimelineEvent[]; sinceMs: number };
 type Caller = {
   name: string;
+  address: string;
   service: string;
   api: string;
   version: string;
   lastLookupAtMs: number;
   watching: boolean;
 };
-type Callers = { callers: Caller[]; sinceMs: number } & Paged;
+type Callers = { callers: Caller[]; readers: Caller[]; sinceMs: number } & Paged;
 
 type KeyEntry = {
   key: string;

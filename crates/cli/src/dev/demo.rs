@@ -18,7 +18,7 @@ use quorate_client::{
 };
 use quorate_model::{
     Availability, Check, Endpoint, Filter, HttpProbe, HttpProbeParts, InstanceSpec, MemberAddress, Metadata,
-    NamespaceName, Pace, PaceParts, Probe, SpecParts, Tags,
+    NamespaceName, Pace, PaceParts, Probe, ServiceKey, SpecParts, Tags,
 };
 use tokio::{net::TcpListener, task::JoinSet};
 
@@ -52,9 +52,11 @@ impl Demo {
         }
         demo.write_keys(&operator).await?;
         for (service, minimum) in shop::MINIMUMS {
-            operator
-                .set_min_available(&service.parse()?, minimum.try_into()?)
-                .await?;
+            let service = ServiceKey {
+                namespace: NamespaceName::default(),
+                service: service.parse()?,
+            };
+            operator.set_min_available(&service, minimum.try_into()?).await?;
         }
 
         // All instances pass first, so that the timeline shows the failure.

@@ -1,17 +1,23 @@
 // What the token of this tab may do. The member decides; the pages only avoid requests that it would refuse.
 
 import { namespace } from "../api.js";
+import { useStatus } from "./cluster.js";
 import { read } from "./resources.js";
 
 /** @type {Access | null} */
 let access = null;
 
+/** @type {Access} */
+const OPEN = { enforced: false, tokenId: "", roles: [], rules: [], keyRules: [], tokenProblem: "" };
+
 /** @returns {Resource<Access>} */
 export function useAccess() {
   /** @type {Resource<Access>} */
-  const resource = read("access");
-  access = resource.data ?? access;
-  return resource;
+  const { data, error } = read("access", {}, [], "rare");
+  // The response takes seconds while another member hangs. An open cluster need not wait for it.
+  const isOpen = useStatus().data?.security?.accessEnforced === false;
+  access = data ?? (isOpen ? OPEN : access);
+  return { data: access, error };
 }
 
 /** @param {string} pattern @param {string} name */

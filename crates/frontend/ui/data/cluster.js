@@ -13,7 +13,7 @@ export function useStatus() {
     noteRevision(status.header);
     return status;
   };
-  return use("status", load, true);
+  return use("status", load, "volatile");
 }
 
 /** The status with the leader's list of members, if there is a leader. @returns {Resource<Cluster>} */
@@ -22,7 +22,7 @@ export function useCluster() {
   if (!status) return { data: null, error };
   if (!status.header.leaderId || !status.ready) return { data: { status, list: null }, error: null };
   /** @type {Resource<MemberList>} */
-  const list = use("members", (get) => get("members"), true);
+  const list = use("members", (get) => get("members"), "volatile");
   return { data: list.data || list.error ? { status, list: list.data } : null, error: null };
 }
 

@@ -6,9 +6,10 @@ const ORDER = ["bad", "warn", "unknown", "idle", "good"];
 /** Sorts the worst first. @param {{ tone: Tone }} state */
 export const rank = ({ tone }) => ORDER.indexOf(tone);
 
-/** Whether a lookup without a filter returns an instance. @param {Instance} instance */
+/** Whether an instance counts towards a minimum: lookups return it, and it is not suspect. @param {Instance} instance */
 export function isAvailable({ availability, health, liveness }) {
-  return availability === "enabled" && (health === "passing" || health === "warning") && liveness !== "lapsed";
+  const isAlive = liveness !== "lapsed" && liveness !== "suspect";
+  return isAlive && availability === "enabled" && (health === "passing" || health === "warning");
 }
 
 /** @param {Instance} instance @returns {State} */
@@ -22,8 +23,9 @@ export function instanceState({ availability, health, liveness }) {
   return health === "warning" ? { tone: "warn", label: "warning" } : { tone: "good", label: "available" };
 }
 
-/** The state of a service or a host. @param {{ instances: number, available: number, minAvailable?: number }} counts @returns {State} */
-export function groupState({ instances, available, minAvailable = 0 }) {
+/** The state of a service or a host. @param {Omit<Summary, "name">} counts @returns {State} */
+export function groupState({ instances, available, suspect = 0, minAvailable = 0 }) {
+  if (available === 0 && suspect > 0) return { tone: "bad", label: "only suspects" };
   if (available === 0 && instances > 0) return { tone: "bad", label: "none available" };
   if (available < minAvailable) return { tone: "bad", label: "below minimum" };
   if (instances === 0) return { tone: "idle", label: "no instances" };

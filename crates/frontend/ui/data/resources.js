@@ -6,6 +6,9 @@ import { redraw } from "../view/dom.js";
 /** The shortest time between two reads of a resource. */
 const READ_MS = 2000;
 
+/** The same for resources that are costly and rarely change. */
+const RARE_MS = 10_000;
+
 /** Large resources are read less often, so that a tab costs a member little. */
 const BYTES_PER_MS = 50;
 
@@ -16,8 +19,9 @@ const UNCHANGED_MS = 30_000;
 const PAGES_MAX = 20;
 
 /**
- * @typedef {(path: string, params?: Params, list?: string) => Promise<unknown>} Get
- * @typedef {{ load: (get: Get) => Promise<unknown>, isVolatile: boolean, isUsed: boolean, isLoading: boolean,
+ * @typedef {"volatile" | "normal" | "rare"} Pace A volatile resource changes without a new revision.
+ * @typedef {(path: string, params?: Params, lists?: string[]) => Promise<unknown>} Get
+ * @typedef {{ load: (get: Get) => Promise<unknown>, pace: Pace, isUsed: boolean, isLoading: boolean,
  *   readAt: number, pauseMs: number, revision: string, writes: number } & Resource<unknown>} Entry
  */
 
@@ -32,15 +36,15 @@ export function noteRevision(header) {
 }
 
 /**
- * The state of a resource, which is read for as long as pages use it. A volatile one changes without a new revision.
- * @template T @param {string} key @param {Entry["load"]} load @returns {Resource<T>}
+ * The state of a resource, which is read for as long as pages use it.
+ * @template T @param {string} key @param {Entry["load"]} load @param {Pace} pace @returns {Resource<T>}
  */
-export function use(key, load, isVolatile = false) {
+export function use(key, load, pace = "normal") {
   let entry = entries.get(key);
   if (!entry) {
     entry = {
       load,
-      isVolatile,
+      pace,
       isUsed: true,
       isLoading: false,
       readAt: 0,
@@ -58,11 +62,12 @@ export function use(key, load, isVolatile = false) {
 }
 
 /**
- * The response of a route. With `list`, that field contains the items of all pages.
- * @template T @param {string} path @param {Params} params @returns {Resource<T>}
+ * The response of a route. The fields that `lists` names contain the items of all pages.
+ * @template T @param {string} path @param {Params} params @param {string[]} lists @param {Pace} pace
+ * @returns {Resource<T>}
  */
-export const read = (path, params = {}, list = "", isVolatile = false) =>
-  use(url(path, params), (get) => get(path, params, list), isVolatile);
+export const read = (path, params = {}, lists = [], pace = "normal") =>
+  use(url(path, params), (get) => get(path, params, lists), pace);
 
 /** Forgets the resources that no page has used since the last call. */
 export function dropUnused() {
@@ -83,7 +88,8 @@ export function readDue() {
   if (document.hidden) return;
   for (const entry of entries.values()) {
     const age = performance.now() - entry.readAt;
-    const mayHaveChanged = entry.isVolatile || entry.error || entry.revision !== revision || age > UNCHANGED_MS;
+    const mayHaveChanged =
+      entry.pace === "volatile" || entry.error || entry.revision !== revision || age > UNCHANGED_MS;
     if (!entry.isLoading && (entry.writes !== writes || (mayHaveChanged && age > entry.pauseMs))) refresh(entry);
   }
 }
@@ -93,16 +99,16 @@ async function refresh(entry) {
   Object.assign(entry, { isLoading: true, revision, writes });
   let bytes = 0;
   /** @type {Get} */
-  const get = async (path, params = {}, list = "") => {
-    const items = [];
+  const get = async (path, params = {}, lists = []) => {
+    /** @type {Record<string, unknown[]>} */
+    const items = {};
     for (let pages = 1, pageToken = ""; ; pages += 1) {
       const text = await send("GET", url(path, { ...params, pageToken }));
       bytes += text.length;
       const page = JSON.parse(text);
-      if (!list) return page;
-      items.push(...page[list]);
+      for (const list of lists) items[list] = [...(items[list] ?? []), ...page[list]];
       pageToken = page.nextPageToken;
-      if (!pageToken || pages === PAGES_MAX) return { ...page, [list]: items };
+      if (!pageToken || pages === PAGES_MAX) return { ...page, ...items };
     }
   };
   try {
@@ -114,7 +120,7 @@ async function refresh(entry) {
   Object.assign(entry, {
     isLoading: false,
     readAt: performance.now(),
-    pauseMs: Math.max(READ_MS, bytes / BYTES_PER_MS),
+    pauseMs: Math.max(entry.pace === "rare" && !entry.error ? RARE_MS : READ_MS, bytes / BYTES_PER_MS),
   });
   redraw();
 }

@@ -3,57 +3,66 @@
 import { namespace } from "../api.js";
 import { read, use } from "./resources.js";
 
-/** The overview reads this many namespaces. Each costs a request. */
-const NAMESPACES_MAX = 50;
+/** @returns {Resource<{ namespaces: { name: string }[] }>} */
+export const useNamespaces = () => read("namespaces", {}, ["namespaces"], "rare");
 
-/** @typedef {{ namespaces: { name: string }[] }} Namespaces */
-
-/** @returns {Resource<Namespaces>} */
-export const useNamespaces = () => read("namespaces", {}, "namespaces");
-
-/** @returns {Resource<{ services: Summary[] } & Paged>} */
-export const useServices = () => read("services", { namespace: namespace() }, "services");
-
-/**
- * The services of all namespaces, and whether some were left out.
- * @returns {Resource<{ services: (Summary & { space: string })[], isPartial: boolean }>}
- */
-export function useAllServices() {
-  return use("all services", async (get) => {
-    const { namespaces } = /** @type {Namespaces} */ (await get("namespaces", {}, "namespaces"));
-    const names = [...new Set([namespace(), ...namespaces.map(({ name }) => name)])];
-    const lists = names.slice(0, NAMESPACES_MAX).map(async (space) => {
-      const page = /** @type {{ services: Summary[] } & Paged} */ (
-        await get("services", { namespace: space }, "services")
-      );
-      return {
-        services: page.services.map((service) => ({ ...service, space })),
-        isPartial: page.nextPageToken !== "",
-      };
+/** The services of a namespace; of all namespaces if it is empty. @returns {Resource<{ services: Service[] } & Paged>} */
+export function useServices(space = namespace()) {
+  return use(`services ${space}`, async (get) => {
+    const page = /** @type {{ services: Metrics[] }} */ (
+      await get("service-metrics", { namespace: space }, ["services"])
+    );
+    const services = page.services.map((row) => {
+      const instances = row.available + row.suspect + row.unhealthy + row.lapsed + row.draining + row.disabled;
+      return { ...row, name: row.service, instances };
     });
-    const pages = await Promise.all(lists);
-    return {
-      services: pages.flatMap(({ services }) => services),
-      isPartial: names.length > NAMESPACES_MAX || pages.some((page) => page.isPartial),
-    };
+    return { ...page, services };
   });
 }
 
 /** @param {string} service @returns {Resource<{ instances: Explained[] } & Paged>} */
 export const useInstances = (service, space = namespace()) =>
-  read("services/_/explain", { namespace: space, service }, "instances");
+  read("services/_/explain", { namespace: space, service }, ["instances"]);
 
-/** @param {string} service @returns {Resource<{ settings: { minAvailable?: number } }>} */
+/** @param {string} service @returns {Resource<{ settings: { minAvailable: number } }>} */
 export const useSettings = (service) => read("services/_/settings", { namespace: namespace(), service });
 
 /** @returns {Resource<{ guards: Guard[] }>} */
 export const useGuards = () => read("guards");
 
-/** @returns {Resource<{ overrides: Override[] } & Paged>} */
-export const useOverrides = (service = "") => read("overrides", { namespace: namespace(), service }, "overrides");
+/** The overrides of all kinds. @returns {Resource<{ overrides: Override[] } & Paged>} */
+export function useOverrides(service = "") {
+  return use(`overrides ${service}`, async (get) => {
+    const response = await get("overrides", { namespace: namespace(), service }, ["overrides", "versionOverrides"]);
+    const page = /** @type {Record<string, Override[]>} */ (response);
+    return { ...page, overrides: [...page.versionOverrides, ...page.overrides] };
+  });
+}
 
 /** @param {string} service @returns {Resource<Timeline>} */
 export const useTimeline = (service) => read("services/_/events", { namespace: namespace(), service });
 
-/** The callers of a service, or of all services of the namespace. @returns {Resource<Callers>} */
-export const useCallers = (service = "") => read("callers", { namespace: namespace(), service }, "callers", true);
+/** Merges the records that differ only in their address. @param {Caller[]} records */
+function merged(records) {
+  /** @type {Map<string, Caller>} */
+  const callers = new Map();
+  for (const record of records) {
+    const key = JSON.stringify([record.name, record.service, record.api, record.version]);
+    const known = callers.get(key) ?? record;
+    const lastLookupAtMs = Math.max(known.lastLookupAtMs, record.lastLookupAtMs);
+    const address = known.address === record.address ? record.address : "several";
+    callers.set(key, { ...record, address, lastLookupAtMs, watching: known.watching || record.watching });
+  }
+  return [...callers.values()];
+}
+
+/** The callers that this member has seen: of a service, or of all services. @returns {Resource<Callers>} */
+export function useCallers(service = "") {
+  const load = async (/** @type {import("./resources.js").Get} */ get) => {
+    const page = /** @type {Callers} */ (
+      await get("callers", { namespace: namespace(), service }, ["callers", "readers"])
+    );
+    return { ...page, callers: merged(page.callers), readers: merged(page.readers) };
+  };
+  return use(`callers ${service}`, load, "volatile");
+}

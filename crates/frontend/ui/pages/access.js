@@ -51,7 +51,7 @@ export function accessPage() {
 /** @param {Access} access */
 function managed({ tokenId }) {
   /** @type {Resource<{ tokens: Token[] }>} */
-  const tokens = read("tokens", {}, "tokens");
+  const tokens = read("tokens", {}, ["tokens"]);
   /** @type {Resource<{ roles: Role[] }>} */
   const roles = read("roles");
   const known = roles.data?.roles ?? [];

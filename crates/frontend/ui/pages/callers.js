@@ -3,20 +3,23 @@
 import { mayOperate } from "../data/access.js";
 import { useCallers, useServices } from "../data/services.js";
 import { badge, card, empty, forbidden, link, loaded, note, time, userText } from "../view/components.js";
+import { h } from "../view/dom.js";
 import { href } from "../view/route.js";
 import { table } from "../view/table.js";
 
 /** States what a list of callers proves. @param {Callers} callers */
 export const observation = ({ sinceMs, nextPageToken }) =>
   note(
-    "The observation began ",
+    "These are only the lookups at the member that serves this page; ",
+    h("code", {}, "quorate callers"),
+    " has those of all members. The observation began ",
     time(sinceMs),
     ". A client can keep an address without another lookup.",
     nextPageToken && " There are more callers than shown.",
   );
 
-/** @param {Caller[]} rows @param {("name" | "service")[]} ends The sides of a lookup that have a column. */
-export function callerTable(rows, ends, prefix = "") {
+/** @param {string} label @param {Caller[]} rows @param {("name" | "service")[]} ends The sides of a lookup that have a column. */
+export function callerTable(label, rows, ends, prefix = "") {
   const services = new Set(useServices().data?.services.map(({ name }) => name));
   const named = (/** @type {string} */ name) =>
     services.has(name) ? link(href("services", name, { tab: "callers" }), name) : userText(name);
@@ -24,9 +27,10 @@ export function callerTable(rows, ends, prefix = "") {
   const columns = [
     ...ends.map((end) => ({
       title: end === "name" ? "Caller" : "Service",
-      cell: (/** @type {Caller} */ row) => (row[end] ? named(row[end]) : "all services"),
+      cell: (/** @type {Caller} */ row) => named(row[end]),
       sort: (/** @type {Caller} */ row) => row[end],
     })),
+    { title: "Address", cell: ({ address }) => userText(address), sort: ({ address }) => address },
     { title: "API", cell: ({ api }) => api, sort: ({ api }) => api },
     { title: "Version filter", cell: ({ version }) => userText(version), sort: ({ version }) => version },
     {
@@ -38,7 +42,7 @@ export function callerTable(rows, ends, prefix = "") {
   ];
   const numbered = rows.map((row, position) => ({ ...row, position }));
   return table({
-    label: ends.includes("name") ? "Callers" : "Used services",
+    label,
     columns,
     rows: numbered,
     key: ({ position }) => position,
@@ -51,7 +55,7 @@ export function callerTable(rows, ends, prefix = "") {
 export function callerCards(service) {
   if (!mayOperate(service)) return card("Used by", null, forbidden("the callers of this service", "operate"));
   const usedBy = loaded(useCallers(service), (data) => [
-    data.callers.length ? callerTable(data.callers, ["name"]) : empty("No lookups were observed"),
+    data.callers.length ? callerTable("Callers", data.callers, ["name"]) : empty("No lookups were observed"),
     observation(data),
   ]);
   const uses = loaded(useCallers(), ({ callers }) => {
@@ -61,9 +65,18 @@ export function callerCards(service) {
       `A lookup counts here if its token, its client id or its address names ${service}.`,
     );
     return [
-      rows.length ? callerTable(rows, ["service"], "uses-") : none,
+      rows.length ? callerTable("Used services", rows, ["service"], "uses-") : none,
       !mayOperate("*") && note("Only the services that this token may operate are shown."),
     ];
   });
-  return [card("Used by", null, usedBy), card("Uses", null, uses)];
+  return [card("Used by", null, usedBy), card("Uses", null, uses), readerCard(useCallers(service).data)];
+}
+
+/** @param {Callers | null} data */
+export function readerCard(data) {
+  if (!data?.readers.length) return null;
+  const meaning = note(
+    "These clients read many services at once, so their lookups do not show which services they use.",
+  );
+  return card("Readers", null, callerTable("Readers", data.readers, ["name"], "readers-"), meaning);
 }

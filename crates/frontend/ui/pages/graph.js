@@ -9,7 +9,7 @@ import { h } from "../view/dom.js";
 import { count, number } from "../view/format.js";
 import { layOut, NODE } from "../view/layers.js";
 import { href, param } from "../view/route.js";
-import { callerTable, observation } from "./callers.js";
+import { callerTable, observation, readerCard } from "./callers.js";
 
 /** A larger drawing cannot be read. */
 const EDGES_MAX = 60;
@@ -25,7 +25,7 @@ export function graphPage() {
   const rows = resource.data?.callers.filter(({ name, service }) => matches(`${name} ${service}`.toLowerCase())) ?? [];
   const pairs = new Map(
     rows
-      .filter(({ name, service }) => service && name !== service)
+      .filter(({ name, service }) => name !== service)
       .map(({ name, service }) => [`${service}/${name}`, { from: name, to: service }]),
   );
   const edges = [...pairs.values()];
@@ -42,7 +42,8 @@ export function graphPage() {
   return [
     title,
     card("Services and callers", filterField("Filter by name"), content),
-    rows.length > 0 && card("Lookups", null, callerTable(rows, ["name", "service"])),
+    rows.length > 0 && card("Lookups", null, callerTable("Lookups", rows, ["name", "service"])),
+    readerCard(resource.data),
   ];
 }
 

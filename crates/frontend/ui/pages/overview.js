@@ -5,7 +5,7 @@ import { namespace } from "../api.js";
 import { mayRead, mayReadCluster } from "../data/access.js";
 import { memberName, memberState, membersOf, tolerance, useCluster } from "../data/cluster.js";
 import { groupRank, groupState, instanceState, rank } from "../data/health.js";
-import { useAllServices, useGuards, useInstances } from "../data/services.js";
+import { useGuards, useInstances, useServices } from "../data/services.js";
 import { badge, card, empty, heading, healthBar, icon, link, loaded, note, userText } from "../view/components.js";
 import { h } from "../view/dom.js";
 import { count, duration, number } from "../view/format.js";
@@ -16,6 +16,8 @@ import { table } from "../view/table.js";
 /** The cause of a problem needs the instances of its service, so only the worst services show it, and only small ones. */
 const CAUSES_MAX = 6;
 const CAUSE_INSTANCES_MAX = 200;
+
+const UNAVAILABLE = /** @type {const} */ (["unhealthy", "lapsed", "suspect", "draining", "disabled"]);
 
 /** A certificate that expires within this time is a problem. */
 const CERTIFICATE_MS = 14 * 86_400_000;
@@ -60,9 +62,9 @@ function guardFinding({ scope, remainingMs }) {
   return { tone: "warn", label: "guard raised", name: scopeText(scope), address: href("guards"), rank: 1.5, detail };
 }
 
-/** @param {Summary & { space: string }} service @param {number} position @returns {Finding} */
+/** @param {Service} service @param {number} position @returns {Finding} */
 function serviceFinding(service, position) {
-  const { name, space, instances, available, minAvailable = 0 } = service;
+  const { name, namespace: space, instances, available, minAvailable } = service;
   const detail = () => {
     const rows =
       position < CAUSES_MAX && instances <= CAUSE_INSTANCES_MAX ? useInstances(name, space).data?.instances : null;
@@ -71,10 +73,10 @@ function serviceFinding(service, position) {
       .sort((one, other) => rank(instanceState(one)) - rank(instanceState(other)))[0];
     const cause =
       worst && instanceState(worst).tone !== "good" && `${worst.id}: ${failure(worst) || instanceState(worst).label}`;
-    const counts =
-      available < minAvailable
-        ? `Needs ${count(minAvailable, "available instance")}.`
-        : `${count(instances - available, "instance")} unavailable.`;
+    const states = UNAVAILABLE.filter((state) => service[state]).map((state) => `${number(service[state])} ${state}`);
+    const counts = [...states, ...(available < minAvailable ? [`the minimum is ${number(minAvailable)}`] : [])].join(
+      ", ",
+    );
     return [counts, cause && h("small", {}, userText(cause))];
   };
   const shown = space === namespace() ? name : `${space}/${name}`;
@@ -148,9 +150,9 @@ const COLUMNS = [
 ];
 
 export function overviewPage() {
-  const [cluster, all, guards] = [useCluster(), useAllServices(), useGuards()];
+  const [cluster, all, guards] = [useCluster(), useServices(""), useGuards()];
   const services = all.data?.services;
-  const isComplete = mayRead("*", "*") && !all.data?.isPartial;
+  const isComplete = mayRead("*", "*") && !all.data?.nextPageToken;
   const troubled = (services ?? []).filter((service) => rank(groupState(service)) <= rank({ tone: "warn" }));
   const findings = [
     ...(cluster.data ? clusterFindings(cluster.data) : []),
@@ -189,13 +191,13 @@ export function overviewPage() {
           label: "Problems",
           columns: COLUMNS,
           rows: findings,
-          key: ({ label, name }) => `${label} ${name}`,
+          key: ({ label, name, address }) => `${label} ${name} ${address}`,
           order: "State",
         }),
       pending ? loaded({ data: null, error: pending.error }, nothing) : findings.length === 0 && nothing(),
       !mayRead("*", "*") && note("Only the services that this token may read are shown and counted."),
-      all.data?.isPartial &&
-        note("The cluster has more namespaces or services than this page reads. Open a namespace to include it."),
+      all.data?.nextPageToken &&
+        note("The cluster has more services than this page reads. Each namespace lists its own."),
     ),
   ];
 }

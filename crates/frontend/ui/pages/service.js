@@ -43,6 +43,7 @@ export function servicePage(name) {
     !resource.data?.nextPageToken && {
       instances: instances.length,
       available: instances.filter(isAvailable).length,
+      suspect: instances.filter((instance) => instanceState(instance).label === "suspect").length,
       minAvailable,
     };
   const needs = !mayOperate(name) && "operate";
@@ -84,9 +85,7 @@ function protects({ service, zone, namespace: space }, name, instances) {
 /** @param {string} name @param {ReturnType<typeof useInstances>} resource */
 function instanceCards(name, resource) {
   const events = useTimeline(name).data?.events ?? [];
-  const changedAt = new Map(
-    [...events].sort((one, other) => one.revision - other.revision).map(({ id, atMs }) => [id, atMs]),
-  );
+  const changedAt = new Map(events.map(({ id, atMs }) => [id, atMs]));
   const overrides = useOverrides(name).data?.overrides ?? [];
   const matches = matcher(param("filter"));
   const content = loaded(resource, ({ instances, nextPageToken }) => {

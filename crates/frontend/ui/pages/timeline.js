@@ -8,7 +8,7 @@ import { href, param } from "../view/route.js";
 import { table } from "../view/table.js";
 
 /** @type {Record<string, Tone>} */
-const TONES = { entered: "good", left: "bad", "guard-raised": "warn", gap: "unknown" };
+const TONES = { entered: "good", left: "bad", kept: "warn", "guard-raised": "warn", gap: "unknown" };
 
 /** @param {string} service */
 export function timelineCard(service) {
@@ -17,7 +17,7 @@ export function timelineCard(service) {
     {
       title: "Time",
       cell: ({ atMs }) => [time(atMs), h("small", {}, new Date(atMs).toLocaleString())],
-      sort: ({ revision }) => revision,
+      sort: ({ position }) => position,
     },
     {
       title: "Event",

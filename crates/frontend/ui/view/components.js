@@ -24,8 +24,12 @@ export const badge = ({ tone, label }) => h("span", { class: `badge ${tone}` }, 
 /** Stands for a value that the token may not read, or that the member does not know. */
 export const unknown = () => h("span", { class: "faint" }, "unknown");
 
+/** Longer texts may wrap in a table. */
+const SHORT_MAX = 24;
+
 /** A text of users, isolated from the direction of the text around it. @param {string} text */
-export const userText = (text) => (text === "" ? h("span", { class: "faint none" }, "–") : h("bdi", {}, text));
+export const userText = (text) =>
+  text === "" ? h("span", { class: "faint none" }, "–") : h("bdi", { class: text.length > SHORT_MAX && "long" }, text);
 
 /** @param {string} address @param {string} text */
 export const link = (address, text) => h("a", { href: address }, userText(text));

@@ -16,12 +16,17 @@ export const visible = (text) =>
  */
 export const h = (tag, attributes = {}, ...children) => ({ tag, attributes, children: flatten(children) });
 
-/** @param {Child} child @returns {(View | string)[]} */
-function flatten(child) {
-  if (Array.isArray(child)) return child.flatMap(flatten);
-  // An empty text keeps the positions of the following siblings.
-  if (child === null || child === undefined || child === false) return [""];
-  return [typeof child === "object" ? child : visible(String(child))];
+/** @param {Child} child @param {(View | string)[]} views */
+function flatten(child, views = []) {
+  if (Array.isArray(child)) {
+    for (const item of child) flatten(item, views);
+  } else if (child === null || child === undefined || child === false) {
+    // An empty text keeps the positions of the following siblings.
+    views.push("");
+  } else {
+    views.push(typeof child === "object" ? child : visible(String(child)));
+  }
+  return views;
 }
 
 /** The attributes that each element got last. @type {WeakMap<Node, Attributes>} */
@@ -30,19 +35,23 @@ const applied = new WeakMap();
 /** Makes the children of an element match their description. @param {Element} parent @param {Child} content */
 export const render = (parent, content) => patchChildren(parent, flatten(content));
 
+/** @param {ChildNode | undefined} node @param {View | string} view */
+function fits(node, view) {
+  if (typeof view === "string") return node instanceof Text;
+  return node instanceof Element && node.localName === view.tag && applied.get(node)?.key === view.attributes.key;
+}
+
 /** @param {Element} parent @param {(View | string)[]} views */
 function patchChildren(parent, views) {
-  const identity = (/** @type {string} */ tag, /** @type {unknown} */ key, /** @type {number} */ index) =>
-    key === undefined ? `${tag}@${index}` : `${tag}=${key}`;
-  const before = [...parent.childNodes];
-  const old = new Map(
-    before.map((node, index) => [identity(node.nodeName.toLowerCase(), applied.get(node)?.key, index), node]),
-  );
+  /** @type {ChildNode[]} */
+  const before = [];
+  for (let node = parent.firstChild; node; node = node.nextSibling) before.push(node);
+  let reused = 0;
   const nodes = views.map((view, index) => {
-    const id =
-      typeof view === "string" ? identity("#text", undefined, index) : identity(view.tag, view.attributes.key, index);
-    const node = old.get(id) ?? create(parent, view);
-    old.delete(id);
+    const hasKey = typeof view !== "string" && view.attributes.key !== undefined;
+    const old = fits(before[index], view) ? before[index] : hasKey && before.find((node) => fits(node, view));
+    const node = old || create(parent, view);
+    if (old) reused += 1;
     if (typeof view !== "string") {
       patch(/** @type {Element} */ (node), view);
     } else if (node.nodeValue !== view) {
@@ -50,8 +59,9 @@ function patchChildren(parent, views) {
     }
     return node;
   });
-  const kept = new Set(nodes);
-  for (const node of before) if (!kept.has(node)) node.remove();
+  if (reused < before.length) {
+    for (const node of before) if (!nodes.includes(node)) node.remove();
+  }
   let next = parent.firstChild;
   for (const node of nodes) {
     if (node === next) next = node.nextSibling;
@@ -110,7 +120,7 @@ export function redraw() {
     const focused = document.activeElement;
     draw();
     // A row that moves loses the focus.
-    if (focused instanceof HTMLElement && focused.isConnected && document.activeElement === document.body)
-      focused.focus({ preventScroll: true });
+    const isLost = focused !== document.body && document.activeElement === document.body;
+    if (isLost && focused instanceof HTMLElement) focused.focus({ preventScroll: true });
   });
 }

@@ -6,7 +6,7 @@ import { number } from "./format.js";
 import { param, setParams } from "./route.js";
 
 /** Rows of a page. Browsers need long for thousands. */
-const PAGE_ROWS = 50;
+const PAGE_ROWS = 25;
 
 const COLLATOR = new Intl.Collator("en", { numeric: true });
 
