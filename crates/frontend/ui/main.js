@@ -1,5 +1,6 @@
 // Shows the page that the address names, and keeps it up to date.
 
+import { token } from "./api.js";
 import { openCatalog } from "./catalog/client.js";
 import { useAccess } from "./data/access.js";
 import { useStatus } from "./data/cluster.js";
@@ -54,7 +55,8 @@ function draw() {
   const [title, list, one] = PAGES.get(page) ?? ["No such page", missingPage];
   const [access, status] = [useAccess(), useStatus()];
   // Every valid token has an id, apart from the administrator token of the member, which has all rules.
-  const needsToken = access.data?.enforced && !access.data.tokenId && access.data.rules.length === 0;
+  const isUnknown = access.data?.enforced && !access.data.tokenId && access.data.rules.length === 0;
+  const needsToken = isUnknown || (status.data?.security?.accessEnforced && !token());
   const isLogin =
     needsToken || page === "login" || [access, status].some(({ error }) => error?.reason === "UNAUTHENTICATED");
   const content = () =>

@@ -32,7 +32,7 @@ async function signIn(event) {
 export function loginPage(access) {
   const refusal =
     problem || (token() && access?.tokenProblem && `The token of this tab was refused: ${access.tokenProblem}.`);
-  const isOpen = access?.enforced === false;
+  const isOpen = access?.enforced === false && route().page === "login";
   return h(
     "main",
     { class: "login", key: "login", tabindex: "-1" },

@@ -79,6 +79,11 @@ function search() {
   return h("div", { class: "search", role: "search" }, input, h("kbd", { "aria-hidden": "true" }, "/"));
 }
 
+/** The link to the current namespace loads no new page. @param {Event} event */
+function closeIfLink({ target }) {
+  /** @type {Element} */ (target).closest("a")?.closest("dialog")?.close();
+}
+
 /** @param {Access | null} access */
 function namespaces(access) {
   const known = (access && useNamespaces().data?.namespaces) || [];
@@ -89,7 +94,7 @@ function namespaces(access) {
       content: () => [
         h(
           "div",
-          { class: "choices" },
+          { class: "choices", onclick: closeIfLink },
           known.slice(0, 30).map(({ name }) => link(href(route().page, "", {}, name), name)),
         ),
         field("Name", { name: "name", list: "namespaces", required: true, autofocus: true }),
