@@ -116,7 +116,9 @@ impl Observer for Timeline {
                 match &guard.scope {
                     GuardScope::Service(service) => history.add(service, event),
                     GuardScope::Zone(_) => {
-                        (guard.services.iter()).for_each(|it| history.add(it.clone(), event.clone()))
+                        for service in &guard.services {
+                            history.add(service, event.clone());
+                        }
                     }
                     GuardScope::Namespace(name) => {
                         history.add_wide(Resync::Scope(WatchScope::Namespace(name.clone())), event);

@@ -277,7 +277,7 @@ async fn scrape_services(cluster: &Cluster, address: &str) -> String {
     eventually(READY_WITHIN, "the service has a load", async || {
         let renewed = send(address, "POST /v1/leases/renew", &renewal).await;
         let response = send(address, "GET /v1/metrics/services", "").await;
-        ensure(response.contains("quorate_service_load{"), &renewed).map(|()| response)
+        ensure(response.contains("quorate_service_load{"), renewed).map(|()| response)
     })
     .await
 }

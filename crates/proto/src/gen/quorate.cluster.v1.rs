@@ -4055,6 +4055,762 @@ pub mod access_server {
         const NAME: &'static str = SERVICE_NAME;
     }
 }
+/// See `Governance.ListCallers`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListCallersRequest {
+    /// The namespace; empty means "default".
+    #[prost(string, tag = "1")]
+    pub namespace: ::prost::alloc::string::String,
+    /// The service; empty for all services of the namespace.
+    #[prost(string, tag = "2")]
+    pub service: ::prost::alloc::string::String,
+    /// Return only callers whose filter accepts this version, and no other version that has an available instance.
+    /// Requires `service`.
+    #[prost(string, tag = "3")]
+    pub version: ::prost::alloc::string::String,
+    /// The maximum number of records; 0 means 1,000, which is also the maximum.
+    #[prost(uint32, tag = "4")]
+    pub page_size: u32,
+    /// `next_page_token` of the previous page; empty for the first page.
+    #[prost(string, tag = "5")]
+    pub page_token: ::prost::alloc::string::String,
+}
+/// See `Governance.ListCallers`.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListCallersResponse {
+    /// Response header.
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<super::super::registry::v1::ResponseHeader>,
+    /// The callers of single services.
+    #[prost(message, repeated, tag = "2")]
+    pub callers: ::prost::alloc::vec::Vec<Caller>,
+    /// The callers that read many services at once. Their lookups do not show which services they use.
+    #[prost(message, repeated, tag = "3")]
+    pub readers: ::prost::alloc::vec::Vec<Caller>,
+    /// The records are complete for this many milliseconds: since the start of the member, or since it dropped a record.
+    #[prost(uint64, tag = "4")]
+    pub observed_ms: u64,
+    /// The beginning of that time, in milliseconds since the Unix epoch, by the clock of the member.
+    #[prost(uint64, tag = "5")]
+    pub since_ms: u64,
+    /// Whether the member has dropped records, which has shortened that time.
+    #[prost(bool, tag = "6")]
+    pub dropped: bool,
+    /// The token of the next page; empty if this is the last one.
+    #[prost(string, tag = "7")]
+    pub next_page_token: ::prost::alloc::string::String,
+}
+/// The lookups of one service by one caller, from one address, over one API.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Caller {
+    /// The namespace of the service.
+    #[prost(string, tag = "1")]
+    pub namespace: ::prost::alloc::string::String,
+    /// The service. For a reader, the prefix of the names that it reads; empty for the whole namespace.
+    #[prost(string, tag = "2")]
+    pub service: ::prost::alloc::string::String,
+    /// The name of the caller.
+    #[prost(string, tag = "3")]
+    pub name: ::prost::alloc::string::String,
+    /// Where the name comes from.
+    #[prost(enumeration = "NameSource", tag = "4")]
+    pub name_source: i32,
+    /// The API: "grpc", "http", "dns", "consul" or "xds".
+    #[prost(string, tag = "5")]
+    pub api: ::prost::alloc::string::String,
+    /// The version filter of the lookups; empty without one, and "?" if the address has used too many names and filters.
+    #[prost(string, tag = "6")]
+    pub version: ::prost::alloc::string::String,
+    /// The IP address; empty if it is not known.
+    #[prost(string, tag = "7")]
+    pub address: ::prost::alloc::string::String,
+    /// The number of lookups.
+    #[prost(uint64, tag = "8")]
+    pub lookups: u64,
+    /// Milliseconds since the last lookup, or since the end of the last watch; 0 while it is watching.
+    #[prost(uint64, tag = "9")]
+    pub idle_ms: u64,
+    /// The same time in milliseconds since the Unix epoch, by the clock of the member.
+    #[prost(uint64, tag = "10")]
+    pub last_lookup_at_ms: u64,
+    /// Whether it has an open watch, xDS subscription or blocking query.
+    #[prost(bool, tag = "11")]
+    pub watching: bool,
+    /// Whether the service has no instances at present. False for a reader.
+    #[prost(bool, tag = "12")]
+    pub service_missing: bool,
+}
+/// See `Governance.ListEvents`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListEventsRequest {
+    /// The namespace; empty means "default".
+    #[prost(string, tag = "1")]
+    pub namespace: ::prost::alloc::string::String,
+    /// The service.
+    #[prost(string, tag = "2")]
+    pub service: ::prost::alloc::string::String,
+}
+/// See `Governance.ListEvents`.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListEventsResponse {
+    /// Response header.
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<super::super::registry::v1::ResponseHeader>,
+    /// The events, the oldest first: at most 1,000 of the service itself.
+    #[prost(message, repeated, tag = "2")]
+    pub events: ::prost::alloc::vec::Vec<ServiceEvent>,
+    /// When the history begins, in milliseconds since the Unix epoch, by the clock of the member.
+    #[prost(uint64, tag = "3")]
+    pub since_ms: u64,
+    /// Whether the member has dropped earlier events. Otherwise, the history begins with its start.
+    #[prost(bool, tag = "4")]
+    pub dropped: bool,
+}
+/// An event in the timeline of a service.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ServiceEvent {
+    /// When this member applied the change, in milliseconds since the Unix epoch, by its clock.
+    #[prost(uint64, tag = "1")]
+    pub at_ms: u64,
+    /// The revision of the change, which the audit file has too.
+    #[prost(uint64, tag = "2")]
+    pub revision: u64,
+    /// What happened.
+    #[prost(enumeration = "EventKind", tag = "3")]
+    pub kind: i32,
+    /// The id of the instance; empty for guards and gaps.
+    #[prost(string, tag = "4")]
+    pub id: ::prost::alloc::string::String,
+    /// The rule that excludes or keeps the instance, or that no longer excludes it. Not specified for a registration, a
+    /// removal and a gap.
+    #[prost(enumeration = "super::super::registry::v1::ResolveRule", tag = "5")]
+    pub rule: i32,
+    /// The cause in words.
+    #[prost(string, tag = "6")]
+    pub explanation: ::prost::alloc::string::String,
+}
+/// See `Governance.ListServiceMetrics`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListServiceMetricsRequest {
+    /// The namespace; empty for all namespaces, or for "default" if `service` is set.
+    #[prost(string, tag = "1")]
+    pub namespace: ::prost::alloc::string::String,
+    /// The service; empty for all services.
+    #[prost(string, tag = "2")]
+    pub service: ::prost::alloc::string::String,
+    /// The maximum number of services; 0 means 1,000, which is also the maximum. A page may have fewer.
+    #[prost(uint32, tag = "3")]
+    pub page_size: u32,
+    /// `next_page_token` of the previous page; empty for the first page.
+    #[prost(string, tag = "4")]
+    pub page_token: ::prost::alloc::string::String,
+}
+/// See `Governance.ListServiceMetrics`.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListServiceMetricsResponse {
+    /// Response header.
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<super::super::registry::v1::ResponseHeader>,
+    /// The services.
+    #[prost(message, repeated, tag = "2")]
+    pub services: ::prost::alloc::vec::Vec<ServiceMetrics>,
+    /// The token of the next page; empty if this is the last one.
+    #[prost(string, tag = "3")]
+    pub next_page_token: ::prost::alloc::string::String,
+}
+/// The metrics of a service. Each instance is counted in one state.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ServiceMetrics {
+    /// The namespace.
+    #[prost(string, tag = "1")]
+    pub namespace: ::prost::alloc::string::String,
+    /// The service.
+    #[prost(string, tag = "2")]
+    pub service: ::prost::alloc::string::String,
+    /// The instances in default responses, without suspect ones. The minimum applies to this number.
+    #[prost(uint32, tag = "3")]
+    pub available: u32,
+    /// The instances that only a guard keeps in default responses.
+    #[prost(uint32, tag = "4")]
+    pub suspect: u32,
+    /// The instances with a check that is critical, or has no result yet.
+    #[prost(uint32, tag = "5")]
+    pub unhealthy: u32,
+    /// The other instances whose lease has lapsed.
+    #[prost(uint32, tag = "6")]
+    pub lapsed: u32,
+    /// The other instances that are draining.
+    #[prost(uint32, tag = "7")]
+    pub draining: u32,
+    /// The other instances that are disabled, also by an override.
+    #[prost(uint32, tag = "8")]
+    pub disabled: u32,
+    /// The minimum of available instances; 0 if there is none.
+    #[prost(uint32, tag = "9")]
+    pub min_available: u32,
+    /// The sum of the loads that the holders of live leases have reported; absent if none has.
+    #[prost(uint64, optional, tag = "10")]
+    pub load: ::core::option::Option<u64>,
+    /// The lookups that this member has counted.
+    #[prost(uint64, tag = "11")]
+    pub lookups: u64,
+}
+/// Where the name of a caller comes from. The first source that has a name is used.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum NameSource {
+    /// Not specified.
+    Unspecified = 0,
+    /// The description of the token that the caller has sent.
+    Token = 1,
+    /// The client id that the caller has sent.
+    Client = 2,
+    /// The only service that is registered at its address. Its name has the form NAMESPACE/SERVICE in another namespace.
+    Service = 3,
+    /// Its address.
+    Address = 4,
+}
+impl NameSource {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "NAME_SOURCE_UNSPECIFIED",
+            Self::Token => "NAME_SOURCE_TOKEN",
+            Self::Client => "NAME_SOURCE_CLIENT",
+            Self::Service => "NAME_SOURCE_SERVICE",
+            Self::Address => "NAME_SOURCE_ADDRESS",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "NAME_SOURCE_UNSPECIFIED" => Some(Self::Unspecified),
+            "NAME_SOURCE_TOKEN" => Some(Self::Token),
+            "NAME_SOURCE_CLIENT" => Some(Self::Client),
+            "NAME_SOURCE_SERVICE" => Some(Self::Service),
+            "NAME_SOURCE_ADDRESS" => Some(Self::Address),
+            _ => None,
+        }
+    }
+}
+/// The kinds of events in a timeline.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum EventKind {
+    /// Not specified.
+    Unspecified = 0,
+    /// The instance entered default responses.
+    Entered = 1,
+    /// The instance left default responses.
+    Left = 2,
+    /// The lease of the instance lapsed, and a guard keeps the instance in default responses.
+    Kept = 3,
+    /// The instance neither entered nor left them, but the reason for its absence or an override has changed.
+    Changed = 4,
+    /// A guard that covers the service was raised.
+    GuardRaised = 5,
+    /// Such a guard was dropped.
+    GuardDropped = 6,
+    /// Events before this one are missing.
+    Gap = 7,
+}
+impl EventKind {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "EVENT_KIND_UNSPECIFIED",
+            Self::Entered => "EVENT_KIND_ENTERED",
+            Self::Left => "EVENT_KIND_LEFT",
+            Self::Kept => "EVENT_KIND_KEPT",
+            Self::Changed => "EVENT_KIND_CHANGED",
+            Self::GuardRaised => "EVENT_KIND_GUARD_RAISED",
+            Self::GuardDropped => "EVENT_KIND_GUARD_DROPPED",
+            Self::Gap => "EVENT_KIND_GAP",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "EVENT_KIND_UNSPECIFIED" => Some(Self::Unspecified),
+            "EVENT_KIND_ENTERED" => Some(Self::Entered),
+            "EVENT_KIND_LEFT" => Some(Self::Left),
+            "EVENT_KIND_KEPT" => Some(Self::Kept),
+            "EVENT_KIND_CHANGED" => Some(Self::Changed),
+            "EVENT_KIND_GUARD_RAISED" => Some(Self::GuardRaised),
+            "EVENT_KIND_GUARD_DROPPED" => Some(Self::GuardDropped),
+            "EVENT_KIND_GAP" => Some(Self::Gap),
+            _ => None,
+        }
+    }
+}
+/// Generated client implementations.
+pub mod governance_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// Reports on services: their callers, their recent events, and their metrics.
+    ///
+    /// Each member counts lookups and records events in its own memory, and responds with its own records. The callers of
+    /// a cluster are those of all its members together.
+    #[derive(Debug, Clone)]
+    pub struct GovernanceClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl<T> GovernanceClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> GovernanceClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            GovernanceClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Lists the callers that this member has seen, for services that the caller of this method may operate.
+        pub async fn list_callers(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListCallersRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListCallersResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::MessageCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/quorate.cluster.v1.Governance/ListCallers",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("quorate.cluster.v1.Governance", "ListCallers"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Lists when the instances of a service entered or left default responses, the oldest event first.
+        pub async fn list_events(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListEventsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListEventsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::MessageCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/quorate.cluster.v1.Governance/ListEvents",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("quorate.cluster.v1.Governance", "ListEvents"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Lists the metrics of the services that the caller may read, ordered by namespace and name. A service with settings
+        /// is listed even without instances.
+        pub async fn list_service_metrics(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListServiceMetricsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListServiceMetricsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::MessageCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/quorate.cluster.v1.Governance/ListServiceMetrics",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "quorate.cluster.v1.Governance",
+                        "ListServiceMetrics",
+                    ),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod governance_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with GovernanceServer.
+    #[async_trait]
+    pub trait Governance: std::marker::Send + std::marker::Sync + 'static {
+        /// Lists the callers that this member has seen, for services that the caller of this method may operate.
+        async fn list_callers(
+            &self,
+            request: tonic::Request<super::ListCallersRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListCallersResponse>,
+            tonic::Status,
+        >;
+        /// Lists when the instances of a service entered or left default responses, the oldest event first.
+        async fn list_events(
+            &self,
+            request: tonic::Request<super::ListEventsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListEventsResponse>,
+            tonic::Status,
+        >;
+        /// Lists the metrics of the services that the caller may read, ordered by namespace and name. A service with settings
+        /// is listed even without instances.
+        async fn list_service_metrics(
+            &self,
+            request: tonic::Request<super::ListServiceMetricsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListServiceMetricsResponse>,
+            tonic::Status,
+        >;
+    }
+    /// Reports on services: their callers, their recent events, and their metrics.
+    ///
+    /// Each member counts lookups and records events in its own memory, and responds with its own records. The callers of
+    /// a cluster are those of all its members together.
+    #[derive(Debug)]
+    pub struct GovernanceServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> GovernanceServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for GovernanceServer<T>
+    where
+        T: Governance,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/quorate.cluster.v1.Governance/ListCallers" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListCallersSvc<T: Governance>(pub Arc<T>);
+                    impl<
+                        T: Governance,
+                    > tonic::server::UnaryService<super::ListCallersRequest>
+                    for ListCallersSvc<T> {
+                        type Response = super::ListCallersResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListCallersRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Governance>::list_callers(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListCallersSvc(inner);
+                        let codec = crate::codec::MessageCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/quorate.cluster.v1.Governance/ListEvents" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListEventsSvc<T: Governance>(pub Arc<T>);
+                    impl<
+                        T: Governance,
+                    > tonic::server::UnaryService<super::ListEventsRequest>
+                    for ListEventsSvc<T> {
+                        type Response = super::ListEventsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListEventsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Governance>::list_events(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListEventsSvc(inner);
+                        let codec = crate::codec::MessageCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/quorate.cluster.v1.Governance/ListServiceMetrics" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListServiceMetricsSvc<T: Governance>(pub Arc<T>);
+                    impl<
+                        T: Governance,
+                    > tonic::server::UnaryService<super::ListServiceMetricsRequest>
+                    for ListServiceMetricsSvc<T> {
+                        type Response = super::ListServiceMetricsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListServiceMetricsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Governance>::list_service_metrics(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListServiceMetricsSvc(inner);
+                        let codec = crate::codec::MessageCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for GovernanceServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "quorate.cluster.v1.Governance";
+    impl<T> tonic::server::NamedService for GovernanceServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
 /// See `Xds.ListXdsClients`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListXdsClientsRequest {
