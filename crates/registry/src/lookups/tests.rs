@@ -31,13 +31,13 @@ fn find(lookups: &Lookups, wanted: &Lookup) -> Option<Counted> {
 }
 
 #[test]
-fn million_invented_services_displace_no_caller_of_an_existing_one() {
+fn invented_services_displace_no_caller_of_an_existing_one() {
     let (lookups, clock) = start();
     lookups.count(lookup("real", Some("shop")), is_real);
     lookups.count(lookup("appears", Some("shop")), is_real);
     clock.advance(Duration::from_secs(1));
     let appeared = lookup("appears", None).scope;
-    for number in 0..1_000_000 {
+    for number in 0..10 * MISSING_MAX {
         lookups.count(lookup(&format!("n{number}"), None), |scope| *scope == appeared);
     }
     assert!(find(&lookups, &lookup("real", Some("shop"))).is_some());
