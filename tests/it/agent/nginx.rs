@@ -70,7 +70,7 @@ async fn get(address: SocketAddr) -> io::Result<String> {
     stream.write_all(b"GET / HTTP/1.0\r\n\r\n").await?;
     stream.read_to_string(&mut response).await?;
     match response.split_once("\r\n\r\n") {
-        Some((head, body)) if head.starts_with("HTTP/1.1 200") && !body.is_empty() => Ok(body.to_owned()),
+        Some((head, body)) if head.split(' ').nth(1) == Some("200") && !body.is_empty() => Ok(body.to_owned()),
         Some(_) | None => Err(io::Error::other(response)),
     }
 }

@@ -23,7 +23,8 @@ const CLIENT_ID: &str = "quorate-client-id";
 /// The records that a member keeps for missing services.
 const MISSING_MAX: usize = 5_000;
 
-const INVENTED_NAMES: u32 = 1_000_000;
+/// Twenty times that limit. A member without optimizations needs about 40 seconds for these lookups.
+const INVENTED_NAMES: u32 = 100_000;
 
 /// The records of a member for a query, from all pages: sorted, each as a line with these fields.
 async fn callers(api: &HttpApi, query: &str, fields: &[&str]) -> Vec<String> {

@@ -12,7 +12,8 @@ async fn metrics_have_states_minimums_loads_and_lookups_and_omit_missing_values(
     let api = HttpApi::of(cluster.member(1));
     for (number, load) in [(1, 3), (2, 4)] {
         let lease = register(&api, "web", number, json!({"ttlMs": 600_000})).await["leaseId"].clone();
-        let renewal = json!({"leaseIds": [lease], "loads": [load]});
+        // On the wire, 0 means no load.
+        let renewal = json!({"leaseIds": [lease], "loads": [load + 1]});
         api.send("POST", "/v1/leases/renew", renewal.to_string()).await.ok();
     }
     register(&api, "web", 3, json!({"checks": [{"name": "works", "reported": {}}]})).await;

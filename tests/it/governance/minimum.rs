@@ -80,7 +80,7 @@ async fn commands_below_the_minimum_have_an_exit_code_of_their_own_and_need_forc
         let refused = cluster.run(&command.split(' ').collect::<Vec<_>>()).await;
         refused
             .exited_with(BELOW_MINIMUM)
-            .assert_stderr_line(&["web", "minimum"]);
+            .assert_stderr_line(&["default/web would have 1 and needs 2"]);
         assert_eq!(resolve(&api, "web").await, ["1", "2"], "{command}");
         run_ok(&cluster, &format!("{command} --force")).await;
         assert_eq!(resolve(&api, "web").await, ["2"], "{command}");

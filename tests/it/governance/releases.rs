@@ -61,7 +61,7 @@ async fn released_binaries_resolve_watch_explain_and_list_overrides() {
         output("service set web --protect-minimum=1").await;
         let refused = run(&release, &cluster, "drain web --id=1").await;
         assert_ne!(refused.code(), Some(0), "{refused:#?}");
-        refused.assert_stderr_line(&["web", "minimum"]);
+        refused.assert_stderr_line(&["default/web would have 1 and needs 2"]);
         assert_eq!(resolve(&api, "web").await, ["1", "3"]);
 
         let arguments = ["watch", "web", &format!("--endpoints={}", cluster.addresses(1).client)];

@@ -39,7 +39,7 @@ fn assert_cause(event: &Value, cause: &str) {
 async fn lapse(cluster: &Cluster, api: &HttpApi) {
     register(api, "leased", 1, json!({"ttlMs": 2_000})).await;
     let events = wait_for_events(cluster, "leased", &["entered 1", "left 1 lease"]).await;
-    assert_cause(&events[1], "lapsed");
+    assert_cause(&events[1], "not renewed");
 }
 
 async fn failed_check(cluster: &Cluster, api: &HttpApi) {

@@ -77,7 +77,8 @@ async fn withdrawn_version_leaves_every_api_and_later_instances_never_enter() {
     register(&api, "web", 4, json!({"version": "2.0.1"})).await;
     assert_eq!(texts(&watch.next_of("batch").await.data["events"], "/put/id"), ["4"]);
     wait_for_instances(&cluster, "14").await;
-    assert_eq!(api.get("/v1/services/web/pick?version=2.0").await.status, 404);
+    let picked = api.get("/v1/services/web/pick?version=2.0").await.ok();
+    assert!(picked["instance"].is_null(), "{picked}");
     for command in ["resolve web --explain", "override list"] {
         let output = run_ok(&cluster, command).await;
         assert!(output.contains("2.0") && output.contains("leaks"), "{output}");
