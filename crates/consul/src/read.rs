@@ -96,13 +96,13 @@ async fn query_cached(
 }
 
 /// Counts the client among the callers of a service, or among the readers of all checks.
-fn count_lookup(call: &Call, topic: &Topic) -> Option<Watching> {
+fn count_lookup(call: &Call, topic: &Topic) -> Option<Vec<Watching>> {
     if *topic == Topic::All {
         call.registry().count_reader(&SERVICES);
     }
     let is_of_service = matches!(topic, Topic::Service(_) | Topic::Health(_));
     let service = is_of_service.then(|| service_key(&call.argument))??;
-    call.registry().count_in_any_case(&service, None)
+    Some(call.registry().count_in_any_case(&service, None))
 }
 
 /// A query for objects that Quorate does not have.

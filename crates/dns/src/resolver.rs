@@ -73,6 +73,8 @@ pub(crate) struct Resolver {
 /// The conditions under which cached records are the answer.
 #[derive(Debug)]
 struct Version {
+    /// The services whose callers include the client.
+    services: Vec<ServiceKey>,
     permission: Permission,
     sources: Sources,
     expires: Option<Instant>,
@@ -85,6 +87,8 @@ struct Question {
     domain: Domain,
     subject: Subject,
     kind: RecordType,
+    /// The services that the name stands for, once they are known.
+    services: Vec<ServiceKey>,
 }
 
 /// The records of an existing name; none if it does not exist.
@@ -144,7 +148,7 @@ impl Resolver {
                 });
             // A query that has waited for a worker is counted already.
             if is_current && since.is_none() {
-                count_lookup(registry, &version.permission);
+                count_lookups(registry, &version.services);
             }
             is_current
         })
@@ -176,6 +180,7 @@ impl Resolver {
             domain,
             subject,
             kind,
+            services: Vec::new(),
         };
         let found = self.find(call, question).await?;
         Ok(self.authoritative_answer(call, request, domain, found))
@@ -237,11 +242,17 @@ impl Resolver {
     }
 
     /// Reads the records of a service or a node from the catalog, and caches them.
-    async fn read(self: &Arc<Self>, call: &Call, question: Question, permission: Permission) -> Result<Found, Error> {
+    async fn read(
+        self: &Arc<Self>,
+        call: &Call,
+        mut question: Question,
+        permission: Permission,
+    ) -> Result<Found, Error> {
         let registry = call.registry();
         (registry.authorize(permission.clone(), Consistency::Stale, call.time_left())).await?;
         let catalog = registry.catalog_with(permission.clone())?;
-        count_lookup(registry, &permission);
+        question.services = services_of(&catalog, &permission);
+        count_lookups(registry, &question.services);
         let mut reader = Reader::new(registry, &catalog, &self.datacenter, SHORT_BUDGET);
         reader.needs_instances = question.kind == RecordType::SRV || asks_for_hosts(question.kind);
         let endpoints = reader.read(question.domain, &question.subject);
@@ -292,7 +303,13 @@ impl Resolver {
         endpoints: &[Endpoint],
         names: &[String],
     ) -> Arc<Records> {
-        let Question { key, domain, kind, .. } = question;
+        let Question {
+            key,
+            domain,
+            kind,
+            services,
+            ..
+        } = question;
         let (mut records, mut random) = (Records::new(self.ttl.positive), SmallRng::from_rng(&mut *self.random()));
         let addresses_of = |host: &Address| reader.addresses(host, &self.hosts);
         let is_service = matches!(question.subject, Subject::Service { .. });
@@ -304,6 +321,7 @@ impl Resolver {
         let (records, sources) = (Arc::new(records), reader.sources);
         let memory = records.memory() + sources.memory() + 2 * key.len();
         let version = Version {
+            services,
             permission,
             sources,
             expires: (!is_service || !names.is_empty()).then(|| Instant::now() + UNVERSIONED_AGE_MAX),
@@ -397,9 +415,17 @@ impl Resolver {
     }
 }
 
-/// Counts a query for the service that the permission is about.
-fn count_lookup(registry: &CallerRegistry, permission: &Permission) {
-    if let Permission::Service(_, service) = permission {
+/// The service that a permission is about, in each letter case in which it exists.
+fn services_of(catalog: &ReadableCatalog, permission: &Permission) -> Vec<ServiceKey> {
+    let Permission::Service(_, key) = permission else {
+        return Vec::new();
+    };
+    let others = catalog.services_in_any_case(&key.namespace, &key.service);
+    others.filter(|other| *other != key).chain([key]).cloned().collect()
+}
+
+fn count_lookups(registry: &CallerRegistry, services: &[ServiceKey]) {
+    for service in services {
         registry.count_lookup(service, None);
     }
 }

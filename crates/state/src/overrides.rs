@@ -346,9 +346,10 @@ impl ServiceOverrides {
     }
 
     /// Whether an instance of the service counts towards its minimum. Guards are left out, so that suspect instances
-    /// do not count.
+    /// do not count. Neither does an instance with the weight 0, which gets no calls.
     pub(crate) fn counts_as_available(&self, instance: &Instance) -> bool {
-        Filter::default().matches(instance, &self.effective_state(instance))
+        let state = self.effective_state(instance);
+        state.weight.get() > 0 && Filter::default().matches(instance, &state)
     }
 
     fn of_version(&self, instance: &Instance, effect: VersionEffect) -> Option<&Arc<VersionOverride>> {

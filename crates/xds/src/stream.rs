@@ -51,7 +51,7 @@ pub(crate) struct Stream {
     /// The name of the client among the callers of services: its cluster, or else its node.
     client_id: Option<Owner>,
     /// Keeps it among the present callers of the services whose endpoints it receives.
-    watching: BTreeMap<ServiceKey, Watching>,
+    watching: BTreeMap<ServiceKey, Vec<Watching>>,
     epoch: Epoch,
     /// The services that the client could read at the last response.
     readable: ReadableServices,

@@ -4242,7 +4242,7 @@ pub struct ServiceMetrics {
     /// The other instances that are draining.
     #[prost(uint32, tag = "7")]
     pub draining: u32,
-    /// The other instances that are disabled, also by an override.
+    /// The other instances that are disabled or have the weight 0, also by an override.
     #[prost(uint32, tag = "8")]
     pub disabled: u32,
     /// The minimum of available instances; 0 if there is none.

@@ -90,15 +90,19 @@ impl CallerRegistry {
         }
     }
 
-    /// Counts a lookup of a service in any letter case, if the caller may read it. The caller is watching until the
-    /// result is dropped. `client` is its id in the protocol.
-    pub fn count_in_any_case(&self, service: &ServiceKey, client: Option<&Owner>) -> Option<Watching> {
+    /// Counts a lookup of the services that have a name in any letter case, as far as the caller may read them. The
+    /// caller is watching until the result is dropped. `client` is its id in the protocol.
+    pub fn count_in_any_case(&self, service: &ServiceKey, client: Option<&Owner>) -> Vec<Watching> {
         let state = self.shared.consensus.view();
         let readable = self.grants(&state).readable();
         let spellings = state.services_in_any_case(&service.namespace, &service.service);
-        let mut keys = spellings.map(|found| found.key()).chain([service]);
-        let key = keys.find(|key| readable.contains(key))?;
-        self.count_watch(WatchScope::Service(key.clone()), None, client)
+        let mut keys: Vec<_> = spellings.map(|found| found.key()).collect();
+        if keys.is_empty() {
+            keys.push(service);
+        }
+        let keys = keys.into_iter().filter(|key| readable.contains(key));
+        keys.filter_map(|key| self.count_watch(WatchScope::Service(key.clone()), None, client))
+            .collect()
     }
 
     /// Counts a watch that the caller may open. None for operators.
@@ -134,7 +138,11 @@ impl CallerRegistry {
     fn has_service_in(&self, scope: &WatchScope) -> bool {
         let state = self.shared.consensus.view();
         match scope {
-            WatchScope::Service(service) => state.service(service).is_some(),
+            // A service with settings is no invented name, even while it has no instances.
+            WatchScope::Service(service) => {
+                state.service(service).is_some()
+                    || state.configured_services_from(service.clone()).next() == Some(service)
+            }
             WatchScope::Prefix(namespace, _) | WatchScope::Namespace(namespace) => {
                 state.services(namespace).next().is_some()
             }
@@ -164,7 +172,9 @@ impl CallerRegistry {
             let is_in_scope = match (&service, lookup.service()) {
                 (Some(service), _) => lookup.scope.covers(service),
                 (None, Some(key)) => key.namespace == namespace && operable.contains(key),
-                (None, None) => *lookup.scope.namespace() == namespace && operable.reaches(&namespace),
+                (None, None) => {
+                    *lookup.scope.namespace() == namespace && operable.within(&lookup.scope).reaches(&namespace)
+                }
             };
             is_in_scope && withdrawn.as_ref().is_none_or(|it| it.affects(&lookup.versions))
         });
@@ -183,14 +193,26 @@ impl CallerRegistry {
                 idle,
             });
         }
-        let is_missing = service.is_some_and(|key| state.service(&key).is_none());
         let value = CallerPage {
             callers,
-            observation: self.shared.lookups.observation(is_missing),
+            observation: self.observation(state, service.as_ref()),
             next,
         };
         let header = self.header(&view);
         Ok(WithHeader { header, value })
+    }
+
+    /// Dropped records of missing services count, unless the service has existed since before their last lookup.
+    fn observation(&self, state: &State, key: Option<&ServiceKey>) -> Observation {
+        let with_missing = self.shared.lookups.observation(true);
+        let service = key.and_then(|key| state.service(key));
+        let instances = service.iter().flat_map(|service| service.instances());
+        let first_ms = instances.map(|instance| instance.registered_at_ms()).min();
+        let age = first_ms.map(|first_ms| Duration::from_millis(self.shared.clock.wall_ms().saturating_sub(first_ms)));
+        if age > Some(with_missing.duration) {
+            return self.shared.lookups.observation(false);
+        }
+        with_missing
     }
 
     async fn name_of(&self, lookup: &Lookup, state: &State, readable: &ReadableServices) -> (NameSource, String) {

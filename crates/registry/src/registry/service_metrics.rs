@@ -27,7 +27,7 @@ pub struct ServiceMetrics {
     pub lapsed: u32,
     /// The other instances that are draining.
     pub draining: u32,
-    /// The other instances that are disabled.
+    /// The other instances that are disabled, or have the weight 0.
     pub disabled: u32,
     /// The minimum of available instances; 0 without one.
     pub min_available: u32,
@@ -110,6 +110,7 @@ impl CallerRegistry {
                 (_, Liveness::Lapsed, _) => &mut metrics.lapsed,
                 (.., Availability::Draining) => &mut metrics.draining,
                 (.., Availability::Disabled) => &mut metrics.disabled,
+                _ if instance.weight().get() == 0 => &mut metrics.disabled,
                 (_, Liveness::Suspect, _) => &mut metrics.suspect,
                 _ => &mut metrics.available,
             } += 1;

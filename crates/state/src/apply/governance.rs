@@ -25,7 +25,7 @@ pub(super) fn apply(state: &mut State, command: &GovernanceCommand) -> Applied {
             force,
         } => {
             if !force {
-                minimum_rules::check_version(state, spec.target())?;
+                minimum_rules::check_version(state, spec)?;
             }
             set_version_override(state, spec, *expires_after, *set_at_ms)
         }

@@ -5,8 +5,8 @@
 use std::collections::BTreeMap;
 
 use quorate_model::{
-    Availability, Instance, InstanceKey, NamespaceName, OverrideTarget, ServiceKey, VersionEffect, VersionTarget,
-    ZoneName,
+    Availability, Instance, InstanceKey, NamespaceName, OverrideSpec, OverrideTarget, ServiceKey, VersionOverrideSpec,
+    ZoneName, limits,
 };
 
 use crate::{Event, Mutation, Rejection, Shortfall, State};
@@ -56,8 +56,9 @@ impl AvailableCounts {
         }
         self.follow(state, events);
         let count = self.counts.entry(service.clone());
+        // The mutations of one entry cannot take a larger number below the minimum.
         let remaining = count
-            .or_insert_with(|| state.counted_available(&service))
+            .or_insert_with(|| state.counted_available_up_to(&service, required + limits::BATCH_ITEMS_MAX))
             .saturating_sub(1);
         reject((remaining < required).then(|| shortfall(&service, remaining, required)))
     }
@@ -80,10 +81,12 @@ impl AvailableCounts {
 }
 
 /// Rejects an override of an instance or a zone that would leave a service fewer instances than its minimum.
-pub(super) fn check_override(state: &State, target: &OverrideTarget) -> Result<(), Rejection> {
-    match target {
-        OverrideTarget::Weight { .. } => Ok(()),
-        OverrideTarget::Disable { key } => AvailableCounts::default().check_instance(state, key, &[]),
+pub(super) fn check_override(state: &State, spec: &OverrideSpec) -> Result<(), Rejection> {
+    match spec.target() {
+        OverrideTarget::Weight { .. } if spec.weight().is_some_and(|weight| weight.get() > 0) => Ok(()),
+        OverrideTarget::Disable { key } | OverrideTarget::Weight { key } => {
+            AvailableCounts::default().check_instance(state, key, &[])
+        }
         OverrideTarget::ZoneOut {
             namespace,
             service: None,
@@ -103,13 +106,20 @@ pub(super) fn check_override(state: &State, target: &OverrideTarget) -> Result<(
 }
 
 /// Rejects an override of a version that would leave fewer instances than the minimum, or none.
-pub(super) fn check_version(state: &State, target: &VersionTarget) -> Result<(), Rejection> {
-    let required = match target.effect {
-        VersionEffect::Disable => state.min_available(&target.service).get().max(1),
-        VersionEffect::Weight => return Ok(()),
+pub(super) fn check_version(state: &State, spec: &VersionOverrideSpec) -> Result<(), Rejection> {
+    let (target, weight) = (spec.target(), spec.weight());
+    if weight.is_some_and(|weight| weight.get() > 0) {
+        return Ok(());
+    }
+    let has_own_weight = |instance: &Instance| {
+        let key = instance.key().clone();
+        state.override_at(&OverrideTarget::Weight { key }).is_some()
     };
-    let has_version = |instance: &Instance| instance.spec().version() == Some(&target.version);
-    reject(find_shortfall(state, &target.service, required, has_version))
+    let is_removed = |instance: &Instance| {
+        instance.spec().version() == Some(&target.version) && (weight.is_none() || !has_own_weight(instance))
+    };
+    let required = state.min_available(&target.service).get().max(1);
+    reject(find_shortfall(state, &target.service, required, is_removed))
 }
 
 /// The sender may operate the whole namespace, so the rejection may name each service.

@@ -12,7 +12,7 @@ pub(super) fn apply(
     expires_after: Option<ExpiresAfter>,
     set_at_ms: u64,
 ) -> Applied {
-    minimum_rules::check_override(state, spec.target())?;
+    minimum_rules::check_override(state, spec)?;
     force(state, spec, expires_after, set_at_ms)
 }
 

@@ -19,18 +19,22 @@ impl State {
         self.minimums.get(service).copied().unwrap_or_default()
     }
 
-    /// The number of instances that count towards the minimum of a service: those that are available and not suspect.
+    /// The number of instances that count towards the minimum of a service: those that are available, not suspect, and
+    /// have a weight.
     pub fn counted_available(&self, key: &ServiceKey) -> usize {
-        let Some(service) = self.catalog.service(key) else {
-            return 0;
-        };
+        self.counted_available_up_to(key, usize::MAX)
+    }
+
+    pub(crate) fn counted_available_up_to(&self, key: &ServiceKey, max: usize) -> usize {
         let overrides = self.overrides.of_service(key);
-        if overrides.is_empty() {
-            return service.available();
-        }
-        service
-            .instances()
+        let instances = self
+            .catalog
+            .service(key)
+            .into_iter()
+            .flat_map(|service| service.instances());
+        instances
             .filter(|instance| overrides.counts_as_available(instance))
+            .take(max)
             .count()
     }
 

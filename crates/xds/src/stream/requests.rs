@@ -179,8 +179,7 @@ impl Stream {
         } else if let (Kind::Endpoints, Some(service)) = (kind, new_service) {
             self.session.watch(service);
             let watching = self.call.registry().count_in_any_case(service, self.client_id.as_ref());
-            self.watching
-                .extend(watching.map(|watching| (service.clone(), watching)));
+            self.watching.insert(service.clone(), watching);
             // While access is open, this records a caller that would be refused.
             drop((self.call.registry()).catalog_with(Permission::Service(ServiceAction::Read, service.clone())));
         }

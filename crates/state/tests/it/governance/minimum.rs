@@ -1,11 +1,15 @@
 //! The rules of the minimum of available instances.
 
 use proptest::prelude::*;
-use quorate_model::{Availability, FeatureLevel, MinAvailable, SettingsPatch, VersionEffect, limits};
-use quorate_state::{AtomicBatch, Command, Effect, Exemption, Limit, Operation, Outcome, Rejection};
+use quorate_model::{
+    Availability, FeatureLevel, MinAvailable, OverrideSpec, SettingsPatch, VersionEffect, VersionOverrideSpec, Weight,
+    limits,
+};
+use quorate_state::{AtomicBatch, Command, Effect, Exemption, GovernanceCommand, Limit, Operation, Outcome, Rejection};
 
 use super::{
-    accept, below, force_drain, force_override, register_in, service, set_minimum, set_version, three_instances,
+    accept, below, force_drain, force_override, governance, register_in, service, set_minimum, set_version,
+    three_instances, version_target,
 };
 use crate::samples::{
     Node, batch, deregister, disable_target, drain, grant, key, lapse, minimum_patch, raise_guard, register_with_lease,
@@ -96,6 +100,27 @@ fn changes_that_do_not_lower_the_number_are_accepted_below_the_minimum() {
         Outcome::Rejected(Rejection::NotFound)
     );
     assert_eq!(node.apply_unchanged(&drain("a", 0)), Outcome::Rejected(below(1, 5)));
+}
+
+#[test]
+fn weight_of_zero_counts_as_a_disable() {
+    let (zero, reason) = (Some(Weight::new(0)), || "why".parse().unwrap());
+    let of_instance = |id| Command::SetOverride {
+        spec: OverrideSpec::new(weight_target(id), zero, reason()).unwrap(),
+        expires_after: None,
+        set_at_ms: 0,
+    };
+    let of_version = governance(GovernanceCommand::SetVersionOverride {
+        spec: VersionOverrideSpec::new(version_target("2", VersionEffect::Weight), zero, reason()).unwrap(),
+        expires_after: None,
+        set_at_ms: 0,
+        force: false,
+    });
+    let mut node = three_instances(2);
+    accept(&mut node, &of_instance("a"));
+    for command in [of_instance("b"), of_version, drain("b", 0)] {
+        assert_eq!(node.apply_unchanged(&command), Outcome::Rejected(below(1, 2)));
+    }
 }
 
 #[test]
