@@ -13,7 +13,7 @@ use std::{
 };
 
 use quorate_client::{
-    Client, Registration, ServiceCache, TlsOptions,
+    Builder, Client, Registration, ServiceCache, TlsOptions,
     keys::{Lock, LockOptions},
 };
 use quorate_model::{
@@ -46,9 +46,11 @@ impl Demo {
     /// Starts the shop. Returns when the cluster has noticed the failing instance.
     pub(super) async fn start(plan: &Plan) -> Result<Self> {
         let mut demo = Self::default();
-        let operator = client(plan, "demo")?;
+        // The lookups of an operator do not appear in the graph.
+        let operator = builder(plan)?.operator(true).build()?;
         for service in &shop::SERVICES {
-            demo.start_service(&client(plan, service.name)?, service).await?;
+            let client = builder(plan)?.client_id(service.name.parse()?).build()?;
+            demo.start_service(&client, service).await?;
         }
         demo.write_keys(&operator).await?;
         for (service, minimum) in shop::MINIMUMS {
@@ -106,17 +108,16 @@ impl Demo {
     }
 }
 
-/// A client that appears under this name in the lists of callers.
-fn client(plan: &Plan, name: &str) -> Result<Client> {
+fn builder(plan: &Plan) -> Result<Builder> {
     let mut addresses = Vec::new();
     for number in 1..=plan.nodes() {
         addresses.push(MemberAddress::try_from(plan.client_address(number))?);
     }
-    let mut builder = Client::builder().endpoints(addresses).client_id(name.parse()?);
+    let mut builder = Client::builder().endpoints(addresses);
     if let Some(authority) = plan.authority() {
         builder = builder.tls(TlsOptions::default().ca_file(authority));
     }
-    Ok(builder.build()?)
+    Ok(builder)
 }
 
 fn spec(service: &Service, version: &str, zone: &str, listener: &TcpListener) -> Result<InstanceSpec> {
