@@ -22,7 +22,10 @@ export async function demo_has_a_timeline_callers_a_graph_keys_and_a_lock({ star
   await tab.go("#/graph");
   assert.equal(await tab.page.locator(".edge").count(), 10);
   await tab.audit();
-  await tab.choose("payments, 2 of 3 available");
+  await tab.page
+    .locator(".graph")
+    .getByRole("link", { name: /payments.*2 of 3 available/ })
+    .press("Enter");
   await tab.seesRows("Instances", ["payments-3", "payments-1", "payments-2"]);
   await tab.go("#/keys/shop%2Fdb%2Fpool");
   await tab.sees("for the sale", "first deployment");

@@ -61,16 +61,14 @@ function drawing(edges, services) {
         ? "not registered"
         : "client";
     const parts = [
-      h("title", {}, name),
+      name.length > NAME_MAX && h("title", {}, name),
       h("rect", { width: NODE.width, height: NODE.height, rx: 8 }),
       h("path", { class: `icon ${tone}`, d: SHAPES[tone], transform: "translate(12 13)" }),
       h("text", { x: 32, y: 24 }, name.length > NAME_MAX ? `${name.slice(0, NAME_MAX - 1)}…` : name),
       h("text", { x: 32, y: 41, class: "counts" }, text),
     ];
     const box = h("g", { class: `node ${tone}`, transform: `translate(${x} ${y})` }, parts);
-    return summary || used.has(name)
-      ? h("a", { href: href("services", name), "aria-label": `${name}, ${text}` }, box)
-      : box;
+    return summary || used.has(name) ? h("a", { href: href("services", name) }, box) : box;
   });
   const arrow = h(
     "marker",
