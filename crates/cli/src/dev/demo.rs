@@ -76,6 +76,10 @@ impl Demo {
         for (number, version) in (1..).zip(service.versions) {
             let id = format!("{}-{number}", service.name);
             let host = self.registrations.len() % (2 * ZONES.len());
+            #[expect(
+                clippy::disallowed_methods,
+                reason = "the demo stands for programs outside of a member"
+            )]
             let listener = TcpListener::bind((Ipv4Addr::new(127, 0, 1, 11 + u8::try_from(host)?), 0)).await?;
             let spec = spec(service, version, ZONES[host % ZONES.len()], &listener)?;
             let is_failing = if id == shop::FAILING {
