@@ -186,7 +186,7 @@ pub(crate) async fn health_by_id(call: Arc<Call>) -> Result<Response, Refusal> {
 /// The health of all services with a name on the node of the client.
 pub(crate) async fn health_by_name(call: Arc<Call>) -> Result<Response, Refusal> {
     call.required("Missing service Name")?;
-    drop(super::count_lookup(&call, &crate::index::Topic::health(&call.argument)));
+    drop(super::count_lookup(&call, &Topic::health(&call.argument)));
     let response = respond_with_list(call, |call, view| {
         let name = &call.argument;
         let services: Vec<_> = services_on(call, view, &call.agent)
