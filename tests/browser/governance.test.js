@@ -10,7 +10,7 @@ export async function start_page_shows_the_problems_of_the_demo({ start, open })
 }
 
 export async function demo_has_a_timeline_callers_a_graph_keys_and_a_lock({ start, open }) {
-  const cluster = await start({ flags: ["--demo"] });
+  const cluster = await start({ nodes: 3, flags: ["--demo"] });
   const tab = await open(`${cluster.url()}/ui/#/services/payments`);
   await tab.click("Timeline", "link");
   await tab.sees("payments-3", "HTTP 503");
@@ -55,8 +55,15 @@ export async function override_of_a_version_withdraws_it_until_it_is_cleared({ s
   await cluster.register("web", "old", { version: "1.0" });
   await cluster.register("web", "new", { version: "2.0" });
   const tab = await open(`${cluster.url()}/ui/#/services/web`);
+  await cluster.call("PATCH", "services/web/settings", { minAvailable: 2 });
+  tab.expected = /status of 409/;
   await tab.click("Set override");
-  await tab.fill({ Effect: "No calls to a version", Version: "2.0", Reason: "crashes" });
+  await tab.fill({ Effect: "No calls to a version", Version: "1.0", Reason: "crashes" });
+  await tab.click("Set");
+  await tab.sees("Overrule the minimum");
+  await tab.fill({ Version: "2.0" });
+  assert.equal(await tab.page.getByText("Overrule the minimum").count(), 0, "other values cannot be forced");
+  await cluster.call("PATCH", "services/web/settings", { minAvailable: 0 });
   await tab.confirm("Set");
   assert.deepEqual(await cluster.resolve("web"), ["old"]);
   await tab.click("Clear no calls to version 2.0");

@@ -131,7 +131,9 @@ export async function guard_is_raised_and_dropped_and_a_refusal_shows_its_reason
   const tab = await open(`${cluster.url()}/ui/#/guards`);
   tab.expected = /status of 400/;
   await tab.click("Raise guard");
-  await tab.fill({ Service: "no name!" });
+  await tab.fill({ Protects: "all namespaces" });
+  await tab.sees("In all namespaces");
+  await tab.fill({ Protects: "a service", Service: "no name!" });
   await tab.click("Raise");
   await tab.sees("INVALID_ARGUMENT");
   await tab.audit();

@@ -6,6 +6,7 @@ mod shop;
 use std::{
     error::Error,
     net::Ipv4Addr,
+    ops::RangeInclusive,
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering},
@@ -47,10 +48,12 @@ impl Demo {
     pub(super) async fn start(plan: &Plan) -> Result<Self> {
         let mut demo = Self::default();
         // The lookups of an operator do not appear in the graph.
-        let operator = builder(plan)?.operator(true).build()?;
+        let operator = builder(plan, 1..=plan.nodes())?.operator(true).build()?;
         for service in &shop::SERVICES {
-            let client = builder(plan)?.client_id(service.name.parse()?).build()?;
-            demo.start_service(&client, service).await?;
+            demo.start_instances(&operator, service).await?;
+        }
+        for service in &shop::SERVICES {
+            demo.start_watches(plan, service).await?;
         }
         demo.write_keys(&operator).await?;
         for (service, minimum) in shop::MINIMUMS {
@@ -72,7 +75,7 @@ impl Demo {
         Ok(demo)
     }
 
-    async fn start_service(&mut self, client: &Client, service: &Service) -> Result<()> {
+    async fn start_instances(&mut self, client: &Client, service: &Service) -> Result<()> {
         for (number, version) in (1..).zip(service.versions) {
             let id = format!("{}-{number}", service.name);
             let host = self.registrations.len() % (2 * ZONES.len());
@@ -87,10 +90,19 @@ impl Demo {
             let registration = client.registration(service.name.parse()?, id.parse()?, spec.into());
             self.registrations.push(registration.owner(id.parse()?).open().await?);
         }
-        for used in service.uses {
-            let cache = client.cache(&used.parse()?, Filter::default()).open();
-            cache.ready().await?;
-            self.caches.push(cache);
+        Ok(())
+    }
+
+    /// Watches at every member, because the web interface of a member shows only the callers of that member.
+    async fn start_watches(&mut self, plan: &Plan, service: &Service) -> Result<()> {
+        for number in 1..=plan.nodes() {
+            let named = builder(plan, number..=number)?.client_id(service.name.parse()?);
+            let client = named.discover(false).build()?;
+            for used in service.uses {
+                let cache = client.cache(&used.parse()?, Filter::default()).open();
+                cache.ready().await?;
+                self.caches.push(cache);
+            }
         }
         Ok(())
     }
@@ -108,9 +120,10 @@ impl Demo {
     }
 }
 
-fn builder(plan: &Plan) -> Result<Builder> {
+/// The builder of a client for the members with these numbers.
+fn builder(plan: &Plan, members: RangeInclusive<u8>) -> Result<Builder> {
     let mut addresses = Vec::new();
-    for number in 1..=plan.nodes() {
+    for number in members {
         addresses.push(MemberAddress::try_from(plan.client_address(number))?);
     }
     let mut builder = Client::builder().endpoints(addresses);

@@ -107,6 +107,7 @@ export function raiseGuard() {
   };
   return ask({
     title: "Raise a guard",
+    scope: ({ kind }) => (kind === "zone" || kind === "cluster" ? "In all namespaces" : undefined),
     content: ({ kind = "service" }) => [
       h("p", {}, "While the guard is raised, instances whose leases lapse stay in responses, also if they are dead."),
       choice("Protects", "kind", [

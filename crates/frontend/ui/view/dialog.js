@@ -11,7 +11,7 @@ const NOTICE_MS = 6000;
  * @typedef {Record<string, string>} Values
  * @typedef {object} Question
  * @property {string} title
- * @property {string} [scope] Where the change applies; by default the namespace of the tab.
+ * @property {string | ((values: Values) => string | undefined)} [scope] Where the change applies; by default the namespace of the tab.
  * @property {(values: Values) => Child} content Its effect, and the fields.
  * @property {string} confirm The label of the button.
  * @property {boolean} [isDangerous]
@@ -64,7 +64,13 @@ export function ask(question) {
     event.preventDefault();
     run(() => question.submit(values(), data()));
   };
+  // A refusal and its remedy apply only to the values that were sent.
+  const oninput = () => {
+    problem = null;
+    draw();
+  };
   const draw = () => {
+    const scope = typeof question.scope === "function" ? question.scope(values()) : question.scope;
     const remedy = problem && question.remedy?.(problem, values());
     const refusal =
       problem && callout("bad", problem.reason && h("code", {}, problem.reason), h("p", {}, problem.message));
@@ -75,7 +81,7 @@ export function ask(question) {
     );
     const parts = [
       h("h2", { id }, question.title),
-      h("p", { class: "scope" }, question.scope ?? ["In the namespace ", h("strong", {}, namespace())]),
+      h("p", { class: "scope" }, scope ?? ["In the namespace ", h("strong", {}, namespace())]),
       h("div", { class: "fields" }, question.content(values())),
       h("div", { role: "alert", tabindex: "-1" }, refusal),
       actions(
@@ -84,21 +90,26 @@ export function ask(question) {
         confirm,
       ),
     ];
-    render(dialog, h("form", { onsubmit, onchange: draw }, parts));
+    render(dialog, h("form", { onsubmit, oninput }, parts));
   };
 
+  draw();
+  return show(dialog, question.done);
+}
+
+/** @param {HTMLDialogElement} dialog @param {string} [done] @returns {Promise<boolean>} */
+function show(dialog, done) {
   // One press of Escape must not discard an edited text.
   dialog.addEventListener("input", ({ target }) => {
     if (target instanceof HTMLTextAreaElement) dialog.oncancel = (event) => event.preventDefault();
   });
 
-  draw();
   document.body.append(dialog);
   dialog.showModal();
   return new Promise((resolve) => {
     dialog.addEventListener("close", () => {
       dialog.remove();
-      if (dialog.returnValue && question.done) announce(question.done);
+      if (dialog.returnValue && done) announce(done);
       resolve(dialog.returnValue !== "");
     });
   });
