@@ -34,7 +34,7 @@ export async function token_that_may_only_read_sees_unknown_values_and_no_action
   await tab.sees("The token was refused");
   await tab.audit();
   await tab.signIn(secret);
-  await tab.sees("needs the rule cluster-read", "Only the services that this token may read", "1 of 1 healthy");
+  await tab.sees("Failed members are missing", "Only the services that this token may read", "1 of 1 healthy");
   const pages = {
     "services/orders?instance=a": "Endpoints",
     "services/orders?tab=callers": "needs the rule operate",

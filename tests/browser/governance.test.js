@@ -20,6 +20,7 @@ export async function demo_has_a_timeline_callers_a_graph_keys_and_a_lock({ star
   await tab.seesRows("Used services", ["cart", "inventory", "payments", "shipping"]);
   await tab.audit();
   await tab.go("#/graph");
+  await tab.sees("only 1 of 3 members");
   assert.equal(await tab.page.locator(".edge").count(), 10);
   await tab.audit();
   await tab.page
@@ -69,4 +70,27 @@ export async function override_of_a_version_withdraws_it_until_it_is_cleared({ s
   await tab.click("Clear no calls to version 2.0");
   await tab.confirm("Clear");
   assert.deepEqual(await cluster.resolve("web"), ["new", "old"]);
+}
+
+export async function host_is_drained_whole_or_not_at_all({ start, open }) {
+  const cluster = await start();
+  for (const service of ["api", "web"]) await cluster.register(service, "a");
+  await cluster.register("web", "b", { address: "10.0.0.2", weight: 0 });
+  await cluster.call("PATCH", "services/web/settings", { minAvailable: 1 });
+  await cluster.call("PATCH", "services/api/settings", { minAvailable: 1 });
+  const tab = await open(`${cluster.url()}/ui/#/hosts/10.0.0.1`);
+  tab.expected = /status of 409/;
+  await tab.click("Drain host");
+  await tab.click("Drain");
+  await tab.sees("BELOW_MINIMUM", "api/a, web/a");
+  assert.deepEqual([await cluster.resolve("api"), await cluster.resolve("web")], [["a"], ["a", "b"]]);
+  await tab.confirm("Overrule the minimum");
+  assert.deepEqual([await cluster.resolve("api"), await cluster.resolve("web")], [[], ["b"]]);
+  await tab.sees("0 of 2");
+  await tab.click("Enable host");
+  await tab.confirm("Enable");
+  await tab.go("#/services/web");
+  await tab.sees("1 of 2", "weight 0");
+  await tab.go("#/services/nope");
+  await tab.sees("No service with this name");
 }

@@ -3,6 +3,7 @@
 import { namespace, write } from "../api.js";
 import { ask, field } from "../view/dialog.js";
 import { h } from "../view/dom.js";
+import { count, some } from "../view/format.js";
 
 /**
  * Offers to repeat a change with `force` if the minimum of available instances refuses it.
@@ -32,6 +33,30 @@ export function setAvailability(verb, { namespace: space, service, id }) {
     ...forcible((_, force) =>
       write("POST", `services/_/instances/_/${verb.toLowerCase()}`, { namespace: space, service, id, force }),
     ),
+  });
+}
+
+/** Changes instances of a host: all, or none. @param {"Drain" | "Enable"} verb @param {string} host @param {Instance[]} instances */
+export function setHostAvailability(verb, host, instances) {
+  const availability = verb === "Drain" ? "draining" : "enabled";
+  const names = some(
+    instances.map(({ service, id }) => `${service}/${id}`),
+    10,
+  );
+  return ask({
+    title: `${verb} ${count(instances.length, "instance")} at ${host}?`,
+    content: () => [
+      h("p", {}, `For each of them: ${EFFECTS[verb][0]} Instances in other namespaces do not change.`),
+      h("p", {}, names),
+    ],
+    confirm: verb,
+    done: `The instances at ${host} are ${availability}.`,
+    ...forcible((_, force) => {
+      const items = instances.map(({ namespace: space, service, id }) => ({
+        setAvailability: { namespace: space, service, id, availability, force },
+      }));
+      return write("POST", "batch", { atomic: true, items });
+    }),
   });
 }
 

@@ -6,18 +6,19 @@ const ORDER = ["bad", "warn", "unknown", "idle", "good"];
 /** Sorts the worst first. @param {{ tone: Tone }} state */
 export const rank = ({ tone }) => ORDER.indexOf(tone);
 
-/** Whether an instance counts towards a minimum: lookups return it, and it is not suspect. @param {Instance} instance */
-export function isAvailable({ availability, health, liveness }) {
+/** Whether an instance counts towards a minimum: lookups return it, it has a weight, and it is not suspect. @param {Instance} instance */
+export function isAvailable({ availability, health, liveness, weight }) {
   const isAlive = liveness !== "lapsed" && liveness !== "suspect";
-  return isAlive && availability === "enabled" && (health === "passing" || health === "warning");
+  return isAlive && weight > 0 && availability === "enabled" && (health === "passing" || health === "warning");
 }
 
 /** @param {Instance} instance @returns {State} */
-export function instanceState({ availability, health, liveness }) {
+export function instanceState({ availability, health, liveness, weight }) {
   const also = availability === "enabled" ? "" : `, ${availability}`;
   if (liveness === "lapsed") return { tone: "bad", label: `lapsed${also}` };
   if (health === "critical") return { tone: "bad", label: `critical${also}` };
   if (availability !== "enabled") return { tone: "idle", label: availability };
+  if (weight === 0) return { tone: "idle", label: "weight 0" };
   if (health === "unknown") return { tone: "unknown", label: "not checked yet" };
   if (liveness === "suspect") return { tone: "warn", label: "suspect" };
   return health === "warning" ? { tone: "warn", label: "warning" } : { tone: "good", label: "available" };

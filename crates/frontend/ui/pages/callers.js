@@ -1,8 +1,9 @@
 // The callers of a service, and the services that it looks up.
 
 import { mayOperate } from "../data/access.js";
+import { useStatus } from "../data/cluster.js";
 import { useCallers, useServices } from "../data/services.js";
-import { badge, card, empty, forbidden, link, loaded, note, time, userText } from "../view/components.js";
+import { badge, callout, card, empty, forbidden, link, loaded, note, time, userText } from "../view/components.js";
 import { h } from "../view/dom.js";
 import { href } from "../view/route.js";
 import { table } from "../view/table.js";
@@ -10,13 +11,21 @@ import { table } from "../view/table.js";
 /** States what a list of callers proves. @param {Callers} callers */
 export const observation = ({ sinceMs, nextPageToken }) =>
   note(
-    "These are only the lookups at the member that serves this page; ",
-    h("code", {}, "quorate callers"),
-    " has those of all members. The observation began ",
+    "The observation began ",
     time(sinceMs),
     ". A client can keep an address without another lookup.",
     nextPageToken && " There are more callers than shown.",
   );
+
+/** Warns that the other members have callers of their own. */
+export function oneMemberWarning() {
+  const members = useStatus().data?.members.length ?? 1;
+  const extent = h("strong", {}, `These are the callers of only 1 of ${members} members.`);
+  return (
+    members > 1 &&
+    callout("warn", extent, " The command ", h("code", {}, "quorate callers"), " merges those of all members.")
+  );
+}
 
 /** @param {string} label @param {Caller[]} rows @param {("name" | "service")[]} ends The sides of a lookup that have a column. */
 export function callerTable(label, rows, ends, prefix = "") {
@@ -69,7 +78,12 @@ export function callerCards(service) {
       !mayOperate("*") && note("Only the services that this token may operate are shown."),
     ];
   });
-  return [card("Used by", null, usedBy), card("Uses", null, uses), readerCard(useCallers(service).data)];
+  return [
+    oneMemberWarning(),
+    card("Used by", null, usedBy),
+    card("Uses", null, uses),
+    readerCard(useCallers(service).data),
+  ];
 }
 
 /** @param {Callers | null} data */

@@ -1,10 +1,12 @@
 // The addresses at which instances run.
 
+import { setHostAvailability } from "../actions/instances.js";
 import { useCatalog } from "../catalog/client.js";
-import { mayRead } from "../data/access.js";
+import { mayDrain, mayRead } from "../data/access.js";
 import { groupRank, groupState, isAvailable } from "../data/health.js";
 import {
   badge,
+  button,
   card,
   empty,
   filterField,
@@ -55,6 +57,27 @@ export function hostsPage() {
   ];
 }
 
+/** @param {string} address @param {Instance[]} all */
+function hostButtons(address, all) {
+  const change = (/** @type {"Drain" | "Enable"} */ verb, /** @type {Instance[]} */ instances) => {
+    const needs = !instances.every(({ service }) => mayDrain(service)) && "register or operate";
+    return (
+      instances.length > 0 && button(`${verb} host`, () => setHostAvailability(verb, address, instances), { needs })
+    );
+  };
+  // Enabling does not end an override.
+  const stopped = all.filter(
+    ({ availability, overrides }) => availability !== "enabled" && overrides.every((kind) => kind === "weight"),
+  );
+  return [
+    change("Enable", stopped),
+    change(
+      "Drain",
+      all.filter(({ availability }) => availability === "enabled"),
+    ),
+  ];
+}
+
 /** @param {string} address */
 export function hostPage(address) {
   if (!mayRead(null))
@@ -73,7 +96,11 @@ export function hostPage(address) {
   ]);
   const isCounted = instances > 0 && all.length === instances;
   return [
-    heading(userText(address), isCounted && [badge(groupState(counts)), healthBar(counts)]),
+    heading(
+      userText(address),
+      isCounted && [badge(groupState(counts)), healthBar(counts)],
+      isCounted && hostButtons(address, all),
+    ),
     card("Instances", null, content),
   ];
 }

@@ -6,7 +6,19 @@ import { mayRead, mayReadCluster } from "../data/access.js";
 import { memberName, memberState, membersOf, tolerance, useCluster } from "../data/cluster.js";
 import { groupRank, groupState, instanceState, rank } from "../data/health.js";
 import { useGuards, useInstances, useServices } from "../data/services.js";
-import { badge, card, empty, heading, healthBar, icon, link, loaded, note, userText } from "../view/components.js";
+import {
+  badge,
+  callout,
+  card,
+  empty,
+  heading,
+  healthBar,
+  icon,
+  link,
+  loaded,
+  note,
+  userText,
+} from "../view/components.js";
 import { h } from "../view/dom.js";
 import { count, duration, number } from "../view/format.js";
 import { failure } from "../view/instances.js";
@@ -172,10 +184,12 @@ export function overviewPage() {
   };
   const pending = [cluster, all, guards].find(({ data }) => !data);
   const summary = findings.length
-    ? `${count(findings.length, "problem")} in all namespaces, the worst first`
+    ? `${count(findings.length, isKnown ? "problem" : "visible problem")} in all namespaces, the worst first`
     : "All namespaces";
   return [
     heading("Overview", summary),
+    !mayReadCluster() &&
+      callout("unknown", "Failed members are missing from this page: their health needs the rule cluster-read."),
     h(
       "div",
       { class: "tiles" },

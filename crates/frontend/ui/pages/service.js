@@ -60,6 +60,8 @@ export function servicePage(name) {
       button("Set minimum", () => setMinimum(name, minAvailable), { needs }),
       button("Set override", () => setOverride(name), { needs }),
     ),
+    instances?.length === 0 &&
+      callout("unknown", `No service with this name is registered in the namespace ${namespace()}.`),
     guards.map(({ scope }) =>
       callout(
         "warn",
@@ -90,7 +92,7 @@ function instanceCards(name, resource) {
   const matches = matcher(param("filter"));
   const content = loaded(resource, ({ instances, nextPageToken }) => {
     if (instances.length === 0)
-      return empty("No instances", "This service has no instance now. Its timeline shows those that have left.");
+      return empty("No instances", "Check the name and the namespace. The timeline shows instances that have left.");
     const rows = instances.filter(
       ({ instance }) =>
         matches(searchText(instance)) && !(param("problems") && instanceState(instance).tone === "good"),
