@@ -1,12 +1,13 @@
 //! Commands that report on services: their callers, events and metrics.
 
 use quorate_client::Observation;
+use quorate_model::{Filter, Include, ServiceName, Version};
 
 use super::{Context, all_members::member_list};
 use crate::{
     args::{CallersArgs, EventsArgs, OutputFormat, ServiceMetricsArgs},
     failure::Failure,
-    output::{CallersView, GraphView, MetricsView, TimelineView},
+    output::{self, CallersView, GraphView, MetricsView, TimelineView},
 };
 
 pub(super) async fn callers(context: &Context, args: &CallersArgs) -> Result<(), Failure> {
@@ -23,6 +24,9 @@ pub(super) async fn callers(context: &Context, args: &CallersArgs) -> Result<(),
     } else {
         context.print(&CallersView::new(&response, args))?;
     }
+    if let Some(service) = &args.service {
+        warn_if_absent(context, service, args.version.clone()).await;
+    }
     let members = response.value.members.iter();
     let silent = members.filter(|member| member.observation == Observation::Silent);
     let silent: Vec<_> = silent.map(|member| member.id).collect();
@@ -37,6 +41,9 @@ pub(super) async fn callers(context: &Context, args: &CallersArgs) -> Result<(),
 
 pub(super) async fn events(context: &Context, args: &EventsArgs) -> Result<(), Failure> {
     let response = context.send(context.client.events(&args.service)).await?;
+    if response.value.events.is_empty() {
+        warn_if_absent(context, &args.service, None).await;
+    }
     context.print(&TimelineView::from(&response))
 }
 
@@ -51,5 +58,25 @@ pub(super) async fn metrics(context: &Context, args: &ServiceMetricsArgs) -> Res
     match &args.service {
         Some(service) => context.require_service(service, !response.value.is_empty()),
         None => Ok(()),
+    }
+}
+
+/// Warns about a service or a version without instances. That is allowed, but the name may be mistyped.
+pub(super) async fn warn_if_absent(context: &Context, service: &ServiceName, version: Option<Version>) {
+    let of_version = version
+        .as_ref()
+        .map(|it| format!(" of version {it}"))
+        .unwrap_or_default();
+    let filter = Filter {
+        version: version.map(Into::into),
+        include: Include::All,
+        ..Filter::default()
+    };
+    let found = context.send(context.client.resolve(service, filter)).await;
+    if found.is_ok_and(|found| found.value.instances.is_empty()) {
+        output::print_message(format_args!(
+            "warning: {service} has no instance{of_version} in namespace {}: check the spelling",
+            context.namespace
+        ));
     }
 }

@@ -34,6 +34,8 @@ async fn set(context: &Context, args: &OverrideSetArgs) -> Result<(), Failure> {
         }
         AnyOverride::Version(spec) => {
             require_atomic_level(context).await?;
+            let target = spec.target();
+            governance::warn_if_absent(context, &target.service.service, Some(target.version.clone())).await;
             context
                 .send_write(wait, client.set_version_override(spec, expires_after))
                 .await?
