@@ -195,7 +195,7 @@ mod tests {
 
     #[test]
     fn table_has_the_methods_of_the_contract() {
-        let own = REGISTRY.iter().chain(KEYS).chain(CLUSTER);
+        let own = REGISTRY.iter().chain(KEYS).chain(CLUSTER).chain(GOVERNANCE);
         assert_eq!(own.count(), contract::public_methods().count());
         for path in contract::public_methods() {
             let described = contract::method(&path[1..]).unwrap();
