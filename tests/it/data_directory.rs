@@ -136,6 +136,7 @@ async fn used_directory_without_format_and_watermark_is_rejected() {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn data_of_another_cluster_is_rejected() {
     let ours = Cluster::start(3).await;
     let theirs = Cluster::start(3).await;

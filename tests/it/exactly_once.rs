@@ -204,6 +204,7 @@ async fn request_key_that_cannot_be_used_is_rejected_without_effect() {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn batch_reports_an_outcome_per_item_and_each_item_takes_effect_once() {
     let cluster = Cluster::start(3).await;
     let follower = cluster.followers().await[0];

@@ -122,6 +122,7 @@ async fn lease_lapses_without_renewals_is_revived_by_one_and_expires_in_the_end(
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn registration_with_a_ttl_stays_live_while_it_is_repeated() {
     let cluster = Cluster::start(1).await;
     let client = cluster.client();

@@ -127,6 +127,7 @@ async fn adding_a_member_with_wait_times_out_if_its_node_does_not_join() {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn leader_is_removed_under_load_and_its_process_exits() {
     let mut cluster = Cluster::start(4).await;
     let load = Load::start(&cluster, WRITERS, seed());

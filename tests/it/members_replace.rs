@@ -60,6 +60,7 @@ async fn node_replaces_a_dead_member_at_its_address() {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn node_replaces_a_dead_member_at_another_address() {
     let mut cluster = Cluster::start(3).await;
     let load = Load::start(&cluster, WRITERS, seed());

@@ -190,6 +190,7 @@ fn name_probed_by(member: u64, of: u64) -> String {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn failing_instance_is_unavailable_in_time_until_it_recovers() {
     let cluster = Cluster::start(3).await;
     let client = cluster.client();

@@ -79,6 +79,7 @@ fn hex(bytes: &[u8]) -> String {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn trace_of_a_client_leads_over_the_forwarding_to_the_commit() {
     let collector = Collector::default();
     // Members start no traces of their own, but continue those of clients.

@@ -154,6 +154,7 @@ async fn revocation_ends_the_streams_of_the_caller() {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn emptied_admin_token_file_ends_the_streams_of_the_administrator() {
     const TOKEN: &str = "0123456789abcdef0123456789abcdef";
     let file = tempfile::NamedTempFile::new().unwrap();

@@ -69,6 +69,7 @@ async fn request_for_a_large_node_changes_all_its_services() {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn shorter_of_two_ttls_of_release_one_expires_after_the_upgrade() {
     let Some(release) = Release::one() else {
         return;

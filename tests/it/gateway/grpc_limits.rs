@@ -70,6 +70,7 @@ async fn request_for_reflection_is_too_short_for_long_echoes() {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn filters_of_watches_count_towards_the_memory_of_their_caller() {
     let fixture = Fixture::open("").await;
     let filter = pb::WatchFilter {

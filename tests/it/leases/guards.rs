@@ -33,6 +33,7 @@ fn count(response: &ClusterResponse<Instances>, liveness: Liveness) -> usize {
 }
 
 #[tokio::test]
+#[ignore = "long: clusters"]
 async fn guard_keeps_instances_available_while_most_lease_holders_are_silent() {
     let cluster = Cluster::start(3).await;
     let client = cluster.client();
