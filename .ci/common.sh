@@ -119,7 +119,7 @@ unpack_consul() {
     fi
 }
 
-# Builds the binary, the examples, all tests and the benchmarks. .ci/compile checks the lints and the documentation.
+# Builds the binary, the examples, all tests and the benchmarks. .ci/compile queues the checks of each crate.
 build() {
     cargo build --profile test --workspace --all-targets --locked --keep-going
 }
