@@ -184,7 +184,7 @@ async fn command_has_the_terminal_and_gets_each_interrupt_once() {
     let (cluster, host) = (Cluster::start(1).await, Loopback::claim());
     let script = "trap 'echo interrupted' INT; trap 'echo reloaded' HUP\n\
                   read a; read b </dev/tty; [ -t 0 ] && [ -t 1 ] && echo \"got $a $b from $WRAPPER.\"\n\
-                  while :; do sleep 0.05; done";
+                  while [ -t 1 ]; do sleep 0.05; done";
     let command = format!(
         "export WRAPPER=$$; exec \"$BINARY\" run --service=web --port={PORT} --address={} --endpoints={} -- sh -c \"$SCRIPT\"",
         host.port(PORT).ip(),
@@ -222,11 +222,14 @@ async fn command_has_the_terminal_and_gets_each_interrupt_once() {
     let signal = |signal| rustix::process::kill_process(wrapper, signal).unwrap();
     keys.write_all(b"\x03").await.unwrap();
     screen_with("interrupted", 1).await;
+    // The kernel merges equal signals that a process has not handled yet.
+    signal(Signal::HUP);
+    screen_with("reloaded", 1).await;
     // The terminal sends no signal to the command here, so the wrapper has to.
     signal(Signal::INT);
     screen_with("interrupted", 2).await;
     signal(Signal::HUP);
-    assert_eq!(screen_with("reloaded", 1).await.matches("interrupted").count(), 2);
+    assert_eq!(screen_with("reloaded", 2).await.matches("interrupted").count(), 2);
     signal(Signal::TERM);
     assert_eq!(terminal.wait().await.unwrap().code(), Some(143));
 }
