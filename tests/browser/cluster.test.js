@@ -75,6 +75,10 @@ export async function roles_and_tokens_are_created_changed_and_removed({ start, 
   await tab.sees("key-read default/shop/*");
   await tab.click("Edit shop");
   await tab.fill({ Rules: "operate default/web" });
+  await cluster.call("PUT", "roles/shop", { rules: ["read default/*", "cluster-read"] });
+  await tab.click("Save");
+  await tab.sees("Another writer has changed this role", "+ cluster-read");
+  assert.match(JSON.stringify((await cluster.call("GET", "roles")).roles.at(-1)), /cluster-read/);
   await tab.confirm("Save");
   const role = (await cluster.call("GET", "roles")).roles.find(({ name }) => name === "shop");
   assert.deepEqual(role, { name: "shop", rules: ["operate default/web"], keyRules: null });

@@ -20,7 +20,7 @@ export async function demo_has_a_timeline_callers_a_graph_keys_and_a_lock({ star
   await tab.seesRows("Used services", ["cart", "inventory", "payments", "shipping"]);
   await tab.audit();
   await tab.go("#/graph");
-  await tab.sees("only 1 of 3 members");
+  await tab.sees("The complete observation began");
   assert.equal(await tab.page.locator(".edge").count(), 10);
   await tab.audit();
   await tab.page
@@ -32,6 +32,22 @@ export async function demo_has_a_timeline_callers_a_graph_keys_and_a_lock({ star
   await tab.sees("for the sale", "first deployment");
   await tab.go("#/locks");
   await tab.seesRows("Locks", ["shop/locks/stock-import"]);
+}
+
+export async function callers_of_other_members_are_shown_and_a_dead_member_is_named({ start, open }) {
+  const cluster = await start({ nodes: 3 });
+  await cluster.register("web", "a");
+  for (const member of [2, 3]) {
+    const headers = { "quorate-client-id": `client-${member}` };
+    await fetch(`${cluster.url(member)}/v1/services/web/instances`, { headers });
+  }
+  const tab = await open(`${cluster.url()}/ui/#/services/web?tab=callers`);
+  await tab.seesRows("Callers", ["client-2", "client-3"]);
+  assert.equal(await tab.page.getByText("Callers may be missing").count(), 0);
+  await cluster.kill(3);
+  await tab.sees("Callers may be missing", "3 does not respond", "The time of observation is unknown");
+  await tab.seesRows("Callers", ["client-2"]);
+  await tab.audit();
 }
 
 export async function drain_below_the_minimum_shows_the_refusal_and_can_be_forced({ start, open }) {

@@ -118,6 +118,33 @@ fn records(path: &Path) -> Vec<Value> {
 }
 
 #[tokio::test]
+async fn forced_changes_are_marked() {
+    let audited = AuditedMember::start().await;
+    audited.register_all(0..1).await;
+    for line in [
+        "drain web --id=i0",
+        "disable web --id=i0",
+        "override set web --id=i0 --disable --reason=test",
+        "override set web --version=1.0 --disable --reason=test",
+    ] {
+        let arguments: Vec<&str> = line.split(' ').chain(["--force"]).collect();
+        audited.cluster.run_ok(&arguments).await;
+        audited.cluster.run_ok(&arguments[..arguments.len() - 1]).await;
+    }
+    audited.cluster.member(1).terminate().await;
+    let records = records(&audited.audit_file());
+    let targets: Vec<&str> = records
+        .iter()
+        .skip(1)
+        .map(|it| it["target"].as_str().unwrap())
+        .collect();
+    assert_eq!(targets.len(), 8, "{targets:?}");
+    for pair in targets.chunks(2) {
+        assert_eq!(pair[0].strip_prefix("force "), Some(pair[1]), "{targets:?}");
+    }
+}
+
+#[tokio::test]
 async fn writes_items_of_batches_and_refusals_are_recorded() {
     let audited = AuditedMember::start().await;
     let member = audited.cluster.member(1);

@@ -71,6 +71,7 @@ const LEASE: &[&str] = &[
     "renewedAgoMs",
     "strict",
     "ttlMs",
+    "unguarded",
     "windowStart",
 ];
 

@@ -5,6 +5,7 @@ mod guards;
 mod pauses;
 mod races;
 mod streams;
+mod unguarded;
 
 use std::time::Duration;
 

@@ -31,7 +31,6 @@ pub use access::{
     TokenCreated, TokenRevoked, TokenState, TokenStored,
 };
 pub(crate) use batch::ItemOutcomes;
-pub(crate) use callers::MemberCallers;
 pub use callers::{Caller, CallerEdge, Callers, MemberObservation, NameSource, Observation};
 pub use explain::Explained;
 pub use guard::{GuardDropped, GuardRaised, GuardState};

@@ -17,7 +17,7 @@ use prost::Message;
 use quorate_model::{ClusterId, MemberAddress, limits};
 use quorate_net::Backoff;
 use quorate_proto::convert::InvalidField;
-use rand::{RngExt as _, SeedableRng as _, rngs::SmallRng};
+use rand::{RngExt as _, rngs::SmallRng};
 use tokio::time::Instant;
 use tonic::{Request, Response, Status};
 
@@ -141,21 +141,6 @@ impl RpcClient {
             rng: Mutex::new(parts.rng),
             turn: AtomicU64::new(0),
         }
-    }
-
-    /// Returns a client with the same settings and its own connection, which uses only the member at `address`.
-    pub(crate) fn for_member(&self, address: MemberAddress, cluster_id: ClusterId) -> Self {
-        let factory = self.members.factory().clone();
-        Self::new(RpcClientParts {
-            endpoints: vec![address],
-            connector: factory.connector,
-            credentials: factory.credentials,
-            connect_timeout: factory.connect_timeout,
-            deadline: self.deadline,
-            cluster_id: Some(cluster_id),
-            discovers: false,
-            rng: SmallRng::seed_from_u64(self.random()),
-        })
     }
 
     /// Returns the newest revision that any response has contained.

@@ -487,6 +487,7 @@ impl Leases for MockMember {
 
     unscripted! {
         pb:
+        grant_unguarded_lease GrantLeaseRequest GrantLeaseResponse,
         list_leases ListLeasesRequest ListLeasesResponse;
     }
 }

@@ -40,11 +40,12 @@ pub use error::{ChangeError, MembershipError, ProposeError, ReadIndexError, Star
 pub use handle::{Consensus, ConsensusParts, MembershipChange, Process, VoterSets};
 pub use meters::Measurements;
 pub use network::{
-    Addresses, Applicant, BootstrapProgress, BoxIo, CallingMember, Connector, Io, JoinError, JoinHandler, LastRenewal,
-    MemberList, MemberOutcome, MemberRequest, MembershipHandler, NodeReport, PeerRequestError, PropagationHandler,
-    PropagationQuery, PropagationStatus, ProposedCommand, RenewalError, RenewalHandler, RenewalReplication,
-    RenewalSnapshot, RenewalTable, ReplicationOutcome, identify, identify_all, peer_routes, request_join,
-    request_removal_status, resolve_all, starting_routes,
+    Addresses, Applicant, BootstrapProgress, BoxIo, CallerHandler, CallerQuery, CallerRecord, CallerRecords,
+    CallingMember, Connector, Io, JoinError, JoinHandler, LastRenewal, MemberList, MemberOutcome, MemberRequest,
+    MembershipHandler, MissingRecords, NodeReport, Observation, PeerRequestError, PropagationHandler, PropagationQuery,
+    PropagationStatus, ProposedCommand, RenewalError, RenewalHandler, RenewalReplication, RenewalSnapshot,
+    RenewalTable, ReplicationOutcome, identify, identify_all, peer_routes, request_join, request_removal_status,
+    resolve_all, starting_routes,
 };
 pub use status::{ClusterView, Member, MemberRole, Role, Status};
 pub use timing::{Retention, Timing};

@@ -1,5 +1,6 @@
 //! The peer network: raft messages and forwarded requests between members, over gRPC.
 
+mod callers;
 mod channel;
 mod client;
 mod forward;
@@ -21,6 +22,7 @@ mod starting;
 mod warm;
 mod wire;
 
+pub use callers::{CallerHandler, CallerQuery, CallerRecord, CallerRecords, MissingRecords, Observation};
 pub use channel::Connector;
 pub(crate) use client::PeerNetwork;
 pub(crate) use forward::PeerChannels;

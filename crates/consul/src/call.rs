@@ -5,8 +5,8 @@ use std::{
     sync::{Arc, PoisonError},
 };
 
-use http::{HeaderValue, header::ACCEPT_ENCODING, request::Parts};
-use quorate_gateway::ReadBody;
+use http::request::Parts;
+use quorate_gateway::{ReadBody, accepts_gzip};
 use quorate_model::{Consistency, Incarnation, InstanceKey, Permission, ServiceAction};
 use quorate_registry::{CallerRegistry, Header, WithHeader};
 use rand::{Rng as _, RngExt as _};
@@ -68,7 +68,7 @@ impl Call {
             _ => shared.host.clone(),
         };
         Self {
-            accepts_gzip: head.headers.get_all(ACCEPT_ENCODING).iter().any(accepts_gzip),
+            accepts_gzip: accepts_gzip(&head.headers),
             path: head.uri.path().to_owned(),
             shared,
             admitted,
@@ -175,12 +175,4 @@ impl Call {
         let mut random = self.shared.random.lock().unwrap_or_else(PoisonError::into_inner);
         ttl::incarnation(random.next_u64())
     }
-}
-
-/// Whether a value of `Accept-Encoding` contains gzip with a weight other than 0.
-fn accepts_gzip(value: &HeaderValue) -> bool {
-    String::from_utf8_lossy(value.as_bytes()).split(',').any(|encoding| {
-        let (name, weight) = encoding.split_once(';').unwrap_or((encoding, "q=1"));
-        name.trim().eq_ignore_ascii_case("gzip") && weight.contains(|digit| matches!(digit, '1'..='9'))
-    })
 }

@@ -123,7 +123,9 @@ type Caller = {
   lastLookupAtMs: number;
   watching: boolean;
 };
-type Callers = { callers: Caller[]; readers: Caller[]; sinceMs: number } & Paged;
+type Observation = { memberId: number; state: string; sinceMs: number | null; dropped: boolean };
+/** `members` has the entries of all pages. */
+type Callers = { callers: Caller[]; readers: Caller[]; members: Observation[] } & Paged;
 
 type KeyEntry = {
   key: string;

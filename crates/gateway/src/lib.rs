@@ -22,6 +22,7 @@
 mod bodies;
 mod browser;
 mod call;
+mod compression;
 mod connection;
 mod credentials;
 mod deadline;
@@ -38,6 +39,7 @@ mod workers;
 
 pub use bodies::{BodyMemory, ReadBody, RequestBody, SMALL_BODY_LEN_MAX};
 pub use call::Call;
+pub use compression::accepts_gzip;
 pub use connection::{ClientConnection, StreamPermit};
 pub use credentials::Credentials;
 pub use deadline::TIME_LIMIT_DEFAULT;

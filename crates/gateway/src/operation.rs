@@ -30,6 +30,8 @@ pub enum Protocol {
     Consul,
     /// DNS.
     Dns,
+    /// The Eureka API.
+    Eureka,
     /// The gRPC API.
     Grpc,
     /// The HTTP API.
@@ -102,6 +104,7 @@ impl Protocol {
         match self {
             Self::Consul => "consul",
             Self::Dns => "dns",
+            Self::Eureka => "eureka",
             Self::Grpc => "grpc",
             Self::Http => "http",
             Self::Xds => "xds",

@@ -73,7 +73,8 @@ pub struct Lapse {
     pub revision: Revision,
     /// The log time of that revision.
     pub at: LogTime,
-    /// Until when the lapse is recent: one TTL later. Guards count recent lapses.
+    /// Until when the lapse is recent: one TTL later. Guards count and cover only recent lapses. The lapse of an
+    /// unguarded lease is never recent: this is [`LogTime::ZERO`].
     pub recent_until: LogTime,
 }
 

@@ -103,5 +103,5 @@ pub use selector::{Selector, Selectors};
 pub use settings::{GuardShare, MinAvailable, ProtectMinimum, ServiceSettings, SettingsPatch};
 pub use spec::{Holder, InstancePatch, InstanceSpec, Locality, Patch, SpecParts, Takeover};
 pub use time::LogTime;
-pub use version_overrides::{VersionEffect, VersionOverride, VersionOverrideSpec, VersionTarget};
+pub use version_overrides::{AnyOverrideTarget, VersionEffect, VersionOverride, VersionOverrideSpec, VersionTarget};
 pub use watch::{ResetReason, ResumePoint, WatchScope, WatchTarget};

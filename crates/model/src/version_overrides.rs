@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use crate::{InvalidValue, LogTime, OverrideReason, Revision, ServiceKey, Version, Weight};
+use crate::{InvalidValue, LogTime, OverrideReason, OverrideTarget, Revision, ServiceKey, Version, Weight};
 
 /// The effect of an override of a version.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -23,6 +23,15 @@ pub struct VersionTarget {
     pub version: Version,
     /// The effect on the instances.
     pub effect: VersionEffect,
+}
+
+/// The target of an override of any kind. Versions sort last.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum AnyOverrideTarget {
+    /// An instance or a zone.
+    InstanceOrZone(OverrideTarget),
+    /// A version.
+    Version(VersionTarget),
 }
 
 /// An override of a version as the operator requests it: target, reason, and the new weight if the effect is a weight.

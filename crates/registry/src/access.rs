@@ -13,6 +13,7 @@
 //!   gave the permission.
 //! - After a start, a member serves callers only once it has caught up, if it may have missed a revocation.
 
+mod aliases;
 mod audit;
 mod caller;
 mod caller_key;
@@ -22,6 +23,7 @@ mod load_reporter;
 mod needs;
 mod refused_callers;
 
+pub use aliases::{ALIASES_KEY, ALIASES_MAX, aliases};
 pub use audit::{AuditEvent, AuditLog, AuditRecord, AuditStatus};
 pub use caller::{AdminToken, Caller, CallerLabel, Credential, InvalidAdminToken, RequestSource};
 pub use caller_key::CallerKey;

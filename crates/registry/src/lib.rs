@@ -47,8 +47,8 @@ mod types;
 mod watches;
 
 pub use access::{
-    AdminToken, AuditEvent, AuditLog, AuditRecord, AuditStatus, Caller, CallerKey, CallerLabel, Credential,
-    InvalidAdminToken, RefusedCaller, RefusedCallerList, RequestSource,
+    ALIASES_KEY, ALIASES_MAX, AdminToken, AuditEvent, AuditLog, AuditRecord, AuditStatus, Caller, CallerKey,
+    CallerLabel, Credential, InvalidAdminToken, RefusedCaller, RefusedCallerList, RequestSource, aliases,
 };
 pub use batch::{BatchOutcomes, Done};
 pub use error::Error;
@@ -58,9 +58,10 @@ pub use liveness::{
     BoxIo, Dial, InstanceClient, InvalidCertificates, LeaseStatus, LeaseTiming, ProbeConfig, ProbePolicy, Trust,
     parse_networks,
 };
-pub use lookups::{Observation, Versions, Watching};
+pub use lookups::Watching;
 pub use membership::MemberVersion;
 pub use propagation::{Laggard, LaggingSession, Propagation};
+pub use quorate_consensus::{CallerQuery, MissingRecords, Observation};
 pub use quorate_consensus::{
     Measurements, Member, MemberInfo, MemberList, MemberOutcome, MemberRequest, MemberRole, Role, SilentMember,
     TargetRole,
@@ -72,7 +73,7 @@ pub use registry::{
     InstancesVersion, KeyPage, KeyStoreStatus, NamespacePage, Parts, ReadableCatalog, ReadableKeys, Registry,
     ServiceState, ServiceVersion, SnapshotStream, UpgradeStatus,
 };
-pub use registry::{CallerPage, CallerQuery, NameSource, ServiceCaller, ServiceMetrics, ServiceMetricsPage};
+pub use registry::{CallerPage, NameSource, ServiceCaller, ServiceMetrics, ServiceMetricsPage};
 pub use security::{ConnectionSecurity, ListenerSecurity, SecurityStatus, Traffic};
 pub use shares::{Admission, CallerLimit, FairQueue, LimitReached, LimitReports, Share, Shares};
 pub use tasks::{StillRunning, TaskFailure, TaskPolicy, Tasks};

@@ -1,5 +1,6 @@
 //! Counts which callers look up which services, in the memory of this member.
 
+mod pages;
 #[cfg(test)]
 mod tests;
 
@@ -13,9 +14,12 @@ use std::{
     time::Duration,
 };
 
-use quorate_model::{Clock, Owner, PageRequest, ServiceKey, TokenId, VersionRequirement, WatchScope};
+use quorate_consensus::Observation;
+use quorate_model::{Clock, Owner, ServiceKey, TokenId, VersionRequirement, WatchScope};
 
 use crate::CallerKey;
+
+pub(crate) use pages::Page;
 
 /// Records for existing services, and for readers of many services. With those for missing ones, they take some 25 MiB.
 const EXISTING_MAX: usize = 45_000;
@@ -50,7 +54,7 @@ pub(crate) struct Lookup {
 
 /// The versions that a caller accepts.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
-pub enum Versions {
+pub(crate) enum Versions {
     /// It has no filter.
     Any,
     /// Those that match its filter.
@@ -68,15 +72,6 @@ pub(crate) struct Counted {
     pub(crate) idle: Option<Duration>,
 }
 
-/// The time for which the records are complete.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Observation {
-    /// Its length.
-    pub duration: Duration,
-    /// Whether it begins with a dropped record, and not with the start of the member.
-    pub has_dropped: bool,
-}
-
 /// Marks a caller as watching until it is dropped.
 #[derive(Debug)]
 pub struct Watching(Arc<Activity>);
@@ -90,7 +85,7 @@ struct Activity {
 
 #[derive(Debug)]
 struct Record {
-    /// The position in pages.
+    /// Orders records that were last used at the same time.
     number: u64,
     count: u64,
     activity: Arc<Activity>,
@@ -143,33 +138,21 @@ impl Lookups {
         self.tables().totals.get(service).copied().unwrap_or_default()
     }
 
-    /// A page of the selected records, the oldest first, with the position of the next page.
-    pub(crate) fn list(
-        &self,
-        page: &PageRequest<u64>,
-        is_selected: impl Fn(&Lookup) -> bool,
-    ) -> (Vec<Counted>, Option<u64>) {
+    /// Copies the selected records. `is_selected` runs under the lock, and must be cheap.
+    fn list(&self, is_selected: impl Fn(&Lookup) -> bool) -> Vec<Counted> {
         let (tables, now) = (self.tables(), self.clock.now());
         let all = tables.existing.records.iter().chain(&tables.missing.records);
-        let remaining = all.filter(|(lookup, record)| Some(record.number) > page.after && is_selected(lookup));
-        let mut selected: Vec<_> = remaining.collect();
-        let mut next = None;
-        if selected.len() > page.size {
-            let (_, (_, first_left), _) = selected.select_nth_unstable_by_key(page.size, |(_, record)| record.number);
-            next = Some(first_left.number - 1);
-            selected.truncate(page.size);
-        }
-        selected.sort_unstable_by_key(|(_, record)| record.number);
-        let counted = selected.into_iter().map(|(lookup, record)| Counted {
+        let selected = all.filter(|(lookup, _)| is_selected(lookup));
+        let counted = selected.map(|(lookup, record)| Counted {
             lookup: lookup.clone(),
             count: record.count,
             idle: (!record.is_watching()).then(|| now.saturating_sub(record.last_used(now))),
         });
-        (counted.collect(), next)
+        counted.collect()
     }
 
     /// The time for which the records of existing services are complete, or those of a missing one.
-    pub(crate) fn observation(&self, of_missing: bool) -> Observation {
+    fn observation(&self, of_missing: bool) -> Observation {
         let tables = self.tables();
         let missing = tables.missing.dropped_until.filter(|_| of_missing);
         let dropped_until = tables.existing.dropped_until.max(missing);

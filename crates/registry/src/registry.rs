@@ -5,6 +5,7 @@ mod atomic;
 mod authorization;
 mod available;
 mod batch;
+mod caller_list;
 mod callers;
 mod catalog;
 mod consul;
@@ -60,7 +61,7 @@ use crate::{
 pub use access::AccessStatus;
 pub use authorization::CallerRegistry;
 pub use available::{AvailableInstances, ServiceState, ServiceVersion};
-pub use callers::{CallerPage, CallerQuery, NameSource, ServiceCaller};
+pub use caller_list::{CallerPage, NameSource, ServiceCaller};
 pub use catalog::ReadableCatalog;
 pub use consul::{Evaluation, ReadableKeys};
 pub use disk::DiskSpace;
@@ -155,6 +156,7 @@ struct Shared {
     /// For reverse lookups.
     addresses: AddressIndex,
     lookups: Lookups,
+    caller_lists: caller_list::CallerListPermits,
     timeline: Arc<Timeline>,
 }
 
@@ -204,6 +206,7 @@ impl Registry {
         let new_limit = |limit, max| Arc::new(Shares::new(limit, max, Arc::clone(&limit_reports)));
         let shared = Shared {
             lookups: Lookups::new(Arc::clone(&clock)),
+            caller_lists: caller_list::CallerListPermits::default(),
             timeline: events::start(&consensus, &clock, &readiness, &tasks),
             watch_streams: new_limit(CallerLimit::WatchStreams, consensus.hub().sessions_max()),
             renewals: new_limit(CallerLimit::Renewals, leases::RENEWALS_MAX),

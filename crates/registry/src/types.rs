@@ -4,8 +4,8 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use quorate_consensus::{Measurements, Member, Role, SilentMember};
 use quorate_model::{
-    ClusterId, Epoch, ExplainedInstance, Generation, InstanceId, InstanceKey, LeaseId, LeaseTtl, LogIndex, LogTime,
-    MemberAddress, MemberId, MinAvailable, NamespaceName, Override, OverrideTarget, RemoveAfter, Renewal,
+    AnyOverrideTarget, ClusterId, Epoch, ExplainedInstance, Generation, InstanceId, InstanceKey, LeaseId, LeaseTtl,
+    LogIndex, LogTime, MemberAddress, MemberId, MinAvailable, NamespaceName, Override, RemoveAfter, Renewal,
     ResolvedInstance, Revision, ServiceName, ServiceSettings, StateHash, Term, VersionOverride,
 };
 use quorate_state::{Effect, LeaseRecord, RaisedGuard, RegistrationChange};
@@ -217,12 +217,12 @@ pub struct LeasePage {
 pub struct OverridePage {
     /// The overrides, by target.
     pub overrides: Vec<Arc<Override>>,
-    /// The overrides of versions, by target. The first page has all of them.
+    /// The overrides of versions, by target. They follow the other overrides.
     pub versions: Vec<Arc<VersionOverride>>,
     /// The log time from which their remaining time is counted.
     pub now: LogTime,
     /// The target of the last override of this page, if more follow.
-    pub next: Option<OverrideTarget>,
+    pub next: Option<AnyOverrideTarget>,
 }
 
 /// The result of a change of service settings.

@@ -44,6 +44,7 @@ use quorate_model::{FeatureLevel, Generation, Instance, InstanceKey, InstancePar
 
 use crate::{Command, Event, LeaseGrant, Mutation, MutationOutcome, Outcome, Rejection, Sender, State};
 
+use grant_lease::Guarding;
 pub(crate) use keys::{
     EXAMINED_MAX as EXAMINED_KEYS_MAX, LeaseEnd, end_failed_sessions, end_lease as end_strict_lease,
 };
@@ -87,8 +88,9 @@ pub(crate) fn dispatch(
                 remove_after: *remove_after,
                 granted_at_ms: *granted_at_ms,
             };
-            grant_lease::apply(state, &grant, sender)
+            grant_lease::apply(state, &grant, Guarding::Guarded, sender)
         }
+        Command::GrantUnguardedLease(grant) => grant_lease::apply(state, grant, Guarding::Unguarded, sender),
         Command::RevokeLease { id } => Ok(revoke_lease::apply(state, *id)),
         Command::SetOverride {
             spec,

@@ -183,13 +183,13 @@ fn guard_notice(after: &State, scope: &GuardScope, guard: &Guard) -> GuardNotice
     }
 }
 
-/// Finds the instances that are lapsed in one of the states, by zone, namespace and cluster. `None` if there are too
-/// many.
+/// Finds the instances that are lapsed in one of the states, by zone, namespace and cluster. Omits those of unguarded
+/// leases. `None` if there are too many.
 fn lapsed_by_scope(states: [&State; 2]) -> Option<LapsedByScope> {
     let mut lapsed = LapsedByScope::new();
     let mut seen = 0;
     for state in states {
-        for record in state.lapsed_leases_after(None) {
+        for record in state.lapsed_leases_after(None).filter(|record| !record.is_unguarded()) {
             for key in state.lease_instances(record.lease().id) {
                 seen += 1;
                 if seen > 2 * INSTANCE_CHANGES_MAX {

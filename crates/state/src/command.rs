@@ -202,6 +202,8 @@ pub enum Command {
     Consul(Box<ConsulCommand>),
     /// Sets a minimum of available instances, overrules it, or changes an override of a version.
     Governance(Box<GovernanceCommand>),
+    /// Grants a lease whose instances guards neither count nor keep.
+    GrantUnguardedLease(LeaseGrant),
 }
 
 /// Result of one check, run by a member.

@@ -13,6 +13,7 @@ mod consul;
 mod governance;
 mod guard;
 mod keys;
+mod lease;
 mod mirror;
 mod mutation;
 mod object;

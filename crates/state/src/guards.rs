@@ -3,7 +3,8 @@
 //!
 //! Each scope has a tally of its leased instances. A lapsed instance counts while its lapse is recent, or, if the guard
 //! of the scope is raised, as long as that guard keeps it suspect. This depends on the state alone, so that the tallies
-//! can be rebuilt from the instances.
+//! can be rebuilt from the instances. The instances of unguarded leases are in no tally, and no guard covers their
+//! lapses, which are never recent.
 
 mod tally;
 
@@ -45,7 +46,7 @@ pub struct RaisedGuard {
     pub guard: Guard,
     /// Number of suspect instances in the scope.
     pub suspect: usize,
-    /// Number of instances in the scope that are attached to leases.
+    /// Number of instances in the scope that are attached to leases, other than unguarded ones.
     pub leased: usize,
 }
 

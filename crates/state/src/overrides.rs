@@ -4,8 +4,8 @@ use std::{ops::Bound, sync::Arc};
 
 use imbl::{OrdMap, OrdSet};
 use quorate_model::{
-    EffectiveState, Filter, Instance, InstanceId, LogTime, NamespaceName, Override, OverrideKind, OverrideTarget,
-    ServiceKey, ServiceName, Version, VersionEffect, VersionOverride, VersionTarget, ZoneName, limits,
+    AnyOverrideTarget, EffectiveState, Filter, Instance, InstanceId, LogTime, NamespaceName, Override, OverrideKind,
+    OverrideTarget, ServiceKey, ServiceName, Version, VersionEffect, VersionOverride, VersionTarget, ZoneName, limits,
 };
 
 use crate::{Limit, Rejection};
@@ -15,15 +15,8 @@ use crate::{Limit, Rejection};
 pub(crate) struct Overrides {
     scopes: OrdMap<Scope, Arc<ScopeOverrides>>,
     /// The overrides that expire.
-    expiries: OrdSet<(LogTime, AnyTarget)>,
+    expiries: OrdSet<(LogTime, AnyOverrideTarget)>,
     len: usize,
-}
-
-/// The target of an override of any kind.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum AnyTarget {
-    InstanceOrZone(OverrideTarget),
-    Version(VersionTarget),
 }
 
 /// Scope by which overrides are looked up: a service, or a whole namespace, which sorts first.
@@ -74,7 +67,7 @@ impl Overrides {
         let target = current.spec.target();
         if let Some(expires_at) = current.expires_at {
             self.expiries
-                .insert((expires_at, AnyTarget::InstanceOrZone(target.clone())));
+                .insert((expires_at, AnyOverrideTarget::InstanceOrZone(target.clone())));
         }
         let scope = self.scopes.entry(Scope::of(target)).or_default();
         let previous = Arc::make_mut(scope).put(Arc::clone(current));
@@ -102,7 +95,7 @@ impl Overrides {
 
     fn remove_expiry(&mut self, removed: &Override) {
         if let Some(expires_at) = removed.expires_at {
-            let target = AnyTarget::InstanceOrZone(removed.spec.target().clone());
+            let target = AnyOverrideTarget::InstanceOrZone(removed.spec.target().clone());
             self.expiries.remove(&(expires_at, target));
         }
     }
@@ -117,7 +110,8 @@ impl Overrides {
         let target = current.spec.target().clone();
         let previous = self.remove_version(&target);
         if let Some(expires_at) = current.expires_at {
-            self.expiries.insert((expires_at, AnyTarget::Version(target.clone())));
+            self.expiries
+                .insert((expires_at, AnyOverrideTarget::Version(target.clone())));
         }
         let scope = self.scopes.entry(Scope::of_service(&target.service)).or_default();
         Arc::make_mut(scope)
@@ -137,7 +131,8 @@ impl Overrides {
             self.scopes.remove(&scope);
         }
         if let Some(expires_at) = removed.expires_at {
-            self.expiries.remove(&(expires_at, AnyTarget::Version(target.clone())));
+            self.expiries
+                .remove(&(expires_at, AnyOverrideTarget::Version(target.clone())));
         }
         self.len -= 1;
         Some(removed)
@@ -149,7 +144,7 @@ impl Overrides {
     }
 
     /// The overrides that have expired at `now`, the oldest first.
-    pub(crate) fn expired(&self, now: LogTime) -> impl Iterator<Item = &AnyTarget> {
+    pub(crate) fn expired(&self, now: LogTime) -> impl Iterator<Item = &AnyOverrideTarget> {
         self.expiries
             .iter()
             .take_while(move |(expires_at, _)| *expires_at <= now)

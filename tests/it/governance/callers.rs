@@ -6,11 +6,12 @@ use futures::future::join_all;
 use hickory_proto::rr::RecordType;
 use quorate_proto::registry::ResolveRequest;
 use quorate_tests::{Cluster, READY_WITHIN, SETTLED_WITHIN, ensure, eventually, report_figure, resident};
-use serde_json::{Value, json};
+use serde_json::json;
 use tokio::{net::UdpSocket, time::timeout};
 
 use super::{line, list, register, run_ok, start, texts};
 use crate::{
+    access::setup::enforce,
     consul,
     dns::{self, DnsClient},
     json_api::client::HttpApi,
@@ -18,16 +19,16 @@ use crate::{
     xds::client::{Ads, ENDPOINTS, node},
 };
 
-const CLIENT_ID: &str = "quorate-client-id";
+pub(super) const CLIENT_ID: &str = "quorate-client-id";
 
 /// The records that a member keeps for missing services.
-const MISSING_MAX: usize = 5_000;
+pub(super) const MISSING_MAX: usize = 5_000;
 
 /// Twelve times that limit. A member without optimizations needs about 40 seconds for these lookups.
 const INVENTED_NAMES: u32 = 60_000;
 
-/// The records of a member for a query, from all pages: sorted, each as a line with these fields.
-async fn callers(api: &HttpApi, query: &str, fields: &[&str]) -> Vec<String> {
+/// The callers for a query, from all pages: sorted, each as a line with these fields.
+pub(super) async fn callers(api: &HttpApi, query: &str, fields: &[&str]) -> Vec<String> {
     let (mut lines, mut token) = (Vec::new(), json!(""));
     loop {
         let body = json!({"pageToken": token}).to_string();
@@ -49,7 +50,7 @@ async fn wait_for_callers(api: &HttpApi, fields: &[&str], expected: &[&str]) {
     .await;
 }
 
-async fn look_up(api: &HttpApi, name: &str, query: &str) {
+pub(super) async fn look_up(api: &HttpApi, name: &str, query: &str) {
     let path = format!("/v1/services/web/instances?{query}");
     api.with(CLIENT_ID, name).get(&path).await.ok();
 }
@@ -149,36 +150,88 @@ async fn version_selects_the_callers_that_no_other_version_satisfies() {
 }
 
 #[tokio::test]
-async fn command_merges_the_members_and_states_the_shorter_observation_after_a_restart() {
-    let cluster = Cluster::start(3).await;
-    let api = |number| HttpApi::of(cluster.member(number));
-    register(&api(1), "web", 1, json!({})).await;
-    cluster.converge(SETTLED_WITHIN).await;
-    for number in 1..=3 {
-        look_up(&api(number), &format!("client-{number}"), "").await;
-    }
-    let merged = async || serde_json::from_str::<Value>(&run_ok(&cluster, "callers web -o json").await).unwrap();
-    let since = async |number| api(number).get("/v1/callers").await.ok()["sinceMs"].as_u64().unwrap();
-    let before = merged().await;
-    assert_eq!(texts(&before["callers"], "/name"), ["client-1", "client-2", "client-3"]);
+async fn lookups_in_any_case_count_for_every_spelling_also_the_agent_health_of_consul() {
+    let cluster = start(1).await;
+    let (api, consul) = (HttpApi::of(cluster.member(1)), consul::api(&cluster, 1));
+    register(&api, "web", 1, json!({})).await;
+    register(&api, "Web", 2, json!({})).await;
+    let dns = DnsClient::of(&cluster, 1);
+    dns.ask("WEB.service.quorate.", RecordType::A).await;
+    consul.get("/v1/health/service/WEB").await.ok();
+    // The status depends on the instances of the client's node.
+    consul.get("/v1/agent/health/service/name/web").await;
+    let mut ads = Ads::new(wire::channel(cluster.member(1)).await, false, node("proxy", &[]), None);
+    ads.subscribe(ENDPOINTS, &["web"]);
+    ads.accept().await;
+    let expected = ["Web", "web"].map(|name| ["consul 2", "dns 1", "xds 1"].map(|rest| format!("{name} {rest}")));
+    assert_eq!(
+        callers(&api, "", &["service", "api", "lookups"]).await,
+        expected.concat()
+    );
+}
 
-    let (restarted, youngest) = (cluster.member(2), since(3).await);
-    restarted.kill();
-    let stopped_at = tokio::time::Instant::now();
-    restarted.start();
-    restarted.wait_ready().await;
-    assert!(since(2).await > youngest);
-    let after = merged().await;
-    assert_eq!(texts(&after["callers"], "/name"), ["client-1", "client-3"]);
-    let observed = after["observedMs"].as_u64().unwrap();
-    assert!(u128::from(observed) <= stopped_at.elapsed().as_millis(), "{after}");
-    let output = cluster.run(&["callers", "web"]).await.exited_with(0);
-    let text = output.stdout + &output.stderr;
-    assert!(text.contains("member 2") && !text.contains("unused"), "{text}");
+#[tokio::test]
+async fn command_warns_about_a_mistyped_service_or_version() {
+    let cluster = Cluster::start(1).await;
+    register(&HttpApi::of(cluster.member(1)), "web", 1, json!({"version": "1.0"})).await;
+    for (line, warning) in [
+        ("callers web --version=1.0", ""),
+        ("callers wbe", "wbe has no instance in"),
+        ("events wbe", "wbe has no instance in"),
+        ("callers web --version=1.O", "web has no instance of version 1.O in"),
+    ] {
+        let output = cluster.run(&line.split(' ').collect::<Vec<_>>()).await.exited_with(0);
+        assert!(output.stderr.contains(warning), "{line}: {output:#?}");
+        assert_eq!(output.stderr.is_empty(), warning.is_empty(), "{line}: {output:#?}");
+    }
+}
+
+#[tokio::test]
+async fn peers_return_only_the_callers_and_readers_of_services_that_the_token_may_operate() {
+    let cluster = Cluster::start(2).await;
+    let (serving, listing) = (HttpApi::of(cluster.member(1)), HttpApi::of(cluster.member(2)));
+    let token = async |role: &str, rule: &str| {
+        let rules = json!({"rules": [rule]}).to_string();
+        serving.send("PUT", &format!("/v1/roles/{role}"), rules).await.ok();
+        let request = json!({"roles": [role], "description": role}).to_string();
+        line(&serving.send("POST", "/v1/tokens", request).await.ok(), &["secret"])
+    };
+    let operator = token("payments-team", "operate default/pay*").await;
+    let reader = token("shop", "read default/*").await;
+    for service in ["payments", "orders"] {
+        register(&serving, service, 1, json!({})).await;
+    }
+    enforce(&cluster).await;
+    cluster.converge(SETTLED_WITHIN).await;
+    let shop = serving.with_token(&reader);
+    for (service, id) in [("payments", "a"), ("payments", "b"), ("orders", "a")] {
+        let path = format!("/v1/services/{service}/instances");
+        shop.with(CLIENT_ID, id).get(&path).await.ok();
+    }
+    for prefix in ["p", "payr", "ord"] {
+        let mut watch = shop.events(&format!("/v1/watch?prefix={prefix}")).await;
+        watch.next_of("reset").await;
+    }
+
+    // The description of the token names the caller, so its client ids share a record.
+    let team = listing.with_token(&operator);
+    let found = callers(&team, "pageSize=1", &["service", "name", "lookups"]).await;
+    assert_eq!(found, ["payments shop 2"]);
+    let readers = async |path| texts(&team.get(path).await.ok()["readers"], "/service");
+    assert_eq!(readers("/v1/callers").await, ["p", "payr"]);
+    assert_eq!(readers("/v1/callers?service=payments").await, ["p"]);
+    for (token, query, rule) in [
+        (&operator, "service=orders", "`operate default/orders`"),
+        (&reader, "", "`operate NAMESPACE/SERVICE`"),
+    ] {
+        let refused = listing.with_token(token).get(&format!("/v1/callers?{query}")).await;
+        assert_eq!(refused.reason(), "PERMISSION_DENIED");
+        assert!(line(&refused.json(), &["message"]).contains(rule), "{}", refused.json());
+    }
 }
 
 /// Asks for the services `invented-NUMBER`, over several sockets.
-async fn ask_for_invented_names(dns: DnsClient, numbers: Range<u32>) {
+pub(super) async fn ask_for_invented_names(dns: DnsClient, numbers: Range<u32>) {
     const SOCKETS: usize = 16;
     let asking = (0..SOCKETS).map(async |first| {
         let socket = UdpSocket::bind((dns.0.ip(), 0)).await.unwrap();
@@ -217,7 +270,7 @@ async fn invented_names_fill_only_their_share_and_displace_no_real_caller() {
     assert_eq!(real, ["dns 1", "http 1"]);
     let listed = api.get("/v1/callers?service=web").await.ok();
     assert_eq!(
-        listed["dropped"], false,
+        listed["members"][0]["dropped"], false,
         "the observation of a real service is complete"
     );
     let all = callers(&api, "", &["serviceMissing"]).await;

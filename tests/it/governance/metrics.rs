@@ -1,6 +1,7 @@
 //! The metrics of services.
 
-use quorate_tests::Cluster;
+use quorate_client::Write;
+use quorate_tests::{Cluster, id, parts, registration, service};
 use serde_json::json;
 
 use super::{change, line, list, register, resolve, run_ok, set_minimum};
@@ -54,4 +55,25 @@ async fn metrics_have_states_minimums_loads_and_lookups_and_omit_missing_values(
     }
     let table = run_ok(&cluster, "service metrics").await;
     assert!(table.contains("empty") && table.contains("web"), "{table}");
+}
+
+#[tokio::test]
+#[ignore = "long: clusters"]
+async fn page_of_metrics_has_the_first_10_000_services_and_states_that_there_are_more() {
+    let cluster = Cluster::start(1).await;
+    let (api, client) = (HttpApi::of(cluster.member(1)), cluster.client());
+    let write = |number: u32| Write::register(service(&format!("s{number:05}")), id("a"), registration(parts(80)));
+    for (numbers, is_truncated) in [(0..10_000, 0), (10_000..10_001, 1)] {
+        for writes in numbers.map(write).collect::<Vec<_>>().chunks(500) {
+            for outcome in client.write_batch(writes.to_vec()).await {
+                outcome.unwrap();
+            }
+        }
+        let page = String::from_utf8(api.get("/v1/metrics/services").await.body.to_vec()).unwrap();
+        let is_counter = |line: &&str| line.starts_with("quorate_service_lookups_total{");
+        assert_eq!(page.lines().filter(is_counter).count(), 10_000);
+        assert!(page.contains("\"s09999\"") && !page.contains("\"s10000\""));
+        let expected = format!("quorate_service_metrics_truncated {is_truncated}");
+        assert_eq!(page.lines().last(), Some(expected.as_str()));
+    }
 }

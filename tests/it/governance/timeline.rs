@@ -1,6 +1,6 @@
 //! The timelines of services.
 
-use quorate_tests::{Cluster, READY_WITHIN, SETTLED_WITHIN, ensure, eventually};
+use quorate_tests::{Cluster, Load, READY_WITHIN, SETTLED_WITHIN, ensure, eventually, seed};
 use serde_json::{Value, json};
 
 use super::{change, line, list, register, run_ok};
@@ -15,7 +15,9 @@ async fn wait_for_events(cluster: &Cluster, service: &str, expected: &[&str]) ->
         let events = eventually(READY_WITHIN, &what, async || {
             let path = format!("/v1/services/{service}/events");
             let mut events = list(&HttpApi::of(member).get(&path).await.ok()["events"]).to_vec();
-            events.retain(|event| event["kind"] != "changed");
+            // A lapsed lease may expire at any time during the test.
+            let has_expired = |event: &Value| event["explanation"] == "it was removed after its lease had lapsed";
+            events.retain(|event| event["kind"] != "changed" && !has_expired(event));
             let lines = events.iter().map(|event| line(event, &["kind", "id", "rule"]));
             let lines: Vec<String> = lines.map(|line| line.replace(" null", "").trim().to_owned()).collect();
             ensure(lines == expected, format!("{lines:?}")).map(|()| events)
@@ -63,6 +65,13 @@ async fn drain(cluster: &Cluster, api: &HttpApi) {
     assert_eq!(events[1]["revision"], drained["header"]["revision"]);
 }
 
+async fn removal(cluster: &Cluster, api: &HttpApi) {
+    register(api, "removed", 1, json!({})).await;
+    change(api, "removed", 1, "drain").await.ok();
+    api.send("DELETE", "/v1/services/removed/instances/1", "").await.ok();
+    wait_for_events(cluster, "removed", &["entered 1", "left 1 availability", "removed 1"]).await;
+}
+
 async fn guard(cluster: &Cluster, api: &HttpApi) {
     let scope = r#"{"service": {"service": "guarded"}}"#;
     api.send("PUT", "/v1/guards", scope).await.ok();
@@ -94,6 +103,7 @@ async fn every_member_has_the_causes_of_a_lapse_a_failed_check_a_drain_a_guard_a
         lapse(&cluster, &api),
         failed_check(&cluster, &api),
         drain(&cluster, &api),
+        removal(&cluster, &api),
         guard(&cluster, &api),
         withdrawal(&cluster, &api),
     );
@@ -117,4 +127,35 @@ async fn timeline_begins_again_after_a_restart_without_the_replayed_log() {
         after["sinceMs"].as_u64() > before["events"][0]["atMs"].as_u64(),
         "{before}\n{after}"
     );
+}
+
+#[tokio::test]
+#[ignore = "long: clusters"]
+async fn timeline_has_a_gap_where_the_member_has_installed_a_snapshot() {
+    let cluster = Cluster::start_with(3, "snapshot_every_entries = 100\nlog_keep_entries = 10\n").await;
+    let (leader, follower) = (HttpApi::of(cluster.leader().await), cluster.followers().await[0]);
+    register(&leader, "steady", 1, json!({})).await;
+    wait_for_events(&cluster, "steady", &["entered 1"]).await;
+    // A restart would erase the timeline. Raft delays purging the log while it tries to send from it.
+    for _ in 0..5 {
+        follower.pause_and_wait().await;
+        let load = Load::start(&cluster, 4, seed());
+        load.wait_for_acknowledged(2_000, 4 * SETTLED_WITHIN).await;
+        follower.resume();
+        load.stop().await;
+        cluster.converge(SETTLED_WITHIN).await;
+        if follower.log().contains("installed a snapshot") {
+            break;
+        }
+    }
+    assert!(follower.log().contains("installed a snapshot"), "{}", follower.log());
+
+    change(&leader, "steady", 1, "drain").await.ok();
+    eventually(READY_WITHIN, "the gap is between the events", async || {
+        let page = HttpApi::of(follower).get("/v1/services/steady/events").await.ok();
+        let mut kinds: Vec<_> = list(&page["events"]).iter().map(|it| line(it, &["kind"])).collect();
+        kinds.dedup();
+        ensure(kinds == ["entered", "gap", "left"], page.to_string())
+    })
+    .await;
 }

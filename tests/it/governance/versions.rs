@@ -103,6 +103,14 @@ async fn weight_of_an_instance_wins_over_that_of_its_version_and_disabling_wins_
     let found = api.get("/v1/services/web/instances").await.ok();
     let weights = list(&found["instances"]).iter().map(|it| line(it, &["id", "weight"]));
     assert_eq!(weights.collect::<Vec<_>>(), ["1 100", "2 5", "3 50"]);
+    let table = run_ok(&cluster, "resolve web").await;
+    let states: Vec<_> = table
+        .lines()
+        .skip(1)
+        .take(3)
+        .filter_map(|row| row.split(' ').next_back())
+        .collect();
+    assert_eq!(states, ["passing", "passing,weight=5", "passing,weight=50"], "{table}");
 
     run_ok(&cluster, "override set web --version=2.0 --disable --reason=leaks").await;
     assert_eq!(resolve(&api, "web").await, ["1"]);
@@ -114,4 +122,38 @@ async fn weight_of_an_instance_wins_over_that_of_its_version_and_disabling_wins_
     last["force"] = json!(true);
     api.send("PUT", "/v1/overrides", last.to_string()).await.ok();
     assert_eq!(resolve(&api, "web").await, [""; 0]);
+}
+
+#[tokio::test]
+async fn overrides_of_versions_follow_the_others_and_count_towards_the_page_size() {
+    let cluster = Cluster::start(1).await;
+    let api = HttpApi::of(cluster.member(1));
+    let targets = [
+        json!({"service": "web", "disable": {"id": "1"}}),
+        json!({"service": "db", "versionDisable": {"version": "9"}}),
+        json!({"service": "web", "versionDisable": {"version": "1.0"}}),
+        json!({"service": "web", "versionDisable": {"version": "2.0"}}),
+    ];
+    for (number, target) in targets.iter().enumerate().rev() {
+        let body = json!({"target": target, "reason": number.to_string()});
+        api.send("PUT", "/v1/overrides", body.to_string()).await.ok();
+    }
+    for (size, expected) in [
+        (1, &["0", "1", "2", "3"][..]),
+        (2, &["01", "23"]),
+        (3, &["012", "3"]),
+        (4, &["0123"]),
+    ] {
+        let mut token = String::new();
+        for (number, reasons) in (1..).zip(expected) {
+            let page = api
+                .get(&format!("/v1/overrides?pageSize={size}&pageToken={token}"))
+                .await
+                .ok();
+            let found = ["overrides", "versionOverrides"].map(|field| texts(&page[field], "/reason").concat());
+            assert_eq!(found.concat(), *reasons, "{page}");
+            token = page["nextPageToken"].as_str().unwrap().to_owned();
+            assert_eq!(token.is_empty(), number == expected.len(), "{page}");
+        }
+    }
 }

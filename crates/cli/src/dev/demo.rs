@@ -6,7 +6,6 @@ mod shop;
 use std::{
     error::Error,
     net::Ipv4Addr,
-    ops::RangeInclusive,
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering},
@@ -48,7 +47,7 @@ impl Demo {
     pub(super) async fn start(plan: &Plan) -> Result<Self> {
         let mut demo = Self::default();
         // The lookups of an operator do not appear in the graph.
-        let operator = builder(plan, 1..=plan.nodes())?.operator(true).build()?;
+        let operator = builder(plan)?.operator(true).build()?;
         for service in &shop::SERVICES {
             demo.start_instances(&operator, service).await?;
         }
@@ -97,16 +96,12 @@ impl Demo {
         Ok(())
     }
 
-    /// Watches at every member, because the web interface of a member shows only the callers of that member.
     async fn start_watches(&mut self, plan: &Plan, service: &Service) -> Result<()> {
-        for number in 1..=plan.nodes() {
-            let named = builder(plan, number..=number)?.client_id(service.name.parse()?);
-            let client = named.discover(false).build()?;
-            for used in service.uses {
-                let cache = client.cache(&used.parse()?, Filter::default()).open();
-                cache.ready().await?;
-                self.caches.push(cache);
-            }
+        let client = builder(plan)?.client_id(service.name.parse()?).build()?;
+        for used in service.uses {
+            let cache = client.cache(&used.parse()?, Filter::default()).open();
+            cache.ready().await?;
+            self.caches.push(cache);
         }
         Ok(())
     }
@@ -124,10 +119,9 @@ impl Demo {
     }
 }
 
-/// The builder of a client for the members with these numbers.
-fn builder(plan: &Plan, members: RangeInclusive<u8>) -> Result<Builder> {
+fn builder(plan: &Plan) -> Result<Builder> {
     let mut addresses = Vec::new();
-    for number in members {
+    for number in 1..=plan.nodes() {
         addresses.push(MemberAddress::try_from(plan.client_address(number))?);
     }
     let mut builder = Client::builder().endpoints(addresses);

@@ -130,7 +130,12 @@ impl CallersView {
                 count_text(readers as u64, "reader")
             ),
         };
-        let separator = if self.observed_ms.is_some() { " " } else { "; " };
+        // A list can contain earlier lookups, which other members have recorded.
+        let separator = match self.observed_ms {
+            None => "; ",
+            Some(_) if self.callers.is_empty() && self.readers.is_empty() => " ",
+            Some(_) => "; the list is complete ",
+        };
         format!("{found}{separator}{}", self.period)
     }
 }
@@ -183,7 +188,8 @@ fn period(callers: &Callers) -> String {
 
 impl From<&Callers> for GraphView {
     fn from(callers: &Callers) -> Self {
-        Self(format!("{}\n// {}", callers.to_dot(), period(callers)))
+        let complete = if callers.observed().is_some() { "complete " } else { "" };
+        Self(format!("{}\n// {complete}{}", callers.to_dot(), period(callers)))
     }
 }
 

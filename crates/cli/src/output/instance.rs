@@ -111,7 +111,8 @@ impl InstanceView {
         comma_separated(main.into_iter().chain(more))
     }
 
-    /// `passing`, or the availability, liveness and health that keep the instance from being fully available.
+    /// `passing`, or the availability, liveness and health that keep the instance from being fully available. Then
+    /// the weight, if an override sets it.
     fn state(&self) -> String {
         let is_alive = [Liveness::Persistent.as_str(), Liveness::Live.as_str()].contains(&self.liveness);
         let problems = [
@@ -119,11 +120,15 @@ impl InstanceView {
             (self.liveness, is_alive),
             (self.health, self.health == Health::Passing.as_str()),
         ];
-        let mut problems = problems.iter().filter(|(_, is_fine)| !is_fine).peekable();
-        if problems.peek().is_none() {
-            return self.health.to_owned();
+        let problems = problems.iter().filter(|(_, is_fine)| !is_fine);
+        let mut words: Vec<String> = problems.map(|(state, _)| (*state).to_owned()).collect();
+        if words.is_empty() {
+            words.push(self.health.to_owned());
         }
-        comma_separated(problems.map(|(state, _)| (*state).to_owned()))
+        if self.overrides.contains(&OverrideKind::Weight.as_str()) {
+            words.push(format!("weight={}", self.weight));
+        }
+        comma_separated(words.into_iter())
     }
 
     fn endpoints_text(&self) -> String {

@@ -67,6 +67,7 @@ struct LeaseStateView {
     strict: bool,
     locks: u32,
     never_lapses: bool,
+    unguarded: bool,
 }
 
 /// An instance that a lease keeps registered.
@@ -162,7 +163,8 @@ impl View for LeaseView {
         }
         let instances = table(INSTANCE_COLUMNS, &self.lease.instances, detail);
         let count = count_text(self.lease.instances.len() as u64, "instance");
-        format!("{lease}\n\n{instances}\n\n{count}; {}", self.header.line())
+        let kind = if self.lease.unguarded { "unguarded, " } else { "" };
+        format!("{lease}\n\n{instances}\n\n{kind}{count}; {}", self.header.line())
     }
 }
 
@@ -233,6 +235,7 @@ impl From<&LeaseReport> for LeaseStateView {
             strict: report.strict,
             locks: report.locks,
             never_lapses: report.never_lapses,
+            unguarded: report.unguarded,
             ..(&report.state).into()
         }
     }
@@ -259,6 +262,7 @@ impl From<&LeaseState> for LeaseStateView {
             strict: false,
             locks: 0,
             never_lapses: false,
+            unguarded: false,
         }
     }
 }

@@ -24,6 +24,19 @@ pub struct LeaseOptions {
     pub remove_after: Option<RemoveAfter>,
 }
 
+// === impl LeaseOptions ===
+
+impl LeaseOptions {
+    fn into_request(self, incarnation: Incarnation) -> pb::GrantLeaseRequest {
+        pb::GrantLeaseRequest::from(GrantLease {
+            owner: self.owner,
+            incarnation,
+            ttl: self.ttl,
+            remove_after: self.remove_after.unwrap_or(RemoveAfter::default_for(self.ttl)),
+        })
+    }
+}
+
 // === impl Client ===
 
 impl Client {
@@ -47,6 +60,26 @@ impl Client {
         incarnation: Incarnation,
     ) -> Result<ClusterResponse<LeaseGranted>, Error> {
         self.grant(options, incarnation).await
+    }
+
+    /// Grants a lease whose instances guards neither count nor keep. This is for a program that registers on behalf of
+    /// other processes: its failure says nothing about the network. The caller has to call [`renew`](Self::renew).
+    ///
+    /// Returns the existing lease of this owner and incarnation if there is one, with its own TTL. That writes no log
+    /// entry, and does not renew the lease.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Refused`] with `UPGRADE_PENDING` below feature level 3, with `UNIMPLEMENTED` from a member before 0.3.0,
+    /// and with `INVALID_ARGUMENT` if the owner and incarnation have another kind of lease. It is safe to retry.
+    pub async fn grant_unguarded_lease(
+        &self,
+        options: LeaseOptions,
+        incarnation: Incarnation,
+    ) -> Result<ClusterResponse<LeaseGranted>, Error> {
+        let request = options.into_request(incarnation);
+        let send = |channel, request| async move { leases_client(channel).grant_unguarded_lease(request).await };
+        self.rpc.call(RequestKind::IdempotentWrite, request, send).await
     }
 
     /// Renews 1 to 10,000 leases once. Returns the results in the same order.
@@ -107,7 +140,7 @@ impl Client {
         Ok(self.lease_report(id).await?.map(|report| report.state))
     }
 
-    /// Like [`get_lease`](Self::get_lease), with whether the lease is strict, and the number of its locks.
+    /// Like [`get_lease`](Self::get_lease), with the kind of the lease, and the number of its locks.
     pub async fn lease_report(&self, id: LeaseId) -> Result<ClusterResponse<LeaseReport>, Error> {
         let request = |consistency| pb::GetLeaseRequest::from(GetLease { id, consistency });
         let send = |channel, request| async move { leases_client(channel).get_lease(request).await };
@@ -121,7 +154,7 @@ impl Client {
         Ok(response.map(|reports| reports.into_iter().map(|report| report.state).collect()))
     }
 
-    /// Like [`list_leases`](Self::list_leases), with whether each lease is strict, and the number of its locks.
+    /// Like [`list_leases`](Self::list_leases), with the kind of each lease, and the number of its locks.
     pub async fn list_lease_reports(&self, lapsed_only: bool) -> Result<ClusterResponse<Vec<LeaseReport>>, Error> {
         let request = |consistency, page_token| pb::ListLeasesRequest {
             page_token,
@@ -141,17 +174,7 @@ impl Client {
         options: LeaseOptions,
         incarnation: Incarnation,
     ) -> Result<ClusterResponse<LeaseGranted>, Error> {
-        let LeaseOptions {
-            owner,
-            ttl,
-            remove_after,
-        } = options;
-        let request = pb::GrantLeaseRequest::from(GrantLease {
-            owner,
-            incarnation,
-            ttl,
-            remove_after: remove_after.unwrap_or(RemoveAfter::default_for(ttl)),
-        });
+        let request = options.into_request(incarnation);
         let send = |channel, request| async move { leases_client(channel).grant_lease(request).await };
         // The incarnation makes the request idempotent.
         self.rpc.call(RequestKind::IdempotentWrite, request, send).await

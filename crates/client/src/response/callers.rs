@@ -1,9 +1,12 @@
-//! The callers of services, merged from the records of all members.
+//! The callers of services, and the time for which the members have observed them.
 
 use std::{collections::BTreeMap, time::Duration};
 
 use quorate_model::MemberId;
-use quorate_proto::{cluster as pb, convert::InvalidField};
+use quorate_proto::{
+    cluster as pb,
+    convert::{FieldContext as _, InvalidField},
+};
 
 use super::{ClusterResponse, ResponsePage};
 use crate::client::Paged;
@@ -35,7 +38,7 @@ pub struct Caller {
     pub name: String,
     /// The source of the name.
     pub name_source: NameSource,
-    /// The API: `grpc`, `http`, `dns`, `consul` or `xds`.
+    /// The API: `grpc`, `http`, `dns`, `consul`, `eureka` or `xds`.
     pub api: String,
     /// The version filter; empty without a filter, and `?` if the address has used too many names and filters.
     pub version: String,
@@ -45,7 +48,7 @@ pub struct Caller {
     pub lookups: u64,
     /// The time since the last lookup, or since the end of the last watch. Zero while the caller is watching.
     pub idle: Duration,
-    /// The time of the last lookup in milliseconds since the Unix epoch, by the clock of a member.
+    /// The time of the last lookup in milliseconds since the Unix epoch, by the clock of the responding member.
     pub last_lookup_at_ms: u64,
     /// Whether the caller has an open watch, xDS subscription or blocking query.
     pub watching: bool,
@@ -88,7 +91,7 @@ pub enum Observation {
     Since {
         /// The length of that time.
         observed: Duration,
-        /// Its beginning in milliseconds since the Unix epoch, by the clock of the member.
+        /// Its beginning in milliseconds since the Unix epoch, by the clock of the responding member.
         since_ms: u64,
         /// Whether the member has dropped records.
         dropped: bool,
@@ -113,29 +116,12 @@ pub struct CallerEdge {
     pub watching: bool,
 }
 
-/// The response of one member.
-#[derive(Debug, Clone)]
-pub(crate) struct MemberCallers {
-    callers: Vec<Caller>,
-    readers: Vec<Caller>,
-    observation: Observation,
-}
-
 // === impl Callers ===
 
 impl Callers {
-    /// Adds up the records that several members have of the same caller.
-    pub(crate) fn merge(responses: BTreeMap<MemberId, MemberCallers>) -> Self {
-        let mut all = Self::default();
-        for (id, response) in responses {
-            all.callers.extend(response.callers);
-            all.readers.extend(response.readers);
-            all.members.push(MemberObservation::new(id, response.observation));
-        }
-        Self {
-            callers: merge_records(all.callers),
-            readers: merge_records(all.readers),
-            members: all.members,
+    pub(crate) fn sort(&mut self) {
+        for list in [&mut self.callers, &mut self.readers] {
+            list.sort_by(|one, other| one.key().cmp(&other.key()));
         }
     }
 
@@ -186,16 +172,18 @@ impl Callers {
     }
 }
 
-fn merge_records(mut records: Vec<Caller>) -> Vec<Caller> {
-    records.sort_by(|one, other| one.key().cmp(&other.key()));
-    records.dedup_by(|next, kept| {
-        let is_same = next.key() == kept.key();
-        if is_same {
-            kept.add(next);
+impl Paged for Callers {
+    fn append_page(self, next: Self) -> Self {
+        // A member may have been silent, dropped records or restarted for any page, so its shortest time counts.
+        let mut members = self.members.append_page(next.members);
+        members.sort_by_key(|member| (member.id, member.observation.time()));
+        members.dedup_by_key(|member| member.id);
+        Self {
+            callers: self.callers.append_page(next.callers),
+            readers: self.readers.append_page(next.readers),
+            members,
         }
-        is_same
-    });
-    records
+    }
 }
 
 /// Quotes a name. Escapes keep it on one line, and keep Graphviz from expanding sequences such as `\N`.
@@ -218,16 +206,6 @@ impl Caller {
     fn key(&self) -> impl Ord + '_ {
         let name = (&self.name, self.name_source);
         (&self.service, name, &self.api, &self.version, &self.address)
-    }
-
-    fn add(&mut self, other: &Self) {
-        self.lookups = self.lookups.saturating_add(other.lookups);
-        // The clocks of members differ, so the shorter idle time decides.
-        if other.idle < self.idle {
-            (self.idle, self.last_lookup_at_ms) = (other.idle, other.last_lookup_at_ms);
-        }
-        self.watching |= other.watching;
-        self.service_missing &= other.service_missing;
     }
 }
 
@@ -267,46 +245,34 @@ impl Observation {
     }
 }
 
-// === impl MemberCallers ===
+// === Messages ===
 
-impl MemberCallers {
-    pub(crate) const fn without_records(observation: Observation) -> Self {
-        Self {
-            callers: Vec::new(),
-            readers: Vec::new(),
-            observation,
-        }
-    }
-}
-
-impl Paged for MemberCallers {
-    fn append_page(self, next: Self) -> Self {
-        // The member may have dropped records, or restarted, between two pages.
-        let is_shorter = next.observation.time() < self.observation.time();
-        Self {
-            callers: self.callers.append_page(next.callers),
-            readers: self.readers.append_page(next.readers),
-            observation: if is_shorter { next.observation } else { self.observation },
-        }
-    }
-}
-
-impl TryFrom<pb::ListCallersResponse> for ClusterResponse<ResponsePage<MemberCallers>> {
+impl TryFrom<pb::ListCallersResponse> for ClusterResponse<ResponsePage<Callers>> {
     type Error = InvalidField;
 
     fn try_from(message: pb::ListCallersResponse) -> Result<Self, InvalidField> {
-        let items = MemberCallers {
+        let items = Callers {
             callers: message.callers.into_iter().map(caller).collect(),
             readers: message.readers.into_iter().map(caller).collect(),
-            observation: Observation::Since {
-                observed: Duration::from_millis(message.observed_ms),
-                since_ms: message.since_ms,
-                dropped: message.dropped,
-            },
+            members: message.members.into_iter().map(member).collect::<Result<_, _>>()?,
         };
         let next_page_token = message.next_page_token;
         Self::new(message.header, ResponsePage { items, next_page_token })
     }
+}
+
+fn member(message: pb::MemberObservation) -> Result<MemberObservation, InvalidField> {
+    let observation = match (message.observed_ms.zip(message.since_ms), message.state()) {
+        (Some((observed_ms, since_ms)), _) => Observation::Since {
+            observed: Duration::from_millis(observed_ms),
+            since_ms,
+            dropped: message.dropped,
+        },
+        (None, pb::ObservationState::Unsupported) => Observation::Unsupported,
+        (None, _) => Observation::Silent,
+    };
+    let id = message.member_id.try_into().field("members.member_id")?;
+    Ok(MemberObservation { id, observation })
 }
 
 fn caller(message: pb::Caller) -> Caller {
@@ -349,59 +315,50 @@ mod tests {
         }
     }
 
-    fn member(callers: Vec<Caller>, observed_s: u64) -> MemberCallers {
-        MemberCallers {
+    fn page(callers: Vec<Caller>, observed_s: [Option<u64>; 2]) -> Callers {
+        let members = (1..).zip(observed_s).map(|(member_id, seconds)| pb::MemberObservation {
+            member_id,
+            observed_ms: seconds.map(|seconds| seconds * 1_000),
+            since_ms: seconds,
+            ..pb::MemberObservation::default()
+        });
+        Callers {
             callers,
             readers: vec![record("prometheus", "http", 1, 5)],
-            observation: Observation::Since {
-                observed: Duration::from_secs(observed_s),
-                since_ms: 0,
-                dropped: false,
-            },
+            members: members.map(|message| member(message).unwrap()).collect(),
         }
     }
 
-    fn merge(members: Vec<MemberCallers>) -> Callers {
-        Callers::merge((1..).map(|id: u64| id.try_into().unwrap()).zip(members).collect())
-    }
-
     #[test]
-    fn records_of_the_same_caller_are_added_up() {
-        let mut merged = merge(vec![
-            member(vec![record("shop", "http", 1, 9), record("cart", "grpc", 2, 30)], 60),
-            member(vec![record("cart", "grpc", 5, 0), record("cart", "dns", 1, 7)], 20),
-        ]);
-        let expected = [("cart", "dns", 1, 7), ("cart", "grpc", 7, 0), ("shop", "http", 1, 9)];
-        let expected = expected.map(|(name, api, lookups, idle)| record(name, api, lookups, idle));
-        assert_eq!(merged.callers, expected);
-        assert_eq!(merged.readers, [record("prometheus", "http", 2, 5)]);
-        merged.ignore("shop");
-        merged.ignore("prometheus");
-        let [edge] = &merged.edges()[..] else {
-            panic!("{merged:?}");
+    fn edge_adds_up_the_callers_with_one_name_that_are_not_ignored() {
+        let records = [("cart", "dns", 1, 7), ("cart", "grpc", 7, 0), ("shop", "http", 1, 9)];
+        let records = records.map(|(name, api, lookups, idle)| record(name, api, lookups, idle));
+        let mut callers = page(records.into(), [None; 2]);
+        callers.ignore("shop");
+        callers.ignore("prometheus");
+        let [edge] = &callers.edges()[..] else {
+            panic!("{callers:?}");
         };
         assert_eq!((edge.caller.as_str(), edge.lookups, edge.watching), ("cart", 8, true));
-        assert_eq!(merged.readers, []);
+        assert_eq!(callers.readers, []);
     }
 
     #[test]
-    fn observed_time_is_the_shortest_and_unknown_without_the_records_of_a_member() {
-        let restarted_between_pages = member(vec![], 90).append_page(member(vec![], 20));
-        let observed = merge(vec![member(vec![], 60), restarted_between_pages]).observed();
-        assert_eq!(observed, Some(Duration::from_secs(20)));
-        for missing in [Observation::Silent, Observation::Unsupported] {
-            let members = vec![member(vec![], 60), MemberCallers::without_records(missing)];
-            assert_eq!(merge(members).observed(), None, "{missing:?}");
-        }
+    fn observed_time_is_the_shortest_of_all_pages_and_unknown_if_a_page_lacks_a_member() {
+        let complete = || page(vec![], [Some(60), Some(90)]);
+        let restarted = complete().append_page(page(vec![], [Some(61), Some(20)]));
+        assert_eq!(restarted.observed(), Some(Duration::from_secs(20)));
+        let silent = page(vec![], [None, Some(89)]).append_page(complete());
+        assert_eq!((silent.observed(), silent.members.len()), (None, 2));
     }
 
     #[test]
     fn names_cannot_add_statements_to_the_graph() {
-        let merged = merge(vec![member(vec![record("a\" -> \"b\n\\", "grpc", 1, 1)], 1)]);
+        let callers = page(vec![record("a\" -> \"b\n\\", "grpc", 1, 1)], [None; 2]);
         let expected = r#"digraph callers {
   "a\" -> \"b\\u{a}\\" -> "payments";
   // "prometheus" reads many services
 }"#;
-        assert_eq!(merged.to_dot(), expected);
+        assert_eq!(callers.to_dot(), expected);
     }
 }

@@ -9,9 +9,9 @@ use quorate_model::{
 use quorate_proto::{cluster, registry as pb};
 
 use super::{
-    AccessReport, CheckReported, ClusterResponse, Deregistered, EnforcementSet, Explained, GuardDropped, GuardRaised,
-    GuardState, InstanceUpdated, Instances, ItemOutcomes, LeaderTransferred, LeaseGranted, LeaseReport, LeaseRevoked,
-    LeaseState, MemberAdded, MemberCallers, MemberList, MemberRemoved, OverrideCleared, OverrideSet, OverrideState,
+    AccessReport, Callers, CheckReported, ClusterResponse, Deregistered, EnforcementSet, Explained, GuardDropped,
+    GuardRaised, GuardState, InstanceUpdated, Instances, ItemOutcomes, LeaderTransferred, LeaseGranted, LeaseReport,
+    LeaseRevoked, LeaseState, MemberAdded, MemberList, MemberRemoved, OverrideCleared, OverrideSet, OverrideState,
     Overrides, Picked, RefusedCallers, Registered, Renewed, ResponsePage, RoleDeleted, RoleSet, ServiceConfig,
     ServiceConfigured, ServiceMetrics, ServiceSummary, Status, Timeline, TokenCreated, TokenRevoked, TokenState,
     UpgradeReport, UpgradeStatus, XdsClient,
@@ -428,9 +428,13 @@ fn xds_responses_reject_damaged_messages() {
 #[test]
 fn reports_on_services_reject_damaged_messages() {
     let callers = messages!(cluster::ListCallersResponse {
-        callers: vec![cluster::Caller::default(); 3]
+        callers: vec![cluster::Caller::default(); 3],
+        members: vec![cluster::MemberObservation {
+            member_id: 1,
+            ..cluster::MemberObservation::default()
+        }]
     });
-    fuzz::<ClusterResponse<ResponsePage<MemberCallers>>, _>("ListCallersResponse", callers);
+    fuzz::<ClusterResponse<ResponsePage<Callers>>, _>("ListCallersResponse", callers);
     let events = messages!(cluster::ListEventsResponse {
         events: vec![cluster::ServiceEvent::default(); 3]
     });

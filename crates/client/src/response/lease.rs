@@ -35,7 +35,7 @@ pub struct LeaseState {
     pub remaining: Option<Duration>,
 }
 
-/// A lease with its locks.
+/// A lease with its kind and its locks.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct LeaseReport {
@@ -47,6 +47,8 @@ pub struct LeaseReport {
     pub locks: u32,
     /// Whether it is a session of the Consul API without a TTL. The TTL of the lease has no meaning then.
     pub never_lapses: bool,
+    /// Whether guards neither count nor keep its instances.
+    pub unguarded: bool,
 }
 
 /// A lease that was granted, by this request or an earlier attempt of it.
@@ -166,12 +168,14 @@ impl TryFrom<pb::Lease> for LeaseReport {
 
     fn try_from(message: pb::Lease) -> Result<Self, InvalidField> {
         let (strict, locks, never_lapses) = (message.strict, message.locks, message.never_lapses);
+        let unguarded = message.unguarded;
         let state = message.try_into()?;
         Ok(Self {
             state,
             strict,
             locks,
             never_lapses,
+            unguarded,
         })
     }
 }

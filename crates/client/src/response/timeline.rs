@@ -46,6 +46,8 @@ pub enum EventKind {
     Left,
     /// The lease of the instance lapsed, and a guard keeps the instance in default responses.
     Kept,
+    /// The instance was removed while it was not in default responses.
+    Removed,
     /// The reason for the absence of the instance has changed, or an override has.
     Changed,
     /// A guard that covers the service was raised.
@@ -68,6 +70,7 @@ impl EventKind {
             Self::Entered => "entered",
             Self::Left => "left",
             Self::Kept => "kept",
+            Self::Removed => "removed",
             Self::Changed => "changed",
             Self::GuardRaised => "guard-raised",
             Self::GuardDropped => "guard-dropped",
@@ -99,6 +102,7 @@ fn event(message: pb::ServiceEvent) -> ServiceEvent {
             pb::EventKind::Entered => EventKind::Entered,
             pb::EventKind::Left => EventKind::Left,
             pb::EventKind::Kept => EventKind::Kept,
+            pb::EventKind::Removed => EventKind::Removed,
             pb::EventKind::Changed => EventKind::Changed,
             pb::EventKind::GuardRaised => EventKind::GuardRaised,
             pb::EventKind::GuardDropped => EventKind::GuardDropped,

@@ -82,11 +82,6 @@ impl MemberPool {
         }
     }
 
-    /// Returns the settings for new channels.
-    pub(super) fn factory(&self) -> &ChannelFactory {
-        &self.factory
-    }
-
     /// Returns the latest election that any member has reported.
     pub(super) fn election(&self) -> Option<Arc<Election>> {
         self.election.borrow().clone()

@@ -29,6 +29,7 @@ use crate::{
     type_config::{Applied, MemberInfo},
 };
 
+type CallersClient = pb::callers_client::CallersClient<IdentifiedChannel>;
 type ForwardClient = pb::forward_client::ForwardClient<IdentifiedChannel>;
 type MembersClient = pb::members_client::MembersClient<IdentifiedChannel>;
 type PropagationClient = pb::propagation_client::PropagationClient<IdentifiedChannel>;
@@ -49,7 +50,7 @@ pub(crate) struct PeerChannels {
 /// The purpose of a connection: urgent requests do not wait behind large ones.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum ChannelPurpose {
-    /// Writes, reads, membership changes and propagation queries.
+    /// Writes, reads, membership changes, and queries for propagation and callers.
     Requests,
     /// Renewals of leases.
     Renewals,
@@ -210,6 +211,11 @@ impl PeerChannels {
         PropagationClient::new(self.identified(target, ChannelPurpose::Requests, info))
             .max_decoding_message_size(MESSAGE_LEN_MAX)
             .max_encoding_message_size(MESSAGE_LEN_MAX)
+    }
+
+    pub(super) fn callers_client(&self, target: u64, info: &MemberInfo) -> CallersClient {
+        CallersClient::new(self.identified(target, ChannelPurpose::Requests, info))
+            .max_decoding_message_size(MESSAGE_LEN_MAX)
     }
 
     pub(super) fn renewals_client(&self, target: u64, info: &MemberInfo) -> RenewalsClient {

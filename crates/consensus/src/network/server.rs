@@ -16,6 +16,7 @@ use tonic::{
 
 use super::{
     Applicant, MESSAGE_LEN_MAX, MembershipHandler,
+    callers::{CallerHandler, CallersService},
     identify::report_to_wire,
     identity::{self, CheckIdentity},
     members::{self, MembersService},
@@ -64,10 +65,12 @@ pub fn peer_routes(
     members: Arc<dyn MembershipHandler>,
     renewals: Arc<dyn RenewalHandler>,
     propagating: Arc<dyn PropagationHandler>,
+    callers: Arc<dyn CallerHandler>,
 ) -> Routes {
     use pb::{
-        forward_server::ForwardServer, joining_server::JoiningServer, members_server::MembersServer,
-        propagation_server::PropagationServer, raft_server::RaftServer, renewals_server::RenewalsServer,
+        callers_server::CallersServer, forward_server::ForwardServer, joining_server::JoiningServer,
+        members_server::MembersServer, propagation_server::PropagationServer, raft_server::RaftServer,
+        renewals_server::RenewalsServer,
     };
     let check = CheckIdentity::new(consensus.identity(), consensus.sender_addresses().clone());
     let peers = PeerService {
@@ -85,6 +88,7 @@ pub fn peer_routes(
     let propagation = PropagationServer::new(PropagationService::new(propagating))
         .max_decoding_message_size(MESSAGE_LEN_MAX)
         .max_encoding_message_size(MESSAGE_LEN_MAX);
+    let callers = CallersServer::new(CallersService(callers));
     let joining_service = JoiningService {
         consensus,
         joining,
@@ -95,6 +99,7 @@ pub fn peer_routes(
         .add_service(InterceptedService::new(forward, check.clone()))
         .add_service(InterceptedService::new(change, check.clone()))
         .add_service(InterceptedService::new(renewals, check.clone()))
+        .add_service(InterceptedService::new(callers, check.clone()))
         .add_service(InterceptedService::new(propagation, check))
         .add_service(JoiningServer::new(joining_service))
 }

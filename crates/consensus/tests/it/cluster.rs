@@ -13,14 +13,15 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use hyper_util::rt::TokioIo;
 use quorate_consensus::{
-    Addresses, Applicant, Applied, ChangeError, Consensus, ConsensusParts, JoinError, JoinHandler, MemberInfo,
-    MemberList, MemberOutcome, MemberRequest, MembershipChange, MembershipHandler, Process, PropagationHandler,
-    PropagationQuery, PropagationStatus, ProposeError, RaftLog, RenewalError, RenewalHandler, RenewalReplication,
-    RenewalSnapshot, ReplicationOutcome, Retention, Role, StartError, TargetRole, Timing, peer_routes,
+    Addresses, Applicant, Applied, CallerHandler, CallerQuery, CallerRecords, ChangeError, Consensus, ConsensusParts,
+    JoinError, JoinHandler, MemberInfo, MemberList, MemberOutcome, MemberRequest, MembershipChange, MembershipHandler,
+    Process, PropagationHandler, PropagationQuery, PropagationStatus, ProposeError, RaftLog, RenewalError,
+    RenewalHandler, RenewalReplication, RenewalSnapshot, ReplicationOutcome, Retention, Role, StartError, TargetRole,
+    Timing, peer_routes,
 };
 use quorate_model::{
     Clock, ClusterId, Epoch, Identity, JoinNonce, Leadership, LeaseId, Load, LogIndex, MemberAddress, MemberId,
-    Renewal, RunId,
+    ReadableServices, Renewal, RunId,
 };
 use quorate_state::Command;
 use quorate_storage::{MemoryDisk, OnFatal, Storage};
@@ -118,6 +119,12 @@ impl PropagationHandler for RejectAll {
     }
 }
 
+impl CallerHandler for RejectAll {
+    fn caller_records(&self, _: CallerQuery, _: ReadableServices) -> BoxFuture<'static, Option<CallerRecords>> {
+        Box::pin(std::future::ready(None))
+    }
+}
+
 impl RenewalHandler for RejectAll {
     fn renew(
         &self,
@@ -179,6 +186,7 @@ impl Node {
         network.listeners.lock().unwrap().insert(address.to_string(), listener);
         let routes = peer_routes(
             consensus.clone(),
+            Arc::new(RejectAll),
             Arc::new(RejectAll),
             Arc::new(RejectAll),
             Arc::new(RejectAll),

@@ -2,14 +2,15 @@
 
 use std::time::Duration;
 
-use quorate_model::{ServiceKey, WatchScope};
+use quorate_model::{MemberId, ServiceKey, WatchScope};
 use quorate_proto::{
     cluster::{self as pb, governance_server},
     convert,
     request::{ListCallers, ListEvents, ListServiceMetrics},
 };
 use quorate_registry::{
-    CallerQuery, EventKind, NameSource, ServiceCaller, ServiceEvent, ServiceMetrics, Versions, WithHeader,
+    CallerQuery, EventKind, MissingRecords, NameSource, Observation, ServiceCaller, ServiceEvent, ServiceMetrics,
+    WithHeader,
 };
 use tonic::{Request, Response, Status};
 
@@ -31,12 +32,22 @@ impl governance_server::Governance for GovernanceService {
             service,
             page,
         } = message.try_into()?;
-        let call = registry.list_callers(CallerQuery { namespace, service }, &page, time_left);
+        let call = registry.list_callers(
+            CallerQuery {
+                namespace,
+                service,
+                page,
+            },
+            time_left,
+        );
         let WithHeader { header, value } = call.await.map_err(|error| status(&error))?;
-        let (now_ms, observed_ms) = (registry.clock().wall_ms(), response::ms(value.observation.duration));
+        let now_ms = registry.clock().wall_ms();
+        let members: Vec<_> = value.members.into_iter().map(|it| observation(it, now_ms)).collect();
+        // `None` is less than any time.
+        let observed_ms = members.iter().map(|member| member.observed_ms).min().flatten();
         let (mut callers, mut readers) = (Vec::new(), Vec::new());
         for found in value.callers {
-            let is_reader = !matches!(found.scope, WatchScope::Service(_));
+            let is_reader = !matches!(found.record.scope, WatchScope::Service(_));
             let list = if is_reader { &mut readers } else { &mut callers };
             list.push(caller(found, now_ms));
         }
@@ -45,8 +56,8 @@ impl governance_server::Governance for GovernanceService {
             callers,
             readers,
             observed_ms,
-            since_ms: now_ms.saturating_sub(observed_ms),
-            dropped: value.observation.has_dropped,
+            since_ms: observed_ms.map(|ms| now_ms.saturating_sub(ms)),
+            members,
             next_page_token: value.next.map(|number| number.to_string()).unwrap_or_default(),
         }))
     }
@@ -83,8 +94,25 @@ impl governance_server::Governance for GovernanceService {
     }
 }
 
+fn observation((member, found): (MemberId, Result<Observation, MissingRecords>), now_ms: u64) -> pb::MemberObservation {
+    let state = match found {
+        Ok(_) => pb::ObservationState::Observing,
+        Err(MissingRecords::Silent) => pb::ObservationState::Silent,
+        Err(MissingRecords::Unsupported) => pb::ObservationState::Unsupported,
+    };
+    let observed_ms = found.ok().map(|found| response::ms(found.duration));
+    pb::MemberObservation {
+        member_id: member.get(),
+        state: state.into(),
+        observed_ms,
+        since_ms: observed_ms.map(|ms| now_ms.saturating_sub(ms)),
+        dropped: found.is_ok_and(|found| found.has_dropped),
+    }
+}
+
 fn caller(caller: ServiceCaller, now_ms: u64) -> pb::Caller {
-    let idle_ms = response::ms(caller.idle.unwrap_or(Duration::ZERO));
+    let record = caller.record;
+    let idle_ms = response::ms(record.idle.unwrap_or(Duration::ZERO));
     let name_source = match caller.name_source {
         NameSource::Token => pb::NameSource::Token,
         NameSource::Client => pb::NameSource::Client,
@@ -92,25 +120,21 @@ fn caller(caller: ServiceCaller, now_ms: u64) -> pb::Caller {
         NameSource::Address => pb::NameSource::Address,
     };
     pb::Caller {
-        namespace: caller.scope.namespace().to_string(),
-        service: match caller.scope {
+        namespace: record.scope.namespace().to_string(),
+        service: match record.scope {
             WatchScope::Service(key) => key.service.into(),
             WatchScope::Prefix(_, prefix) => prefix.to_string(),
             WatchScope::Namespace(_) => String::new(),
         },
         name: caller.name,
         name_source: name_source.into(),
-        api: caller.api.to_owned(),
-        version: match caller.versions {
-            Versions::Any => String::new(),
-            Versions::Matching(required) => required.to_string(),
-            Versions::Unknown => "?".to_owned(),
-        },
-        address: caller.address.map(|address| address.to_string()).unwrap_or_default(),
-        lookups: caller.lookups,
+        api: record.api,
+        version: record.version,
+        address: record.address.map(|address| address.to_string()).unwrap_or_default(),
+        lookups: record.lookups,
         idle_ms,
         last_lookup_at_ms: now_ms.saturating_sub(idle_ms),
-        watching: caller.idle.is_none(),
+        watching: record.idle.is_none(),
         service_missing: caller.is_service_missing,
     }
 }
@@ -120,6 +144,7 @@ fn event(event: ServiceEvent) -> pb::ServiceEvent {
         EventKind::Entered => pb::EventKind::Entered,
         EventKind::Left => pb::EventKind::Left,
         EventKind::Kept => pb::EventKind::Kept,
+        EventKind::Removed => pb::EventKind::Removed,
         EventKind::Changed => pb::EventKind::Changed,
         EventKind::GuardRaised => pb::EventKind::GuardRaised,
         EventKind::GuardDropped => pb::EventKind::GuardDropped,

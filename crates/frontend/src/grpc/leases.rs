@@ -51,6 +51,17 @@ impl leases_server::Leases for LeasesService {
         Ok(granted(call.await.map_err(|error| status(&error))?))
     }
 
+    async fn grant_unguarded_lease(
+        &self,
+        request: Request<pb::GrantLeaseRequest>,
+    ) -> Result<Response<pb::GrantLeaseResponse>, Status> {
+        let (registry, message, time_left) = accept(request);
+        let grant = GrantLease::try_from(message)?;
+        let holder = (grant.owner, grant.incarnation);
+        let call = registry.grant_unguarded_lease(holder, grant.ttl, grant.remove_after, time_left);
+        Ok(granted(call.await.map_err(|error| status(&error))?))
+    }
+
     type KeepAliveStream = keep_alive::Responses;
 
     async fn keep_alive(
@@ -167,6 +178,7 @@ fn lease(view: &LeaseView) -> pb::Lease {
         strict: record.strict().is_some(),
         locks: response::count(record.key_count()),
         never_lapses: record.lapses_after_ms().is_none(),
+        unguarded: record.is_unguarded(),
     }
 }
 

@@ -70,6 +70,7 @@ const REGISTRY: &[Method] = methods! {
     Leases.Renew             one    Renewal TOKEN               Changes;
     Leases.KeepAlive         stream Renewal TOKEN               Changes;
     Leases.GrantLease        one    Unary   REGISTER            Changes;
+    Leases.GrantUnguardedLease one  Unary   REGISTER            Changes;
     Leases.RevokeLease       one    Unary   REGISTER            Changes;
     Leases.GetLease          one    Unary   TOKEN               Reads;
     Leases.ListLeases        one    Unary   CLUSTER_READ        Reads;

@@ -1,8 +1,9 @@
 // Changes of tokens and roles.
 
-import { write } from "../api.js";
+import { send, url, write } from "../api.js";
 import { callout } from "../view/components.js";
 import { ask, choice, field } from "../view/dialog.js";
+import { difference } from "../view/difference.js";
 import { h } from "../view/dom.js";
 
 const scope = "In all namespaces";
@@ -78,8 +79,20 @@ export function revokeToken({ id, description }, isOwn) {
   });
 }
 
-/** Edits a role, or creates one. @param {Role[]} roles @param {Role} [role] */
-export function editRole(roles, role) {
+/** The rules as the editor shows them; null without a role. @param {Role | undefined} role */
+const textOf = (role) => (role ? rulesOf(role).join("\n") : null);
+
+/** Reads a role linearizably. @param {string} name @returns {Promise<Role | undefined>} */
+async function latest(name) {
+  const { roles } = JSON.parse(await send("GET", url("roles")));
+  return roles.find((/** @type {Role} */ role) => role.name === name);
+}
+
+/** Edits a role, or creates one. @param {Role} [role] */
+export function editRole(role) {
+  let seen = textOf(role);
+  /** What another writer has changed since the editor was opened. @type {Child} */
+  let conflict = null;
   const placeholder = "read default/*\noperate default/payments\nkey-read default/shop/*\ncluster-read";
   return ask({
     title: role ? `Edit the role ${role.name}` : "New role",
@@ -87,24 +100,30 @@ export function editRole(roles, role) {
     content: () => [
       h("p", {}, "The rules apply at once to all tokens with this role."),
       !role && field("Name", { name: "name", required: true }),
-      field(
-        "Rules, one on each line",
-        { name: "text", rows: 8, placeholder, value: role ? rulesOf(role).join("\n") : "" },
-        "textarea",
-      ),
+      conflict,
+      field("Rules, one on each line", { name: "text", rows: 8, placeholder, value: textOf(role) ?? "" }, "textarea"),
     ],
     confirm: "Save",
     done: "The role is saved.",
     submit: async ({ name = role?.name ?? "", text }) => {
-      if (!role && roles.some((other) => other.name === name))
-        throw new Error("A role with this name exists: edit that role.");
+      // The API has no condition for roles, so a change between this read and the write is still overwritten.
+      const current = await latest(name);
+      if (!role && current) throw new Error("A role with this name exists: edit that role.");
+      if (textOf(current) !== seen) {
+        conflict = difference(seen, textOf(current), "Changes of the other writer");
+        seen = textOf(current);
+        throw new Error(
+          `Another writer has ${current ? "changed" : "deleted"} this role meanwhile. Nothing was written. ` +
+            "Add the changes that you want to keep to your rules, and save again.",
+        );
+      }
       const lines = text
         .split("\n")
         .map((line) => line.trim())
         .filter(Boolean);
       const forKeys = lines.filter((line) => line.startsWith("key-"));
       // Without the field, a role keeps its rules for keys.
-      const keyRules = forKeys.length || role?.keyRules ? { rules: forKeys } : undefined;
+      const keyRules = forKeys.length || current?.keyRules ? { rules: forKeys } : undefined;
       await write("PUT", "roles/_", { name, rules: lines.filter((line) => !forKeys.includes(line)), keyRules });
     },
   });

@@ -56,11 +56,11 @@ function merged(records) {
   return [...callers.values()];
 }
 
-/** The callers that this member has seen: of a service, or of all services. @returns {Resource<Callers>} */
+/** The callers of a service, or of all services. @returns {Resource<Callers>} */
 export function useCallers(service = "") {
   const load = async (/** @type {import("./resources.js").Get} */ get) => {
     const page = /** @type {Callers} */ (
-      await get("callers", { namespace: namespace(), service }, ["callers", "readers"])
+      await get("callers", { namespace: namespace(), service }, ["callers", "readers", "members"])
     );
     return { ...page, callers: merged(page.callers), readers: merged(page.readers) };
   };

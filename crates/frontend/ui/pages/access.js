@@ -77,7 +77,7 @@ function managed({ tokenId }) {
   ];
   const changes = (/** @type {Role} */ role) =>
     actions(
-      button("Edit", () => editRole(known, role), { of: role.name }),
+      button("Edit", () => editRole(role), { of: role.name }),
       button("Delete", () => deleteRole(role), { of: role.name }),
     );
   /** @type {Column<Role>[]} */
@@ -118,6 +118,6 @@ function managed({ tokenId }) {
       roles.data && [filterField("Filter tokens"), button("New token", () => createToken(known), { kind: "primary" })],
       tokenTable,
     ),
-    card("Roles", roles.data && button("New role", () => editRole(known), { kind: "primary" }), roleTable),
+    card("Roles", roles.data && button("New role", () => editRole(), { kind: "primary" }), roleTable),
   ];
 }

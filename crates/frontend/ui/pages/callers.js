@@ -1,30 +1,39 @@
 // The callers of a service, and the services that it looks up.
 
 import { mayOperate } from "../data/access.js";
-import { useStatus } from "../data/cluster.js";
+import { memberName, useStatus } from "../data/cluster.js";
 import { useCallers, useServices } from "../data/services.js";
 import { badge, callout, card, empty, forbidden, link, loaded, note, time, userText } from "../view/components.js";
 import { h } from "../view/dom.js";
 import { href } from "../view/route.js";
 import { table } from "../view/table.js";
 
+/** @param {Observation} observed */
+function nameOf({ memberId }) {
+  const member = useStatus().data?.members.find(({ id }) => id === memberId);
+  return member ? memberName(member) : `member ${memberId}`;
+}
+
 /** States what a list of callers proves. @param {Callers} callers */
-export const observation = ({ sinceMs, nextPageToken }) =>
-  note(
-    "The observation began ",
-    time(sinceMs),
-    ". A client can keep an address without another lookup.",
+export function observation({ members, nextPageToken }) {
+  const last = members.reduce((one, other) => ((other.sinceMs ?? Infinity) > (one.sinceMs ?? Infinity) ? other : one));
+  const cause = last.dropped ? "dropped records" : "started";
+  return note(
+    last.sinceMs === null
+      ? "The time of observation is unknown."
+      : ["The complete observation began ", time(last.sinceMs), `, when ${nameOf(last)} ${cause}.`],
+    " A client can keep an address without another lookup.",
     nextPageToken && " There are more callers than shown.",
   );
+}
 
-/** Warns that the other members have callers of their own. */
-export function oneMemberWarning() {
-  const members = useStatus().data?.members.length ?? 1;
-  const extent = h("strong", {}, `These are the callers of only 1 of ${members} members.`);
-  return (
-    members > 1 &&
-    callout("warn", extent, " The command ", h("code", {}, "quorate callers"), " merges those of all members.")
-  );
+/** Names the members whose callers are missing. @param {Callers | null} data */
+export function missingMembers(data) {
+  const problems = (data?.members ?? [])
+    .filter(({ sinceMs }) => sinceMs === null)
+    .map((it) => `${nameOf(it)} ${it.state === "unsupported" ? "is too old to record callers" : "does not respond"}`);
+  const text = [...new Set(problems)].join(", ");
+  return text !== "" && callout("warn", h("strong", {}, "Callers may be missing:"), ` ${text}.`);
 }
 
 /** @param {string} label @param {Caller[]} rows @param {("name" | "service")[]} ends The sides of a lookup that have a column. */
@@ -79,7 +88,7 @@ export function callerCards(service) {
     ];
   });
   return [
-    oneMemberWarning(),
+    missingMembers(useCallers(service).data),
     card("Used by", null, usedBy),
     card("Uses", null, uses),
     readerCard(useCallers(service).data),

@@ -9,7 +9,7 @@ import { h } from "../view/dom.js";
 import { count, number } from "../view/format.js";
 import { layOut, NODE } from "../view/layers.js";
 import { href, param } from "../view/route.js";
-import { callerTable, observation, oneMemberWarning, readerCard } from "./callers.js";
+import { callerTable, missingMembers, observation, readerCard } from "./callers.js";
 
 /** A larger drawing cannot be read. */
 const EDGES_MAX = 60;
@@ -41,7 +41,7 @@ export function graphPage() {
   ]);
   return [
     title,
-    oneMemberWarning(),
+    missingMembers(resource.data),
     card("Services and callers", filterField("Filter by name"), content),
     rows.length > 0 && card("Lookups", null, callerTable("Lookups", rows, ["name", "service"])),
     readerCard(resource.data),

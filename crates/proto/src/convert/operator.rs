@@ -1,9 +1,9 @@
 //! Conversions of overrides and service settings.
 
 use quorate_model::{
-    GuardShare, InstanceKey, InvalidValue, LeaseTtl, LogTime, MinAvailable, NamespaceName, Override, OverrideKind,
-    OverrideTarget, ProtectMinimum, ServiceKey, ServiceName, ServiceSettings, VersionEffect, VersionOverride,
-    VersionTarget,
+    AnyOverrideTarget, GuardShare, InstanceKey, InvalidValue, LeaseTtl, LogTime, MinAvailable, NamespaceName, Override,
+    OverrideKind, OverrideTarget, ProtectMinimum, ServiceKey, ServiceName, ServiceSettings, VersionEffect,
+    VersionOverride, VersionTarget,
 };
 
 use crate::{
@@ -80,9 +80,16 @@ fn override_subject_to_wire(kind: OverrideKind, subject: String) -> parts::Targe
 }
 
 /// The page token for a target, unique within its namespace.
-pub fn override_target_to_token(target: &OverrideTarget) -> String {
-    let service = optional_to_wire(target.service());
-    let (kind, subject) = (target.kind(), target.subject());
+pub fn override_target_to_token(target: &AnyOverrideTarget) -> String {
+    let (service, kind, subject) = match target {
+        AnyOverrideTarget::InstanceOrZone(target) => (target.service(), target.kind().as_str(), target.subject()),
+        AnyOverrideTarget::Version(target) => (
+            Some(&target.service.service),
+            target.effect.as_str(),
+            target.version.as_str(),
+        ),
+    };
+    let service = optional_to_wire(service);
     format!("{service}{TOKEN_SEPARATOR}{kind}{TOKEN_SEPARATOR}{subject}")
 }
 
@@ -90,7 +97,7 @@ pub fn override_target_to_token(target: &OverrideTarget) -> String {
 pub(crate) fn override_target_from_token(
     namespace: &NamespaceName,
     token: &str,
-) -> Result<Option<OverrideTarget>, InvalidField> {
+) -> Result<Option<AnyOverrideTarget>, InvalidField> {
     if token.is_empty() {
         return Ok(None);
     }
@@ -104,13 +111,21 @@ pub(crate) fn override_target_from_token(
     let (Some(service), Some(kind), Some(subject)) = (parts.next(), parts.next(), parts.next()) else {
         return Err(refused());
     };
-    let kind = OverrideKind::ALL.into_iter().find(|known| known.as_str() == kind);
-    let message = pb::OverrideTarget {
+    let message = |target| pb::OverrideTarget {
         namespace: namespace.to_string(),
         service: service.to_owned(),
-        target: Some(override_subject_to_wire(kind.ok_or_else(refused)?, subject.to_owned())),
+        target: Some(target),
     };
-    target_from_wire(message).map(Some).map_err(|_| refused())
+    let effects = [VersionEffect::Disable, VersionEffect::Weight];
+    let target = if let Some(effect) = effects.into_iter().find(|known| known.as_str() == kind) {
+        version_target_from_wire(message(version_subject_to_wire(effect, subject.to_owned())))
+            .map(AnyOverrideTarget::Version)
+    } else {
+        let kind = OverrideKind::ALL.into_iter().find(|known| known.as_str() == kind);
+        let subject = override_subject_to_wire(kind.ok_or_else(refused)?, subject.to_owned());
+        target_from_wire(message(subject)).map(AnyOverrideTarget::InstanceOrZone)
+    };
+    target.map(Some).map_err(|_| refused())
 }
 
 /// The message for an override, with its remaining time at the log time `now`.
@@ -158,16 +173,17 @@ fn version_target_from_wire(message: pb::OverrideTarget) -> Result<VersionTarget
 
 /// The message for the target of an override of a version.
 pub fn version_target_to_wire(target: &VersionTarget) -> pb::OverrideTarget {
-    let version = parts::Version {
-        version: target.version.to_string(),
-    };
     pb::OverrideTarget {
         namespace: target.service.namespace.to_string(),
         service: target.service.service.to_string(),
-        target: Some(match target.effect {
-            VersionEffect::Disable => parts::Target::VersionDisable(version),
-            VersionEffect::Weight => parts::Target::VersionWeight(version),
-        }),
+        target: Some(version_subject_to_wire(target.effect, target.version.to_string())),
+    }
+}
+
+fn version_subject_to_wire(effect: VersionEffect, version: String) -> parts::Target {
+    match effect {
+        VersionEffect::Disable => parts::Target::VersionDisable(parts::Version { version }),
+        VersionEffect::Weight => parts::Target::VersionWeight(parts::Version { version }),
     }
 }
 

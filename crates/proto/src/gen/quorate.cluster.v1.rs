@@ -1925,7 +1925,7 @@ pub struct ListOverridesResponse {
     /// The token of the next page; empty if this is the last one.
     #[prost(string, tag = "3")]
     pub next_page_token: ::prost::alloc::string::String,
-    /// The overrides of versions. The first page has all of them, in addition to its `page_size` other overrides.
+    /// The overrides of versions. They follow the other overrides, and count towards `page_size`.
     #[prost(message, repeated, tag = "4")]
     pub version_overrides: ::prost::alloc::vec::Vec<Override>,
 }
@@ -4087,18 +4087,39 @@ pub struct ListCallersResponse {
     /// The callers that read many services at once. Their lookups do not show which services they use.
     #[prost(message, repeated, tag = "3")]
     pub readers: ::prost::alloc::vec::Vec<Caller>,
-    /// The records are complete for this many milliseconds: since the start of the member, or since it dropped a record.
-    #[prost(uint64, tag = "4")]
-    pub observed_ms: u64,
-    /// The beginning of that time, in milliseconds since the Unix epoch, by the clock of the member.
-    #[prost(uint64, tag = "5")]
-    pub since_ms: u64,
-    /// Whether the member has dropped records, which has shortened that time.
-    #[prost(bool, tag = "6")]
-    pub dropped: bool,
+    /// The page is complete for this many milliseconds: the shortest time of all members. Absent if the records of a
+    /// member are missing. It can also contain earlier lookups.
+    #[prost(uint64, optional, tag = "4")]
+    pub observed_ms: ::core::option::Option<u64>,
+    /// The beginning of that time, in milliseconds since the Unix epoch, by the clock of the responding member.
+    #[prost(uint64, optional, tag = "5")]
+    pub since_ms: ::core::option::Option<u64>,
+    /// The time for which each member has complete records, ordered by id.
+    #[prost(message, repeated, tag = "6")]
+    pub members: ::prost::alloc::vec::Vec<MemberObservation>,
     /// The token of the next page; empty if this is the last one.
     #[prost(string, tag = "7")]
     pub next_page_token: ::prost::alloc::string::String,
+}
+/// The time that the records of one member cover.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MemberObservation {
+    /// The member.
+    #[prost(uint64, tag = "1")]
+    pub member_id: u64,
+    /// Whether the list contains its records.
+    #[prost(enumeration = "ObservationState", tag = "2")]
+    pub state: i32,
+    /// Its records are complete for this many milliseconds: since its start, or since it dropped a record. Absent if they
+    /// are missing.
+    #[prost(uint64, optional, tag = "3")]
+    pub observed_ms: ::core::option::Option<u64>,
+    /// The beginning of that time, in milliseconds since the Unix epoch, by the clock of the responding member.
+    #[prost(uint64, optional, tag = "4")]
+    pub since_ms: ::core::option::Option<u64>,
+    /// Whether the member has dropped records, which has shortened that time.
+    #[prost(bool, tag = "5")]
+    pub dropped: bool,
 }
 /// The lookups of one service by one caller, from one address, over one API.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -4115,7 +4136,7 @@ pub struct Caller {
     /// Where the name comes from.
     #[prost(enumeration = "NameSource", tag = "4")]
     pub name_source: i32,
-    /// The API: "grpc", "http", "dns", "consul" or "xds".
+    /// The API: "grpc", "http", "dns", "consul", "eureka" or "xds".
     #[prost(string, tag = "5")]
     pub api: ::prost::alloc::string::String,
     /// The version filter of the lookups; empty without one, and "?" if the address has used too many names and filters.
@@ -4124,13 +4145,13 @@ pub struct Caller {
     /// The IP address; empty if it is not known.
     #[prost(string, tag = "7")]
     pub address: ::prost::alloc::string::String,
-    /// The number of lookups.
+    /// The number of lookups at all members.
     #[prost(uint64, tag = "8")]
     pub lookups: u64,
     /// Milliseconds since the last lookup, or since the end of the last watch; 0 while it is watching.
     #[prost(uint64, tag = "9")]
     pub idle_ms: u64,
-    /// The same time in milliseconds since the Unix epoch, by the clock of the member.
+    /// The same time in milliseconds since the Unix epoch, by the clock of the responding member.
     #[prost(uint64, tag = "10")]
     pub last_lookup_at_ms: u64,
     /// Whether it has an open watch, xDS subscription or blocking query.
@@ -4255,6 +4276,43 @@ pub struct ServiceMetrics {
     #[prost(uint64, tag = "11")]
     pub lookups: u64,
 }
+/// Whether a list of callers contains the records of a member.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum ObservationState {
+    /// Not specified.
+    Unspecified = 0,
+    /// The list contains its records.
+    Observing = 1,
+    /// The member did not respond in time.
+    Silent = 2,
+    /// The release of the member does not record callers.
+    Unsupported = 3,
+}
+impl ObservationState {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "OBSERVATION_STATE_UNSPECIFIED",
+            Self::Observing => "OBSERVATION_STATE_OBSERVING",
+            Self::Silent => "OBSERVATION_STATE_SILENT",
+            Self::Unsupported => "OBSERVATION_STATE_UNSUPPORTED",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "OBSERVATION_STATE_UNSPECIFIED" => Some(Self::Unspecified),
+            "OBSERVATION_STATE_OBSERVING" => Some(Self::Observing),
+            "OBSERVATION_STATE_SILENT" => Some(Self::Silent),
+            "OBSERVATION_STATE_UNSUPPORTED" => Some(Self::Unsupported),
+            _ => None,
+        }
+    }
+}
 /// Where the name of a caller comes from. The first source that has a name is used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
@@ -4316,6 +4374,8 @@ pub enum EventKind {
     GuardDropped = 6,
     /// Events before this one are missing.
     Gap = 7,
+    /// The instance was removed while it was not in default responses.
+    Removed = 8,
 }
 impl EventKind {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -4332,6 +4392,7 @@ impl EventKind {
             Self::GuardRaised => "EVENT_KIND_GUARD_RAISED",
             Self::GuardDropped => "EVENT_KIND_GUARD_DROPPED",
             Self::Gap => "EVENT_KIND_GAP",
+            Self::Removed => "EVENT_KIND_REMOVED",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -4345,6 +4406,7 @@ impl EventKind {
             "EVENT_KIND_GUARD_RAISED" => Some(Self::GuardRaised),
             "EVENT_KIND_GUARD_DROPPED" => Some(Self::GuardDropped),
             "EVENT_KIND_GAP" => Some(Self::Gap),
+            "EVENT_KIND_REMOVED" => Some(Self::Removed),
             _ => None,
         }
     }
@@ -4362,8 +4424,7 @@ pub mod governance_client {
     use tonic::codegen::http::Uri;
     /// Reports on services: their callers, their recent events, and their metrics.
     ///
-    /// Each member counts lookups and records events in its own memory, and responds with its own records. The callers of
-    /// a cluster are those of all its members together.
+    /// Each member counts lookups and records events in its own memory.
     #[derive(Debug, Clone)]
     pub struct GovernanceClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -4433,7 +4494,9 @@ pub mod governance_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
-        /// Lists the callers that this member has seen, for services that the caller of this method may operate.
+        /// Lists the callers that all members have seen, for services that the caller of this method may operate. A member
+        /// that does not respond within 3 seconds is no error: check `observed_ms` before concluding that a service has no
+        /// callers. Each caller is on one page, and the order is arbitrary.
         pub async fn list_callers(
             &mut self,
             request: impl tonic::IntoRequest<super::ListCallersRequest>,
@@ -4529,7 +4592,9 @@ pub mod governance_server {
     /// Generated trait containing gRPC methods that should be implemented for use with GovernanceServer.
     #[async_trait]
     pub trait Governance: std::marker::Send + std::marker::Sync + 'static {
-        /// Lists the callers that this member has seen, for services that the caller of this method may operate.
+        /// Lists the callers that all members have seen, for services that the caller of this method may operate. A member
+        /// that does not respond within 3 seconds is no error: check `observed_ms` before concluding that a service has no
+        /// callers. Each caller is on one page, and the order is arbitrary.
         async fn list_callers(
             &self,
             request: tonic::Request<super::ListCallersRequest>,
@@ -4557,8 +4622,7 @@ pub mod governance_server {
     }
     /// Reports on services: their callers, their recent events, and their metrics.
     ///
-    /// Each member counts lookups and records events in its own memory, and responds with its own records. The callers of
-    /// a cluster are those of all its members together.
+    /// Each member counts lookups and records events in its own memory.
     #[derive(Debug)]
     pub struct GovernanceServer<T> {
         inner: Arc<T>,

@@ -1001,6 +1001,81 @@ pub mod await_response {
         pub rejection: ::core::option::Option<::prost::alloc::string::String>,
     }
 }
+/// See `Callers.List`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListCallersRequest {
+    /// The namespace.
+    #[prost(string, tag = "1")]
+    pub namespace: ::prost::alloc::string::String,
+    /// The service; empty for all services.
+    #[prost(string, tag = "2")]
+    pub service: ::prost::alloc::string::String,
+    /// If set, selects the callers that accept no other version of the service.
+    #[prost(string, tag = "3")]
+    pub version: ::prost::alloc::string::String,
+    /// The patterns of the services that the client may operate. Other records are omitted.
+    #[prost(string, repeated, tag = "4")]
+    pub operable: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The maximum number of records, up to 1,000.
+    #[prost(uint32, tag = "5")]
+    pub page_size: u32,
+    /// The last position of the previous page.
+    #[prost(fixed64, optional, tag = "6")]
+    pub after: ::core::option::Option<u64>,
+}
+/// See `Callers.List`.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListCallersResponse {
+    /// The records, ordered by position.
+    #[prost(message, repeated, tag = "1")]
+    pub records: ::prost::alloc::vec::Vec<list_callers_response::Record>,
+    /// Whether the member has records after these.
+    #[prost(bool, tag = "2")]
+    pub has_more: bool,
+    /// The records are complete for this many milliseconds.
+    #[prost(uint64, tag = "3")]
+    pub observed_ms: u64,
+    /// Whether that time begins with a dropped record, and not with the start of the member.
+    #[prost(bool, tag = "4")]
+    pub dropped: bool,
+}
+/// Nested message and enum types in `ListCallersResponse`.
+pub mod list_callers_response {
+    /// The lookups of one caller, from one address, over one API.
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Record {
+        /// A hash of the fields from `service` to `address`, which is the same on all members.
+        #[prost(fixed64, tag = "1")]
+        pub position: u64,
+        /// The service; empty for a reader of many services.
+        #[prost(string, tag = "2")]
+        pub service: ::prost::alloc::string::String,
+        /// The prefix of the names that a reader reads; empty for the whole namespace.
+        #[prost(string, tag = "3")]
+        pub prefix: ::prost::alloc::string::String,
+        /// The description of the caller's token; may be empty.
+        #[prost(string, tag = "4")]
+        pub token: ::prost::alloc::string::String,
+        /// The client id; may be empty.
+        #[prost(string, tag = "5")]
+        pub client_id: ::prost::alloc::string::String,
+        /// The API.
+        #[prost(string, tag = "6")]
+        pub api: ::prost::alloc::string::String,
+        /// The version filter; empty without a filter, and "?" if it was not recorded.
+        #[prost(string, tag = "7")]
+        pub version: ::prost::alloc::string::String,
+        /// The IP address; empty if it is not known.
+        #[prost(string, tag = "8")]
+        pub address: ::prost::alloc::string::String,
+        /// The number of lookups.
+        #[prost(uint64, tag = "9")]
+        pub lookups: u64,
+        /// Milliseconds since the last lookup; absent while the caller is watching.
+        #[prost(uint64, optional, tag = "10")]
+        pub idle_ms: ::core::option::Option<u64>,
+    }
+}
 /// Generated client implementations.
 pub mod raft_client {
     #![allow(
@@ -3130,6 +3205,300 @@ pub mod propagation_server {
     /// Generated gRPC service name
     pub const SERVICE_NAME: &str = "quorate.peer.v1.Propagation";
     impl<T> tonic::server::NamedService for PropagationServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
+/// Generated client implementations.
+pub mod callers_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// The lookups that a member has counted. Members of versions before 0.3.0 do not implement it. See
+    /// docs/adr/0041-governance.md.
+    #[derive(Debug, Clone)]
+    pub struct CallersClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl<T> CallersClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> CallersClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            CallersClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Returns a page of the records of this member. Never forwarded.
+        pub async fn list(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListCallersRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListCallersResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::MessageCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/quorate.peer.v1.Callers/List",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("quorate.peer.v1.Callers", "List"));
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod callers_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with CallersServer.
+    #[async_trait]
+    pub trait Callers: std::marker::Send + std::marker::Sync + 'static {
+        /// Returns a page of the records of this member. Never forwarded.
+        async fn list(
+            &self,
+            request: tonic::Request<super::ListCallersRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListCallersResponse>,
+            tonic::Status,
+        >;
+    }
+    /// The lookups that a member has counted. Members of versions before 0.3.0 do not implement it. See
+    /// docs/adr/0041-governance.md.
+    #[derive(Debug)]
+    pub struct CallersServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> CallersServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for CallersServer<T>
+    where
+        T: Callers,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/quorate.peer.v1.Callers/List" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListSvc<T: Callers>(pub Arc<T>);
+                    impl<
+                        T: Callers,
+                    > tonic::server::UnaryService<super::ListCallersRequest>
+                    for ListSvc<T> {
+                        type Response = super::ListCallersResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListCallersRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Callers>::list(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListSvc(inner);
+                        let codec = crate::codec::MessageCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for CallersServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "quorate.peer.v1.Callers";
+    impl<T> tonic::server::NamedService for CallersServer<T> {
         const NAME: &'static str = SERVICE_NAME;
     }
 }

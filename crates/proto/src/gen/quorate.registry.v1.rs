@@ -3114,6 +3114,9 @@ pub struct Lease {
     /// Whether it is a session of the Consul API without a TTL. `ttl_ms` has no meaning then.
     #[prost(bool, tag = "17")]
     pub never_lapses: bool,
+    /// Whether guards neither count nor keep its instances: see `Leases.GrantUnguardedLease`.
+    #[prost(bool, tag = "18")]
+    pub unguarded: bool,
 }
 /// Nested message and enum types in `Lease`.
 pub mod lease {
@@ -3325,6 +3328,35 @@ pub mod leases_client {
                 .insert(GrpcMethod::new("quorate.registry.v1.Leases", "GrantLease"));
             self.inner.unary(req, path, codec).await
         }
+        /// Grants a lease whose instances guards neither count nor keep, for a program that registers on behalf of other
+        /// processes. A repeated request returns the same lease without a log entry, and does not renew it. INVALID_ARGUMENT if
+        /// the owner and incarnation belong to another kind of lease; UPGRADE_PENDING below feature level 3.
+        pub async fn grant_unguarded_lease(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GrantLeaseRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::GrantLeaseResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::MessageCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/quorate.registry.v1.Leases/GrantUnguardedLease",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("quorate.registry.v1.Leases", "GrantUnguardedLease"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
         /// Renews leases over a long-lived stream, many per frame. Each frame gets one response, in any order; `frame`
         /// identifies it. Without a response, assume that the leases were not renewed. A stream that receives no frame for a
         /// minute ends with IDLE, which is not a failure: open a new stream for the next renewal.
@@ -3468,6 +3500,16 @@ pub mod leases_server {
         /// Grants a lease. A repeated request with the same owner and incarnation returns the same lease, or
         /// PERMISSION_DENIED if the caller may not use it.
         async fn grant_lease(
+            &self,
+            request: tonic::Request<super::GrantLeaseRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::GrantLeaseResponse>,
+            tonic::Status,
+        >;
+        /// Grants a lease whose instances guards neither count nor keep, for a program that registers on behalf of other
+        /// processes. A repeated request returns the same lease without a log entry, and does not renew it. INVALID_ARGUMENT if
+        /// the owner and incarnation belong to another kind of lease; UPGRADE_PENDING below feature level 3.
+        async fn grant_unguarded_lease(
             &self,
             request: tonic::Request<super::GrantLeaseRequest>,
         ) -> std::result::Result<
@@ -3634,6 +3676,49 @@ pub mod leases_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = GrantLeaseSvc(inner);
+                        let codec = crate::codec::MessageCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/quorate.registry.v1.Leases/GrantUnguardedLease" => {
+                    #[allow(non_camel_case_types)]
+                    struct GrantUnguardedLeaseSvc<T: Leases>(pub Arc<T>);
+                    impl<T: Leases> tonic::server::UnaryService<super::GrantLeaseRequest>
+                    for GrantUnguardedLeaseSvc<T> {
+                        type Response = super::GrantLeaseResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GrantLeaseRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Leases>::grant_unguarded_lease(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = GrantUnguardedLeaseSvc(inner);
                         let codec = crate::codec::MessageCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

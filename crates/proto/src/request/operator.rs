@@ -1,8 +1,8 @@
 //! Requests about overrides and service settings.
 
 use quorate_model::{
-    Consistency, ExpiresAfter, GuardShare, LeaseTtl, MinAvailable, NamespaceName, OverrideReason, OverrideSpec,
-    OverrideTarget, PageRequest, Propagate, ProtectMinimum, ServiceKey, ServiceName, SettingsPatch,
+    AnyOverrideTarget, Consistency, ExpiresAfter, GuardShare, LeaseTtl, MinAvailable, NamespaceName, OverrideReason,
+    OverrideSpec, OverrideTarget, PageRequest, Propagate, ProtectMinimum, ServiceKey, ServiceName, SettingsPatch,
     VersionOverrideSpec, VersionTarget,
 };
 
@@ -72,7 +72,7 @@ pub struct ListOverrides {
     /// The required consistency of the read.
     pub consistency: Consistency,
     /// The requested page.
-    pub page: PageRequest<OverrideTarget>,
+    pub page: PageRequest<AnyOverrideTarget>,
 }
 
 /// See `Operator.SetServiceSettings`.

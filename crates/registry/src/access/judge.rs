@@ -129,6 +129,10 @@ impl From<Refusal> for Error {
             Refusal::Token(problem) => Self::Unauthenticated {
                 problem: problem.to_string(),
             },
+            // The error advises to add the permission to a role, so it has the form of a rule.
+            Refusal::Permission(Permission::AnyService(action)) => Self::PermissionDenied {
+                permission: format!("{} NAMESPACE/SERVICE", action.as_str()),
+            },
             Refusal::Permission(_) | Refusal::Lease(_) | Refusal::Keys(_) | Refusal::StrictLease(_) => {
                 Self::PermissionDenied {
                     permission: refusal.to_string(),

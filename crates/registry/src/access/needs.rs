@@ -6,6 +6,8 @@ use quorate_model::{
 };
 use quorate_state::{Command, ConsulCommand, GovernanceCommand, Mutation, Requirement, Verbs};
 
+use super::aliases;
+
 /// The length in bytes after which the audit only counts the operations of a transaction. With its escapes, a list of all
 /// keys could have megabytes.
 const TARGET_LEN_MAX: usize = 16 << 10;
@@ -31,10 +33,7 @@ impl Needs {
         Some(match requirement {
             Requirement::Member => return None,
             Requirement::Permission(permission) => permission.into(),
-            Requirement::Grant(owner, incarnation) => Self {
-                holder: Some((owner.cloned(), incarnation)),
-                ..Permission::AnyService(ServiceAction::Register).into()
-            },
+            Requirement::Grant(owner, incarnation) => Self::of_grant(owner, incarnation),
             Requirement::StrictGrant(owner, incarnation) => Self {
                 holder: Some((owner.cloned(), incarnation)),
                 ..KeyPermission::Any(KeyAction::Write).into()
@@ -51,19 +50,27 @@ impl Needs {
             },
             Requirement::Mutation(mutation) => Self::of_mutation(mutation),
             Requirement::Atomic(batch) => Self {
-                permissions: batch.mutations().map(Mutation::permission).collect(),
+                permissions: batch.mutations().flat_map(aliases::permissions).collect(),
                 leases: batch.leases().collect(),
                 ..Self::default()
             },
             Requirement::Batch(lease, items) => {
                 let mutations = items.iter().map(|(_, mutation)| mutation);
                 Self {
-                    permissions: mutations.clone().map(Mutation::permission).collect(),
+                    permissions: mutations.clone().flat_map(aliases::permissions).collect(),
                     leases: lease.into_iter().chain(mutations.filter_map(Mutation::lease)).collect(),
                     ..Self::default()
                 }
             }
         })
+    }
+
+    /// The needs of a request for the lease of this holder.
+    pub(crate) fn of_grant(owner: Option<&Owner>, incarnation: Incarnation) -> Self {
+        Self {
+            holder: Some((owner.cloned(), incarnation)),
+            ..Permission::AnyService(ServiceAction::Register).into()
+        }
     }
 
     /// The needs of a request that uses this lease.
@@ -95,8 +102,9 @@ impl Needs {
     /// The needs of one mutation.
     pub(crate) fn of_mutation(mutation: &Mutation) -> Self {
         Self {
+            permissions: aliases::permissions(mutation).collect(),
             leases: mutation.lease().into_iter().collect(),
-            ..mutation.permission().into()
+            ..Self::default()
         }
     }
 }
@@ -143,7 +151,9 @@ pub(crate) fn target_of(command: &Command) -> String {
         Command::CreateToken { token } => format!("token {}", token.id),
         Command::RevokeToken { id } => format!("token {id}"),
         Command::GrantLease { owner, .. } => owner.as_ref().map(ToString::to_string).unwrap_or_default(),
-        Command::GrantStrictLease(grant, _) => grant.owner.as_ref().map(ToString::to_string).unwrap_or_default(),
+        Command::GrantStrictLease(grant, _) | Command::GrantUnguardedLease(grant) => {
+            grant.owner.as_ref().map(ToString::to_string).unwrap_or_default()
+        }
         Command::WriteKeys(write) => target_of_transaction(&write.transaction),
         Command::Consul(command) => match &**command {
             ConsulCommand::Write(verbs) => {

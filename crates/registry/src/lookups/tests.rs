@@ -1,5 +1,9 @@
 //! Tests of the limits and the pages of the tables of lookups.
 
+use quorate_consensus::{CallerQuery, CallerRecords};
+use quorate_model::{PageRequest, ReadableServices};
+use quorate_state::State;
+
 use super::*;
 use crate::testing::ManualClock;
 
@@ -27,7 +31,7 @@ fn start() -> (Lookups, Arc<ManualClock>) {
 }
 
 fn find(lookups: &Lookups, wanted: &Lookup) -> Option<Counted> {
-    lookups.list(&PageRequest::default(), |other| other == wanted).0.pop()
+    lookups.list(|other| other == wanted).pop()
 }
 
 #[test]
@@ -86,21 +90,51 @@ fn full_table_drops_idle_callers_first_and_shortens_the_observation() {
     assert_eq!(idle, Some(Duration::from_secs(2)));
 }
 
+fn page(lookups: &Lookups, size: usize, after: Option<u64>) -> CallerRecords {
+    let query = CallerQuery {
+        namespace: "default".parse().unwrap(),
+        service: None,
+        page: PageRequest::new(size, after),
+    };
+    lookups.page(&query, &ReadableServices::All, &State::default())
+}
+
 #[test]
-fn pages_contain_each_record_once() {
-    let (lookups, _) = start();
-    let all: Vec<_> = ["real1", "b", "real2", "a", "c"].map(|name| lookup(name, None)).into();
-    for one in &all {
-        lookups.count(one.clone(), is_real);
-    }
-    let (mut listed, mut page) = (Vec::new(), PageRequest::new(2, None));
-    loop {
-        let (records, next) = lookups.list(&page, |_| true);
-        listed.extend(records.into_iter().map(|record| record.lookup));
-        page.after = next;
-        if next.is_none() {
-            break;
+fn merged_pages_contain_each_caller_once_with_the_lookups_of_all_members() {
+    let members = [start().0, start().0, start().0];
+    // The first member has all services, the second member half of them, and the third member none.
+    for (member, step) in members.iter().zip([1, 2]) {
+        for number in (0..10).step_by(step) {
+            member.count(lookup(&format!("s{number}"), None), is_real);
         }
     }
-    assert_eq!(listed, all);
+    let expected: Vec<_> = (0..10).map(|it| (format!("s{it}"), 2 - it % 2)).collect();
+    for size in 1..=11 {
+        let (mut listed, mut after) = (Vec::new(), None);
+        loop {
+            let mut merged = Page::new(size);
+            for own in members.iter().map(|member| page(member, size, after)) {
+                merged.add(own.records, own.has_more);
+            }
+            after = merged.next();
+            let before = listed.len();
+            listed.extend(merged.into_records().map(|record| match record.scope {
+                WatchScope::Service(key) => (key.service.to_string(), record.lookups),
+                scope @ (WatchScope::Prefix(..) | WatchScope::Namespace(_)) => panic!("{scope:?}"),
+            }));
+            assert_eq!(listed.len(), (before + size).min(10), "size {size}");
+            if after.is_none() {
+                break;
+            }
+        }
+        listed.sort();
+        assert_eq!(listed, expected, "size {size}");
+    }
+}
+
+#[test]
+fn position_of_a_caller_is_the_same_in_all_releases() {
+    let (lookups, _) = start();
+    lookups.count(lookup("real", Some("shop")), is_real);
+    assert_eq!(page(&lookups, 1, None).records[0].position, 0xecc3_66ff_5515_2382);
 }

@@ -6,7 +6,7 @@ use quorate_model::{
     ClusterAction, Consistency, Incarnation, LeaseId, LeaseTtl, Load, Owner, PageRequest, Permission, RemoveAfter,
     Renewal,
 };
-use quorate_state::{Command, LeaseRecord, Outcome, Rejection, State, is_timer};
+use quorate_state::{Command, Effect, LeaseGrant, LeaseRecord, Outcome, Rejection, State, is_timer};
 use tokio::sync::watch;
 
 use super::CallerRegistry;
@@ -48,6 +48,42 @@ impl CallerRegistry {
         self.check_owner(owner.as_ref(), time_left).await?;
         self.grant_own_lease(owner, incarnation, ttl, remove_after, time_left)
             .await
+    }
+
+    /// Grants a lease whose instances guards neither count nor keep. The same owner and incarnation get the same lease
+    /// again, without a log entry: a program with many such leases writes nothing when it restarts.
+    pub async fn grant_unguarded_lease(
+        &self,
+        (owner, incarnation): (Option<Owner>, Incarnation),
+        ttl: LeaseTtl,
+        remove_after: RemoveAfter,
+        time_left: Duration,
+    ) -> Result<WithHeader<Granted>, Error> {
+        let deadline = self.shared.deadline(time_left);
+        self.check_owner(owner.as_ref(), time_left).await?;
+        let needs = Needs::of_grant(owner.as_ref(), incarnation);
+        let (view, _) = self.authorize_read(needs, Consistency::Linearizable, &deadline).await?;
+        let existing = view.state.lease_of_holder(owner.as_ref(), incarnation);
+        if let Some(lease) = existing.filter(|record| record.is_unguarded()).map(LeaseRecord::lease) {
+            let value = Granted {
+                id: lease.id,
+                ttl: lease.ttl,
+                remove_after: lease.remove_after,
+                renew_after: self.renew_after(lease.ttl),
+                effect: Effect::Unchanged,
+            };
+            let header = self.header(&view);
+            return Ok(WithHeader { header, value });
+        }
+        drop(view);
+        let command = Command::GrantUnguardedLease(LeaseGrant {
+            owner,
+            incarnation,
+            ttl,
+            remove_after,
+            granted_at_ms: self.shared.clock.wall_ms(),
+        });
+        self.grant(&command, deadline.left()?).await
     }
 
     /// Refuses [`CHECK_TIMER_OWNER`] while access is enforced.

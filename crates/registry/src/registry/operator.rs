@@ -3,8 +3,9 @@
 use std::{sync::Arc, time::Duration};
 
 use quorate_model::{
-    Consistency, ExpiresAfter, MinAvailable, NamespaceName, OverrideSpec, OverrideTarget, PageRequest, Permission,
-    ServiceKey, ServiceName, ServiceSettings, SettingsPatch, VersionOverrideSpec, VersionTarget, WatchScope,
+    AnyOverrideTarget, Consistency, ExpiresAfter, MinAvailable, NamespaceName, OverrideSpec, OverrideTarget,
+    PageRequest, Permission, ServiceKey, ServiceName, ServiceSettings, SettingsPatch, VersionOverrideSpec,
+    VersionTarget, WatchScope,
 };
 use quorate_state::{Command, Effect, GovernanceCommand, Outcome};
 
@@ -93,7 +94,7 @@ impl CallerRegistry {
         &self,
         namespace: &NamespaceName,
         service: Option<&ServiceName>,
-        page: &PageRequest<OverrideTarget>,
+        page: &PageRequest<AnyOverrideTarget>,
         consistency: Consistency,
         time_left: Duration,
     ) -> Result<WithHeader<OverridePage>, Error> {
@@ -104,22 +105,25 @@ impl CallerRegistry {
         });
         self.read(permission, consistency, time_left, |state, grants| {
             let readable = grants.readable();
-            let all = state.overrides_in(namespace, service, page.after.as_ref());
+            let after = match &page.after {
+                Some(AnyOverrideTarget::InstanceOrZone(target)) => Some(target),
+                Some(AnyOverrideTarget::Version(_)) | None => None,
+            };
+            let all = state.overrides_in(namespace, service, after);
             // An override of a whole namespace affects each of its services.
             let all = all.filter(|current| match WatchScope::from(current.spec.target()) {
                 WatchScope::Service(service) => readable.contains(&service),
                 WatchScope::Prefix(..) | WatchScope::Namespace(_) => readable.reaches(namespace),
             });
-            let (overrides, next) = page.paginate(size_max, all, |current| current.spec.target());
-            let versions = page
-                .after
-                .is_none()
-                .then(|| state.version_overrides_in(namespace, service));
-            let versions = versions.into_iter().flatten();
+            let versions = state.version_overrides_in(namespace, service);
             let versions = versions.filter(|current| readable.contains(&current.spec.target().service));
+            let all = all.map(|it| (it.spec.target().clone(), it));
+            let all = all.map(|(target, it)| (AnyOverrideTarget::InstanceOrZone(target), Some(it), None));
+            let versions = versions.map(|it| (AnyOverrideTarget::Version(it.spec.target().clone()), None, Some(it)));
+            let (found, next) = page.paginate(size_max, all.chain(versions), |(target, ..)| target);
             OverridePage {
-                versions: versions.map(Arc::clone).collect(),
-                overrides: overrides.into_iter().map(Arc::clone).collect(),
+                overrides: found.iter().filter_map(|(_, it, _)| it.map(Arc::clone)).collect(),
+                versions: found.iter().filter_map(|(.., it)| it.map(Arc::clone)).collect(),
                 // The last entry may be old, and the leader knows the current log time.
                 now: consensus.log_time().max(state.log_time()),
                 next,

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, iter, time::Duration};
 
 use quorate_model::{
-    Availability, Consistency, Filter, Health, Include, Liveness, NamespaceName, PageRequest, Permission, ServiceKey,
+    Availability, Consistency, Filter, Include, Liveness, Mismatch, NamespaceName, PageRequest, Permission, ServiceKey,
     ServiceName, WatchScope,
 };
 use quorate_state::State;
@@ -104,15 +104,15 @@ impl CallerRegistry {
             lookups: self.shared.lookups.total(key),
             ..ServiceMetrics::default()
         };
+        let default = Filter::default();
         for instance in &instances {
-            *match (instance.health(), instance.liveness(), instance.availability()) {
-                (Health::Critical | Health::Unknown, ..) => &mut metrics.unhealthy,
-                (_, Liveness::Lapsed, _) => &mut metrics.lapsed,
-                (.., Availability::Draining) => &mut metrics.draining,
-                (.., Availability::Disabled) => &mut metrics.disabled,
-                _ if instance.weight().get() == 0 => &mut metrics.disabled,
-                (_, Liveness::Suspect, _) => &mut metrics.suspect,
-                _ => &mut metrics.available,
+            *match default.mismatch(&instance.instance, &instance.standing) {
+                Some(Mismatch::Health) => &mut metrics.unhealthy,
+                Some(Mismatch::Liveness) => &mut metrics.lapsed,
+                Some(_) if instance.availability() == Availability::Draining => &mut metrics.draining,
+                None if instance.weight().get() > 0 && instance.liveness() == Liveness::Suspect => &mut metrics.suspect,
+                None if instance.weight().get() > 0 => &mut metrics.available,
+                Some(_) | None => &mut metrics.disabled,
             } += 1;
         }
         metrics

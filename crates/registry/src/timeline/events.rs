@@ -39,6 +39,8 @@ pub enum EventKind {
     Left,
     /// A guard keeps an instance in them.
     Kept,
+    /// An instance was removed that was not in them.
+    Removed,
     /// The reason for the absence of an instance has changed, or an override of its weight.
     Changed,
     /// A guard was raised.
@@ -76,6 +78,7 @@ pub(super) fn of_instance(at: At, change: &InstanceChange, state: &State) -> Opt
         [false, true] => EventKind::Entered,
         [true, false] => EventKind::Left,
         [true, true] if after == Some(Status::Suspect) => EventKind::Kept,
+        [false, false] if after.is_none() => EventKind::Removed,
         [true, true] | [false, false] => EventKind::Changed,
     };
     let (rule, explanation) = match change.after.as_ref().zip(after) {
@@ -182,16 +185,15 @@ fn event((revision, at_ms): At, kind: EventKind, (rule, explanation): Descriptio
 // === impl Status ===
 
 impl Status {
-    /// Applies the rules in the order of [`Filter::mismatch`].
     fn of(instance: &ResolvedInstance) -> Self {
         let own = instance.instance.availability();
-        match (instance.health(), instance.liveness(), instance.availability()) {
-            (health @ (Health::Critical | Health::Unknown), ..) => Self::Unhealthy(health),
-            (_, Liveness::Lapsed, _) => Self::Lapsed,
-            _ if own != Availability::Enabled => Self::Unavailable(own),
-            (.., Availability::Draining | Availability::Disabled) => Self::Overridden,
-            (_, Liveness::Suspect, _) => Self::Suspect,
-            _ => Self::Available((instance.overrides().contains(OverrideKind::Weight)).then(|| instance.weight())),
+        match Filter::default().mismatch(&instance.instance, &instance.standing) {
+            Some(Mismatch::Health) => Self::Unhealthy(instance.health()),
+            Some(Mismatch::Liveness) => Self::Lapsed,
+            Some(_) if own == Availability::Enabled => Self::Overridden,
+            Some(_) => Self::Unavailable(own),
+            None if instance.liveness() == Liveness::Suspect => Self::Suspect,
+            None => Self::Available((instance.overrides().contains(OverrideKind::Weight)).then(|| instance.weight())),
         }
     }
 

@@ -202,6 +202,7 @@ fn serve_peers(
         registry.membership_handler(),
         registry.renewal_handler(),
         registry.propagation_handler(),
+        registry.caller_handler(),
     );
     let incoming = listener::peer_connections(listener, tls.peer(), servers::PEER_CONNECTIONS_MAX, tasks.stopping());
     servers::serve_peers(routes, incoming, tasks);

@@ -2,7 +2,7 @@
 
 use quorate_model::{LeaseId, Lifetime, RequestKey, Revision, Role, limits};
 
-use super::{Applied, grant_lease, guard_rules, minimum_rules::AvailableCounts, mutate};
+use super::{Applied, Guarding, grant_lease, guard_rules, minimum_rules::AvailableCounts, mutate};
 use crate::{
     AtomicBatch, Condition, Event, InstanceSet, ItemOutcome, Limit, Mutation, Operation, Outcome, Rejection, Sender,
     State,
@@ -97,7 +97,8 @@ fn execute(
                 events.extend(event);
             }
             Operation::Grant(grant) => {
-                let (lease, _) = grant_lease::grant(state, grant, sender).map_err(|rejection| (None, rejection))?;
+                let (lease, _) = grant_lease::grant(state, grant, Guarding::Guarded, sender)
+                    .map_err(|rejection| (None, rejection))?;
                 if !may_use(state, lease.id, roles) {
                     let reason = "the owner and the incarnation belong to a lease of another caller".to_owned();
                     return Err((None, Rejection::Invalid { reason }));

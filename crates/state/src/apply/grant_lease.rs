@@ -1,12 +1,19 @@
-//! `GrantLease`: creates a lease for a client process.
+//! `GrantLease` and `GrantUnguardedLease`: create a lease for a client process.
 
 use quorate_model::{Lease, LeaseKind, Sequence};
 
 use super::Applied;
 use crate::{Effect, Grantor, LeaseGrant, LeaseRecord, Outcome, Rejection, Sender, State};
 
-pub(super) fn apply(state: &mut State, requested: &LeaseGrant, sender: Option<Sender>) -> Applied {
-    let (lease, effect) = grant(state, requested, sender)?;
+/// Whether guards count and keep the instances of a lease.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Guarding {
+    Guarded,
+    Unguarded,
+}
+
+pub(super) fn apply(state: &mut State, requested: &LeaseGrant, guarding: Guarding, sender: Option<Sender>) -> Applied {
+    let (lease, effect) = grant(state, requested, guarding, sender)?;
     let outcome = Outcome::LeaseGranted {
         id: lease.id,
         ttl: lease.ttl,
@@ -22,15 +29,21 @@ pub(super) fn apply(state: &mut State, requested: &LeaseGrant, sender: Option<Se
 pub(super) fn grant(
     state: &mut State,
     requested: &LeaseGrant,
+    guarding: Guarding,
     sender: Option<Sender>,
 ) -> Result<(Lease, Effect), Rejection> {
     if let Some(record) = state.lease_of_holder(requested.owner.as_ref(), requested.incarnation) {
-        if record.strict().is_some() {
-            let reason =
-                "the owner and the incarnation belong to a strict lease: choose another incarnation".to_owned();
-            return Err(Rejection::Invalid { reason });
-        }
-        return Ok((record.lease().clone(), Effect::Unchanged));
+        // Retained outcomes contain these texts, so they must never change.
+        let kind = match (record.strict(), record.is_unguarded(), guarding) {
+            (Some(_), ..) => "a strict lease",
+            (None, true, Guarding::Guarded) => "an unguarded lease",
+            (None, false, Guarding::Unguarded) => "an ordinary lease",
+            (None, true, Guarding::Unguarded) | (None, false, Guarding::Guarded) => {
+                return Ok((record.lease().clone(), Effect::Unchanged));
+            }
+        };
+        let reason = format!("the owner and the incarnation belong to {kind}: choose another incarnation");
+        return Err(Rejection::Invalid { reason });
     }
     let lease = Lease {
         id: state.revision().into(),
@@ -42,6 +55,7 @@ pub(super) fn grant(
         granted_at_ms: requested.granted_at_ms,
     };
     let grantor = sender.and_then(|sender| Grantor::of_roles(&state.access().roles_of(sender)));
-    state.insert_lease(LeaseRecord::new(lease.clone(), Sequence::FIRST, state.revision()).with_grantor(grantor))?;
+    let record = LeaseRecord::new(lease.clone(), Sequence::FIRST, state.revision()).with_grantor(grantor);
+    state.insert_lease(record.with_unguarded(guarding == Guarding::Unguarded))?;
     Ok((lease, Effect::Changed))
 }

@@ -123,7 +123,8 @@ fn has_implicit_minimum(state: &State) -> bool {
     state.feature_level() < FeatureLevel::new(1)
 }
 
-/// Counts the instances that a default read of the service would return without guards. Stops at `enough`.
+/// Counts the instances that a default read of the service would return without guards, apart from those of unguarded
+/// leases. Stops at `enough`.
 fn count_usable(state: &State, key: &ServiceKey, enough: usize) -> UsableInstances {
     let (effective_states, scope) = (state.effective_states(key), GuardScope::Service(key.clone()));
     let mut usable = UsableInstances::default();
@@ -138,7 +139,7 @@ fn count_usable(state: &State, key: &ServiceKey, enough: usize) -> UsableInstanc
             liveness: Liveness::Live,
             ..effective_states.effective_state(instance)
         };
-        if !Filter::default().matches(instance, &if_live) {
+        if !Filter::default().matches(instance, &if_live) || state.is_unguarded(instance) {
             continue;
         }
         match instance.lapse() {

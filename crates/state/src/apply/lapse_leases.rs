@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use quorate_model::{GuardScope, Lapse, LeaseId, Revision, limits};
+use quorate_model::{GuardScope, Lapse, LeaseId, LogTime, Revision, limits};
 
 use super::{LeaseEnd, check_rules, end_strict_lease, guard_rules};
 use crate::{Event, LapseState, LeaseRecord, Outcome, State, guards::scopes_of, is_timer};
@@ -21,11 +21,11 @@ pub(super) fn apply(state: &mut State, leases: &[(LeaseId, Revision)]) -> (Outco
         else {
             continue;
         };
-        let instances = state.instances_of(*id);
+        let instances = state.guarded_instances_of(record);
         let new_scopes = instances.iter().flat_map(|instance| scopes_of(instance));
         let new_scopes: BTreeSet<GuardScope> = new_scopes.filter(|scope| !scopes.contains(scope)).collect();
         // Each scope may need an event of its own, for its guard, and each timer one for its check.
-        let needed = instances.len() + record.key_count() + new_scopes.len() + usize::from(is_timer(*id));
+        let needed = record.instance_count() + record.key_count() + new_scopes.len() + usize::from(is_timer(*id));
         if events.len() + scopes.len() + timers.len() + needed > limits::EVENTS_PER_ENTRY_MAX {
             continue;
         }
@@ -51,11 +51,16 @@ fn is_unchanged_since(record: &LeaseRecord, since: Revision) -> bool {
 fn lapse_state(state: &State, record: &LeaseRecord) -> LapseState {
     let now = state.log_time();
     let lease = record.lease();
+    let recent_until = if record.is_unguarded() {
+        LogTime::ZERO
+    } else {
+        now.plus_ms(lease.ttl.as_ms())
+    };
     LapseState {
         lapse: Lapse {
             revision: state.revision(),
             at: now,
-            recent_until: now.plus_ms(lease.ttl.as_ms()),
+            recent_until,
         },
         expires_at: now.plus_ms(lease.remove_after.as_ms()),
     }

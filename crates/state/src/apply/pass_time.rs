@@ -99,12 +99,12 @@ fn expire_leases(state: &mut State, now: LogTime, events: &mut Vec<Event>) -> us
     count
 }
 
-/// Returns the new expiry of a due lease if a guard postpones it. No lease expires under a guard. When the guard drops,
-/// the time until the expiry starts again.
+/// Returns the new expiry of a due lease if a guard postpones it. Only an unguarded lease expires under a guard. When
+/// the guard drops, the time until the expiry starts again.
 fn postponed_expiry(state: &State, record: &LeaseRecord, now: LogTime) -> Option<LogTime> {
     let lapsed = record.lapsed()?;
     let remove_after_ms = record.lease().remove_after.as_ms();
-    let instances = state.instances_of(record.lease().id);
+    let instances = state.guarded_instances_of(record);
     let scopes = instances.iter().flat_map(|instance| scopes_of(instance));
     let until = scopes
         .filter_map(|scope| expiry_restart(state, &scope, lapsed, now))

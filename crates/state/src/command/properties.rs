@@ -74,6 +74,12 @@ impl Command {
             Self::GrantLease { owner, incarnation, .. } => {
                 CommandProperties::new(Requirement::Grant(owner.as_ref(), *incarnation)).growing()
             }
+            Self::GrantUnguardedLease(grant) => {
+                let requirement = Requirement::Grant(grant.owner.as_ref(), grant.incarnation);
+                CommandProperties::new(requirement)
+                    .growing()
+                    .at(FeatureLevel::UNGUARDED_LEASES)
+            }
             Self::RevokeLease { id } => CommandProperties::new(Requirement::Lease(*id)),
             Self::SetOverride { spec, .. } => of_override(spec.target()).growing().affecting_others(),
             Self::ClearOverride { target } => of_override(target).affecting_others(),

@@ -124,6 +124,8 @@ pub(crate) enum CommandV1 {
     BootstrapEnforced(u128, u64, u8),
     Governance(GovernanceCommandV1),
     ForceAvailability(ForceAvailabilityV1),
+    /// With the milliseconds from the lapse to the removal.
+    GrantUnguardedLease(GrantV1, u64),
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -223,6 +225,7 @@ impl From<&Command> for CommandV1 {
             Command::RevokeToken { id } => Self::RevokeToken { id: id.get() },
             Command::WriteKeys(write) => Self::WriteKeys(write.as_ref().into()),
             Command::GrantStrictLease(grant, lock_delay) => Self::GrantStrictLease(grant.into(), lock_delay.as_ms()),
+            Command::GrantUnguardedLease(grant) => Self::GrantUnguardedLease(grant.into(), grant.remove_after.as_ms()),
             Command::SetStoreSize(size) => Self::SetStoreSize(size.get()),
             Command::Consul(command) => Self::Consul(command.as_ref().into()),
             Command::Governance(command) => Self::Governance(command.as_ref().into()),
@@ -296,6 +299,7 @@ impl TryFrom<CommandV1> for Command {
             CommandV1::RevokeToken { id } => id.try_into().map(|id| Self::RevokeToken { id })?,
             CommandV1::WriteKeys(write) => Self::WriteKeys(Box::new(write.try_into()?)),
             CommandV1::GrantStrictLease(grant, lock_delay_ms) => grant.parse_strict(lock_delay_ms)?,
+            CommandV1::GrantUnguardedLease(grant, ms) => Self::GrantUnguardedLease(grant.parse_terms(Some(ms))?),
             CommandV1::Consul(command) => Self::Consul(Box::new(command.try_into()?)),
             CommandV1::Governance(command) => Self::Governance(Box::new(command.try_into()?)),
             CommandV1::SetStoreSize(size) => Self::SetStoreSize(size.try_into()?),
@@ -428,14 +432,7 @@ impl From<&LeaseGrant> for GrantV1 {
 impl GrantV1 {
     /// A strict lease is removed when it lapses, so its `remove_after` is not stored.
     fn parse_strict(self, lock_delay_ms: u64) -> Result<Command, InvalidValue> {
-        let ttl = LeaseTtl::from_ms(self.ttl_ms)?;
-        let grant = LeaseGrant {
-            owner: parse_optional(self.owner)?,
-            incarnation: self.incarnation.try_into()?,
-            ttl,
-            remove_after: RemoveAfter::default_for(ttl),
-            granted_at_ms: self.granted_at_ms,
-        };
+        let grant = self.parse_terms(None)?;
         Ok(Command::GrantStrictLease(grant, LockDelay::from_ms(lock_delay_ms)?))
     }
 
@@ -449,11 +446,22 @@ impl GrantV1 {
         }
     }
 
-    /// Converts the grant. `remove_after` is twice the TTL, if absent.
     fn parse(self, remove_after_ms: Option<u64>) -> Result<Command, InvalidValue> {
+        let grant = self.parse_terms(remove_after_ms)?;
+        Ok(Command::GrantLease {
+            owner: grant.owner,
+            incarnation: grant.incarnation,
+            ttl: grant.ttl,
+            remove_after: grant.remove_after,
+            granted_at_ms: grant.granted_at_ms,
+        })
+    }
+
+    /// Converts the grant. `remove_after` is twice the TTL, if absent.
+    fn parse_terms(self, remove_after_ms: Option<u64>) -> Result<LeaseGrant, InvalidValue> {
         let ttl = LeaseTtl::from_ms(self.ttl_ms)?;
         let remove_after = remove_after_ms.map(RemoveAfter::from_ms).transpose()?;
-        Ok(Command::GrantLease {
+        Ok(LeaseGrant {
             owner: parse_optional(self.owner)?,
             incarnation: self.incarnation.try_into()?,
             ttl,

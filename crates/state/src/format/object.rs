@@ -3,8 +3,8 @@
 use bincode::Options as _;
 use quorate_model::{
     CheckState, Checks, ClusterId, Epoch, FeatureLevel, Generation, GuardScope, Instance, InstanceParts, InvalidValue,
-    JoinNonce, Lapse, Lease, LeaseId, LeaseKind, LeaseTtl, LogTime, MemberId, Override, RemoveAfter, Revision, Role,
-    ServiceKey, ServicePattern, ServiceSettings, Token, TokenId, limits,
+    JoinNonce, Lapse, LeaseId, LogTime, MemberId, Override, Revision, Role, ServiceKey, ServiceSettings, Token,
+    TokenId, limits,
 };
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_128;
@@ -15,13 +15,14 @@ use super::{
     governance::{GovernanceObject, GovernanceObjectV1},
     guard::{GuardScopeV1, GuardStateV1},
     keys::{KeyObjectV1, StrictLeaseV1},
+    lease::{ExtendedLeaseV1, LapseV1, LeaseV1},
     outcome::ItemOutcomeV1,
     overrides::OverrideV1,
     settings::SettingsV1,
-    value::{AvailabilityV1, KeyV1, ServiceKeyV1, SpecV1, Text, optional_text, parse_optional, text},
+    value::{AvailabilityV1, KeyV1, ServiceKeyV1, SpecV1, Text, text},
 };
 use crate::{
-    Cluster, Grantor, LapseState, LeaseRecord,
+    Cluster, LeaseRecord,
     access::Enforcement,
     check_deadlines::{CheckKey, Deadlines},
     guards::{AgingCursor, GuardState},
@@ -106,6 +107,8 @@ pub(crate) enum ObjectV1 {
         id: u64,
     },
     Governance(GovernanceObjectV1),
+    /// With the `register` patterns of its grantor, if they are recorded.
+    UnguardedLease(ExtendedLeaseV1, Vec<Text>),
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -114,15 +117,6 @@ pub(crate) struct DeadlinesV1 {
     check: Text,
     timer: Option<u64>,
     removes_at_ms: Option<u64>,
-}
-
-#[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct ExtendedLeaseV1 {
-    lease: LeaseV1,
-    remove_after_ms: u64,
-    own: bool,
-    changed: u64,
-    lapsed: Option<LapseStateV1>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -139,30 +133,6 @@ pub(crate) struct CheckedInstanceV1 {
     checks: Vec<CheckV1>,
     /// One for each check, in the same order.
     states: Vec<CheckStateV1>,
-}
-
-#[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct LapseV1 {
-    revision: u64,
-    at_ms: u64,
-    recent_until_ms: u64,
-}
-
-#[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct LapseStateV1 {
-    lapse: LapseV1,
-    expires_at_ms: u64,
-}
-
-#[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct LeaseV1 {
-    id: u64,
-    owner: Option<Text>,
-    incarnation: u64,
-    ttl_ms: u64,
-    granted_at_ms: u64,
-    window_start: u64,
-    last_used: u64,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -321,38 +291,6 @@ impl ObjectV1 {
     }
 }
 
-impl From<&LeaseRecord> for ObjectV1 {
-    fn from(record: &LeaseRecord) -> Self {
-        let lease = record.lease();
-        let own = lease.kind == LeaseKind::Own;
-        let changed = record.changed_at().get();
-        let v1 = LeaseV1::from(record);
-        if let Some(strict) = record.strict() {
-            return Self::StrictLease(v1, strict.into());
-        }
-        if !own
-            && changed == v1.id
-            && record.lapsed().is_none()
-            && record.grantor().is_none()
-            && lease.remove_after == RemoveAfter::default_for(lease.ttl)
-        {
-            return Self::Lease(v1);
-        }
-        let extended = ExtendedLeaseV1 {
-            lease: v1,
-            remove_after_ms: lease.remove_after.as_ms(),
-            own,
-            changed,
-            lapsed: record.lapsed().map(LapseStateV1::from),
-        };
-        let Some(grantor) = record.grantor() else {
-            return Self::ExtendedLease(extended);
-        };
-        let patterns = grantor.patterns().iter().map(|pattern| pattern.to_string().into());
-        Self::LeaseWithGrantor(extended, patterns.collect())
-    }
-}
-
 impl From<&Role> for ObjectV1 {
     fn from(role: &Role) -> Self {
         match key_rules_v1(role) {
@@ -452,9 +390,8 @@ impl TryFrom<ObjectV1> for Object {
             ObjectV1::Probers { revision, members } => Self::Probers(parse_probers(revision, members)?),
             ObjectV1::AgingCursor { until_ms, revision } => parse_cursor(until_ms, revision),
             ObjectV1::ExtendedLease(extended) => Self::Lease(extended.parse()?),
-            ObjectV1::LeaseWithGrantor(extended, patterns) => {
-                Self::Lease(extended.parse()?.with_grantor(Some(parse_grantor(&patterns)?)))
-            }
+            ObjectV1::LeaseWithGrantor(extended, patterns) => Self::Lease(extended.parse_with_grantor(&patterns)?),
+            ObjectV1::UnguardedLease(extended, patterns) => Self::Lease(extended.parse_unguarded(&patterns)?),
             ObjectV1::Guard { scope, state } => Self::Guard {
                 scope: scope.try_into()?,
                 state: state.into(),
@@ -499,19 +436,6 @@ fn parse_cursor(until_ms: u64, revision: u64) -> Object {
 fn parse_enforcement(enforced: bool, narrowed_at: u64) -> Object {
     let narrowed_at = Revision::new(narrowed_at);
     Object::Enforcement(Enforcement { enforced, narrowed_at })
-}
-
-/// Parses the patterns, which must be sorted.
-fn parse_grantor(patterns: &[Text]) -> Result<Grantor, InvalidValue> {
-    let patterns: Result<Vec<ServicePattern>, InvalidValue> = patterns.iter().map(|text| text.parse()).collect();
-    let patterns = patterns?;
-    let grantor = Grantor::new(&patterns).filter(|grantor| grantor.patterns() == patterns);
-    grantor.ok_or_else(|| {
-        InvalidValue::new(
-            "patterns of a lease",
-            "there are none or too many, or they are not in order",
-        )
-    })
 }
 
 /// Parses the states of `count` checks.
@@ -568,89 +492,6 @@ impl DeadlinesV1 {
             (self.key.try_into()?, self.check.try_into()?),
             deadlines,
         ))
-    }
-}
-
-// === impl LeaseV1, ExtendedLeaseV1 ===
-
-impl ExtendedLeaseV1 {
-    fn parse(self) -> Result<LeaseRecord, InvalidValue> {
-        let record = self.lease.parse(Some(self.remove_after_ms), self.own)?;
-        Ok(record.with_lapse(Revision::new(self.changed), self.lapsed.map(LapseState::from)))
-    }
-}
-
-impl From<&LeaseRecord> for LeaseV1 {
-    fn from(record: &LeaseRecord) -> Self {
-        let lease = record.lease();
-        Self {
-            id: lease.id.get(),
-            owner: optional_text(lease.owner.as_ref()),
-            incarnation: lease.incarnation.get(),
-            ttl_ms: lease.ttl.as_ms(),
-            granted_at_ms: lease.granted_at_ms,
-            window_start: record.window_start().get(),
-            last_used: record.last_used().get(),
-        }
-    }
-}
-
-impl LeaseV1 {
-    /// Converts the lease. `remove_after` is twice the TTL, if absent.
-    fn parse(self, remove_after_ms: Option<u64>, own: bool) -> Result<LeaseRecord, InvalidValue> {
-        let (window_start, last_used) = (self.window_start.try_into()?, Revision::new(self.last_used));
-        let ttl = LeaseTtl::from_ms(self.ttl_ms)?;
-        let remove_after = remove_after_ms.map(RemoveAfter::from_ms).transpose()?;
-        let lease = Lease {
-            id: LeaseId::new(self.id),
-            owner: parse_optional(self.owner)?,
-            incarnation: self.incarnation.try_into()?,
-            ttl,
-            remove_after: remove_after.unwrap_or_else(|| RemoveAfter::default_for(ttl)),
-            kind: if own { LeaseKind::Own } else { LeaseKind::Granted },
-            granted_at_ms: self.granted_at_ms,
-        };
-        Ok(LeaseRecord::new(lease, window_start, last_used))
-    }
-}
-
-// === impl LapseV1, LapseStateV1 ===
-
-impl From<&Lapse> for LapseV1 {
-    fn from(lapse: &Lapse) -> Self {
-        Self {
-            revision: lapse.revision.get(),
-            at_ms: lapse.at.as_ms(),
-            recent_until_ms: lapse.recent_until.as_ms(),
-        }
-    }
-}
-
-impl From<LapseV1> for Lapse {
-    fn from(lapse: LapseV1) -> Self {
-        Self {
-            revision: Revision::new(lapse.revision),
-            at: LogTime::from_ms(lapse.at_ms),
-            recent_until: LogTime::from_ms(lapse.recent_until_ms),
-        }
-    }
-}
-
-impl From<&LapseState> for LapseStateV1 {
-    fn from(lapsed: &LapseState) -> Self {
-        Self {
-            lapse: (&lapsed.lapse).into(),
-            expires_at_ms: lapsed.expires_at.as_ms(),
-        }
-    }
-}
-
-impl From<LapseStateV1> for LapseState {
-    fn from(lapsed: LapseStateV1) -> Self {
-        Self {
-            lapse: lapsed.lapse.into(),
-            expires_at: LogTime::from_ms(lapsed.expires_at_ms),
-        }
     }
 }
 

@@ -20,6 +20,7 @@ pub struct LeaseRecord {
     /// Boxed as well. Absent until an outcome is retained or the window moves.
     window: Option<Box<OutcomeWindow>>,
     grantor: Option<Grantor>,
+    is_unguarded: bool,
     pub(super) strict: Option<Arc<StrictLease>>,
     pub(super) instances: AttachedInstances,
 }
@@ -61,6 +62,7 @@ impl LeaseRecord {
             lapsed: None,
             window: (window != OutcomeWindow::unused(granted)).then(|| Box::new(window)),
             grantor: None,
+            is_unguarded: false,
             strict: None,
             instances: AttachedInstances::default(),
         }
@@ -69,6 +71,11 @@ impl LeaseRecord {
     #[must_use]
     pub(crate) fn with_grantor(self, grantor: Option<Grantor>) -> Self {
         Self { grantor, ..self }
+    }
+
+    #[must_use]
+    pub(crate) fn with_unguarded(self, is_unguarded: bool) -> Self {
+        Self { is_unguarded, ..self }
     }
 
     #[must_use]
@@ -121,6 +128,11 @@ impl LeaseRecord {
     /// Number of attached instances.
     pub fn instance_count(&self) -> usize {
         self.instances.len()
+    }
+
+    /// Whether guards ignore the instances of the lease: they neither count them, nor keep them after a lapse.
+    pub fn is_unguarded(&self) -> bool {
+        self.is_unguarded
     }
 
     /// The properties of a strict lease.

@@ -3,14 +3,14 @@
 use std::{iter, sync::Arc};
 
 use quorate_model::{
-    FeatureLevel, LogTime, MinAvailable, NamespaceName, ServiceKey, ServiceName, VersionOverride, VersionTarget, limits,
+    AnyOverrideTarget, FeatureLevel, LogTime, MinAvailable, NamespaceName, ServiceKey, ServiceName, VersionOverride,
+    VersionTarget, limits,
 };
 
 use super::State;
 use crate::{
     Event,
     format::{GovernanceObject, ObjectV1},
-    overrides::AnyTarget,
 };
 
 impl State {
@@ -110,10 +110,10 @@ impl State {
 
     /// Removes at most `max` overrides of any kind that have expired at `now`, the oldest first.
     pub(crate) fn remove_expired_overrides(&mut self, now: LogTime, max: usize) -> Vec<Event> {
-        let targets: Vec<AnyTarget> = self.overrides.expired(now).take(max).cloned().collect();
+        let targets: Vec<AnyOverrideTarget> = self.overrides.expired(now).take(max).cloned().collect();
         let events = targets.iter().filter_map(|target| match target {
-            AnyTarget::InstanceOrZone(target) => self.remove_override(target),
-            AnyTarget::Version(target) => self.remove_version_override(target),
+            AnyOverrideTarget::InstanceOrZone(target) => self.remove_override(target),
+            AnyOverrideTarget::Version(target) => self.remove_version_override(target),
         });
         events.collect()
     }

@@ -181,13 +181,17 @@ impl State {
     fn update_indexes(&mut self, before: Option<&Instance>, after: Option<&Instance>) {
         let cursor = self.aging_cursor();
         if let Some(before) = before {
-            self.guards.remove(before, cursor);
+            if !self.is_unguarded(before) {
+                self.guards.remove(before, cursor);
+            }
             if let Some(at) = before.drains_until() {
                 self.drains.remove(&(at, before.key().clone()));
             }
         }
         if let Some(after) = after {
-            self.guards.add(after, cursor);
+            if !self.is_unguarded(after) {
+                self.guards.add(after, cursor);
+            }
             if let Some(at) = after.drains_until() {
                 self.drains.insert((at, after.key().clone()));
             }
@@ -316,6 +320,20 @@ impl State {
     pub(crate) fn instances_of(&self, id: LeaseId) -> Vec<Arc<Instance>> {
         let keys = self.leases.instances_of(id);
         keys.filter_map(|key| self.catalog.instance(key).cloned()).collect()
+    }
+
+    /// The instances of a lease that guards count and keep.
+    pub(crate) fn guarded_instances_of(&self, record: &LeaseRecord) -> Vec<Arc<Instance>> {
+        if record.is_unguarded() {
+            return Vec::new();
+        }
+        self.instances_of(record.lease().id)
+    }
+
+    /// Whether an instance has an unguarded lease.
+    pub(crate) fn is_unguarded(&self, instance: &Instance) -> bool {
+        let record = instance.lease().and_then(|id| self.leases.get(id));
+        record.is_some_and(LeaseRecord::is_unguarded)
     }
 
     // --- aging of lapses ---

@@ -1,7 +1,8 @@
 //! Converts the state to the objects of a snapshot, and restores it from them.
 
 use quorate_model::{
-    Checks, FeatureLevel, GuardScope, Instance, JoinNonce, LogTime, MemberId, RoleName, ServiceKey, ServiceSettings,
+    Checks, FeatureLevel, GuardScope, Instance, JoinNonce, Lapse, LogTime, MemberId, RoleName, ServiceKey,
+    ServiceSettings,
     limits::{GUARDS_MAX, INSTANCES_PER_LEASE_MAX, OVERRIDES_MAX, SERVICE_SETTINGS_MAX},
 };
 
@@ -218,6 +219,12 @@ impl State {
         let is_plain = record.grantor().is_none() && record.strict().is_none() && !is_timer(id);
         let is_supported = (is_plain || self.feature_level >= FeatureLevel::SENDERS)
             && (record.strict().is_none() || lapse.is_none() && !is_timer(id));
+        // The aging of a recent lapse would subtract instances from tallies that do not contain them.
+        let is_never_recent =
+            |lapse: Lapse| lapse.recent_until == LogTime::ZERO && !self.aging_cursor().is_recent(&lapse);
+        let may_be_unguarded =
+            self.feature_level >= FeatureLevel::UNGUARDED_LEASES && lapse.is_none_or(is_never_recent);
+        let is_supported = is_supported && (!record.is_unguarded() || may_be_unguarded);
         let is_valid = in_order && is_supported && lapse.is_none_or(|lapse| lapse.revision == record.changed_at());
         let inserted = is_valid && self.insert_lease(record).is_ok();
         if let Some(lapse) = lapse.filter(|_| inserted) {

@@ -7,7 +7,7 @@ use quorate_model::{
     ClusterId, Epoch, FeatureLevel, Generation, Incarnation, InstanceKey, InstanceSpec, JoinNonce, Leadership, LeaseId,
     Lifetime, LogTime, MemberId, RemoveAfter, RequestKey, Revision, Term,
 };
-use quorate_state::{Authorization, CheckReport, Command, EntryPosition, Mutation, Sender, Takeover};
+use quorate_state::{Authorization, CheckReport, Command, EntryPosition, LeaseGrant, Mutation, Sender, Takeover};
 
 use crate::{
     naive::Naive,
@@ -67,6 +67,7 @@ impl Step {
             Command::Bootstrap { .. }
             | Command::AllocateMember { .. }
             | Command::GrantLease { .. }
+            | Command::GrantUnguardedLease(_)
             | Command::SetOverride { .. }
             | Command::ClearOverride { .. }
             | Command::ExpireOverrides
@@ -213,7 +214,12 @@ fn steps_of(command: impl Strategy<Value = Command>, max: usize) -> impl Strateg
     let behind_ms = prop_oneof![4 => Just(0), 1 => 0_u64..60];
     let step = (later_ms, behind_ms, command, generation);
     let initial_steps = |level| {
-        let commands = [bootstrap_at(level), grant("p", 1), grant("", 2)];
+        let commands = [
+            bootstrap_at(level),
+            grant("p", 1),
+            grant("", 2),
+            samples::grant_unguarded("u"),
+        ];
         commands.map(Step::at_start)
     };
     // Usually starts with the bootstrap and leases for later writes. Sometimes the bootstrap comes later or never.
@@ -350,15 +356,25 @@ fn lease_commands() -> impl Strategy<Value = Command> {
         values::remove_after(),
         0_u64..3,
     );
-    let grant = grant.prop_map(
-        |(owner, incarnation, ttl, remove_after, granted_at_ms)| Command::GrantLease {
-            owner: owner.map(|owner| owner.as_str().parse().expect("valid")),
-            incarnation: Incarnation::try_from(incarnation).expect("not 0"),
-            ttl,
-            remove_after: remove_after.unwrap_or(RemoveAfter::default_for(ttl)),
-            granted_at_ms,
-        },
-    );
+    let grant = grant.prop_map(|(owner, incarnation, ttl, remove_after, granted_at_ms)| LeaseGrant {
+        owner: owner.map(|owner| owner.as_str().parse().expect("valid")),
+        incarnation: Incarnation::try_from(incarnation).expect("not 0"),
+        ttl,
+        remove_after: remove_after.unwrap_or(RemoveAfter::default_for(ttl)),
+        granted_at_ms,
+    });
+    let grant = (grant, prop::bool::weighted(0.3)).prop_map(|(grant, is_unguarded)| {
+        if is_unguarded {
+            return Command::GrantUnguardedLease(grant);
+        }
+        Command::GrantLease {
+            owner: grant.owner,
+            incarnation: grant.incarnation,
+            ttl: grant.ttl,
+            remove_after: grant.remove_after,
+            granted_at_ms: grant.granted_at_ms,
+        }
+    });
     let items = collection::vec((0_u32..3, mutation()), 0..4);
     let batch =
         (option::weighted(0.8, values::request_key()), items).prop_map(|(key, items)| Command::Batch { key, items });

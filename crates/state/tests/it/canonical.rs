@@ -156,10 +156,12 @@ fn lease(record: &NaiveLease) -> Canonical {
     let has_grantor = !record.patterns.is_empty();
     let uses_first_format = !is_own
         && !has_grantor
+        && !record.is_unguarded
         && record.lapsed.is_none()
         && record.changed == lease.id.get()
         && lease.remove_after.as_ms() == 2 * lease.ttl.as_ms();
     let kind = match (uses_first_format, has_grantor) {
+        _ if record.is_unguarded => 26,
         (true, _) => 4,
         (false, false) => 9,
         (false, true) => 18,
@@ -182,7 +184,7 @@ fn lease(record: &NaiveLease) -> Canonical {
         .optional(record.lapsed, |bytes, lapsed| {
             bytes.lapse(&lapsed.lapse).number(lapsed.expires_at.as_ms())
         });
-    if !has_grantor {
+    if !has_grantor && !record.is_unguarded {
         return bytes;
     }
     let bytes = bytes.number(record.patterns.len() as u64);

@@ -98,6 +98,7 @@ fn commands() -> Vec<Command> {
     .chain(keys::commands())
     .chain(consul::commands())
     .chain(crate::governance::commands())
+    .chain([crate::samples::grant_unguarded("pod")])
     .collect()
 }
 
@@ -585,5 +586,14 @@ fn encoded_snapshot_of_governance_matches_the_golden_file() {
     check(
         chunks.map(|bytes| hex(&bytes)),
         include_str!("golden/snapshot_of_governance_v1.hex"),
+    );
+}
+
+#[test]
+fn encoded_snapshot_of_unguarded_leases_matches_the_golden_file() {
+    let chunks = Encoder::new(&crate::guards::unguarded::populated().state, RaftMeta::default()).unwrap();
+    check(
+        chunks.map(|bytes| hex(&bytes)),
+        include_str!("golden/snapshot_of_unguarded_v1.hex"),
     );
 }

@@ -5,6 +5,7 @@ mod dropping;
 mod effects;
 mod minimum;
 mod raising;
+pub(crate) mod unguarded;
 
 use std::sync::Arc;
 

@@ -17,12 +17,18 @@ use crate::{
     samples::snapshot_round_trip,
 };
 
-/// Number of instances of each service in a default response.
+fn is_unguarded(state: &State, instance: &Instance) -> bool {
+    let record = instance.lease().and_then(|id| state.lease(id));
+    record.is_some_and(LeaseRecord::is_unguarded)
+}
+
+/// Number of instances of each service in a default response, without those of unguarded leases.
 fn usable_counts(state: &State) -> BTreeMap<ServiceKey, usize> {
     let services = state.all_services().map(|service| {
         let effective_states = state.effective_states(service.key());
         let is_returned = |instance: &&Arc<Instance>| {
             Filter::default().matches(instance, &effective_states.effective_state(instance))
+                && !is_unguarded(state, instance)
         };
         (service.key().clone(), service.instances().filter(is_returned).count())
     });
@@ -184,7 +190,7 @@ fn check_expired_instances(before: &State, after: &State, events: &[Event]) {
                 GuardScope::Service(_) | GuardScope::Namespace(_) | GuardScope::Cluster => false,
             };
             assert!(
-                is_other_zone,
+                is_other_zone || is_unguarded(before, instance),
                 "{} expired under the guard of {}",
                 instance.key(),
                 raised.scope

@@ -286,6 +286,24 @@ fn snapshot_with_inconsistent_access_is_rejected() {
 }
 
 #[test]
+fn snapshot_with_an_unguarded_lease_below_its_level_or_with_a_recent_lapse_is_rejected() {
+    let mut node = Node::at_level(FeatureLevel::UNGUARDED_LEASES);
+    node.apply(&crate::samples::grant_unguarded("pod"));
+    node.apply_stamped(100, &lapse(&[(2, 2)]));
+    assert_eq!(decoded(&with_objects(&node.state, |_| {})), Ok(node.state.clone()));
+
+    let contradiction = Error::Contradiction("an object exists twice, or comes before one that it refers to");
+    // The level; and the lapse at revision 3 and 100 ms, which was never recent.
+    for (needle, replacement) in [(&[14, 3][..], &[14, 2][..]), (&[1, 3, 100, 0], &[1, 3, 100, 200])] {
+        let chunks = with_objects(&node.state, |objects| {
+            let start = index_of(needle, objects);
+            objects[start..start + needle.len()].copy_from_slice(replacement);
+        });
+        assert_eq!(decoded(&chunks), Err(contradiction.clone()), "{needle:?}");
+    }
+}
+
+#[test]
 fn snapshot_with_inconsistent_keys_is_rejected() {
     let mut node = Node::at_level(FeatureLevel::KEYS);
     node.apply(&keys::grant_strict(1, 77));

@@ -10,10 +10,10 @@ mod senders;
 mod time;
 
 use quorate_model::{
-    ClusterId, Epoch, FeatureLevel, GuardScope, InstanceKey, InstanceParts, Leadership, Lease, LeaseKind, MemberId,
-    Override, Revision, Role, ServiceKey, ServicePattern, ServiceSettings, Token, TokenId,
+    ClusterId, Epoch, FeatureLevel, GuardScope, InstanceKey, InstanceParts, Leadership, Lease, MemberId, Override,
+    Revision, Role, ServiceKey, ServicePattern, ServiceSettings, Token, TokenId,
 };
-use quorate_state::{Command, Effect, Event, Guard, ItemOutcome, LapseState, Mutation, Outcome, Rejection};
+use quorate_state::{Command, Effect, Event, Guard, ItemOutcome, LapseState, LeaseGrant, Mutation, Outcome, Rejection};
 
 use crate::samples::LEADERSHIP;
 
@@ -59,6 +59,7 @@ pub(crate) struct NaiveLease {
     pub(crate) lapsed: Option<LapseState>,
     /// The `register` patterns of its grantor; empty if they are not recorded.
     pub(crate) patterns: Vec<ServicePattern>,
+    pub(crate) is_unguarded: bool,
 }
 
 #[derive(Debug, Clone)]
@@ -172,15 +173,17 @@ impl Naive {
                 ttl,
                 remove_after,
                 granted_at_ms,
-            } => self.grant(Lease {
-                id: now.into(),
-                owner: owner.clone(),
-                incarnation: *incarnation,
-                ttl: *ttl,
-                remove_after: *remove_after,
-                kind: LeaseKind::Granted,
-                granted_at_ms: *granted_at_ms,
-            }),
+            } => {
+                let grant = LeaseGrant {
+                    owner: owner.clone(),
+                    incarnation: *incarnation,
+                    ttl: *ttl,
+                    remove_after: *remove_after,
+                    granted_at_ms: *granted_at_ms,
+                };
+                self.grant(now, &grant, false)
+            }
+            Command::GrantUnguardedLease(grant) => self.grant(now, grant, true),
             Command::RevokeLease { id } => self.revoke(now, *id),
             Command::SetOverride {
                 spec,
@@ -304,6 +307,7 @@ fn required_level(command: &Command) -> u8 {
         Command::Atomic(_)
         | Command::WriteKeys(_)
         | Command::GrantStrictLease(..)
+        | Command::GrantUnguardedLease(_)
         | Command::Governance(_)
         | Command::SetStoreSize(_)
         | Command::Consul(_) => {

@@ -10,7 +10,7 @@ use quorate_model::{
     Term, Token, TokenHash, TokenId, Weight,
 };
 use quorate_state::{
-    Authorization, Command, EntryPosition, Event, Mutation, Outcome, Sender, State, Takeover,
+    Authorization, Command, EntryPosition, Event, LeaseGrant, Mutation, Outcome, Sender, State, Takeover,
     snapshot::{Decoder, Encoder, RaftMeta},
 };
 
@@ -155,6 +155,17 @@ pub(crate) fn grant_with_remove_after(owner: &str, remove_after_ms: u64) -> Comm
         remove_after: RemoveAfter::from_ms(remove_after_ms).expect("valid"),
         granted_at_ms: 1_000,
     }
+}
+
+/// Grants an unguarded lease with a TTL of 10 s to incarnation 1 of the owner. It expires 30 s after its lapse.
+pub(crate) fn grant_unguarded(owner: &str) -> Command {
+    Command::GrantUnguardedLease(LeaseGrant {
+        owner: Some(owner.parse().expect("valid")),
+        incarnation: 1.try_into().expect("not 0"),
+        ttl: ttl(10_000),
+        remove_after: RemoveAfter::from_ms(30_000).expect("valid"),
+        granted_at_ms: 1_000,
+    })
 }
 
 pub(crate) fn ttl(ms: u64) -> LeaseTtl {

@@ -202,6 +202,18 @@ pub(super) fn lease_rows(objects: &Objects) -> Vec<Row> {
             },
         ),
         row(
+            "registry.v1.Leases/GrantUnguardedLease",
+            register,
+            // The same holds although a repeated request is no log entry.
+            "....x...",
+            responds(),
+            reg::GrantLeaseRequest {
+                incarnation: 3,
+                ttl_ms: 86_400_000,
+                ..reg::GrantLeaseRequest::default()
+            },
+        ),
+        row(
             "registry.v1.Leases/KeepAlive",
             read,
             "....xxxx",

@@ -2,8 +2,8 @@
 
 use proptest::option;
 use quorate_model::{
-    ExpiresAfter, GuardShare, LeaseTtl, LogTime, Override, OverrideSpec, OverrideTarget, ProtectMinimum, Revision,
-    ServiceSettings, SettingsPatch, Weight,
+    AnyOverrideTarget, ExpiresAfter, GuardShare, LeaseTtl, LogTime, Override, OverrideSpec, OverrideTarget,
+    ProtectMinimum, Revision, ServiceSettings, SettingsPatch, Weight,
 };
 
 use super::*;
@@ -69,7 +69,7 @@ proptest! {
             namespace,
             service: touching.then_some(key.service),
             consistency,
-            page: PageRequest::new(size, after),
+            page: PageRequest::new(size, after.map(AnyOverrideTarget::InstanceOrZone)),
         };
         prop_assert_eq!(round_trip::<_, cluster::ListOverridesRequest>(request.clone()), request);
     }
@@ -227,6 +227,13 @@ fn version_overrides_survive_the_conversion_and_need_a_service() {
             force: true,
         };
         assert_eq!(round_trip::<_, cluster::SetOverrideRequest>(set.clone()), set);
+        let list = ListOverrides {
+            namespace: service.namespace.clone(),
+            service: None,
+            consistency: Consistency::Stale,
+            page: PageRequest::new(1, Some(AnyOverrideTarget::Version(target.clone()))),
+        };
+        assert_eq!(round_trip::<_, cluster::ListOverridesRequest>(list.clone()), list);
         let clear = ClearVersionOverride {
             target,
             propagate: None,

@@ -123,6 +123,27 @@ fn weight_of_zero_counts_as_a_disable() {
     }
 }
 
+/// The count of a service stops at its minimum plus the items of one entry.
+#[test]
+fn full_batches_of_drains_stop_exactly_at_the_minimum_of_a_larger_service() {
+    let mut node = Node::at_level(FeatureLevel::GOVERNANCE);
+    let ids: Vec<String> = (0..2 * limits::BATCH_ITEMS_MAX)
+        .map(|number| format!("i{number}"))
+        .collect();
+    for id in &ids {
+        node.apply(&register_in("web", id, "1", "x"));
+    }
+    accept(&mut node, &set_minimum("web", 3));
+    let refused = ids.chunks(limits::BATCH_ITEMS_MAX).map(|ids| {
+        let drains = ids.iter().map(|id| drain(id, 1_000)).collect();
+        rejections(node.apply(&batch(None, drains)).0)
+            .into_iter()
+            .flatten()
+            .count()
+    });
+    assert_eq!(refused.collect::<Vec<_>>(), [0, 3]);
+}
+
 #[test]
 fn suspect_instances_do_not_count() {
     let mut node = three_instances(3);

@@ -69,6 +69,7 @@ impl Naive {
 
     pub(crate) fn counted(&self, scope: &GuardScope) -> Counted {
         let leased = self.instances.iter().filter(|instance| instance.lease.is_some());
+        let leased = leased.filter(|instance| self.is_known_to_guards(instance));
         let in_scope = leased.filter(|instance| scopes_of(instance).contains(scope));
         let counts = |instance: &&InstanceParts| instance.lapse.is_some_and(|lapse| self.counts(scope, &lapse));
         Counted {
@@ -87,7 +88,7 @@ impl Naive {
             };
         };
         let mut guards = scopes_of(instance).into_iter().filter_map(|scope| self.raised(&scope));
-        if guards.any(|guard| is_suspect_by(&guard, &lapse)) {
+        if self.is_known_to_guards(instance) && guards.any(|guard| is_suspect_by(&guard, &lapse)) {
             Liveness::Suspect
         } else {
             Liveness::Lapsed
@@ -114,7 +115,7 @@ impl Naive {
         let in_scope = self
             .instances
             .iter()
-            .filter(|instance| scopes_of(instance).contains(scope));
+            .filter(|instance| scopes_of(instance).contains(scope) && self.is_known_to_guards(instance));
         let usable: Vec<_> = in_scope
             .filter(|instance| {
                 self.effective_state(instance).availability == Availability::Enabled && is_healthy(instance)
@@ -268,7 +269,8 @@ impl Naive {
 
     /// From when the time until expiry restarts for a lease with these instances that lapsed at `revision`.
     pub(super) fn expiry_restart(&self, instances: &[&InstanceParts], revision: Revision) -> Option<LogTime> {
-        let scopes = instances.iter().flat_map(|instance| scopes_of(instance));
+        let instances = instances.iter().filter(|instance| self.is_known_to_guards(instance));
+        let scopes = instances.flat_map(|instance| scopes_of(instance));
         let restarts = scopes.filter_map(|scope| match self.guard(&scope)? {
             NaiveGuardState::Raised(_) => Some(self.log_time()),
             NaiveGuardState::Dropped {

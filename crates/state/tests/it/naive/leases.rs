@@ -4,7 +4,7 @@ use quorate_model::{
     GuardScope, Holder, InstanceKey, InstanceParts, InstanceSpec, Lapse, Leadership, Lease, LeaseId, LeaseKind,
     LeaseTtl, Lifetime, LogTime, RemoveAfter, RequestKey, Revision,
 };
-use quorate_state::{Effect, Event, ItemOutcome, LapseState, Limit, Mutation, Outcome, Rejection};
+use quorate_state::{Effect, Event, ItemOutcome, LapseState, LeaseGrant, Limit, Mutation, Outcome, Rejection};
 
 use super::{Applied, Naive, NaiveLease, NaiveOutcome, guards::scopes_of, instances::shared, rejected};
 use crate::samples::LEADERSHIP;
@@ -37,7 +37,16 @@ fn timeless(mutation: &Mutation) -> Mutation {
 }
 
 impl Naive {
-    pub(super) fn grant(&mut self, lease: Lease) -> Applied {
+    pub(super) fn grant(&mut self, now: Revision, grant: &LeaseGrant, is_unguarded: bool) -> Applied {
+        let lease = Lease {
+            id: now.into(),
+            owner: grant.owner.clone(),
+            incarnation: grant.incarnation,
+            ttl: grant.ttl,
+            remove_after: grant.remove_after,
+            kind: LeaseKind::Granted,
+            granted_at_ms: grant.granted_at_ms,
+        };
         let same = |record: &&NaiveLease| {
             record.lease.kind == LeaseKind::Granted
                 && (&record.lease.owner, record.lease.incarnation) == (&lease.owner, lease.incarnation)
@@ -49,10 +58,17 @@ impl Naive {
             effect,
         };
         if let Some(record) = self.leases.iter().find(same) {
+            if record.is_unguarded != is_unguarded {
+                let kind = if record.is_unguarded { "unguarded" } else { "ordinary" };
+                let reason =
+                    format!("the owner and the incarnation belong to an {kind} lease: choose another incarnation");
+                return rejected(Rejection::Invalid { reason });
+            }
             return (granted(&record.lease, Effect::Unchanged), vec![]);
         }
         let outcome = granted(&lease, Effect::Changed);
         self.add_lease(lease);
+        self.leases.last_mut().expect("it was added").is_unguarded = is_unguarded;
         (outcome, vec![])
     }
 
@@ -65,7 +81,14 @@ impl Naive {
             window_start: 1,
             lapsed: None,
             patterns: vec![],
+            is_unguarded: false,
         });
+    }
+
+    /// Whether an instance has no lease, or one that is not unguarded.
+    pub(super) fn is_known_to_guards(&self, instance: &InstanceParts) -> bool {
+        let lease = instance.lease.and_then(|id| self.find_lease(id));
+        lease.is_none_or(|record| !record.is_unguarded)
     }
 
     pub(super) fn revoke(&mut self, now: Revision, id: LeaseId) -> Applied {
@@ -190,18 +213,19 @@ impl Naive {
         let (mut events, mut scopes, mut count) = (vec![], vec![], 0);
         for (id, since) in leases.iter().filter(|_| by == LEADERSHIP) {
             let is_current = |record: &&NaiveLease| record.changed == since.get() && record.lapsed.is_none();
-            let Some(lease) = self
-                .find_lease(*id)
-                .filter(is_current)
-                .map(|record| record.lease.clone())
-            else {
+            let Some(record) = self.find_lease(*id).filter(is_current) else {
                 continue;
             };
+            let (lease, is_unguarded) = (record.lease.clone(), record.is_unguarded);
             let at = LogTime::from_ms(self.log_time_ms);
             let lapse = Lapse {
                 revision: now,
                 at,
-                recent_until: at.plus_ms(lease.ttl.as_ms()),
+                recent_until: if is_unguarded {
+                    LogTime::ZERO
+                } else {
+                    at.plus_ms(lease.ttl.as_ms())
+                },
             };
             let expires_at = at.plus_ms(lease.remove_after.as_ms());
             events.extend(self.set_lapse(now, *id, Some(LapseState { lapse, expires_at }), &mut scopes));
@@ -240,12 +264,13 @@ impl Naive {
         let record = self.leases.iter_mut().find(|record| record.lease.id == id);
         let record = record.expect("it exists");
         (record.changed, record.lapsed) = (now.get(), lapsed);
+        let is_unguarded = record.is_unguarded;
         let events = self.instances_of(id).into_iter().map(|key| {
             let found = self.instances.iter_mut().find(|instance| instance.key == key);
             let instance = found.expect("it exists");
             let previous = Some(shared(instance));
             (instance.modify_revision, instance.lapse) = (now, lapsed.map(|lapsed| lapsed.lapse));
-            scopes.extend(scopes_of(instance));
+            scopes.extend(scopes_of(instance).into_iter().filter(|_| !is_unguarded));
             let instance = shared(instance);
             Event::Put { instance, previous }
         });

@@ -1,7 +1,7 @@
 //! The senders of commands, and their use of leases, in the naive model.
 
 use quorate_model::{LeaseId, LeaseKind, Lifetime, ServiceKey, ServicePattern};
-use quorate_state::{Command, Mutation, Rejection, Sender};
+use quorate_state::{Command, LeaseGrant, Mutation, Rejection, Sender};
 
 use super::{Applied, Naive, NaiveLease, rejected};
 
@@ -28,6 +28,7 @@ fn uses(command: &Command, record: &NaiveLease) -> bool {
     let is_granted_again = lease.kind == LeaseKind::Granted
         && !record.patterns.is_empty()
         && matches!(command, Command::GrantLease { owner, incarnation, .. }
+            | Command::GrantUnguardedLease(LeaseGrant { owner, incarnation, .. })
             if (owner, *incarnation) == (&lease.owner, lease.incarnation));
     is_granted_again
         || *command == Command::RevokeLease { id: lease.id }

@@ -1,0 +1,197 @@
+//! Lists the callers of services: requests the records of all members, merges them, and names the callers.
+
+use std::{sync::Arc, time::Duration};
+
+use async_recursion::async_recursion as boxed;
+use futures::future::{BoxFuture, join_all};
+use quorate_consensus::{CallerHandler, CallerQuery, CallerRecord, CallerRecords, MissingRecords, Observation};
+use quorate_model::{Consistency, MemberId, Permission, ReadableServices, ServiceAction, WatchScope};
+use quorate_state::State;
+use tokio::{sync::Semaphore, task::spawn_blocking};
+
+use super::{CallerRegistry, Registry, Shared};
+use crate::{Error, WithHeader, deadline::Deadline, lookups::Page};
+
+/// Lists that are merged at a time. Each holds a page of every member, of less than 1 MiB.
+const MERGES_MAX: usize = 16;
+
+/// Scans of the records at a time. Together they take one processor at most, and rarely hold the lock of the lookups.
+const SCANS_MAX: usize = 1;
+
+/// How long a member may take for a page: enough for the scans of several full merges.
+const MEMBER_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Limits the work for lists of callers.
+#[derive(Debug)]
+pub(super) struct CallerListPermits {
+    merges: Semaphore,
+    scans: Arc<Semaphore>,
+}
+
+/// A page of the callers that the members have seen.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct CallerPage {
+    /// The callers.
+    pub callers: Vec<ServiceCaller>,
+    /// The time for which each member has complete records, ordered by id.
+    pub members: Vec<(MemberId, Result<Observation, MissingRecords>)>,
+    /// The position of the next page.
+    pub next: Option<u64>,
+}
+
+/// A caller with its name.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ServiceCaller {
+    /// Its lookups at all members.
+    pub record: CallerRecord,
+    /// Its name.
+    pub name: String,
+    /// Where the name comes from.
+    pub name_source: NameSource,
+    /// Whether it looks up one service, which has no instances.
+    pub is_service_missing: bool,
+}
+
+/// Where the name of a caller comes from, in the order of preference.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum NameSource {
+    /// The description of its token.
+    Token,
+    /// Its client id.
+    Client,
+    /// The only service at its address.
+    Service,
+    /// Its address.
+    Address,
+}
+
+impl Default for CallerListPermits {
+    fn default() -> Self {
+        Self {
+            merges: Semaphore::new(MERGES_MAX),
+            scans: Arc::new(Semaphore::new(SCANS_MAX)),
+        }
+    }
+}
+
+// === impl Registry ===
+
+impl Registry {
+    /// The handler for queries of other members for callers, for the peer listener.
+    pub fn caller_handler(&self) -> Arc<dyn CallerHandler> {
+        Arc::new(self.clone())
+    }
+}
+
+impl CallerHandler for Registry {
+    fn caller_records(
+        &self,
+        query: CallerQuery,
+        operable: ReadableServices,
+    ) -> BoxFuture<'static, Option<CallerRecords>> {
+        Box::pin(own_records(Arc::clone(&self.shared), query, operable))
+    }
+}
+
+/// Scans on another thread, because queries of peers arrive on the thread of raft.
+async fn own_records(shared: Arc<Shared>, query: CallerQuery, operable: ReadableServices) -> Option<CallerRecords> {
+    let permit = Arc::clone(&shared.caller_lists.scans).acquire_owned().await.ok()?;
+    let scan = spawn_blocking(move || {
+        let _permit = permit;
+        shared.lookups.page(&query, &operable, &shared.consensus.view())
+    });
+    scan.await.ok()
+}
+
+// === impl CallerRegistry ===
+
+impl CallerRegistry {
+    /// Lists the callers that the members have seen. Their names and addresses require the permission to operate.
+    /// A member without a response is no error: the page names that member.
+    #[boxed]
+    pub async fn list_callers(&self, query: CallerQuery, time_left: Duration) -> Result<WithHeader<CallerPage>, Error> {
+        let service = query.service_key();
+        let operate = |key| Permission::Service(ServiceAction::Operate, key);
+        let permission = service.map_or(Permission::AnyService(ServiceAction::Operate), operate);
+        let deadline = self.deadline(time_left);
+        let (view, grants) = self.authorize_read(permission, Consistency::Stale, &deadline).await?;
+        // Half of the time remains for the members, so that an overload here does not report them as silent.
+        let waiting = deadline.at_most(time_left / 2);
+        let permit = waiting.wait_for(self.shared.caller_lists.merges.acquire()).await;
+        let _permit = permit.map_err(|_| Error::Overloaded {
+            what: format!("{MERGES_MAX} lists of callers"),
+            retry_after: MEMBER_TIMEOUT,
+        })?;
+
+        let operable = grants.operable();
+        let (mut page, mut members) = (Page::new(query.page.size), Vec::new());
+        for (member, response) in self.query_members(&query, &operable, &deadline).await {
+            let observation = response.map(|records| {
+                page.add(records.records, records.has_more);
+                records.observation
+            });
+            members.push((member, observation));
+        }
+        let (mut callers, next, readable) = (Vec::new(), page.next(), grants.readable());
+        for record in page.into_records() {
+            let (name_source, name) = self.name_of(&record, &view.state, &readable).await;
+            let is_missing = matches!(&record.scope, WatchScope::Service(key) if view.state.service(key).is_none());
+            callers.push(ServiceCaller {
+                record,
+                name,
+                name_source,
+                is_service_missing: is_missing,
+            });
+        }
+        let (header, value) = (self.header(&view), CallerPage { callers, members, next });
+        Ok(WithHeader { header, value })
+    }
+
+    /// Requests a page from all members at once, including this member.
+    async fn query_members(
+        &self,
+        query: &CallerQuery,
+        operable: &ReadableServices,
+        deadline: &Deadline,
+    ) -> Vec<(MemberId, Result<CallerRecords, MissingRecords>)> {
+        let (consensus, deadline) = (&self.shared.consensus, &deadline.at_most(MEMBER_TIMEOUT));
+        let own_id = consensus.identity().member_id;
+        let mut members: Vec<_> = consensus.status().members.iter().map(|member| member.id).collect();
+        // A member that is joining does not know its own membership yet.
+        members.push(own_id);
+        members.sort_unstable();
+        members.dedup();
+        let responses = members.into_iter().map(|member| async move {
+            let response = deadline.wait_for(async {
+                if member != own_id {
+                    return consensus.caller_records(member, query, operable).await;
+                }
+                let own = own_records(Arc::clone(&self.shared), query.clone(), operable.clone());
+                own.await.ok_or(MissingRecords::Silent)
+            });
+            (member, response.await.unwrap_or(Err(MissingRecords::Silent)))
+        });
+        join_all(responses).await
+    }
+
+    async fn name_of(&self, record: &CallerRecord, state: &State, readable: &ReadableServices) -> (NameSource, String) {
+        if !record.token.is_empty() {
+            return (NameSource::Token, record.token.clone());
+        }
+        if !record.client.is_empty() {
+            return (NameSource::Client, record.client.clone());
+        }
+        let Some(address) = record.address else {
+            return (NameSource::Address, "unknown".to_owned());
+        };
+        let (addresses, clock) = (&self.shared.addresses, &*self.shared.clock);
+        // With several services on a host, the address does not show which of them has called.
+        match addresses.services_at(address, state.clone(), clock).await.as_slice() {
+            [only] if readable.contains(only) && only.namespace == *record.scope.namespace() => {
+                (NameSource::Service, only.service.to_string())
+            }
+            [only] if readable.contains(only) => (NameSource::Service, only.to_string()),
+            _ => (NameSource::Address, address.to_string()),
+        }
+    }
+}

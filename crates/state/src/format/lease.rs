@@ -1,0 +1,186 @@
+//! Stored format of leases and their lapses.
+
+use quorate_model::{
+    InvalidValue, Lapse, Lease, LeaseId, LeaseKind, LeaseTtl, LogTime, RemoveAfter, Revision, ServicePattern,
+};
+use serde::{Deserialize, Serialize};
+
+use super::{
+    ObjectV1,
+    value::{Text, optional_text, parse_optional},
+};
+use crate::{Grantor, LapseState, LeaseRecord};
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct ExtendedLeaseV1 {
+    lease: LeaseV1,
+    remove_after_ms: u64,
+    own: bool,
+    changed: u64,
+    lapsed: Option<LapseStateV1>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct LapseV1 {
+    revision: u64,
+    at_ms: u64,
+    recent_until_ms: u64,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct LapseStateV1 {
+    lapse: LapseV1,
+    expires_at_ms: u64,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct LeaseV1 {
+    id: u64,
+    owner: Option<Text>,
+    incarnation: u64,
+    ttl_ms: u64,
+    granted_at_ms: u64,
+    window_start: u64,
+    last_used: u64,
+}
+
+impl From<&LeaseRecord> for ObjectV1 {
+    fn from(record: &LeaseRecord) -> Self {
+        let lease = record.lease();
+        let own = lease.kind == LeaseKind::Own;
+        let changed = record.changed_at().get();
+        let v1 = LeaseV1::from(record);
+        if let Some(strict) = record.strict() {
+            return Self::StrictLease(v1, strict.into());
+        }
+        if !own
+            && !record.is_unguarded()
+            && changed == v1.id
+            && record.lapsed().is_none()
+            && record.grantor().is_none()
+            && lease.remove_after == RemoveAfter::default_for(lease.ttl)
+        {
+            return Self::Lease(v1);
+        }
+        let extended = ExtendedLeaseV1 {
+            lease: v1,
+            remove_after_ms: lease.remove_after.as_ms(),
+            own,
+            changed,
+            lapsed: record.lapsed().map(LapseStateV1::from),
+        };
+        let patterns = record.grantor().map(Grantor::patterns).unwrap_or_default();
+        let patterns: Vec<Text> = patterns.iter().map(|pattern| pattern.to_string().into()).collect();
+        match (record.is_unguarded(), patterns.is_empty()) {
+            (true, _) => Self::UnguardedLease(extended, patterns),
+            (false, true) => Self::ExtendedLease(extended),
+            (false, false) => Self::LeaseWithGrantor(extended, patterns),
+        }
+    }
+}
+
+/// Parses the patterns, which must be sorted.
+fn parse_grantor(patterns: &[Text]) -> Result<Grantor, InvalidValue> {
+    let patterns: Result<Vec<ServicePattern>, InvalidValue> = patterns.iter().map(|text| text.parse()).collect();
+    let patterns = patterns?;
+    let grantor = Grantor::new(&patterns).filter(|grantor| grantor.patterns() == patterns);
+    grantor.ok_or_else(|| {
+        InvalidValue::new(
+            "patterns of a lease",
+            "there are none or too many, or they are not in order",
+        )
+    })
+}
+
+// === impl LeaseV1, ExtendedLeaseV1 ===
+
+impl ExtendedLeaseV1 {
+    pub(super) fn parse(self) -> Result<LeaseRecord, InvalidValue> {
+        let record = self.lease.parse(Some(self.remove_after_ms), self.own)?;
+        Ok(record.with_lapse(Revision::new(self.changed), self.lapsed.map(LapseState::from)))
+    }
+
+    pub(super) fn parse_with_grantor(self, patterns: &[Text]) -> Result<LeaseRecord, InvalidValue> {
+        Ok(self.parse()?.with_grantor(Some(parse_grantor(patterns)?)))
+    }
+
+    /// The patterns are empty if the grantor is not recorded.
+    pub(super) fn parse_unguarded(self, patterns: &[Text]) -> Result<LeaseRecord, InvalidValue> {
+        let grantor = (!patterns.is_empty()).then(|| parse_grantor(patterns)).transpose()?;
+        Ok(self.parse()?.with_grantor(grantor).with_unguarded(true))
+    }
+}
+
+impl From<&LeaseRecord> for LeaseV1 {
+    fn from(record: &LeaseRecord) -> Self {
+        let lease = record.lease();
+        Self {
+            id: lease.id.get(),
+            owner: optional_text(lease.owner.as_ref()),
+            incarnation: lease.incarnation.get(),
+            ttl_ms: lease.ttl.as_ms(),
+            granted_at_ms: lease.granted_at_ms,
+            window_start: record.window_start().get(),
+            last_used: record.last_used().get(),
+        }
+    }
+}
+
+impl LeaseV1 {
+    /// Converts the lease. `remove_after` is twice the TTL, if absent.
+    pub(super) fn parse(self, remove_after_ms: Option<u64>, own: bool) -> Result<LeaseRecord, InvalidValue> {
+        let (window_start, last_used) = (self.window_start.try_into()?, Revision::new(self.last_used));
+        let ttl = LeaseTtl::from_ms(self.ttl_ms)?;
+        let remove_after = remove_after_ms.map(RemoveAfter::from_ms).transpose()?;
+        let lease = Lease {
+            id: LeaseId::new(self.id),
+            owner: parse_optional(self.owner)?,
+            incarnation: self.incarnation.try_into()?,
+            ttl,
+            remove_after: remove_after.unwrap_or_else(|| RemoveAfter::default_for(ttl)),
+            kind: if own { LeaseKind::Own } else { LeaseKind::Granted },
+            granted_at_ms: self.granted_at_ms,
+        };
+        Ok(LeaseRecord::new(lease, window_start, last_used))
+    }
+}
+
+// === impl LapseV1, LapseStateV1 ===
+
+impl From<&Lapse> for LapseV1 {
+    fn from(lapse: &Lapse) -> Self {
+        Self {
+            revision: lapse.revision.get(),
+            at_ms: lapse.at.as_ms(),
+            recent_until_ms: lapse.recent_until.as_ms(),
+        }
+    }
+}
+
+impl From<LapseV1> for Lapse {
+    fn from(lapse: LapseV1) -> Self {
+        Self {
+            revision: Revision::new(lapse.revision),
+            at: LogTime::from_ms(lapse.at_ms),
+            recent_until: LogTime::from_ms(lapse.recent_until_ms),
+        }
+    }
+}
+
+impl From<&LapseState> for LapseStateV1 {
+    fn from(lapsed: &LapseState) -> Self {
+        Self {
+            lapse: (&lapsed.lapse).into(),
+            expires_at_ms: lapsed.expires_at.as_ms(),
+        }
+    }
+}
+
+impl From<LapseStateV1> for LapseState {
+    fn from(lapsed: LapseStateV1) -> Self {
+        Self {
+            lapse: lapsed.lapse.into(),
+            expires_at: LogTime::from_ms(lapsed.expires_at_ms),
+        }
+    }
+}
