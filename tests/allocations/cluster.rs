@@ -103,6 +103,7 @@ impl Cluster {
             disk: Disk::Memory(MemoryDisk::new()),
             dns_sockets: None,
             consul_listener: None,
+            eureka_listener: None,
             peer_listener: Box::new(self.network.listen(address(number, "peer"))),
             connector: Arc::new(self.network.clone()),
             dial: Arc::new(TcpDial::default()),

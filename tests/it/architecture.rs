@@ -129,6 +129,11 @@ const LAYERS: &[Layer] = &[
         may_use: &["model", "registry", "gateway", "consul-mapping"],
     },
     Layer {
+        name: "eureka",
+        level: 5,
+        may_use: &["model", "registry", "state", "gateway", "consul-mapping"],
+    },
+    Layer {
         name: "xds",
         level: 5,
         may_use: &["model", "registry", "gateway", "consul-mapping"],
@@ -150,6 +155,7 @@ const LAYERS: &[Layer] = &[
             "frontend",
             "consul",
             "dns",
+            "eureka",
             "xds",
         ],
     },

@@ -239,6 +239,7 @@ impl Host {
             disk: Disk::Memory(self.disk.clone()),
             dns_sockets: None,
             consul_listener: None,
+            eureka_listener: None,
             peer_listener: Box::new(SimListener::bind(PEER_PORT, &self.gate).await?),
             connector: Arc::new(SimConnector::new(self.gate.clone(), self.relay.clone())),
             dial: Arc::new(NothingToProbe),

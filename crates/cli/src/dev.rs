@@ -214,6 +214,10 @@ impl Cluster<'_> {
             Ok(address) => print_message(format_args!("Consul API: export CONSUL_HTTP_ADDR={address}{tls}")),
             Err(problem) => print_message(format_args!("no Consul API: {problem}")),
         }
+        match plan.eureka_address(1) {
+            Ok(address) => print_message(format_args!("Eureka API: {scheme}://{address}/eureka/")),
+            Err(problem) => print_message(format_args!("no Eureka API: {problem}")),
+        }
         print_message(format_args!(
             "data and logs are in {}{}",
             plan.directory().display(),

@@ -80,6 +80,7 @@ fn secret_in_place_of_a_path_is_never_printed() {
             with_variable(server, "QUORATE_ADMIN_TOKEN_FILE"),
             with_variable(server, "QUORATE_DNS_TOKEN_FILE"),
             with_variable(server, "QUORATE_CONSUL_TOKEN_FILE"),
+            with_variable(server, "QUORATE_EUREKA_TOKEN_FILE"),
             with_variable(server, "QUORATE_TLS_KEY_FILE"),
         ] {
             let stderr = String::from_utf8(output.stderr).unwrap();

@@ -13,6 +13,7 @@ mod data_location;
 mod dns;
 mod environment;
 mod error;
+mod eureka;
 mod gateway;
 mod layers;
 mod limits;
@@ -46,6 +47,7 @@ pub use data_location::DataLocation;
 pub use dns::DnsConfig;
 pub use environment::{UnknownVariable, misspelled_client_variables};
 pub use error::{ConfigError, Origin};
+pub use eureka::EurekaConfig;
 pub use limits::{DiskReserve, Limits, client_threads_default};
 pub use listeners::{ListenerConfig, ListenerConfigs};
 pub use logging::{LogFormat, Logging};
@@ -63,6 +65,7 @@ pub struct Config {
     listeners: ListenerConfigs,
     dns: Option<DnsConfig>,
     consul: Option<ConsulConfig>,
+    eureka: Option<EurekaConfig>,
     datacenter: String,
     tls: TlsConfigs,
     access: AccessConfig,
@@ -105,6 +108,7 @@ impl Config {
             name: name::parse(&settings, &layers)?,
             dns: DnsConfig::parse(&settings, &layers)?,
             consul: ConsulConfig::parse(&settings, &layers)?,
+            eureka: EurekaConfig::parse(&settings, &layers)?,
             datacenter: consul::parse_datacenter(&settings, &layers)?,
             access: AccessConfig::parse(&settings, &layers, &data_location, &tls)?,
             start_mode: StartMode::parse(&settings, &layers, &data_location, &listeners)?,
@@ -141,6 +145,11 @@ impl Config {
     /// The Consul API, if it is on.
     pub fn consul(&self) -> Option<&ConsulConfig> {
         self.consul.as_ref()
+    }
+
+    /// The Eureka API, if it is on.
+    pub fn eureka(&self) -> Option<&EurekaConfig> {
+        self.eureka.as_ref()
     }
 
     /// The name of the cluster in the Consul API and in the DNS names of Consul, in lower case.

@@ -25,9 +25,9 @@ pub use backup::{BackupError, RestoredAddresses, inspect_snapshot, restore_snaps
 pub use clock::SystemClock;
 pub use config::{
     AccessConfig, Authorities, BootstrapRule, Config, ConfigError, ConfigOverrides, ConsulConfig, DataLocation,
-    DiskReserve, DnsConfig, Formation, JoinRole, Limits, ListenerConfig, ListenerConfigs, LogFormat, Logging, Origin,
-    ProbeConfig, StartMode, TlsConfig, TlsConfigs, TlsFiles, TraceConfig, UnknownVariable, Unreachable,
-    client_threads_default, misspelled_client_variables,
+    DiskReserve, DnsConfig, EurekaConfig, Formation, JoinRole, Limits, ListenerConfig, ListenerConfigs, LogFormat,
+    Logging, Origin, ProbeConfig, StartMode, TlsConfig, TlsConfigs, TlsFiles, TraceConfig, UnknownVariable,
+    Unreachable, client_threads_default, misspelled_client_variables,
 };
 pub use connector::TcpConnector;
 pub use dial::TcpDial;

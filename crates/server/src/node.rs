@@ -64,6 +64,8 @@ pub struct Parts {
     pub dns_sockets: Option<DnsSockets>,
     /// The listener for the Consul API, already open, if it is on.
     pub consul_listener: Option<Box<dyn Listener>>,
+    /// The same for the Eureka API.
+    pub eureka_listener: Option<Box<dyn Listener>>,
     /// Connects to other members.
     pub connector: Arc<dyn Connector>,
     /// Connects to the instances that it checks.

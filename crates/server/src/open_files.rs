@@ -53,11 +53,11 @@ impl OpenFiles {
         to_usize(left.max(self.max / 8 * 3))
     }
 
-    /// The same for each of two listeners. The second one needs files for its own surplus connections and handshakes.
-    pub(crate) fn shared_client_connections_max(self, with_tls: bool) -> usize {
+    /// The same for each of several listeners. Each further one needs files for its surplus connections and handshakes.
+    pub(crate) fn shared_client_connections_max(self, listeners: usize, with_tls: bool) -> usize {
         let all = self.client_connections_max(with_tls);
-        let reserved = SURPLUS_MAX + if with_tls { HANDSHAKES_MAX } else { 0 };
-        (all.saturating_sub(reserved) / 2).max(all / 4).max(1)
+        let reserved = (listeners - 1) * (SURPLUS_MAX + if with_tls { HANDSHAKES_MAX } else { 0 });
+        (all.saturating_sub(reserved).max(all / 2) / listeners).max(1)
     }
 
     /// The limit of peer connections: an eighth of a low limit of open files.
@@ -90,11 +90,14 @@ mod tests {
             let connections = files.client_connections_max(false) + files.peer_connections_max() + SURPLUS_MAX;
             let left = max - connections as u64;
             assert!(left >= OWN_FILES.min(max * 3 / 8), "{left} of {max} files are left");
-            let shared = 2 * files.shared_client_connections_max(false) + SURPLUS_MAX;
-            assert!(
-                shared <= files.client_connections_max(false),
-                "two listeners use {shared} of {max} files"
-            );
+            for listeners in 1..=3 {
+                let each = files.shared_client_connections_max(listeners, false);
+                let shared = listeners * each + (listeners - 1) * SURPLUS_MAX;
+                assert!(
+                    shared <= files.client_connections_max(false),
+                    "{listeners} listeners use {shared} of {max} files"
+                );
+            }
         }
         assert_eq!(OpenFiles { max: 1_024 }.client_connections_max(false), 384);
         assert_eq!(OpenFiles { max: 65_536 }.client_connections_max(false), 63_872);

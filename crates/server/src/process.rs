@@ -6,6 +6,7 @@ mod signals;
 use std::{
     env,
     io::{self, Write as _},
+    net::SocketAddr,
     num::NonZeroUsize,
     os::unix::process::CommandExt as _,
     path::{Path, PathBuf},
@@ -22,7 +23,8 @@ use tokio::runtime::{Builder, Runtime};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    BindError, BoundTcpListener, Config, DataLocation, DnsSockets, Listener, SystemClock, TcpConnector, TcpDial,
+    BindError, BoundTcpListener, Config, ConsulConfig, DataLocation, DnsSockets, EurekaConfig, Listener, SystemClock,
+    TcpConnector, TcpDial,
     audit::{AuditFile, AuditThread},
     node::{Disk, Node, NodeError, Parts, Runtimes},
     open_files::OpenFiles,
@@ -175,9 +177,12 @@ async fn serve_until_signalled(
     }
     let (client_listener, peer_listener) = bind_listeners(config, &runtimes)?;
     let dns = config.dns().map(|dns| DnsSockets::bind(dns.listen(), &runtimes.main));
+    let consul = config.consul().map(ConsulConfig::listen);
+    let eureka = config.eureka().map(EurekaConfig::listen);
     let parts = Parts {
         dns_sockets: dns.transpose()?,
-        consul_listener: bind_consul(config, &runtimes)?,
+        consul_listener: bind_optional(consul, "--listen-consul", config, &runtimes)?,
+        eureka_listener: bind_optional(eureka, "--listen-eureka", config, &runtimes)?,
         disk,
         peer_listener: Box::new(peer_listener),
         connector: Arc::new(TcpConnector),
@@ -200,17 +205,21 @@ async fn serve_until_signalled(
 fn client_connections_allowed(config: &Config, files: OpenFiles) -> usize {
     let tls = config.tls();
     let with_tls = tls.client().files().is_some() || tls.peer().files().is_some();
-    match config.consul() {
-        Some(_) => files.shared_client_connections_max(with_tls),
-        None => files.client_connections_max(with_tls),
-    }
+    let listeners = 1 + usize::from(config.consul().is_some()) + usize::from(config.eureka().is_some());
+    files.shared_client_connections_max(listeners, with_tls)
 }
 
-fn bind_consul(config: &Config, runtimes: &Runtimes) -> Result<Option<Box<dyn Listener>>, BindError> {
-    let Some(consul) = config.consul() else {
+/// Binds the address of an optional protocol, if it is on.
+fn bind_optional(
+    address: Option<SocketAddr>,
+    flag: &'static str,
+    config: &Config,
+    runtimes: &Runtimes,
+) -> Result<Option<Box<dyn Listener>>, BindError> {
+    let Some(address) = address else {
         return Ok(None);
     };
-    let listener = BoundTcpListener::bind(consul.listen(), "--listen-consul", &runtimes.main)?;
+    let listener = BoundTcpListener::bind(address, flag, &runtimes.main)?;
     let connections_max = client_connections_allowed(config, OpenFiles::raise());
     Ok(Some(Box::new(listener.with_connections_max(connections_max))))
 }

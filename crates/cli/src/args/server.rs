@@ -42,6 +42,10 @@ pub(crate) struct ServerArgs {
     /// is none.
     #[arg(long, value_name = "ADDR")]
     listen_consul: Option<String>,
+    /// The address to listen on for the Eureka API: an IP address and a port, such as 127.0.0.1:8761. By default, there
+    /// is none.
+    #[arg(long, value_name = "ADDR")]
+    listen_eureka: Option<String>,
     /// The peer addresses of all nodes, the same list on each. They bootstrap a cluster together, or join the existing
     /// one. Ignored by a node that has data.
     #[arg(long, value_name = "ADDR,…", value_delimiter = ',')]
@@ -105,6 +109,7 @@ impl ServerArgs {
             advertise_peer: self.advertise_peer.clone(),
             listen_dns: self.listen_dns.clone(),
             listen_consul: self.listen_consul.clone(),
+            listen_eureka: self.listen_eureka.clone(),
             peers: self.peers.clone(),
             bootstrap: if_set(self.bootstrap),
             join: self.join.clone(),

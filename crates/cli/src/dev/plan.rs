@@ -20,6 +20,9 @@ const PEER_PORTS: u16 = 100;
 const DNS_PORTS: u16 = 1_300;
 const CONSUL_PORTS: u16 = 1_200;
 
+/// The same for the Eureka API: 8761, as in Spring Cloud.
+const EUREKA_PORTS: u16 = 1_461;
+
 /// Base ports that messages suggest. Their ports avoid those of Consul, and those that Linux assigns to connections.
 const OTHER_BASE_PORTS: [u16; 3] = [17_300, 19_300, 21_300];
 
@@ -44,6 +47,8 @@ pub(super) struct Plan {
     dns: Result<(), String>,
     /// Whether the members serve the Consul API, or why not.
     consul: Result<(), String>,
+    /// The same for the Eureka API.
+    eureka: Result<(), String>,
     /// The certificates, if the cluster uses TLS.
     certificates: Option<Certificates>,
 }
@@ -70,11 +75,13 @@ impl Plan {
             directory: Directory::create(args.data_dir.as_deref())?,
             dns: Ok(()),
             consul: Ok(()),
+            eureka: Ok(()),
             certificates: None,
         };
         plan.check_ports()?;
         // Consul itself may use the ports already.
         (plan.dns, plan.consul) = (plan.check_optional(DNS_PORTS), plan.check_optional(CONSUL_PORTS));
+        plan.eureka = plan.check_optional(EUREKA_PORTS);
         plan.check_data()?;
         if args.tls {
             let directory = plan.directory().join(CERTIFICATES);
@@ -110,6 +117,11 @@ impl Plan {
     /// The address at which the member with this number serves the Consul API, or why it does not.
     pub(super) fn consul_address(&self, number: u8) -> Result<SocketAddr, String> {
         self.consul.clone().and_then(|()| self.address(CONSUL_PORTS, number))
+    }
+
+    /// The same for the Eureka API.
+    pub(super) fn eureka_address(&self, number: u8) -> Result<SocketAddr, String> {
+        self.eureka.clone().and_then(|()| self.address(EUREKA_PORTS, number))
     }
 
     fn address(&self, offset: u16, number: u8) -> Result<SocketAddr, String> {
@@ -162,6 +174,10 @@ impl Plan {
         arguments.extend(
             self.consul_address(number)
                 .map(|address| format!("--listen-consul={address}")),
+        );
+        arguments.extend(
+            self.eureka_address(number)
+                .map(|address| format!("--listen-eureka={address}")),
         );
         arguments.push(PROBE_ALLOW.to_owned());
         arguments.push(match number {
@@ -227,7 +243,7 @@ impl Plan {
 
     /// What to do about a port in use, with a base port whose ports are all free.
     fn port_advice(&self) -> String {
-        let offsets = [1, PEER_PORTS + 1, CONSUL_PORTS, DNS_PORTS];
+        let offsets = [1, PEER_PORTS + 1, CONSUL_PORTS, DNS_PORTS, EUREKA_PORTS];
         let are_free = |base: &u16| {
             let mut ports = (0..self.nodes).flat_map(|place| offsets.map(|offset| base + offset + u16::from(place)));
             *base != self.base_port && ports.all(|port| is_free((Ipv4Addr::LOCALHOST, port).into()))
@@ -343,12 +359,14 @@ mod tests {
             directory: Directory::Persistent(directory.path().to_owned()),
             dns: Ok(()),
             consul: Ok(()),
+            eureka: Ok(()),
             certificates: None,
         };
         assert_eq!(plan.client_address(1).to_string(), "127.0.0.1:7301");
         assert_eq!(plan.peer_address(3).to_string(), "127.0.0.1:7403");
         assert!(plan.command_line(2).contains(" --listen-dns=127.0.0.1:8601 "));
         assert!(plan.command_line(3).contains(" --listen-consul=127.0.0.1:8502 "));
+        assert!(plan.command_line(1).contains(" --listen-eureka=127.0.0.1:8761 "));
         assert!(plan.command_line(1).ends_with("--bootstrap"));
         assert!(plan.command_line(3).ends_with("--join=127.0.0.1:7401"));
         assert!(plan.command_line(2).contains(" --probe-allow=127.0.0.0/8,::1/128 "));

@@ -63,7 +63,11 @@ mod tests {
         let needed = Needs::of_mutation(&mutation).permissions;
         assert_eq!(
             needed.iter().map(ToString::to_string).collect::<Vec<_>>(),
-            ["register default/canary", "register default/shop", "register default/cart"]
+            [
+                "register default/canary",
+                "register default/shop",
+                "register default/cart"
+            ]
         );
     }
 }

@@ -23,6 +23,8 @@ pub struct ConfigOverrides {
     pub listen_dns: Option<String>,
     /// `--listen-consul`: the IP address and port to listen on for the Consul API.
     pub listen_consul: Option<String>,
+    /// `--listen-eureka`: the IP address and port to listen on for the Eureka API.
+    pub listen_eureka: Option<String>,
     /// `--peers`: the peer addresses of the nodes that bootstrap a cluster together.
     pub peers: Option<Vec<String>>,
     /// `--expect`: the number of nodes that bootstrap a cluster together.

@@ -51,6 +51,7 @@ pub(super) async fn boot(
         peer_listener,
         dns_sockets,
         consul_listener,
+        eureka_listener,
         connector,
         dial,
         clock,
@@ -96,6 +97,7 @@ pub(super) async fn boot(
     let serving_status = protocols.serve_native(instances);
     protocols.serve_dns(dns_sockets, &mut *random)?;
     protocols.serve_consul(consul_listener, &mut *random)?;
+    protocols.serve_eureka(eureka_listener, &mut *random)?;
     let (client, peer) = (config.listeners().client().listen(), config.listeners().peer().listen());
     tracing::info!(%identity, name = %config.name(), client_door = %client, peer_door = %peer, "started");
     open_access::warn_when_ready(&config, &consensus, &registry, &tasks.main);

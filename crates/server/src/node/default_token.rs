@@ -1,4 +1,4 @@
-//! Reports on the token of clients that send none, from `dns_token_file` or `consul_token_file`.
+//! Reports on the token of clients that send none, from a setting such as `dns_token_file`.
 //!
 //! These clients only see a refusal when it expires, and most of them cannot show a reason.
 

@@ -122,6 +122,26 @@ impl<'a> Protocols<'a> {
         Ok(())
     }
 
+    /// Serves the Eureka API, if this is configured.
+    pub(super) fn serve_eureka(
+        &self,
+        listener: Option<Box<dyn Listener>>,
+        random: &mut (dyn Rng + Send),
+    ) -> Result<(), NodeError> {
+        let (Some(settings), Some(listener)) = (self.config.eureka(), listener) else {
+            return Ok(());
+        };
+        let router = quorate_eureka::router(quorate_eureka::Parts {
+            gateway: self.gateway_with_token("eureka_token_file", settings.token_file())?,
+            registry: self.registry.clone(),
+            random: StdRng::from_rng(random),
+        });
+        let router = router.map_err(|error| NodeError::Eureka(error.to_string()))?;
+        self.ports.serve(listener, servers::always(router));
+        tracing::info!(address = %settings.listen(), "serving the Eureka API");
+        Ok(())
+    }
+
     /// Answers DNS queries, if this is configured.
     pub(super) fn serve_dns(
         &self,

@@ -78,6 +78,7 @@ async fn start_on(
         },
         dns_sockets: None,
         consul_listener: None,
+        eureka_listener: None,
         peer_listener: Box::new(peer_listener),
         connector: Arc::new(TcpConnector),
         dial: Arc::new(crate::TcpDial::default()),

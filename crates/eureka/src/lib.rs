@@ -1,0 +1,74 @@
+//! The Eureka front end: the routes with which the clients of Netflix Eureka register and find services.
+//!
+//! The gateway admits each request. A write becomes one atomic batch, and a heartbeat the renewal of a lease. Reads show
+//! all services of the default namespace, whichever API has registered them.
+//!
+//! # Invariants
+//!
+//! - Responses are generated from typed fields, and never repeat a registration: one unknown field or value makes a
+//!   client reject the whole catalog.
+//! - The changes and the hash of a delta come from one state, and contain only what the caller may read.
+//! - A write or a heartbeat gets 404 only from a state that a quorum has confirmed.
+
+mod attributes;
+mod catalog;
+mod fields;
+mod follower;
+mod history;
+mod listing;
+mod metadata;
+mod names;
+mod reads;
+mod refusal;
+mod registration;
+mod request;
+mod responses;
+mod routes;
+mod status;
+#[cfg(test)]
+mod tests;
+mod writer;
+mod writes;
+
+use std::sync::{Arc, Mutex};
+
+use axum::{Router, extract::Request};
+use quorate_gateway::Gateway;
+use quorate_registry::{Error, Registry};
+use rand::rngs::StdRng;
+
+use follower::Follower;
+use responses::Responses;
+
+pub use routes::routes;
+
+/// The parts of the front end that come from the node.
+#[derive(Debug)]
+pub struct Parts {
+    /// Admits the requests.
+    pub gateway: Gateway,
+    /// The registry, whose changes the deltas contain.
+    pub registry: Registry,
+    /// Selects the deltas that make their clients fetch everything.
+    pub random: StdRng,
+}
+
+/// The parts that all requests share.
+#[derive(Debug)]
+struct Shared {
+    gateway: Gateway,
+    follower: Follower,
+    responses: Arc<Responses>,
+    random: Mutex<StdRng>,
+}
+
+/// The routes of the Eureka API, for a listener of their own.
+pub fn router(parts: Parts) -> Result<Router, Error> {
+    let shared = Arc::new(Shared {
+        gateway: parts.gateway,
+        follower: Follower::start(&parts.registry)?,
+        responses: Arc::new(Responses::new()),
+        random: Mutex::new(parts.random),
+    });
+    Ok(Router::new().fallback(move |request: Request| routes::respond(Arc::clone(&shared), request)))
+}

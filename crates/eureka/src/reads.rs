@@ -1,0 +1,117 @@
+//! The routes that read. All of them use the state of this member, so that they work without a quorum.
+
+use std::{sync::PoisonError, time::Duration};
+
+use axum::{
+    body::Body,
+    response::{IntoResponse as _, Response},
+};
+use http::header::{CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE};
+use quorate_model::{Consistency, NamespaceName, ReadableServices, Revision, WatchScope};
+use rand::RngExt as _;
+
+use crate::{
+    catalog::Name,
+    listing::{self, Query, Subject},
+    names,
+    refusal::Refusal,
+    request::Request,
+    writer::{Encoding, Format},
+};
+
+/// One of this many deltas makes its client fetch everything. A hash only counts, so it misses a replaced instance.
+const REFRESH_INTERVAL: u32 = 20;
+
+/// How long a request waits for a member that has just started. Its client then tries the next one.
+const CATCH_UP_TIME: Duration = Duration::from_secs(2);
+
+/// `GET apps`
+pub(crate) async fn applications(request: &Request<'_>) -> Result<Response, Refusal> {
+    request.call.registry().count_reader(&NamespaceName::default());
+    list(request, Subject::Applications).await
+}
+
+/// `GET apps/delta`
+pub(crate) async fn delta(request: &Request<'_>) -> Result<Response, Refusal> {
+    request.call.registry().count_reader(&NamespaceName::default());
+    let random = &request.shared.random;
+    let forces_refresh = (random.lock().unwrap_or_else(PoisonError::into_inner)).random_ratio(1, REFRESH_INTERVAL);
+    list(request, Subject::Delta { forces_refresh }).await
+}
+
+/// `GET vips/VIP` and `GET svips/VIP`
+pub(crate) async fn vip(request: &Request<'_>, is_secure: bool) -> Result<Response, Refusal> {
+    count_lookup(request)?;
+    let vip = request.arguments.name.to_uppercase();
+    list(request, Subject::Vip { vip, is_secure }).await
+}
+
+/// `GET apps/APP`
+pub(crate) async fn application(request: &Request<'_>) -> Result<Response, Refusal> {
+    count_lookup(request)?;
+    list(request, Subject::Application(request.arguments.name.to_uppercase())).await
+}
+
+/// `GET instances/ID`
+pub(crate) async fn instance_by_id(request: &Request<'_>) -> Result<Response, Refusal> {
+    names::check_id(&request.arguments.id)?;
+    list(request, Subject::InstanceById(request.arguments.id.clone())).await
+}
+
+/// `GET apps/APP/ID`. It is not counted as a lookup: Spring requests its own instance in this way.
+pub(crate) async fn instance(request: &Request<'_>) -> Result<Response, Refusal> {
+    let (applied, readable) = begin(request).await?;
+    let catalog = request.shared.follower.catalog(applied).await?;
+    let (name, encoding) = (
+        Name::new(&request.arguments.name, &request.arguments.id),
+        request.encoding(),
+    );
+    let bytes = listing::encode_instance(catalog.get(&name, &readable), encoding)?;
+    Ok(response(encoding, bytes.len(), request.call.respond(bytes)?))
+}
+
+fn count_lookup(request: &Request<'_>) -> Result<(), Refusal> {
+    drop(request.call.registry().count_in_any_case(&request.service()?, None));
+    Ok(())
+}
+
+async fn list(request: &Request<'_>, subject: Subject) -> Result<Response, Refusal> {
+    let Request { shared, call, .. } = request;
+    let ((applied, readable), encoding) = (begin(request).await?, request.encoding());
+    let query = Query {
+        subject,
+        readable,
+        encoding,
+    };
+    let bytes = shared.responses.get(call, &shared.follower, applied, query).await?;
+    Ok(response(encoding, bytes.len(), call.respond_shared(bytes)?))
+}
+
+/// Returns the revision of this member, and the services that the caller may read.
+///
+/// Fails if the member has not caught up since its start: a client replaces its cache with the response.
+async fn begin(request: &Request<'_>) -> Result<(Revision, ReadableServices), Refusal> {
+    let registry = request.call.registry();
+    let mut read = registry.read_catalog(Consistency::Stale, CATCH_UP_TIME).await?;
+    if read.header.staleness.is_none() {
+        read = registry.read_catalog(Consistency::Linearizable, CATCH_UP_TIME).await?;
+    }
+    // Callers that may read the whole namespace share their responses, whichever other rules they have.
+    let namespace = WatchScope::Namespace(NamespaceName::default());
+    Ok((read.value.revision(), read.value.readable().within(&namespace)))
+}
+
+fn response(encoding: Encoding, len: usize, body: Body) -> Response {
+    let content_type = match encoding.format {
+        Format::Json => "application/json",
+        Format::Xml => "application/xml; charset=utf-8",
+    };
+    let compression = encoding.is_compressed.then_some([(CONTENT_ENCODING, "gzip")]);
+    (
+        [(CONTENT_TYPE, content_type)],
+        [(CONTENT_LENGTH, len)],
+        compression,
+        body,
+    )
+        .into_response()
+}

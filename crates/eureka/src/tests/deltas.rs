@@ -1,0 +1,112 @@
+//! Deltas keep the cache of a client equal to the catalog.
+
+use std::collections::BTreeMap;
+
+use proptest::{collection::vec, prelude::*, sample::select};
+use quorate_model::{InstanceChange, Liveness};
+
+use super::*;
+use crate::{
+    follower::apply,
+    history::{CHANGES_MAX, RETENTION},
+};
+
+/// The instances of a client, by application and id.
+type Cache = BTreeMap<String, Value>;
+
+fn merge(cache: &mut Cache, response: &Value) {
+    for instance in instances(response) {
+        let (name, mut instance) = (
+            format!("{} {}", instance["app"], instance["instanceId"]),
+            instance.clone(),
+        );
+        if instance["actionType"].take() == "DELETED" {
+            cache.remove(&name);
+        } else {
+            cache.insert(name, instance);
+        }
+    }
+}
+
+fn hash(cache: &Cache) -> String {
+    let counts =
+        ["OUT_OF_SERVICE", "UP"].map(
+            |status| match cache.values().filter(|it| it["status"] == status).count() {
+                0 => String::new(),
+                count => format!("{status}_{count}_"),
+            },
+        );
+    counts.concat()
+}
+
+/// The next value of an instance: absent, lapsed, draining, or with a weight.
+fn version(service: &str, id: &str, kind: u16) -> Option<ResolvedInstance> {
+    let instance = native(service, id, |parts| parts.weight = quorate_model::Weight::new(kind));
+    let mut resolved = ResolvedInstance::without_overrides(instance);
+    match kind {
+        0 => return None,
+        1 => resolved.standing.liveness = Liveness::Lapsed,
+        2 => resolved.standing.availability = Availability::Draining,
+        _ => {}
+    }
+    Some(resolved)
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(64))]
+
+    /// The names include several that clients cannot distinguish.
+    #[test]
+    fn client_that_applies_deltas_has_the_readable_catalog_and_its_hash(
+        rounds in vec(vec((select(&["shop", "Shop", "cart"][..]), select(&["a", "b"][..]), 0..5_u16), 0..5), 1..12),
+        pattern in select(&["default/*", "default/Shop", "default/s*"][..]),
+    ) {
+        let readable = ReadableServices::matching([pattern.parse().unwrap()]);
+        let (mut catalog, mut state, mut cache) = (Catalog::default(), BTreeMap::new(), Cache::new());
+        for (round, changes) in (0..).zip(rounds) {
+            let now = RETENTION / 2 * round;
+            for (service, id, kind) in changes {
+                let after = version(service, id, kind);
+                let before = state.insert((service, id), after.clone()).flatten();
+                apply(&mut catalog, &InstanceChange { before, after }, now);
+            }
+            catalog.expire(now);
+            let (delta, mut whole) = (fetch(&catalog, DELTA, &readable), Cache::new());
+            merge(&mut cache, &delta);
+            merge(&mut whole, &fetch(&catalog, Subject::Applications, &readable));
+            prop_assert_eq!(&cache, &whole);
+            prop_assert_eq!(&delta["apps__hashcode"], &json!(hash(&cache)));
+            prop_assert!(pattern == "default/*" || instances(&delta).all(|it| it["app"] == "SHOP"));
+        }
+    }
+}
+
+#[test]
+fn removal_has_the_last_data_and_precedes_the_successor_until_it_expires() {
+    let (old, new, all) = (version("shop", "b", 3), version("shop", "a", 4), &ReadableServices::All);
+    let mut catalog = Catalog::default();
+    for (before, after) in [(None, old.clone()), (None, new), (old, None)] {
+        apply(&mut catalog, &InstanceChange { before, after }, Duration::ZERO);
+    }
+    catalog.expire(RETENTION / 2);
+    let delta = fetch(&catalog, DELTA, all);
+    let rows = instances(&delta).map(|it| json!([it["actionType"], it["instanceId"], it["hostName"]]));
+    let expected = [json!(["DELETED", "b", "10.0.0.2"]), json!(["ADDED", "a", "10.0.0.2"])];
+    assert_eq!(rows.collect::<Vec<_>>(), expected);
+    let version = catalog.version;
+    catalog.expire(RETENTION);
+    assert!(catalog.version > version, "cached deltas are outdated");
+    assert_eq!(fetch(&catalog, DELTA, all)["application"], json!([]));
+    let forced = fetch(&catalog, Subject::Delta { forces_refresh: true }, all);
+    assert_eq!(forced["apps__hashcode"], "UP_1_REFRESH_1_");
+}
+
+#[test]
+fn deltas_force_a_refresh_while_recent_changes_are_missing() {
+    let mut catalog = catalog((0..=CHANGES_MAX).map(|id| native("shop", &id.to_string(), |_| ())));
+    assert_eq!(catalog.history.changes().count(), CHANGES_MAX);
+    let nothing = ReadableServices::matching([]);
+    assert_eq!(fetch(&catalog, DELTA, &nothing)["apps__hashcode"], "REFRESH_1_");
+    catalog.expire(RETENTION);
+    assert_eq!(fetch(&catalog, DELTA, &nothing)["apps__hashcode"], "");
+}
