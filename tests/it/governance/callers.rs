@@ -25,6 +25,7 @@ pub(super) const CLIENT_ID: &str = "quorate-client-id";
 pub(super) const MISSING_MAX: usize = 5_000;
 
 /// Twelve times that limit. A member without optimizations needs about 40 seconds for these lookups.
+/// `QUORATE_TEST_NAMES` overrides the number.
 const INVENTED_NAMES: u32 = 60_000;
 
 /// The callers for a query, from all pages: sorted, each as a line with these fields.
@@ -260,10 +261,11 @@ async fn invented_names_fill_only_their_share_and_displace_no_real_caller() {
     look_up(&api, "billing", "").await;
     dns.ask("web.service.quorate.", RecordType::A).await;
 
-    let tenth = INVENTED_NAMES / 10;
+    let names = std::env::var("QUORATE_TEST_NAMES").map_or(INVENTED_NAMES, |names| names.parse().unwrap());
+    let tenth = names / 10;
     ask_for_invented_names(dns, 0..tenth).await;
     let early = resident(&cluster)[0];
-    ask_for_invented_names(dns, tenth..INVENTED_NAMES).await;
+    ask_for_invented_names(dns, tenth..names).await;
     let late = resident(&cluster)[0];
 
     let real = callers(&api, "service=web", &["api", "lookups"]).await;
@@ -280,6 +282,6 @@ async fn invented_names_fill_only_their_share_and_displace_no_real_caller() {
     let metrics = api.get("/v1/service-metrics").await.ok();
     assert_eq!(texts(&metrics["services"], "/service"), ["web"]);
     report_figure(format_args!(
-        "resident memory: {early} KiB after {tenth} invented names, {late} KiB after {INVENTED_NAMES}"
+        "resident memory: {early} KiB after {tenth} invented names, {late} KiB after {names}"
     ));
 }

@@ -33,7 +33,7 @@ struct Withdrawal {
 // === impl Lookups ===
 
 impl Lookups {
-    /// A page of the records that concern `operable` services. Full tables take some 50 ms, nearly all without the lock.
+    /// A page of the records that concern `operable` services. Only the copy of the records holds the lock.
     pub(crate) fn page(&self, query: &CallerQuery, operable: &ReadableServices, state: &State) -> CallerRecords {
         let service = query.service_key();
         let version = query.service.as_ref().and_then(|(_, version)| version.clone());
