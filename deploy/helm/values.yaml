@@ -31,7 +31,7 @@ service:
 
 # Secrets with the keys tls.crt, tls.key and ca.crt.
 tls:
-  # For the client port and the Consul API.
+  # For the client port, the Consul API and the Eureka API.
   serverSecret: ""
   # For connections between members.
   peerSecret: ""
@@ -61,6 +61,13 @@ dns:
 consul:
   enabled: false
   # The token of clients that send none, and its rules. Optional.
+  tokenSecret: ""
+  rules: ["read default/*"]
+
+# The Eureka API, at port 8761 of the Service for clients.
+eureka:
+  enabled: false
+  # As for the Consul API.
   tokenSecret: ""
   rules: ["read default/*"]
 

@@ -88,7 +88,7 @@ groups:
       - alert: QuorateRequestsSlow
         expr: |
           histogram_quantile(0.99, sum by (job, instance, method, le) (
-            rate(quorate_request_duration_seconds_bucket{method=~"Registry[.](Register|Update|Resolve|Pick)|Dns[.]Query|Consul[.](AgentServiceRegister|HealthService)"}[5m])
+            rate(quorate_request_duration_seconds_bucket{method=~"Registry[.](Register|Update|Resolve|Pick)|Dns[.]Query|Consul[.](AgentServiceRegister|HealthService)|Eureka[.](Register|Heartbeat|Delta)"}[5m])
           )) > 1
         for: 10m
         labels:

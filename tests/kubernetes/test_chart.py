@@ -21,6 +21,7 @@ ALL_OPTIONS = {
     "access": {"adminSecret": "admin", "peerNetworkIsPrivate": True},
     "dns": {"enabled": True, "tokenSecret": "dns", "service": {**SERVICE, "clusterIP": "10.96.0.53"}},
     "consul": {"enabled": True, "tokenSecret": "consul", "rules": ["read */*", "register default/*"]},
+    "eureka": {"enabled": True, "tokenSecret": "eureka", "rules": ["read default/*", "register default/*"]},
     "xds": {"enabled": True, "service": SERVICE},
     "backup": {"enabled": True, "every": "1h30m", "keep": 5, "tokenSecret": "backup", "storage": {"className": "slow"}},
     "serviceMonitor": {"enabled": True, "labels": {"release": "prometheus"}, "tokenSecret": "metrics"},
@@ -50,6 +51,9 @@ WRONG_VALUES = {
     "backup.every=often": "backup/every",
     "backup.every=1s1h": "backup/every",
     "consul.rules=null": "rules",
+    "eureka.rules=null": "rules",
+    "eureka.enabled=true,eureka.tokenSecret=e": "access.adminSecret",
+    "settings.listen_eureka=a": "settings.listen_eureka",
     "backup.keep=0": "backup/keep",
     "dns.rules={access-manage}": "dns/rules",
     "settings.bootstrap=true": "settings.bootstrap",
@@ -105,6 +109,12 @@ class Chart(release.Namespace):
             steps = [step for job in jobs for step in job["spec"]["template"]["spec"].get("initContainers", [])]
             (arguments,) = (step["args"] for step in steps if step["name"] == "consul-role")
             self.assertEqual("--no-key-rules" in arguments, removes)
+
+    def test_eureka_port_is_off_by_default_and_needs_no_default_token(self):
+        for values, is_on in [(SECURE, False), (f"{SECURE},eureka.enabled=true", True)]:
+            rendered = self.shell(f"helm template quorate deploy/helm --set {values}")
+            self.assertEqual([part in rendered for part in ("QUORATE_LISTEN_EUREKA", "port: 8761")], [is_on, is_on])
+            self.assertNotIn("QUORATE_EUREKA_TOKEN_FILE", rendered)
 
     def test_packaged_chart_has_the_version_and_the_alerts_of_the_repository(self):
         self.shell("helm package deploy/helm")

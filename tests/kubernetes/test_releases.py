@@ -31,10 +31,11 @@ class Releases(release.Namespace):
         *preparation, installation = manual("TLS and tokens")
         self.follow(preparation)
         self.define_monitoring_kinds()
-        tokens = {name: self.put_token(name) for name in ("dns", "consul", "metrics")}
+        tokens = {name: self.put_token(name) for name in ("dns", "consul", "eureka", "metrics")}
         options = {
             "dns": {"enabled": True, "tokenSecret": "quorate-dns"},
             "consul": {"enabled": True, "tokenSecret": "quorate-consul"},
+            "eureka": {"enabled": True, "tokenSecret": "quorate-eureka"},
             "serviceMonitor": {"enabled": True, "tokenSecret": "quorate-metrics"},
             "prometheusRule": {"enabled": True},
             "xds": {"enabled": True},
@@ -54,6 +55,9 @@ class Releases(release.Namespace):
         body = json.dumps({"Name": "other"})
         status, _ = cluster.request(cluster.service, "/v1/agent/service/register", method="PUT", body=body, **consul)
         self.assertEqual(status, 403)
+        eureka = {"port": self.endpoints("quorate", "eureka")[1], "token": None}
+        eventually("the Eureka API", lambda: "web-1" in cluster.request(cluster.service, "/eureka/apps", **eureka)[1])
+        self.assertEqual(cluster.request(cluster.service, "/eureka/apps/WEB/web-1", method="DELETE", **eureka)[0], 403)
         self.assertEqual(cluster.request(cluster.service, "/v1/snapshot", token=tokens["dns"])[0], 403)
         self.assertEqual(cluster.request(f"quorate-xds.{self.namespace}.svc", "/livez")[0], 200)
         self.assertIn("quorate_ready", cluster.request(cluster.service, "/metrics", token=tokens["metrics"])[1])

@@ -7,11 +7,11 @@
 {{- end -}}
 
 {{- $users := dict (toString $access.adminSecret) "access.adminSecret" -}}
-{{- range $name, $option := pick .Values "dns" "consul" "backup" "serviceMonitor" -}}
+{{- range $name, $option := pick .Values "dns" "consul" "eureka" "backup" "serviceMonitor" -}}
 {{- if and $option.enabled $option.tokenSecret (not $access.adminSecret) -}}
 {{- fail (printf "%s.tokenSecret needs access.adminSecret" $name) -}}
 {{- end -}}
-{{- if and $option.enabled $access.adminSecret (not $option.tokenSecret) (ne $name "consul") -}}
+{{- if and $option.enabled $access.adminSecret (not $option.tokenSecret) (not (has $name (list "consul" "eureka"))) -}}
 {{- fail (printf "%s.tokenSecret is required with access.adminSecret: see docs/kubernetes.md#options" $name) -}}
 {{- end -}}
 {{- if and $option.enabled $option.tokenSecret -}}
@@ -31,9 +31,10 @@
 {{- end -}}
 
 {{- $owned := list "name" "data_dir" "memory" "peers" "expect" "bootstrap" "join" "rejoin" "learner" "replace"
-    "listen_client" "listen_peer" "listen_dns" "listen_consul" "advertise_client" "advertise_peer"
+    "listen_client" "listen_peer" "listen_dns" "listen_consul" "listen_eureka" "advertise_client" "advertise_peer"
     "tls_cert_file" "tls_key_file" "peer_tls_cert_file" "peer_tls_key_file" "peer_tls_client_ca_file"
-    "admin_token_file" "dns_token_file" "consul_token_file" "enforce_access" "peer_network_is_private" -}}
+    "admin_token_file" "dns_token_file" "consul_token_file" "eureka_token_file"
+    "enforce_access" "peer_network_is_private" -}}
 {{- range $key, $_ := .Values.settings -}}
 {{- if has $key $owned -}}
 {{- fail (printf "settings.%s is not allowed, because the chart controls this key: see its values.yaml" $key) -}}

@@ -7,7 +7,8 @@
     "peer-tls" .Values.tls.peerSecret
     "admin" .Values.access.adminSecret
     "dns" (and .Values.dns.enabled .Values.dns.tokenSecret)
-    "consul" (and .Values.consul.enabled .Values.consul.tokenSecret) }}
+    "consul" (and .Values.consul.enabled .Values.consul.tokenSecret)
+    "eureka" (and .Values.eureka.enabled .Values.eureka.tokenSecret) }}
 {{- $scheme := ternary "HTTP" "HTTPS" (empty $secrets.tls) }}
 {{- $settings := "" }}
 {{- range $key, $value := .Values.settings }}
@@ -91,6 +92,9 @@ spec:
             {{- if .Values.consul.enabled }}
             - {name: consul, containerPort: 7500}
             {{- end }}
+            {{- if .Values.eureka.enabled }}
+            - {name: eureka, containerPort: 8761}
+            {{- end }}
             {{- if .Values.dns.enabled }}
             - {name: dns, containerPort: 7600, protocol: UDP}
             - {name: dns-tcp, containerPort: 7600, protocol: TCP}
@@ -117,6 +121,9 @@ spec:
             {{- if .Values.consul.enabled }}
             - {name: QUORATE_LISTEN_CONSUL, value: "{{ $listen }}:7500"}
             {{- end }}
+            {{- if .Values.eureka.enabled }}
+            - {name: QUORATE_LISTEN_EUREKA, value: "{{ $listen }}:8761"}
+            {{- end }}
             {{- if .Values.dns.enabled }}
             - {name: QUORATE_LISTEN_DNS, value: "{{ $listen }}:7600"}
             {{- end }}
@@ -141,6 +148,9 @@ spec:
             {{- end }}
             {{- if $secrets.consul }}
             - {name: QUORATE_CONSUL_TOKEN_FILE, value: /etc/quorate/consul/token}
+            {{- end }}
+            {{- if $secrets.eureka }}
+            - {name: QUORATE_EUREKA_TOKEN_FILE, value: /etc/quorate/eureka/token}
             {{- end }}
             # For client commands in `kubectl exec`.
             - {name: QUORATE_ENDPOINTS, value: "{{ $host }}:7300"}

@@ -24,6 +24,9 @@ spec:
     {{- if .Values.consul.enabled }}
     - {name: consul, port: 8500, targetPort: consul}
     {{- end }}
+    {{- if .Values.eureka.enabled }}
+    - {name: eureka, port: 8761, targetPort: eureka}
+    {{- end }}
 ---
 {{ include "quorate.service" (list . "-members" (dict "type" "ClusterIP" "clusterIP" "None")) }}
   # Members have to find each other before they can become ready.

@@ -1,9 +1,11 @@
 {{- $rules := dict
     "dns" .Values.dns.rules
     "consul" .Values.consul.rules
+    "eureka" .Values.eureka.rules
     "backup" (list "cluster-read" "read */*" "key-read */*")
     "metrics" (list "cluster-read" "read */*") }}
-{{- $options := dict "dns" .Values.dns "consul" .Values.consul "backup" .Values.backup "metrics" .Values.serviceMonitor }}
+{{- $options := dict "dns" .Values.dns "consul" .Values.consul "eureka" .Values.eureka
+    "backup" .Values.backup "metrics" .Values.serviceMonitor }}
 {{- $secrets := dict "ca" .Values.tls.serverSecret "client" .Values.access.adminSecret }}
 {{- $steps := list }}
 {{- range $user, $option := $options }}
