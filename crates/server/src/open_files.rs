@@ -57,7 +57,7 @@ impl OpenFiles {
     pub(crate) fn shared_client_connections_max(self, listeners: usize, with_tls: bool) -> usize {
         let all = self.client_connections_max(with_tls);
         let reserved = (listeners - 1) * (SURPLUS_MAX + if with_tls { HANDSHAKES_MAX } else { 0 });
-        (all.saturating_sub(reserved).max(all / 2) / listeners).max(1)
+        (all.saturating_sub(reserved).max(all / listeners) / listeners).max(1)
     }
 
     /// The limit of peer connections: an eighth of a low limit of open files.
