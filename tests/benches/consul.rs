@@ -115,7 +115,7 @@ pub(crate) async fn time_when_idle(process: u32) -> Duration {
     }
 }
 
-fn processor_time(process: u32) -> Duration {
+pub(crate) fn processor_time(process: u32) -> Duration {
     let stat = fs::read_to_string(format!("/proc/{process}/stat")).unwrap();
     let fields = stat.rsplit_once(')').unwrap().1.split_whitespace();
     // The time in user mode and in the kernel.

@@ -8,6 +8,7 @@
 
 mod catalog;
 mod consul;
+mod eureka;
 mod http_api;
 #[path = "../it/json_api/client.rs"]
 #[expect(dead_code, reason = "the tests use the rest")]
@@ -33,6 +34,7 @@ type Measurement = fn() -> LocalBoxFuture<'static, ()>;
 const MEASUREMENTS: &[(&str, Measurement)] = &[
     ("consul-lists", || Box::pin(consul::lists())),
     ("election", || Box::pin(leases::election())),
+    ("eureka", || Box::pin(eureka::clients())),
     ("growth", || Box::pin(catalog::growth::costs())),
     ("http-requests", || Box::pin(http_api::requests())),
     ("http-watches", || Box::pin(http_api::watches())),

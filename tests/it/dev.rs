@@ -14,7 +14,7 @@ use quorate_tests::{Process, READY_WITHIN, ensure, eventually, id, parts, regist
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
-use crate::tree;
+use crate::{json_api::client::HttpApi, tree};
 
 /// A `quorate dev` process with its own ports and its own directory for temporary files.
 struct Dev {
@@ -95,6 +95,8 @@ async fn dev_runs_three_voters_and_the_commands_of_the_readme_succeed() {
         let number = u16::try_from(member.id.get()).unwrap();
         assert_eq!(member.client_address.port().get(), dev.base_port + number);
         assert_eq!(member.peer_address.port().get(), dev.base_port + 100 + number);
+        let eureka = HttpApi::at(([127, 0, 0, 1], dev.base_port + 1_460 + number).into());
+        assert_eq!(eureka.get("/eureka/apps").await.status, 200);
     }
     let endpoints: Vec<String> = (1..=3)
         .map(|number| format!("127.0.0.1:{}", dev.base_port + number))

@@ -5,6 +5,7 @@
 mod browsers;
 mod consul_rights;
 mod costliest;
+mod eureka_rights;
 mod grpc_limits;
 mod occupation;
 mod records;
@@ -16,7 +17,12 @@ use quorate_tests::{Cluster, Member, peak_resident, resident};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::{consul, dns::DnsClient, json_api::client::HttpApi};
+use crate::{
+    consul,
+    dns::DnsClient,
+    eureka::{self, Eureka},
+    json_api::client::HttpApi,
+};
 
 const ADMIN_TOKEN: &str = "0123456789abcdef0123456789abcdef";
 
@@ -46,6 +52,7 @@ impl Fixture {
             "--bootstrap".to_owned(),
             "--probe-allow=127.0.0.0/8".to_owned(),
             format!("--listen-consul={}", consul::address(&cluster, 1)),
+            format!("--listen-eureka={}", eureka::address(&cluster, 1)),
             format!("--listen-dns={}", DnsClient::of(&cluster, 1).0),
         ];
         cluster.add(&flags).wait_ready().await;
@@ -84,6 +91,10 @@ impl Fixture {
         consul::address(&self.cluster, 1)
     }
 
+    fn eureka_port(&self) -> SocketAddr {
+        eureka::address(&self.cluster, 1)
+    }
+
     fn http(&self) -> HttpApi {
         HttpApi::of(self.member())
     }
@@ -94,6 +105,10 @@ impl Fixture {
 
     fn consul(&self) -> HttpApi {
         consul::api(&self.cluster, 1)
+    }
+
+    fn eureka(&self) -> Eureka {
+        Eureka::of(&self.cluster, 1)
     }
 
     fn dns(&self) -> DnsClient {

@@ -25,6 +25,8 @@ mod dev;
 mod dns;
 mod documents;
 mod elections;
+mod eureka;
+mod eureka_programs;
 mod exactly_once;
 mod examples;
 mod failover;

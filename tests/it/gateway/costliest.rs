@@ -34,6 +34,7 @@ enum Route {
     Grpc(&'static str),
     Http(http::Method, String),
     Consul(http::Method, &'static str),
+    Eureka(http::Method, &'static str),
     Dns(&'static str, RecordType),
 }
 
@@ -76,6 +77,7 @@ fn routes() -> impl Iterator<Item = (Operation, Route)> {
     let grpc = quorate_frontend::grpc::methods().map(|method| (method.operation, Route::Grpc(method.path)));
     let http = quorate_frontend::http::routes().map(|(method, path, operation)| (operation, Route::Http(method, path)));
     let consul = quorate_consul::routes().map(|(method, path, operation)| (operation, Route::Consul(method, path)));
+    let eureka = quorate_eureka::routes().map(|(method, path, operation)| (operation, Route::Eureka(method, path)));
     let dns = [
         (quorate_dns::QUERY, Route::Dns("WEB.service.quorate.", RecordType::SRV)),
         (
@@ -84,7 +86,7 @@ fn routes() -> impl Iterator<Item = (Operation, Route)> {
         ),
     ];
     let xds = quorate_xds::routes().map(|(path, operation)| (operation, Route::Grpc(path)));
-    grpc.chain(xds).chain(http).chain(consul).chain(dns)
+    grpc.chain(xds).chain(http).chain(consul).chain(eureka).chain(dns)
 }
 
 /// Registers a thousand instances, and returns the lease of one of them.
@@ -152,6 +154,14 @@ impl Route {
                     queries,
                 )
                 .await;
+            }
+            Self::Eureka(method, path) => {
+                let path = path
+                    .replace("{app}", SERVICE)
+                    .replace("{vip}", SERVICE)
+                    .replace("{id}", "1");
+                let queries = [String::new(), "a.b=0&".repeat(4_000)];
+                flood_http(&with_token(fixture.eureka().0), method, &path, queries).await;
             }
             Self::Dns(name, kind) => {
                 let answers = join_all((0..CONCURRENT).map(|_| fixture.dns().ask(name, *kind))).await;

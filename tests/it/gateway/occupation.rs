@@ -48,6 +48,7 @@ async fn caller_without_rights_is_refused_before_its_body_arrives() {
         (fixture.client_port(), "POST /v1/batch"),
         (fixture.client_port(), "POST /simple/register"),
         (fixture.consul_port(), "PUT /v1/catalog/register"),
+        (fixture.eureka_port(), "POST /eureka/apps/SHOP"),
     ] {
         for token in ["", &token] {
             let mut connection = connect(port).await;
@@ -85,7 +86,7 @@ async fn stalled_bodies_of_one_address_do_not_delay_a_long_write_of_another() {
 #[tokio::test]
 async fn head_of_a_request_is_limited() {
     let fixture = Fixture::open("").await;
-    for port in [fixture.client_port(), fixture.consul_port()] {
+    for port in [fixture.client_port(), fixture.consul_port(), fixture.eureka_port()] {
         let mut connection = connect(port).await;
         let mut unfinished = b"GET / HTTP/1.1\r\nx: ".to_vec();
         unfinished.resize(32 << 10, b'a');

@@ -27,6 +27,7 @@ async fn each_request_is_counted_once_under_its_own_name() {
     let service = json!({"Name": "web", "Address": "10.0.0.1", "Check": {"TTL": "60s", "Status": "passing"}});
     put_ok(&fixture.consul(), "/v1/agent/service/register", service).await;
     fixture.consul().get("/v1/health/service/web").await.ok();
+    fixture.eureka().get("apps").await;
     fixture.dns().ask("web.service.quorate.", RecordType::A).await;
     fixture.dns().ask("1.0.0.10.in-addr.arpa.", RecordType::PTR).await;
     let metrics = String::from_utf8(fixture.http().get("/metrics").await.body.to_vec()).unwrap();
@@ -40,6 +41,7 @@ async fn each_request_is_counted_once_under_its_own_name() {
         r#"{protocol="consul",method="Consul.HealthService",result="ok"} 1"#,
         r#"{protocol="dns",method="Dns.Query",result="ok"} 1"#,
         r#"{protocol="dns",method="Dns.ReverseQuery",result="ok"} 1"#,
+        r#"{protocol="eureka",method="Eureka.Applications",result="ok"} 1"#,
     ];
     assert_eq!(counts, expected);
 }
@@ -62,6 +64,8 @@ async fn each_kind_of_refusal_has_a_line_with_the_name_of_its_route() {
     let other = fixture.consul().with_token(&other);
     put(&other, "/v1/agent/service/deregister/x.Registry/Resolve", "").await;
     refused("Consul.AgentServiceDeregister", "PERMISSION_DENIED").await;
+    fixture.eureka().status("DELETE", "apps/DB/a").await;
+    refused("Eureka.Deregister", "UNAUTHENTICATED").await;
     let (code, _) = fixture.dns().ask("1.0.0.10.in-addr.arpa.", RecordType::PTR).await;
     assert_eq!(code, ResponseCode::Refused);
     refused("Dns.ReverseQuery", "UNAUTHENTICATED").await;
