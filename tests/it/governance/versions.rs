@@ -103,14 +103,6 @@ async fn weight_of_an_instance_wins_over_that_of_its_version_and_disabling_wins_
     let found = api.get("/v1/services/web/instances").await.ok();
     let weights = list(&found["instances"]).iter().map(|it| line(it, &["id", "weight"]));
     assert_eq!(weights.collect::<Vec<_>>(), ["1 100", "2 5", "3 50"]);
-    let table = run_ok(&cluster, "resolve web").await;
-    let states: Vec<_> = table
-        .lines()
-        .skip(1)
-        .take(3)
-        .filter_map(|row| row.split(' ').next_back())
-        .collect();
-    assert_eq!(states, ["passing", "passing,weight=5", "passing,weight=50"], "{table}");
 
     run_ok(&cluster, "override set web --version=2.0 --disable --reason=leaks").await;
     assert_eq!(resolve(&api, "web").await, ["1"]);

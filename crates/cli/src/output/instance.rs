@@ -111,8 +111,7 @@ impl InstanceView {
         comma_separated(main.into_iter().chain(more))
     }
 
-    /// `passing`, or the availability, liveness and health that keep the instance from being fully available. Then
-    /// the weight, if an override sets it.
+    /// `passing`, or the availability, liveness and health that keep the instance from being fully available.
     fn state(&self) -> String {
         let is_alive = [Liveness::Persistent.as_str(), Liveness::Live.as_str()].contains(&self.liveness);
         let problems = [
@@ -120,15 +119,11 @@ impl InstanceView {
             (self.liveness, is_alive),
             (self.health, self.health == Health::Passing.as_str()),
         ];
-        let problems = problems.iter().filter(|(_, is_fine)| !is_fine);
-        let mut words: Vec<String> = problems.map(|(state, _)| (*state).to_owned()).collect();
-        if words.is_empty() {
-            words.push(self.health.to_owned());
+        let mut problems = problems.iter().filter(|(_, is_fine)| !is_fine).peekable();
+        if problems.peek().is_none() {
+            return self.health.to_owned();
         }
-        if self.overrides.contains(&OverrideKind::Weight.as_str()) {
-            words.push(format!("weight={}", self.weight));
-        }
-        comma_separated(words.into_iter())
+        comma_separated(problems.map(|(state, _)| (*state).to_owned()))
     }
 
     fn endpoints_text(&self) -> String {
