@@ -227,6 +227,19 @@ fn ports_are_those_of_the_best_endpoints_at_one_address() {
 }
 
 #[test]
+fn consul_service_leaves_the_catalog_when_it_has_no_port() {
+    let with = |attributes: &str| {
+        let metadata = Metadata::parse([("consul.attributes", attributes)]).unwrap();
+        native("shop", "1", |parts| parts.metadata = metadata)
+    };
+    let catalog = catalog([with("{}"), with(r#"{"has_no_port":true}"#)]);
+    let delta = fetch(&catalog, DELTA, &ReadableServices::All);
+    let actions: Vec<_> = instances(&delta).map(|it| &it["actionType"]).collect();
+    assert_eq!(actions, ["DELETED"]);
+    assert_eq!(delta["apps__hashcode"], "");
+}
+
+#[test]
 fn host_name_and_urls_are_dropped_when_another_api_changes_the_address() {
     let mut parts = registered(&json!({})).unwrap().into_parts();
     let mut spec = parts.spec.into_parts();
