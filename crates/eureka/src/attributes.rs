@@ -36,6 +36,9 @@ pub(crate) struct Attributes {
     /// The number of the port that has no endpoint.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) disabled_port: Option<u16>,
+    /// The enabled ports, if the instance has aliases.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) alias_ports: Vec<u16>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) vip: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -46,7 +46,7 @@ pub(crate) struct Catalog {
 impl Name {
     pub(crate) fn new(app: &str, id: &str) -> Self {
         Self {
-            app: app.to_uppercase().into(),
+            app: names::in_upper_case(app).into(),
             id: id.into(),
         }
     }

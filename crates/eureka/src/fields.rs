@@ -9,6 +9,22 @@ use crate::{attributes::Attributes, catalog::Entry, history::Action, metadata, n
 /// The class of the data center `MyOwn`.
 const DATA_CENTER_CLASS: &str = "com.netflix.appinfo.InstanceInfo$DefaultDataCenterInfo";
 
+/// The properties of every object in JavaScript. As a VIP, each makes the Node.js client reject the whole catalog.
+const INHERITED_PROPERTIES: [&str; 12] = [
+    "__defineGetter__",
+    "__defineSetter__",
+    "__lookupGetter__",
+    "__lookupSetter__",
+    "__proto__",
+    "constructor",
+    "hasOwnProperty",
+    "isPrototypeOf",
+    "propertyIsEnumerable",
+    "toLocaleString",
+    "toString",
+    "valueOf",
+];
+
 /// Writes the fields of an instance.
 pub(crate) fn write(writer: &mut Writer, entry: &Entry, action: Action) {
     let instance = &*entry.instance.instance;
@@ -55,6 +71,15 @@ pub(crate) fn write(writer: &mut Writer, entry: &Entry, action: Action) {
 /// Writes the host, the ports and the URLs.
 fn write_location(writer: &mut Writer, instance: &Instance, attributes: Option<&Attributes>) {
     let (main, plain, secure) = endpoints(instance.spec().endpoints().as_slice());
+    // Spring Cloud Consul marks a port with TLS in this way.
+    let mut entries = instance.spec().metadata().iter();
+    let is_marked =
+        attributes.is_none() && entries.any(|(key, value)| (key.as_str(), value.as_str()) == ("secure", "true"));
+    let (plain, secure) = if is_marked && secure.is_none() {
+        (None, plain)
+    } else {
+        (plain, secure)
+    };
     let address = main.address.to_string();
     let attributes = attributes.filter(|it| it.address == address && !it.host_name.trim().is_empty());
     writer.text("hostName", attributes.map_or(&address, |it| &it.host_name));
@@ -89,22 +114,32 @@ fn endpoints(all: &[Endpoint]) -> (&Endpoint, Option<&Endpoint>, Option<&Endpoin
 
 /// The VIPs of an instance, separated by commas. Spring looks up services by them, so the default is the service.
 ///
-/// Only the service itself and its aliases count, for which the registry has required permissions.
+/// Only the service itself and its aliases count, for which the registry has required permissions. A change of
+/// the endpoints alone needs none of these, so aliases count only for the registered endpoints.
 pub(crate) fn vips(instance: &Instance, attributes: Option<&Attributes>, is_secure: bool) -> String {
     let service = &instance.key().service;
+    let is_registered = |endpoint: &Endpoint| {
+        attributes.is_some_and(|it| {
+            it.alias_ports.contains(&endpoint.port.get()) && it.address == endpoint.address.to_string()
+        })
+    };
+    let has_aliases = instance.spec().endpoints().as_slice().iter().all(is_registered);
     let is_allowed = |vip: &&str| {
-        let is_alias = |name| aliases(instance.spec().metadata()).any(|alias| alias == name);
+        let is_alias = |name| has_aliases && aliases(instance.spec().metadata()).any(|alias| alias == name);
         vip.eq_ignore_ascii_case(service.as_str())
             || names::service(vip).is_ok_and(|key| key.service == *service || is_alias(key.service))
     };
     let registered = attributes.and_then(|it| if is_secure { &it.secure_vip } else { &it.vip }.as_ref());
     let vips = registered.into_iter().flat_map(|list| list.split(','));
-    let vips: Vec<&str> = vips
-        .take(2 * quorate_registry::ALIASES_MAX)
-        .filter(is_allowed)
-        .collect();
+    let vips = vips.take(2 * quorate_registry::ALIASES_MAX).filter(is_allowed);
+    let mut vips: Vec<String> = vips.map(str::to_owned).collect();
     if vips.is_empty() {
-        return names::shown_service(service);
+        vips.push(names::shown_service(service));
+    }
+    for vip in &mut vips {
+        if INHERITED_PROPERTIES.contains(&vip.as_str()) {
+            vip.make_ascii_uppercase();
+        }
     }
     vips.join(",")
 }

@@ -10,12 +10,16 @@ use crate::{
     catalog::{Catalog, Entry},
     fields,
     history::Action,
+    names,
     refusal::Refusal,
     writer::{Encoding, Writer},
 };
 
 /// The longest response, in bytes: half of the limit of unread responses, and some 70,000 instances without gzip.
 const RESPONSE_LEN_MAX: usize = 64 << 20;
+
+/// The longest delta without compression, in bytes. Removed instances could otherwise fill it without a limit.
+pub(crate) const DELTA_LEN_MAX: usize = 16 << 20;
 
 /// The end of a hash that matches no catalog, because no instance has such a status.
 const REFRESH: &str = "REFRESH_1_";
@@ -46,6 +50,12 @@ pub(crate) struct Query {
 
 type Row<'a> = (&'a Entry, Action);
 
+/// Whether a document is still within its limit.
+type Fits = fn(&Writer) -> bool;
+
+const RESPONSE_FITS: Fits = |writer| writer.len() <= RESPONSE_LEN_MAX;
+const DELTA_FITS: Fits = |writer| writer.text_len() <= DELTA_LEN_MAX;
+
 impl Query {
     /// The response. Its cost depends on the size of the catalog.
     pub(crate) fn encode(&self, catalog: &Catalog) -> Result<Vec<u8>, Refusal> {
@@ -53,31 +63,49 @@ impl Query {
         let mut visible = catalog.visible(readable);
         match &self.subject {
             Subject::Applications => {
-                write_applications(&mut writer, catalog, &hash(catalog.visible(readable)), &rows(visible));
+                write_applications(
+                    &mut writer,
+                    catalog,
+                    &hash(catalog.visible(readable)),
+                    &rows(visible),
+                    RESPONSE_FITS,
+                );
             }
             Subject::Delta { forces_refresh } => {
-                let mut hash = hash(visible);
-                if *forces_refresh || !catalog.history.is_complete() {
-                    hash += REFRESH;
+                let hash = hash(visible);
+                let refresh = format!("{hash}{REFRESH}");
+                if catalog.history.is_complete() {
+                    let hash = if *forces_refresh { &refresh } else { &hash };
+                    write_applications(&mut writer, catalog, hash, &changes(catalog, readable), DELTA_FITS);
                 }
-                write_applications(&mut writer, catalog, &hash, &changes(catalog, readable));
+                // A delta is never refused, because some clients would then keep their cache.
+                if !catalog.history.is_complete() || !DELTA_FITS(&writer) {
+                    writer = Writer::new(self.encoding);
+                    write_applications(&mut writer, catalog, &refresh, &[], DELTA_FITS);
+                }
             }
             Subject::Vip { vip, is_secure } => {
                 let rows = rows(visible.filter(|entry| has_vip(entry, vip, *is_secure)));
-                write_applications(&mut writer, catalog, &hash(rows.iter().map(|row| row.0)), &rows);
+                write_applications(
+                    &mut writer,
+                    catalog,
+                    &hash(rows.iter().map(|row| row.0)),
+                    &rows,
+                    RESPONSE_FITS,
+                );
             }
             Subject::Application(app) => {
                 let rows = rows(catalog.application(app, readable));
                 if rows.is_empty() {
                     return Err(Refusal::not_found());
                 }
-                writer.object("application", |writer| write_application(writer, &rows));
+                writer.object("application", |writer| write_application(writer, &rows, RESPONSE_FITS));
             }
             Subject::InstanceById(id) => {
                 return encode_instance(visible.find(|entry| *entry.name.id == **id), self.encoding);
             }
         }
-        if writer.len() > RESPONSE_LEN_MAX {
+        if !RESPONSE_FITS(&writer) {
             let text = format!(
                 "the response is longer than {} MiB: accept gzip, request one VIP, or use a token that reads fewer \
                  services",
@@ -134,26 +162,28 @@ fn has_vip(entry: &Entry, vip: &str, is_secure: bool) -> bool {
     let may_have = *entry.name.app == *vip || quorate_registry::aliases(instance.spec().metadata()).next().is_some();
     may_have && {
         let vips = fields::vips(instance, Attributes::of(instance).as_ref(), is_secure);
-        vips.to_uppercase().split(',').any(|own| own == vip)
+        names::in_upper_case(&vips).split(',').any(|own| own == vip)
     }
 }
 
-fn write_applications(writer: &mut Writer, catalog: &Catalog, hash: &str, rows: &[Row<'_>]) {
+fn write_applications(writer: &mut Writer, catalog: &Catalog, hash: &str, rows: &[Row<'_>], fits: Fits) {
     writer.object("applications", |writer| {
         // The Python client skips a delta with the version and the hash of the previous one.
         writer.text("versions__delta", &catalog.revision.get().to_string());
         writer.text("apps__hashcode", hash);
         let applications = rows.chunk_by(|one, next| one.0.name.app == next.0.name.app);
-        writer.list("application", applications, write_application);
+        writer.list("application", applications, |writer, rows| {
+            write_application(writer, rows, fits);
+        });
     });
 }
 
 /// `rows` are not empty.
-fn write_application(writer: &mut Writer, rows: &[Row<'_>]) {
+fn write_application(writer: &mut Writer, rows: &[Row<'_>], fits: Fits) {
     writer.text("name", &rows[0].0.name.app);
     writer.list("instance", rows.iter(), |writer, (entry, action)| {
         // A longer response is dropped.
-        if writer.len() <= RESPONSE_LEN_MAX {
+        if fits(writer) {
             fields::write(writer, entry, *action);
         }
     });

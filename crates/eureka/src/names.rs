@@ -18,7 +18,13 @@ const ID_LEN_MAX: usize = 512;
 pub(crate) fn service(name: &str) -> Result<ServiceKey, InvalidValue> {
     let what = "application name or VIP";
     check(what, name, limits::NAME_LEN_MAX)?;
-    let service = encode(&name.to_lowercase(), false).parse().map_err(|_| {
+    if name.contains(',') {
+        let problem = format!("{name:?} contains a comma, which separates VIPs");
+        return Err(InvalidValue::new(what, problem));
+    }
+    // Clients compare names in upper case, where `ſhop` is `SHOP`. So both must be one service, with one rule.
+    let folded = in_upper_case(name).to_lowercase();
+    let service = encode(&folded, false).parse().map_err(|_| {
         let max = limits::NAME_LEN_MAX;
         let problem = format!("it is longer than {max} bytes, of which special characters take three");
         InvalidValue::new(what, problem)
@@ -45,9 +51,18 @@ pub(crate) fn is_hashed(id: &InstanceId) -> bool {
     id.as_str().starts_with(HASHED)
 }
 
-/// The name of a service as a VIP.
-pub(crate) fn shown_service(service: &ServiceName) -> String {
-    shown(service.as_str(), false)
+/// The name of a service as a VIP. It stays escaped if clients would take it for that of another service.
+pub(crate) fn shown_service(name: &ServiceName) -> String {
+    let (name, text) = (name.as_str(), shown(name.as_str(), false));
+    if text == name || service(&text).is_ok_and(|key| key.service.as_str().eq_ignore_ascii_case(name)) {
+        return text;
+    }
+    name.to_owned()
+}
+
+/// A name as clients compare it. Some capitals, such as `İ`, have this form only after a change to lower case.
+pub(crate) fn in_upper_case(name: &str) -> String {
+    name.to_lowercase().to_uppercase()
 }
 
 /// The id of an instance for clients.

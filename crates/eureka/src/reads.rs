@@ -42,14 +42,18 @@ pub(crate) async fn delta(request: &Request<'_>) -> Result<Response, Refusal> {
 /// `GET vips/VIP` and `GET svips/VIP`
 pub(crate) async fn vip(request: &Request<'_>, is_secure: bool) -> Result<Response, Refusal> {
     count_lookup(request)?;
-    let vip = request.arguments.name.to_uppercase();
+    let vip = names::in_upper_case(&request.arguments.name);
     list(request, Subject::Vip { vip, is_secure }).await
 }
 
 /// `GET apps/APP`
 pub(crate) async fn application(request: &Request<'_>) -> Result<Response, Refusal> {
     count_lookup(request)?;
-    list(request, Subject::Application(request.arguments.name.to_uppercase())).await
+    list(
+        request,
+        Subject::Application(names::in_upper_case(&request.arguments.name)),
+    )
+    .await
 }
 
 /// `GET instances/ID`

@@ -88,6 +88,9 @@ impl Registration {
         parts.holder.owner = Some(OWNER.clone());
         parts.checks = vec![Check::new(CHECK.clone(), Probe::Reported)].try_into()?;
         parts.metadata = aliases(service, &attributes)?;
+        if !parts.metadata.is_empty() {
+            attributes.alias_ports = parts.endpoints.as_slice().iter().map(|it| it.port.get()).collect();
+        }
         // Eureka has no limits for the duration, and its clients cannot handle a refusal.
         let ttl_ms = u64::from(attributes.duration_s.unsigned_abs()) * 1_000;
         Ok(Self {

@@ -29,6 +29,8 @@ pub(crate) struct Writer {
     /// The text that was not compressed yet.
     text: Vec<u8>,
     compressor: Option<GzEncoder<Vec<u8>>>,
+    /// The length of the text that was compressed.
+    compressed_text_len: usize,
     /// Whether the current JSON object or list has a value.
     needs_comma: bool,
 }
@@ -43,6 +45,7 @@ impl Writer {
             format: encoding.format,
             text: beginning.into(),
             compressor: (encoding.is_compressed).then(|| GzEncoder::new(Vec::new(), Compression::fast())),
+            compressed_text_len: 0,
             needs_comma: false,
         }
     }
@@ -135,6 +138,11 @@ impl Writer {
         self.text.len() + self.compressor.as_ref().map_or(0, |it| it.get_ref().len())
     }
 
+    /// The length of the document so far, without compression.
+    pub(crate) fn text_len(&self) -> usize {
+        self.compressed_text_len + self.text.len()
+    }
+
     pub(crate) fn finish(mut self) -> Vec<u8> {
         self.push(&[self.either("}", "")]);
         let mut bytes = match self.compressor {
@@ -152,6 +160,7 @@ impl Writer {
     fn open(&mut self, name: &str) {
         if let Some(compressor) = self.compressor.as_mut().filter(|_| self.text.len() >= PIECE_LEN) {
             compressor.write_all(&self.text).expect(INFALLIBLE);
+            self.compressed_text_len += self.text.len();
             self.text.clear();
         }
         if self.format == Format::Xml {

@@ -84,7 +84,7 @@ async fn released_member_and_unfinished_upgrade_grant_no_unguarded_lease() {
     cluster.add_with(release.environment(), cluster.addresses(1), &["--bootstrap".to_owned()]);
     let member = cluster.member(1);
     member.wait_ready().await;
-    let refusal = async || grant(&member.client()).await.unwrap_err().reason();
+    let refusal = async || grant(member.client()).await.unwrap_err().reason();
     assert_eq!(refusal().await, Some(Reason::Unimplemented));
 
     member.terminate().await;
@@ -95,5 +95,5 @@ async fn released_member_and_unfinished_upgrade_grant_no_unguarded_lease() {
     assert_eq!(member.client().list_leases(false).await.unwrap().value, []);
 
     cluster.run_ok(&["upgrade", "finish"]).await;
-    grant(&member.client()).await.unwrap();
+    grant(member.client()).await.unwrap();
 }

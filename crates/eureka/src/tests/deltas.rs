@@ -9,6 +9,7 @@ use super::*;
 use crate::{
     follower::apply,
     history::{CHANGES_MAX, RETENTION},
+    listing::DELTA_LEN_MAX,
 };
 
 /// The instances of a client, by application and id.
@@ -109,4 +110,20 @@ fn deltas_force_a_refresh_while_recent_changes_are_missing() {
     assert_eq!(fetch(&catalog, DELTA, &nothing)["apps__hashcode"], "REFRESH_1_");
     catalog.expire(RETENTION);
     assert_eq!(fetch(&catalog, DELTA, &nothing)["apps__hashcode"], "");
+}
+
+#[test]
+fn delta_that_would_be_too_long_has_no_changes_and_forces_a_refresh() {
+    let metadata = quorate_model::Metadata::parse([("text", &*"a".repeat(8_000))]).unwrap();
+    let mut catalog = catalog([native("shop", "1", |_| ())]);
+    for id in 0..DELTA_LEN_MAX / 8_000 {
+        let removed = native("cart", &id.to_string(), |parts| parts.metadata = metadata.clone());
+        let removed = Some(ResolvedInstance::without_overrides(removed));
+        for (before, after) in [(None, removed.clone()), (removed, None)] {
+            apply(&mut catalog, &InstanceChange { before, after }, Duration::ZERO);
+        }
+    }
+    let delta = fetch(&catalog, DELTA, &ReadableServices::All);
+    assert_eq!(delta["apps__hashcode"], "UP_1_REFRESH_1_");
+    assert_eq!(instances(&delta).count(), 0);
 }

@@ -133,6 +133,50 @@ fn vip_of_another_service_counts_only_as_an_alias() {
     assert!(vips(vip(true)).is_empty());
 }
 
+#[test]
+fn alias_does_not_follow_a_change_of_the_endpoints() {
+    for (address, port, expected) in [
+        ("10.0.0.1", 8080, "payments"),
+        ("10.0.0.9", 8080, "shop"),
+        ("10.0.0.1", 1, "shop"),
+    ] {
+        let mut parts = registered(&json!({"vipAddress": "payments"})).unwrap().into_parts();
+        let mut spec = parts.spec.into_parts();
+        spec.endpoints = endpoint(address, port, "http").into();
+        parts.spec = InstanceSpec::new(spec).unwrap();
+        assert_eq!(shown(Instance::new(parts))["vipAddress"], expected, "{address}:{port}");
+    }
+}
+
+#[test]
+fn names_that_clients_take_for_another_service_are_that_service_or_stay_escaped() {
+    assert_eq!(names::service("ſhop"), names::service("shop"));
+    assert!(names::service("a,shop").unwrap_err().to_string().contains("comma"));
+    for (service, vip) in [
+        ("x--_C5_BFhop", "x--_C5_BFhop"),
+        ("x--a_2Cshop", "x--a_2Cshop"),
+        ("x--A_20b", "A b"),
+    ] {
+        assert_eq!(shown(native(service, "1", |_| ()))["vipAddress"], vip);
+    }
+}
+
+#[test]
+fn application_with_a_letter_that_has_several_capital_forms_is_found() {
+    for name in ["İ", "ẞ", "é"] {
+        let service = names::service(name).unwrap().service;
+        let catalog = catalog([native(service.as_str(), "1", |_| ())]);
+        assert_eq!(catalog.application(name, &ReadableServices::All).count(), 1, "{name}");
+    }
+}
+
+#[test]
+fn vip_that_is_a_property_of_javascript_objects_is_in_upper_case() {
+    assert_eq!(shown(native("constructor", "1", |_| ()))["vipAddress"], "CONSTRUCTOR");
+    let aliased = registered(&json!({"vipAddress": "shop,toString"})).unwrap();
+    assert_eq!(shown(aliased)["vipAddress"], "shop,TOSTRING");
+}
+
 /// The instance after a registration with a status.
 fn register(before: &Instance, status: &str) -> Instance {
     let registration = parse(&json!({"status": status})).unwrap();

@@ -227,6 +227,14 @@ fn ports_are_those_of_the_best_endpoints_at_one_address() {
 }
 
 #[test]
+fn port_that_spring_cloud_consul_marks_as_secure_is_the_secure_port() {
+    let metadata = Metadata::parse([("secure", "true")]).unwrap();
+    let fields = shown(native("shop", "1", |parts| parts.metadata = metadata));
+    assert_eq!(fields["securePort"], json!({"$": 80, "@enabled": "true"}));
+    assert_eq!(fields["port"]["@enabled"], "false");
+}
+
+#[test]
 fn consul_service_leaves_the_catalog_when_it_has_no_port() {
     let with = |attributes: &str| {
         let metadata = Metadata::parse([("consul.attributes", attributes)]).unwrap();
