@@ -205,6 +205,9 @@ impl Fleet {
         let reply = api.send(method, path, body).await;
         let (status, mut responses) = (reply.status.as_u16(), self.responses.borrow_mut());
         let (count, bytes) = responses.entry(format!("{kind} with status {status}")).or_default();
+        if status >= 500 && *count == 0 {
+            report_figure(format!("a {kind} has failed: {:?}", reply.body));
+        }
         *count += 1;
         *bytes += reply.body.len() as u64;
         (status, reply.body)
