@@ -1,0 +1,229 @@
+//! The export: services of Quorate become Services with slices, or service entries of Istio.
+
+mod entry;
+mod job;
+mod plan;
+mod ports;
+mod slices;
+mod targets;
+#[cfg(test)]
+mod tests;
+
+use std::{collections::BTreeSet, time::Duration};
+
+use futures::FutureExt as _;
+use jiff::Timestamp;
+use quorate_client::{
+    Client,
+    model::{ClusterId, Consistency, Filter, NamespaceName, Owner, ResolvedInstance, ServiceName},
+};
+use tokio::time::Instant;
+
+use self::{
+    job::{Effect, Job},
+    plan::Context,
+};
+use crate::{
+    api::{Api, Collection, Kind},
+    args::{Args, ExportKind, ExportPattern},
+    cache::{Cache, Change},
+    feed::Feed,
+    identity::{Identity, NameKey},
+    objects::{Labels, ServiceObject, Slice},
+    problem::{Problem, Reason},
+    worker::{Direction, Next, Work},
+};
+
+/// An empty export is checked at least this often, because the wall clock can jump.
+const RECHECK_MAX: Duration = Duration::from_secs(3600);
+
+pub(crate) struct Export<'a> {
+    args: &'a Args,
+    client: Client,
+    namespace: NamespaceName,
+    cluster_id: ClusterId,
+    patterns: Vec<ExportPattern>,
+    object_api: Collection,
+    slice_api: Collection,
+    /// All Services or service entries of the namespace, so that foreign ones are known.
+    objects: Cache<ServiceObject>,
+    /// The exported slices.
+    slices: Cache<Slice>,
+    /// The available instances of the services that match, without those that this cluster has imported.
+    feed: Feed,
+    /// The services with changes in Quorate that have not reached Kubernetes.
+    unacknowledged: BTreeSet<ServiceName>,
+}
+
+impl<'a> Export<'a> {
+    pub(crate) fn new(
+        args: &'a Args,
+        api: &Api,
+        client: &Client,
+        namespace: &NamespaceName,
+        identity: &Identity,
+    ) -> Self {
+        let client = client.with_namespace(namespace.clone());
+        let patterns = args.export.iter().filter(|pattern| pattern.namespace == *namespace);
+        let patterns: Vec<ExportPattern> = patterns.cloned().collect();
+        let watch = match common_prefix(&patterns).parse() {
+            Ok(prefix) => client.watch_prefix(prefix, Filter::default()),
+            Err(_) => client.watch_namespace(Filter::default()),
+        };
+        let (owner, selected) = (Some(args.cluster_name.owner()), patterns.clone());
+        let keeps = move |instance: &ResolvedInstance| {
+            instance.spec().holder().owner != owner
+                && selected.iter().any(|pattern| pattern.matches(&instance.key().service))
+        };
+        let object_api = api.collection(args.export_as.object_kind(), namespace.as_str());
+        let slice_api = api.collection(Kind::Slice, namespace.as_str());
+        let selector = Labels::slice_selector(args.cluster_name.as_str());
+        Self {
+            args,
+            namespace: namespace.clone(),
+            cluster_id: identity.quorate,
+            patterns,
+            objects: Cache::new(object_api.clone(), None),
+            slices: match args.export_as {
+                ExportKind::Service => Cache::new(slice_api.clone(), Some(selector)),
+                ExportKind::ServiceEntry => Cache::unused(),
+            },
+            object_api,
+            slice_api,
+            feed: Feed::new(
+                watch.acknowledge_by_hand(),
+                NameKey::new(&client, &args.cluster_name),
+                keeps,
+            ),
+            client,
+            unacknowledged: BTreeSet::new(),
+        }
+    }
+}
+
+impl ExportKind {
+    fn object_kind(self) -> Kind {
+        match self {
+            Self::Service => Kind::Service,
+            Self::ServiceEntry => Kind::ServiceEntry,
+        }
+    }
+}
+
+impl Direction for Export<'_> {
+    type Effect = Effect;
+
+    async fn observe(&mut self) -> Vec<ServiceName> {
+        tokio::select! {
+            services = self.feed.next() => {
+                self.unacknowledged.extend(services.iter().cloned());
+                services
+            }
+            changes = self.objects.next() => changes.iter().flat_map(Change::services).collect(),
+            changes = self.slices.next() => changes.iter().flat_map(Change::services).collect(),
+        }
+    }
+
+    fn is_current(&self) -> bool {
+        self.feed.is_current() && self.objects.is_current() && self.slices.is_current()
+    }
+
+    fn problems(&self) -> Vec<Problem> {
+        let problems = [self.objects.problem(), self.slices.problem(), self.feed.problem()];
+        problems.into_iter().flatten().cloned().collect()
+    }
+
+    fn plan(&mut self, service: &ServiceName) -> Work<Effect> {
+        let context = Context {
+            args: self.args,
+            namespace: &self.namespace,
+            service,
+            cluster_id: self.cluster_id,
+            now: Timestamp::now(),
+        };
+        let instances: Vec<&ResolvedInstance> = self.feed.instances(service).collect();
+        let object = self.objects.get(service.as_str());
+        let mut plan = plan::plan(&context, &instances, object, &self.slices.of_service(service));
+        let (count, skipped) = (plan.instances, std::mem::take(&mut plan.skipped));
+        let changes = plan.describe(&context);
+        let recheck_at = plan.recheck_after.map(|time| Instant::now() + time.min(RECHECK_MAX));
+        let next = if changes.is_empty() {
+            Next::Wait(recheck_at)
+        } else {
+            let is_selected = !self.args.purge && self.patterns.iter().any(|pattern| pattern.matches(service));
+            let job = Job {
+                cluster: self.args.cluster_name.clone(),
+                service: service.clone(),
+                objects: self.object_api.clone(),
+                slices: self.slice_api.clone(),
+                recheck_at,
+            };
+            let check = (is_selected && instances.is_empty()).then(|| {
+                confirm_empty(self.client.clone(), service.clone(), self.args.cluster_name.owner()).boxed_local()
+            });
+            Next::Job {
+                check,
+                writes: job.run(plan).boxed_local(),
+            }
+        };
+        Work {
+            instances: count,
+            skipped,
+            changes,
+            next,
+        }
+    }
+
+    /// Stores the responses, so that the next plan does not depend on the delay of the watches.
+    fn record(&mut self, _: &ServiceName, effect: Effect) -> Option<Instant> {
+        if let Some(object) = effect.written_object {
+            self.objects.put_response(object);
+        }
+        if let Some(object) = effect.deleted_object {
+            self.objects.remove(&object);
+        }
+        for slice in effect.written_slices {
+            self.slices.put_response(slice);
+        }
+        for slice in effect.deleted_slices {
+            self.slices.remove(&slice);
+        }
+        effect.recheck_at
+    }
+
+    fn settle(&mut self, service: &ServiceName) {
+        self.unacknowledged.remove(service);
+    }
+
+    /// Lets `drain --wait` wait for the export, unless only an operator can repair the export.
+    fn acknowledge(&mut self) {
+        let mut problems = self.objects.problem().into_iter().chain(self.slices.problem());
+        if self.unacknowledged.is_empty() || problems.any(|problem| problem.reason != Reason::Unavailable) {
+            self.unacknowledged.clear();
+            self.feed.acknowledge();
+        }
+    }
+}
+
+/// A watch omits the services that the token may not read, so they look empty. A read of one service fails instead.
+async fn confirm_empty(client: Client, service: ServiceName, importer: Owner) -> Result<(), Problem> {
+    let client = client.with_consistency(Consistency::Linearizable);
+    let found = client.resolve(&service, Filter::default()).await;
+    let found = found.map_err(|error| Problem::of_quorate("confirm that the service is empty", &error))?;
+    let is_import = |instance: &ResolvedInstance| instance.spec().holder().owner.as_ref() == Some(&importer);
+    if found.value.instances.iter().all(is_import) {
+        return Ok(());
+    }
+    let message = "the service has instances that the watch of Quorate does not contain yet";
+    Err(Problem::new(Reason::Conflict, message))
+}
+
+/// The prefix of all names that the patterns match. Patterns are ASCII.
+fn common_prefix(patterns: &[ExportPattern]) -> &str {
+    let texts = patterns.iter().map(|pattern| pattern.text.as_str());
+    let common = texts.reduce(|prefix, text| {
+        let len = prefix.bytes().zip(text.bytes()).take_while(|(a, b)| a == b).count();
+        &prefix[..len]
+    });
+    common.unwrap_or_default()
+}

@@ -1,0 +1,147 @@
+//! Keeps a copy of instances of Quorate current with a watch.
+
+mod catalog;
+
+use std::{mem, time::Duration};
+
+use futures::{FutureExt as _, future::LocalBoxFuture};
+use quorate_client::{
+    Error, WatchBuilder, Watcher,
+    model::{ResolvedInstance, Revision, ServiceName},
+};
+use tokio::{
+    sync::watch,
+    time::{Instant, sleep, timeout_at},
+};
+
+use self::catalog::{CURRENT_FOR, Catalog};
+use crate::{
+    identity::NameKey,
+    problem::{Problem, Reason},
+};
+
+/// The interval of progress markers.
+pub(crate) const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The pause after a failed watch.
+const PAUSE: Duration = Duration::from_secs(2);
+
+/// A watch is opened again after this time, because only then does it contain newly permitted services.
+const REOPEN_AFTER: Duration = Duration::from_secs(60);
+
+pub(crate) struct Feed {
+    watch: WatchBuilder,
+    key: NameKey,
+    state: State,
+    catalog: Catalog,
+    problem: Option<Problem>,
+}
+
+enum State {
+    /// A linearizable read determines the revision that the watch has to reach.
+    Reading(LocalBoxFuture<'static, Result<(Revision, Instant), Error>>),
+    Watching {
+        watcher: Box<Watcher>,
+        opened_at: Instant,
+        /// The previous watch. It stays open until its successor has a state, so that barriers always wait for one.
+        replaced: Option<Box<Watcher>>,
+    },
+}
+
+impl Feed {
+    /// `keeps` selects the instances that are stored.
+    pub(crate) fn new(watch: WatchBuilder, key: NameKey, keeps: impl Fn(&ResolvedInstance) -> bool + 'static) -> Self {
+        Self {
+            watch,
+            state: State::reading(key.clone(), Duration::ZERO),
+            key,
+            catalog: Catalog::new(keeps),
+            problem: None,
+        }
+    }
+
+    /// Waits for the next event, and returns the services that it has changed. Cancel safe.
+    pub(crate) async fn next(&mut self) -> Vec<ServiceName> {
+        let result = match &mut self.state {
+            State::Reading(read) => read.await.map(|(revision, read_at)| {
+                self.catalog.require(revision, Some(read_at));
+                self.state = State::Watching {
+                    watcher: Box::new(self.watch.clone().open()),
+                    opened_at: Instant::now(),
+                    replaced: None,
+                };
+                Vec::new()
+            }),
+            State::Watching { watcher, .. } if self.problem.is_some() => {
+                watcher.next().await.map(|event| self.catalog.apply(event))
+            }
+            State::Watching { watcher, opened_at, .. } => {
+                let deadline = self.catalog.confirmed_at().unwrap_or(*opened_at) + CURRENT_FOR;
+                let Ok(event) = timeout_at(deadline, watcher.next()).await else {
+                    let message = "cannot watch in Quorate: no member with a quorum responds";
+                    self.problem = Some(Problem::new(Reason::Unavailable, message));
+                    return Vec::new();
+                };
+                event.map(|event| self.catalog.apply(event))
+            }
+        };
+        if self.is_current() {
+            self.problem = None;
+        }
+        result.unwrap_or_else(|error| {
+            self.catalog.invalidate();
+            self.problem = Some(Problem::of_quorate("watch", &error));
+            self.state = State::reading(self.key.clone(), PAUSE);
+            Vec::new()
+        })
+    }
+
+    pub(crate) fn is_current(&self) -> bool {
+        self.catalog.is_current()
+    }
+
+    pub(crate) fn problem(&self) -> Option<&Problem> {
+        self.problem.as_ref()
+    }
+
+    /// The instances of a service, ordered by id.
+    pub(crate) fn instances(&self, service: &ServiceName) -> impl Iterator<Item = &ResolvedInstance> {
+        self.catalog.instances(service)
+    }
+
+    /// Follows the revision of the stored instances.
+    pub(crate) fn revision(&self) -> watch::Receiver<Revision> {
+        self.catalog.revision()
+    }
+
+    /// Tells propagation barriers that all events so far have taken effect. Also replaces an old watch.
+    pub(crate) fn acknowledge(&mut self) {
+        let State::Watching {
+            watcher,
+            opened_at,
+            replaced,
+        } = &mut self.state
+        else {
+            return;
+        };
+        let Some(position) = watcher.position() else { return };
+        watcher.acknowledge();
+        *replaced = None;
+        if self.catalog.is_current() && opened_at.elapsed() > REOPEN_AFTER {
+            self.catalog.require(position.revision, None);
+            *replaced = Some(mem::replace(watcher, Box::new(self.watch.clone().open())));
+            *opened_at = Instant::now();
+        }
+    }
+}
+
+impl State {
+    fn reading(key: NameKey, pause: Duration) -> Self {
+        let read = async move {
+            sleep(pause).await;
+            let started = Instant::now();
+            Ok((key.read().await?.header.revision, started))
+        };
+        Self::Reading(read.boxed_local())
+    }
+}

@@ -1,0 +1,203 @@
+//! The import: the endpoints of labelled Services become instances.
+
+mod instances;
+mod job;
+mod plan;
+#[cfg(test)]
+mod tests;
+
+use std::{collections::BTreeMap, rc::Rc};
+
+use futures::FutureExt as _;
+use quorate_client::{
+    Client, LeaseOptions,
+    model::{Filter, Include, NamespaceName, ResolvedInstance, Selectors, ServiceName},
+};
+use tokio::time::Instant;
+
+use self::{instances::CLUSTER_KEY, job::Job, plan::LeaseFamily};
+use crate::{
+    api::{Api, Kind},
+    args::Args,
+    cache::{Cache, Change},
+    feed::Feed,
+    identity::{Identity, NameKey},
+    objects::{Object as _, Pod, SLICE_MANAGER, Slice},
+    problem::Problem,
+    queue::backoff,
+    worker::{Direction, Next, Work},
+};
+
+pub(crate) struct Import<'a> {
+    args: &'a Args,
+    client: Client,
+    namespace: NamespaceName,
+    cluster_uid: String,
+    slices: Cache<Slice>,
+    pods: Cache<Pod>,
+    /// The instances that this cluster owns.
+    feed: Feed,
+    /// For each pod, the names of the slices that contain it.
+    slices_of_pod: BTreeMap<String, Vec<String>>,
+    /// When the leases of each service are due. A service without an entry is due now.
+    renew_at: BTreeMap<ServiceName, Instant>,
+}
+
+impl<'a> Import<'a> {
+    pub(crate) fn new(
+        args: &'a Args,
+        api: &Api,
+        client: &Client,
+        namespace: &NamespaceName,
+        identity: &Identity,
+    ) -> Self {
+        let client = client.with_namespace(namespace.clone());
+        let metadata = Selectors::parse([format!("{CLUSTER_KEY}={}", args.cluster_name.as_str())]);
+        let filter = Filter {
+            include: Include::All,
+            metadata: metadata.expect("a cluster name is a short DNS label"),
+            ..Filter::default()
+        };
+        let owner = Some(args.cluster_name.owner());
+        let is_own = move |instance: &ResolvedInstance| instance.spec().holder().owner == owner;
+        let collection = |kind| api.collection(kind, namespace.as_str());
+        // Kubernetes copies the labels of a Service to its slices.
+        let selector = format!("quorate.io/sync=true,endpointslice.kubernetes.io/managed-by!={SLICE_MANAGER}");
+        let (slices, pods) = if args.purge {
+            (Cache::unused(), Cache::unused())
+        } else {
+            (
+                Cache::new(collection(Kind::Slice), Some(selector)),
+                Cache::new(collection(Kind::Pod), None),
+            )
+        };
+        Self {
+            args,
+            feed: Feed::new(
+                client.watch_namespace(filter),
+                NameKey::new(&client, &args.cluster_name),
+                is_own,
+            ),
+            client,
+            namespace: namespace.clone(),
+            cluster_uid: identity.kubernetes.clone(),
+            slices,
+            pods,
+            slices_of_pod: BTreeMap::new(),
+            renew_at: BTreeMap::new(),
+        }
+    }
+
+    fn index_pods(&mut self, change: &Change<Slice>) {
+        if let Some(slice) = &change.old {
+            for pod in slice.endpoints.iter().filter_map(|endpoint| endpoint.pod()) {
+                let names = self.slices_of_pod.get_mut(&pod.name);
+                if names.is_some_and(|names| {
+                    names.retain(|name| name != slice.name());
+                    names.is_empty()
+                }) {
+                    self.slices_of_pod.remove(&pod.name);
+                }
+            }
+        }
+        if let Some(slice) = &change.new {
+            for pod in slice.endpoints.iter().filter_map(|endpoint| endpoint.pod()) {
+                let names = self.slices_of_pod.entry(pod.name.clone()).or_default();
+                names.push(slice.name().to_owned());
+            }
+        }
+    }
+
+    /// The services of a pod that is new, or has another version.
+    fn services_of_pod(&self, change: &Change<Pod>) -> Vec<ServiceName> {
+        let has_news = |new: &&Rc<Pod>| change.old.as_ref().is_none_or(|old| old.version() != new.version());
+        let slices = change
+            .new
+            .as_ref()
+            .filter(has_news)
+            .and_then(|pod| self.slices_of_pod.get(pod.name()));
+        let slices = slices.into_iter().flatten();
+        slices.filter_map(|name| self.slices.get(name)?.service()).collect()
+    }
+}
+
+impl Direction for Import<'_> {
+    /// The time of the next renewal, if the job has renewed the leases.
+    type Effect = Option<Instant>;
+
+    async fn observe(&mut self) -> Vec<ServiceName> {
+        tokio::select! {
+            services = self.feed.next() => services,
+            changes = self.slices.next() => {
+                for change in &changes {
+                    self.index_pods(change);
+                }
+                changes.iter().flat_map(Change::services).collect()
+            }
+            changes = self.pods.next() => changes.iter().flat_map(|change| self.services_of_pod(change)).collect(),
+        }
+    }
+
+    fn is_current(&self) -> bool {
+        self.feed.is_current() && self.slices.is_current() && self.pods.is_current()
+    }
+
+    fn problems(&self) -> Vec<Problem> {
+        let problems = [self.slices.problem(), self.pods.problem(), self.feed.problem()];
+        problems.into_iter().flatten().cloned().collect()
+    }
+
+    fn plan(&mut self, service: &ServiceName) -> Work<Self::Effect> {
+        let slices = self.slices.of_service(service);
+        let pod = |name: &str| self.pods.get(name).map(|pod| &**pod);
+        let (desired, skipped) = instances::of_slices(&self.args.cluster_name, &slices, pod);
+        let instances = desired.len();
+        let family = LeaseFamily::new(&self.cluster_uid, &self.namespace, service);
+        let plan = plan::plan(desired, self.feed.instances(service), family);
+        if plan.leases.is_empty() {
+            self.renew_at.remove(service);
+        }
+        // The leases are renewed only here, after the instances were compared with current slices.
+        let renew_at = self.renew_at.get(service).copied().filter(|at| *at > Instant::now());
+        let must_renew = !plan.leases.is_empty() && (renew_at.is_none() || plan.has_lapsed);
+        let changes = plan.describe(&format!("{}/{service}", self.namespace));
+        let next = if changes.is_empty() && !must_renew {
+            Next::Wait(renew_at)
+        } else {
+            let job = Job {
+                client: self.client.clone(),
+                service: service.clone(),
+                lease: LeaseOptions {
+                    owner: Some(self.args.cluster_name.owner()),
+                    ttl: self.args.lease_ttl,
+                    remove_after: None,
+                },
+                must_renew,
+                seen: self.feed.revision(),
+            };
+            Next::Job {
+                check: None,
+                writes: job.run(plan).boxed_local(),
+            }
+        };
+        Work {
+            instances,
+            skipped,
+            changes,
+            next,
+        }
+    }
+
+    fn record(&mut self, service: &ServiceName, renew_at: Self::Effect) -> Option<Instant> {
+        if let Some(at) = renew_at {
+            self.renew_at.insert(service.clone(), at);
+        }
+        // An overdue renewal that keeps failing must not be repeated without a pause.
+        let due = self.renew_at.get(service).copied();
+        due.map(|at| at.max(Instant::now() + backoff(1)))
+    }
+
+    fn acknowledge(&mut self) {
+        self.feed.acknowledge();
+    }
+}

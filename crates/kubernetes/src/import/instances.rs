@@ -1,0 +1,194 @@
+//! Translates the slices of a Service to instances.
+
+use std::{collections::BTreeMap, rc::Rc};
+
+use quorate_client::model::{
+    Address, Availability, Endpoint, InstanceId, InstanceSpec, InvalidValue, Metadata, Port, SpecParts, limits,
+};
+use xxhash_rust::xxh3::xxh3_64;
+
+use crate::{
+    args::ClusterName,
+    objects::{Pod, Slice, SliceEndpoint, SlicePort},
+    problem::{Problem, Reason},
+};
+
+/// The metadata key with the cluster name. The keys have no dots, which Consul does not allow.
+pub(super) const CLUSTER_KEY: &str = "k8s-cluster";
+
+/// The desired state of an instance.
+#[derive(Debug, Clone)]
+pub(super) struct Desired {
+    pub(super) spec: InstanceSpec,
+    pub(super) availability: Availability,
+    /// Whether the pod is not in the cache. It leaves the cache before it leaves its slice, and keeps its version.
+    pub(super) is_pod_missing: bool,
+}
+
+/// An endpoint, with the ports of its slice.
+type Entry<'a> = (&'a SliceEndpoint, &'a [SlicePort]);
+
+/// Returns one instance for each pod, or for each address without a pod, and the skipped parts.
+pub(super) fn of_slices<'a>(
+    cluster: &ClusterName,
+    slices: &[Rc<Slice>],
+    find_pod: impl Fn(&str) -> Option<&'a Pod>,
+) -> (BTreeMap<InstanceId, Desired>, Vec<Problem>) {
+    // A pod is in one slice for each address family, and in two while it moves between slices.
+    let mut targets: BTreeMap<&str, Vec<Entry<'_>>> = BTreeMap::new();
+    for slice in slices {
+        for endpoint in &slice.endpoints {
+            if let Some(name) = endpoint.pod().map(|pod| &pod.name).or(endpoint.addresses.first()) {
+                targets.entry(name).or_default().push((endpoint, &slice.ports));
+            }
+        }
+    }
+    let (mut instances, mut skipped) = (BTreeMap::new(), Vec::new());
+    if !targets.is_empty()
+        && slices
+            .iter()
+            .flat_map(|slice| &slice.ports)
+            .all(|port| number(port).is_none())
+    {
+        let message = "skipped, because the Service has no ports; an instance needs one";
+        return (instances, vec![Problem::new(Reason::NoPorts, message)]);
+    }
+    for (name, mut entries) in targets {
+        drop_replaced_pod(&mut entries);
+        let endpoints = endpoints(name, &entries, &mut skipped);
+        if endpoints.is_empty() {
+            continue;
+        }
+        let pod = entries[0].0.pod().map(|_| find_pod(name));
+        let spec = spec(cluster, name, entries[0].0, endpoints, pod.flatten(), &mut skipped);
+        match id(cluster, name).and_then(|id| Ok((id, spec?))) {
+            Ok((id, spec)) => {
+                let desired = Desired {
+                    spec,
+                    availability: availability(&entries),
+                    is_pod_missing: matches!(pod, Some(None)),
+                };
+                instances.insert(id, desired);
+            }
+            Err(error) => skipped.push(Problem::new(
+                Reason::InvalidName,
+                format!("skipped {name:.128?}: {error}"),
+            )),
+        }
+    }
+    (instances, skipped)
+}
+
+/// A pod of a stateful set has the name of its predecessor, which can still be in another slice.
+fn drop_replaced_pod(entries: &mut Vec<Entry<'_>>) {
+    let newest = entries
+        .iter()
+        .map(|(endpoint, _)| *endpoint)
+        .min_by_key(|endpoint| is_terminating(endpoint));
+    let uid = newest.and_then(SliceEndpoint::pod).map(|pod| &pod.uid);
+    entries.retain(|(endpoint, _)| endpoint.pod().map(|pod| &pod.uid) == uid);
+}
+
+fn is_terminating(endpoint: &SliceEndpoint) -> bool {
+    endpoint.conditions.terminating == Some(true)
+}
+
+/// Prefers `serving` to `ready`, which is always true with `publishNotReadyAddresses`.
+fn availability(entries: &[Entry<'_>]) -> Availability {
+    let is_serving =
+        |endpoint: &SliceEndpoint| endpoint.conditions.serving.or(endpoint.conditions.ready) != Some(false);
+    if entries.iter().any(|(endpoint, _)| is_terminating(endpoint)) {
+        Availability::Draining
+    } else if entries.iter().all(|(endpoint, _)| is_serving(endpoint)) {
+        Availability::Enabled
+    } else {
+        Availability::Disabled
+    }
+}
+
+/// Sorts the endpoints, because the order of slices and of their ports is arbitrary.
+fn endpoints(name: &str, entries: &[Entry<'_>], skipped: &mut Vec<Problem>) -> Vec<Endpoint> {
+    let mut endpoints = Vec::new();
+    let mut problem = Problem::new(
+        Reason::NoPorts,
+        format!("skipped {name:.128?}, which has no port of the Service"),
+    );
+    for (endpoint, ports) in entries {
+        let address = Address::from_input(endpoint.addresses.first().map_or("", String::as_str));
+        match address.and_then(|address| address.check_destination().map(|()| address)) {
+            Ok(address) => endpoints.extend(ports.iter().filter_map(|port| {
+                let udp = (port.protocol == "UDP").then_some("udp");
+                let names = [Some(port.name.as_str()), udp, port.app_protocol.as_deref()];
+                Some(Endpoint {
+                    address: address.clone(),
+                    port: number(port)?,
+                    protocol: names.into_iter().flatten().find_map(|name| name.parse().ok()),
+                })
+            })),
+            Err(error) => problem = Problem::new(Reason::InvalidAddress, format!("skipped {name:.128?}: {error}")),
+        }
+    }
+    endpoints.sort_by(|a, b| (&a.address, &a.protocol, a.port).cmp(&(&b.address, &b.protocol, b.port)));
+    endpoints.dedup();
+    if endpoints.is_empty() {
+        skipped.push(problem);
+    } else if endpoints.len() > limits::ENDPOINTS_MAX {
+        endpoints.truncate(limits::ENDPOINTS_MAX);
+        let message = format!("an instance gets only its first {} endpoints", limits::ENDPOINTS_MAX);
+        push_once(skipped, Problem::new(Reason::Limit, message));
+    }
+    endpoints
+}
+
+fn number(port: &SlicePort) -> Option<Port> {
+    Port::try_from(u32::try_from(port.port?).ok()?).ok()
+}
+
+fn spec(
+    cluster: &ClusterName,
+    name: &str,
+    endpoint: &SliceEndpoint,
+    endpoints: Vec<Endpoint>,
+    pod: Option<&Pod>,
+    skipped: &mut Vec<Problem>,
+) -> Result<InstanceSpec, InvalidValue> {
+    let mut parts = SpecParts::new(endpoints.try_into()?);
+    // Each value of a label is a valid version.
+    parts.version = pod.and_then(Pod::version).map(str::parse).transpose()?;
+    match endpoint
+        .zone
+        .as_deref()
+        .filter(|zone| !zone.is_empty())
+        .map(str::parse)
+        .transpose()
+    {
+        Ok(zone) => parts.locality.zone = zone,
+        Err(error) => push_once(
+            skipped,
+            Problem::new(Reason::InvalidValue, format!("omitted a zone: {error}")),
+        ),
+    }
+    let metadata = [
+        (CLUSTER_KEY, Some(cluster.as_str())),
+        ("k8s-pod", endpoint.pod().map(|_| name)),
+        ("k8s-node", endpoint.node_name.as_deref()),
+    ];
+    parts.metadata = Metadata::parse(metadata.into_iter().filter_map(|(key, value)| Some((key, value?))))?;
+    InstanceSpec::new(parts)
+}
+
+/// `CLUSTER.POD`. An id that would be too long ends with a hash.
+fn id(cluster: &ClusterName, name: &str) -> Result<InstanceId, InvalidValue> {
+    let id = format!("{}.{name}", cluster.as_str());
+    if id.len() <= limits::NAME_LEN_MAX {
+        return id.parse();
+    }
+    format!("{id:.0$}-{1:016x}", limits::NAME_LEN_MAX - 17, xxh3_64(name.as_bytes())).parse()
+}
+
+/// All pods of a Service usually have the same problem.
+fn push_once(skipped: &mut Vec<Problem>, problem: Problem) {
+    if !skipped.iter().any(|known| known.reason == problem.reason) {
+        skipped.push(problem);
+    }
+}

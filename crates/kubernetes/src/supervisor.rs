@@ -1,0 +1,146 @@
+//! Starts the workers when both clusters are identified, and replaces them when an identity changes.
+
+use std::{rc::Rc, time::Duration};
+
+use futures::{FutureExt as _, StreamExt as _, stream::FuturesUnordered};
+use quorate_client::{Builder, Client, model::NamespaceName};
+use tokio::time::sleep;
+
+use crate::{
+    api::Api,
+    args::Args,
+    export::Export,
+    feed::PROGRESS_INTERVAL,
+    identity::{Identity, NameKey, Unidentified},
+    import::Import,
+    listener,
+    report::{Report, Scope},
+    worker,
+};
+
+/// The interval between the checks of both identities. They also detect an API server that has lost its storage, and
+/// still serves watches from its memory.
+const CHECK_INTERVAL: Duration = Duration::from_secs(5);
+
+/// The pause after a failed check.
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+
+struct Supervisor<'a> {
+    args: &'a Args,
+    api: Api,
+    builder: Builder,
+    key: NameKey,
+    connection: Rc<Scope>,
+    imports: Vec<(&'a NamespaceName, Rc<Scope>)>,
+    exports: Vec<(&'a NamespaceName, Rc<Scope>)>,
+}
+
+/// Returns after a single pass, or with an error that a retry cannot repair.
+pub(crate) async fn run(args: &Args) -> Result<(), String> {
+    let builder = args.quorate.builder()?.client_id(args.cluster_name.owner());
+    let builder = builder.progress_interval(PROGRESS_INTERVAL);
+    let mut report = Report::default();
+    let connection = report.add("connection", "");
+    let imports = args.import_namespaces().into_iter();
+    let exports = args.export_namespaces().into_iter();
+    let supervisor = Supervisor {
+        args,
+        api: args.kubernetes.api()?,
+        key: NameKey::new(&build(builder.clone().operator(true))?, &args.cluster_name),
+        builder,
+        connection,
+        imports: imports
+            .map(|name| (name, report.add("import", name.as_str())))
+            .collect(),
+        exports: exports
+            .map(|name| (name, report.add("export", name.as_str())))
+            .collect(),
+    };
+    if args.is_single_pass() {
+        return supervisor.run_once().await;
+    }
+    let listener = listener::bind(args.listen).await?;
+    tokio::select! {
+        result = supervisor.run_forever() => result,
+        () = listener::serve(&listener, &report) => Ok(()),
+    }
+}
+
+impl Supervisor<'_> {
+    async fn run_once(&self) -> Result<(), String> {
+        let incomplete = || "the run is incomplete: see the problems above".to_owned();
+        let identity = self.identify().await?.ok_or_else(incomplete)?;
+        if !self.run_workers(&identity).await? {
+            return Err(incomplete());
+        }
+        if self.args.purge && !self.args.dry_run {
+            self.key.release().await.map_err(|problem| problem.message)?;
+            tracing::info!("removed the imports and exports, and released the cluster name");
+        }
+        Ok(())
+    }
+
+    async fn run_forever(&self) -> Result<(), String> {
+        let mut identity = self.next_identity(None).await?;
+        loop {
+            tracing::info!(
+                "syncing Kubernetes cluster {} with Quorate cluster {}",
+                identity.kubernetes,
+                identity.quorate
+            );
+            let next = tokio::select! {
+                next = self.next_identity(Some(&identity)) => next?,
+                result = self.run_workers(&identity) => return result.map(drop),
+            };
+            identity = next;
+            for (_, scope) in self.imports.iter().chain(&self.exports) {
+                scope.clear();
+            }
+        }
+    }
+
+    /// Checks both sides until they have another identity than `known`.
+    async fn next_identity(&self, known: Option<&Identity>) -> Result<Identity, String> {
+        loop {
+            match self.identify().await? {
+                Some(identity) if Some(&identity) != known => return Ok(identity),
+                Some(_) => sleep(CHECK_INTERVAL).await,
+                None => sleep(RETRY_INTERVAL).await,
+            }
+        }
+    }
+
+    async fn identify(&self) -> Result<Option<Identity>, String> {
+        let (identity, problems) = match self.key.identify(&self.api, !self.args.is_single_pass()).await {
+            Ok(identity) => (Some(identity), Vec::new()),
+            Err(Unidentified::Failed(problems)) => (None, problems),
+            Err(Unidentified::NameTaken(message)) => return Err(message),
+        };
+        self.connection.set_problems(None, problems);
+        self.connection.set_current(identity.is_some());
+        Ok(identity)
+    }
+
+    /// Returns whether all workers have completed their single pass.
+    async fn run_workers(&self, identity: &Identity) -> Result<bool, String> {
+        // These clients never switch to another cluster, whose catalog would look like a change.
+        let builder = self.builder.clone().cluster_id(identity.quorate);
+        // The import reads only its own instances, which does not make it a caller of their services.
+        let (importer, exporter) = (build(builder.clone().operator(true))?, build(builder)?);
+        let (args, connection) = (self.args, &*self.connection);
+        let workers = FuturesUnordered::new();
+        for (namespace, scope) in &self.imports {
+            let import = Import::new(args, &self.api, &importer, namespace, identity);
+            workers.push(worker::run(import, args, scope, connection).boxed_local());
+        }
+        for (namespace, scope) in &self.exports {
+            let export = Export::new(args, &self.api, &exporter, namespace, identity);
+            workers.push(worker::run(export, args, scope, connection).boxed_local());
+        }
+        Ok(!workers.collect::<Vec<bool>>().await.contains(&false))
+    }
+}
+
+fn build(builder: Builder) -> Result<Client, String> {
+    builder.build().map_err(|error| error.to_string())
+}
