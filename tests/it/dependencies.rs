@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use crate::tree::{self, Offences, SourceFile};
 
 const REASONS: &str = "docs/dependencies.md";
-/// The manifest of the second workspace, which has only one package.
-const COMPARE: &str = "tests/compare/Cargo.toml";
+/// The manifests of the other workspaces, which have one package each.
+const SEPARATE: [&str; 2] = ["crates/kubernetes/Cargo.toml", "tests/compare/Cargo.toml"];
 const OWN_PREFIX: &str = "quorate-";
 
 /// A `name = …` line in a dependency section of a manifest.
@@ -20,11 +20,8 @@ struct Declared<'a> {
 #[test]
 fn every_dependency_has_a_reason_and_every_reason_a_dependency() {
     let mut offences = Offences::default();
-    check_reasons(
-        &["Cargo.toml", COMPARE].map(tree::file),
-        &tree::file(REASONS),
-        &mut offences,
-    );
+    let roots: Vec<_> = ["Cargo.toml"].into_iter().chain(SEPARATE).map(tree::file).collect();
+    check_reasons(&roots, &tree::file(REASONS), &mut offences);
     offences.assert_none();
 }
 
@@ -42,10 +39,9 @@ fn every_dependency_is_used() {
     let mut offences = Offences::default();
     let manifests = member_manifests();
     let sources = tree::files("rs");
-    for manifest in &manifests {
+    for manifest in manifests.iter().chain(&SEPARATE.map(tree::file)) {
         check_uses(manifest, &sources, &mut offences);
     }
-    check_uses(&tree::file(COMPARE), &sources, &mut offences);
     let root = tree::file("Cargo.toml");
     for dependency in declared(&root).iter().filter(|it| !it.name.starts_with(OWN_PREFIX)) {
         let taken = |manifest| declared(manifest).iter().any(|taken| taken.name == dependency.name);
@@ -196,7 +192,7 @@ fn entry(line: &str) -> Option<(&str, &str)> {
 fn member_manifests() -> Vec<SourceFile> {
     let manifests: Vec<_> = tree::files("toml")
         .into_iter()
-        .filter(|file| file.path.ends_with("/Cargo.toml") && file.path != COMPARE)
+        .filter(|file| file.path.ends_with("/Cargo.toml") && !SEPARATE.contains(&file.path.as_str()))
         .collect();
     assert!(!manifests.is_empty(), "the workspace has no members");
     manifests

@@ -25,7 +25,7 @@ const SOURCES: &[&str] = &["Cargo.lock", "Cargo.toml", "crates"];
 const BUILD_ARGUMENTS: &[&str] = &["build", "--workspace", "--bins", "--examples"];
 
 /// Directories below `crates` that are not part of the binary.
-const IGNORED_DIRECTORIES: &[&str] = &["tests", "benches", "examples", "target"];
+const IGNORED_DIRECTORIES: &[&str] = &["tests", "benches", "examples", "target", "kubernetes"];
 
 /// Sources of the examples.
 const EXAMPLES: &str = "crates/client/examples";
