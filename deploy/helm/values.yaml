@@ -93,6 +93,34 @@ backup:
   # A claim to use instead of a new one.
   existingClaim: ""
 
+# A pod that syncs services between Kubernetes and Quorate: see docs/kubernetes-sync.md.
+sync:
+  enabled: false
+  # The name of this Kubernetes cluster in Quorate. Each cluster needs its own.
+  clusterName: ""
+  # Namespaces whose Services with the label quorate.io/sync=true become services of Quorate.
+  import: []
+  # Services of Quorate to publish in the Kubernetes namespace of the same name, such as "shop/db" or "shop/db*".
+  export: []
+  # `service`, or `service-entry` for Istio.
+  exportAs: service
+  # The id of a new or restored Quorate cluster that may replace the exports of an earlier cluster.
+  acceptCluster: ""
+  # How long imports stay without the sync, and how long an export stays without instances.
+  leaseTtl: 10m
+  keepEmpty: 24h
+  tokenSecret: ""
+  # Stops the sync, and removes its imports and exports.
+  purge: false
+  # Installs no members, but only the sync, for a Quorate cluster that runs elsewhere.
+  only: false
+  # With `only`: the client addresses of that cluster, and a Secret whose key ca.crt has its certificate authority.
+  endpoints: []
+  caSecret: ""
+  logFormat: text
+  resources:
+    requests: {cpu: 50m, memory: 128Mi}
+
 # Objects for the Prometheus Operator. `labels` are those by which your Prometheus selects them.
 serviceMonitor:
   enabled: false

@@ -26,6 +26,14 @@ ALL_OPTIONS = {
     "backup": {"enabled": True, "every": "1h30m", "keep": 5, "tokenSecret": "backup", "storage": {"className": "slow"}},
     "serviceMonitor": {"enabled": True, "labels": {"release": "prometheus"}, "tokenSecret": "metrics"},
     "prometheusRule": {"enabled": True, "labels": {"release": "prometheus"}, "without": ["QuorateGuardRaised"]},
+    "sync": {
+        "enabled": True,
+        "clusterName": "east",
+        "import": ["default"],
+        "export": ["default/db*", "default/cache", "kube-public/*"],
+        "acceptCluster": "ab" * 16,
+        "tokenSecret": "sync",
+    },
     "resources": {"limits": {"memory": "1Gi"}},
     "requireSeparateNodes": True,
     "nodeSelector": {"kubernetes.io/os": "linux"},
@@ -38,6 +46,8 @@ ALL_OPTIONS = {
 }
 
 SECURE = "access.adminSecret=a,tls.peerSecret=p"
+SYNC = "sync.enabled=true,sync.clusterName=east,sync.import={default}"
+ONLY_SYNC = f"{SYNC},sync.only=true,sync.endpoints={{quorate.example.com:7300}}"
 
 # Each with the text that its error must contain.
 WRONG_VALUES = {
@@ -69,6 +79,21 @@ WRONG_VALUES = {
     "prometheusRule.enabled=true,serviceMonitor.enabled=true,prometheusRule.without={Typo}": "Typo",
     "restore.snapshot=newest": "backup.enabled",
     "restore.snapshot=../a,backup.enabled=true": "restore/snapshot",
+    "sync.enabled=true,sync.import={a}": "sync.clusterName",
+    "sync.enabled=true,sync.clusterName=east": "sync.import",
+    "sync.clusterName=East": "sync/clusterName",
+    "sync.import={*}": "sync/import",
+    "sync.export={db}": "sync/export",
+    "sync.export={*/db}": "sync/export",
+    "sync.keepEmpty=1d": "sync/keepEmpty",
+    "sync.purge=true": "sync.enabled",
+    f"{SYNC},sync.purge=true,stopped=true": "stopped",
+    f"{SYNC},{SECURE}": "sync.tokenSecret",
+    f"{SYNC},{SECURE},sync.tokenSecret=a": "must differ",
+    f"{SYNC},sync.only=true": "sync.endpoints",
+    f"{SYNC},sync.caSecret=ca": "sync.only",
+    f"{ONLY_SYNC},dns.enabled=true": "dns.enabled",
+    f"{ONLY_SYNC},tls.serverSecret=s": "tls.serverSecret",
 }
 
 
@@ -90,6 +115,7 @@ class Chart(release.Namespace):
             ("quorate", "-f all.json --set restore.snapshot=newest"),
             ("1.2", "--set replicas=1,backup.enabled=true,backup.existingClaim=old,serviceMonitor.enabled=true"),
             ("x" * 53, "-f all.json"),
+            ("1.2", f"--set '{ONLY_SYNC},sync.purge=true,sync.exportAs=service-entry,sync.export={{default/*}}'"),
         ]:
             with self.subTest(name=name, values=values):
                 self.shell(f"helm lint --strict deploy/helm {values}")
@@ -125,7 +151,7 @@ class Chart(release.Namespace):
         (rendered,) = self.render(f"main {package} -f all.json", "PrometheusRule")
         (self.directory / "rules.json").write_text(json.dumps(rendered["spec"]))
         self.shell("promtool check rules rules.json")
-        (monitor,) = self.render(f"main {package} -f all.json", "ServiceMonitor")
+        monitor, of_sync = self.render(f"main {package} -f all.json", "ServiceMonitor")
         job = monitor["spec"]["endpoints"][0]["relabelings"][0]["replacement"]
         self.assertEqual(job, f"quorate-main.{self.namespace}")
         of_members, of_services = monitor["spec"]["endpoints"]
@@ -161,7 +187,7 @@ class Chart(release.Namespace):
             (self.directory / "case.json").write_text(json.dumps({"rule_files": ["rules.json"], "tests": [case]}))
             self.shell("promtool test rules case.json")
 
-        selector = monitor["spec"]["selector"]["matchLabels"].items()
-        services = self.render(f"main {package} -f all.json", "Service")
-        selected = [found["metadata"]["name"] for found in services if selector <= found["metadata"]["labels"].items()]
-        self.assertEqual(selected, ["quorate-main-members"])
+        services = [found["metadata"] for found in self.render(f"main {package} -f all.json", "Service")]
+        for selecting, name in [(monitor, "quorate-main-members"), (of_sync, "quorate-main-sync")]:
+            selector = selecting["spec"]["selector"]["matchLabels"].items()
+            self.assertEqual([found["name"] for found in services if selector <= found["labels"].items()], [name])

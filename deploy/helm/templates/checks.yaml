@@ -1,13 +1,42 @@
 {{- /* Rules between values. Errors of the schema could not say what to do. */ -}}
 {{- $access := .Values.access -}}
 
+{{- with .Values.sync -}}
+{{- if and .enabled (not .clusterName) -}}
+{{- fail "sync.clusterName is required: choose a name that no other Kubernetes cluster has in Quorate" -}}
+{{- else if and .enabled (not .import) (not .export) -}}
+{{- fail "sync.enabled needs namespaces in sync.import, or services in sync.export" -}}
+{{- else if and (or .only .purge) (not .enabled) -}}
+{{- fail "sync.only and sync.purge need sync.enabled" -}}
+{{- else if and .purge (include "quorate.stopped" $) -}}
+{{- fail "sync.purge cannot run while `stopped` or restore.snapshot stops all pods" -}}
+{{- else if and .only (not .endpoints) -}}
+{{- fail "sync.only needs sync.endpoints, the client addresses of the Quorate cluster" -}}
+{{- else if and (or .endpoints .caSecret) (not .only) -}}
+{{- fail "sync.endpoints and sync.caSecret need sync.only: otherwise the sync uses the members of this release" -}}
+{{- end -}}
+{{- end -}}
+
+{{- if .Values.sync.only -}}
+{{- $forMembers := dict "access.adminSecret" $access.adminSecret "tls.serverSecret" .Values.tls.serverSecret
+    "tls.peerSecret" .Values.tls.peerSecret "restore.snapshot" .Values.restore.snapshot -}}
+{{- range $name, $option := omit .Values "sync" "serviceMonitor" "global" -}}
+{{- if kindIs "map" $option }}{{ $_ := set $forMembers (print $name ".enabled") $option.enabled }}{{ end -}}
+{{- end -}}
+{{- range $name, $value := $forMembers -}}
+{{- if $value -}}
+{{- fail (printf "%s applies to members, and a release with sync.only has none" $name) -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}
+
 {{- $requiresPeerTls := and .Values.tls.peerSecret (ne (toString .Values.settings.peer_tls_mode) "optional") -}}
 {{- if and $access.adminSecret (not $requiresPeerTls) (not $access.peerNetworkIsPrivate) -}}
 {{- fail "access.adminSecret needs tls.peerSecret without settings.peer_tls_mode=optional, because tokens do not protect the peer port; if only members can reach port 7400, set access.peerNetworkIsPrivate instead" -}}
 {{- end -}}
 
 {{- $users := dict (toString $access.adminSecret) "access.adminSecret" -}}
-{{- range $name, $option := pick .Values "dns" "consul" "eureka" "backup" "serviceMonitor" -}}
+{{- range $name, $option := pick .Values "dns" "consul" "eureka" "backup" "serviceMonitor" (ternary "" "sync" (not (empty .Values.sync.only))) -}}
 {{- if and $option.enabled $option.tokenSecret (not $access.adminSecret) -}}
 {{- fail (printf "%s.tokenSecret needs access.adminSecret" $name) -}}
 {{- end -}}

@@ -27,6 +27,7 @@ spec:
     {{- include "quorate.secretVolumes" $secrets | indent 4 }}
 {{- end -}}
 
+{{ if not .Values.sync.only -}}
 # Removes members before their pods are deleted. A failed upgrade may have lowered REPLICAS already.
 apiVersion: batch/v1
 kind: Job
@@ -88,3 +89,4 @@ metadata:
   annotations:
     helm.sh/hook: post-delete
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+{{- end }}

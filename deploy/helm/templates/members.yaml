@@ -1,3 +1,4 @@
+{{- if not .Values.sync.only }}
 {{- $name := include "quorate.name" . }}
 {{- $labels := include "quorate.labels" (list . "member") | fromYaml }}
 {{- $host := print "$(POD_NAME)." (include "quorate.domain" .) }}
@@ -191,3 +192,4 @@ spec:
         {{- range .Values.extraVolumes }}
         - {{ toJson . }}
         {{- end }}
+{{- end }}

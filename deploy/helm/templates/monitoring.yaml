@@ -1,5 +1,5 @@
 {{- $job := include "quorate.prometheusJob" . }}
-{{- if .Values.serviceMonitor.enabled -}}
+{{- if and .Values.serviceMonitor.enabled (not .Values.sync.only) -}}
 apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
 metadata:

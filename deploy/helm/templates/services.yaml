@@ -18,6 +18,7 @@ spec:
     {{- include "quorate.labels" (list $root "member") | nindent 4 }}
 {{- end -}}
 
+{{ if not .Values.sync.only -}}
 {{ include "quorate.service" (list . "" .Values.service) }}
   ports:
     - {name: client, port: 7300, targetPort: client}
@@ -50,4 +51,5 @@ spec:
   publishNotReadyAddresses: {{ .Values.xds.includeUnready }}
   ports:
     - {name: grpc-xds, port: 7300, targetPort: client}
+{{- end }}
 {{- end }}

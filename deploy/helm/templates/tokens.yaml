@@ -8,6 +8,13 @@
     "backup" .Values.backup "metrics" .Values.serviceMonitor }}
 {{- $secrets := dict "ca" .Values.tls.serverSecret "client" .Values.access.adminSecret }}
 {{- $steps := list }}
+{{- with .Values.sync }}
+{{- $needed := list (print "key-write default/quorate-kubernetes/" .clusterName) }}
+{{- range .import }}{{ $needed = append $needed (printf "register %s/*" .) }}{{ end }}
+{{- range .export }}{{ $needed = append $needed (print "read " .) }}{{ end }}
+{{- $_ := set $rules "sync" (uniq $needed) }}
+{{- if not .only }}{{ $_ := set $options "sync" . }}{{ end }}
+{{- end }}
 {{- range $user, $option := $options }}
 {{- if and $option.enabled $option.tokenSecret }}
 {{- $role := print "chart-" $user }}

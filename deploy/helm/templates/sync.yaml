@@ -1,0 +1,136 @@
+{{- /* Takes the root and a last argument. Returns the spec of a pod, whose container the caller can continue. */ -}}
+{{- define "quorate.syncPod" -}}
+{{- $root := index . 0 -}}
+{{- $sync := $root.Values.sync -}}
+{{- $name := include "quorate.name" $root -}}
+{{- $secrets := dict "ca" ($sync.caSecret | default $root.Values.tls.serverSecret) "client" $sync.tokenSecret -}}
+{{ set (include "quorate.pod" $root | fromYaml) "automountServiceAccountToken" true | toYaml }}
+serviceAccountName: {{ $name }}-sync
+volumes:
+  {{- include "quorate.secretVolumes" $secrets | indent 2 }}
+containers:
+  - name: sync
+    {{- include "quorate.container" $root | nindent 4 }}
+    command: [quorate-kubernetes]
+    args:
+      - --cluster-name={{ $sync.clusterName }}
+      {{- range $sync.import }}
+      - --import={{ . }}
+      {{- end }}
+      {{- range $sync.export }}
+      - --export={{ . }}
+      {{- end }}
+      - --export-as={{ $sync.exportAs }}
+      {{- with $sync.acceptCluster }}
+      - --accept-cluster={{ . }}
+      {{- end }}
+      - --lease-ttl={{ $sync.leaseTtl }}
+      - --keep-empty={{ $sync.keepEmpty }}
+      - --log-format={{ $sync.logFormat }}
+      - {{ index . 1 | quote }}
+    resources: {{ toJson $sync.resources }}
+    env:
+      - name: QUORATE_ENDPOINTS
+        {{- if $sync.only }}
+        value: {{ join "," $sync.endpoints | quote }}
+        {{- else }}
+        valueFrom:
+          configMapKeyRef: {name: {{ $name }}-members, key: ENDPOINTS}
+        {{- end }}
+      {{- if $secrets.ca }}
+      - {name: QUORATE_TLS_CA_FILE, value: /etc/quorate/ca/ca.crt}
+      {{- end }}
+      {{- if $secrets.client }}
+      - {name: QUORATE_TOKEN_FILE, value: /etc/quorate/client/token}
+      {{- end }}
+    volumeMounts:
+      {{- include "quorate.secretMounts" $secrets | indent 6 }}
+{{- end -}}
+
+{{ if .Values.sync.enabled -}}
+apiVersion: apps/v1
+kind: Deployment
+metadata:
+  {{- include "quorate.metadata" (list . "-sync" "sync") | nindent 2 }}
+spec:
+  replicas: {{ if or .Values.sync.purge (include "quorate.stopped" .) }}0{{ else }}1{{ end }}
+  # Two processes with different flags would undo each other's writes.
+  strategy: {type: Recreate}
+  selector:
+    matchLabels:
+      {{- include "quorate.labels" (list . "sync") | nindent 6 }}
+  template:
+    metadata:
+      {{- include "quorate.podMetadata" (list . "sync") | nindent 6 }}
+    spec:
+      {{- include "quorate.syncPod" (list . (printf "--listen=%s:7390" .Values.listenAddress)) | nindent 6 }}
+          ports:
+            - {name: http, containerPort: 7390}
+          readinessProbe:
+            httpGet: {path: /readyz, port: http}
+            periodSeconds: 2
+            timeoutSeconds: 2
+            failureThreshold: 3
+          livenessProbe:
+            httpGet: {path: /livez, port: http}
+            periodSeconds: 10
+            timeoutSeconds: 5
+            failureThreshold: 6
+---
+apiVersion: v1
+kind: Service
+metadata:
+  {{- include "quorate.metadata" (list . "-sync" "sync") | nindent 2 }}
+spec:
+  clusterIP: None
+  selector:
+    {{- include "quorate.labels" (list . "sync") | nindent 4 }}
+  # The metrics and the problems explain why the sync is not ready.
+  publishNotReadyAddresses: true
+  ports:
+    - {name: http, port: 7390, targetPort: http}
+{{- if .Values.serviceMonitor.enabled }}
+---
+apiVersion: monitoring.coreos.com/v1
+kind: ServiceMonitor
+metadata:
+  {{- include "quorate.metadata" (list . "-sync" "monitoring") | nindent 2 }}
+    {{- with .Values.serviceMonitor.labels }}
+    {{- toYaml . | nindent 4 }}
+    {{- end }}
+spec:
+  selector:
+    matchLabels:
+      {{- include "quorate.labels" (list . "sync") | nindent 6 }}
+  endpoints:
+    - port: http
+      interval: {{ .Values.serviceMonitor.interval }}
+      # Keeps the synced namespace in the label `namespace`.
+      honorLabels: true
+      # The alerts would count the target of a job that begins with `quorate` as a member.
+      relabelings:
+        - {action: replace, targetLabel: job, replacement: sync-{{ include "quorate.prometheusJob" . }}}
+{{- end }}
+{{- if .Values.sync.purge }}
+---
+# As a hook, it runs after the Deployment has lost its pod, and a rollback does not repeat it.
+apiVersion: batch/v1
+kind: Job
+metadata:
+  {{- include "quorate.metadata" (list . "-purge" "hook") | nindent 2 }}
+  annotations:
+    helm.sh/hook: post-install,post-upgrade
+    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+spec:
+  # The Job ends before Helm's default timeout, so that it removes nothing after a failed upgrade.
+  activeDeadlineSeconds: 270
+  backoffLimit: 2
+  ttlSecondsAfterFinished: 86400
+  template:
+    metadata:
+      {{- include "quorate.podMetadata" (list . "hook") | nindent 6 }}
+    spec:
+      restartPolicy: Never
+      {{- include "quorate.syncPod" (list . "--purge") | nindent 6 }}
+{{- end }}
+{{- end }}
