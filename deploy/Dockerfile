@@ -2,19 +2,21 @@
 # The image of a node: docker build --file deploy/Dockerfile --tag quorate .
 #
 # Without QUORATE_PEERS or QUORATE_JOIN, it runs a cluster of one node. deploy/compose.yaml runs three.
+# It also contains quorate-kubernetes, which the Helm chart runs.
 
 FROM rust:1-bookworm AS build
 WORKDIR /src
 COPY . .
 RUN cargo build --release --locked --package quorate-cli
-# The image contains only the binary, the libraries that it needs, certificates and licences: no shell and no package manager.
-RUN install -D --strip target/release/quorate /image/usr/bin/quorate \
-    && cp --parents --dereference $(ldd target/release/quorate | grep --only-matching '/[^ ]*') \
+RUN cargo build --release --locked --package quorate-kubernetes --manifest-path crates/kubernetes/Cargo.toml --target-dir target
+# The image contains only the binaries, the libraries that they need, certificates and licences: no shell and no package manager.
+RUN install -D --strip --target-directory /image/usr/bin target/release/quorate target/release/quorate-kubernetes \
+    && cp --parents --dereference $(ldd /image/usr/bin/* | grep -v ':$' | grep --only-matching '/[^ ]*' | sort -u) \
         /etc/nsswitch.conf /etc/ssl/certs/ca-certificates.crt \
         /usr/share/doc/libc6/copyright /usr/share/doc/libgcc-s1/copyright /usr/share/doc/ca-certificates/copyright \
         /usr/share/common-licenses/* /image/ \
     && install -D --mode=0644 LICENSE /image/usr/share/doc/quorate/LICENSE \
-    && deploy/licences >/image/usr/share/doc/quorate/THIRD-PARTY-LICENCES \
+    && deploy/licences --image >/image/usr/share/doc/quorate/THIRD-PARTY-LICENCES \
     && install --directory --mode=1777 /image/tmp \
     && install --directory --mode=0700 /data
 

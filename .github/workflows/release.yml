@@ -62,6 +62,7 @@ jobs:
           image=ghcr.io/${GITHUB_REPOSITORY,,}:${GITHUB_REF_NAME#v}-$ARCHITECTURE
           docker build --file deploy/Dockerfile --tag "$image" \
             --label "org.opencontainers.image.source=$GITHUB_SERVER_URL/$GITHUB_REPOSITORY" .
+          docker run --rm --entrypoint quorate-kubernetes "$image" --version
           docker run --detach --name quorate "$image"
           timeout 60 sh -c 'until docker inspect quorate | grep -q "\"Status\": \"healthy\""; do sleep 1; done'
           docker login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<<"$GH_TOKEN"

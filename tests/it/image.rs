@@ -48,13 +48,14 @@ fn words(json: &str) -> Vec<String> {
     serde_json::from_str(json).expect("a list of texts")
 }
 
-/// Executes the first stage in a copy of this machine. The binary under test replaces the compilation.
+/// Executes the first stage in a copy of this machine. The binary under test replaces each compiled binary.
 fn build(stage: &[Instruction]) -> Result<Root, String> {
     let mut root = Root::copy_of(Path::new("/"))?;
     let compiler = format!(
         "#!/bin/sh\n\
          [ \"$1\" = build ] || exec '{}' \"$@\"\n\
-         install -D /quorate '{SOURCES}/target/release/quorate'\n",
+         while [ \"$1\" != --package ]; do shift; done\n\
+         install -D /quorate \"{SOURCES}/target/release/${{2%-cli}}\"\n",
         env!("CARGO")
     );
     fs::copy(binary_under_test(), root.join("/quorate")).unwrap();
@@ -178,6 +179,9 @@ async fn image_has_licences_and_starts_on_an_empty_volume_and_on_one_with_lost_a
     }
     assert_licences(&images[0].join("/usr/share/doc/quorate"));
     assert!(images[0].join("/usr/share/doc/libc6/copyright").is_file());
+    assert!(images[0].join("/usr/bin/quorate-kubernetes").is_file());
+    let licences = fs::read_to_string(images[0].join("/usr/share/doc/quorate/THIRD-PARTY-LICENCES")).unwrap();
+    assert!(licences.contains("======== kube-client-"), "the sync has no licences");
 }
 
 #[tokio::test]
