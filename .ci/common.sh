@@ -73,6 +73,8 @@ unpack_releases() {
         build_release QUORATE_RELEASE_ONE 33a434aa32fcb465f0aaf89f831af67c5d62ef94
     fi
     if [[ -d $releases/release-1 ]]; then export QUORATE_RELEASE_ONE_DATA=${QUORATE_RELEASE_ONE_DATA:-$releases/release-1}; fi
+    # Istio's definition of a ServiceEntry is kept beside the releases.
+    export QUORATE_TEST_ISTIO=${QUORATE_TEST_ISTIO:-$releases/schemas/istio-service-entry.yaml}
 }
 
 # unpack_release VARIABLE DIRECTORY: sets the variable to the binary from the directory, unless it is set already.

@@ -28,12 +28,22 @@ jobs:
         - /dev:/dev
     env:
       BUILD_RELEASES: "1"
+      QUORATE_TEST_ISTIO: target/istio/kubernetes/customresourcedefinitions.gen.yaml
       SCRIPT: ${{ inputs.script || '.ci/run' }}
     steps:
       - uses: actions/checkout@v4
         with:
           # The releases are built from the history.
           fetch-depth: 0
+          persist-credentials: false
+      - name: Get the definition of Istio's ServiceEntry
+        if: inputs.script == '.ci/long'
+        uses: actions/checkout@v4
+        with:
+          repository: istio/api
+          ref: release-1.24
+          path: target/istio
+          sparse-checkout: kubernetes
           persist-credentials: false
       - run: |
           git config --global --add safe.directory "$GITHUB_WORKSPACE"

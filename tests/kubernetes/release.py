@@ -26,16 +26,17 @@ CHART = REPOSITORY / "deploy/helm"
 # Shared by all tests.
 control_plane: ControlPlane
 node: Node
+# The control planes that single tests have started, for all later tests.
+further_control_planes: list[ControlPlane] = []
 
 _namespaces = (f"test-{number}" for number in itertools.count(1))
 
 
-def start_kubernetes(directory: Path) -> None:
+def start_kubernetes(directory: Path, binaries: dict[str, str | Path]) -> None:
     """Also makes this process resolve names as a pod does."""
     global control_plane, node
-    binary = Path(os.environ.get("QUORATE_TEST_BINARY", REPOSITORY / "target/debug/quorate"))
     os.umask(0o022)
-    image = Image(directory / "image", binary)
+    image = Image(directory / "image", binaries)
     control_plane = ControlPlane(directory / "control-plane")
     control_plane.start()
     Dns(control_plane.api)
@@ -47,7 +48,8 @@ def start_kubernetes(directory: Path) -> None:
 def stop_kubernetes() -> None:
     """Waits for the pods of the deleted namespaces first, because the node fails without an API server."""
     eventually("the end of all pods", node.is_empty)
-    control_plane.stop()
+    for running in (control_plane, *further_control_planes):
+        running.stop()
 
 
 def manual(heading: str) -> list[str]:
@@ -68,7 +70,7 @@ class Namespace(unittest.TestCase):
         (self.directory / "deploy").symlink_to(CHART.parent)
         control_plane.write_kubeconfig(self.directory / "kubeconfig")
         self.environment = {
-            "PATH": f"{node.image.binary.parent}:{os.environ['PATH']}",
+            "PATH": f"{node.image.programs}:{os.environ['PATH']}",
             "HOME": str(self.directory),
             "KUBECONFIG": str(self.directory / "kubeconfig"),
         }
@@ -88,11 +90,11 @@ class Namespace(unittest.TestCase):
 
     def shell(self, command: str) -> str:
         """Runs a command line that must succeed, and returns its output."""
-        return run("bash", "-euo", "pipefail", "-c", self._patient(command), cwd=self.directory, env=self.environment)
+        return run("bash", "-euo", "pipefail", "-c", self.patient(command), cwd=self.directory, env=self.environment)
 
     def refused(self, command: str) -> str:
         """Runs a command line that must fail, and returns its error."""
-        words = ["bash", "-c", self._patient(command)]
+        words = ["bash", "-c", self.patient(command)]
         finished = subprocess.run(words, cwd=self.directory, env=self.environment, capture_output=True, text=True)
         self.assertNotEqual(finished.returncode, 0, f"{command} has succeeded")
         return finished.stderr
@@ -146,7 +148,8 @@ class Namespace(unittest.TestCase):
             self.shell("kubectl apply -f kind.json")
             eventually(kind, lambda: self.shell("kubectl wait --for condition=Established -f kind.json"))
 
-    def _patient(self, command: str) -> str:
+    def patient(self, command: str) -> str:
+        """Adds the patience of the tests to a command of Helm."""
         is_waiting = re.match(r"helm (install|upgrade|rollback|uninstall) ", command) and "--timeout" not in command
         return f"{command} --timeout {PATIENCE}s" if is_waiting else command
 

@@ -26,6 +26,19 @@ CONTROLLERS = [
     "statefulset",
 ]
 
+AUDIT_POLICY = {
+    "apiVersion": "audit.k8s.io/v1",
+    "kind": "Policy",
+    "omitStages": ["RequestReceived"],
+    "rules": [
+        {
+            "level": "Metadata",
+            "userGroups": ["system:serviceaccounts"],
+            "verbs": ["create", "update", "patch", "delete", "deletecollection"],
+        }
+    ],
+}
+
 
 class ControlPlane:
     """Uses `port` and the two after it, so that several control planes can run at once."""
@@ -34,7 +47,7 @@ class ControlPlane:
         directory.mkdir()
         self.directory = directory
         self.authority, self.certificate, self.key = (directory / name for name in ("ca.crt", "tls.crt", "tls.key"))
-        self._port = port
+        self.port = port
         self._token = secrets.token_hex(16)
         self._processes: list[subprocess.Popen] = []
         self._create_certificates()
@@ -42,7 +55,7 @@ class ControlPlane:
 
     def start(self) -> None:
         """Returns when the controllers work. After `stop`, the objects are still there."""
-        clients, peers = (f"http://127.0.0.1:{self._port + offset}" for offset in (1, 2))
+        clients, peers = (f"http://127.0.0.1:{self.port + offset}" for offset in (1, 2))
         self._spawn(
             "etcd",
             data_dir=self.directory / "etcd",
@@ -52,12 +65,15 @@ class ControlPlane:
         )
         tokens = self.directory / "tokens.csv"
         tokens.write_text(f"{self._token},tester,tester,system:masters\n")
+        (self.directory / "audit.json").write_text(json.dumps(AUDIT_POLICY))
         self._spawn(
             "kube-apiserver",
+            audit_policy_file=self.directory / "audit.json",
+            audit_log_path=self.directory / "audit.log",
             etcd_servers=clients,
             bind_address=HOST,
             advertise_address=HOST,
-            secure_port=self._port,
+            secure_port=self.port,
             tls_cert_file=self.certificate,
             tls_private_key_file=self.key,
             token_auth_file=tokens,
@@ -87,14 +103,24 @@ class ControlPlane:
             process.wait()
         self._processes.clear()
 
-    def write_kubeconfig(self, path: Path) -> None:
-        cluster = {"server": f"https://{HOST}:{self._port}", "certificate-authority": str(self.authority)}
+    def writes(self, namespace: str) -> list[str]:
+        """All writes that the service accounts of a namespace have requested, such as `create services/web`."""
+        *lines, _unfinished = (self.directory / "audit.log").read_text().split("\n")
+        return [
+            f"{event['verb']} {event['objectRef']['resource']}/{event['objectRef'].get('name', '')}"
+            for event in map(json.loads, lines)
+            if f"system:serviceaccounts:{namespace}" in event["user"]["groups"]
+        ]
+
+    def write_kubeconfig(self, path: Path, token: str | None = None) -> None:
+        """The default token is that of an administrator."""
+        cluster = {"server": f"https://{HOST}:{self.port}", "certificate-authority": str(self.authority)}
         config = {
             "apiVersion": "v1",
             "kind": "Config",
             "current-context": "test",
             "clusters": [{"name": "test", "cluster": cluster}],
-            "users": [{"name": "tester", "user": {"token": self._token}}],
+            "users": [{"name": "tester", "user": {"token": token or self._token}}],
             "contexts": [{"name": "test", "context": {"cluster": "test", "user": "tester"}}],
         }
         path.touch(mode=0o600)

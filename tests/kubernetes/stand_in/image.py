@@ -1,4 +1,4 @@
-"""The files and the settings of the image in deploy/Dockerfile, with a binary that is already built."""
+"""The files and the settings of the image in deploy/Dockerfile, with binaries that are already built."""
 
 from __future__ import annotations
 
@@ -16,12 +16,13 @@ def version() -> str:
 
 
 class Image:
-    def __init__(self, root: Path, binary: Path):
+    def __init__(self, root: Path, binaries: dict[str, str | Path]):
         self.root = root
-        self.binary = root / "usr/bin/quorate"
-        self.binary.parent.mkdir(parents=True)
-        shutil.copy(binary, self.binary)
-        libraries = re.findall(r"/\S+", run("ldd", self.binary))
+        self.programs = root / "usr/bin"
+        self.programs.mkdir(parents=True)
+        libraries = set()
+        for name, binary in binaries.items():
+            libraries.update(re.findall(r"/\S+", run("ldd", shutil.copy(binary, self.programs / name))))
         run("cp", "--parents", "--dereference", *libraries, "/etc/nsswitch.conf", root)
         (root / "tmp").mkdir()
 

@@ -19,13 +19,17 @@ from .pod import TICK, Pod
 
 
 class Node:
+    """Ignores the pods that are created for other nodes. Each node needs its own range of numbers for its pods."""
+
     name = "node"
 
-    def __init__(self, directory: Path, control_plane: ControlPlane, image: Image):
+    def __init__(self, directory: Path, control_plane: ControlPlane, image: Image, first_number: int = 0):
         (directory / "logs").mkdir(parents=True)
         self.directory = directory
         self.api = control_plane.api
         self.image = image
+        self.api_address = {"KUBERNETES_SERVICE_HOST": HOST, "KUBERNETES_SERVICE_PORT": str(control_plane.port)}
+        self._first_number = first_number
         self.pod_objects = self.api.mirror("/api/v1/pods")
         self.secrets = self.api.mirror("/api/v1/secrets")
         # All pods that have ever existed, the oldest first.
@@ -44,7 +48,7 @@ class Node:
         return [pod for pod in self.pods if (pod.namespace, pod.name) == (namespace, name)][-1]
 
     def is_empty(self) -> bool:
-        return not self.pod_objects.objects and not any(thread.is_alive() for thread in self._threads)
+        return not self._own_pods() and not any(thread.is_alive() for thread in self._threads)
 
     @contextlib.contextmanager
     def holding(self, stage: str, namespace: str, *prefixes: str):
@@ -58,13 +62,17 @@ class Node:
     def holds(self, stage: str, pod: Pod) -> bool:
         return any(hold[:2] == (stage, pod.namespace) and pod.name.startswith(hold[2]) for hold in self._holds[:])
 
+    def _own_pods(self) -> dict[str, dict]:
+        pods = self.pod_objects.objects.items()
+        return {uid: pod for uid, pod in pods if pod["spec"].get("nodeName", self.name) == self.name}
+
     def _start_pods(self) -> None:
         started = set()
         while True:
-            for uid, found in self.pod_objects.objects.items():
+            for uid, found in self._own_pods().items():
                 if uid not in started:
                     started.add(uid)
-                    self.pods.append(Pod(self, found, len(self.pods)))
+                    self.pods.append(Pod(self, found, self._first_number + len(self.pods)))
                     self._threads.append(_spawn(self.pods[-1].run))
             time.sleep(TICK)
 

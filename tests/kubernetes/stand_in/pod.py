@@ -10,6 +10,7 @@ import subprocess
 import time
 from typing import TYPE_CHECKING
 
+from . import eventually
 from .container import Sandbox, environment, expand
 from .volumes import NotYet, Volumes
 
@@ -94,6 +95,7 @@ class Pod:
             self._retry(lambda: self._volumes.attach_claims(self._node.api, self._node.directory / "disks"))
             binding = {"metadata": {"name": self.name, "uid": self.uid}, "target": {"name": self._node.name}}
             self._node.api.request("POST", f"{self._path}/binding", binding)
+            self._retry(lambda: self._volumes.project_account(self._node.api))
             self._retry(lambda: self._volumes.project(self._node.secrets))
             self._sandbox = Sandbox(self._pod, self._number, self._directory)
             self._report("Pending")
@@ -132,7 +134,7 @@ class Pod:
         image = self._node.image
         if not image.has_name(container["image"]):
             raise NotYet(f"there is no image {container['image']}")
-        variables = environment(self._node.api, self._pod, container)
+        variables = {**self._node.api_address, **environment(self._node.api, self._pod, container)}
         self.enter = self._sandbox.command(image, container, self._volumes.paths, variables)
         words = container.get("command", image.entrypoint) + container.get("args", image.command)
         words = [expand(word, variables) for word in words]
@@ -201,7 +203,8 @@ class Pod:
             status.update(podIP=self._sandbox.address, podIPs=[{"ip": self._sandbox.address}])
         # With the UID, the patch cannot change a later pod of the same name.
         if self.uid in self._node.pod_objects.objects:
-            self._node.api.request("PATCH", f"{self._path}/status", {"metadata": {"uid": self.uid}, "status": status})
+            patch = ("PATCH", f"{self._path}/status", {"metadata": {"uid": self.uid}, "status": status})
+            eventually("the API server", lambda: self._node.api.request(*patch) or True)
 
     def _note(self, text: str) -> None:
         with self.log.open("a") as log:

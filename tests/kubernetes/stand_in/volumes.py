@@ -1,4 +1,4 @@
-"""The volumes of a pod: claims, Secrets, and the annotations of the pod."""
+"""The volumes of a pod: claims, Secrets, its service account, and the annotations of the pod."""
 
 from __future__ import annotations
 
@@ -53,6 +53,27 @@ class Volumes:
                 disk.chmod(0o2775)
             self.paths[volume["name"]] = disk
 
+    def project_account(self, api: Api) -> None:
+        """Creates the volume that the API server adds for a service account. Its token is never renewed."""
+        namespace = f"/api/v1/namespaces/{self._namespace}"
+        for volume in self._pod["spec"].get("volumes", []):
+            if "projected" not in volume:
+                continue
+            sources = {kind: source for item in volume["projected"]["sources"] for kind, source in item.items()}
+            token, authority, fields = (sources[kind] for kind in ("serviceAccountToken", "configMap", "downwardAPI"))
+            pod = {"kind": "Pod", "apiVersion": "v1", **{key: self._pod["metadata"][key] for key in ("name", "uid")}}
+            request = {"spec": {"expirationSeconds": token["expirationSeconds"], "boundObjectRef": pod}}
+            account = self._pod["spec"]["serviceAccountName"]
+            issued = api.request("POST", f"{namespace}/serviceaccounts/{account}/token", request)
+            config_map = api.request("GET", f"{namespace}/configmaps/{authority['name']}")
+            if issued is None or config_map is None:
+                raise NotYet(f"the service account {account} or the ConfigMap {authority['name']} is missing")
+            files = {token["path"]: issued["status"]["token"]}
+            files.update({item["path"]: config_map["data"][item["key"]] for item in authority["items"]})
+            files.update({item["path"]: field(self._pod, item["fieldRef"]["fieldPath"]) for item in fields["items"]})
+            encoded = {path: text.encode() for path, text in files.items()}
+            self._publish(volume["name"], encoded, volume["projected"]["defaultMode"])
+
     def project(self, secrets: Mirror) -> None:
         """Creates or updates the files of all other volumes."""
         for volume in self._pod["spec"].get("volumes", []):
@@ -65,7 +86,7 @@ class Volumes:
             elif source := volume.get("downwardAPI"):
                 items = source["items"]
                 files = {item["path"]: field(self._pod, item["fieldRef"]["fieldPath"]).encode() for item in items}
-            elif "persistentVolumeClaim" in volume:
+            elif "persistentVolumeClaim" in volume or "projected" in volume:
                 continue
             else:
                 raise NotImplementedError(f"the stand-in has no such volume: {volume}")
