@@ -35,7 +35,7 @@ use crate::{
 };
 
 /// An empty export is checked at least this often, because the wall clock can jump.
-const RECHECK_MAX: Duration = Duration::from_secs(3600);
+const RECHECK_MAX: Duration = Duration::from_hours(1);
 
 pub(crate) struct Export<'a> {
     args: &'a Args,

@@ -27,7 +27,7 @@ pub(crate) const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 const PAUSE: Duration = Duration::from_secs(2);
 
 /// A watch is opened again after this time, because only then does it contain newly permitted services.
-const REOPEN_AFTER: Duration = Duration::from_secs(60);
+const REOPEN_AFTER: Duration = Duration::from_mins(1);
 
 pub(crate) struct Feed {
     watch: WatchBuilder,

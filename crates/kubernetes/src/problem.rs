@@ -37,6 +37,10 @@ impl Problem {
     pub(crate) fn of_quorate(action: impl fmt::Display, error: &Error) -> Self {
         let (reason, advice) = match (error, error.reason()) {
             (Error::AccessDenied { .. }, _) => (Reason::Denied, "; check the token and its rules"),
+            (Error::WrongCluster { .. }, _) => (
+                Reason::ClusterChanged,
+                ", or restart the sync if that cluster is the successor",
+            ),
             (_, Some(Code::UpgradePending | Code::Unimplemented)) => (
                 Reason::Refused,
                 "; the sync needs feature level 3: upgrade all members, and run `quorate upgrade finish`",
@@ -90,4 +94,23 @@ pub(crate) fn with_causes(error: &dyn StdError) -> String {
     }
     // The errors of the YAML parser continue with an excerpt of the file, which can contain credentials.
     message.lines().next().unwrap_or_default().to_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_client::model::ClusterId;
+
+    use super::*;
+
+    #[test]
+    fn another_cluster_is_not_hidden_behind_a_logged_outage() {
+        let error = Error::WrongCluster {
+            endpoint: "quorate:7300".to_owned(),
+            expected: ClusterId::new(1),
+            found: ClusterId::new(2),
+        };
+        let problem = Problem::of_quorate("watch", &error);
+        assert!(!problem.repeats(&Problem::new(Reason::Unavailable, "down")));
+        assert!(problem.message.contains("restart the sync"));
+    }
 }

@@ -151,36 +151,32 @@ impl Scope {
         };
     }
 
-    /// Replaces the problems of a service or of the whole scope. Logs the new ones, and returns their number.
-    pub(crate) fn set_problems(&self, service: Option<&ServiceName>, mut problems: Vec<Problem>) -> usize {
+    /// Replaces the problems of a service or of the whole scope. Logs the new problems, and returns them.
+    pub(crate) fn set_problems(&self, service: Option<&ServiceName>, mut problems: Vec<Problem>) -> Vec<Problem> {
         let mut all = self.problems.borrow_mut();
         let mut logged = all.remove(&service.cloned()).unwrap_or_default();
         if problems.is_empty() {
             if !logged.is_empty() {
                 tracing::info!("{}: no more problems", self.subject(service));
             }
-            return 0;
+            return problems;
         }
         problems.truncate(PROBLEMS_PER_SERVICE_MAX);
         problems.shrink_to_fit();
-        logged.retain(|old| problems.iter().any(|problem| problem.repeats(old)));
-        let mut count = 0;
-        for problem in &problems {
-            // Each logged problem stands for one of the current ones, so that two unavailable sides are both logged.
-            if let Some(index) = logged.iter().position(|old| old.repeats(problem)) {
-                logged.swap_remove(index);
-            } else {
-                tracing::warn!(
-                    reason = problem.reason.as_str(),
-                    "{}: {}",
-                    self.subject(service),
-                    problem.message
-                );
-                count += 1;
-            }
+        // Each logged problem stands for one current problem, so that two unavailable sides are both logged.
+        let mut new: Vec<&Problem> = problems.iter().collect();
+        for is_same in [Problem::eq, Problem::repeats] {
+            new.retain(|problem| {
+                let index = logged.iter().position(|old| is_same(old, problem));
+                index.map(|index| logged.swap_remove(index)).is_none()
+            });
         }
+        for Problem { reason, message } in &new {
+            tracing::warn!(reason = reason.as_str(), "{}: {message}", self.subject(service));
+        }
+        let new = new.into_iter().cloned().collect();
         all.insert(service.cloned(), problems);
-        count
+        new
     }
 
     /// Forgets the state of a worker that has ended.
@@ -222,14 +218,22 @@ mod tests {
                 Problem::new(Reason::Unavailable, attempt),
             ]
         };
-        assert_eq!(scope.set_problems(Some(&web), problems("first")), 2);
-        assert_eq!(scope.set_problems(Some(&web), problems("second")), 0);
+        assert_eq!(scope.set_problems(Some(&web), problems("first")).len(), 2);
+        assert_eq!(scope.set_problems(Some(&web), problems("second")), []);
         let series = "quorate_kubernetes_problems{direction=\"export\",namespace=\"shop\",reason=\"foreign\"}";
         assert!(report.metrics().contains(&format!("{series} 1\n")));
         assert!(report.problems().starts_with("export shop/web: foreign: taken\n"));
         scope.set_problems(Some(&web), Vec::new());
         assert!(report.metrics().contains(&format!("{series} 0\n")));
-        assert_eq!(scope.set_problems(Some(&web), problems("third")), 2);
+        assert_eq!(scope.set_problems(Some(&web), problems("third")).len(), 2);
+    }
+
+    #[test]
+    fn second_unavailable_source_is_logged_with_its_own_message() {
+        let scope = Report::default().add("export", "shop");
+        let [services, slices] = ["services", "slices"].map(|text| Problem::new(Reason::Unavailable, text));
+        scope.set_problems(None, vec![slices.clone()]);
+        assert_eq!(scope.set_problems(None, vec![services.clone(), slices]), [services]);
     }
 
     #[test]

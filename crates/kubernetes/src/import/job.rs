@@ -16,7 +16,7 @@ use super::plan::Plan;
 use crate::{problem::Problem, worker::Done};
 
 /// Leases are renewed at least this often, so that instances survive an outage of almost a whole TTL.
-const RENEW_INTERVAL_MAX: Duration = Duration::from_secs(60);
+const RENEW_INTERVAL_MAX: Duration = Duration::from_mins(1);
 
 /// How long a job waits until the feed contains its writes. Without them, the next plan only repeats writes.
 const FEED_WAIT: Duration = Duration::from_secs(3);

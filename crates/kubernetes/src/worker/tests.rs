@@ -96,7 +96,7 @@ impl Counter {
         let (mut report, args) = (Report::default(), args(flags));
         let (connection, scope) = (report.add("connection", ""), report.add("export", "shop"));
         connection.set_current(true);
-        let result = timeout(Duration::from_secs(60), run(self.clone(), &args, &scope, &connection)).await;
+        let result = timeout(Duration::from_mins(1), run(self.clone(), &args, &scope, &connection)).await;
         (result.ok(), report.problems())
     }
 }
