@@ -9,7 +9,7 @@ from pathlib import Path
 import yaml
 from installation import OnlySync, Sync, SyncTest, east
 from release import Release, manual
-from sides import Catalog
+from sides import LABEL, Catalog
 from stand_in import eventually
 
 
@@ -204,6 +204,21 @@ class WithoutMembers(SyncTest):
         sync.shell("helm uninstall quorate --wait")
         self.wait_for(lambda: catalog.resolve("web"), [])
         self.assertEqual(workloads.addresses("db"), addresses)
+
+    def test_service_moves_into_kubernetes_over_its_export(self):
+        sync, workloads, catalog = self.sync, self.workloads, self.catalog
+        catalog.register("db", "outside", "192.0.2.1")
+        workloads.add_pod("db-1", "10.1.0.1")
+        sync.install()
+        self.wait_for(lambda: workloads.addresses("db"), ["192.0.2.1"])
+        address = workloads.get("services", "db")["spec"]["clusterIP"]
+
+        workloads.patch("services", "db", {"metadata": {"labels": LABEL}, "spec": {"selector": {"app": "db"}}})
+        self.wait_for(lambda: workloads.addresses("db"), ["10.1.0.1"])
+        self.wait_for(lambda: catalog.resolve("db"), ["east.db-1", "outside"])
+        sync.purge()
+        self.assertEqual(workloads.get("services", "db")["spec"]["clusterIP"], address)
+        self.assertEqual((workloads.addresses("db"), catalog.resolve("db")), (["10.1.0.1"], ["outside"]))
 
     def test_api_server_accepts_service_entries_with_the_schema_of_istio(self):
         sync, workloads, catalog = self.sync, self.workloads, self.catalog

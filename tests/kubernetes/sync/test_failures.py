@@ -142,6 +142,29 @@ class Failures(SyncTest):
         self.assertEqual([process.poll() for process in processes], [None] * len(syncs))
         print(f"\nFIRED: for {OUTAGE_SECONDS} s beside the sync: {'; '.join(syncs)}", flush=True)
 
+    def test_lost_permissions_let_imports_lapse_and_keep_exports(self):
+        sync = OnlySync(self, east(), self.start_quorate())
+        workloads, catalog = sync.workloads, sync.catalog
+        populate(sync)
+        sync.install("--set sync.leaseTtl=6s")
+        self.wait_for_population(sync)
+
+        # The sync must not confirm pods that it cannot see, because their addresses are reused.
+        sync.shell(f"kubectl delete rolebinding --namespace {self.shop} --all")
+        eventually("a denied watch", lambda: sync.metric("problems", direction="import", reason="denied"))
+        self.wait_for(lambda: catalog.resolve("web"), [])
+        workloads.report("web-1", is_ready=False)
+        workloads.report("web-2", is_ready=True)
+        sync.shell("helm upgrade quorate deploy/helm --reuse-values")
+        self.wait_for(lambda: catalog.resolve("web"), ["east.web-2"])
+
+        # A watch of Quorate omits a service that the token may not read, which must not look like an empty service.
+        before = workloads.versions()
+        sync.shell(f"quorate role set sync-east 'key-write default/quorate-kubernetes/east' 'read {self.shop}/db-*'")
+        sync.shell(f"kubectl delete pod {sync.pod.name}")
+        self.wait_for(lambda: sync.metric("problems", direction="export", reason="denied"), 1)
+        self.assertEqual(workloads.versions(), before)
+
     def test_new_quorate_cluster_changes_no_export_until_it_is_accepted(self):
         quorate = self.start_quorate()
         sync = OnlySync(self, east(), quorate)
