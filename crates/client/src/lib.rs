@@ -259,7 +259,9 @@ pub use service_cache::{CacheBuilder, CacheState, ServiceCache};
 pub use service_channel::{ChannelBuilder, INSTANCE_WAIT_DEFAULT, ServiceChannel, ServiceUri};
 pub use session::{Session, SessionOptions};
 pub use tls_options::TlsOptions;
-pub use watcher::{InstanceLoad, ResetReason, WatchBuilder, WatchChange, WatchEvent, WatchPosition, Watcher};
+pub use watcher::{
+    InstanceLoad, ResetReason, WatchBuilder, WatchChange, WatchCheckpoint, WatchEvent, WatchPosition, Watcher,
+};
 pub use write::{AtomicWritten, Write, Written};
 
 #[cfg(test)]

@@ -84,6 +84,10 @@ pub struct Watcher {
     is_over: bool,
 }
 
+/// The events that a [`Watcher`] had returned at some time. See [`Watcher::checkpoint`].
+#[derive(Debug, Clone, Copy)]
+pub struct WatchCheckpoint(AckPosition);
+
 // === impl Client ===
 
 impl Client {
@@ -187,6 +191,17 @@ impl Watcher {
         if let Some(position) = self.unacknowledged.take() {
             self.handle.acknowledge(position);
         }
+    }
+
+    /// Marks the events returned so far, so that they can be acknowledged while later ones are still being applied.
+    /// Absent if [`acknowledge`](Self::acknowledge) would have no effect.
+    pub fn checkpoint(&self) -> Option<WatchCheckpoint> {
+        self.unacknowledged.map(WatchCheckpoint)
+    }
+
+    /// Acknowledges the events up to a checkpoint of this watcher. Pass checkpoints in the order of their creation.
+    pub fn acknowledge_checkpoint(&self, checkpoint: WatchCheckpoint) {
+        self.acknowledge_up_to(checkpoint.0);
     }
 
     /// Returns the position of the last returned event, for [`WatchBuilder::from`]. Absent before the first event.
