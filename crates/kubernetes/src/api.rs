@@ -253,6 +253,15 @@ impl Failure {
         self.code == Some(410)
     }
 
+    /// The status 500 can concern one object alone, such as with a broken admission webhook.
+    pub(crate) fn write_problem(&self, action: &str) -> Problem {
+        let problem = self.problem(action);
+        if self.code == Some(500) {
+            return Problem::new(Reason::ServerError, problem.message);
+        }
+        problem
+    }
+
     /// Classifies the failure. `action` follows the word "cannot".
     pub(crate) fn problem(&self, action: &str) -> Problem {
         let (reason, advice) = match self.code {

@@ -33,7 +33,7 @@ pub(crate) struct Args {
     #[arg(long, value_name = "KIND", value_enum, default_value_t)]
     pub(crate) export_as: ExportKind,
     /// Let the Quorate cluster with this id replace the exports of an earlier one, such as after a restore.
-    #[arg(long, value_name = "ID")]
+    #[arg(long, value_name = "ID", value_parser = parse_cluster_id)]
     pub(crate) accept_cluster: Option<ClusterId>,
     /// Print the changes instead of making them, and exit.
     #[arg(long)]
@@ -164,8 +164,13 @@ fn parse_duration(text: &str) -> Result<Duration, String> {
     duration.map_err(|_| "write hours, minutes or seconds, such as 24h, 10m or 90s".to_owned())
 }
 
+fn parse_cluster_id(text: &str) -> Result<ClusterId, String> {
+    text.parse()
+        .map_err(|_| "copy the id of 32 hexadecimal digits from the log of the sync".to_owned())
+}
+
 fn parse_ttl(text: &str) -> Result<LeaseTtl, String> {
-    LeaseTtl::try_from(parse_duration(text)?).map_err(|error| error.to_string())
+    LeaseTtl::try_from(parse_duration(text)?).map_err(|_| "write a time from 2s to 24h".to_owned())
 }
 
 #[cfg(test)]
@@ -198,7 +203,8 @@ mod tests {
             ("--cluster-name east --export */db", "each namespace"),
             ("--cluster-name east --export db", "shop/db"),
             ("--cluster-name east --export a/d*b", "may end with *"),
-            ("--cluster-name east --import a --lease-ttl 1s", "--lease-ttl"),
+            ("--cluster-name east --import a --lease-ttl 1s", "from 2s to 24h"),
+            ("--cluster-name east --import a --accept-cluster x", "from the log"),
             ("--cluster-name east --import a --keep-empty=-1h", "24h"),
         ] {
             let error = parse(line).unwrap_err();

@@ -95,6 +95,10 @@ impl<T: Object> Cache<T> {
         self.objects.get(name)
     }
 
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &Rc<T>> {
+        self.objects.values()
+    }
+
     /// The objects of a service, ordered by name.
     pub(crate) fn of_service(&self, service: &ServiceName) -> Vec<Rc<T>> {
         let names = self.names_by_service.get(service).into_iter().flatten();

@@ -1,5 +1,6 @@
 //! The export: services of Quorate become Services with slices, or service entries of Istio.
 
+mod backlog;
 mod entry;
 mod job;
 mod plan;
@@ -20,14 +21,15 @@ use quorate_client::{
 use tokio::time::Instant;
 
 use self::{
+    backlog::Backlog,
     job::{Effect, Job},
-    plan::Context,
+    plan::{Context, ObjectChange},
 };
 use crate::{
     api::{Api, Collection, Kind},
     args::{Args, ExportKind, ExportPattern},
     cache::{Cache, Change},
-    feed::Feed,
+    feed::{Checkpoint, Feed, Start},
     identity::{Identity, NameKey},
     objects::{Labels, ServiceObject, Slice},
     problem::{Problem, Reason},
@@ -51,8 +53,9 @@ pub(crate) struct Export<'a> {
     slices: Cache<Slice>,
     /// The available instances of the services that match, without those that this cluster has imported.
     feed: Feed,
-    /// The services with changes in Quorate that have not reached Kubernetes.
-    unacknowledged: BTreeSet<ServiceName>,
+    backlog: Backlog<Checkpoint>,
+    /// The services whose object is being created. They count towards the limit of exports.
+    creating: BTreeSet<ServiceName>,
 }
 
 impl<'a> Export<'a> {
@@ -92,12 +95,25 @@ impl<'a> Export<'a> {
             slice_api,
             feed: Feed::new(
                 watch.acknowledge_by_hand(),
-                NameKey::new(&client, &args.cluster_name),
+                Start {
+                    key: NameKey::new(&client, &args.cluster_name),
+                    import: None,
+                },
                 keeps,
             ),
             client,
-            unacknowledged: BTreeSet::new(),
+            backlog: Backlog::new(),
+            creating: BTreeSet::new(),
         }
+    }
+
+    fn count_exports(&self) -> usize {
+        let cluster = self.args.cluster_name.as_str();
+        self.objects
+            .iter()
+            .filter(|object| object.is_export_of(cluster))
+            .count()
+            + self.creating.len()
     }
 }
 
@@ -114,9 +130,10 @@ impl Direction for Export<'_> {
     type Effect = Effect;
 
     async fn observe(&mut self) -> Vec<ServiceName> {
+        let before = self.feed.checkpoint();
         tokio::select! {
             services = self.feed.next() => {
-                self.unacknowledged.extend(services.iter().cloned());
+                self.backlog.add(&services, before);
                 services
             }
             changes = self.objects.next() => changes.iter().flat_map(Change::services).collect(),
@@ -134,16 +151,21 @@ impl Direction for Export<'_> {
     }
 
     fn plan(&mut self, service: &ServiceName) -> Work<Effect> {
+        self.backlog.plan(service);
         let context = Context {
             args: self.args,
             namespace: &self.namespace,
             service,
             cluster_id: self.cluster_id,
             now: Timestamp::now(),
+            exports: self.count_exports(),
         };
         let instances: Vec<&ResolvedInstance> = self.feed.instances(service).collect();
         let object = self.objects.get(service.as_str());
         let mut plan = plan::plan(&context, &instances, object, &self.slices.of_service(service));
+        if matches!(plan.object, Some(ObjectChange::Create(_))) {
+            self.creating.insert(service.clone());
+        }
         let (count, skipped) = (plan.instances, std::mem::take(&mut plan.skipped));
         let changes = plan.describe(&context);
         let recheck_at = plan.recheck_after.map(|time| Instant::now() + time.min(RECHECK_MAX));
@@ -175,7 +197,8 @@ impl Direction for Export<'_> {
     }
 
     /// Stores the responses, so that the next plan does not depend on the delay of the watches.
-    fn record(&mut self, _: &ServiceName, effect: Effect) -> Option<Instant> {
+    fn record(&mut self, service: &ServiceName, effect: Effect) -> Option<Instant> {
+        self.creating.remove(service);
         if let Some(object) = effect.written_object {
             self.objects.put_response(object);
         }
@@ -192,15 +215,17 @@ impl Direction for Export<'_> {
     }
 
     fn settle(&mut self, service: &ServiceName) {
-        self.unacknowledged.remove(service);
+        self.backlog.settle(service);
     }
 
     /// Lets `drain --wait` wait for the export, unless only an operator can repair the export.
     fn acknowledge(&mut self) {
         let mut problems = self.objects.problem().into_iter().chain(self.slices.problem());
-        if self.unacknowledged.is_empty() || problems.any(|problem| problem.reason != Reason::Unavailable) {
-            self.unacknowledged.clear();
-            self.feed.acknowledge();
+        if self.backlog.is_empty() || problems.any(|problem| problem.reason != Reason::Unavailable) {
+            self.backlog = Backlog::new();
+            self.feed.acknowledge(None);
+        } else if let Some(checkpoint) = self.backlog.take_checkpoint() {
+            self.feed.acknowledge(Some(checkpoint));
         }
     }
 }

@@ -1,12 +1,13 @@
 //! Keeps a copy of instances of Quorate current with a watch.
 
 mod catalog;
+mod start;
 
 use std::{mem, time::Duration};
 
 use futures::{FutureExt as _, future::LocalBoxFuture};
 use quorate_client::{
-    Error, WatchBuilder, Watcher,
+    WatchBuilder, WatchCheckpoint, Watcher,
     model::{ResolvedInstance, Revision, ServiceName},
 };
 use tokio::{
@@ -15,10 +16,8 @@ use tokio::{
 };
 
 use self::catalog::{CURRENT_FOR, Catalog};
-use crate::{
-    identity::NameKey,
-    problem::{Problem, Reason},
-};
+pub(crate) use self::start::Start;
+use crate::problem::{Problem, Reason};
 
 /// The interval of progress markers.
 pub(crate) const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
@@ -31,15 +30,23 @@ const REOPEN_AFTER: Duration = Duration::from_mins(1);
 
 pub(crate) struct Feed {
     watch: WatchBuilder,
-    key: NameKey,
+    start: Start,
     state: State,
     catalog: Catalog,
     problem: Option<Problem>,
 }
 
+/// Identifies the events that a feed had returned at some time.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Checkpoint {
+    /// Identifies the watch.
+    opened_at: Instant,
+    events: WatchCheckpoint,
+}
+
 enum State {
     /// A linearizable read determines the revision that the watch has to reach.
-    Reading(LocalBoxFuture<'static, Result<(Revision, Instant), Error>>),
+    Reading(LocalBoxFuture<'static, Result<(Revision, Instant), Problem>>),
     Watching {
         watcher: Box<Watcher>,
         opened_at: Instant,
@@ -50,11 +57,11 @@ enum State {
 
 impl Feed {
     /// `keeps` selects the instances that are stored.
-    pub(crate) fn new(watch: WatchBuilder, key: NameKey, keeps: impl Fn(&ResolvedInstance) -> bool + 'static) -> Self {
+    pub(crate) fn new(watch: WatchBuilder, start: Start, keeps: impl Fn(&ResolvedInstance) -> bool + 'static) -> Self {
         Self {
             watch,
-            state: State::reading(key.clone(), Duration::ZERO),
-            key,
+            state: State::reading(start.clone(), Duration::ZERO),
+            start,
             catalog: Catalog::new(keeps),
             problem: None,
         }
@@ -62,6 +69,7 @@ impl Feed {
 
     /// Waits for the next event, and returns the services that it has changed. Cancel safe.
     pub(crate) async fn next(&mut self) -> Vec<ServiceName> {
+        let failure = |error| Problem::of_quorate("watch", &error);
         let result = match &mut self.state {
             State::Reading(read) => read.await.map(|(revision, read_at)| {
                 self.catalog.require(revision, Some(read_at));
@@ -72,9 +80,11 @@ impl Feed {
                 };
                 Vec::new()
             }),
-            State::Watching { watcher, .. } if self.problem.is_some() => {
-                watcher.next().await.map(|event| self.catalog.apply(event))
-            }
+            State::Watching { watcher, .. } if self.problem.is_some() => watcher
+                .next()
+                .await
+                .map(|event| self.catalog.apply(event))
+                .map_err(failure),
             State::Watching { watcher, opened_at, .. } => {
                 let deadline = self.catalog.confirmed_at().unwrap_or(*opened_at) + CURRENT_FOR;
                 let Ok(event) = timeout_at(deadline, watcher.next()).await else {
@@ -82,16 +92,16 @@ impl Feed {
                     self.problem = Some(Problem::new(Reason::Unavailable, message));
                     return Vec::new();
                 };
-                event.map(|event| self.catalog.apply(event))
+                event.map(|event| self.catalog.apply(event)).map_err(failure)
             }
         };
         if self.is_current() {
             self.problem = None;
         }
-        result.unwrap_or_else(|error| {
+        result.unwrap_or_else(|problem| {
             self.catalog.invalidate();
-            self.problem = Some(Problem::of_quorate("watch", &error));
-            self.state = State::reading(self.key.clone(), PAUSE);
+            self.problem = Some(problem);
+            self.state = State::reading(self.start.clone(), PAUSE);
             Vec::new()
         })
     }
@@ -114,8 +124,18 @@ impl Feed {
         self.catalog.revision()
     }
 
-    /// Tells propagation barriers that all events so far have taken effect. Also replaces an old watch.
-    pub(crate) fn acknowledge(&mut self) {
+    /// Absent if there are no events to acknowledge.
+    pub(crate) fn checkpoint(&self) -> Option<Checkpoint> {
+        let State::Watching { watcher, opened_at, .. } = &self.state else {
+            return None;
+        };
+        let opened_at = *opened_at;
+        watcher.checkpoint().map(|events| Checkpoint { opened_at, events })
+    }
+
+    /// Tells propagation barriers that the events up to `limit`, or else all events so far, have taken effect. Also
+    /// replaces an old watch.
+    pub(crate) fn acknowledge(&mut self, limit: Option<Checkpoint>) {
         let State::Watching {
             watcher,
             opened_at,
@@ -125,7 +145,11 @@ impl Feed {
             return;
         };
         let Some(position) = watcher.position() else { return };
-        watcher.acknowledge();
+        match limit {
+            None => watcher.acknowledge(),
+            Some(limit) if limit.opened_at == *opened_at => watcher.acknowledge_checkpoint(limit.events),
+            Some(_) => return,
+        }
         *replaced = None;
         if self.catalog.is_current() && opened_at.elapsed() > REOPEN_AFTER {
             self.catalog.require(position.revision, None);
@@ -136,11 +160,11 @@ impl Feed {
 }
 
 impl State {
-    fn reading(key: NameKey, pause: Duration) -> Self {
+    fn reading(start: Start, pause: Duration) -> Self {
         let read = async move {
             sleep(pause).await;
             let started = Instant::now();
-            Ok((key.read().await?.header.revision, started))
+            Ok((start.read().await?, started))
         };
         Self::Reading(read.boxed_local())
     }

@@ -1,5 +1,7 @@
 //! Identifies both clusters, and binds the cluster name to one Kubernetes cluster.
 
+use std::fmt;
+
 use quorate_client::{
     Client, ClusterResponse, Error,
     keys::Keys,
@@ -9,7 +11,11 @@ use quorate_client::{
     },
 };
 
-use crate::{api::Api, args::ClusterName, problem::Problem};
+use crate::{
+    api::Api,
+    args::ClusterName,
+    problem::{Problem, Reason},
+};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Identity {
@@ -93,6 +99,16 @@ impl NameKey {
     }
 
     fn problem(&self, verb: &str, error: &Error) -> Problem {
-        Problem::of_quorate(format_args!("{verb} the key default/{}", self.name), error)
+        let mut problem = Problem::of_quorate(format_args!("{verb} the key {self}"), error);
+        if problem.reason == Reason::Denied {
+            problem.message = format!("{}: the sync needs `key-write {self}`", problem.message);
+        }
+        problem
+    }
+}
+
+impl fmt::Display for NameKey {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "default/{}", self.name)
     }
 }

@@ -6,7 +6,7 @@ mod plan;
 #[cfg(test)]
 mod tests;
 
-use std::{collections::BTreeMap, rc::Rc};
+use std::collections::BTreeMap;
 
 use futures::FutureExt as _;
 use quorate_client::{
@@ -15,12 +15,16 @@ use quorate_client::{
 };
 use tokio::time::Instant;
 
-use self::{instances::CLUSTER_KEY, job::Job, plan::LeaseFamily};
+use self::{
+    instances::CLUSTER_KEY,
+    job::{Effect, Job},
+    plan::{Hidden, LeaseFamily},
+};
 use crate::{
     api::{Api, Kind},
     args::Args,
     cache::{Cache, Change},
-    feed::Feed,
+    feed::{Feed, Start},
     identity::{Identity, NameKey},
     objects::{Object as _, Pod, SLICE_MANAGER, Slice},
     problem::Problem,
@@ -41,6 +45,9 @@ pub(crate) struct Import<'a> {
     slices_of_pod: BTreeMap<String, Vec<String>>,
     /// When the leases of each service are due. A service without an entry is due now.
     renew_at: BTreeMap<ServiceName, Instant>,
+    /// What the last job of each service has written behind overrides.
+    hidden: BTreeMap<ServiceName, Hidden>,
+    has_listed_slices: bool,
 }
 
 impl<'a> Import<'a> {
@@ -75,7 +82,10 @@ impl<'a> Import<'a> {
             args,
             feed: Feed::new(
                 client.watch_namespace(filter),
-                NameKey::new(&client, &args.cluster_name),
+                Start {
+                    key: NameKey::new(&client, &args.cluster_name),
+                    import: Some((client.clone(), namespace.clone())),
+                },
                 is_own,
             ),
             client,
@@ -85,6 +95,19 @@ impl<'a> Import<'a> {
             pods,
             slices_of_pod: BTreeMap::new(),
             renew_at: BTreeMap::new(),
+            hidden: BTreeMap::new(),
+            has_listed_slices: false,
+        }
+    }
+
+    /// A namespace with a misspelled name looks empty.
+    fn warn_if_empty(&mut self) {
+        let is_first_list = self.slices.is_current() && !std::mem::replace(&mut self.has_listed_slices, true);
+        if is_first_list && self.slices.iter().next().is_none() {
+            tracing::warn!(
+                "import {}: no Service with the label quorate.io/sync=true yet; check the namespace and the label",
+                self.namespace
+            );
         }
     }
 
@@ -108,27 +131,34 @@ impl<'a> Import<'a> {
         }
     }
 
-    /// The services of a pod that is new, or has another version.
+    fn remember_hidden(&mut self, service: &ServiceName, hidden: Hidden) {
+        if !hidden.is_empty() {
+            self.hidden.insert(service.clone(), hidden);
+        }
+    }
+
     fn services_of_pod(&self, change: &Change<Pod>) -> Vec<ServiceName> {
-        let has_news = |new: &&Rc<Pod>| change.old.as_ref().is_none_or(|old| old.version() != new.version());
-        let slices = change
-            .new
-            .as_ref()
-            .filter(has_news)
-            .and_then(|pod| self.slices_of_pod.get(pod.name()));
+        let slices = changed_pod(change).and_then(|name| self.slices_of_pod.get(name));
         let slices = slices.into_iter().flatten();
         slices.filter_map(|name| self.slices.get(name)?.service()).collect()
     }
 }
 
+/// The name of a pod that is new, deleted or replaced, or has another version.
+fn changed_pod(change: &Change<Pod>) -> Option<&str> {
+    let (old, new) = (change.old.as_deref(), change.new.as_deref());
+    let [before, after] = [old, new].map(|pod| pod.map(|pod| (pod.uid(), pod.version())));
+    old.or(new).filter(|_| before != after).map(Pod::name)
+}
+
 impl Direction for Import<'_> {
-    /// The time of the next renewal, if the job has renewed the leases.
-    type Effect = Option<Instant>;
+    type Effect = Effect;
 
     async fn observe(&mut self) -> Vec<ServiceName> {
         tokio::select! {
             services = self.feed.next() => services,
             changes = self.slices.next() => {
+                self.warn_if_empty();
                 for change in &changes {
                     self.index_pods(change);
                 }
@@ -153,7 +183,7 @@ impl Direction for Import<'_> {
         let (desired, skipped) = instances::of_slices(&self.args.cluster_name, &slices, pod);
         let instances = desired.len();
         let family = LeaseFamily::new(&self.cluster_uid, &self.namespace, service);
-        let plan = plan::plan(desired, self.feed.instances(service), family);
+        let mut plan = plan::plan(desired, self.feed.instances(service), family);
         if plan.leases.is_empty() {
             self.renew_at.remove(service);
         }
@@ -161,7 +191,9 @@ impl Direction for Import<'_> {
         let renew_at = self.renew_at.get(service).copied().filter(|at| *at > Instant::now());
         let must_renew = !plan.leases.is_empty() && (renew_at.is_none() || plan.has_lapsed);
         let changes = plan.describe(&format!("{}/{service}", self.namespace));
-        let next = if changes.is_empty() && !must_renew {
+        plan.write_hidden(&self.hidden.remove(service).unwrap_or_default());
+        let next = if changes.is_empty() && plan.availabilities.is_empty() && !must_renew {
+            self.remember_hidden(service, plan.hidden);
             Next::Wait(renew_at)
         } else {
             let job = Job {
@@ -188,8 +220,9 @@ impl Direction for Import<'_> {
         }
     }
 
-    fn record(&mut self, service: &ServiceName, renew_at: Self::Effect) -> Option<Instant> {
-        if let Some(at) = renew_at {
+    fn record(&mut self, service: &ServiceName, effect: Effect) -> Option<Instant> {
+        self.remember_hidden(service, effect.hidden);
+        if let Some(at) = effect.renew_at {
             self.renew_at.insert(service.clone(), at);
         }
         // An overdue renewal that keeps failing must not be repeated without a pause.
@@ -198,6 +231,6 @@ impl Direction for Import<'_> {
     }
 
     fn acknowledge(&mut self) {
-        self.feed.acknowledge();
+        self.feed.acknowledge(None);
     }
 }

@@ -30,6 +30,7 @@ pub(crate) struct Metadata {
     pub(crate) uid: String,
     pub(crate) resource_version: String,
     pub(crate) deletion_timestamp: Option<IgnoredAny>,
+    pub(crate) finalizers: Vec<String>,
     pub(crate) labels: Labels,
     pub(crate) annotations: Annotations,
     pub(crate) owner_references: Vec<Reference>,
@@ -77,6 +78,7 @@ pub(crate) struct Pod {
 #[serde(default, rename_all = "camelCase")]
 struct PodMetadata {
     name: String,
+    uid: String,
     resource_version: String,
     labels: PodLabels,
 }
@@ -202,6 +204,10 @@ impl ServiceObject {
 }
 
 impl Pod {
+    pub(crate) fn uid(&self) -> &str {
+        &self.metadata.uid
+    }
+
     pub(crate) fn version(&self) -> Option<&str> {
         let labels = &self.metadata.labels;
         let versions = [&labels.recommended_version, &labels.version];

@@ -18,6 +18,8 @@ pub(crate) enum Reason {
     Refused,
     /// The object has changed since it was read.
     Conflict,
+    /// The API server has answered a write with the status 500.
+    ServerError,
     InvalidName,
     InvalidAddress,
     InvalidValue,
@@ -57,17 +59,21 @@ impl Problem {
 
     /// Whether both are the same problem. The message of a passing error differs between attempts.
     pub(crate) fn repeats(&self, other: &Self) -> bool {
-        let is_passing = matches!(self.reason, Reason::Unavailable | Reason::Conflict);
+        let is_passing = matches!(
+            self.reason,
+            Reason::Unavailable | Reason::Conflict | Reason::ServerError
+        );
         self.reason == other.reason && (is_passing || self.message == other.message)
     }
 }
 
 impl Reason {
-    pub(crate) const ALL: [(Self, &str); 11] = [
+    pub(crate) const ALL: [(Self, &str); 12] = [
         (Self::Unavailable, "unavailable"),
         (Self::Denied, "denied"),
         (Self::Refused, "refused"),
         (Self::Conflict, "conflict"),
+        (Self::ServerError, "server_error"),
         (Self::InvalidName, "invalid_name"),
         (Self::InvalidAddress, "invalid_address"),
         (Self::InvalidValue, "invalid_value"),

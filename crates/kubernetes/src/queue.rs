@@ -60,10 +60,6 @@ impl Queue {
         self.timers.first().map(|(at, _)| *at)
     }
 
-    pub(crate) fn is_changed(&self, service: &ServiceName) -> bool {
-        self.changed.contains(service)
-    }
-
     pub(crate) fn is_empty(&self) -> bool {
         self.changed.is_empty() && self.in_progress.is_empty() && self.timers.is_empty()
     }

@@ -3,7 +3,10 @@
 use std::{rc::Rc, time::Duration};
 
 use futures::{FutureExt as _, StreamExt as _, stream::FuturesUnordered};
-use quorate_client::{Builder, Client, model::NamespaceName};
+use quorate_client::{
+    Builder, Client, Error,
+    model::{InstanceSearch, NamespaceName},
+};
 use tokio::time::sleep;
 
 use crate::{
@@ -14,6 +17,7 @@ use crate::{
     identity::{Identity, NameKey, Unidentified},
     import::Import,
     listener,
+    problem::Problem,
     report::{Report, Scope},
     worker,
 };
@@ -29,6 +33,7 @@ struct Supervisor<'a> {
     args: &'a Args,
     api: Api,
     builder: Builder,
+    client: Client,
     key: NameKey,
     connection: Rc<Scope>,
     imports: Vec<(&'a NamespaceName, Rc<Scope>)>,
@@ -43,10 +48,12 @@ pub(crate) async fn run(args: &Args) -> Result<(), String> {
     let connection = report.add("connection", "");
     let imports = args.import_namespaces().into_iter();
     let exports = args.export_namespaces().into_iter();
+    let client = build(builder.clone().operator(true))?;
     let supervisor = Supervisor {
         args,
         api: args.kubernetes.api()?,
-        key: NameKey::new(&build(builder.clone().operator(true))?, &args.cluster_name),
+        key: NameKey::new(&client, &args.cluster_name),
+        client,
         builder,
         connection,
         imports: imports
@@ -73,11 +80,44 @@ impl Supervisor<'_> {
         if !self.run_workers(&identity).await? {
             return Err(incomplete());
         }
-        if self.args.purge && !self.args.dry_run {
-            self.key.release().await.map_err(|problem| problem.message)?;
-            tracing::info!("removed the imports and exports, and released the cluster name");
+        if self.args.purge {
+            self.release_name().await.map_err(|problem| problem.message)?;
         }
         Ok(())
+    }
+
+    /// Keeps the name while it has imports, which another cluster with that name would remove.
+    async fn release_name(&self) -> Result<(), Problem> {
+        let remaining = self.find_other_import().await;
+        if let Some(namespace) = remaining.map_err(|error| Problem::of_quorate("search for other imports", &error))? {
+            tracing::warn!(
+                "the cluster name stays bound, because imports remain; add --import {namespace} to remove them"
+            );
+            return Ok(());
+        }
+        if !self.args.dry_run {
+            self.key.release().await?;
+        }
+        worker::print(&[format!("delete key {}", self.key)]);
+        Ok(())
+    }
+
+    /// Searches the namespaces that the token may read, and that `--import` does not name.
+    async fn find_other_import(&self) -> Result<Option<NamespaceName>, Error> {
+        let namespaces = match self.client.list_namespaces().await {
+            Err(Error::AccessDenied { .. }) => return Ok(None),
+            result => result?.value,
+        };
+        let (owner, purged) = (Some(self.args.cluster_name.owner()), self.args.import_namespaces());
+        for namespace in namespaces.iter().filter(|namespace| !purged.contains(&namespace.name)) {
+            let mut search = InstanceSearch::default();
+            search.namespace = Some(namespace.name.clone());
+            let instances = self.client.find_instances(&search).await?.value;
+            if instances.iter().any(|instance| instance.spec().holder().owner == owner) {
+                return Ok(search.namespace);
+            }
+        }
+        Ok(None)
     }
 
     async fn run_forever(&self) -> Result<(), String> {

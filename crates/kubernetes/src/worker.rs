@@ -26,8 +26,8 @@ const JOBS_MAX: usize = 16;
 /// The loop notices within this time that a side is no longer current, or that the connections work again.
 const TICK: Duration = Duration::from_millis(250);
 
-/// A conflict is normal when two writers meet. It is a problem when this many attempts have failed.
-const CONFLICTS_MAX: u32 = 4;
+/// A conflict or a server error usually passes. It counts as lasting when this many attempts have failed.
+const ATTEMPTS_MAX: u32 = 4;
 
 /// Import or export.
 pub(crate) trait Direction {
@@ -49,7 +49,7 @@ pub(crate) trait Direction {
     /// Stores the effect of a job, and returns when the service has to be planned again.
     fn record(&mut self, service: &ServiceName, effect: Self::Effect) -> Option<Instant>;
 
-    /// Called when a service is in sync, or has failed in a way that waiting does not repair.
+    /// Called when the last plan of a service is complete, or has failed in a way that waiting does not repair.
     fn settle(&mut self, _service: &ServiceName) {}
 
     /// Called after each step of the loop.
@@ -93,7 +93,7 @@ struct Worker<'a, D: Direction> {
     args: &'a Args,
     scope: &'a Scope,
     queue: Queue,
-    jobs: FuturesUnordered<LocalBoxFuture<'static, Finished<D::Effect>>>,
+    jobs: FuturesUnordered<LocalBoxFuture<'a, Finished<D::Effect>>>,
     /// The consecutive failed jobs of each service whose last job has failed.
     failures: BTreeMap<ServiceName, u32>,
 }
@@ -148,7 +148,7 @@ impl<D: Direction> Worker<'_, D> {
                 return true;
             }
         };
-        let job = run_job(check, writes, work.changes, self.args.dry_run);
+        let job = run_job(check, writes, work.changes, self.args);
         self.jobs
             .push(job.map(|done| (service, work.skipped, done)).boxed_local());
         true
@@ -163,12 +163,17 @@ impl<D: Direction> Worker<'_, D> {
         let count = self.failures.entry(service.clone()).or_default();
         *count = count.saturating_add(1);
         let (count, mut problems) = (*count, done.failures);
-        problems.retain(|problem| problem.reason != Reason::Conflict || count >= CONFLICTS_MAX);
+        let is_repeated = count >= ATTEMPTS_MAX && self.scope.is_current();
+        let is_lasting = |problem: &Problem| {
+            let may_pass = matches!(problem.reason, Reason::Conflict | Reason::ServerError);
+            problem.reason != Reason::Unavailable && (is_repeated || !may_pass)
+        };
+        if problems.iter().all(is_lasting) {
+            self.direction.settle(&service);
+        }
+        problems.retain(|problem| problem.reason != Reason::Conflict || count >= ATTEMPTS_MAX);
         let is_reported = !problems.is_empty();
         if is_reported {
-            if problems.iter().all(|problem| problem.reason != Reason::Unavailable) {
-                self.settle(&service);
-            }
             problems.extend(skipped);
             self.scope.set_problems(Some(&service), problems);
         }
@@ -181,15 +186,16 @@ impl<D: Direction> Worker<'_, D> {
     fn succeed(&mut self, service: ServiceName, skipped: Vec<Problem>, again: Option<Instant>) {
         self.failures.remove(&service);
         self.scope.set_problems(Some(&service), skipped);
-        self.settle(&service);
+        self.direction.settle(&service);
         self.queue
             .finish(service, again.filter(|_| !self.args.is_single_pass()));
     }
+}
 
-    fn settle(&mut self, service: &ServiceName) {
-        if !self.queue.is_changed(service) {
-            self.direction.settle(service);
-        }
+pub(crate) fn print(changes: &[String]) {
+    for change in changes {
+        // A reader that has closed the pipe needs no more lines.
+        let _ = writeln!(io::stdout(), "{change}");
     }
 }
 
@@ -197,23 +203,23 @@ async fn run_job<E: Default>(
     check: Option<impl Future<Output = Result<(), Problem>>>,
     writes: impl Future<Output = Done<E>>,
     changes: Vec<String>,
-    is_dry_run: bool,
+    args: &Args,
 ) -> Done<E> {
     let mut done = Done::default();
     if let Some(check) = check
         && let Err(problem) = check.await
     {
         done.failures.push(problem);
-    } else if is_dry_run {
-        for change in changes {
-            // A reader that has closed the pipe needs no more lines.
-            let _ = writeln!(io::stdout(), "{change}");
-        }
+    } else if args.dry_run {
+        print(&changes);
     } else {
-        for change in changes {
-            tracing::debug!("{change}");
+        for change in &changes {
+            tracing::debug!("planned: {change}");
         }
         done = writes.await;
+        if args.purge && done.failures.is_empty() {
+            print(&changes);
+        }
     }
     done
 }

@@ -18,7 +18,8 @@ use crate::{
     worker::Done,
 };
 
-/// A job ends after this many refused writes, so that a quota or a policy does not cost a request for each slice.
+/// A job skips its remaining creations after this many failures, so that a quota or a policy does not cost a request for
+/// each slice. Updates and deletions continue, because they remove addresses.
 const FAILURES_MAX: usize = 3;
 
 pub(super) struct Job {
@@ -48,7 +49,7 @@ impl Job {
                 Ok(()) => done.writes += 1,
                 Err(failure) => {
                     let action = format!("{} the {}", change.verb(), self.objects.kind.name());
-                    done.failures.push(failure.problem(&action));
+                    done.failures.push(failure.write_problem(&action));
                 }
             }
         }
@@ -64,16 +65,17 @@ impl Job {
             .iter()
             .filter(|draft| owner.is_some() || draft.endpoints.is_empty())
         {
-            if done.failures.len() >= FAILURES_MAX
-                || done.failures.iter().any(|last| last.reason == Reason::Unavailable)
-            {
+            if done.failures.iter().any(|last| last.reason == Reason::Unavailable) {
                 break;
+            }
+            if draft.existing.is_none() && done.failures.len() >= FAILURES_MAX {
+                continue;
             }
             match self.write_slice(draft, owner.as_deref(), &mut done.effect).await {
                 Ok(()) => done.writes += 1,
                 Err(failure) => {
                     let action = format!("{} the EndpointSlice {}", draft.verb(), draft.name);
-                    done.failures.push(failure.problem(&action));
+                    done.failures.push(failure.write_problem(&action));
                 }
             }
         }

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::{
     entry, ports,
-    slices::{self, Draft},
+    slices::{self, Draft, SLICES_MAX},
     targets::{self, Target},
 };
 use crate::{
@@ -18,12 +18,24 @@ use crate::{
     problem::{Problem, Reason},
 };
 
+/// The exports of one namespace. Each Service takes a cluster address, of which a cluster often has only 4,096.
+pub(super) const EXPORTS_MAX: usize = 1_000;
+
+/// How often a service above [`EXPORTS_MAX`] checks for room.
+const ROOM_INTERVAL: Duration = Duration::from_secs(30);
+
+/// New pods get variables for each Service. Those of these names would replace `KUBERNETES_SERVICE_HOST` or
+/// `KUBERNETES_SERVICE_PORT`, which lead to the API server.
+const RESERVED_NAMES: [&str; 2] = ["kubernetes", "kubernetes-service"];
+
 pub(super) struct Context<'a> {
     pub(super) args: &'a Args,
     pub(super) namespace: &'a NamespaceName,
     pub(super) service: &'a ServiceName,
     pub(super) cluster_id: ClusterId,
     pub(super) now: Timestamp,
+    /// The number of exports in the namespace, including empty ones.
+    pub(super) exports: usize,
 }
 
 #[derive(Debug, Default)]
@@ -34,7 +46,7 @@ pub(super) struct Plan {
     pub(super) slices: Vec<Draft>,
     pub(super) instances: usize,
     pub(super) skipped: Vec<Problem>,
-    /// The time until an empty export is deleted.
+    /// The time until an empty export is deleted, or until a service checks for room.
     pub(super) recheck_after: Option<Duration>,
 }
 
@@ -61,6 +73,14 @@ pub(super) fn plan(
         ..Plan::default()
     };
     let mut targets = Vec::new();
+    if let Some(object) = own.filter(|object| args.purge && !object.metadata.finalizers.is_empty()) {
+        let (kind, finalizers) = (
+            args.export_as.object_kind().name(),
+            object.metadata.finalizers.join(", "),
+        );
+        let message = format!("the {kind} remains until its finalizers have finished: {finalizers}");
+        plan.skipped.push(Problem::new(Reason::Refused, message));
+    }
     if own.is_some_and(|object| object.metadata.deletion_timestamp.is_some()) {
         // The export is created again when its finalizers have finished. Until then, it has no slices.
     } else if args.purge {
@@ -70,13 +90,26 @@ pub(super) fn plan(
         return plan;
     } else if let Some(problem) = obstacle(context, object.is_some() && own.is_none()) {
         plan.skipped.extend((!instances.is_empty()).then_some(problem));
+    } else if own.is_none() && context.exports >= EXPORTS_MAX && !instances.is_empty() {
+        let message = format!("skipped, because a namespace has at most {EXPORTS_MAX} exports; delete empty exports");
+        plan.skipped.push(Problem::new(Reason::Limit, message));
+        plan.recheck_after = Some(ROOM_INTERVAL);
     } else {
         targets = targets::of_instances(instances, args.export_as, &mut plan.skipped);
         plan.change_object(context, &mut targets, own);
         plan.instances = targets.chunk_by(|a, b| a.instance.key() == b.instance.key()).count();
     }
     if args.export_as == ExportKind::Service {
-        plan.slices = slices::plan(service, &targets, existing, plan.owner.as_deref());
+        let (slices, excess) = slices::plan(service, &targets, existing, plan.owner.as_deref());
+        plan.slices = slices;
+        if excess > 0 {
+            plan.instances = plan.instances.min(targets.len() - excess);
+            let message = format!(
+                "skipped addresses, because an export has at most {SLICES_MAX} EndpointSlices; instances with the \
+                 same port numbers share them"
+            );
+            plan.skipped.insert(0, Problem::new(Reason::Limit, message));
+        }
     }
     plan
 }
@@ -100,6 +133,10 @@ fn obstacle(context: &Context<'_>, is_foreign: bool) -> Option<Problem> {
     if is_foreign {
         let message = format!("skipped, because a {kind} of this name exists that this sync does not manage");
         return Some(Problem::new(Reason::Foreign, message));
+    }
+    if context.args.export_as == ExportKind::Service && RESERVED_NAMES.contains(&name) {
+        let message = "skipped, because a Service of this name would replace the address of the API server in new pods";
+        return Some(Problem::new(Reason::InvalidName, message));
     }
     let is_valid = is_dns_label(name) && name.starts_with(|c: char| c.is_ascii_lowercase());
     let message =

@@ -14,6 +14,9 @@ use crate::objects::{Conditions, Slice, SliceEndpoint, SlicePort};
 /// The size of the slices of Kubernetes' own controller. Each change sends a whole slice to every node.
 const ENDPOINTS_MAX: usize = 100;
 
+/// The slices of one service. Instances with dynamic ports need one each, and every node of the cluster stores them all.
+pub(super) const SLICES_MAX: usize = 500;
+
 /// The address type and the ports, which all endpoints of a slice share.
 type Group = (String, Vec<SlicePort>);
 
@@ -28,13 +31,13 @@ pub(super) struct Draft {
 }
 
 /// Returns the slices that have to change, with deletions last. An endpoint stays in its slice. `owner` is the UID of
-/// the Service, if it exists.
+/// the Service, if it exists. Also returns the number of addresses that exceed [`SLICES_MAX`].
 pub(super) fn plan(
     service: &ServiceName,
     targets: &[Target<'_>],
     existing: &[Rc<Slice>],
     owner: Option<&str>,
-) -> Vec<Draft> {
+) -> (Vec<Draft>, usize) {
     let mut unplaced = groups(targets);
     let mut drafts: BTreeMap<Group, Vec<Draft>> = BTreeMap::new();
     // A slice that waits for a finalizer only occupies its name.
@@ -75,13 +78,16 @@ pub(super) fn plan(
             ));
         }
     }
-    let mut changes: Vec<Draft> = drafts
+    let (mut changes, mut new): (Vec<Draft>, Vec<Draft>) = drafts
         .into_values()
         .flatten()
-        .filter(|draft| draft.is_change(owner))
-        .collect();
+        .partition(|draft| draft.existing.is_some());
+    let kept = changes.iter().filter(|draft| !draft.endpoints.is_empty()).count();
+    let excess = new.split_off(SLICES_MAX.saturating_sub(kept).min(new.len()));
+    changes.retain(|draft| draft.is_change(owner));
+    changes.append(&mut new);
     changes.sort_by_key(|draft| draft.endpoints.is_empty());
-    changes
+    (changes, excess.iter().map(|draft| draft.endpoints.len()).sum())
 }
 
 /// The endpoints of each group by their addresses.

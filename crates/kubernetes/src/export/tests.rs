@@ -21,6 +21,7 @@ struct World {
     service: ServiceName,
     cluster_id: ClusterId,
     now: Timestamp,
+    exports: usize,
     object: Option<Value>,
     slices: Vec<Value>,
     skipped: Vec<Reason>,
@@ -33,6 +34,7 @@ impl World {
             service: name("web"),
             cluster_id: ClusterId::new(1),
             now: Timestamp::UNIX_EPOCH,
+            exports: 0,
             object: None,
             slices: Vec::new(),
             skipped: Vec::new(),
@@ -53,6 +55,7 @@ impl World {
             service: &self.service,
             cluster_id: self.cluster_id,
             now: self.now,
+            exports: self.exports,
         };
         let object = self.object.clone().map(|object| Rc::new(parse(object)));
         let slices: Vec<_> = self.slices.iter().map(|slice| Rc::new(parse(slice.clone()))).collect();
@@ -139,6 +142,11 @@ fn many(count: usize) -> Vec<ResolvedInstance> {
     of_specs((0..count).map(|n| spec(&format!("10.0.{}.{}:80", n / 200, n % 200 + 1))))
 }
 
+/// Instances that need one slice each.
+fn with_dynamic_ports(count: usize) -> Vec<ResolvedInstance> {
+    of_specs((0..count).map(|n| spec(&format!("10.0.0.1:{}", n + 1_000))))
+}
+
 fn port(name: &str, number: u16, protocol: &str) -> Value {
     json!({ "name": name, "port": number, "protocol": protocol })
 }
@@ -191,8 +199,16 @@ fn addresses_that_kubernetes_refuses_and_the_weight_0_are_skipped() {
 }
 
 #[test]
-fn names_that_kubernetes_refuses_are_skipped() {
-    for invalid in ["Web", "a.b", "a_b", "1web", &"a".repeat(64)] {
+fn invalid_and_reserved_names_are_skipped() {
+    for invalid in [
+        "Web",
+        "a.b",
+        "a_b",
+        "1web",
+        "kubernetes",
+        "kubernetes-service",
+        &"a".repeat(64),
+    ] {
         let mut world = World::new("");
         world.service = name(invalid);
         assert_eq!(world.sync(&many(1)), "", "{invalid}");
@@ -373,4 +389,61 @@ async fn job_changes_and_deletes_objects_only_at_the_version_that_was_read() {
     let requests = server.requests();
     assert_eq!(requests[0].1["metadata"]["resourceVersion"], "7");
     assert_eq!(requests[1].1["preconditions"]["resourceVersion"], "1");
+}
+
+#[tokio::test]
+async fn failed_creations_do_not_block_a_deletion() {
+    for (code, reason) in [(403, Reason::Refused), (500, Reason::ServerError)] {
+        let all = with_dynamic_ports(6);
+        let (world, server) = (World::with("", &all[..1]), Server::default());
+        for _ in 0..3 {
+            server.fail(code, "no");
+        }
+        server.respond(json!({}));
+        let done = world.run_job(&server, &all[1..]).await;
+        assert_eq!((done.writes, reasons(&done.failures)), (1, vec![reason; 3]));
+        assert!(server.requests()[3].0.starts_with("DELETE"));
+    }
+}
+
+#[test]
+fn slices_above_the_limit_are_skipped_and_existing_slices_stay() {
+    let all = with_dynamic_ports(slices::SLICES_MAX + 2);
+    let mut world = World::with("", &all[2..]);
+    assert_eq!((world.slices.len(), world.skipped.len()), (slices::SLICES_MAX, 0));
+    assert_eq!(
+        (world.sync(&all), &world.skipped),
+        (String::new(), &vec![Reason::Limit])
+    );
+    assert_eq!(world.plan(&all).instances, slices::SLICES_MAX);
+    assert_eq!(world.sync(&all[..=slices::SLICES_MAX]), "create 1, delete 0");
+}
+
+#[test]
+fn full_namespace_gets_no_new_export_and_keeps_updating_the_existing_ones() {
+    let mut world = World::new("");
+    world.exports = plan::EXPORTS_MAX;
+    assert_eq!(
+        (world.sync(&many(1)), &world.skipped),
+        (String::new(), &vec![Reason::Limit])
+    );
+    assert!(world.plan(&many(1)).recheck_after.is_some());
+    world.exports -= 1;
+    assert_eq!(world.sync(&many(1)), "create object, create 1");
+    world.exports += 1;
+    assert_eq!(world.sync(&many(2)), "update 2");
+}
+
+#[test]
+fn purge_names_the_finalizers_that_keep_an_export() {
+    let mut world = World::with("", &many(1));
+    world.args = args("--purge");
+    // A second purge finds the object that the first one has marked.
+    for change in [
+        json!({ "finalizers": ["example.com/x"] }),
+        json!({ "deletionTimestamp": "now" }),
+    ] {
+        merge(&mut world.object.as_mut().unwrap()["metadata"], &change);
+        assert!(world.plan(&[]).skipped[0].message.ends_with("finished: example.com/x"));
+    }
 }

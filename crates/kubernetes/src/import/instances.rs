@@ -21,8 +21,6 @@ pub(super) const CLUSTER_KEY: &str = "k8s-cluster";
 pub(super) struct Desired {
     pub(super) spec: InstanceSpec,
     pub(super) availability: Availability,
-    /// Whether the pod is not in the cache. It leaves the cache before it leaves its slice, and keeps its version.
-    pub(super) is_pod_missing: bool,
 }
 
 /// An endpoint, with the ports of its slice.
@@ -37,7 +35,11 @@ pub(super) fn of_slices<'a>(
     // A pod is in one slice for each address family, and in two while it moves between slices.
     let mut targets: BTreeMap<&str, Vec<Entry<'_>>> = BTreeMap::new();
     for slice in slices {
-        for endpoint in &slice.endpoints {
+        for endpoint in slice
+            .endpoints
+            .iter()
+            .filter(|endpoint| !is_orphan(endpoint, &find_pod))
+        {
             if let Some(name) = endpoint.pod().map(|pod| &pod.name).or(endpoint.addresses.first()) {
                 targets.entry(name).or_default().push((endpoint, &slice.ports));
             }
@@ -53,20 +55,18 @@ pub(super) fn of_slices<'a>(
         let message = "skipped, because the Service has no ports; an instance needs one";
         return (instances, vec![Problem::new(Reason::NoPorts, message)]);
     }
-    for (name, mut entries) in targets {
-        drop_replaced_pod(&mut entries);
+    for (name, entries) in targets {
         let endpoints = endpoints(name, &entries, &mut skipped);
         if endpoints.is_empty() {
             continue;
         }
-        let pod = entries[0].0.pod().map(|_| find_pod(name));
-        let spec = spec(cluster, name, entries[0].0, endpoints, pod.flatten(), &mut skipped);
+        let pod = entries[0].0.pod().and_then(|_| find_pod(name));
+        let spec = spec(cluster, name, entries[0].0, endpoints, pod, &mut skipped);
         match id(cluster, name).and_then(|id| Ok((id, spec?))) {
             Ok((id, spec)) => {
                 let desired = Desired {
                     spec,
                     availability: availability(&entries),
-                    is_pod_missing: matches!(pod, Some(None)),
                 };
                 instances.insert(id, desired);
             }
@@ -79,14 +79,14 @@ pub(super) fn of_slices<'a>(
     (instances, skipped)
 }
 
-/// A pod of a stateful set has the name of its predecessor, which can still be in another slice.
-fn drop_replaced_pod(entries: &mut Vec<Entry<'_>>) {
-    let newest = entries
-        .iter()
-        .map(|(endpoint, _)| *endpoint)
-        .min_by_key(|endpoint| is_terminating(endpoint));
-    let uid = newest.and_then(SliceEndpoint::pod).map(|pod| &pod.uid);
-    entries.retain(|(endpoint, _)| endpoint.pod().map(|pod| &pod.uid) == uid);
+/// Whether the pod of an endpoint is gone, or was replaced by a pod of the same name. Slices lag behind their pods, and
+/// Kubernetes stops updating them when their Service loses its selector.
+///
+/// A pod is registered only after it has entered the cache, so a lagging cache never withdraws a live pod.
+fn is_orphan<'a>(endpoint: &SliceEndpoint, find_pod: impl Fn(&str) -> Option<&'a Pod>) -> bool {
+    endpoint.pod().is_some_and(|target| {
+        find_pod(&target.name).is_none_or(|pod| !target.uid.is_empty() && pod.uid() != target.uid)
+    })
 }
 
 fn is_terminating(endpoint: &SliceEndpoint) -> bool {

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use futures::future::join_all;
 use quorate_client::{
-    Client, Error, LeaseOptions, RegisterOptions, Write, Written,
+    Client, Error, LeaseOptions, Reason, RegisterOptions, Write, Written,
     model::{Availability, Incarnation, InstanceId, LeaseId, Lifetime, Revision, ServiceName, Takeover},
 };
 use tokio::{
@@ -12,7 +12,7 @@ use tokio::{
     time::{Instant, timeout},
 };
 
-use super::plan::Plan;
+use super::plan::{Hidden, Plan, substitute};
 use crate::{problem::Problem, worker::Done};
 
 /// Leases are renewed at least this often, so that instances survive an outage of almost a whole TTL.
@@ -34,14 +34,23 @@ pub(super) struct Job {
 }
 
 #[derive(Default)]
+pub(crate) struct Effect {
+    /// The time of the next renewal, if the job has renewed the leases.
+    pub(super) renew_at: Option<Instant>,
+    /// Empty after a failure, which leaves the availabilities unknown.
+    pub(super) hidden: Hidden,
+}
+
+#[derive(Default)]
 struct Progress {
-    done: Done<Option<Instant>>,
+    done: Done<Effect>,
     /// The revision of the last change.
     revision: Option<Revision>,
 }
 
 impl Job {
-    pub(super) async fn run(mut self, plan: Plan) -> Done<Option<Instant>> {
+    pub(super) async fn run(mut self, mut plan: Plan) -> Done<Effect> {
+        let hidden = std::mem::take(&mut plan.hidden);
         let mut progress = Progress::default();
         self.withdraw(&plan, &mut progress).await;
         // A renewal would keep the instances that should be gone.
@@ -50,6 +59,9 @@ impl Job {
                 Ok(leases) => self.publish(plan, &leases, &mut progress).await,
                 Err(error) => progress.fail("grant, renew or revoke a lease", &error),
             }
+        }
+        if progress.done.failures.is_empty() {
+            progress.done.effect.hidden = hidden;
         }
         if let Some(revision) = progress.revision {
             let _ = timeout(FEED_WAIT, self.seen.wait_for(|seen| *seen >= revision)).await;
@@ -79,15 +91,10 @@ impl Job {
     ) -> Result<BTreeMap<Incarnation, LeaseId>, Error> {
         let mut leases = BTreeMap::new();
         for (incarnation, known) in &plan.leases {
+            let request = |incarnation| self.client.grant_unguarded_lease(self.lease.clone(), incarnation);
             let id = match known {
                 Some(id) => *id,
-                None => {
-                    self.client
-                        .grant_unguarded_lease(self.lease.clone(), *incarnation)
-                        .await?
-                        .value
-                        .lease
-                }
+                None => grant(*incarnation, request).await?.value.lease,
             };
             leases.insert(*incarnation, id);
         }
@@ -99,7 +106,7 @@ impl Job {
                 .iter()
                 .filter(|lease| lease.ttl.is_some())
                 .map(|lease| lease.renew_after);
-            progress.done.effect = Some(started + intervals.fold(RENEW_INTERVAL_MAX, Duration::min));
+            progress.done.effect.renew_at = Some(started + intervals.fold(RENEW_INTERVAL_MAX, Duration::min));
         }
         for lease in &plan.emptied {
             self.client.revoke_lease(*lease).await?;
@@ -157,11 +164,24 @@ impl Job {
     }
 }
 
+/// Any token that may register can take a predictable incarnation first, which must not block the import.
+pub(super) async fn grant<T, F: Future<Output = Result<T, Error>>>(
+    incarnation: Incarnation,
+    request: impl Fn(Incarnation) -> F,
+) -> Result<T, Error> {
+    match request(incarnation).await {
+        Err(error) if matches!(error.reason(), Some(Reason::PermissionDenied | Reason::InvalidArgument)) => {
+            request(substitute(incarnation)).await
+        }
+        result => result,
+    }
+}
+
 impl Progress {
     fn count(&mut self, action: &str, result: Result<Written, Error>) {
         match result {
             Ok(written) if written.changed => self.count_change(written.revision),
-            Ok(_) => self.done.writes += 1,
+            Ok(_) => {}
             Err(error) => self.fail(action, &error),
         }
     }

@@ -1,20 +1,30 @@
 //! Plans the writes that turn the registered instances of a service into the desired ones.
 
-use std::collections::BTreeMap;
+use std::{
+    collections::BTreeMap,
+    hash::{BuildHasher as _, RandomState},
+};
 
 use quorate_client::model::{
-    Availability, Generation, Holder, Incarnation, InstanceId, InstanceSpec, LeaseId, NamespaceName, ResolvedInstance,
-    ServiceName, limits,
+    Availability, Generation, Holder, Incarnation, InstanceId, InstanceSpec, LeaseId, Liveness, NamespaceName,
+    OverrideKind, ResolvedInstance, ServiceName, limits,
 };
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::instances::Desired;
 
-/// The leases of one service in one Kubernetes cluster, which have the numbers 0 to 255.
+/// The bits that all incarnations of a family share.
+const FAMILY_BITS: u64 = u64::MAX << 40;
+
+/// The leases of one service in one Kubernetes cluster. A restarted sync recognizes them by the incarnations of its
+/// instances.
 ///
-/// The incarnation of a lease contains the family and the number, so a restarted sync recognizes its leases.
+/// New leases get predictable incarnations with the numbers 0 to 255, so that a repeated grant makes no second lease.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct LeaseFamily(u64);
+
+/// The registered availabilities of instances that an override disables. Quorate returns only the effective ones.
+pub(super) type Hidden = BTreeMap<InstanceId, (Generation, Availability)>;
 
 #[derive(Debug, Default)]
 pub(super) struct Plan {
@@ -22,6 +32,8 @@ pub(super) struct Plan {
     pub(super) removals: Vec<(InstanceId, Generation)>,
     /// Registered instances that get another availability.
     pub(super) availabilities: Vec<(InstanceId, Availability)>,
+    /// The availabilities that instances should have behind their overrides.
+    pub(super) hidden: Hidden,
     pub(super) registrations: Vec<Registration>,
     /// The leases that have instances afterwards, with their ids if they are known.
     pub(super) leases: BTreeMap<Incarnation, Option<LeaseId>>,
@@ -51,11 +63,17 @@ impl LeaseFamily {
 
     fn lease_of(self, instance: &ResolvedInstance) -> Option<(Incarnation, LeaseId)> {
         let incarnation = instance.spec().holder().incarnation?;
-        (incarnation.get() & !0xff == self.0).then_some((incarnation, instance.lease()?))
+        ((incarnation.get() ^ self.0) & FAMILY_BITS == 0).then_some((incarnation, instance.lease()?))
     }
 }
 
-/// Instances keep their leases, and new ones fill the lowest lease that has room.
+/// An unpredictable incarnation of the same family.
+pub(super) fn substitute(taken: Incarnation) -> Incarnation {
+    let random = RandomState::new().hash_one(taken.get()) | 1;
+    Incarnation::try_from((taken.get() & FAMILY_BITS) | (random & !FAMILY_BITS)).unwrap_or(taken)
+}
+
+/// Instances keep their leases, and new ones fill the existing leases first.
 pub(super) fn plan<'a>(
     mut desired: BTreeMap<InstanceId, Desired>,
     registered: impl Iterator<Item = &'a ResolvedInstance>,
@@ -66,7 +84,7 @@ pub(super) fn plan<'a>(
     for instance in registered {
         let (id, lease) = (&instance.key().id, family.lease_of(instance));
         known.extend(lease);
-        plan.has_lapsed |= instance.instance.lapse().is_some();
+        plan.has_lapsed |= has_lapsed(instance);
         match (lease, desired.get(id)) {
             (Some((lease, _)), Some(wanted)) if plan.update(instance, wanted, lease) => {
                 desired.remove(id);
@@ -75,13 +93,12 @@ pub(super) fn plan<'a>(
             _ => plan.removals.push((id.clone(), instance.generation())),
         }
     }
-    let mut number = 0;
     for (id, wanted) in desired {
+        let new = (0..=u8::MAX).map(|number| family.incarnation(number));
+        let mut leases = known.keys().copied().chain(new);
+        let lease = leases.find(|lease| counts.get(lease) < Some(&limits::INSTANCES_PER_LEASE_MAX));
         // The cluster refuses instances long before the last lease is full.
-        while counts.get(&family.incarnation(number)) >= Some(&limits::INSTANCES_PER_LEASE_MAX) && number < u8::MAX {
-            number += 1;
-        }
-        let lease = family.incarnation(number);
+        let lease = lease.unwrap_or(family.incarnation(u8::MAX));
         *counts.entry(lease).or_default() += 1;
         plan.registrations.push(Registration {
             id,
@@ -95,29 +112,47 @@ pub(super) fn plan<'a>(
     plan
 }
 
+/// A client gets only the liveness of an instance, and not its lapse.
+fn has_lapsed(instance: &ResolvedInstance) -> bool {
+    matches!(instance.liveness(), Liveness::Lapsed | Liveness::Suspect)
+}
+
 impl Plan {
+    /// Adds a write for each hidden availability that differs from the `written` one. It may change nothing, so call
+    /// this after [`describe`](Self::describe).
+    pub(super) fn write_hidden(&mut self, written: &Hidden) {
+        let unknown = self
+            .hidden
+            .iter()
+            .filter(|(id, state)| written.get(*id) != Some(*state));
+        self.availabilities
+            .extend(unknown.map(|(id, (_, availability))| (id.clone(), *availability)));
+    }
+
     /// Adds the changes of a registered instance. Returns false if it has to be registered anew instead: a renewal must
     /// not keep an old address, or return an outdated instance to responses.
     fn update(&mut self, instance: &ResolvedInstance, wanted: &Desired, lease: Incarnation) -> bool {
-        let (mut old, mut new) = (instance.spec().clone().into_parts(), wanted.spec.clone().into_parts());
+        let (mut old, new) = (instance.spec().clone().into_parts(), wanted.spec.clone().into_parts());
         old.holder = Holder::default();
-        if wanted.is_pod_missing {
-            new.version.clone_from(&old.version);
+        let overrides = instance.overrides();
+        if overrides.contains(OverrideKind::Weight) {
+            old.weight = new.weight;
         }
-        // Overrides change only the effective availability.
-        let is_availability_kept = instance.instance.availability() == wanted.availability;
-        if old == new && is_availability_kept {
-            return true;
-        }
+        let is_hidden = overrides.contains(OverrideKind::Disable) || overrides.contains(OverrideKind::ZoneOut);
+        let is_availability_kept = is_hidden || instance.availability() == wanted.availability;
         let has_moved = old.endpoints.as_slice()[0].address != new.endpoints.as_slice()[0].address;
-        if has_moved || instance.instance.lapse().is_some() {
+        if has_moved || (has_lapsed(instance) && (old != new || !is_availability_kept)) {
             return false;
         }
         let id = &instance.key().id;
+        if is_hidden {
+            self.hidden
+                .insert(id.clone(), (instance.generation(), wanted.availability));
+        }
         if old != new {
             self.registrations.push(Registration {
                 id: id.clone(),
-                spec: InstanceSpec::new(new).unwrap_or_else(|_| wanted.spec.clone()),
+                spec: wanted.spec.clone(),
                 lease,
                 initial: None,
             });

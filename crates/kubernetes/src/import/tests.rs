@@ -1,8 +1,9 @@
 //! Tests of the translation of slices, and of the planned writes.
 
-use quorate_client::model::{
-    Availability, Holder, InstanceId, InstanceSpec, Lapse, LeaseId, LogTime, Revision, limits,
-};
+use std::{future::ready, rc::Rc};
+
+use quorate_client::model::{Availability, Holder, InstanceId, InstanceSpec, LeaseId, Liveness, OverrideKind, limits};
+use quorate_client::{Error, Reason as Code};
 use serde_json::{Value, json};
 
 use super::{instances::Desired, plan::Plan, *};
@@ -14,7 +15,7 @@ use crate::{
 type Wanted = BTreeMap<InstanceId, Desired>;
 
 fn pod(name: &str, address: &str) -> Value {
-    json!({ "addresses": [address], "targetRef": { "kind": "Pod", "name": name, "uid": name } })
+    json!({ "addresses": [address], "targetRef": { "kind": "Pod", "name": name, "uid": "uid" } })
 }
 
 fn with(mut endpoint: Value, field: &str, value: Value) -> Value {
@@ -26,11 +27,13 @@ fn slice(endpoints: &[Value]) -> Value {
     json!({ "ports": [{ "name": "http", "port": 80 }], "endpoints": endpoints })
 }
 
-/// `labels` are those of each pod. Without them, the pods are not in the cache.
+/// All pods but `deleted` are in the cache, with these labels.
 fn translate(slices: &[Value], labels: Option<&Value>) -> (Wanted, Vec<Problem>) {
     let slices: Vec<Rc<Slice>> = slices.iter().map(|slice| Rc::new(parse(slice.clone()))).collect();
-    let pod: Option<Pod> = labels.map(|labels| parse(json!({ "metadata": { "labels": labels } })));
-    instances::of_slices(&args("").cluster_name, &slices, |_| pod.as_ref())
+    let pod: Pod = parse(json!({ "metadata": { "uid": "uid", "labels": labels.unwrap_or(&json!({})) } }));
+    instances::of_slices(&args("").cluster_name, &slices, |name| {
+        (name != "deleted").then_some(&pod)
+    })
 }
 
 fn wanted(endpoints: &[Value]) -> Wanted {
@@ -58,17 +61,19 @@ fn changes(wanted: Wanted, registered: &[ResolvedInstance]) -> Vec<String> {
 }
 
 /// The instances as Quorate returns them after their registration. A lease has its incarnation as id.
-fn registered(wanted: Wanted, lapse: Option<Lapse>) -> Vec<ResolvedInstance> {
+fn registered(wanted: Wanted, liveness: Option<Liveness>) -> Vec<ResolvedInstance> {
     let register = |registration: plan::Registration| {
         let mut spec = registration.spec.into_parts();
         spec.holder = Holder {
             owner: Some(args("").cluster_name.owner()),
             incarnation: Some(registration.lease),
         };
-        instance(registration.id.as_str(), spec, |parts| {
+        let mut instance = instance(registration.id.as_str(), spec, |parts| {
             parts.availability = registration.initial.unwrap();
-            (parts.lease, parts.lapse) = (Some(LeaseId::new(registration.lease.get())), lapse);
-        })
+            parts.lease = Some(LeaseId::new(registration.lease.get()));
+        });
+        instance.standing.liveness = liveness.unwrap_or(Liveness::Live);
+        instance
     };
     let registrations = plan_in("uid", wanted, &[]).registrations;
     registrations.into_iter().map(register).collect()
@@ -207,11 +212,49 @@ fn restart_plans_no_writes_and_finds_its_leases() {
 }
 
 #[test]
-fn deleted_pod_keeps_its_version_while_it_drains() {
-    let before = registered(wanted(&[pod("a", "10.0.0.1")]), None);
-    let terminating = with(pod("a", "10.0.0.1"), "conditions", json!({ "terminating": true }));
-    let (after, _) = translate(&[slice(&[terminating])], None);
-    assert_eq!(changes(after, &before), ["update shop/web/east.a draining"]);
+fn endpoints_of_deleted_and_replaced_pods_are_withdrawn() {
+    let [mut replaced, mut without_uid] = [pod("a", "10.0.0.1"), pod("b", "10.0.0.2")];
+    let before = registered(wanted(&[replaced.clone(), without_uid.clone()]), None);
+    replaced["targetRef"]["uid"] = json!("old");
+    without_uid["targetRef"]["uid"] = json!("");
+    let after = wanted(&[replaced, without_uid, pod("deleted", "10.0.0.3")]);
+    assert_eq!(changes(after, &before), ["deregister shop/web/east.a"]);
+}
+
+#[test]
+fn deletion_and_replacement_of_a_pod_cause_a_plan() {
+    let pod = |uid: &str| Rc::new(parse(json!({ "metadata": { "name": "a", "uid": uid } })));
+    for (new, expected) in [(None, Some("a")), (Some("2"), Some("a")), (Some("1"), None)] {
+        let (old, new) = (Some(pod("1")), new.map(pod));
+        assert_eq!(changed_pod(&Change { old, new }), expected);
+    }
+}
+
+#[tokio::test]
+async fn taken_incarnation_is_replaced_and_its_lease_is_recognized_and_filled() {
+    let pods = [pod("a", "10.0.0.1"), pod("b", "10.0.0.2")];
+    let taken = plan_in("uid", wanted(&pods), &[]).registrations[0].lease;
+    for reason in [Code::PermissionDenied, Code::InvalidArgument] {
+        let message = String::new();
+        let error = Error::Refused { reason, message };
+        let request = |incarnation| {
+            ready(if incarnation == taken {
+                Err(error.clone())
+            } else {
+                Ok(incarnation)
+            })
+        };
+        let granted = job::grant(taken, request).await.unwrap();
+        let mut spec = only(wanted(&pods[..1])).spec.into_parts();
+        (spec.holder.owner, spec.holder.incarnation) = (Some(args("").cluster_name.owner()), Some(granted));
+        let first = instance("east.a", spec, |parts| parts.lease = Some(LeaseId::new(7)));
+        let plan = plan_in("uid", wanted(&pods), &[first]);
+        assert_eq!(
+            plan.describe("shop/web"),
+            ["register shop/web/east.b 10.0.0.2:80 enabled"]
+        );
+        assert_eq!(plan.leases, [(granted, Some(LeaseId::new(7)))].into());
+    }
 }
 
 #[test]
@@ -230,14 +273,13 @@ fn new_version_is_an_update_and_new_address_a_new_instance() {
 
 #[test]
 fn outdated_instances_are_removed_before_a_lapsed_lease_is_revived() {
-    let lapse = Lapse {
-        revision: Revision::new(2),
-        at: LogTime::ZERO,
-        recent_until: LogTime::ZERO,
-    };
     let before = [pod("a", "10.0.0.1"), pod("b", "10.0.0.2"), pod("c", "10.0.0.3")];
     let after = [before[0].clone(), with(before[1].clone(), "zone", json!("z2"))];
-    let plan = plan_in("uid", wanted(&after), &registered(wanted(&before), Some(lapse)));
+    let plan = plan_in(
+        "uid",
+        wanted(&after),
+        &registered(wanted(&before), Some(Liveness::Lapsed)),
+    );
     let removed: Vec<&str> = plan.removals.iter().map(|(id, _)| id.as_str()).collect();
     assert_eq!((removed, plan.has_lapsed), (vec!["east.b", "east.c"], true));
 }
@@ -266,4 +308,45 @@ fn replaced_kubernetes_cluster_does_not_continue_the_leases_of_its_predecessor()
     let plan = plan_in("other", wanted(&pods), &registered(wanted(&pods), None));
     assert_eq!((plan.removals.len(), plan.registrations.len()), (1, 1));
     assert_eq!(plan.leases.into_values().collect::<Vec<_>>(), [None]);
+}
+
+/// An instance as a client gets it under an override: with the effective values in place of the registered ones.
+fn overridden(kind: OverrideKind) -> [ResolvedInstance; 1] {
+    let plain = registered(wanted(&[pod("a", "10.0.0.1")]), None).remove(0);
+    let mut spec = plain.spec().clone().into_parts();
+    let mut availability = Availability::Enabled;
+    match kind {
+        OverrideKind::Weight => spec.weight = "5".parse().unwrap(),
+        OverrideKind::Disable | OverrideKind::ZoneOut => availability = Availability::Disabled,
+    }
+    let mut instance = instance("east.a", spec, |parts| {
+        (parts.lease, parts.availability) = (plain.lease(), availability);
+    });
+    instance.standing.overrides = [kind].into_iter().collect();
+    [instance]
+}
+
+#[test]
+fn overrides_are_no_changes() {
+    for kind in [OverrideKind::Weight, OverrideKind::Disable, OverrideKind::ZoneOut] {
+        assert_eq!(
+            changes(wanted(&[pod("a", "10.0.0.1")]), &overridden(kind)),
+            [""; 0],
+            "{kind:?}"
+        );
+    }
+}
+
+#[test]
+fn each_change_of_a_pod_is_written_once_behind_an_override() {
+    let mut written = Hidden::new();
+    let mut writes = |ready: bool| {
+        let pod = with(pod("a", "10.0.0.1"), "conditions", json!({ "ready": ready }));
+        let mut plan = plan_in("uid", wanted(&[pod]), &overridden(OverrideKind::Disable));
+        plan.write_hidden(&written);
+        written = plan.hidden;
+        plan.availabilities.pop().map(|(_, availability)| availability)
+    };
+    let expected = [Some(Availability::Enabled), None, Some(Availability::Disabled), None];
+    assert_eq!([true, true, false, false].map(&mut writes), expected);
 }

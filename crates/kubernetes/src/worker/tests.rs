@@ -14,7 +14,7 @@ use crate::{
     testing::{args, name},
 };
 
-/// Writes of the service `refused` fail, those of `hanging` never end, and the check of `unreadable` fails.
+/// The name of a service selects how its check or its writes fail.
 #[derive(Clone, Default)]
 struct Counter {
     changed: Rc<RefCell<Vec<ServiceName>>>,
@@ -45,11 +45,18 @@ impl Direction for Counter {
     fn plan(&mut self, service: &ServiceName) -> Work<()> {
         let (log, service) = (Rc::clone(&self.writes), service.to_string());
         let check = (service == "unreadable").then(|| ready(Err(Problem::new(Reason::Denied, "no"))).boxed_local());
+        let changed = Rc::clone(&self.changed);
         let writes = async move {
             log.borrow_mut().push(service.clone());
             let mut done = Done::default();
             match service.as_str() {
                 "refused" => done.failures.push(Problem::new(Reason::Refused, "quota")),
+                "broken" => done.failures.push(Problem::new(Reason::ServerError, "500")),
+                "down" => done.failures.push(Problem::new(Reason::Unavailable, "503")),
+                "busy" => {
+                    changed.borrow_mut().push(name("busy"));
+                    sleep(Duration::from_secs(1)).await;
+                }
                 "hanging" => pending().await,
                 _ => done.writes = 1,
             }
@@ -151,4 +158,20 @@ async fn single_pass_fails_if_a_side_cannot_be_listed() {
     };
     let expected = (Some(false), "export shop: unavailable: down\n".to_owned());
     assert_eq!(counter.run("--purge").await, expected);
+}
+
+#[tokio::test(start_paused = true)]
+async fn repeated_server_errors_are_settled_and_an_outage_is_not() {
+    let counter = Counter::with_changes(&["broken", "down"]);
+    counter.run("").await;
+    // The first three of the eight attempts are not settled.
+    assert_eq!(counter.writes_of("broken"), 8);
+    assert_eq!(*counter.settled.borrow(), ["broken"; 5]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn job_is_settled_although_its_service_has_changed_again() {
+    let counter = Counter::with_changes(&["busy"]);
+    counter.run("").await;
+    assert!(counter.settled.borrow().len() > 1);
 }
