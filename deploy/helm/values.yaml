@@ -118,6 +118,7 @@ sync:
   endpoints: []
   caSecret: ""
   logFormat: text
+  logLevel: info
   resources:
     requests: {cpu: 50m, memory: 128Mi}
 

@@ -86,6 +86,8 @@ WRONG_VALUES = {
     "sync.export={db}": "sync/export",
     "sync.export={*/db}": "sync/export",
     "sync.keepEmpty=1d": "sync/keepEmpty",
+    "sync.leaseTtl=1s": "sync/leaseTtl",
+    "sync.logLevel=loud": "sync/logLevel",
     "sync.purge=true": "sync.enabled",
     f"{SYNC},sync.purge=true,stopped=true": "stopped",
     f"{SYNC},{SECURE}": "sync.tokenSecret",

@@ -27,6 +27,7 @@ containers:
       - --lease-ttl={{ $sync.leaseTtl }}
       - --keep-empty={{ $sync.keepEmpty }}
       - --log-format={{ $sync.logFormat }}
+      - --log-level={{ $sync.logLevel }}
       - {{ index . 1 | quote }}
     resources: {{ toJson $sync.resources }}
     env:
