@@ -224,6 +224,24 @@ async fn manual_acknowledgement_disables_the_automatic_one() {
 }
 
 #[tokio::test]
+async fn checkpoint_acknowledges_only_the_earlier_events() {
+    let mut members = MockMembers::default();
+    let (address, member) = members.start(&[]);
+    let client = client(&[&address], Duration::from_secs(60));
+    let mut watcher = client.watch_namespace(Filter::default()).acknowledge_by_hand().open();
+    let mock = &member.watches;
+    mock.wait_for_messages(1, 2).await;
+    assert!(watcher.checkpoint().is_none());
+    mock.send(1, Told::Reset(reset(5, &[]))).await;
+    mock.send(1, Told::Batch(batch(6, vec![put(&instance("a"))]))).await;
+    assert_eq!(next_summary(&mut watcher).await, "reset 5 0");
+    let checkpoint = watcher.checkpoint().unwrap();
+    assert_eq!(next_summary(&mut watcher).await, "batch 6 1");
+    watcher.acknowledge_checkpoint(checkpoint);
+    assert_eq!(describe(&mock.wait_for_messages(1, 3).await)[2..], ["acknowledge 1 5"]);
+}
+
+#[tokio::test]
 async fn watch_resumes_on_another_member_from_the_last_event() {
     for reason in [
         None,
