@@ -122,6 +122,29 @@ sync:
   resources:
     requests: {cpu: 50m, memory: 128Mi}
 
+# A pod for each mirror, by its name: see docs/several-clusters.md. Only `from` or `to` is required.
+mirrors: {}
+#  west:
+#    # The other registry, as the source or the target: endpoints of Quorate with commas, or consul://HOST:PORT.
+#    from: west.example.com:7300
+#    standby: false
+#    namespaces: [default]
+#    # Lets a comparison remove most of the copies. Unset it afterwards.
+#    allowRemoval: false
+#    # Stops the mirror, and removes its copies.
+#    remove: false
+#    # The token for the members of this release.
+#    tokenSecret: ""
+#    # For the other registry: Secrets with the keys token, ca.crt, and tls.crt and tls.key.
+#    remote:
+#      tokenSecret: ""
+#      caSecret: ""
+#      certSecret: ""
+#      # TLS with the public authorities of the image.
+#      tls: false
+#    resources:
+#      requests: {cpu: 50m, memory: 128Mi}
+
 # Objects for the Prometheus Operator. `labels` are those by which your Prometheus selects them.
 serviceMonitor:
   enabled: false

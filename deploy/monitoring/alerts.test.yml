@@ -476,3 +476,69 @@ tests:
             value: 1
           - labels: '{alertname="QuorateServiceBelowMinimum", namespace="default", service="empty"}'
             value: 1
+
+  - name: copies are suspect for two minutes
+    interval: 1m
+    input_series:
+      - series: quorate_mirror_suspect_copies{job="quorate", instance="1", origin="stopped", namespace="default"}
+        values: 0 20 20 20
+      - series: quorate_mirror_suspect_copies{job="quorate", instance="2", origin="stopped", namespace="default"}
+        values: 0 20 20 20
+      - series: quorate_mirror_suspect_copies{job="quorate", instance="1", origin="restarted", namespace="default"}
+        values: 0 0 20 20
+      - series: quorate_mirror_suspect_copies{job="quorate", instance="1", origin="current", namespace="default"}
+        values: 0x3
+    promql_expr_test:
+      - expr: count by (alertname, origin) (ALERTS{alertstate="firing"})
+        eval_time: 3m
+        exp_samples:
+          - labels: '{alertname="QuorateCopiesSuspect", origin="stopped"}'
+            value: 1
+
+  - name: a mirror does not respond for two minutes, and counts as no member
+    interval: 1m
+    input_series:
+      - series: up{job="mirror-quorate", instance="down"}
+        values: 1 0 0 0
+      - series: up{job="mirror-quorate", instance="restarted"}
+        values: 1 1 0 0
+      - series: up{job="mirror-other", instance="down"}
+        values: 0x3
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 3m
+        exp_samples:
+          - labels: '{alertname="QuorateMirrorDown", instance="down"}'
+            value: 1
+
+  - name: a mirror is not current for three minutes, also across restarts
+    interval: 30s
+    input_series:
+      - series: quorate_mirror_current{job="mirror-quorate", instance="1", origin="cut-off", namespace="default"}
+        values: 1 0x7
+      - series: quorate_mirror_current{job="mirror-quorate", instance="2", origin="failing", namespace="default"}
+        values: 0 0 stale 0 stale 0 stale 0 stale
+      - series: quorate_mirror_current{job="mirror-quorate", instance="3", origin="brief", namespace="default"}
+        values: 1 1 1 1 0 0 0 0 0
+    promql_expr_test:
+      - expr: count by (alertname, origin) (ALERTS{alertstate="firing"})
+        eval_time: 4m
+        exp_samples:
+          - labels: '{alertname="QuorateMirrorNotCurrent", origin="cut-off"}'
+            value: 1
+          - labels: '{alertname="QuorateMirrorNotCurrent", origin="failing"}'
+            value: 1
+
+  - name: a mirror withholds removals for a minute
+    interval: 1m
+    input_series:
+      - series: quorate_mirror_withheld_removals{job="mirror-quorate", instance="1", origin="stopped", namespace="default"}
+        values: 0 12 12
+      - series: quorate_mirror_withheld_removals{job="mirror-quorate", instance="2", origin="brief", namespace="default"}
+        values: 0 0 12
+    promql_expr_test:
+      - expr: count by (alertname, origin) (ALERTS{alertstate="firing"})
+        eval_time: 2m
+        exp_samples:
+          - labels: '{alertname="QuorateMirrorWithholdsRemovals", origin="stopped"}'
+            value: 1

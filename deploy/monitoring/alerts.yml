@@ -1,6 +1,7 @@
 # Prometheus alerts for Quorate.
 #
 # Each cluster needs a scrape job of its own, with a name that begins with `quorate`.
+# The name of a job for mirrors begins with `mirror-quorate`.
 # `critical` means that clients are affected. `warning` means that a cluster needs attention within a day.
 # `runbook` is the section that explains the causes and what to do.
 #
@@ -247,6 +248,52 @@ groups:
           summary: xDS clients of {{ $labels.job }} reject responses
           description: The clients of {{ $value }} streams may call instances that are gone. `quorate xds clients` shows their messages.
           runbook: docs/troubleshooting.md#an-xds-client-rejects-responses
+
+  - name: quorate-copies
+    rules:
+      - alert: QuorateCopiesSuspect
+        expr: max by (job, origin, namespace) (quorate_mirror_suspect_copies) > 0
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: The copies from {{ $labels.origin }} in {{ $labels.job }} are not renewed
+          description: "{{ $value }} copies in {{ $labels.namespace }} may be outdated, and are removed after 24 hours. The mirror is stopped, or its source is not current."
+          runbook: docs/several-clusters.md#partitions-and-stopped-mirrors
+
+  # The metrics of the mirrors themselves. No member reports on copies in Consul.
+  - name: quorate-mirrors
+    rules:
+      - alert: QuorateMirrorDown
+        expr: up{job=~"mirror-quorate.*"} == 0
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: The mirror at {{ $labels.instance }} does not respond
+          description: It is stopped, or fails at each start. Its target keeps the copies, which become outdated.
+          runbook: docs/several-clusters.md#errors
+
+      # Not by the value alone: a mirror that fails at each start has no series between its attempts.
+      - alert: QuorateMirrorNotCurrent
+        expr: max_over_time(quorate_mirror_current[1m]) == 0
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: The mirror {{ $labels.origin }} is not current in {{ $labels.namespace }}
+          description: It cannot read its source or write to its target, which keeps outdated copies. Its log names the cause.
+          runbook: docs/several-clusters.md#errors
+
+      - alert: QuorateMirrorWithholdsRemovals
+        expr: quorate_mirror_withheld_removals > 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: The mirror {{ $labels.origin }} does not remove copies in {{ $labels.namespace }}
+          description: "{{ $value }} copies have no instance at the source, and stay in the target until an operator decides."
+          runbook: docs/several-clusters.md#a-stopped-comparison
 
   - name: quorate-tokens
     rules:

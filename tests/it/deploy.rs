@@ -5,13 +5,14 @@ use std::{
     fs,
 };
 
-use quorate_tests::{Finished, run, run_with};
+use quorate_tests::{Finished, Loopback, run, run_with};
 use serde_json::Value;
 use tempfile::TempDir;
 
 use crate::tree;
 
 const UNIT: &str = "deploy/quorate.service";
+const MIRROR_UNIT: &str = "deploy/quorate-mirror@.service";
 const COMPOSE: &str = "deploy/compose.yaml";
 
 /// The path of the configuration that the unit uses, and that of the example in the repository.
@@ -29,7 +30,7 @@ async fn systemd_unit_starts_a_node_with_the_example_configuration() {
 
 #[tokio::test]
 async fn systemd_unit_stops_at_a_configuration_error_and_restarts_after_any_other_failure() {
-    let unit = unit();
+    let unit = unit(UNIT);
     assert_eq!(unit["Restart"], "on-failure");
     assert_eq!(unit["StartLimitIntervalSec"], "0", "restarts are not limited");
     // `ExecStartPre` would fail first, and `RestartPreventExitStatus` does not apply to it.
@@ -55,6 +56,27 @@ async fn systemd_unit_stops_at_a_configuration_error_and_restarts_after_any_othe
     let finished = start("data_dir = \"/dev/null\"\n").await;
     finished.assert_stderr_line(&["/dev/null"]);
     assert!(!stops_at(&finished), "{finished:?}");
+}
+
+#[tokio::test]
+async fn mirror_unit_stops_at_invalid_options_and_restarts_while_a_side_is_unreachable() {
+    let unit = unit(MIRROR_UNIT);
+    assert_eq!(unit["Restart"], "on-failure");
+    assert_eq!(unit["StartLimitIntervalSec"], "0", "restarts are not limited");
+    assert_eq!(unit["RestartPreventExitStatus"], USAGE.to_string());
+    let host = Loopback::claim();
+    let [own, remote] = [7_300, 7_301].map(|port| host.port(port).to_string());
+    for (options, stops) in [
+        ("--standby".to_owned(), true),
+        (format!("--from {remote} --timeout 100ms"), false),
+        (format!("--to consul://{remote} --timeout 100ms"), false),
+    ] {
+        let command = unit["ExecStart"].replace("%i", "east");
+        let command = command.replace("$MIRROR_OPTIONS", &options);
+        let finished = run_with(command.split(' ').skip(1), &[("QUORATE_ENDPOINTS", &own)]).await;
+        assert_ne!(finished.code(), Some(0), "{options}: {finished:?}");
+        assert_eq!(finished.code() == Some(USAGE), stops, "{options}: {finished:?}");
+    }
 }
 
 #[tokio::test]
@@ -155,16 +177,16 @@ async fn all_keys_of_the_example_configuration_are_valid_also_those_commented_ou
 
 /// Runs the command of the unit with another configuration file and additional arguments.
 async fn start_unit(config: &str, more: &[&str]) -> Finished {
-    let command = unit()["ExecStart"].replace(INSTALLED_CONFIG, config);
+    let command = unit(UNIT)["ExecStart"].replace(INSTALLED_CONFIG, config);
     let arguments = command
         .strip_prefix("/usr/local/bin/quorate ")
         .expect("the command runs the binary");
     run(arguments.split(' ').chain(more.iter().copied())).await
 }
 
-/// The settings of the unit. If a setting is repeated, the last one counts.
-fn unit() -> BTreeMap<String, String> {
-    let text = tree::file(UNIT).text;
+/// The settings of a unit. If a setting is repeated, the last one counts.
+fn unit(path: &str) -> BTreeMap<String, String> {
+    let text = tree::file(path).text;
     let lines = text.lines().filter(|line| !line.starts_with('#'));
     let settings = lines.filter_map(|line| line.split_once('='));
     settings

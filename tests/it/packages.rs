@@ -222,8 +222,16 @@ fn package_restarts_no_member_when_it_is_upgraded_and_keeps_the_data_when_it_is_
     );
     root.run(Path::new("/etc/quorate/services.d"), &script);
 
+    let unit = fs::read_to_string(root.join("/usr/lib/systemd/system/quorate-mirror@.service")).unwrap();
+    assert!(unit.contains("\nUser=quorate-mirror\n") && unit.contains("\nExecStart=/usr/bin/quorate mirror "));
+    let as_mirror = "chroot --userspec quorate-mirror:quorate-mirror /";
+    let script = format!("{as_mirror} ls /etc/quorate/mirrors && ! {as_mirror} ls /var/lib/quorate");
+    root.run(Path::new("/"), &script);
+
     root.run(Path::new("/"), "dpkg --purge quorate");
-    assert!(calls().contains("disable --now quorate.service quorate-backup.service quorate-agent.service"));
+    let stops = "disable --now quorate.service quorate-backup.service quorate-agent.service\n\
+                 stop quorate-mirror@*.service\ndisable quorate-mirror@.service\n";
+    assert!(calls().contains(stops));
     assert!(root.join("/var/lib/quorate/data").exists() && !root.join("/etc/quorate").exists());
 }
 
@@ -249,7 +257,8 @@ fn packages_contain_licences_and_install_if_the_user_or_the_group_exists() {
              dpkg --install target/packages/quorate_*\"$(dpkg --print-architecture)\".deb\n\
              test \"$(stat -c %U:%G /var/lib/quorate)\" = {USER}\n\
              mkdir /tarball\n\
-             tar -xf target/packages/quorate-*\"$(uname -m)\"*.tar.gz --strip-components=1 -C /tarball"
+             tar -xf target/packages/quorate-*\"$(uname -m)\"*.tar.gz --strip-components=1 -C /tarball\n\
+             test -f /tarball/quorate-mirror@.service"
         );
         root.run(&repository(), &script);
         assert_licences(&root.join("/usr/share/doc/quorate"));

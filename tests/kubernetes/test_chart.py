@@ -34,6 +34,18 @@ ALL_OPTIONS = {
         "acceptCluster": "ab" * 16,
         "tokenSecret": "sync",
     },
+    "mirrors": {
+        "1": {"to": "consul+https://consul.example.com", "tokenSecret": "one", "remote": {"tls": True}},
+        "x" * 28 + "-tls": {
+            "from": "a.example.com:7300,[2001:db8::1]:7300",
+            "standby": True,
+            "namespaces": ["default", "shop"],
+            "allowRemoval": True,
+            "tokenSecret": "long",
+            "remote": {"tokenSecret": "west", "caSecret": "west", "certSecret": "west-client"},
+            "resources": {"limits": {"memory": "256Mi"}},
+        },
+    },
     "resources": {"limits": {"memory": "1Gi"}},
     "requireSeparateNodes": True,
     "nodeSelector": {"kubernetes.io/os": "linux"},
@@ -47,6 +59,7 @@ ALL_OPTIONS = {
 
 SECURE = "access.adminSecret=a,tls.peerSecret=p"
 SYNC = "sync.enabled=true,sync.clusterName=east,sync.import={default}"
+MIRROR = "mirrors.west.from=west.example.com"
 ONLY_SYNC = f"{SYNC},sync.only=true,sync.endpoints={{quorate.example.com:7300}}"
 
 # Each with the text that its error must contain.
@@ -96,6 +109,19 @@ WRONG_VALUES = {
     f"{SYNC},sync.caSecret=ca": "sync.only",
     f"{ONLY_SYNC},dns.enabled=true": "dns.enabled",
     f"{ONLY_SYNC},tls.serverSecret=s": "tls.serverSecret",
+    f"{ONLY_SYNC},{MIRROR}": "mirrors",
+    "mirrors.West.from=a": "West",
+    "mirrors.local.from=a": "local",
+    "mirrors.west.form=a": "form",
+    "mirrors.west.standby=true": "`from` or `to`",
+    f"{MIRROR},mirrors.west.to=a": "`from` or `to`",
+    f"{MIRROR},mirrors.west.namespaces={{*}}": "west/namespaces",
+    f"{MIRROR},mirrors.west.remove=true,stopped=true": "stopped",
+    f"{MIRROR},mirrors.west.tokenSecret=w": "access.adminSecret",
+    f"{MIRROR},{SECURE}": "mirrors.west.tokenSecret",
+    f"{MIRROR},{SECURE},mirrors.west.tokenSecret=a": "must differ",
+    "mirrors.new.to=consul://a,mirrors.new.standby=true": "mirrors.new.standby",
+    "mirrors.old.from=consul://a,mirrors.old.namespaces={a,b}": "mirrors.old.namespaces",
 }
 
 
@@ -117,6 +143,8 @@ class Chart(release.Namespace):
             ("quorate", "-f all.json --set restore.snapshot=newest"),
             ("1.2", "--set replicas=1,backup.enabled=true,backup.existingClaim=old,serviceMonitor.enabled=true"),
             ("x" * 53, "-f all.json"),
+            ("x" * 53, "-f all.json --set mirrors.1.remove=true"),
+            ("quorate", f"--set {MIRROR}"),
             ("1.2", f"--set '{ONLY_SYNC},sync.purge=true,sync.exportAs=service-entry,sync.export={{default/*}}'"),
         ]:
             with self.subTest(name=name, values=values):
@@ -138,6 +166,15 @@ class Chart(release.Namespace):
             (arguments,) = (step["args"] for step in steps if step["name"] == "consul-role")
             self.assertEqual("--no-key-rules" in arguments, removes)
 
+    def test_role_of_a_mirror_has_only_the_rules_of_its_direction(self) -> None:
+        jobs = self.render("quorate deploy/helm -f all.json", "Job")
+        steps = [step for job in jobs for step in job["spec"]["template"]["spec"].get("initContainers", [])]
+        rules = {step["name"]: step["args"][3:-2] for step in steps}
+        self.assertEqual(rules["mirror-1-role"], ["read default/*", "--no-key-rules", "--no-mirror-rules"])
+        name = "x" * 28 + "-tls"
+        expected = [f"mirror {name} default/*", f"mirror {name} shop/*", "--no-key-rules"]
+        self.assertEqual(rules[f"mirror-{name}-role"], expected)
+
     def test_eureka_port_is_off_by_default_and_needs_no_default_token(self):
         for values, is_on in [(SECURE, False), (f"{SECURE},eureka.enabled=true", True)]:
             rendered = self.shell(f"helm template quorate deploy/helm --set {values}")
@@ -153,7 +190,7 @@ class Chart(release.Namespace):
         (rendered,) = self.render(f"main {package} -f all.json", "PrometheusRule")
         (self.directory / "rules.json").write_text(json.dumps(rendered["spec"]))
         self.shell("promtool check rules rules.json")
-        monitor, of_sync = self.render(f"main {package} -f all.json", "ServiceMonitor")
+        of_mirrors, monitor, of_sync = self.render(f"main {package} -f all.json", "ServiceMonitor")
         job = monitor["spec"]["endpoints"][0]["relabelings"][0]["replacement"]
         self.assertEqual(job, f"quorate-main.{self.namespace}")
         of_members, of_services = monitor["spec"]["endpoints"]
@@ -166,8 +203,10 @@ class Chart(release.Namespace):
         }
         self.assertEqual(of_services, {**of_members, **differences})
         groups = yaml.safe_load((REPOSITORY / "deploy/monitoring/alerts.yml").read_text())["groups"]
+        jobs = {"quorate-mirrors": of_mirrors["spec"]["endpoints"][0]["relabelings"][0]["replacement"]}
+        self.assertEqual(jobs["quorate-mirrors"], f"mirror-{job}")
         expected = [
-            {**rule, "expr": f'({rule["expr"].strip()}) and on (job) up{{job="{job}"}}'}
+            {**rule, "expr": f'({rule["expr"].strip()}) and on (job) up{{job="{jobs.get(group["name"], job)}"}}'}
             for group in groups
             for rule in group["rules"]
             if rule["alert"] != "QuorateGuardRaised"
@@ -190,6 +229,7 @@ class Chart(release.Namespace):
             self.shell("promtool test rules case.json")
 
         services = [found["metadata"] for found in self.render(f"main {package} -f all.json", "Service")]
-        for selecting, name in [(monitor, "quorate-main-members"), (of_sync, "quorate-main-sync")]:
+        for selecting, name in [(monitor, "members"), (of_sync, "sync"), (of_mirrors, "mirrors")]:
             selector = selecting["spec"]["selector"]["matchLabels"].items()
-            self.assertEqual([found["name"] for found in services if selector <= found["labels"].items()], [name])
+            selected = [found["name"] for found in services if selector <= found["labels"].items()]
+            self.assertEqual(selected, [f"quorate-main-{name}"])

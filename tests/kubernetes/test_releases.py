@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import contextlib
+import http.client
 import json
 import socket
 import struct
@@ -75,6 +77,36 @@ class Releases(release.Namespace):
             self.assertEqual(self.endpoints("quorate-xds", "grpc-xds"), ([survivor], 7300))
             self.assertEqual(self.endpoints("quorate-dns", "dns"), ([survivor], port))
             self.assertTrue(resolves(survivor, port, "web.service.quorate"))
+
+    def test_mirror_of_the_manual_copies_from_a_secure_cluster_and_removes_its_copies(self) -> None:
+        *preparation, installation = manual("TLS and tokens")
+        self.follow([*preparation, "echo 'replicas: 1' >>values.yaml", installation])
+        # The other cluster shares the CA and the administrator's token, so that `Release` can use it.
+        host = f"quorate-west.{self.namespace}.svc"
+        members = f"'*.quorate-west-members.{self.namespace}.svc'"
+        self.shell("mkdir west && cp certificates/ca*.pem west && cp west/ca.pem west-ca.pem")
+        self.shell(f"quorate tls issue server --dir west {host} {members}")
+        files = {"ca.crt": "west/ca.pem", "tls.crt": "west/server.pem", "tls.key": "west/server-key.pem"}
+        self.put_secret("west-server", files)
+        values = "backup.enabled=false,tls.serverSecret=west-server"
+        self.shell(f"helm install west deploy/helm -f values.yaml --set {values} --wait")
+        east, west = Release(self), Release(self, "quorate-west")
+        eventually("a write", lambda: west.register("web", "web-1"))
+        west.execute(0, "role", "set", "export", "read default/*")
+        (self.directory / "source.token").write_text(west.execute(0, "token", "create", "--role", "export"))
+
+        *start, removal = (command.replace("west.example.com", host) for command in manual("Mirrors"))
+        self.follow(start)
+        self.assertEqual(east.instances(0, "web"), {"west.web-1"})
+        (address,), port = self.endpoints("quorate-mirrors", "http")
+        with contextlib.closing(http.client.HTTPConnection(address, port, timeout=10)) as connection:
+            connection.request("GET", "/metrics")
+            self.assertRegex(connection.getresponse().read().decode(), r"quorate_mirror_current{.*} 1")
+
+        east.register("web", "web-2")
+        self.follow([removal])
+        self.assertEqual(self.get("deployment/quorate-mirror-west")["spec"]["replicas"], 0)
+        self.assertEqual(east.instances(0, "web"), {"web-2"})
 
     def test_default_release_survives_a_wrong_setting_and_a_new_installation(self):
         (installation,) = (command for command in manual("Install") if command.startswith("helm"))

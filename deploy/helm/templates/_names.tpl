@@ -45,6 +45,13 @@ labels:
 {{ if or .Values.stopped .Values.restore.snapshot }}true{{ end }}
 {{- end }}
 
+{{/* Takes the root and the name of a mirror. Returns the suffix of its Deployment, with a hash if it is too long. */}}
+{{- define "quorate.mirrorSuffix" -}}
+{{- $name := index . 1 -}}
+{{- $isLong := gt (len (print (include "quorate.name" (index . 0)) "-mirror-" $name)) 63 -}}
+-mirror-{{ ternary (sha256sum $name | trunc 8) $name $isLong }}
+{{- end }}
+
 {{- define "quorate.backupClaim" -}}
 {{ .Values.backup.existingClaim | default (print (include "quorate.name" .) "-backup") }}
 {{- end }}

@@ -47,9 +47,11 @@ securityContext:
   secret:
     secretName: {{ quote $secret }}
     defaultMode: 288 # 0440
-    {{- if eq $volume "ca" }}
+    {{- if has $volume (list "ca" "remote-ca") }}
     items: [{key: ca.crt, path: ca.crt}]
-    {{- else if hasSuffix "tls" $volume }}
+    {{- else if eq $volume "remote-cert" }}
+    items: [{key: tls.crt, path: tls.crt}, {key: tls.key, path: tls.key}]
+    {{- else if has $volume (list "tls" "peer-tls") }}
     items: [{key: ca.crt, path: ca.crt}, {key: tls.crt, path: tls.crt}, {key: tls.key, path: tls.key}]
     {{- else }}
     items: [{key: token, path: token}]

@@ -17,10 +17,26 @@
 {{- end -}}
 {{- end -}}
 
+{{- $options := pick .Values "dns" "consul" "eureka" "backup" "serviceMonitor" (ternary "" "sync" (not (empty .Values.sync.only))) -}}
+{{- range $name, $mirror := .Values.mirrors -}}
+{{- $path := print "mirrors." $name -}}
+{{- $isConsul := regexMatch "^consul([+]https)?://" ($mirror.from | default $mirror.to | toString) -}}
+{{- if eq (hasKey $mirror "from") (hasKey $mirror "to") -}}
+{{- fail (printf "%s needs either `from` or `to`, the address of the other registry" $path) -}}
+{{- else if and $mirror.standby $isConsul $mirror.to -}}
+{{- fail (printf "%s.standby needs a Quorate cluster as its target: Consul has no standby copies" $path) -}}
+{{- else if and $isConsul (gt (len (default list $mirror.namespaces)) 1) -}}
+{{- fail (printf "%s.namespaces must have one namespace, because Consul has none" $path) -}}
+{{- else if and $mirror.remove (include "quorate.stopped" $) -}}
+{{- fail (printf "%s.remove cannot run while `stopped` or restore.snapshot stops all pods" $path) -}}
+{{- end -}}
+{{- $_ := set $options $path (dict "enabled" true "tokenSecret" $mirror.tokenSecret) -}}
+{{- end -}}
+
 {{- if .Values.sync.only -}}
 {{- $forMembers := dict "access.adminSecret" $access.adminSecret "tls.serverSecret" .Values.tls.serverSecret
-    "tls.peerSecret" .Values.tls.peerSecret "restore.snapshot" .Values.restore.snapshot -}}
-{{- range $name, $option := omit .Values "sync" "serviceMonitor" "global" -}}
+    "tls.peerSecret" .Values.tls.peerSecret "restore.snapshot" .Values.restore.snapshot "mirrors" .Values.mirrors -}}
+{{- range $name, $option := omit .Values "sync" "mirrors" "serviceMonitor" "global" -}}
 {{- if kindIs "map" $option }}{{ $_ := set $forMembers (print $name ".enabled") $option.enabled }}{{ end -}}
 {{- end -}}
 {{- range $name, $value := $forMembers -}}
@@ -36,7 +52,7 @@
 {{- end -}}
 
 {{- $users := dict (toString $access.adminSecret) "access.adminSecret" -}}
-{{- range $name, $option := pick .Values "dns" "consul" "eureka" "backup" "serviceMonitor" (ternary "" "sync" (not (empty .Values.sync.only))) -}}
+{{- range $name, $option := $options -}}
 {{- if and $option.enabled $option.tokenSecret (not $access.adminSecret) -}}
 {{- fail (printf "%s.tokenSecret needs access.adminSecret" $name) -}}
 {{- end -}}

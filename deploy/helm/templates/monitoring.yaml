@@ -49,11 +49,12 @@ spec:
 {{- $groups := list }}
 {{- range $group := $all }}
 {{- $rules := list }}
+{{- $groupJob := ternary (print "mirror-" $job) $job (eq $group.name "quorate-mirrors") }}
 {{- range $group.rules }}
 {{- $unknown = without $unknown .alert }}
 {{- if not (has .alert $without) }}
 {{- /* Each release alerts only for its own cluster. */}}
-{{- $rules = append $rules (set . "expr" (printf "(%s) and on (job) up{job=%q}" (trim .expr) $job)) }}
+{{- $rules = append $rules (set . "expr" (printf "(%s) and on (job) up{job=%q}" (trim .expr) $groupJob)) }}
 {{- end }}
 {{- end }}
 {{- if $rules }}

@@ -15,6 +15,14 @@
 {{- $_ := set $rules "sync" (uniq $needed) }}
 {{- if not .only }}{{ $_ := set $options "sync" . }}{{ end }}
 {{- end }}
+{{- range $name, $mirror := .Values.mirrors }}
+{{- $user := print "mirror-" $name }}
+{{- $right := ternary (print "mirror " $name) "read" (hasKey $mirror "from") }}
+{{- $needed := list }}
+{{- range $mirror.namespaces | default (list "default") }}{{ $needed = append $needed (printf "%s %s/*" $right .) }}{{ end }}
+{{- $_ := set $rules $user $needed }}
+{{- $_ := set $options $user (dict "enabled" true "tokenSecret" $mirror.tokenSecret) }}
+{{- end }}
 {{- range $user, $option := $options }}
 {{- if and $option.enabled $option.tokenSecret }}
 {{- $role := print "chart-" $user }}
@@ -23,6 +31,10 @@
 {{- /* Without this flag, a role would keep its former rules for keys. */}}
 {{- if not (regexMatch "(^|\n)key-" (get $rules $user | join "\n")) }}
 {{- $set = append $set "--no-key-rules" }}
+{{- end }}
+{{- /* The same applies to a mirror that has changed its direction. */}}
+{{- if and (hasPrefix "mirror-" $user) (hasPrefix "read " (first (get $rules $user))) }}
+{{- $set = append $set "--no-mirror-rules" }}
 {{- end }}
 {{- $steps = append $steps (dict "name" (print $user "-role") "args" $set) }}
 {{- $create := list "token" "create" "--role" $role "--from-file" (printf "/etc/quorate/%s/token" $user) }}
