@@ -165,6 +165,7 @@ async fn writes_items_of_batches_and_refusals_are_recorded() {
         name: "reader".to_owned(),
         rules: vec!["read default/*".to_owned()],
         key_rules: None,
+        mirror_rules: None,
     };
     let role = access::SetRoleRequest { role: Some(role) };
     admin.set_role(with_token(ADMIN_TOKEN, role)).await.unwrap();

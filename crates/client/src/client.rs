@@ -22,6 +22,7 @@ mod batch;
 mod governance;
 mod leases;
 mod members;
+mod mirrors;
 mod operator;
 mod pick;
 mod reads;

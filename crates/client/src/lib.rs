@@ -248,12 +248,12 @@ pub use response::{
     EnforcementSet, EventKind, Explained, GuardDropped, GuardRaised, GuardState, Header, InstanceUpdated, Instances,
     Laggard, LaggingSession, Leader, LeaderTransferred, LeaseGranted, LeaseReport, LeaseRevoked, LeaseState,
     LeaseStatus, ListenerSecurity, Member, MemberAdded, MemberList, MemberObservation, MemberRemoved, MemberVersion,
-    NameSource, NamespaceSummary, Observation, OverrideCleared, OverrideSet, OverrideState, Overrides, PeerSecurity,
-    Picked, ProcessStatus, Propagation, RefusedCaller, RefusedCallers, RegisterChange, Registered, Renewed, Role,
-    RoleDeleted, RoleSet, SecurityStatus, ServiceConfig, ServiceConfigured, ServiceEvent, ServiceMetrics,
-    ServiceSummary, SettingsSet, SettingsState, SilentMember, Status, StatusReport, TargetRole, Timeline, TokenCreated,
-    TokenRevoked, TokenState, TokenStored, UpgradeFinished, UpgradeReport, UpgradeStatus, VersionOverrideState,
-    XdsClient, XdsRejection,
+    NameSource, NamespaceSummary, Observation, OriginStatus, OverrideCleared, OverrideSet, OverrideState, Overrides,
+    PeerSecurity, Picked, ProcessStatus, Propagation, RefusedCaller, RefusedCallers, RefusedCopy, RegisterChange,
+    Registered, Renewed, Role, RoleDeleted, RoleSet, SecurityStatus, ServiceConfig, ServiceConfigured, ServiceEvent,
+    ServiceMetrics, ServiceSummary, SettingsSet, SettingsState, SilentMember, Status, StatusReport, TargetRole,
+    Timeline, TokenCreated, TokenRevoked, TokenState, TokenStored, UpgradeFinished, UpgradeReport, UpgradeStatus,
+    VersionOverrideState, XdsClient, XdsRejection,
 };
 pub use service_cache::{CacheBuilder, CacheState, ServiceCache};
 pub use service_channel::{ChannelBuilder, INSTANCE_WAIT_DEFAULT, ServiceChannel, ServiceUri};

@@ -17,6 +17,7 @@ mod guard;
 mod lease;
 mod members;
 mod metrics;
+mod mirrors;
 mod operator;
 mod parse;
 mod pick;
@@ -37,6 +38,7 @@ pub use guard::{GuardDropped, GuardRaised, GuardState};
 pub use lease::{LeaseGranted, LeaseReport, LeaseRevoked, LeaseState, Renewed};
 pub use members::{LeaderTransferred, MemberAdded, MemberList, MemberRemoved, TargetRole};
 pub use metrics::ServiceMetrics;
+pub use mirrors::{OriginStatus, RefusedCopy};
 pub use operator::{
     OverrideCleared, OverrideSet, OverrideState, Overrides, ServiceConfig, ServiceConfigured, SettingsSet,
     SettingsState, VersionOverrideState,

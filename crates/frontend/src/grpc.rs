@@ -11,6 +11,7 @@ mod leases;
 mod limits;
 mod locks;
 mod methods;
+mod mirrors;
 mod operator;
 mod plain_text;
 mod propagation;
@@ -23,7 +24,7 @@ mod xds;
 use quorate_proto::{
     cluster::{
         access_server::AccessServer, cluster_server::ClusterServer, governance_server::GovernanceServer,
-        operator_server::OperatorServer, xds_server::XdsServer,
+        mirrors_server::MirrorsServer, operator_server::OperatorServer, xds_server::XdsServer,
     },
     registry::{
         keys_server::KeysServer, leases_server::LeasesServer, locks_server::LocksServer,
@@ -42,6 +43,7 @@ use keys::KeysService;
 use leases::LeasesService;
 use limits::Limits;
 use locks::LocksService;
+use mirrors::MirrorsService;
 use operator::OperatorService;
 use registry::{RESOLVE_PATH, RegistryService, ResolveService};
 use watches::{WATCH_PATH, WatchService};
@@ -76,6 +78,7 @@ pub fn services(registry: &Registry, serving: watch::Receiver<bool>, stopping: &
         .add_service(OperatorServer::new(OperatorService).max_decoding_message_size(len_max))
         .add_service(AccessServer::new(AccessService).max_decoding_message_size(len_max))
         .add_service(GovernanceServer::new(GovernanceService).max_decoding_message_size(len_max))
+        .add_service(MirrorsServer::new(MirrorsService { limits }).max_decoding_message_size(len_max))
         .add_service(XdsServer::new(XdsService).max_decoding_message_size(len_max))
         .add_service(health::service(serving, stopping.clone()).max_decoding_message_size(limits.name_request_len_max));
     // These two encode their responses without the generated code.

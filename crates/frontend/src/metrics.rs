@@ -71,6 +71,7 @@ fn render(
         status,
         guards,
         namespaces,
+        origins,
         keys,
         sessions,
         consensus,
@@ -101,6 +102,7 @@ fn render(
         for (name, counts) in namespaces.iter().take(NAMESPACES_MAX) {
             record_namespace(name, *counts);
         }
+        origins.iter().for_each(record_origin);
         guards.guards.iter().take(GUARDS_MAX).for_each(record_guard);
     });
     recorder.handle().render()
@@ -127,6 +129,27 @@ fn record_consensus(measured: &Measurements) {
         "Bytes of proposed commands that are not committed yet",
         float(measured.proposed_bytes),
     );
+}
+
+fn record_origin(origin: &quorate_registry::OriginStatus) {
+    let labels = [
+        ("origin", origin.name.to_string()),
+        ("namespace", origin.namespace.to_string()),
+    ];
+    describe_gauge!("quorate_mirror_copies", "Copies of an origin in a namespace");
+    gauge!("quorate_mirror_copies", &labels).set(float(origin.copies));
+    describe_gauge!(
+        "quorate_mirror_suspect_copies",
+        "Copies that their mirror has not renewed in time"
+    );
+    gauge!("quorate_mirror_suspect_copies", &labels).set(float(origin.suspect));
+    if let Some(age) = origin.renewed_ago {
+        describe_gauge!(
+            "quorate_mirror_renewal_age_seconds",
+            "Time since a mirror last renewed its copies"
+        );
+        gauge!("quorate_mirror_renewal_age_seconds", &labels).set(age.as_secs_f64());
+    }
 }
 
 fn record_namespace(name: &NamespaceName, counts: NamespaceCounts) {

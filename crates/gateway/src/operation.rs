@@ -67,6 +67,8 @@ pub enum Requirement {
     Cluster(ClusterAction),
     /// A rule that allows this action on some key.
     Keys(KeyAction),
+    /// A rule for mirrors.
+    Mirror,
 }
 
 /// Whether a request has an effect beside its response.
@@ -81,7 +83,7 @@ pub enum Effect {
 // === impl Operation ===
 
 impl Operation {
-    /// The permission without which a caller has no use for a long request, unless the operation is about keys.
+    /// The permission without which a caller has no use for a long request, unless the operation is about keys or copies.
     pub(crate) fn permission_for_long_body(self) -> Permission {
         match self.requirement {
             Requirement::Service(action) => Permission::AnyService(action),
@@ -89,7 +91,7 @@ impl Operation {
             // Every token may renew leases.
             Requirement::Token if self.class == Class::Renewal => Permission::Token,
             // Only conditions on services make the other requests long.
-            Requirement::Nothing | Requirement::Token | Requirement::Keys(_) => {
+            Requirement::Nothing | Requirement::Token | Requirement::Keys(_) | Requirement::Mirror => {
                 Permission::AnyService(ServiceAction::Read)
             }
         }
@@ -128,7 +130,7 @@ impl Requirement {
     pub(crate) const fn permission(self) -> Option<Permission> {
         match self {
             Self::Nothing => None,
-            Self::Token | Self::Keys(_) => Some(Permission::Token),
+            Self::Token | Self::Keys(_) | Self::Mirror => Some(Permission::Token),
             Self::Service(action) => Some(Permission::AnyService(action)),
             Self::Cluster(action) => Some(Permission::Cluster(action)),
         }

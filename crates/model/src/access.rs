@@ -1,6 +1,7 @@
 //! Access control: the permissions that requests need, the rules of roles that grant them, and tokens.
 
 mod key_rule;
+mod mirror_rule;
 mod pattern;
 mod permission;
 mod readable;
@@ -8,6 +9,7 @@ mod role;
 mod token;
 
 pub use key_rule::{KeyAction, KeyPattern, KeyPermission, KeyRule};
+pub use mirror_rule::{MirrorPermission, MirrorRule};
 pub use pattern::ServicePattern;
 pub use permission::{ClusterAction, Permission, ServiceAction};
 pub use readable::{ReadableServices, VisibleTarget};

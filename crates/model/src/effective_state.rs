@@ -38,7 +38,7 @@ pub enum Liveness {
     Persistent,
     /// The lease is renewed in time.
     Live,
-    /// The lease has lapsed together with many others. A guard keeps the instance in default responses.
+    /// The lease has lapsed, but the instance stays in default responses: a guard keeps it, or it is a copy.
     Suspect,
     /// The lease has lapsed. Default responses do not contain the instance.
     Lapsed,
@@ -265,6 +265,37 @@ impl EffectiveState {
         Self {
             availability: Availability::Disabled,
             overrides: self.overrides.with(kind),
+            ..self
+        }
+    }
+
+    /// Disables a standby copy that is not needed, unless an override disables it already.
+    #[must_use]
+    pub fn idle(self) -> Self {
+        if self.availability != Availability::Enabled {
+            return self;
+        }
+        Self {
+            availability: Availability::Disabled,
+            overrides: self.overrides.with_idle(true),
+            ..self
+        }
+    }
+
+    /// Whether the instance is a standby copy that is disabled only because other instances serve its service.
+    pub const fn is_idle(&self) -> bool {
+        self.overrides.is_idle()
+    }
+
+    /// The state that an idle standby copy would have if it were needed. Other states stay the same.
+    #[must_use]
+    pub fn activated(self) -> Self {
+        if !self.is_idle() {
+            return self;
+        }
+        Self {
+            availability: Availability::Enabled,
+            overrides: self.overrides.with_idle(false),
             ..self
         }
     }

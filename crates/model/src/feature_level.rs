@@ -30,6 +30,7 @@ impl FeatureLevel {
     /// | 3 | keys, locks and their rules; log entries above 64 KiB |
     /// | 3 | a minimum of available instances, and overrides of versions |
     /// | 3 | unguarded leases |
+    /// | 3 | copies of instances, and rules for mirrors |
     pub const NEWEST: Self = Self(3);
 
     /// The level from which access can be controlled.
@@ -52,6 +53,9 @@ impl FeatureLevel {
 
     /// The level from which there are leases whose instances guards neither count nor keep.
     pub const UNGUARDED_LEASES: Self = Self(3);
+
+    /// The level from which there are copies of instances, and rules for mirrors.
+    pub const MIRRORS: Self = Self(3);
 
     /// The level with this number, which may be higher than this version supports.
     pub const fn new(level: u8) -> Self {

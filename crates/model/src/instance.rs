@@ -2,7 +2,7 @@
 
 use crate::{
     Availability, Check, CheckState, Generation, Health, InstanceKey, InstanceSpec, Lapse, LeaseId, Liveness, LogTime,
-    Revision, names::share, worst_of,
+    Origin, Revision, names::share, worst_of,
 };
 
 /// The fields of an [`Instance`].
@@ -121,6 +121,23 @@ impl Instance {
         self
     }
 
+    /// Sets the origin.
+    #[must_use]
+    pub fn with_origin(mut self, origin: Option<Origin>) -> Self {
+        self.spec = self.spec.with_origin(origin);
+        self
+    }
+
+    /// The origin, if the instance is a copy.
+    pub fn origin(&self) -> Option<&Origin> {
+        self.spec.origin()
+    }
+
+    /// Whether the instance is a standby copy.
+    pub fn is_standby(&self) -> bool {
+        self.origin().is_some_and(|origin| origin.standby)
+    }
+
     /// Namespace, service and id.
     pub fn key(&self) -> &InstanceKey {
         &self.key
@@ -171,11 +188,12 @@ impl Instance {
         self.rare.as_ref()?.drains_until
     }
 
-    /// The liveness by its lease, without guards.
+    /// The liveness by its lease, without guards. A copy whose lease has lapsed is suspect: a partition must not remove it.
     pub fn liveness(&self) -> Liveness {
         match (self.lease, self.lapse()) {
             (None, _) => Liveness::Persistent,
             (Some(_), None) => Liveness::Live,
+            (Some(_), Some(_)) if self.origin().is_some() => Liveness::Suspect,
             (Some(_), Some(_)) => Liveness::Lapsed,
         }
     }

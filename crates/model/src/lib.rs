@@ -27,6 +27,7 @@ mod member_address;
 mod member_name;
 mod member_url;
 mod names;
+mod origin;
 mod overrides;
 mod page;
 mod pick;
@@ -49,8 +50,8 @@ pub mod keys;
 pub mod limits;
 
 pub use access::{
-    ClusterAction, Permission, ReadableServices, Role, Rule, RuleAction, ServiceAction, ServicePattern, TOKEN_PREFIX,
-    Token, TokenHash, TokenId, TokenText, VisibleTarget,
+    ClusterAction, MirrorPermission, MirrorRule, Permission, ReadableServices, Role, Rule, RuleAction, ServiceAction,
+    ServicePattern, TOKEN_PREFIX, Token, TokenHash, TokenId, TokenText, VisibleTarget,
 };
 pub use address::{Address, AddressKind};
 pub use change::{Changes, GuardChange, GuardNotice, InstanceChange, Resync};
@@ -87,6 +88,7 @@ pub use names::{
     MetadataValue, NamePrefix, NamespaceName, OverrideReason, Owner, ProbePath, ProtocolName, RegionName, RequestBody,
     RequestMethod, RoleName, ServiceName, Tag, TokenDescription, Version, ZoneName,
 };
+pub use origin::{CopyChange, Origin, OriginFilter, OriginName};
 pub use overrides::{ExpiresAfter, Override, OverrideKind, OverrideKinds, OverrideSpec, OverrideTarget};
 pub use page::PageRequest;
 pub use pick::{Candidate, HashKey, Policy, pick};

@@ -243,6 +243,24 @@ pub const PROBE_GRPC_SERVICE_LEN_MAX: usize = 256;
 /// Maximum size of the trusted certificates of a check in PEM, in bytes. Two or three of the largest.
 pub const PROBE_CA_LEN_MAX: usize = 8 << 10;
 
+/// Maximum length of the name of an origin, in characters. It leaves half of a zone's name for the zone of a copy.
+pub const ORIGIN_LEN_MAX: usize = 32;
+
+/// Maximum number of pairs of a namespace and an origin with copies. Each has its own metrics.
+pub const ORIGINS_MAX: usize = 1_024;
+
+/// Maximum number of changes in one write of copies. One log entry can create one lease for them.
+pub const COPIES_PER_WRITE_MAX: usize = INSTANCES_PER_LEASE_MAX;
+
+/// Maximum size of these changes, as [`crate::CopyChange::encoded_len`] computes it. They fit into one log entry.
+pub const COPIES_WRITE_LEN_MAX: usize = 60 << 10;
+
+/// Time without a renewal after which copies are suspect, in milliseconds: longer than an election at either side.
+pub const COPY_TTL_MS: u64 = 15_000;
+
+/// Time after which suspect copies are removed, in milliseconds: a day, in which an operator can repair the mirror.
+pub const COPY_REMOVE_AFTER_MS: u64 = 86_400_000;
+
 /// Maximum number of roles, without the built-in one. Operators set them manually or by script.
 pub const ROLES_MAX: usize = 1_000;
 

@@ -108,6 +108,22 @@ impl OverrideKinds {
     /// The empty set.
     pub const NONE: Self = Self(0);
 
+    /// Marks an idle standby copy. It is stored here because a new field of `EffectiveState` or a new kind would break
+    /// programs. It is not an element of the set.
+    const IDLE: u8 = 0x80;
+
+    pub(crate) const fn with_idle(self, is_idle: bool) -> Self {
+        Self(if is_idle {
+            self.0 | Self::IDLE
+        } else {
+            self.0 & !Self::IDLE
+        })
+    }
+
+    pub(crate) const fn is_idle(self) -> bool {
+        self.0 & Self::IDLE != 0
+    }
+
     /// Adds `kind` to the set.
     #[must_use]
     pub const fn with(self, kind: OverrideKind) -> Self {
@@ -121,7 +137,7 @@ impl OverrideKinds {
 
     /// Whether the set is empty.
     pub const fn is_empty(self) -> bool {
-        self.0 == 0
+        self.0 & !Self::IDLE == 0
     }
 
     /// Iterates over the kinds in order.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use crate::{
-    Availability, EffectiveState, Generation, Health, Instance, InstanceKey, InstanceSpec, LeaseId, Liveness,
+    Availability, EffectiveState, Generation, Health, Instance, InstanceKey, InstanceSpec, LeaseId, Liveness, Origin,
     OverrideKinds, Revision, Weight,
 };
 
@@ -36,6 +36,16 @@ impl ResolvedInstance {
     /// The properties that the client registered.
     pub fn spec(&self) -> &InstanceSpec {
         self.instance.spec()
+    }
+
+    /// The origin, if the instance is a copy.
+    pub fn origin(&self) -> Option<&Origin> {
+        self.instance.origin()
+    }
+
+    /// See [`EffectiveState::is_idle`].
+    pub fn is_idle(&self) -> bool {
+        self.standing.is_idle()
     }
 
     /// The effective availability.

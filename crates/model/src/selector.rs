@@ -2,7 +2,7 @@
 
 use std::{fmt, str::FromStr};
 
-use crate::{InvalidValue, Metadata, MetadataKey, MetadataValue, error::check_count, limits};
+use crate::{InvalidValue, Metadata, MetadataKey, MetadataValue, OriginFilter, error::check_count, limits};
 
 /// A condition on metadata, written `k=v`, `k!=v`, `k` or `!k`.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -20,7 +20,11 @@ pub enum Selector {
 /// Conditions that must all match: at most [`limits::SELECTORS_MAX`], with [`limits::SELECTORS_LEN_MAX`] bytes in
 /// total.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
-pub struct Selectors(Vec<Selector>);
+pub struct Selectors {
+    conditions: Vec<Selector>,
+    /// See [`Filter::with_origin`](crate::Filter::with_origin). A new field of the filter would break programs.
+    pub(crate) origin: Option<OriginFilter>,
+}
 
 // === impl Selector ===
 
@@ -85,12 +89,12 @@ impl Selectors {
 
     /// Whether `metadata` meets every condition.
     pub fn matches(&self, metadata: &Metadata) -> bool {
-        self.0.iter().all(|selector| selector.matches(metadata))
+        self.conditions.iter().all(|selector| selector.matches(metadata))
     }
 
     /// The conditions.
     pub fn as_slice(&self) -> &[Selector] {
-        &self.0
+        &self.conditions
     }
 }
 
@@ -107,7 +111,10 @@ impl TryFrom<Vec<Selector>> for Selectors {
             let problem = format!("{len} bytes of keys and values are over the limit of {max}");
             return Err(InvalidValue::new("metadata selectors", problem));
         }
-        Ok(Self(selectors))
+        Ok(Self {
+            conditions: selectors,
+            origin: None,
+        })
     }
 }
 

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use crate::{
-    Address, Checks, Endpoints, FeatureLevel, Incarnation, InvalidValue, Metadata, Owner, RegionName, Tags, Version,
-    Weight, ZoneName, limits, names::share_optional,
+    Address, Checks, Endpoints, FeatureLevel, Incarnation, InvalidValue, Metadata, Origin, Owner, RegionName, Tags,
+    Version, Weight, ZoneName, limits, names::share_optional,
 };
 
 /// Size of the fields that every spec has, rounded up: weight, incarnation, and the lengths of the collections.
@@ -69,6 +69,7 @@ struct SharedFields {
     metadata: Metadata,
     tags: Tags,
     checks: Checks,
+    origin: Option<Origin>,
 }
 
 /// Whether a registration may replace one of another owner.
@@ -152,6 +153,7 @@ impl InstanceSpec {
             metadata: parts.metadata,
             tags: parts.tags,
             checks: parts.checks,
+            origin: None,
         };
         Self {
             endpoints: parts.endpoints,
@@ -160,7 +162,27 @@ impl InstanceSpec {
         }
     }
 
-    /// The fields.
+    /// The properties as a copy of `origin` has them: without a holder and checks, which belong to the source.
+    #[must_use]
+    pub fn into_copy(mut self, origin: &Origin) -> Self {
+        self.holder = Holder::default();
+        Arc::make_mut(&mut self.shared).checks = Checks::default();
+        self.with_origin(Some(origin.clone()))
+    }
+
+    pub(crate) fn with_origin(mut self, origin: Option<Origin>) -> Self {
+        if self.shared.origin != origin {
+            Arc::make_mut(&mut self.shared).origin = origin;
+        }
+        self
+    }
+
+    /// The origin, if these are the properties of a copy. Registrations ignore it.
+    pub fn origin(&self) -> Option<&Origin> {
+        self.shared.origin.as_ref()
+    }
+
+    /// The fields, without the origin.
     #[must_use]
     pub fn into_parts(self) -> SpecParts {
         let shared = Arc::unwrap_or_clone(self.shared);

@@ -16,6 +16,7 @@ mod guard;
 mod key;
 mod keys;
 mod lease;
+mod mirrors;
 mod operator;
 mod pick;
 mod propagation;
@@ -34,6 +35,7 @@ pub use guard::{DropGuard, ListGuards, RaiseGuard};
 pub use key::Keyed;
 pub use keys::{AcquireLock, GetKey, GrantStrictLease, ListKeys, ListVersions, WatchKeys, WriteKeys};
 pub use lease::{GetLease, GrantLease, KeepAlive, ListLeases, Renew, Renewals, RevokeLease};
+pub use mirrors::{AwaitCopies, ListCopies, RenewCopies, WriteCopies};
 pub use operator::{
     ClearOverride, ClearVersionOverride, GetServiceSettings, ListOverrides, SetOverride, SetServiceSettings,
     SetVersionOverride,

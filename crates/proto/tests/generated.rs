@@ -17,7 +17,7 @@ use prost_types::FileDescriptorSet;
 #[path = "generated/elements.rs"]
 mod elements;
 
-const FILES: [&str; 11] = [
+const FILES: [&str; 12] = [
     "quorate/registry/v1/registry.proto",
     "quorate/registry/v1/lease.proto",
     "quorate/registry/v1/watch.proto",
@@ -28,6 +28,7 @@ const FILES: [&str; 11] = [
     "quorate/cluster/v1/access.proto",
     "quorate/cluster/v1/governance.proto",
     "quorate/cluster/v1/xds.proto",
+    "quorate/cluster/v1/mirrors.proto",
     "quorate/peer/v1/peer.proto",
 ];
 

@@ -73,7 +73,7 @@ pub use registry::{
     InstancesVersion, KeyPage, KeyStoreStatus, NamespacePage, Parts, ReadableCatalog, ReadableKeys, Registry,
     ServiceState, ServiceVersion, SnapshotStream, UpgradeStatus,
 };
-pub use registry::{CallerPage, NameSource, ServiceCaller, ServiceMetrics, ServiceMetricsPage};
+pub use registry::{CallerPage, NameSource, OriginStatus, ServiceCaller, ServiceMetrics, ServiceMetricsPage};
 pub use security::{ConnectionSecurity, ListenerSecurity, SecurityStatus, Traffic};
 pub use shares::{Admission, CallerLimit, FairQueue, LimitReached, LimitReports, Share, Shares};
 pub use tasks::{StillRunning, TaskFailure, TaskPolicy, Tasks};

@@ -138,6 +138,8 @@ pub struct MemberMetrics {
     pub guards: GuardList,
     /// The size of each namespace.
     pub namespaces: BTreeMap<NamespaceName, NamespaceCounts>,
+    /// The copies of each origin.
+    pub origins: Vec<crate::OriginStatus>,
     /// The size of the key store.
     pub keys: quorate_state::KeyCounts,
     /// The sessions of the Consul API.

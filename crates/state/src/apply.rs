@@ -37,6 +37,7 @@ mod set_probers;
 mod set_role;
 mod set_service_settings;
 mod update;
+mod write_copies;
 
 use std::sync::Arc;
 
@@ -91,7 +92,7 @@ pub(crate) fn dispatch(
             grant_lease::apply(state, &grant, Guarding::Guarded, sender)
         }
         Command::GrantUnguardedLease(grant) => grant_lease::apply(state, grant, Guarding::Unguarded, sender),
-        Command::RevokeLease { id } => Ok(revoke_lease::apply(state, *id)),
+        Command::RevokeLease { id } => revoke_lease::apply(state, *id),
         Command::SetOverride {
             spec,
             expires_after,
@@ -128,6 +129,7 @@ pub(crate) fn dispatch(
         Command::SetStoreSize(size) => Ok(keys::set_store_size(state, *size)),
         Command::Consul(command) => keys::apply_consul(state, command, sender),
         Command::Governance(command) => governance::apply(state, command),
+        Command::WriteCopies(write) => write_copies::apply(state, write),
     }
 }
 
@@ -168,6 +170,7 @@ fn mutate_alone(state: &mut State, mutation: &Mutation) -> Applied {
 
 /// Applies one mutation: a whole command, or an item of a batch.
 fn mutate(state: &mut State, mutation: &Mutation) -> MutationApplied {
+    write_copies::check_not_a_copy(state, mutation)?;
     match mutation {
         Mutation::Register {
             key,

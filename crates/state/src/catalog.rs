@@ -17,8 +17,12 @@ use crate::{Limit, Rejection, spelling};
 pub struct Service {
     key: ServiceKey,
     instances: OrdMap<InstanceId, Arc<Instance>>,
-    /// The instances that are available if no override or guard affects the service.
+    /// The instances that are available if no override, guard or standby copy affects the service.
     available: usize,
+    /// The local instances that are available, live and have a weight if no override affects the service.
+    serving: usize,
+    /// The standby copies.
+    standby: usize,
 }
 
 /// All services that have instances.
@@ -49,6 +53,8 @@ impl Service {
             key,
             instances: OrdMap::new(),
             available: 0,
+            serving: 0,
+            standby: 0,
         }
     }
 
@@ -89,6 +95,27 @@ impl Service {
 
     pub(crate) fn available(&self) -> usize {
         self.available
+    }
+
+    pub(crate) fn serving(&self) -> usize {
+        self.serving
+    }
+
+    pub(crate) fn has_standby(&self) -> bool {
+        self.standby > 0
+    }
+
+    /// Adds an instance to the counts, or subtracts it.
+    fn count(&mut self, instance: &Instance, sign: isize) {
+        let add = |count: &mut usize, applies: bool| *count = count.saturating_add_signed(sign * isize::from(applies));
+        let is_available = Filter::default().matches(instance, &EffectiveState::of(instance));
+        let is_local_and_live = !instance.is_standby() && instance.lapse().is_none();
+        add(&mut self.available, is_available);
+        add(
+            &mut self.serving,
+            is_available && is_local_and_live && instance.spec().weight().get() > 0,
+        );
+        add(&mut self.standby, instance.is_standby());
     }
 }
 
@@ -215,10 +242,10 @@ impl Catalog {
         };
         let instance = Arc::new(instance);
         let previous = service.instances.insert(id, Arc::clone(&instance));
-        service.available += usize::from(is_available(&instance));
-        service.available -= previous.as_deref().map_or(0, |previous| is_available(previous).into());
-        if previous.is_none() {
-            self.instance_count += 1;
+        service.count(&instance, 1);
+        match &previous {
+            Some(previous) => service.count(previous, -1),
+            None => self.instance_count += 1,
         }
         (instance, previous)
     }
@@ -230,18 +257,13 @@ impl Catalog {
         self.service(&service_key)?.get(&key.id)?;
         let service = Arc::make_mut(self.services.get_mut(&service_key)?);
         let removed = service.instances.remove(&key.id)?;
-        service.available -= usize::from(is_available(&removed));
+        service.count(&removed, -1);
         if service.instances.is_empty() {
             self.services.remove(&service_key);
         }
         self.instance_count -= 1;
         Some(removed)
     }
-}
-
-/// Whether a query without a filter returns the instance, if no override or guard affects it.
-fn is_available(instance: &Instance) -> bool {
-    Filter::default().matches(instance, &EffectiveState::of(instance))
 }
 
 // === impl CatalogLimits ===

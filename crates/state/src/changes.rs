@@ -1,5 +1,5 @@
-//! Computes the changes of an entry for watchers from its events. Overrides and guards also change the effective state
-//! of instances that have no event.
+//! Computes the changes of an entry for watchers from its events. Overrides, guards and failovers also change the
+//! effective state of instances that have no event.
 
 use std::{
     cell::OnceCell,
@@ -69,7 +69,8 @@ impl State {
             Err(rejection) => return Ok((self.reject(at, rejection), Changes::default(), KeyChanges::default())),
         };
         // While this clone exists, every change copies the nodes that it modifies. Most commands do not need the clone.
-        let needs_clone = self.raised_guard_count() > 0 || command.properties().affects_other_instances;
+        let needs_clone =
+            self.raised_guard_count() > 0 || self.has_standby() || command.properties().affects_other_instances;
         let before = needs_clone.then(|| self.clone());
         let (outcome, mut events) = self.apply_from(at, &command, sender);
         let mut keys = Vec::new();
@@ -90,11 +91,14 @@ impl State {
     }
 }
 
-/// Computes what changed between two states. Needs `before` only if overrides or guards have changed.
+/// Computes what changed between two states. Needs `before` only if overrides or guards have changed, or if there
+/// are standby copies.
 fn changes(before: Option<&State>, after: &State, events: &[Event]) -> Changes {
     let is_of_instance = |event: &Event| event.instance_key().is_some();
     match before {
-        Some(before) if !events.iter().all(is_of_instance) => indirect_changes(before, after, events),
+        Some(before) if before.has_standby() || after.has_standby() || !events.iter().all(is_of_instance) => {
+            indirect_changes(before, after, events)
+        }
         Some(_) | None => instance_changes(after, events),
     }
 }
@@ -123,7 +127,7 @@ fn instance_changes(after: &State, events: &[Event]) -> Changes {
     }
 }
 
-/// Changes of an entry that changed overrides or guards: compares all affected instances in both states.
+/// Changes of an entry that may affect instances without an event: compares all affected instances in both states.
 fn indirect_changes(before: &State, after: &State, events: &[Event]) -> Changes {
     let mut affected = AffectedInstances::new(before, after);
     let mut guards = Vec::new();
@@ -131,6 +135,7 @@ fn indirect_changes(before: &State, after: &State, events: &[Event]) -> Changes 
         affected.add_event(event);
         guards.extend(guard_change(&affected, event));
     }
+    affected.add_failovers();
     let (mut resolver_before, mut resolver_after) = (InstanceResolver::new(before), InstanceResolver::new(after));
     let instances = affected.keys.iter().map(|key| InstanceChange {
         before: before.instance(key).map(|instance| resolver_before.resolve(&instance)),
@@ -237,6 +242,24 @@ impl<'a> AffectedInstances<'a> {
             }),
             Event::GuardRaised { scope, .. } | Event::GuardDropped { scope } => self.add_guarded(scope),
             Event::Key(_) => {}
+        }
+    }
+
+    /// Adds the standby copies and the lapsed instances of the services that other instances serve now. Such a service
+    /// has an affected instance already.
+    fn add_failovers(&mut self) {
+        let (before, after) = (self.before, self.after);
+        if !before.has_standby() && !after.has_standby() {
+            return;
+        }
+        let mut services: Vec<ServiceKey> = self.keys.iter().map(InstanceKey::service_key).collect();
+        services.dedup();
+        for service in services {
+            if before.effective_states(&service).tier() != after.effective_states(&service).tier() {
+                self.scan(WatchScope::Service(service), |instance| {
+                    instance.is_standby() || instance.lapse().is_some()
+                });
+            }
         }
     }
 

@@ -13,7 +13,7 @@ use quorate_model::{
 };
 
 use crate::{
-    AtomicBatch, Authorization, ConsulCommand, GovernanceCommand, KeyWrite, LeaseGrant, Mutation, Verbs,
+    AtomicBatch, Authorization, ConsulCommand, CopyWrite, GovernanceCommand, KeyWrite, LeaseGrant, Mutation, Verbs,
     format::{CommandV1, SCHEMA, SCHEMA_AUTHORIZED, SCHEMA_WITH_SENDER, SenderV1},
 };
 
@@ -172,7 +172,7 @@ pub enum Command {
         /// Whether members refuse requests without the necessary permission.
         enforced: bool,
     },
-    /// Creates a role, or replaces its rules. Its rules for keys stay unless the role sets them.
+    /// Creates a role, or replaces its rules. Its rules for keys and for mirrors stay unless the role sets them.
     SetRole {
         /// The role.
         role: Role,
@@ -204,6 +204,8 @@ pub enum Command {
     Governance(Box<GovernanceCommand>),
     /// Grants a lease whose instances guards neither count nor keep.
     GrantUnguardedLease(LeaseGrant),
+    /// Creates, replaces and removes copies of an origin. The outcome has an item for each change.
+    WriteCopies(Box<CopyWrite>),
 }
 
 /// Result of one check, run by a member.

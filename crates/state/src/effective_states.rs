@@ -1,8 +1,8 @@
-//! Effective states of instances, which result from their leases, overrides and guards.
+//! Effective states of instances, which result from their leases, overrides, guards and the failover to standby copies.
 
-use quorate_model::{EffectiveState, Instance, Liveness, LogTime, Override, VersionOverride};
+use quorate_model::{EffectiveState, Filter, Instance, Liveness, LogTime, Override, VersionOverride};
 
-use crate::{Guard, guards::ServiceGuards, overrides::ServiceOverrides};
+use crate::{Guard, Service, guards::ServiceGuards, overrides::ServiceOverrides};
 
 /// Computes the effective states of the instances of one service. Contains the overrides and guards that affect them.
 /// Immutable and cheap to clone.
@@ -10,7 +10,18 @@ use crate::{Guard, guards::ServiceGuards, overrides::ServiceOverrides};
 pub struct EffectiveStates {
     overrides: ServiceOverrides,
     guards: ServiceGuards,
+    /// Absent if the service has no standby copies.
+    tier: Option<Tier>,
     now: LogTime,
+}
+
+/// The groups of available instances, in the order of preference. The first group that is not empty serves a service.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Tier {
+    LiveLocal,
+    LiveStandby,
+    SuspectLocal,
+    SuspectStandby,
 }
 
 // === impl EffectiveStates ===
@@ -18,21 +29,73 @@ pub struct EffectiveStates {
 impl EffectiveStates {
     /// Creates it for the log time `now`.
     pub(crate) fn new(overrides: ServiceOverrides, guards: ServiceGuards, now: LogTime) -> Self {
-        Self { overrides, guards, now }
+        Self {
+            overrides,
+            guards,
+            tier: None,
+            now,
+        }
+    }
+
+    /// Decides which instances serve `service`. Without overrides, that needs no scan while a local instance is live.
+    pub(crate) fn with_failover(self, service: &Service) -> Self {
+        let tier = service.has_standby().then(|| self.best_tier(service));
+        Self { tier, ..self }
+    }
+
+    fn best_tier(&self, service: &Service) -> Tier {
+        let possible = match (self.overrides.is_empty(), service.serving()) {
+            (true, 0) => Tier::LiveStandby,
+            (true, _) => return Tier::LiveLocal,
+            (false, _) => Tier::LiveLocal,
+        };
+        let (mut best, filter) = (Tier::SuspectStandby, Filter::default());
+        for instance in service.instances() {
+            let tier = Tier::of(instance);
+            if tier >= best {
+                continue;
+            }
+            let state = self.without_failover(instance);
+            if state.weight.get() > 0 && filter.matches(instance, &state) {
+                best = tier;
+            }
+            if best == possible {
+                break;
+            }
+        }
+        best
+    }
+
+    /// The instances that serve the service, if it has standby copies.
+    pub(crate) fn tier(&self) -> Option<Tier> {
+        self.tier
     }
 
     /// Whether both give every instance the same effective state, apart from the remaining time of drains.
     pub fn is_equivalent(&self, other: &Self) -> bool {
-        self.overrides == other.overrides && self.guards == other.guards
+        self.overrides == other.overrides && self.guards == other.guards && self.tier == other.tier
     }
 
-    /// Whether no override affects the service, and no guard is raised.
+    /// Whether no override affects the service, no guard is raised, and the service has no standby copies.
     pub(crate) fn is_unaffected(&self) -> bool {
-        self.overrides.is_empty() && self.guards.is_empty()
+        self.overrides.is_empty() && self.guards.is_empty() && self.tier.is_none()
     }
 
     /// Returns the effective state of an instance of the service.
     pub fn effective_state(&self, instance: &Instance) -> EffectiveState {
+        let state = self.without_failover(instance);
+        match self.tier {
+            Some(tier) if instance.is_standby() && Tier::of(instance) > tier => state.idle(),
+            // A guard must not delay the failover.
+            Some(Tier::LiveStandby) => EffectiveState {
+                liveness: instance.liveness(),
+                ..state
+            },
+            Some(_) | None => state,
+        }
+    }
+
+    fn without_failover(&self, instance: &Instance) -> EffectiveState {
         let zone = instance.spec().locality().zone.as_ref();
         let mut state = self.overrides.effective_state(instance);
         state.drain_remaining_ms = instance.drains_until().map(|at| at.ms_since(self.now));
@@ -55,9 +118,23 @@ impl EffectiveStates {
         self.overrides.disabling_version(instance).map(AsRef::as_ref)
     }
 
-    /// The guard that keeps an instance of the service suspect, if there is one.
+    /// The guard that covers the lapse of an instance of the service, if there is one. It keeps the instance suspect,
+    /// unless standby copies serve the service.
     pub fn covering_guard(&self, instance: &Instance) -> Option<Guard> {
         let zone = instance.spec().locality().zone.as_ref();
         self.guards.covering(zone, instance.lapse()?)
+    }
+}
+
+// === impl Tier ===
+
+impl Tier {
+    fn of(instance: &Instance) -> Self {
+        match (instance.is_standby(), instance.lapse()) {
+            (false, None) => Self::LiveLocal,
+            (true, None) => Self::LiveStandby,
+            (false, Some(_)) => Self::SuspectLocal,
+            (true, Some(_)) => Self::SuspectStandby,
+        }
     }
 }

@@ -10,6 +10,7 @@ mod atomic;
 mod check;
 mod command;
 mod consul;
+mod copies;
 mod governance;
 mod guard;
 mod keys;

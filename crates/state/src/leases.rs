@@ -100,9 +100,10 @@ impl Leases {
         self.get_shared(id).map(Arc::as_ref)
     }
 
-    /// The same for leases that can have instances: without the timers of checks, and without strict leases.
+    /// The same for leases that can have registrations: not the timers of checks, strict leases, or those of copies.
     pub(crate) fn of_client(&self, id: LeaseId) -> Option<&LeaseRecord> {
-        self.get(id).filter(|record| !is_timer(id) && record.strict().is_none())
+        self.get(id)
+            .filter(|record| !is_timer(id) && record.strict().is_none() && !record.holds_copies())
     }
 
     pub(crate) fn strict_ids(&self) -> &OrdSet<LeaseId> {
@@ -312,8 +313,9 @@ impl Leases {
     /// Returns the lease of a write. Rejects the write if the lease does not exist, or if the outcome of the write may
     /// already have been removed.
     pub(crate) fn check_request_key(&self, key: &RequestKey) -> Result<&LeaseRecord, Rejection> {
-        let is_usable =
-            |record: &&LeaseRecord| !is_timer(key.lease()) && record.strict().is_none_or(|it| !it.has_ended);
+        let is_usable = |record: &&LeaseRecord| {
+            !is_timer(key.lease()) && !record.holds_copies() && record.strict().is_none_or(|it| !it.has_ended)
+        };
         let record = self.get(key.lease()).filter(is_usable);
         let record = record.ok_or(Rejection::LeaseNotFound)?;
         let window_start = record.window_start();

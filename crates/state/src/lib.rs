@@ -20,6 +20,7 @@
 //!   They have an event only if they change the health.
 //! - A key has at most one holder. It gets the next one only after a release, or after the lease of the last one lapsed.
 //!   The locks of sessions of the Consul API are advisory: a deletion of the key or the end of the session frees them too.
+//! - Only a write of its origin, or the expiry of its lease, changes a copy. Copies never count towards guards.
 //! - Everything that depends on time uses the log time, which never decreases.
 
 mod access;
@@ -39,6 +40,7 @@ mod keys;
 mod leases;
 mod member_ids;
 mod mutation;
+mod origins;
 mod outcome;
 mod overrides;
 mod position;
@@ -66,6 +68,7 @@ pub use guards::{Guard, RaisedGuard};
 pub use keys::{KeyCounts, KeyRejection, KeyStore, KeyWrite, PastVersion, TransactionOutcome};
 pub use leases::{Grantor, LapseState, LeaseRecord, StrictLease};
 pub use mutation::Mutation;
+pub use origins::{CopyWrite, OriginCopies};
 pub use outcome::{Effect, ItemOutcome, MutationOutcome, Outcome, RegistrationChange};
 pub use position::EntryPosition;
 pub use probers::Probers;

@@ -340,11 +340,12 @@ impl ServiceOverrides {
         self.of_version(instance, VersionEffect::Disable)
     }
 
-    /// Whether an instance of the service counts towards its minimum. Guards are left out, so that suspect instances
-    /// do not count. Neither does an instance with the weight 0, which gets no calls.
+    /// Whether an instance of the service counts towards its minimum. Suspect instances and standby copies do not
+    /// count. Neither does an instance with the weight 0, which gets no calls.
     pub(crate) fn counts_as_available(&self, instance: &Instance) -> bool {
         let state = self.effective_state(instance);
-        state.weight.get() > 0 && Filter::default().matches(instance, &state)
+        let is_local_and_live = !instance.is_standby() && instance.lapse().is_none();
+        is_local_and_live && state.weight.get() > 0 && Filter::default().matches(instance, &state)
     }
 
     fn of_version(&self, instance: &Instance, effect: VersionEffect) -> Option<&Arc<VersionOverride>> {

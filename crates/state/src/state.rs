@@ -21,6 +21,7 @@ use crate::{
     guards::{AgingCursor, Guards},
     leases::{LeaseLimits, Leases},
     member_ids::MemberIds,
+    origins::Origins,
     overrides::Overrides,
     probers::Probers,
 };
@@ -70,6 +71,7 @@ pub struct State {
     check_deadlines: CheckDeadlines,
     /// The instances with ids of the form `NODE:ID`, by the revision of their creation, for conditions on sets.
     created: OrdSet<(Revision, InstanceKey)>,
+    origins: Origins,
     overrides: Overrides,
     /// Settings that differ from the defaults.
     settings: OrdMap<ServiceKey, ServiceSettings>,

@@ -5,7 +5,7 @@ use std::{
     time::Duration,
 };
 
-use quorate_model::{Owner, Revision, SessionId, WatchScope, limits::SUBSCRIPTIONS_PER_STREAM_MAX};
+use quorate_model::{Owner, Revision, SessionId, limits::SUBSCRIPTIONS_PER_STREAM_MAX};
 
 use crate::session::Watcher;
 
@@ -43,7 +43,7 @@ pub struct LaggingSession {
 
 /// The subscriptions of a disconnected session, or those that an open session was refused.
 #[derive(Debug)]
-pub(crate) struct DisconnectedSession<S = WatchScope> {
+pub(crate) struct DisconnectedSession<S> {
     pub(crate) watcher: Watcher,
     /// The scopes, each with the last revision that the client had acknowledged.
     pub(crate) watched: Vec<(S, Revision)>,
@@ -53,7 +53,7 @@ pub(crate) struct DisconnectedSession<S = WatchScope> {
 
 /// Sessions that disconnected recently, the oldest first.
 #[derive(Debug)]
-pub(crate) struct DisconnectedSessions<S = WatchScope> {
+pub(crate) struct DisconnectedSessions<S> {
     sessions: VecDeque<DisconnectedSession<S>>,
     /// Refused subscriptions of open sessions, by session number: their clients may still use the state that they have.
     refused: BTreeMap<u64, DisconnectedSession<S>>,

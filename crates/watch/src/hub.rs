@@ -29,6 +29,7 @@ use crate::{
     subscription::{DeliveryProgress, Subscription},
     topic::{Subscribers, Topic},
     topics::Topics,
+    written::WatchedScope,
 };
 
 /// Subscriptions that are removed under one lock when a session closes: less than a millisecond of work.
@@ -78,7 +79,7 @@ struct Core {
     topics_len_max: usize,
     /// The limit for the number of topics.
     topics_max: usize,
-    disconnected: DisconnectedSessions,
+    disconnected: DisconnectedSessions<WatchedScope>,
     /// Closed sessions that still have subscriptions to remove.
     closing: BTreeSet<u64>,
     next_session: u64,
@@ -268,9 +269,9 @@ impl Hub {
     /// Requests a progress marker for each subscription in `scope` that has not acknowledged the revision. The marker
     /// is at the revision or later if the topics are complete up to it: see [`Hub::wait_processed`].
     pub fn request_progress(&self, scope: &WrittenScope, revision: Revision) {
-        let subscribers = match scope {
-            WrittenScope::Services(scope) => self.core().subscribers(scope),
-            WrittenScope::Keys(scopes) => return self.keys().request_progress(scopes, revision),
+        let subscribers = match scope.services_or_keys() {
+            Ok(services) => self.core().subscribers(&services, scope),
+            Err(scopes) => return self.keys().request_progress(scopes, revision),
         };
         for subscription in subscribers.iter().flat_map(|subscribers| subscribers.values()) {
             if subscription.progress().acknowledged < revision {
@@ -283,21 +284,22 @@ impl Hub {
     /// acknowledged it on another member, see [`AckStatus::resumed`].
     pub fn ack_status(&self, scope: &WrittenScope, revision: Revision, lagging_elsewhere: &[SessionId]) -> AckStatus {
         let now = self.shared.clock.now();
-        let scope = match scope {
-            WrittenScope::Services(scope) => scope,
-            WrittenScope::Keys(scopes) => return self.keys().ack_status(scopes, revision, lagging_elsewhere, now),
+        let services = match scope.services_or_keys() {
+            Ok(services) => services,
+            Err(scopes) => return self.keys().ack_status(scopes, revision, lagging_elsewhere, now),
         };
         // Read under one lock, so that a session that disconnects at this moment is in one of the lists. They are
         // evaluated without the lock.
         let mut core = self.core();
-        let subscribers = core.subscribers(scope);
+        let subscribers = core.subscribers(&services, scope);
         let closing = core.closing.clone();
-        let absent = core.disconnected.lagging(|it| it.overlaps(scope), revision, now);
+        let is_affected = |it: &WatchedScope| it.scope.overlaps(&services) && scope.concerns(it);
+        let absent = core.disconnected.lagging(is_affected, revision, now);
         drop(core);
         let sessions = least_acknowledged(&subscribers)
             .filter(|(session, _)| session.has_client && !closing.contains(&session.number));
         let connected = sessions.map(|(session, acknowledged)| (&session.watcher, acknowledged));
-        let proxies = self.proxies().ack_status(scope, revision, now);
+        let proxies = self.proxies().ack_status(&services, revision, now);
         AckStatus::new(connected, absent, revision, lagging_elsewhere).merge(proxies)
     }
 
@@ -338,7 +340,7 @@ impl Hub {
     ) -> Result<Arc<Subscription>, SubscribeError> {
         let mut core = self.core();
         let (topic, progress) = core.topic_and_progress(watched, from)?;
-        core.disconnected.clear_refused(session.number, &watched.scope);
+        core.disconnected.clear_refused(session.number, &watched.into());
         let subscription = Arc::new(Subscription::new(id, Arc::clone(&topic), Arc::clone(session), progress));
         topic.subscribe(Arc::clone(&subscription));
         self.shared
@@ -634,18 +636,16 @@ impl Core {
         }
     }
 
-    /// Returns the subscriptions in `scope`, grouped by topic.
-    fn subscribers(&self, scope: &WatchScope) -> Vec<Arc<Subscribers>> {
-        if let WatchScope::Service(service) = scope {
-            return self
-                .topics
-                .covering(service)
-                .iter()
-                .map(|topic| topic.subscribers())
-                .collect();
-        }
-        let topics = self.topics.all().filter(|topic| topic.watched.scope.overlaps(scope));
-        topics.map(|topic| topic.subscribers()).collect()
+    /// Returns the subscriptions in `scope` that a write concerns, grouped by topic.
+    fn subscribers(&self, scope: &WatchScope, written: &WrittenScope) -> Vec<Arc<Subscribers>> {
+        let topics = if let WatchScope::Service(service) = scope {
+            self.topics.covering(service)
+        } else {
+            let topics = self.topics.all().filter(|topic| topic.watched.scope.overlaps(scope));
+            topics.cloned().collect()
+        };
+        let concerned = topics.iter().filter(|topic| written.concerns(&(&topic.watched).into()));
+        concerned.map(|topic| topic.subscribers()).collect()
     }
 }
 

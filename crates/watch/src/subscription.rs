@@ -2,9 +2,9 @@
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use quorate_model::{ResetReason, Revision, SubscriptionId, WatchScope};
+use quorate_model::{ResetReason, Revision, SubscriptionId};
 
-use crate::{session::Session, topic::Topic};
+use crate::{session::Session, topic::Topic, written::WatchedScope};
 
 /// A subscription of a session.
 #[derive(Debug)]
@@ -63,8 +63,8 @@ impl Subscription {
     }
 
     /// The scope, and the last acknowledged revision.
-    pub(crate) fn acknowledged(&self) -> (WatchScope, Revision) {
-        (self.topic.watched.scope.clone(), self.progress().acknowledged)
+    pub(crate) fn acknowledged(&self) -> (WatchedScope, Revision) {
+        ((&self.topic.watched).into(), self.progress().acknowledged)
     }
 
     /// Marks this subscription as updated and wakes its session. Returns whether the session had no updates before.

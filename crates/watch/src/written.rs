@@ -1,7 +1,7 @@
 //! The scope of a write, for the wait for its propagation.
 
 use quorate_model::{
-    WatchScope,
+    OriginFilter, ServiceKey, VisibleTarget, WatchScope,
     keys::{KeyPrefix, KeyScope, TransactionParts},
 };
 
@@ -10,13 +10,45 @@ use quorate_model::{
 pub enum WrittenScope {
     /// Those of these services.
     Services(WatchScope),
+    /// Those of this service that do not exclude copies.
+    Copies(ServiceKey),
     /// Those of these keys: at most [`WrittenScope::KEY_SCOPES_MAX`] scopes of one namespace.
     Keys(Vec<KeyScope>),
+}
+
+/// The properties of a subscription that decide whether a write waits for it.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct WatchedScope {
+    pub(crate) scope: WatchScope,
+    excludes_copies: bool,
+}
+
+impl From<&VisibleTarget> for WatchedScope {
+    fn from(target: &VisibleTarget) -> Self {
+        Self {
+            scope: target.scope.clone(),
+            excludes_copies: target.filter.origin() == Some(&OriginFilter::Local),
+        }
+    }
 }
 
 impl WrittenScope {
     /// Each scope is compared with each watcher, whenever some of them acknowledge.
     pub const KEY_SCOPES_MAX: usize = 16;
+
+    /// The services with the written instances, or else the written keys.
+    pub(crate) fn services_or_keys(&self) -> Result<WatchScope, &[KeyScope]> {
+        match self {
+            Self::Services(scope) => Ok(scope.clone()),
+            Self::Copies(service) => Ok(WatchScope::Service(service.clone())),
+            Self::Keys(scopes) => Err(scopes),
+        }
+    }
+
+    /// Whether the write can be visible in a subscription to its services.
+    pub(crate) fn concerns(&self, watched: &WatchedScope) -> bool {
+        !(watched.excludes_copies && matches!(self, Self::Copies(_)))
+    }
 }
 
 impl From<WatchScope> for WrittenScope {

@@ -4,6 +4,7 @@
 mod cluster;
 mod interface;
 mod keys;
+mod mirrors;
 mod objects;
 mod registry;
 
@@ -18,6 +19,7 @@ use self::{
     cluster::{access_rows, cluster_rows, governance_rows, operator_rows},
     interface::{Caller, Interface, Outcome},
     keys::{key_rows, lock_rows},
+    mirrors::mirror_rows,
     objects::{Objects, prepare},
     registry::{lease_rows, registry_rows},
 };
@@ -44,11 +46,17 @@ const OTHER_ROLES: [(&str, &[&str]); 3] = [
             "register default/orders",
             "operate default/orders",
             "key-write default/orders/*",
+            "mirror west default/*",
         ],
     ),
     (
         "other-namespace",
-        &["register elsewhere/*", "operate elsewhere/*", "key-write elsewhere/*"],
+        &[
+            "register elsewhere/*",
+            "operate elsewhere/*",
+            "key-write elsewhere/*",
+            "mirror east elsewhere/*",
+        ],
     ),
     ("reader", &["read default/payments", "key-read default/payments/*"]),
 ];
@@ -200,6 +208,7 @@ async fn check_all_methods(interface: Interface) {
     rows.extend(lock_rows(&objects));
     rows.extend(operator_rows());
     rows.extend(governance_rows());
+    rows.extend(mirror_rows());
     rows.extend(cluster_rows(&objects, unused));
     rows.extend(access_rows(&objects));
     let tested: BTreeSet<String> = rows.iter().map(|row| row.method.to_owned()).collect();

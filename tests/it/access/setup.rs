@@ -42,11 +42,13 @@ pub(crate) async fn create_token(admin: &Api, roles: &[&str], expires_after_ms: 
 /// Creates a role, or replaces its rules and those for keys.
 pub(crate) async fn set_role(admin: &Api, name: &str, rules: &[&str]) {
     let texts = rules.iter().map(ToString::to_string);
-    let (for_keys, others) = texts.partition(|rule| rule.starts_with("key-"));
+    let (for_keys, others): (_, Vec<_>) = texts.partition(|rule| rule.starts_with("key-"));
+    let (for_mirrors, others): (Vec<_>, _) = others.into_iter().partition(|rule| rule.starts_with("mirror "));
     let role = pb::AccessRole {
         name: name.to_owned(),
         rules: others,
         key_rules: Some(pb::KeyRules { rules: for_keys }),
+        mirror_rules: (!for_mirrors.is_empty()).then_some(pb::MirrorRules { rules: for_mirrors }),
     };
     let request = pb::SetRoleRequest { role: Some(role) };
     let set: Result<pb::SetRoleResponse, _> = admin.ask("cluster.v1.Access/SetRole", &request).await;

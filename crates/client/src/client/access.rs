@@ -75,7 +75,8 @@ impl Client {
         self.put_role(role).await
     }
 
-    /// Like [`set_role`](Self::set_role). Also replaces the rules for keys, if [`Role::with_key_rules`] has set them.
+    /// Like [`set_role`](Self::set_role). Also replaces the rules for keys and for mirrors, if
+    /// [`Role::with_key_rules`] or [`Role::with_mirror_rules`] has set them.
     pub async fn put_role(&self, role: Role) -> Result<ClusterResponse<RoleSet>, Error> {
         let request = pb::SetRoleRequest::from(SetRole { role });
         let send = |channel, request| async move { AccessClient::new(channel).set_role(request).await };

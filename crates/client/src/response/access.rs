@@ -3,7 +3,7 @@
 use std::{net::IpAddr, time::Duration};
 
 use quorate_model::{
-    InvalidValue, MemberId, Role, RoleName, Rule, TokenDescription, TokenId, TokenText, keys::KeyRule,
+    InvalidValue, MemberId, MirrorRule, Role, RoleName, Rule, TokenDescription, TokenId, TokenText, keys::KeyRule,
 };
 use quorate_proto::{
     cluster as pb,
@@ -29,7 +29,7 @@ pub struct AccessStatus {
     pub members: Vec<PeerSecurity>,
 }
 
-/// The permissions of the client, with those for keys.
+/// The permissions of the client, with those for keys and mirrors.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct AccessReport {
@@ -37,6 +37,8 @@ pub struct AccessReport {
     pub status: AccessStatus,
     /// The rules for keys that apply to the client.
     pub key_rules: Vec<KeyRule>,
+    /// The rules for mirrors that apply to the client.
+    pub mirror_rules: Vec<MirrorRule>,
 }
 
 /// The protection of a member's peer port, which is not subject to access control.
@@ -176,8 +178,14 @@ impl TryFrom<pb::CheckAccessResponse> for ClusterResponse<AccessReport> {
     fn try_from(message: pb::CheckAccessResponse) -> Result<Self, InvalidField> {
         let key_rules: Result<_, InvalidValue> = message.key_rules.iter().map(|rule| rule.parse()).collect();
         let key_rules = key_rules.field("key_rules")?;
+        let mirror_rules: Result<_, InvalidValue> = message.mirror_rules.iter().map(|rule| rule.parse()).collect();
+        let mirror_rules = mirror_rules.field("mirror_rules")?;
         let response = ClusterResponse::<AccessStatus>::try_from(message)?;
-        Ok(response.map(|status| AccessReport { status, key_rules }))
+        Ok(response.map(|status| AccessReport {
+            status,
+            key_rules,
+            mirror_rules,
+        }))
     }
 }
 

@@ -450,6 +450,9 @@ fn access_responses_reject_damaged_messages() {
     let role = cluster::AccessRole {
         name: "payments".to_owned(),
         rules: vec!["register shop/pay*".to_owned(), "cluster-read".to_owned()],
+        mirror_rules: Some(cluster::MirrorRules {
+            rules: vec!["mirror east shop/*".to_owned()],
+        }),
         key_rules: Some(cluster::KeyRules {
             rules: vec!["key-read shop/app/*".to_owned()],
         }),
@@ -464,6 +467,7 @@ fn access_responses_reject_damaged_messages() {
         roles: vec![role.name.clone()],
         rules: role.rules.clone(),
         key_rules: vec!["key-write shop/app/port".to_owned()],
+        mirror_rules: vec!["mirror east shop/*".to_owned()],
         members: vec![peer.clone(); 3]
     });
     fuzz::<ClusterResponse<AccessReport>, _>("CheckAccessResponse, PeerSecurity", access);

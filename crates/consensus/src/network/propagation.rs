@@ -123,7 +123,9 @@ fn malformed(problem: impl fmt::Display) -> Malformed {
 
 fn query_to_wire(query: &PropagationQuery, wait_time: Duration) -> pb::AwaitRequest {
     let (namespace, service, keys) = match &query.scope {
-        WrittenScope::Services(WatchScope::Service(key)) => (key.namespace.to_string(), key.service.to_string(), None),
+        WrittenScope::Services(WatchScope::Service(key)) | WrittenScope::Copies(key) => {
+            (key.namespace.to_string(), key.service.to_string(), None)
+        }
         WrittenScope::Services(scope) => (scope.namespace().to_string(), String::new(), None),
         WrittenScope::Keys(scopes) => {
             let namespace = scopes.first().map(|scope| scope.namespace.clone()).unwrap_or_default();
@@ -146,6 +148,7 @@ fn query_to_wire(query: &PropagationQuery, wait_time: Duration) -> pb::AwaitRequ
         namespace,
         service,
         keys,
+        only_copies: matches!(query.scope, WrittenScope::Copies(_)),
         timeout_ms: u32::try_from(wait_time.as_millis()).unwrap_or(u32::MAX),
         waiting_sessions: elsewhere.map(|session| session.get()).collect(),
     }
@@ -166,7 +169,12 @@ fn query_from_wire(message: pb::AwaitRequest) -> Result<PropagationQuery, Malfor
         WatchScope::Namespace(namespace).into()
     } else {
         let service = message.service.try_into().map_err(malformed)?;
-        WatchScope::Service(ServiceKey { namespace, service }).into()
+        let key = ServiceKey { namespace, service };
+        if message.only_copies {
+            WrittenScope::Copies(key)
+        } else {
+            WatchScope::Service(key).into()
+        }
     };
     Ok(PropagationQuery {
         epoch: Epoch::new(message.epoch),

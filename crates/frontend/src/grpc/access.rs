@@ -30,6 +30,7 @@ impl access_server::Access for AccessService {
             roles,
             rules,
             key_rules,
+            mirror_rules,
             token_problem,
             peer_ports,
         } = value;
@@ -40,6 +41,7 @@ impl access_server::Access for AccessService {
             roles: roles.iter().map(RoleName::to_string).collect(),
             rules,
             key_rules,
+            mirror_rules,
             token_problem: token_problem.unwrap_or_default(),
             members: peer_ports.into_iter().map(peer_security).collect(),
         }))

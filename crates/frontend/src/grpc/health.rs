@@ -5,7 +5,7 @@ use futures::{
     stream::{self, BoxStream},
 };
 use quorate_proto::{
-    cluster::{access_server, cluster_server, governance_server, operator_server, xds_server},
+    cluster::{access_server, cluster_server, governance_server, mirrors_server, operator_server, xds_server},
     registry::{keys_server, leases_server, locks_server, registry_server, watches_server},
     status::Reason,
 };
@@ -31,6 +31,7 @@ pub(super) const SERVICES: &[&str] = &[
     access_server::SERVICE_NAME,
     governance_server::SERVICE_NAME,
     xds_server::SERVICE_NAME,
+    mirrors_server::SERVICE_NAME,
 ];
 
 /// The health of a member: all its services have the same status.

@@ -26,6 +26,7 @@ const REGISTER_OR_OPERATE: Requirement = Requirement::Service(ServiceAction::Set
 const OPERATE: Requirement = Requirement::Service(ServiceAction::Operate);
 const KEY_READ: Requirement = Requirement::Keys(KeyAction::Read);
 const KEY_WRITE: Requirement = Requirement::Keys(KeyAction::Write);
+const MIRROR: Requirement = Requirement::Mirror;
 const CLUSTER_READ: Requirement = Requirement::Cluster(ClusterAction::Read);
 const CLUSTER_MANAGE: Requirement = Requirement::Cluster(ClusterAction::Manage);
 const ACCESS_MANAGE: Requirement = Requirement::Cluster(ClusterAction::ManageAccess);
@@ -137,6 +138,15 @@ const GOVERNANCE: &[Method] = methods! {
     Governance.ListServiceMetrics one Unary TOKEN   Reads;
 };
 
+const MIRRORS: &[Method] = methods! {
+    "quorate.cluster.v1", for_operators: false;
+    Mirrors.WriteCopies one Unary MIRROR       Changes;
+    Mirrors.ListCopies  one Unary MIRROR       Reads;
+    Mirrors.RenewCopies one Unary MIRROR       Changes;
+    Mirrors.AwaitCopies one Unary MIRROR       Reads;
+    Mirrors.ListOrigins one Unary CLUSTER_READ Reads;
+};
+
 const HEALTH: &[Method] = methods! {
     "grpc.health.v1", for_operators: true;
     Health.Check one    Exempt NOTHING Reads;
@@ -179,9 +189,18 @@ impl Method {
 
 /// All methods, the most frequent ones first.
 pub fn methods() -> impl Iterator<Item = &'static Method> {
-    [REGISTRY, KEYS, CLUSTER, GOVERNANCE, HEALTH, REFLECTION, OLD_REFLECTION]
-        .into_iter()
-        .flatten()
+    [
+        REGISTRY,
+        KEYS,
+        CLUSTER,
+        GOVERNANCE,
+        MIRRORS,
+        HEALTH,
+        REFLECTION,
+        OLD_REFLECTION,
+    ]
+    .into_iter()
+    .flatten()
 }
 
 /// The method with this path.
@@ -196,7 +215,12 @@ mod tests {
 
     #[test]
     fn table_has_the_methods_of_the_contract() {
-        let own = REGISTRY.iter().chain(KEYS).chain(CLUSTER).chain(GOVERNANCE);
+        let own = REGISTRY
+            .iter()
+            .chain(KEYS)
+            .chain(CLUSTER)
+            .chain(GOVERNANCE)
+            .chain(MIRRORS);
         assert_eq!(own.count(), contract::public_methods().count());
         for path in contract::public_methods() {
             let described = contract::method(&path[1..]).unwrap();

@@ -126,7 +126,7 @@ const GOVERNANCE: [Route; 3] = [
     get("/v1/service-metrics", "cluster.v1.Governance/ListServiceMetrics"),
 ];
 
-const CLUSTER: [Route; 13] = [
+const CLUSTER: [Route; 18] = [
     get("/v1/status", "cluster.v1.Cluster/Status"),
     get("/v1/members", "cluster.v1.Cluster/ListMembers"),
     post("/v1/members", "cluster.v1.Cluster/AddMember"),
@@ -140,6 +140,11 @@ const CLUSTER: [Route; 13] = [
     post("/v1/upgrade/finish", "cluster.v1.Cluster/FinishUpgrade"),
     get("/v1/snapshot", "cluster.v1.Cluster/SaveSnapshot").kind(Kind::File),
     get("/v1/xds/clients", "cluster.v1.Xds/ListXdsClients"),
+    get("/v1/origins", "cluster.v1.Mirrors/ListOrigins"),
+    get("/v1/origins/{origin}/copies", "cluster.v1.Mirrors/ListCopies"),
+    post("/v1/origins/{origin}/copies", "cluster.v1.Mirrors/WriteCopies"),
+    post("/v1/origins/{origin}/renew", "cluster.v1.Mirrors/RenewCopies"),
+    post("/v1/origins/{origin}/await", "cluster.v1.Mirrors/AwaitCopies"),
 ];
 
 const ACCESS: [Route; 9] = [

@@ -124,6 +124,14 @@ fn metrics(scopes: impl IntoIterator<Item = GuardScope>) -> MemberMetrics {
     };
     MemberMetrics {
         status: status(),
+        origins: vec![quorate_registry::OriginStatus {
+            name: "east".parse().unwrap(),
+            namespace: NamespaceName::default(),
+            copies: 9,
+            standby: 0,
+            suspect: 4,
+            renewed_ago: Some(Duration::from_millis(1_500)),
+        }],
         keys: KeyCounts {
             keys: 21,
             locks: 2,
@@ -209,6 +217,9 @@ const LINES: &[&str] = &[
     "quorate_proposals_failed_total 5",
     "quorate_log_queue_entries 6",
     "quorate_proposed_bytes 700",
+    "quorate_mirror_copies{origin=\"east\",namespace=\"default\"} 9",
+    "quorate_mirror_suspect_copies{origin=\"east\",namespace=\"default\"} 4",
+    "quorate_mirror_renewal_age_seconds{origin=\"east\",namespace=\"default\"} 1.5",
     "quorate_namespace_services{namespace=\"default\"} 3",
     "quorate_namespace_instances{namespace=\"default\"} 33",
     "quorate_requests_total{protocol=\"http\",method=\"Registry.Resolve\",result=\"ok\"} 8",

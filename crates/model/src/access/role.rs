@@ -2,7 +2,9 @@
 
 use std::{fmt, str::FromStr, sync::Arc};
 
-use super::{ClusterAction, KeyPermission, KeyRule, Permission, ServiceAction, ServicePattern};
+use super::{
+    ClusterAction, KeyPermission, KeyRule, MirrorPermission, MirrorRule, Permission, ServiceAction, ServicePattern,
+};
 use crate::{InvalidValue, RoleName, error::check_count, limits::RULES_PER_ROLE_MAX};
 
 /// The actions on services that a rule allows.
@@ -34,6 +36,7 @@ pub struct Role {
     name: RoleName,
     rules: Arc<[Rule]>,
     key_rules: Option<Arc<[KeyRule]>>,
+    mirror_rules: Option<Arc<[MirrorRule]>>,
 }
 
 // === impl RuleAction ===
@@ -99,7 +102,8 @@ impl FromStr for Rule {
                 "rule",
                 format!(
                     "{text:?} is unknown; write read, register or operate with a pattern, such as \"read default/*\", \
-                     key-read or key-write with a pattern of keys, or cluster-read, cluster-manage or access-manage"
+                     key-read or key-write with a pattern of keys, mirror with an origin and a pattern, or \
+                     cluster-read, cluster-manage or access-manage"
                 ),
             )),
         }
@@ -127,6 +131,7 @@ impl Role {
             name,
             rules: rules.into(),
             key_rules: None,
+            mirror_rules: None,
         })
     }
 
@@ -139,11 +144,23 @@ impl Role {
         Ok(self)
     }
 
-    /// The role as it is stored when it replaces `current`: unless it sets rules for keys, it keeps those of `current`.
+    /// Sets the rules for mirrors. They are sorted, and duplicates removed.
+    pub fn with_mirror_rules(mut self, mut rules: Vec<MirrorRule>) -> Result<Self, InvalidValue> {
+        rules.sort();
+        rules.dedup();
+        check_count("rules for mirrors of a role", rules.len(), RULES_PER_ROLE_MAX)?;
+        self.mirror_rules = Some(rules.into());
+        Ok(self)
+    }
+
+    /// The role as it is stored when it replaces `current`. Unless it sets rules for keys or for mirrors, it keeps those
+    /// of `current`.
     #[must_use]
     pub fn replacing(mut self, current: Option<&Self>) -> Self {
         let key_rules = self.key_rules.or_else(|| current?.key_rules.clone());
         self.key_rules = key_rules.filter(|rules| !rules.is_empty());
+        let mirror_rules = self.mirror_rules.or_else(|| current?.mirror_rules.clone());
+        self.mirror_rules = mirror_rules.filter(|rules| !rules.is_empty());
         self
     }
 
@@ -160,6 +177,7 @@ impl Role {
             name: RoleName::admin(),
             rules: rules.into(),
             key_rules: Some([KeyRule::everything()].into()),
+            mirror_rules: Some([MirrorRule::everything()].into()),
         }
     }
 
@@ -181,6 +199,21 @@ impl Role {
     /// Whether the role sets the rules for keys, if only to none.
     pub fn sets_key_rules(&self) -> bool {
         self.key_rules.is_some()
+    }
+
+    /// The rules for mirrors, sorted.
+    pub fn mirror_rules(&self) -> &[MirrorRule] {
+        self.mirror_rules.as_deref().unwrap_or_default()
+    }
+
+    /// Whether the role sets the rules for mirrors, if only to none.
+    pub fn sets_mirror_rules(&self) -> bool {
+        self.mirror_rules.is_some()
+    }
+
+    /// Whether one of the rules for mirrors grants a permission.
+    pub fn allows_mirror(&self, permission: &MirrorPermission) -> bool {
+        self.mirror_rules().iter().any(|rule| rule.allows(permission))
     }
 
     /// Whether one of the rules for keys grants a permission.

@@ -17,7 +17,8 @@ pub enum ResolveRule {
     Lease,
     /// The query does not accept the availability that the owner or an operator has set.
     Availability,
-    /// An override disables the instance or its zone.
+    /// An override disables the instance or its zone. Also the rule of standby copies: see
+    /// [`ExplainedInstance::is_standby_rule`].
     Override,
     /// A guard keeps the instance in the response although its lease has lapsed.
     Guard,
@@ -41,8 +42,29 @@ pub struct ExplainedInstance {
     pub instance: ResolvedInstance,
     /// Whether the query returns it.
     pub included: bool,
-    /// The first rule that excludes it. Of included instances, only those that a guard keeps have a cause.
+    /// The first rule that excludes it. Of included instances, only suspect ones and standby copies have a cause.
     pub cause: Option<Cause>,
+}
+
+// === impl ExplainedInstance ===
+
+impl ExplainedInstance {
+    /// Whether the cause is that the service needs this standby copy, or does not. [`ResolveRule`] has no such variant,
+    /// because a new one would break programs.
+    pub fn is_standby_rule(&self) -> bool {
+        let has_rule = (self.cause.as_ref()).is_some_and(|cause| cause.rule == ResolveRule::Override);
+        has_rule && (self.included || self.instance.is_idle())
+    }
+
+    /// The name of the rule of the cause: `standby`, or that of a [`ResolveRule`].
+    pub fn rule_name(&self) -> Option<&'static str> {
+        let rule = self.cause.as_ref()?.rule;
+        Some(if self.is_standby_rule() {
+            "standby"
+        } else {
+            rule.as_str()
+        })
+    }
 }
 
 // === impl ResolveRule ===

@@ -1,8 +1,8 @@
 //! Filters of instances.
 
 use crate::{
-    Address, Availability, AvailabilitySet, EffectiveState, Endpoint, Health, HealthSet, Instance, Liveness, Port,
-    ProtocolName, Selectors, Tags, VersionRequirement, ZoneName,
+    Address, Availability, AvailabilitySet, EffectiveState, Endpoint, Health, HealthSet, Instance, Liveness,
+    OriginFilter, Port, ProtocolName, Selectors, Tags, VersionRequirement, ZoneName,
 };
 
 /// Which instances a query returns, unless it lists the states explicitly.
@@ -49,7 +49,7 @@ pub enum Mismatch {
     Endpoint,
     /// [`Filter::tags`].
     Tags,
-    /// [`Filter::metadata`].
+    /// [`Filter::metadata`], or [`Filter::origin`].
     Metadata,
     /// [`Filter::zone`].
     Zone,
@@ -64,6 +64,24 @@ pub enum Mismatch {
 // === impl Filter ===
 
 impl Filter {
+    /// Restricts the filter to the copies of one origin, or to the instances that are not copies. The origin is stored
+    /// with `metadata`, so set that field first.
+    #[must_use]
+    pub fn with_origin(mut self, origin: OriginFilter) -> Self {
+        self.metadata.origin = Some(origin);
+        self
+    }
+
+    /// The required origin.
+    pub fn origin(&self) -> Option<&OriginFilter> {
+        self.metadata.origin.as_ref()
+    }
+
+    /// Whether an instance has the required origin.
+    pub fn matches_origin(&self, instance: &Instance) -> bool {
+        self.origin().is_none_or(|origin| origin.matches(instance.origin()))
+    }
+
     /// Whether `instance` with this effective state matches.
     pub fn matches(&self, instance: &Instance, state: &EffectiveState) -> bool {
         self.mismatch(instance, state).is_none()
@@ -82,7 +100,7 @@ impl Filter {
         if !self.tags.is_subset(spec.tags()) {
             return Some(Mismatch::Tags);
         }
-        if !self.metadata.matches(spec.metadata()) {
+        if !self.metadata.matches(spec.metadata()) || !self.matches_origin(instance) {
             return Some(Mismatch::Metadata);
         }
         if !matches_optional(self.zone.as_ref(), spec.locality().zone.as_ref()) {
@@ -94,6 +112,8 @@ impl Filter {
         if !self.matches_liveness(state.liveness) {
             return Some(Mismatch::Liveness);
         }
+        // A query for one origin gets its standby copies whether the service needs them or not.
+        let state = self.origin().map_or(*state, |_| state.activated());
         (!self.matches_availability(state.availability)).then_some(Mismatch::Availability)
     }
 

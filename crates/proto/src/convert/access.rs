@@ -43,6 +43,9 @@ impl From<&Role> for pb::AccessRole {
             key_rules: role.sets_key_rules().then(|| pb::KeyRules {
                 rules: role.key_rules().iter().map(ToString::to_string).collect(),
             }),
+            mirror_rules: role.sets_mirror_rules().then(|| pb::MirrorRules {
+                rules: role.mirror_rules().iter().map(ToString::to_string).collect(),
+            }),
         }
     }
 }
@@ -51,7 +54,11 @@ impl TryFrom<pb::AccessRole> for Role {
     type Error = InvalidField;
 
     fn try_from(message: pb::AccessRole) -> Result<Self, InvalidField> {
-        let role = Self::new(text("name", message.name)?, rules(&message.rules)?).field("rules")?;
+        let mut role = Self::new(text("name", message.name)?, rules(&message.rules)?).field("rules")?;
+        if let Some(mirror_rules) = message.mirror_rules {
+            let parsed: Result<_, _> = mirror_rules.rules.iter().map(|rule| rule.parse()).collect();
+            role = (parsed.and_then(|rules| role.with_mirror_rules(rules))).field("mirror_rules")?;
+        }
         let Some(key_rules) = message.key_rules else {
             return Ok(role);
         };

@@ -17,6 +17,7 @@ impl From<&ExplainedInstance> for pb::ExplainedInstance {
             rule: rule.into(),
             explanation: cause.map(|cause| cause.explanation.clone()).unwrap_or_default(),
             since_revision: cause.map_or(0, |cause| cause.since.get()),
+            standby: explained.is_standby_rule(),
         }
     }
 }

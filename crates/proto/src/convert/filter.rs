@@ -10,7 +10,7 @@ use crate::registry as pb;
 
 /// Parses a filter.
 pub(crate) fn filter(message: pb::WatchFilter) -> Result<Filter, InvalidField> {
-    Ok(Filter {
+    let filter = Filter {
         version: optional("version", message.version)?,
         address: optional_address("address", &message.address)?,
         port: nonzero("port", message.port)?,
@@ -21,6 +21,10 @@ pub(crate) fn filter(message: pb::WatchFilter) -> Result<Filter, InvalidField> {
         include: super::include(message.include)?,
         health: super::health_set(&message.health)?,
         availability: super::availability_set(&message.availability)?,
+    };
+    Ok(match optional("origin", message.origin)? {
+        Some(origin) => filter.with_origin(origin),
+        None => filter,
     })
 }
 
@@ -39,5 +43,6 @@ pub(crate) fn filter_to_wire(filter: &Filter) -> pb::WatchFilter {
         include: super::include_to_wire(filter.include).into(),
         health: health.map(Into::into).collect(),
         availability: availability.map(Into::into).collect(),
+        origin: optional_to_wire(filter.origin()),
     }
 }

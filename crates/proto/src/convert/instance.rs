@@ -2,7 +2,7 @@
 
 use quorate_model::{
     Generation, Holder, Incarnation, Instance, InstanceKey, InstanceParts, InstanceSpec, InvalidValue, LeaseId, Load,
-    ResolvedInstance, Revision, SpecParts,
+    Origin, OverrideKind, OverrideKinds, ResolvedInstance, Revision, SpecParts,
 };
 
 use crate::{
@@ -17,6 +17,12 @@ impl From<&ResolvedInstance> for pb::Instance {
     fn from(found: &ResolvedInstance) -> Self {
         let ResolvedInstance { instance, standing } = found;
         let (key, spec) = (instance.key(), instance.spec());
+        // Released clients reject unknown kinds, and expect an override for a state that the owner has not set.
+        let overrides = if standing.is_idle() {
+            standing.overrides.with(OverrideKind::Disable)
+        } else {
+            standing.overrides
+        };
         Self {
             namespace: key.namespace.to_string(),
             service: key.service.to_string(),
@@ -36,8 +42,7 @@ impl From<&ResolvedInstance> for pb::Instance {
             modify_revision: instance.modify_revision().get(),
             registered_at_ms: instance.registered_at_ms(),
             incarnation: spec.holder().incarnation.map_or(0, Incarnation::get),
-            overrides: standing
-                .overrides
+            overrides: overrides
                 .iter()
                 .map(|kind| convert::override_kind_to_wire(kind).into())
                 .collect(),
@@ -46,6 +51,11 @@ impl From<&ResolvedInstance> for pb::Instance {
             checks: convert::check_states_to_wire(instance),
             drain_remaining_ms: standing.drain_remaining_ms,
             load: standing.load.map(Load::get),
+            origin: instance.origin().map(|origin| pb::Origin {
+                name: origin.name.to_string(),
+                standby: origin.standby,
+                idle: standing.is_idle(),
+            }),
         }
     }
 }
@@ -54,8 +64,15 @@ impl From<&ResolvedInstance> for pb::Instance {
 impl TryFrom<pb::Instance> for ResolvedInstance {
     type Error = InvalidField;
 
-    fn try_from(message: pb::Instance) -> Result<Self, InvalidField> {
-        let overrides = convert::override_kinds(&message.overrides)?;
+    fn try_from(mut message: pb::Instance) -> Result<Self, InvalidField> {
+        let is_idle = message.origin.as_ref().is_some_and(|origin| origin.idle);
+        if is_idle {
+            message.set_availability(pb::Availability::Enabled);
+        }
+        let overrides = convert::override_kinds(&message.overrides)?.iter();
+        let overrides: OverrideKinds = overrides
+            .filter(|kind| !is_idle || *kind != OverrideKind::Disable)
+            .collect();
         let liveness = convert::liveness(message.liveness)?;
         let drain_remaining_ms = message.drain_remaining_ms;
         let load = message.load.map(Load::try_from).transpose().field("load")?;
@@ -64,6 +81,9 @@ impl TryFrom<pb::Instance> for ResolvedInstance {
         found.standing.liveness = liveness;
         found.standing.drain_remaining_ms = drain_remaining_ms;
         found.standing.load = load;
+        if is_idle {
+            found.standing = found.standing.idle();
+        }
         Ok(found)
     }
 }
@@ -97,7 +117,8 @@ fn instance(message: pb::Instance) -> Result<Instance, InvalidField> {
         checks: states,
     });
     check_health(&instance, message.health)?;
-    Ok(instance)
+    let origin = |origin: pb::Origin| text("origin.name", origin.name).map(|name| Origin::new(name, origin.standby));
+    Ok(instance.with_origin(message.origin.map(origin).transpose()?))
 }
 
 /// Creates a spec. An invalid combination of fields is reported for the instance as a whole.

@@ -4,6 +4,7 @@ use crate::elements::Field;
 pub(crate) const REQUESTS: &[(fn() -> std::any::TypeId, &[Field])] = &[
     (std::any::TypeId::of::<crate::generated::cluster::v1::CreateTokenRequest>, CLUSTER_V1_CREATE_TOKEN_REQUEST),
     (std::any::TypeId::of::<crate::generated::cluster::v1::SetRoleRequest>, CLUSTER_V1_SET_ROLE_REQUEST),
+    (std::any::TypeId::of::<crate::generated::cluster::v1::WriteCopiesRequest>, CLUSTER_V1_WRITE_COPIES_REQUEST),
     (std::any::TypeId::of::<crate::generated::peer::v1::AppendRequest>, PEER_V1_APPEND_REQUEST),
     (std::any::TypeId::of::<crate::generated::peer::v1::AwaitRequest>, PEER_V1_AWAIT_REQUEST),
     (std::any::TypeId::of::<crate::generated::peer::v1::ListCallersRequest>, PEER_V1_LIST_CALLERS_REQUEST),
@@ -19,6 +20,15 @@ pub(crate) const REQUESTS: &[(fn() -> std::any::TypeId, &[Field])] = &[
 const CLUSTER_V1_ACCESS_ROLE: &[Field] = &[
     Field::repeated::<String>(2, &[]),
     Field::single(3, CLUSTER_V1_KEY_RULES),
+    Field::single(4, CLUSTER_V1_MIRROR_RULES),
+];
+const CLUSTER_V1_COPY_CHANGE: &[Field] = &[
+    Field::single(3, CLUSTER_V1_COPY_CHANGE_PROPERTIES),
+];
+const CLUSTER_V1_COPY_CHANGE_PROPERTIES: &[Field] = &[
+    Field::repeated::<crate::generated::registry::v1::Endpoint>(1, &[]),
+    Field::repeated::<(String, String)>(6, &[]),
+    Field::repeated::<String>(7, &[]),
 ];
 const CLUSTER_V1_CREATE_TOKEN_REQUEST: &[Field] = &[
     Field::repeated::<String>(1, &[]),
@@ -26,8 +36,14 @@ const CLUSTER_V1_CREATE_TOKEN_REQUEST: &[Field] = &[
 const CLUSTER_V1_KEY_RULES: &[Field] = &[
     Field::repeated::<String>(1, &[]),
 ];
+const CLUSTER_V1_MIRROR_RULES: &[Field] = &[
+    Field::repeated::<String>(1, &[]),
+];
 const CLUSTER_V1_SET_ROLE_REQUEST: &[Field] = &[
     Field::single(1, CLUSTER_V1_ACCESS_ROLE),
+];
+const CLUSTER_V1_WRITE_COPIES_REQUEST: &[Field] = &[
+    Field::repeated::<crate::generated::cluster::v1::CopyChange>(4, CLUSTER_V1_COPY_CHANGE),
 ];
 const PEER_V1_APPEND_REQUEST: &[Field] = &[
     Field::repeated::<crate::generated::peer::v1::Entry>(3, PEER_V1_ENTRY),

@@ -2899,6 +2899,9 @@ pub struct CheckAccessResponse {
     /// The rules for keys that apply to the caller.
     #[prost(string, repeated, tag = "8")]
     pub key_rules: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The rules for mirrors that apply to the caller.
+    #[prost(string, repeated, tag = "9")]
+    pub mirror_rules: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// The protection of a member's peer port.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2985,6 +2988,16 @@ pub struct AccessRole {
     /// request, the role keeps those that it has.
     #[prost(message, optional, tag = "3")]
     pub key_rules: ::core::option::Option<KeyRules>,
+    /// Its permissions for mirrors, in the same way.
+    #[prost(message, optional, tag = "4")]
+    pub mirror_rules: ::core::option::Option<MirrorRules>,
+}
+/// See `AccessRole.mirror_rules`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MirrorRules {
+    /// `mirror` with an origin and a pattern of services, such as `mirror east default/*`. At most 50.
+    #[prost(string, repeated, tag = "1")]
+    pub rules: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// See `AccessRole.key_rules`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -5242,6 +5255,817 @@ pub mod xds_server {
     /// Generated gRPC service name
     pub const SERVICE_NAME: &str = "quorate.cluster.v1.Xds";
     impl<T> tonic::server::NamedService for XdsServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
+/// See `Mirrors.WriteCopies`.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct WriteCopiesRequest {
+    /// The name of the origin: 1 to 32 of `\[a-z0-9-\]`, other than "local".
+    #[prost(string, tag = "1")]
+    pub origin: ::prost::alloc::string::String,
+    /// The namespace; empty means "default".
+    #[prost(string, tag = "2")]
+    pub namespace: ::prost::alloc::string::String,
+    /// Whether the written copies are standby copies.
+    #[prost(bool, tag = "3")]
+    pub standby: bool,
+    /// The changes, in order: at most 256, and 60 KiB.
+    #[prost(message, repeated, tag = "4")]
+    pub changes: ::prost::alloc::vec::Vec<CopyChange>,
+}
+/// A change of one copy.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CopyChange {
+    /// The service.
+    #[prost(string, tag = "1")]
+    pub service: ::prost::alloc::string::String,
+    /// The id of the copy: the name of the origin, a dot, and the id at the source without colons.
+    #[prost(string, tag = "2")]
+    pub id: ::prost::alloc::string::String,
+    /// The new properties; absent to remove the copy.
+    #[prost(message, optional, tag = "3")]
+    pub properties: ::core::option::Option<copy_change::Properties>,
+}
+/// Nested message and enum types in `CopyChange`.
+pub mod copy_change {
+    /// See `quorate.registry.v1.Instance`.
+    #[derive(Clone, PartialEq, ::prost::Message)]
+    pub struct Properties {
+        /// The endpoints: 1 to 16.
+        #[prost(message, repeated, tag = "1")]
+        pub endpoints: ::prost::alloc::vec::Vec<
+            super::super::super::registry::v1::Endpoint,
+        >,
+        /// The version; may be empty.
+        #[prost(string, tag = "2")]
+        pub version: ::prost::alloc::string::String,
+        /// The weight: 0–65535.
+        #[prost(uint32, tag = "3")]
+        pub weight: u32,
+        /// The region; may be empty.
+        #[prost(string, tag = "4")]
+        pub region: ::prost::alloc::string::String,
+        /// The zone; may be empty.
+        #[prost(string, tag = "5")]
+        pub zone: ::prost::alloc::string::String,
+        /// Metadata for selectors.
+        #[prost(map = "string, string", tag = "6")]
+        pub metadata: ::std::collections::HashMap<
+            ::prost::alloc::string::String,
+            ::prost::alloc::string::String,
+        >,
+        /// Tags for filters.
+        #[prost(string, repeated, tag = "7")]
+        pub tags: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    }
+}
+/// See `Mirrors.WriteCopies`.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct WriteCopiesResponse {
+    /// Response header.
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<super::super::registry::v1::ResponseHeader>,
+    /// The copies that were not written. All other changes have taken effect. A refused removal fails the whole request.
+    #[prost(message, repeated, tag = "2")]
+    pub refused: ::prost::alloc::vec::Vec<RefusedCopy>,
+}
+/// A copy that was not written.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RefusedCopy {
+    /// The service.
+    #[prost(string, tag = "1")]
+    pub service: ::prost::alloc::string::String,
+    /// The id of the copy.
+    #[prost(string, tag = "2")]
+    pub id: ::prost::alloc::string::String,
+    /// What is wrong and how to fix it.
+    #[prost(string, tag = "3")]
+    pub message: ::prost::alloc::string::String,
+}
+/// See `Mirrors.ListCopies`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListCopiesRequest {
+    /// The name of the origin.
+    #[prost(string, tag = "1")]
+    pub origin: ::prost::alloc::string::String,
+    /// The namespace; empty means "default".
+    #[prost(string, tag = "2")]
+    pub namespace: ::prost::alloc::string::String,
+    /// The `next_page_token` of the previous page; empty for the first page.
+    #[prost(string, tag = "3")]
+    pub page_token: ::prost::alloc::string::String,
+}
+/// See `Mirrors.ListCopies`.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListCopiesResponse {
+    /// Response header.
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<super::super::registry::v1::ResponseHeader>,
+    /// The copies.
+    #[prost(message, repeated, tag = "2")]
+    pub copies: ::prost::alloc::vec::Vec<super::super::registry::v1::Instance>,
+    /// The token of the next page; empty after the last page.
+    #[prost(string, tag = "3")]
+    pub next_page_token: ::prost::alloc::string::String,
+}
+/// See `Mirrors.RenewCopies`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RenewCopiesRequest {
+    /// The name of the origin.
+    #[prost(string, tag = "1")]
+    pub origin: ::prost::alloc::string::String,
+    /// The namespace; empty means "default".
+    #[prost(string, tag = "2")]
+    pub namespace: ::prost::alloc::string::String,
+}
+/// See `Mirrors.RenewCopies`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RenewCopiesResponse {
+    /// Response header.
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<super::super::registry::v1::ResponseHeader>,
+}
+/// See `Mirrors.AwaitCopies`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AwaitCopiesRequest {
+    /// The name of the origin.
+    #[prost(string, tag = "1")]
+    pub origin: ::prost::alloc::string::String,
+    /// The namespace; empty means "default".
+    #[prost(string, tag = "2")]
+    pub namespace: ::prost::alloc::string::String,
+    /// The service whose watchers have to acknowledge the write.
+    #[prost(string, tag = "3")]
+    pub service: ::prost::alloc::string::String,
+    /// The epoch in the header of the write.
+    #[prost(uint64, tag = "4")]
+    pub epoch: u64,
+    /// The revision in the header of the write.
+    #[prost(uint64, tag = "5")]
+    pub revision: u64,
+    /// The time to wait; absent means 10 seconds.
+    #[prost(message, optional, tag = "6")]
+    pub propagate: ::core::option::Option<super::super::registry::v1::Propagate>,
+}
+/// See `Mirrors.AwaitCopies`.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct AwaitCopiesResponse {
+    /// Response header.
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<super::super::registry::v1::ResponseHeader>,
+    /// The result of the barrier.
+    #[prost(message, optional, tag = "2")]
+    pub propagation: ::core::option::Option<super::super::registry::v1::Propagation>,
+}
+/// See `Mirrors.ListOrigins`.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListOriginsRequest {}
+/// See `Mirrors.ListOrigins`.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListOriginsResponse {
+    /// Response header.
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<super::super::registry::v1::ResponseHeader>,
+    /// The origins.
+    #[prost(message, repeated, tag = "2")]
+    pub origins: ::prost::alloc::vec::Vec<OriginStatus>,
+}
+/// The copies of one origin in one namespace.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct OriginStatus {
+    /// The name of the origin.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// The namespace.
+    #[prost(string, tag = "2")]
+    pub namespace: ::prost::alloc::string::String,
+    /// The number of copies.
+    #[prost(uint32, tag = "3")]
+    pub copies: u32,
+    /// The number of standby copies.
+    #[prost(uint32, tag = "4")]
+    pub standby: u32,
+    /// The number of suspect copies.
+    #[prost(uint32, tag = "5")]
+    pub suspect: u32,
+    /// Milliseconds since the last renewal. Absent if the responding member does not know.
+    #[prost(uint64, optional, tag = "6")]
+    pub renewed_ago_ms: ::core::option::Option<u64>,
+}
+/// Generated client implementations.
+pub mod mirrors_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// Copies of instances that are registered in another cluster or in Consul. `quorate mirror` writes them.
+    ///
+    /// A copy is an instance with an origin. Only these methods change it, and they need feature level 3. The cluster
+    /// manages its lease: 15 seconds after the last renewal the copy is SUSPECT, and 24 hours later it is removed.
+    #[derive(Debug, Clone)]
+    pub struct MirrorsClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl<T> MirrorsClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> MirrorsClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            MirrorsClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Creates, replaces and removes copies, in one log entry. Idempotent. Needs the rule `mirror` for each service.
+        pub async fn write_copies(
+            &mut self,
+            request: impl tonic::IntoRequest<super::WriteCopiesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::WriteCopiesResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::MessageCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/quorate.cluster.v1.Mirrors/WriteCopies",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("quorate.cluster.v1.Mirrors", "WriteCopies"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Lists the copies of an origin as they were written, without overrides, ordered by service and id. Linearizable. A
+        /// page covers at most 10,000 instances, so it may be empty although more pages follow. PERMISSION_DENIED without the
+        /// rule `mirror` for one of the copies.
+        pub async fn list_copies(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListCopiesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListCopiesResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::MessageCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/quorate.cluster.v1.Mirrors/ListCopies",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("quorate.cluster.v1.Mirrors", "ListCopies"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Confirms that all copies of an origin in a namespace are current.
+        pub async fn renew_copies(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RenewCopiesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RenewCopiesResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::MessageCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/quorate.cluster.v1.Mirrors/RenewCopies",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("quorate.cluster.v1.Mirrors", "RenewCopies"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// The propagation barrier for a write of copies. It does not wait for subscriptions with the origin "local": two
+        /// mirrors in opposite directions would wait for each other.
+        pub async fn await_copies(
+            &mut self,
+            request: impl tonic::IntoRequest<super::AwaitCopiesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::AwaitCopiesResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::MessageCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/quorate.cluster.v1.Mirrors/AwaitCopies",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("quorate.cluster.v1.Mirrors", "AwaitCopies"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Lists the origins that have copies, ordered by namespace and name: at most 1,024. Needs `cluster-read`.
+        pub async fn list_origins(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListOriginsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListOriginsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::MessageCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/quorate.cluster.v1.Mirrors/ListOrigins",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("quorate.cluster.v1.Mirrors", "ListOrigins"));
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod mirrors_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with MirrorsServer.
+    #[async_trait]
+    pub trait Mirrors: std::marker::Send + std::marker::Sync + 'static {
+        /// Creates, replaces and removes copies, in one log entry. Idempotent. Needs the rule `mirror` for each service.
+        async fn write_copies(
+            &self,
+            request: tonic::Request<super::WriteCopiesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::WriteCopiesResponse>,
+            tonic::Status,
+        >;
+        /// Lists the copies of an origin as they were written, without overrides, ordered by service and id. Linearizable. A
+        /// page covers at most 10,000 instances, so it may be empty although more pages follow. PERMISSION_DENIED without the
+        /// rule `mirror` for one of the copies.
+        async fn list_copies(
+            &self,
+            request: tonic::Request<super::ListCopiesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListCopiesResponse>,
+            tonic::Status,
+        >;
+        /// Confirms that all copies of an origin in a namespace are current.
+        async fn renew_copies(
+            &self,
+            request: tonic::Request<super::RenewCopiesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RenewCopiesResponse>,
+            tonic::Status,
+        >;
+        /// The propagation barrier for a write of copies. It does not wait for subscriptions with the origin "local": two
+        /// mirrors in opposite directions would wait for each other.
+        async fn await_copies(
+            &self,
+            request: tonic::Request<super::AwaitCopiesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::AwaitCopiesResponse>,
+            tonic::Status,
+        >;
+        /// Lists the origins that have copies, ordered by namespace and name: at most 1,024. Needs `cluster-read`.
+        async fn list_origins(
+            &self,
+            request: tonic::Request<super::ListOriginsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListOriginsResponse>,
+            tonic::Status,
+        >;
+    }
+    /// Copies of instances that are registered in another cluster or in Consul. `quorate mirror` writes them.
+    ///
+    /// A copy is an instance with an origin. Only these methods change it, and they need feature level 3. The cluster
+    /// manages its lease: 15 seconds after the last renewal the copy is SUSPECT, and 24 hours later it is removed.
+    #[derive(Debug)]
+    pub struct MirrorsServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> MirrorsServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for MirrorsServer<T>
+    where
+        T: Mirrors,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/quorate.cluster.v1.Mirrors/WriteCopies" => {
+                    #[allow(non_camel_case_types)]
+                    struct WriteCopiesSvc<T: Mirrors>(pub Arc<T>);
+                    impl<
+                        T: Mirrors,
+                    > tonic::server::UnaryService<super::WriteCopiesRequest>
+                    for WriteCopiesSvc<T> {
+                        type Response = super::WriteCopiesResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::WriteCopiesRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Mirrors>::write_copies(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = WriteCopiesSvc(inner);
+                        let codec = crate::codec::MessageCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/quorate.cluster.v1.Mirrors/ListCopies" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListCopiesSvc<T: Mirrors>(pub Arc<T>);
+                    impl<
+                        T: Mirrors,
+                    > tonic::server::UnaryService<super::ListCopiesRequest>
+                    for ListCopiesSvc<T> {
+                        type Response = super::ListCopiesResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListCopiesRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Mirrors>::list_copies(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListCopiesSvc(inner);
+                        let codec = crate::codec::MessageCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/quorate.cluster.v1.Mirrors/RenewCopies" => {
+                    #[allow(non_camel_case_types)]
+                    struct RenewCopiesSvc<T: Mirrors>(pub Arc<T>);
+                    impl<
+                        T: Mirrors,
+                    > tonic::server::UnaryService<super::RenewCopiesRequest>
+                    for RenewCopiesSvc<T> {
+                        type Response = super::RenewCopiesResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RenewCopiesRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Mirrors>::renew_copies(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RenewCopiesSvc(inner);
+                        let codec = crate::codec::MessageCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/quorate.cluster.v1.Mirrors/AwaitCopies" => {
+                    #[allow(non_camel_case_types)]
+                    struct AwaitCopiesSvc<T: Mirrors>(pub Arc<T>);
+                    impl<
+                        T: Mirrors,
+                    > tonic::server::UnaryService<super::AwaitCopiesRequest>
+                    for AwaitCopiesSvc<T> {
+                        type Response = super::AwaitCopiesResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::AwaitCopiesRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Mirrors>::await_copies(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = AwaitCopiesSvc(inner);
+                        let codec = crate::codec::MessageCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/quorate.cluster.v1.Mirrors/ListOrigins" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListOriginsSvc<T: Mirrors>(pub Arc<T>);
+                    impl<
+                        T: Mirrors,
+                    > tonic::server::UnaryService<super::ListOriginsRequest>
+                    for ListOriginsSvc<T> {
+                        type Response = super::ListOriginsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListOriginsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Mirrors>::list_origins(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListOriginsSvc(inner);
+                        let codec = crate::codec::MessageCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for MirrorsServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "quorate.cluster.v1.Mirrors";
+    impl<T> tonic::server::NamedService for MirrorsServer<T> {
         const NAME: &'static str = SERVICE_NAME;
     }
 }

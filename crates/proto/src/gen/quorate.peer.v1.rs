@@ -942,6 +942,9 @@ pub struct AwaitRequest {
     /// The keys that the write affected, instead of services.
     #[prost(message, optional, tag = "7")]
     pub keys: ::core::option::Option<await_request::Keys>,
+    /// Whether the write has changed only copies. Subscriptions that exclude copies are then not waited for.
+    #[prost(bool, tag = "8")]
+    pub only_copies: bool,
 }
 /// Nested message and enum types in `AwaitRequest`.
 pub mod await_request {

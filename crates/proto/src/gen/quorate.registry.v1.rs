@@ -133,6 +133,23 @@ pub struct Instance {
     /// 1,000,000. Absent if unknown.
     #[prost(uint32, optional, tag = "24")]
     pub load: ::core::option::Option<u32>,
+    /// Its origin, if it is a copy that a mirror has written; see `quorate.cluster.v1.Mirrors`.
+    #[prost(message, optional, tag = "25")]
+    pub origin: ::core::option::Option<Origin>,
+}
+/// The origin of a copy.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Origin {
+    /// The name of the mirror.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// Whether default responses contain the copy only while the service has no live local instance.
+    #[prost(bool, tag = "2")]
+    pub standby: bool,
+    /// Whether it is a standby copy that is left out only because other instances serve the service. For clients that do
+    /// not know this field, the instance is then DISABLED by an override.
+    #[prost(bool, tag = "3")]
+    pub idle: bool,
 }
 /// A health check of an instance.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -991,6 +1008,10 @@ pub struct ResolveRequest {
     /// `next_page_token` of the previous page; empty for the first page.
     #[prost(string, tag = "15")]
     pub page_token: ::prost::alloc::string::String,
+    /// The required origin: the name of a mirror for its copies, idle ones included, or "local" for the instances that are
+    /// not copies. Members before 0.3.0 ignore it.
+    #[prost(string, tag = "16")]
+    pub origin: ::prost::alloc::string::String,
 }
 /// See `Registry.Resolve`.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -1030,6 +1051,9 @@ pub struct ExplainedInstance {
     /// without a rule.
     #[prost(uint64, tag = "5")]
     pub since_revision: u64,
+    /// Whether the rule is "standby": the service needs this standby copy, or does not. `rule` is then OVERRIDE.
+    #[prost(bool, tag = "6")]
+    pub standby: bool,
 }
 /// See `Registry.ExplainResolve`.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -1320,7 +1344,7 @@ pub enum Liveness {
     Persistent = 0,
     /// Its lease is being renewed.
     Live = 1,
-    /// Its lease has lapsed together with many others. A guard keeps the instance in default responses.
+    /// Its lease has lapsed, but it stays in default responses: a guard keeps it, or it is a copy.
     Suspect = 2,
     /// Its lease has lapsed. The instance is not in default responses.
     Lapsed = 3,
@@ -4152,6 +4176,10 @@ pub struct WatchFilter {
     /// The accepted availability states, instead of those that `include` implies.
     #[prost(enumeration = "Availability", repeated, tag = "10")]
     pub availability: ::prost::alloc::vec::Vec<i32>,
+    /// The required origin: the name of a mirror for its copies, idle ones included, or "local" for the instances that are
+    /// not copies. Members before 0.3.0 ignore it.
+    #[prost(string, tag = "11")]
+    pub origin: ::prost::alloc::string::String,
 }
 /// A message to a watching client.
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -59,6 +59,7 @@ impl TryFrom<pb::ResolveRequest> for Resolve {
                 include: message.include,
                 health: message.health,
                 availability: message.availability,
+                origin: message.origin,
             })?,
             page: ResolvePage::new(
                 page_size_from_wire(message.page_size),
@@ -92,6 +93,7 @@ impl From<Resolve> for pb::ResolveRequest {
             consistency: Some(convert::consistency_to_wire(consistency)),
             health: filter.health,
             availability: filter.availability,
+            origin: filter.origin,
             page_size: u32::try_from(size).expect("the size is limited to the instances of a service"),
             page_token: optional_to_wire(page.after()),
         }
@@ -209,7 +211,7 @@ impl From<FindInstances> for pb::FindInstancesRequest {
 }
 
 /// Parses a page token of the form `namespace/service/id`.
-fn key_token(token: &str) -> Result<Option<InstanceKey>, InvalidField> {
+pub(super) fn key_token(token: &str) -> Result<Option<InstanceKey>, InvalidField> {
     let mut parts = token.splitn(3, '/').map(str::to_owned);
     let mut part = || parts.next().unwrap_or_default();
     let parsed = (!token.is_empty()).then(|| key(part(), part(), part()));

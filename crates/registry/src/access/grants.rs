@@ -3,7 +3,7 @@
 use std::cell::LazyCell;
 
 use quorate_model::{
-    ClusterAction, Permission, ReadableServices, Role, Rule, RuleAction, ServiceAction,
+    ClusterAction, MirrorPermission, Permission, ReadableServices, Role, Rule, RuleAction, ServiceAction,
     keys::{KeyAction, KeyPermission, KeyScope},
 };
 use quorate_state::{LeaseRecord, RaisedGuard};
@@ -36,6 +36,13 @@ impl Grants {
         }
     }
 
+    pub(crate) fn allows_mirror(&self, permission: &MirrorPermission) -> bool {
+        match self {
+            Self::Everything => true,
+            Self::Roles(roles) => roles.iter().any(|role| role.allows_mirror(permission)),
+        }
+    }
+
     /// Whether the caller may change anything.
     pub(crate) fn allows_writes(&self) -> bool {
         let writes = [
@@ -43,7 +50,9 @@ impl Grants {
             Permission::Cluster(ClusterAction::Manage),
             Permission::Cluster(ClusterAction::ManageAccess),
         ];
-        writes.iter().any(|write| self.allows(write)) || self.allows_keys(&KeyPermission::Any(KeyAction::Write))
+        writes.iter().any(|write| self.allows(write))
+            || self.allows_keys(&KeyPermission::Any(KeyAction::Write))
+            || self.allows_mirror(&MirrorPermission::Any)
     }
 
     /// The parts of a scope that the caller may read: in order, and without overlaps.
@@ -122,6 +131,11 @@ impl Grants {
     /// The rules for keys, as text.
     pub(crate) fn key_rules(&self) -> Vec<String> {
         self.texts(Role::key_rules)
+    }
+
+    /// The rules for mirrors, as text.
+    pub(crate) fn mirror_rules(&self) -> Vec<String> {
+        self.texts(Role::mirror_rules)
     }
 
     fn texts<R: Ord + ToString>(&self, rules_of: fn(&Role) -> &[R]) -> Vec<String> {

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, fmt};
 
 use quorate_model::{
-    LeaseId, Permission,
+    LeaseId, MirrorPermission, Permission,
     keys::{KeyAction, KeyPermission},
 };
 use quorate_state::State;
@@ -32,6 +32,8 @@ pub(crate) enum Refusal {
     Keys(KeyPermission),
     /// The caller may not use this strict lease.
     StrictLease(LeaseId),
+    /// The caller lacks a permission for copies.
+    Mirror(MirrorPermission),
 }
 
 // === impl Refusal ===
@@ -42,6 +44,7 @@ impl Refusal {
         match (self, needs.permissions.first(), needs.keys.first()) {
             (Self::Token(_), Some(first), _) => first.to_string(),
             (Self::Token(_), None, Some(first)) => first.to_string(),
+            (Self::Token(_), None, None) if !needs.mirrors.is_empty() => needs.mirrors[0].to_string(),
             _ => self.to_string(),
         }
     }
@@ -50,6 +53,8 @@ impl Refusal {
     pub(crate) fn missing(&self, needs: &Needs) -> Needs {
         match self {
             Self::Token(_) if !needs.keys.is_empty() => needs.keys[0].clone().into(),
+            Self::Token(_) if !needs.mirrors.is_empty() => needs.mirrors[0].clone().into(),
+            Self::Mirror(permission) => permission.clone().into(),
             Self::Keys(permission) => permission.clone().into(),
             Self::Token(_) => needs.permissions.first().cloned().unwrap_or(Permission::Token).into(),
             Self::Permission(permission) => permission.clone().into(),
@@ -88,6 +93,13 @@ impl<'a> Judge<'a> {
         if let Some(missing) = needs.keys.iter().find(|permission| !grants.allows_keys(permission)) {
             return Err(Refusal::Keys(missing.clone()));
         }
+        if let Some(missing) = needs
+            .mirrors
+            .iter()
+            .find(|permission| !grants.allows_mirror(permission))
+        {
+            return Err(Refusal::Mirror(missing.clone()));
+        }
         let holder = needs.holder.as_ref();
         let granted = holder.and_then(|(owner, incarnation)| state.lease_used_by_grant(owner.as_ref(), *incarnation));
         for lease in needs.leases.iter().copied().chain(granted) {
@@ -118,6 +130,7 @@ impl fmt::Display for Refusal {
             Self::Permission(permission) => permission.fmt(f),
             Self::Lease(lease) => write!(f, "register on the services of lease {lease}"),
             Self::Keys(permission) => permission.fmt(f),
+            Self::Mirror(permission) => permission.fmt(f),
             Self::StrictLease(lease) => write!(f, "key-write on the keys of lease {lease}"),
         }
     }
@@ -133,11 +146,13 @@ impl From<Refusal> for Error {
             Refusal::Permission(Permission::AnyService(action)) => Self::PermissionDenied {
                 permission: format!("{} NAMESPACE/SERVICE", action.as_str()),
             },
-            Refusal::Permission(_) | Refusal::Lease(_) | Refusal::Keys(_) | Refusal::StrictLease(_) => {
-                Self::PermissionDenied {
-                    permission: refusal.to_string(),
-                }
-            }
+            Refusal::Permission(_)
+            | Refusal::Lease(_)
+            | Refusal::Keys(_)
+            | Refusal::StrictLease(_)
+            | Refusal::Mirror(_) => Self::PermissionDenied {
+                permission: refusal.to_string(),
+            },
         }
     }
 }

@@ -1,10 +1,10 @@
 //! The permissions that commands need.
 
 use quorate_model::{
-    Incarnation, LeaseId, Owner, Permission, ServiceAction,
+    CopyChange, Incarnation, LeaseId, MirrorPermission, Owner, Permission, ServiceAction, ServiceKey,
     keys::{KeyAction, KeyPermission, KeyScope, Operation, TransactionParts},
 };
-use quorate_state::{Command, ConsulCommand, GovernanceCommand, Mutation, Requirement, Verbs};
+use quorate_state::{Command, ConsulCommand, CopyWrite, GovernanceCommand, Mutation, Requirement, Verbs};
 
 use super::aliases;
 
@@ -17,6 +17,7 @@ const TARGET_LEN_MAX: usize = 16 << 10;
 pub(crate) struct Needs {
     pub(crate) permissions: Vec<Permission>,
     pub(crate) keys: Vec<KeyPermission>,
+    pub(crate) mirrors: Vec<MirrorPermission>,
     /// Whether `permissions` are needed only for leases that have or can have instances.
     pub(crate) accepts_strict_leases: bool,
     /// Leases that the request uses.
@@ -44,6 +45,14 @@ impl Needs {
                 ..Self::default()
             },
             Requirement::Verbs(verbs) => Self::of_verbs(verbs),
+            Requirement::Copies(write) => Self {
+                mirrors: (write
+                    .changes
+                    .iter()
+                    .flat_map(|change| Self::of_copy(write, change).mirrors))
+                .collect(),
+                ..Self::default()
+            },
             Requirement::Lease(lease) => Self {
                 accepts_strict_leases: true,
                 ..Self::of_lease(lease)
@@ -99,6 +108,19 @@ impl Needs {
         }
     }
 
+    /// The needs of one change of a write of copies. A copy receives the traffic of its aliases too.
+    pub(crate) fn of_copy(write: &CopyWrite, change: &CopyChange) -> Self {
+        let aliases = change.spec.iter().flat_map(|spec| aliases(spec.metadata()));
+        let permissions = [change.service.clone()].into_iter().chain(aliases).map(|service| {
+            let namespace = write.namespace.clone();
+            MirrorPermission::Service(write.origin.name.clone(), ServiceKey { namespace, service })
+        });
+        Self {
+            mirrors: permissions.collect(),
+            ..Self::default()
+        }
+    }
+
     /// The needs of one mutation.
     pub(crate) fn of_mutation(mutation: &Mutation) -> Self {
         Self {
@@ -113,6 +135,15 @@ impl From<Permission> for Needs {
     fn from(permission: Permission) -> Self {
         Self {
             permissions: vec![permission],
+            ..Self::default()
+        }
+    }
+}
+
+impl From<MirrorPermission> for Needs {
+    fn from(permission: MirrorPermission) -> Self {
+        Self {
+            mirrors: vec![permission],
             ..Self::default()
         }
     }
@@ -175,6 +206,10 @@ pub(crate) fn target_of(command: &Command) -> String {
             GovernanceCommand::SetVersionOverride { spec, .. } => spec.target().to_string(),
             GovernanceCommand::ClearVersionOverride(target) => target.to_string(),
         },
+        Command::WriteCopies(write) => {
+            let target = |change| format!("{}/{}", write.service_of(change), change.id);
+            write.changes.iter().map(target).collect::<Vec<_>>().join(",")
+        }
         Command::SetStoreSize(size) => format!("key store of {} bytes", size.get()),
         Command::Bootstrap { .. }
         | Command::AllocateMember { .. }

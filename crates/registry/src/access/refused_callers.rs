@@ -90,6 +90,7 @@ impl RefusedCallers {
             | Refusal::Permission(_)
             | Refusal::Lease(_)
             | Refusal::Keys(_)
+            | Refusal::Mirror(_)
             | Refusal::StrictLease(_) => String::new(),
         };
         let shown = RefusedCaller {

@@ -166,6 +166,12 @@ impl Lessor {
         self.shared.table().timing(id, now)
     }
 
+    /// The time since the last renewal of a lease, also after its lapse. `None` if this member does not know it.
+    pub(crate) fn renewed_ago(&self, id: LeaseId) -> Option<Duration> {
+        let now = self.shared.clock.now();
+        self.shared.table().renewed_ago(id, now)
+    }
+
     /// Sets the load of each instance to the one that the holder of its lease has reported.
     pub(crate) fn fill_loads(&self, instances: &mut [ResolvedInstance]) {
         if !self.shared.has_loads() {

@@ -29,6 +29,8 @@ pub struct AccessStatus {
     pub rules: Vec<String>,
     /// The same for keys.
     pub key_rules: Vec<String>,
+    /// The same for mirrors.
+    pub mirror_rules: Vec<String>,
     /// The problem with the caller's token, if it has an invalid one.
     pub token_problem: Option<String>,
     /// Whether the peer port of each member accepts only members, or the error of the query. Empty if the caller may
@@ -81,6 +83,7 @@ impl CallerRegistry {
             roles: grants.as_ref().map(|_| self.caller.roles(access)).unwrap_or_default(),
             rules: grants.as_ref().map(Grants::rules).unwrap_or_default(),
             key_rules: grants.as_ref().map(Grants::key_rules).unwrap_or_default(),
+            mirror_rules: grants.as_ref().map(Grants::mirror_rules).unwrap_or_default(),
             token_problem: problem.map(ToString::to_string),
             peer_ports: if self.may_read_cluster() {
                 self.peer_ports().await

@@ -3,8 +3,8 @@
 use std::{sync::Arc, time::Duration};
 
 use quorate_model::{
-    Cause, Consistency, ExplainedInstance, Filter, Health, Instance, InstanceId, LeaseId, Mismatch, OverrideKind,
-    PageRequest, ResolveRule, ResolvedInstance, Selector, ServiceKey, Tag, limits,
+    Availability, Cause, Consistency, ExplainedInstance, Filter, Health, Instance, InstanceId, LeaseId, Liveness,
+    Mismatch, OverrideKind, PageRequest, ResolveRule, ResolvedInstance, Selector, ServiceKey, Tag, limits,
 };
 use quorate_state::EffectiveStates;
 
@@ -61,9 +61,21 @@ pub(crate) fn explain(
     };
     let mismatch = filter.mismatch(instance, &standing);
     let cause = match mismatch {
+        Some(Mismatch::Availability) if standing.is_idle() => standby(instance, "other instances serve the service"),
+        Some(Mismatch::Liveness) if effective_states.covering_guard(instance).is_some() => {
+            let mut cause = excluded(Mismatch::Liveness, filter, instance);
+            cause
+                .explanation
+                .push_str(", and standby copies replace the instances that a guard would keep");
+            Some(cause)
+        }
         Some(Mismatch::Availability) => Some(unavailable(effective_states, filter, &resolved)),
         Some(mismatch) => Some(excluded(mismatch, filter, instance)),
-        None => kept_by_guard(effective_states, instance),
+        None if standing.is_idle() => standby(instance, "the query requests it, although it is idle"),
+        None if instance.is_standby() && standing.availability == Availability::Enabled => {
+            standby(instance, "the service has no live local instance")
+        }
+        None => kept(effective_states, instance),
     };
     ExplainedInstance {
         instance: resolved,
@@ -133,8 +145,23 @@ fn withdrawn(effective_states: &EffectiveStates, instance: &Instance) -> Option<
     })
 }
 
-fn kept_by_guard(effective_states: &EffectiveStates, instance: &Instance) -> Option<Cause> {
-    let guard = effective_states.covering_guard(instance)?;
+fn standby(instance: &Instance, why: &str) -> Option<Cause> {
+    let suspect = if instance.lapse().is_some() { "suspect " } else { "" };
+    Some(Cause {
+        rule: ResolveRule::Override,
+        explanation: format!("it is a {suspect}standby copy from {}: {why}", instance.origin()?.name),
+        since: instance.modify_revision(),
+    })
+}
+
+/// The cause for a suspect instance.
+fn kept(effective_states: &EffectiveStates, instance: &Instance) -> Option<Cause> {
+    if effective_states.effective_state(instance).liveness != Liveness::Suspect {
+        return None;
+    }
+    let Some(guard) = effective_states.covering_guard(instance) else {
+        return Some(excluded(Mismatch::Liveness, &Filter::default(), instance));
+    };
     let explanation = format!("{}, and a guard keeps it in responses", lapsed_lease(instance));
     Some(Cause {
         rule: ResolveRule::Guard,
@@ -157,6 +184,10 @@ fn missing_tag(filter: &Filter, instance: &Instance) -> String {
 }
 
 fn wrong_metadata(filter: &Filter, instance: &Instance) -> String {
+    if let Some(requested) = filter.origin().filter(|_| !filter.matches_origin(instance)) {
+        let found = instance.origin().map_or("local", |origin| origin.name.as_str());
+        return format!("its origin is {found}, and {requested} is requested");
+    }
     let metadata = instance.spec().metadata();
     let wrong = filter
         .metadata
@@ -190,6 +221,12 @@ fn wrong_health(instance: &Instance) -> String {
 }
 
 pub(crate) fn lapsed_lease(instance: &Instance) -> String {
+    if let Some(origin) = instance.origin() {
+        return format!(
+            "the mirror {} has not confirmed the copy in time, so it may be outdated",
+            origin.name
+        );
+    }
     let lease = instance.lease().map_or(0, LeaseId::get);
     format!("its lease {lease} was not renewed in time")
 }

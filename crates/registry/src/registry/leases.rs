@@ -11,7 +11,7 @@ use tokio::sync::watch;
 
 use super::CallerRegistry;
 use crate::{
-    Error, Granted, LeasePage, LeaseView, Renewed, WithHeader,
+    Error, Granted, LeasePage, LeaseView, Renewed, Share, WithHeader,
     access::{Grants, Needs, Refusal},
     ascending::AscendingLookup,
     deadline::Deadline,
@@ -146,8 +146,8 @@ impl CallerRegistry {
     }
 
     /// Renews leases, and returns the results in the same order. A renewal may report the load of the lease's holder;
-    /// without one, the last reported load stays. Any valid token may renew a lease that is not strict. The load is ignored unless the
-    /// caller may also use the lease.
+    /// without one, the last reported load stays. Any valid token may renew a lease that is neither strict nor one of
+    /// copies. The load is ignored unless the caller may also use the lease.
     pub async fn renew_leases(
         &self,
         mut leases: Vec<(LeaseId, Option<Load>)>,
@@ -157,14 +157,16 @@ impl CallerRegistry {
         let (view, grants) = self
             .authorize_read(Permission::Token, Consistency::Stale, &deadline)
             .await?;
-        let share = (self.shared.renewals).acquire(self.caller_key(), leases.len().max(RENEWALS_PER_REQUEST_MIN));
-        let _share = share.map_err(|reached| Error::Overloaded {
-            what: reached.to_string(),
-            retry_after: RENEWAL_RETRY_AFTER,
-        })?;
+        let _share = self.share_of_renewals(leases.len())?;
         let mut refused = Vec::new();
         if matches!(grants, Grants::Roles(_)) {
             refused = self.refused_renewals(&leases, &view.state, &deadline).await?;
+            if view.state.has_copies() {
+                // Only their mirror knows whether copies are current.
+                let holds_copies = |id: &LeaseId| view.state.lease(*id).is_some_and(LeaseRecord::holds_copies);
+                refused.extend(leases.iter().map(|(id, _)| *id).filter(holds_copies));
+                refused.sort_unstable();
+            }
             self.drop_refused_loads(&mut leases, &grants, view, &deadline).await;
         }
         let mut allowed = leases.clone();
@@ -194,6 +196,15 @@ impl CallerRegistry {
         let value = renewed.collect();
         let header = self.header(&view);
         Ok(WithHeader { header, value })
+    }
+
+    /// Counts renewals towards the share of the caller.
+    pub(super) fn share_of_renewals(&self, count: usize) -> Result<Share, Error> {
+        let share = (self.shared.renewals).acquire(self.caller_key(), count.max(RENEWALS_PER_REQUEST_MIN));
+        share.map_err(|reached| Error::Overloaded {
+            what: reached.to_string(),
+            retry_after: RENEWAL_RETRY_AFTER,
+        })
     }
 
     /// Removes the loads that the caller may not report.

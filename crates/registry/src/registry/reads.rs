@@ -257,13 +257,14 @@ impl CallerRegistry {
                 guards: state.raised_guards().collect(),
                 now: state.log_time(),
             };
-            (guards, namespace_counts(state))
+            (guards, namespace_counts(state), self.shared.origins(state))
         });
-        let (guards, namespaces) = read.await?.value;
+        let (guards, namespaces, origins) = read.await?.value;
         Ok(MemberMetrics {
             status: self.status(),
             guards,
             namespaces,
+            origins,
             consensus: self.shared.consensus.measurements(),
             keys: self.shared.consensus.view().keys().counts(),
             sessions: self.shared.consensus.view().session_counts(),

@@ -105,7 +105,7 @@ impl CallerRegistry {
             ..ServiceMetrics::default()
         };
         let default = Filter::default();
-        for instance in &instances {
+        for instance in instances.iter().filter(|instance| !instance.is_idle()) {
             *match default.mismatch(&instance.instance, &instance.standing) {
                 Some(Mismatch::Health) => &mut metrics.unhealthy,
                 Some(Mismatch::Liveness) => &mut metrics.lapsed,

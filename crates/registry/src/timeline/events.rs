@@ -37,7 +37,7 @@ pub enum EventKind {
     Entered,
     /// An instance left them.
     Left,
-    /// A guard keeps an instance in them.
+    /// An instance stays in them although its lease has lapsed.
     Kept,
     /// An instance was removed that was not in them.
     Removed,
@@ -61,6 +61,8 @@ enum Status {
     Lapsed,
     Unavailable(Availability),
     Overridden,
+    /// A standby copy that is not needed.
+    Idle,
 }
 
 /// A revision, and the time at which it was applied.
@@ -84,6 +86,9 @@ pub(super) fn of_instance(at: At, change: &InstanceChange, state: &State) -> Opt
     let (rule, explanation) = match change.after.as_ref().zip(after) {
         None if matches!(before, Some(Status::Lapsed | Status::Suspect)) => {
             (None, "it was removed after its lease had lapsed".into())
+        }
+        None if change.before.as_ref().is_some_and(|it| it.origin().is_some()) => {
+            (None, "its mirror removed it".into())
         }
         None => (None, "it was removed".into()),
         Some((_, Status::Available(weight))) => became_available(before, weight),
@@ -117,6 +122,10 @@ fn became_available(before: Option<Status>, weight: Option<Weight>) -> Descripti
         (Some(Status::Suspect | Status::Lapsed), _) => (ResolveRule::Lease, "it has a live lease again"),
         (Some(Status::Unhealthy(_)), _) => (ResolveRule::Health, "its checks pass"),
         (Some(Status::Unavailable(_)), _) => (ResolveRule::Availability, "it is enabled"),
+        (Some(Status::Idle), _) => (
+            ResolveRule::Override,
+            "it is a standby copy, and no local instance is live",
+        ),
         (Some(Status::Overridden), _) => (ResolveRule::Override, "no override disables it any more"),
     };
     (Some(rule), explanation.into())
@@ -131,6 +140,11 @@ fn cause(
 ) -> (ResolveRule, String) {
     let (instance, filter) = (&resolved.instance, Filter::default());
     let mismatch = match after {
+        Status::Idle => {
+            let explanation = "it is a standby copy, and other instances serve the service";
+            return (ResolveRule::Override, explanation.to_owned());
+        }
+        Status::Suspect if instance.origin().is_some() => Mismatch::Liveness,
         Status::Suspect => {
             let explanation = format!("{}, and a guard keeps it in responses", lapsed_lease(instance));
             return (ResolveRule::Guard, explanation);
@@ -190,6 +204,7 @@ impl Status {
         match Filter::default().mismatch(&instance.instance, &instance.standing) {
             Some(Mismatch::Health) => Self::Unhealthy(instance.health()),
             Some(Mismatch::Liveness) => Self::Lapsed,
+            Some(_) if instance.is_idle() => Self::Idle,
             Some(_) if own == Availability::Enabled => Self::Overridden,
             Some(_) => Self::Unavailable(own),
             None if instance.liveness() == Liveness::Suspect => Self::Suspect,

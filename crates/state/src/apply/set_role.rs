@@ -18,7 +18,9 @@ pub(super) fn apply(state: &mut State, role: &Role) -> Applied {
     state.access().check_role_capacity(role.name())?;
     // A new rule for keys counts too: watchers need the whole state to receive the keys that it adds.
     let needs_new_checks = current.is_some_and(|current| {
-        current.rules().iter().any(|rule| !role.rules().contains(rule)) || current.key_rules() != role.key_rules()
+        current.rules().iter().any(|rule| !role.rules().contains(rule))
+            || current.key_rules() != role.key_rules()
+            || (current.mirror_rules().iter()).any(|rule| !role.mirror_rules().contains(rule))
     });
     state.put_role(role.clone());
     if needs_new_checks {

@@ -4,7 +4,9 @@ use quorate_model::{
     ClusterAction, FeatureLevel, Incarnation, LeaseId, OverrideTarget, Owner, Permission, RequestKey, ServiceAction,
 };
 
-use crate::{AtomicBatch, Command, ConsulCommand, GovernanceCommand, KeyWrite, Mutation, Verbs, consul::SESSION_OWNER};
+use crate::{
+    AtomicBatch, Command, ConsulCommand, CopyWrite, GovernanceCommand, KeyWrite, Mutation, Verbs, consul::SESSION_OWNER,
+};
 
 /// The properties of a command, which members need before they apply it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -47,6 +49,8 @@ pub enum Requirement<'a> {
     StrictGrant(Option<&'a Owner>, Incarnation),
     /// The permissions for the keys of these verbs, and the use of their sessions.
     Verbs(&'a Verbs),
+    /// The permission to mirror the services of this write.
+    Copies(&'a CopyWrite),
 }
 
 // === impl Command ===
@@ -99,6 +103,8 @@ impl Command {
             }
             Self::Consul(command) => CommandProperties::of_consul(command).at(FeatureLevel::KEYS),
             Self::Governance(command) => CommandProperties::of_governance(command).at(FeatureLevel::GOVERNANCE),
+            Self::WriteCopies(write) => CommandProperties::of_copies(write).at(FeatureLevel::MIRRORS),
+            Self::SetRole { role } if role.sets_mirror_rules() => access().growing().at(FeatureLevel::MIRRORS),
             Self::SetStoreSize(_) => caller(Permission::Cluster(ClusterAction::Manage)).at(FeatureLevel::KEYS),
             Self::SetRole { role } if role.sets_key_rules() => access().growing().at(FeatureLevel::KEYS),
             Self::SetRole { .. } | Self::CreateToken { .. } => access().growing(),
@@ -151,6 +157,15 @@ impl<'a> CommandProperties<'a> {
                 properties.growing().affecting_others()
             }
             GovernanceCommand::ClearVersionOverride(_) => properties.affecting_others(),
+        }
+    }
+
+    fn of_copies(write: &'a CopyWrite) -> Self {
+        Self {
+            grows: write.changes.iter().any(|change| change.spec.is_some()),
+            // The first standby copies of a service can replace the instances that a guard keeps.
+            affects_other_instances: write.origin.standby,
+            ..Self::new(Requirement::Copies(write))
         }
     }
 

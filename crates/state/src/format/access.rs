@@ -16,6 +16,13 @@ pub(crate) struct RoleV1 {
 }
 
 #[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct RoleWithMirrorsV1 {
+    role: RoleV1,
+    key_rules: Option<Vec<Text>>,
+    mirror_rules: Vec<Text>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct TokenV1 {
     id: u64,
     hash: [u8; 32],
@@ -61,6 +68,31 @@ impl RoleV1 {
     pub(super) fn with_key_rules(self, rules: &[Text]) -> Result<Role, InvalidValue> {
         let rules: Result<Vec<_>, _> = rules.iter().map(|rule| rule.parse()).collect();
         Role::try_from(self)?.with_key_rules(rules?)
+    }
+}
+
+// === impl RoleWithMirrorsV1 ===
+
+impl From<&Role> for RoleWithMirrorsV1 {
+    fn from(role: &Role) -> Self {
+        Self {
+            role: role.into(),
+            key_rules: key_rules_v1(role),
+            mirror_rules: role.mirror_rules().iter().map(|rule| rule.to_string().into()).collect(),
+        }
+    }
+}
+
+impl TryFrom<RoleWithMirrorsV1> for Role {
+    type Error = InvalidValue;
+
+    fn try_from(stored: RoleWithMirrorsV1) -> Result<Self, InvalidValue> {
+        let rules: Result<Vec<_>, _> = stored.mirror_rules.iter().map(|rule| rule.parse()).collect();
+        let role = match stored.key_rules {
+            Some(key_rules) => stored.role.with_key_rules(&key_rules)?,
+            None => stored.role.try_into()?,
+        };
+        role.with_mirror_rules(rules?)
     }
 }
 

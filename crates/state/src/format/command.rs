@@ -7,10 +7,11 @@ use quorate_model::{
 use serde::{Deserialize, Serialize};
 
 use super::{
-    access::{RoleV1, TokenV1, key_rules_v1},
+    access::{RoleV1, RoleWithMirrorsV1, TokenV1, key_rules_v1},
     atomic::AtomicBatchV1,
     check::{CheckOptionsV1, CheckReportV1},
     consul::ConsulCommandV1,
+    copies::CopyWriteV1,
     governance::GovernanceCommandV1,
     guard::GuardScopeV1,
     keys::KeyWriteV1,
@@ -126,6 +127,8 @@ pub(crate) enum CommandV1 {
     ForceAvailability(ForceAvailabilityV1),
     /// With the milliseconds from the lapse to the removal.
     GrantUnguardedLease(GrantV1, u64),
+    WriteCopies(CopyWriteV1),
+    SetRoleWithMirrors(RoleWithMirrorsV1),
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -229,6 +232,7 @@ impl From<&Command> for CommandV1 {
             Command::SetStoreSize(size) => Self::SetStoreSize(size.get()),
             Command::Consul(command) => Self::Consul(command.as_ref().into()),
             Command::Governance(command) => Self::Governance(command.as_ref().into()),
+            Command::WriteCopies(write) => Self::WriteCopies(write.as_ref().into()),
         }
     }
 }
@@ -302,6 +306,8 @@ impl TryFrom<CommandV1> for Command {
             CommandV1::GrantUnguardedLease(grant, ms) => Self::GrantUnguardedLease(grant.parse_terms(Some(ms))?),
             CommandV1::Consul(command) => Self::Consul(Box::new(command.try_into()?)),
             CommandV1::Governance(command) => Self::Governance(Box::new(command.try_into()?)),
+            CommandV1::WriteCopies(write) => Self::WriteCopies(Box::new(write.try_into()?)),
+            CommandV1::SetRoleWithMirrors(role) => role.try_into().map(|role| Self::SetRole { role })?,
             CommandV1::SetStoreSize(size) => Self::SetStoreSize(size.try_into()?),
             CommandV1::SetRoleWithKeys(role, keys) => role.with_key_rules(&keys).map(|role| Self::SetRole { role })?,
         })
@@ -336,6 +342,7 @@ fn parse_bootstrap(cluster_id: u128, epoch: u64, level: u8, enforces_access: boo
 
 fn set_role_v1(role: &Role) -> CommandV1 {
     match key_rules_v1(role) {
+        _ if role.sets_mirror_rules() => CommandV1::SetRoleWithMirrors(role.into()),
         Some(rules) => CommandV1::SetRoleWithKeys(role.into(), rules),
         None => CommandV1::SetRole(role.into()),
     }

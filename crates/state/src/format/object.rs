@@ -10,8 +10,9 @@ use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_128;
 
 use super::{
-    access::{RoleV1, TokenV1, key_rules_v1},
+    access::{RoleV1, RoleWithMirrorsV1, TokenV1, key_rules_v1},
     check::{CheckOptionsV1, CheckStateV1, CheckV1, checks_v1, options_v1, parse_checks},
+    copies::OriginV1,
     governance::{GovernanceObject, GovernanceObjectV1},
     guard::{GuardScopeV1, GuardStateV1},
     keys::{KeyObjectV1, StrictLeaseV1},
@@ -109,6 +110,8 @@ pub(crate) enum ObjectV1 {
     Governance(GovernanceObjectV1),
     /// With the `register` patterns of its grantor, if they are recorded.
     UnguardedLease(ExtendedLeaseV1, Vec<Text>),
+    Copy(ExtendedInstanceV1, OriginV1),
+    RoleWithMirrors(RoleWithMirrorsV1),
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -294,6 +297,7 @@ impl ObjectV1 {
 impl From<&Role> for ObjectV1 {
     fn from(role: &Role) -> Self {
         match key_rules_v1(role) {
+            _ if role.sets_mirror_rules() => Self::RoleWithMirrors(role.into()),
             Some(rules) => Self::RoleWithKeys(role.into(), rules),
             None => Self::Role(role.into()),
         }
@@ -332,6 +336,9 @@ impl From<&Instance> for ObjectV1 {
             lapse: instance.lapse().map(LapseV1::from),
             drains_until_ms: instance.drains_until().map(LogTime::as_ms),
         };
+        if let Some(origin) = instance.origin() {
+            return Self::Copy(extended, origin.into());
+        }
         let checks = instance.spec().checks();
         if checks.is_empty() {
             return Self::ExtendedInstance(extended);
@@ -379,6 +386,8 @@ impl TryFrom<ObjectV1> for Object {
             ObjectV1::ExtendedInstance(extended) => Self::Instance(Instance::new(extended.parse(Checks::default())?)),
             ObjectV1::CheckedInstance(checked) => Self::Instance(checked.parse(Vec::new())?),
             ObjectV1::InstanceWithOptions(checked, options) => Self::Instance(checked.parse(options)?),
+            ObjectV1::Copy(extended, origin) => Self::Instance(extended.parse_copy(origin)?),
+            ObjectV1::RoleWithMirrors(role) => Self::Role(role.try_into()?),
             ObjectV1::Deadlines(deadlines) => deadlines.parse()?,
             ObjectV1::Governance(object) => Self::Governance(object.try_into()?),
             ObjectV1::Keys(object) => Self::Keys(object.try_into()?),
@@ -462,6 +471,10 @@ fn parse_probers(revision: u64, members: Vec<u64>) -> Result<Probers, InvalidVal
 // === impl ExtendedInstanceV1, CheckedInstanceV1 ===
 
 impl ExtendedInstanceV1 {
+    fn parse_copy(self, origin: OriginV1) -> Result<Instance, InvalidValue> {
+        Ok(Instance::new(self.parse(Checks::default())?).with_origin(Some(origin.try_into()?)))
+    }
+
     fn parse(self, checks: Checks) -> Result<InstanceParts, InvalidValue> {
         Ok(InstanceParts {
             lease: self.lease.map(LeaseId::new),

@@ -3,7 +3,7 @@
 use std::{num::NonZeroU32, sync::Arc};
 
 use quorate_model::{
-    Lapse, Lease, LogTime, Revision, Sequence,
+    Lapse, Lease, LeaseKind, LogTime, Revision, Sequence,
     keys::{ConsulSessionId, limits::LOCK_TTL_MS_MAX},
 };
 
@@ -133,6 +133,11 @@ impl LeaseRecord {
     /// Whether guards ignore the instances of the lease: they neither count them, nor keep them after a lapse.
     pub fn is_unguarded(&self) -> bool {
         self.is_unguarded
+    }
+
+    /// Whether the cluster has created the lease for copies. No other lease is unguarded and ends with its instances.
+    pub fn holds_copies(&self) -> bool {
+        self.is_unguarded && self.lease.kind == LeaseKind::Own
     }
 
     /// The properties of a strict lease.

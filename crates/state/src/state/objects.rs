@@ -176,9 +176,10 @@ impl State {
         Some(Event::Delete { previous })
     }
 
-    /// Updates everything that is derived from instances: the instances of leases, the tallies of guards, and the ends
-    /// of drains.
+    /// Updates everything that is derived from instances: the instances of leases, the tallies of guards, the ends of
+    /// drains, and the copies of origins.
     fn update_indexes(&mut self, before: Option<&Instance>, after: Option<&Instance>) {
+        self.origins.update(before, after);
         let cursor = self.aging_cursor();
         if let Some(before) = before {
             if !self.is_unguarded(before) {

@@ -184,9 +184,13 @@ impl State {
 
     /// Rejects an instance if its lease does not exist, has another lapse or has too many instances.
     fn restore_instance(&mut self, instance: Instance) -> bool {
+        let find_lease = |id| match instance.origin() {
+            Some(_) => self.lease(id).filter(|record| record.holds_copies()),
+            None => self.leases.of_client(id),
+        };
         let is_valid = match instance.lease() {
-            None => instance.lapse().is_none(),
-            Some(id) => self.leases.of_client(id).is_some_and(|record| {
+            None => instance.lapse().is_none() && instance.origin().is_none(),
+            Some(id) => find_lease(id).is_some_and(|record| {
                 let lapse = record.lapsed().map(|lapsed| lapsed.lapse);
                 lapse.as_ref() == instance.lapse() && record.instance_count() < INSTANCES_PER_LEASE_MAX
             }),

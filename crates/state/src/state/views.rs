@@ -4,13 +4,13 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use quorate_model::{
     CheckName, FeatureLevel, Filter, GuardScope, Incarnation, Instance, InstanceKey, JoinNonce, LeaseId, LogIndex,
-    LogTime, MemberId, NamespaceName, Override, OverrideTarget, Owner, Revision, ServiceKey, ServiceName,
+    LogTime, MemberId, NamespaceName, OriginName, Override, OverrideTarget, Owner, Revision, ServiceKey, ServiceName,
     ServiceSettings, StateHash, ZoneName,
 };
 
 use super::{Cluster, State};
 use crate::{
-    Access, Command, EffectiveStates, LeaseRecord, Probers, RaisedGuard, Rejection, Service,
+    Access, Command, EffectiveStates, LeaseRecord, OriginCopies, Probers, RaisedGuard, Rejection, Service,
     format::object_hash,
     guards::{scopes_of, scopes_of_service},
     leases::OutcomeKey,
@@ -325,7 +325,36 @@ impl State {
     /// The effective states of the instances of a service.
     pub fn effective_states(&self, service: &ServiceKey) -> EffectiveStates {
         let overrides = self.overrides.of_service(service);
-        EffectiveStates::new(overrides, self.guards.of_service(service), self.log_time)
+        let states = EffectiveStates::new(overrides, self.guards.of_service(service), self.log_time);
+        match self.has_standby().then(|| self.catalog.service(service)).flatten() {
+            Some(service) => states.with_failover(service),
+            None => states,
+        }
+    }
+
+    /// Whether any service has standby copies.
+    pub(crate) fn has_standby(&self) -> bool {
+        self.origins.has_standby()
+    }
+
+    /// The origins that have copies, in the order of their namespaces and names.
+    pub fn origins(&self) -> impl ExactSizeIterator<Item = (&NamespaceName, &OriginName, &OriginCopies)> {
+        self.origins.iter()
+    }
+
+    /// The copies of an origin in a namespace, if there are any.
+    pub fn origin(&self, namespace: &NamespaceName, name: &OriginName) -> Option<&OriginCopies> {
+        self.origins.get(namespace, name)
+    }
+
+    /// Whether an origin has copies in a namespace.
+    pub fn has_origin(&self, namespace: &NamespaceName, name: &OriginName) -> bool {
+        self.origin(namespace, name).is_some()
+    }
+
+    /// Whether there are any copies.
+    pub fn has_copies(&self) -> bool {
+        !self.origins.is_empty()
     }
 
     /// Number of overrides.

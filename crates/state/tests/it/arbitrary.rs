@@ -68,6 +68,7 @@ impl Step {
             | Command::AllocateMember { .. }
             | Command::GrantLease { .. }
             | Command::GrantUnguardedLease(_)
+            | Command::WriteCopies(_)
             | Command::SetOverride { .. }
             | Command::ClearOverride { .. }
             | Command::ExpireOverrides

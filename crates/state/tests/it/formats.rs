@@ -99,6 +99,7 @@ fn commands() -> Vec<Command> {
     .chain(consul::commands())
     .chain(crate::governance::commands())
     .chain([crate::samples::grant_unguarded("pod")])
+    .chain(crate::copies::commands())
     .collect()
 }
 
@@ -595,5 +596,16 @@ fn encoded_snapshot_of_unguarded_leases_matches_the_golden_file() {
     check(
         chunks.map(|bytes| hex(&bytes)),
         include_str!("golden/snapshot_of_unguarded_v1.hex"),
+    );
+}
+
+#[test]
+fn encoded_snapshot_of_copies_matches_the_golden_file() {
+    let state = crate::copies::populated().state;
+    assert_eq!(crate::samples::snapshot_round_trip(&state), state);
+    let chunks = Encoder::new(&state, RaftMeta::default()).unwrap();
+    check(
+        chunks.map(|bytes| hex(&bytes)),
+        include_str!("golden/snapshot_of_copies_v1.hex"),
     );
 }

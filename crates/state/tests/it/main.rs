@@ -7,6 +7,7 @@ mod atomic;
 mod canonical;
 mod changes;
 mod checks;
+mod copies;
 mod feature_level;
 mod formats;
 mod fuzz;

@@ -159,6 +159,7 @@ impl Naive {
             | Command::GrantStrictLease(..)
             | Command::Consul(_)
             | Command::Governance(_)
+            | Command::WriteCopies(_)
             | Command::SetStoreSize(_) => unreachable!("handled by `apply`, or never generated"),
             Command::AllocateMember { nonce } => self.allocate(nonce.get()),
             Command::ClaimMember { id, reserved, nonce } => self.claim(*id, reserved.get(), nonce.get()),
@@ -308,6 +309,7 @@ fn required_level(command: &Command) -> u8 {
         | Command::WriteKeys(_)
         | Command::GrantStrictLease(..)
         | Command::GrantUnguardedLease(_)
+        | Command::WriteCopies(_)
         | Command::Governance(_)
         | Command::SetStoreSize(_)
         | Command::Consul(_) => {

@@ -257,6 +257,7 @@ pub(super) fn access_rows(objects: &Objects) -> Vec<Row> {
         name: "new".to_owned(),
         rules: Vec::new(),
         key_rules: None,
+        mirror_rules: None,
     };
     vec![
         row(

@@ -58,6 +58,7 @@ fn contract() -> DescriptorPool {
         "cluster/v1/access",
         "cluster/v1/governance",
         "cluster/v1/xds",
+        "cluster/v1/mirrors",
     ];
     compiler
         .open_files(files.map(|file| format!("quorate/{file}.proto")))

@@ -70,6 +70,7 @@ fn errors_name_the_invalid_field_of_a_role() {
             name: name.into(),
             rules: rules.iter().map(ToString::to_string).collect(),
             key_rules: None,
+            mirror_rules: None,
         };
         let message = cluster::SetRoleRequest { role: Some(role) };
         SetRole::try_from(message).unwrap_err().field().to_owned()

@@ -218,6 +218,14 @@ impl LeaseTable {
         entry.schedule_check(id, deadline_ms(entry.renewed_ms, ttl), &mut self.wheel);
     }
 
+    /// The time since the last renewal of a lease, also after its lapse, unless that is only an estimate.
+    pub(super) fn renewed_ago(&self, id: LeaseId, now: Duration) -> Option<Duration> {
+        let entry = self.entries.get(&id).filter(|entry| !entry.is_estimate)?;
+        Some(Duration::from_millis(
+            self.clock.read_ms(now).saturating_sub(entry.renewed_ms),
+        ))
+    }
+
     fn remove_lease(&mut self, id: LeaseId) {
         if let Some(mut entry) = self.entries.remove(&id) {
             entry.set_load(None, &self.load_changes);

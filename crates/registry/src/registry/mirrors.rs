@@ -1,0 +1,220 @@
+//! Requests of mirrors: they write, list and renew the copies of their origins.
+
+use std::time::Duration;
+
+use quorate_model::{
+    ClusterAction, Consistency, CopyChange, Epoch, FeatureLevel, InstanceKey, MirrorPermission, NamespaceName, Origin,
+    OriginName, Permission, ResolvedInstance, Revision, ServiceKey, ServiceName, limits,
+};
+use quorate_state::{Command, CopyWrite, OriginCopies, Outcome, State};
+
+use super::{CallerRegistry, FoundInstances, Shared};
+use crate::{
+    Error, Header, WithHeader,
+    access::{Needs, Refusal},
+    route::Retry,
+};
+
+/// The instances that one page of copies covers. That takes about a millisecond, in which the thread serves no others.
+const EXAMINED_MAX: usize = 10_000;
+
+/// The copies of one origin in one namespace.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct OriginStatus {
+    /// The name of the origin.
+    pub name: OriginName,
+    /// The namespace.
+    pub namespace: NamespaceName,
+    /// The number of copies.
+    pub copies: usize,
+    /// The number of standby copies.
+    pub standby: usize,
+    /// The number of suspect copies.
+    pub suspect: usize,
+    /// The time since the last renewal, if this member knows it.
+    pub renewed_ago: Option<Duration>,
+}
+
+impl CallerRegistry {
+    /// Refuses a caller that has no rule for mirrors.
+    pub async fn authorize_mirror(&self, time_left: Duration) -> Result<(), Error> {
+        let deadline = self.deadline(time_left);
+        let authorized = self.authorize_read(MirrorPermission::Any, Consistency::Stale, &deadline);
+        authorized.await.map(drop)
+    }
+
+    /// Applies the changes in one log entry, and returns the copies that were refused. A refused removal fails the
+    /// whole request: the mirror must not confirm that its copies are current while a wrong one stays.
+    pub async fn write_copies(
+        &self,
+        origin: Origin,
+        namespace: NamespaceName,
+        changes: Vec<CopyChange>,
+        time_left: Duration,
+    ) -> Result<WithHeader<Vec<(CopyChange, Error)>>, Error> {
+        let deadline = self.deadline(time_left);
+        self.check_level(FeatureLevel::MIRRORS, &deadline).await?;
+        let permission = MirrorPermission::InNamespace(origin.name.clone(), namespace.clone());
+        let (view, _) = self.authorize_read(permission, Consistency::Stale, &deadline).await?;
+        let header = self.header(&view);
+        drop(view);
+
+        let mut write = CopyWrite {
+            origin,
+            namespace,
+            changes: Vec::new(),
+            written_at_ms: self.shared.clock.wall_ms(),
+        };
+        let needs: Vec<Needs> = changes.iter().map(|change| Needs::of_copy(&write, change)).collect();
+        let (verdicts, _) = self.authorize_each(&needs, &deadline).await?;
+        let mut refused = Vec::new();
+        for (change, verdict) in changes.into_iter().zip(verdicts) {
+            match verdict {
+                Ok(()) => write.changes.push(change),
+                Err(error) if change.spec.is_none() => return Err(error),
+                Err(error) => refused.push((change, error)),
+            }
+        }
+        if write.changes.is_empty() {
+            return Ok(WithHeader { header, value: refused });
+        }
+
+        let accepted = write.changes.clone();
+        let command = Command::WriteCopies(Box::new(write));
+        self.write(&command, Retry::Idempotent, &deadline, |outcome| {
+            let Outcome::Batch(items) = outcome else { return None };
+            let rejected = accepted.into_iter().zip(items);
+            refused.extend(rejected.filter_map(|(change, item)| Some((change, item.err()?.into()))));
+            Some(refused)
+        })
+        .await
+    }
+
+    /// Returns a page of the copies of an origin, as they were written. Refuses a caller that may not mirror one of
+    /// them, because it could not remove that copy.
+    pub async fn list_copies(
+        &self,
+        origin: &OriginName,
+        namespace: &NamespaceName,
+        after: Option<&InstanceKey>,
+        time_left: Duration,
+    ) -> Result<WithHeader<FoundInstances>, Error> {
+        let deadline = self.deadline(time_left);
+        self.check_level(FeatureLevel::MIRRORS, &deadline).await?;
+        let permission = MirrorPermission::InNamespace(origin.clone(), namespace.clone());
+        let (view, grants) = (self.authorize_read(permission, Consistency::Linearizable, &deadline)).await?;
+        let value = copies_after(&view.state, origin, namespace, after);
+        for copies in value
+            .instances
+            .chunk_by(|one, other| one.key().service == other.key().service)
+        {
+            let permission = MirrorPermission::Service(origin.clone(), copies[0].key().service_key());
+            if !grants.allows_mirror(&permission) {
+                return Err(Refusal::Mirror(permission).into());
+            }
+        }
+        let header = self.header(&view);
+        Ok(WithHeader { header, value })
+    }
+
+    /// Renews the leases of all copies of an origin in a namespace.
+    pub async fn renew_copies(
+        &self,
+        origin: &OriginName,
+        namespace: &NamespaceName,
+        time_left: Duration,
+    ) -> Result<Header, Error> {
+        let deadline = self.deadline(time_left);
+        let permission = MirrorPermission::InNamespace(origin.clone(), namespace.clone());
+        // A member that lags behind would omit the newest leases.
+        let (view, _) = (self.authorize_read(permission, Consistency::Linearizable, &deadline)).await?;
+        let leases = view.state.origin(namespace, origin).into_iter();
+        let leases: Vec<_> = leases.flat_map(OriginCopies::leases).map(|id| (id, None)).collect();
+        let header = self.header(&view);
+        drop(view);
+        for chunk in leases.chunks(limits::LEASES_PER_FRAME_MAX) {
+            let _share = self.share_of_renewals(chunk.len())?;
+            self.shared.lessor.renew(chunk.to_vec(), &deadline).await?;
+        }
+        Ok(header)
+    }
+
+    /// Checks that the caller may wait for the propagation of copies, and that the cluster has reached the position of
+    /// their write. Returns a header with that position.
+    pub async fn find_written_copies(
+        &self,
+        origin: OriginName,
+        service: ServiceKey,
+        (epoch, revision): (Epoch, Revision),
+        time_left: Duration,
+    ) -> Result<Header, Error> {
+        let permission = MirrorPermission::Service(origin, service);
+        let epoch = (epoch != Epoch::ZERO).then_some(epoch);
+        let consistency = Consistency::AtLeast { epoch, revision };
+        let (view, _) = (self.authorize_read(permission, consistency, &self.deadline(time_left))).await?;
+        Ok(Header {
+            revision,
+            ..self.header(&view)
+        })
+    }
+
+    /// Lists the origins that have copies. Requires the permission to read the cluster.
+    pub async fn list_origins(&self, time_left: Duration) -> Result<WithHeader<Vec<OriginStatus>>, Error> {
+        let permission = Permission::Cluster(ClusterAction::Read);
+        self.read(permission, Consistency::Stale, time_left, |state, _| {
+            self.shared.origins(state)
+        })
+        .await
+    }
+}
+
+impl Shared {
+    pub(super) fn origins(&self, state: &State) -> Vec<OriginStatus> {
+        let status = |(namespace, name, copies): (&NamespaceName, &OriginName, &OriginCopies)| {
+            // The oldest lease: a new lease counts as renewed when it is created.
+            let renewed_ago = copies.leases().next().and_then(|id| self.lessor.renewed_ago(id));
+            OriginStatus {
+                name: name.clone(),
+                namespace: namespace.clone(),
+                copies: copies.count,
+                standby: copies.standby,
+                suspect: copies.suspect,
+                renewed_ago,
+            }
+        };
+        state.origins().map(status).collect()
+    }
+}
+
+fn copies_after(
+    state: &State,
+    origin: &OriginName,
+    namespace: &NamespaceName,
+    after: Option<&InstanceKey>,
+) -> FoundInstances {
+    let mut found = FoundInstances::default();
+    if !state.has_origin(namespace, origin) {
+        return found;
+    }
+    let first = ServiceKey {
+        namespace: namespace.clone(),
+        service: after.map_or_else(ServiceName::lowest, |key| key.service.clone()),
+    };
+    let services = state.services_from(first);
+    let instances = (services.take_while(|service| service.key().namespace == *namespace)).flat_map(|service| {
+        let after = after.filter(|key| key.service == service.key().service);
+        service.instances_after(after.map(|key| &key.id))
+    });
+    for (examined, instance) in (1..).zip(instances) {
+        if instance.origin().is_some_and(|it| it.name == *origin) {
+            found
+                .instances
+                .push(ResolvedInstance::without_overrides(instance.clone()));
+        }
+        if examined == EXAMINED_MAX || found.instances.len() == limits::PAGE_SIZE_MAX {
+            found.next = Some(instance.key().clone());
+            break;
+        }
+    }
+    found
+}

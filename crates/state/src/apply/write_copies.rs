@@ -1,0 +1,155 @@
+//! `WriteCopies`: creates, replaces and removes the copies of an origin. The cluster manages their leases.
+
+use quorate_model::{
+    Availability, Incarnation, Instance, InstanceKey, InstanceParts, InstanceSpec, Lease, LeaseId, LeaseKind, LeaseTtl,
+    RemoveAfter, Sequence, limits,
+};
+
+use super::{Applied, MutationApplied, update_instance};
+use crate::{
+    CopyWrite, Effect, LeaseRecord, Mutation, MutationOutcome, OriginCopies, Outcome, RegistrationChange, Rejection,
+    State,
+};
+
+pub(super) fn apply(state: &mut State, write: &CopyWrite) -> Applied {
+    if write.changes.len() > limits::COPIES_PER_WRITE_MAX {
+        let reason = format!("a write has at most {} changes of copies", limits::COPIES_PER_WRITE_MAX);
+        return Err(Rejection::Invalid { reason });
+    }
+    let (mut outcomes, mut events, mut last_lease) = (Vec::new(), Vec::new(), None);
+    for change in &write.changes {
+        let key = InstanceKey {
+            namespace: write.namespace.clone(),
+            service: change.service.clone(),
+            id: change.id.clone(),
+        };
+        let applied = match &change.spec {
+            Some(spec) => put(state, write, key, spec, &mut last_lease),
+            None => {
+                let is_own = state.instance(&key).is_some_and(|current| is_of(write, &current));
+                let event = is_own.then(|| state.remove(&key)).flatten();
+                Ok((MutationOutcome::Deregistered { existed: is_own }, event))
+            }
+        };
+        outcomes.push(applied.map(|(outcome, event)| {
+            events.extend(event);
+            outcome
+        }));
+    }
+    Ok((Outcome::Batch(outcomes), events))
+}
+
+/// Rejects a mutation of a copy. Its mirror would not notice the change, or would undo it.
+pub(super) fn check_not_a_copy(state: &State, mutation: &Mutation) -> Result<(), Rejection> {
+    if !state.has_copies() {
+        return Ok(());
+    }
+    let Some(origin) = state.catalog().instance(mutation.key()).and_then(|it| it.origin()) else {
+        return Ok(());
+    };
+    // Retained outcomes contain this text, so it must never change.
+    let reason = format!(
+        "the instance is a copy from {}: change it there, or set an override here",
+        origin.name
+    );
+    Err(Rejection::Invalid { reason })
+}
+
+fn is_of(write: &CopyWrite, instance: &Instance) -> bool {
+    instance.origin().is_some_and(|origin| origin.name == write.origin.name)
+}
+
+fn put(
+    state: &mut State,
+    write: &CopyWrite,
+    key: InstanceKey,
+    spec: &InstanceSpec,
+    last_lease: &mut Option<LeaseId>,
+) -> MutationApplied {
+    let (name, now) = (&write.origin.name, state.revision());
+    if !name.is_prefix_of(&key.id) || key.id.as_str().contains(':') {
+        let reason = format!("the id of a copy must begin with \"{name}.\", and have no colon");
+        return Err(Rejection::Invalid { reason });
+    }
+    let spec = spec.clone().into_copy(&write.origin);
+    if let Some(current) = state.instance(&key) {
+        return replace(state, write, &current, spec);
+    }
+    state.catalog().check_capacity(&key)?;
+    let lease = last_lease.filter(|id| has_room(state, *id));
+    let lease = Some(lease.map_or_else(|| lease_with_room(state, write), Ok)?);
+    *last_lease = lease;
+    let event = state.put(Instance::new(InstanceParts {
+        key,
+        spec,
+        availability: Availability::Enabled,
+        create_revision: now,
+        modify_revision: now,
+        generation: now.into(),
+        registered_at_ms: write.written_at_ms,
+        lease,
+        lapse: None,
+        drains_until: None,
+        checks: Box::default(),
+    }));
+    let outcome = MutationOutcome::Registered {
+        generation: now.into(),
+        revision: now,
+        change: RegistrationChange::Created,
+        lease,
+    };
+    Ok((outcome, Some(event)))
+}
+
+/// The copy keeps its lease. Only a renewal says that the source is current, so a suspect copy stays suspect.
+fn replace(state: &mut State, write: &CopyWrite, current: &Instance, spec: InstanceSpec) -> MutationApplied {
+    if !is_of(write, current) {
+        let reason = "a local instance has the id of the copy: give one of them another id".to_owned();
+        return Err(Rejection::Invalid { reason });
+    }
+    let outcome = |revision, effect| MutationOutcome::Updated {
+        generation: current.generation(),
+        revision,
+        effect,
+    };
+    if *current.spec() == spec {
+        return Ok((outcome(current.modify_revision(), Effect::Unchanged), None));
+    }
+    let event = update_instance(state, current, |parts| parts.spec = spec);
+    Ok((outcome(state.revision(), Effect::Changed), Some(event)))
+}
+
+fn has_room(state: &State, id: LeaseId) -> bool {
+    let has_room = |record: &LeaseRecord| record.instance_count() < limits::INSTANCES_PER_LEASE_MAX;
+    (state.lease(id)).is_some_and(|record| record.lapsed().is_none() && has_room(record))
+}
+
+/// Finds a live lease of the origin for another copy, or creates one. A new lease has room for the whole write, and
+/// ends with its last copy.
+fn lease_with_room(state: &mut State, write: &CopyWrite) -> Result<LeaseId, Rejection> {
+    let copies = state.origin(&write.namespace, &write.origin.name);
+    if copies.is_none() && state.origins().len() >= limits::ORIGINS_MAX {
+        let reason = format!(
+            "there are {} pairs of a namespace and an origin, which is the limit: remove the copies of another mirror",
+            limits::ORIGINS_MAX
+        );
+        return Err(Rejection::Invalid { reason });
+    }
+    let mut leases = copies.into_iter().flat_map(OriginCopies::leases);
+    if let Some(id) = leases.find(|id| has_room(state, *id)) {
+        return Ok(id);
+    }
+    drop(leases);
+    let lease = Lease {
+        id: state.revision().into(),
+        owner: Some(format!("mirror {}", write.origin.name).try_into()?),
+        incarnation: Incarnation::try_from(state.revision().get())?,
+        ttl: LeaseTtl::from_ms(limits::COPY_TTL_MS)?,
+        remove_after: RemoveAfter::from_ms(limits::COPY_REMOVE_AFTER_MS)?,
+        kind: LeaseKind::Own,
+        granted_at_ms: write.written_at_ms,
+    };
+    let id = lease.id;
+    state.insert_lease(LeaseRecord::new(lease, Sequence::FIRST, state.revision()).with_unguarded(true))?;
+    Ok(id)
+}

@@ -1,0 +1,107 @@
+//! The copies of each origin: the command that writes them, and an index of their numbers and leases.
+
+use imbl::OrdMap;
+use quorate_model::{CopyChange, Instance, LeaseId, NamespaceName, Origin, OriginName, ServiceKey};
+
+/// Changes of the copies of one origin in one namespace. Each succeeds or is rejected separately.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct CopyWrite {
+    /// The origin of the copies.
+    pub origin: Origin,
+    /// Their namespace.
+    pub namespace: NamespaceName,
+    /// At most [`COPIES_PER_WRITE_MAX`](quorate_model::limits::COPIES_PER_WRITE_MAX) changes.
+    pub changes: Vec<CopyChange>,
+    /// Wall-clock milliseconds since the Unix epoch at the proposer; for display only.
+    pub written_at_ms: u64,
+}
+
+/// The copies of one origin in one namespace. Never empty.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct OriginCopies {
+    /// Their number.
+    pub count: usize,
+    /// The number of standby copies.
+    pub standby: usize,
+    /// The number of copies whose lease has lapsed.
+    pub suspect: usize,
+    /// The number of copies of each lease.
+    leases: OrdMap<LeaseId, usize>,
+}
+
+/// The index of all copies. It is derived from the catalog, and neither stored nor hashed.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct Origins {
+    copies: OrdMap<(NamespaceName, OriginName), OriginCopies>,
+    standby: usize,
+}
+
+// === impl CopyWrite ===
+
+impl CopyWrite {
+    /// The service of one of the changes.
+    pub fn service_of(&self, change: &CopyChange) -> ServiceKey {
+        ServiceKey {
+            namespace: self.namespace.clone(),
+            service: change.service.clone(),
+        }
+    }
+}
+
+// === impl OriginCopies ===
+
+impl OriginCopies {
+    /// The leases of the copies, in order.
+    pub fn leases(&self) -> impl Iterator<Item = LeaseId> {
+        self.leases.keys().copied()
+    }
+}
+
+// === impl Origins ===
+
+impl Origins {
+    pub(crate) fn get(&self, namespace: &NamespaceName, name: &OriginName) -> Option<&OriginCopies> {
+        self.copies.get(&(namespace.clone(), name.clone()))
+    }
+
+    pub(crate) fn iter(&self) -> impl ExactSizeIterator<Item = (&NamespaceName, &OriginName, &OriginCopies)> {
+        (self.copies.iter()).map(|((namespace, name), copies)| (namespace, name, copies))
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.copies.is_empty()
+    }
+
+    pub(crate) fn has_standby(&self) -> bool {
+        self.standby > 0
+    }
+
+    /// Replaces the old value of an instance with the new one. Ignores instances that are not copies.
+    pub(crate) fn update(&mut self, before: Option<&Instance>, after: Option<&Instance>) {
+        for (instance, sign) in [(after, 1), (before, -1)] {
+            if let Some(instance) = instance
+                && let Some((origin, lease)) = instance.origin().zip(instance.lease())
+            {
+                self.count(instance, origin, lease, sign);
+            }
+        }
+    }
+
+    fn count(&mut self, instance: &Instance, origin: &Origin, lease: LeaseId, sign: isize) {
+        let add = |count: &mut usize, applies: bool| *count = count.saturating_add_signed(sign * isize::from(applies));
+        let key = (instance.key().namespace.clone(), origin.name.clone());
+        let copies = self.copies.entry(key.clone()).or_default();
+        add(&mut self.standby, origin.standby);
+        add(&mut copies.count, true);
+        add(&mut copies.standby, origin.standby);
+        add(&mut copies.suspect, instance.lapse().is_some());
+        let of_lease = copies.leases.entry(lease).or_default();
+        add(of_lease, true);
+        if *of_lease == 0 {
+            copies.leases.remove(&lease);
+        }
+        if copies.count == 0 {
+            self.copies.remove(&key);
+        }
+    }
+}
