@@ -182,10 +182,18 @@ pub fn node_key(node: &str) -> Result<InstanceKey, TooLong> {
 // === impl Attributes ===
 
 impl Attributes {
-    /// The attributes of an instance that was registered over the Consul API.
+    /// The attributes of an instance that was registered over the Consul API, or those that still apply to its copy.
     pub fn of(instance: &ResolvedInstance) -> Option<Self> {
         let text = instance.spec().metadata().get(&METADATA_KEY)?;
-        serde_json::from_str(text.as_str()).ok()
+        let mut attributes: Self = serde_json::from_str(text.as_str()).ok()?;
+        if instance.origin().is_some() {
+            // The record of its node is not copied, and a local node with that name may be another host.
+            attributes.uses_node_address = false;
+            // The weight of a copy includes the overrides at its source.
+            let weight = instance.spec().weight().get();
+            (attributes.weights).take_if(|weights| weights.passing.saturating_mul(WEIGHT_UNIT) != weight);
+        }
+        Some(attributes)
     }
 
     /// The address of the instance as its client has written it, unless another API has changed it since.
@@ -271,9 +279,10 @@ impl ServiceId {
     }
 
     /// The node and the id of an instance. One that was not registered over the Consul API is on the node with its
-    /// address.
+    /// address. A copy has those of its source.
     pub fn of(instance: &ResolvedInstance) -> Self {
-        let id = instance.key().id.as_str();
+        let source = (instance.origin()).and_then(|origin| origin.name.source_id(&instance.key().id));
+        let id = source.as_ref().unwrap_or(&instance.key().id).as_str();
         if instance.key().namespace == *NODES {
             return Self::new(&names::decode(id), "");
         }

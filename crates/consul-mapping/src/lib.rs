@@ -4,5 +4,6 @@
 //! `consul/nodes`. This is a stored format, which the Consul API writes and DNS reads as well.
 
 pub mod attributes;
+pub mod copies;
 pub mod discovery;
 pub mod names;

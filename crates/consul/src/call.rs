@@ -6,9 +6,10 @@ use std::{
 };
 
 use http::request::Parts;
+use quorate_consul_mapping::attributes::SERVICES;
 use quorate_gateway::{ReadBody, accepts_gzip};
 use quorate_model::{Consistency, Incarnation, InstanceKey, Permission, ServiceAction};
-use quorate_registry::{CallerRegistry, Header, WithHeader};
+use quorate_registry::{CallerRegistry, Header, ReadableCatalog, WithHeader};
 use rand::{Rng as _, RngExt as _};
 use serde::Serialize;
 
@@ -17,7 +18,7 @@ use crate::{
     mapping::{
         members::{self, Member},
         ttl,
-        view::View,
+        view::{Scope, View},
     },
     refusal::Refusal,
     request::{
@@ -28,6 +29,9 @@ use crate::{
 
 /// The addresses of clients on the host of the member.
 const LOCALHOST: [IpAddr; 2] = [IpAddr::V4(Ipv4Addr::LOCALHOST), IpAddr::V6(Ipv6Addr::LOCALHOST)];
+
+/// The error of Consul for a datacenter that it does not know.
+const UNKNOWN_DATACENTER: &str = "No path to datacenter";
 
 /// A request that the gateway has admitted.
 #[derive(Debug)]
@@ -40,6 +44,8 @@ pub(crate) struct Call {
     /// The node of the client: the address that it connects from.
     pub(crate) agent: String,
     pub(crate) accepts_gzip: bool,
+    /// The origin whose copies a read of the catalog or of health requests. It need not exist.
+    pub(crate) origin: Option<Arc<str>>,
     path: String,
     body: ReadBody,
 }
@@ -52,6 +58,10 @@ pub(crate) struct Read {
     pub(crate) header: Header,
 }
 
+fn is_origin(catalog: &ReadableCatalog, name: &str) -> bool {
+    (name.to_ascii_lowercase().parse()).is_ok_and(|origin| catalog.has_origin(&SERVICES, &origin))
+}
+
 // === impl Call ===
 
 impl Call {
@@ -60,6 +70,7 @@ impl Call {
         admitted: quorate_gateway::Call,
         head: &Parts,
         (argument, parameters): (String, Parameters),
+        accepts_origin: bool,
         body: ReadBody,
     ) -> Self {
         let agent = match admitted.address().map(|address| address.ip().to_canonical()) {
@@ -67,7 +78,11 @@ impl Call {
             // Each member has an agent for the programs beside it.
             _ => shared.host.clone(),
         };
+        let named = parameters.peer().or(parameters.other_datacenter(&shared.datacenter));
         Self {
+            origin: named
+                .filter(|_| accepts_origin)
+                .map(|name| name.to_ascii_lowercase().into()),
             accepts_gzip: accepts_gzip(&head.headers),
             path: head.uri.path().to_owned(),
             shared,
@@ -112,13 +127,21 @@ impl Call {
         let reading = self.registry().read_catalog(mode.into(), self.admitted.next_step());
         let WithHeader { header, value } = reading.await?;
         self.shared.index.catch_up(value.revision()).await;
-        let view = View(value, Arc::clone(&self.shared.datacenter));
+        let view = self.view_of(value);
         Ok(Read { view, header })
     }
 
     /// The current state of this member.
     pub(crate) fn view(&self) -> Result<View, Refusal> {
-        Ok(View(self.registry().catalog()?, Arc::clone(&self.shared.datacenter)))
+        Ok(self.view_of(self.registry().catalog()?))
+    }
+
+    fn view_of(&self, catalog: ReadableCatalog) -> View {
+        let scope = match &self.origin {
+            Some(origin) => Scope::Origin(Arc::clone(origin)),
+            None => Scope::Own(Arc::clone(&self.shared.datacenter)),
+        };
+        View(catalog, scope)
     }
 
     /// Begins a write, which has to see the earlier writes through all members.
@@ -126,9 +149,14 @@ impl Call {
         Ok(self.read(ReadMode::Consistent).await?.view)
     }
 
-    /// Refuses requests for other datacenters, namespaces and partitions.
+    /// Refuses requests for other datacenters, namespaces and partitions. A read with an origin continues with
+    /// [`Self::check_origin`].
     pub(crate) fn check_scope(&self) -> Result<(), Refusal> {
         self.parameters.check_namespace()?;
+        if self.origin.is_some() {
+            return Ok(());
+        }
+        (self.parameters.peer()).map_or(Ok(()), |peer| self.refuse_origin(peer))?;
         self.check_datacenter(self.parameters.get("dc").unwrap_or_default())
     }
 
@@ -136,10 +164,33 @@ impl Call {
         if name.is_empty() || name.eq_ignore_ascii_case(&self.shared.datacenter) {
             return Ok(());
         }
-        Err(Refusal::internal("No path to datacenter"))
+        self.refuse_origin(name)?;
+        Err(Refusal::internal(UNKNOWN_DATACENTER))
     }
 
+    /// Refuses a read of another datacenter that is no origin. As in Consul, an unknown peer is only empty.
+    pub(crate) fn check_origin(&self, view: &View) -> Result<(), Refusal> {
+        match self.parameters.other_datacenter(&self.shared.datacenter) {
+            Some(name) if !is_origin(&view.0, name) => Err(Refusal::internal(UNKNOWN_DATACENTER)),
+            _ => Ok(()),
+        }
+    }
+
+    fn refuse_origin(&self, name: &str) -> Result<(), Refusal> {
+        if !self.registry().catalog().is_ok_and(|catalog| is_origin(&catalog, name)) {
+            return Ok(());
+        }
+        Err(Refusal::bad_request(format!(
+            "{name:?} is the origin of copies, which only reads of /v1/catalog and /v1/health can name: send this \
+             request to that registry"
+        )))
+    }
+
+    /// The members. An origin has none.
     pub(crate) fn members(&self) -> Vec<Member> {
+        if self.origin.is_some() {
+            return Vec::new();
+        }
         members::members(self.registry())
     }
 

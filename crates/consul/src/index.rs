@@ -8,6 +8,7 @@ mod table;
 mod topics;
 
 use std::{
+    collections::BTreeMap,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
@@ -16,10 +17,10 @@ use quorate_consul_mapping::{
     attributes::{Attributes, NODES, SERVICES, ServiceId},
     names,
 };
-use quorate_model::{Clock, ResolvedInstance, Revision};
+use quorate_model::{Clock, OriginName, ResolvedInstance, Revision, ServiceKey};
 use quorate_registry::{CatalogChange, CatalogFollower, Error, ReadableCatalog, Registry};
 
-use super::mapping::checks;
+use super::mapping::{checks, view::is_listed};
 use changes::Changes;
 use deadlines::Deadlines;
 use topics::Topics;
@@ -37,7 +38,8 @@ pub(crate) struct Index {
     entries: Mutex<Entries>,
 }
 
-/// The content of the index, regardless of permissions.
+/// The content of the index, regardless of permissions. Copies are only in `copies` and `origins`, so that neither
+/// writes nor agents find them.
 #[derive(Debug, Default)]
 pub(crate) struct Entries {
     /// Services by node and id.
@@ -48,6 +50,10 @@ pub(crate) struct Entries {
     pub(crate) checks: Table,
     /// Services of agents that have an `Address`, by id and by that address with the port.
     pub(crate) endpoints: Table,
+    /// Copies by node and id, including idle ones.
+    pub(crate) copies: Table,
+    /// The number of copies of each origin and service.
+    pub(crate) origins: BTreeMap<(OriginName, ServiceKey), usize>,
     pub(crate) topics: Topics,
     pub(crate) changes: Changes,
     pub(crate) deadlines: Deadlines,
@@ -145,6 +151,9 @@ impl Entries {
         revision: Revision,
         now: Duration,
     ) {
+        if before.or(after).is_some_and(|instance| instance.origin().is_some()) {
+            return self.apply_to_copy(before, after, revision);
+        }
         let is_registration = before
             .zip(after)
             .is_none_or(|(before, after)| before.spec() != after.spec() || before.weight() != after.weight());
@@ -188,6 +197,30 @@ impl Entries {
         }
     }
 
+    /// A copy has no checks, so each of its changes counts as a registration. That includes a failover.
+    fn apply_to_copy(
+        &mut self,
+        before: Option<&ResolvedInstance>,
+        after: Option<&ResolvedInstance>,
+        revision: Revision,
+    ) {
+        for (copy, is_present) in [(before, false), (after, true)] {
+            let Some(copy) = copy.filter(|copy| copy.key().namespace == *SERVICES) else {
+                continue;
+            };
+            self.set_rows(copy, is_present);
+            let (name, node) = (names::decode(copy.key().service.as_str()), ServiceId::of(copy).node);
+            self.changes.record(revision, copy.key(), &node);
+            let own = [Topic::service(&name), Topic::health(&name), Topic::Node(node)];
+            for topic in own.into_iter().chain([Topic::Nodes, Topic::Registrations, Topic::All]) {
+                if is_listed(copy) {
+                    self.topics.record(topic.clone(), revision);
+                }
+                self.topics.record(Topic::OfOrigins(topic.into()), revision);
+            }
+        }
+    }
+
     pub(crate) fn has_services(&self, node: &str) -> bool {
         self.nodes.get(node, None).next().is_some()
     }
@@ -200,6 +233,14 @@ impl Entries {
         }
         let ServiceId { node, id } = ServiceId::of(instance);
         let (node, id): (Arc<str>, Arc<str>) = (node.into(), id.into());
+        if let Some(origin) = instance.origin() {
+            self.copies.set(&node, &id, key, is_present);
+            let service = (origin.name.clone(), key.service_key());
+            let count = self.origins.remove(&service).unwrap_or(0);
+            let count = if is_present { count + 1 } else { count.saturating_sub(1) };
+            self.origins.extend((count > 0).then_some((service, count)));
+            return;
+        }
         self.nodes.set(&node, &id, key, is_present);
         self.services.set(&id, &node, key, is_present);
         let Some(attributes) = Attributes::of(instance) else {

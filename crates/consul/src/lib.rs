@@ -42,7 +42,7 @@ pub struct Parts {
     pub registry: Registry,
     /// The host at which clients reach the member. It is the node of clients on the same host.
     pub host: String,
-    /// The name of the only datacenter, in lower case.
+    /// The name of the own datacenter, in lower case.
     pub datacenter: String,
     /// Generates the incarnations of registrations.
     pub random: StdRng,

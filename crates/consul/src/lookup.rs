@@ -78,6 +78,12 @@ pub(crate) fn services_on(call: &Call, view: &View, node: &str, id: Option<&str>
     view.instances(keys_on(call, node, id).iter()).collect()
 }
 
+/// The copies on a node that the view shows.
+pub(crate) fn copies_on(call: &Call, view: &View, node: &str) -> Vec<ResolvedInstance> {
+    view.instances(keys(call, |entries| &entries.copies, node, None).iter())
+        .collect()
+}
+
 /// Those of the registrations that the client may change. Refuses the request if it may change none of them.
 pub(crate) async fn to_change(
     call: &Call,

@@ -115,6 +115,7 @@ async fn query_nothing(call: &Arc<Call>, shape: &'static Json) -> Result<Respons
 async fn wait(call: &Arc<Call>, topic: &Topic, shape: &'static Json, options: ReadOptions) -> Result<Read, Refusal> {
     call.check_scope()?;
     let read = call.read(options.mode).await?;
+    call.check_origin(&read.view)?;
     if is_ahead(options.after, &read) {
         // Such an index is from another cluster or from before a restore, unless this member lags.
         if matches!(options.mode, ReadMode::Default | ReadMode::Consistent) {
@@ -158,17 +159,23 @@ fn is_ahead(index: Revision, read: &Read) -> bool {
 /// The topic whose index the client may see. The index of a service or a node would reveal that it exists, so a client
 /// that may not read it follows a topic of the whole catalog.
 fn visible_topic(call: &Call, view: &View, topic: &Topic) -> Topic {
-    if *view.0.readable() == ReadableServices::All {
-        return topic.clone();
-    }
-    match topic {
+    let visible = match topic {
+        _ if *view.0.readable() == ReadableServices::All => topic.clone(),
         Topic::Service(_) | Topic::Health(_) if !view.may_read_service(&call.argument) => Topic::Registrations,
-        Topic::Node(name) if !catalog::may_read_node(call, view, name) => Topic::Registrations,
+        Topic::Node(name) if catalog::listed_node(call, view, name).is_none() => Topic::Registrations,
         // A node appears with the first service on it that the client may read.
         Topic::Nodes => Topic::Registrations,
-        Topic::Service(_) | Topic::Health(_) | Topic::Node(_) | Topic::Registrations | Topic::All | Topic::Constant => {
-            topic.clone()
-        }
+        Topic::Service(_)
+        | Topic::Health(_)
+        | Topic::Node(_)
+        | Topic::Registrations
+        | Topic::All
+        | Topic::Constant
+        | Topic::OfOrigins(_) => topic.clone(),
+    };
+    match call.origin {
+        Some(_) => Topic::OfOrigins(visible.into()),
+        None => visible,
     }
 }
 

@@ -39,6 +39,9 @@ const KEY_WRITE: Requirement = Requirement::Keys(KeyAction::Write);
 /// The beginnings of the paths that the holders of locks use.
 const OF_LOCKS: [&str; 3] = ["/v1/kv/", "/v1/session/", "/v1/txn"];
 
+/// The beginnings of the paths whose reads can name an origin.
+const OF_CATALOG: [&str; 2] = ["/v1/catalog/", "/v1/health/"];
+
 /// Responds to a request.
 type Handler = fn(Arc<Call>) -> BoxFuture<'static, Result<Response, Refusal>>;
 
@@ -293,11 +296,15 @@ impl Route {
                 Some(body) => admitted.read(body).await?,
                 None => ReadBody::default(),
             };
-            let call = Call::new(shared, admitted.clone(), &head, target, body);
+            let call = Call::new(shared, admitted.clone(), &head, target, self.accepts_origin(), body);
             drop(head);
             (self.handler)(Arc::new(call)).await
         };
         admitted.run(responding).await
+    }
+
+    fn accepts_origin(&self) -> bool {
+        self.method == Method::GET && OF_CATALOG.iter().any(|prefix| self.path.starts_with(prefix))
     }
 
     fn is_of_locks(&self) -> bool {

@@ -117,8 +117,9 @@ fn services(catalog: &ReadableCatalog) -> Names {
 fn nodes(catalog: &ReadableCatalog) -> Names {
     let (mut all, records) = (Names::new(), attributes::records());
     for key in catalog.services(&SERVICES).chain([&records]) {
-        for instance in catalog.instances(key) {
-            let ServiceId { node, .. } = ServiceId::of(&instance);
+        // The address of a copy's node is unknown.
+        for instance in catalog.instances(key).iter().filter(|it| it.origin().is_none()) {
+            let ServiceId { node, .. } = ServiceId::of(instance);
             let has_record =
                 || attributes::node_key(&node).is_ok_and(|key| catalog.referenced_instance(&key).is_some());
             if node.parse::<std::net::IpAddr>().is_err() || has_record() {

@@ -2,12 +2,13 @@
 //!
 //! `web.service.quorate` is the service `web`, and `web.service.blue.tag.b.zone.quorate` are its instances with this
 //! tag in this zone. `_web._grpc.service.quorate` are its endpoints with this protocol (RFC 2782). Names of Consul end
-//! with `.consul`, and have the tag in front of the service.
+//! with `.consul`, and have the tag in front of the service. `web.service.east.origin.quorate` and
+//! `web.service.east.consul` are the copies from the origin `east`.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use quorate_consul_mapping::names;
-use quorate_model::{Address, AddressKind};
+use quorate_model::{Address, AddressKind, OriginName};
 use quorate_registry::domain_name::{ATTRIBUTES, Selection, with_underscores};
 
 /// The longest label, and the longest encoded name (RFC 1035).
@@ -35,8 +36,14 @@ pub(crate) enum Subject {
     /// A node of the Consul API.
     Node(String),
     /// The instances of a service: the first of these that exists. `is_above` is whether other names can be below this
-    /// one even if none does.
-    Service { selections: Vec<Selection>, is_above: bool },
+    /// one even if none does. With an `origin`, only its copies are meant.
+    Service {
+        selections: Vec<Selection>,
+        is_above: bool,
+        origin: Option<OriginName>,
+    },
+    /// A name without records above the services of an origin.
+    Origin(OriginName),
     /// A name without records, which exists because names below it may (RFC 8020).
     Above,
     /// No name of this form exists.
@@ -87,10 +94,42 @@ pub(crate) fn parse(name: &str, datacenter: &str) -> Option<(Domain, Subject)> {
     let domain = [Domain::Quorate, Domain::Consul]
         .into_iter()
         .find(|domain| domain.label() == last)?;
+    let has_datacenter = domain == Domain::Consul && labels.pop_if(|last| *last == datacenter).is_some();
+    let subject = match (local_subject(domain, &labels), has_datacenter) {
+        (Subject::Domain, true) => Subject::Above,
+        // Only a name without another meaning has an origin, because the values of attributes may contain any label.
+        (Subject::Unknown, false) => origin_subject(domain, &labels).unwrap_or(Subject::Unknown),
+        (subject, _) => subject,
+    };
+    Some((domain, subject))
+}
+
+/// The subject of labels that end with an origin.
+fn origin_subject(domain: Domain, labels: &[&str]) -> Option<Subject> {
+    let (labels, origin) = match (domain, labels) {
+        (Domain::Quorate, ["origin"]) => return Some(Subject::Above),
+        (Domain::Quorate, [labels @ .., origin, "origin"]) | (Domain::Consul, [labels @ .., origin]) => {
+            (labels, origin.parse().ok()?)
+        }
+        _ => return None,
+    };
+    match local_subject(domain, labels) {
+        Subject::Service {
+            selections, is_above, ..
+        } => Some(Subject::Service {
+            selections,
+            is_above,
+            origin: Some(origin),
+        }),
+        Subject::Domain | Subject::NameServer | Subject::Above => Some(Subject::Origin(origin)),
+        Subject::Address(_) | Subject::Node(_) | Subject::Origin(_) | Subject::Unknown => None,
+    }
+}
+
+/// The subject of the labels in front of the domain, the datacenter and the origin.
+fn local_subject(domain: Domain, labels: &[&str]) -> Subject {
     let is_consul = domain == Domain::Consul;
-    let has_datacenter = is_consul && labels.pop_if(|last| *last == datacenter).is_some();
-    let subject = match *labels {
-        [] if has_datacenter => Subject::Above,
+    match *labels {
         [] => Subject::Domain,
         ["ns"] => Subject::NameServer,
         ["addr"] => Subject::Above,
@@ -101,15 +140,14 @@ pub(crate) fn parse(name: &str, datacenter: &str) -> Option<(Domain, Subject)> {
         },
         [ref names @ .., "service"] if is_consul => consul_service(names),
         // Consul accepts `_web._tcp.consul`.
-        [.., last] if is_consul && last.starts_with('_') => consul_service(&labels),
+        [.., last] if is_consul && last.starts_with('_') => consul_service(labels),
         _ if is_consul => Subject::Unknown,
-        [.., last] => quorate_service(&labels).unwrap_or(if ATTRIBUTES.contains(&last) {
+        [.., last] => quorate_service(labels).unwrap_or(if ATTRIBUTES.contains(&last) {
             Subject::Above
         } else {
             Subject::Unknown
         }),
-    };
-    Some((domain, subject))
+    }
 }
 
 /// Whether a name is above that of a node with an IPv4 address, such as `0.1` above `10.0.0.1`.
@@ -158,7 +196,11 @@ fn service_subject(labels: &[&str], selections: Vec<Selection>) -> Subject {
         return Subject::Above;
     };
     let is_above = last.starts_with('_') && with_underscores(labels).is_none();
-    Subject::Service { selections, is_above }
+    Subject::Service {
+        selections,
+        is_above,
+        origin: None,
+    }
 }
 
 #[cfg(test)]
@@ -173,6 +215,7 @@ mod tests {
         Subject::Service {
             selections: selections.into(),
             is_above: false,
+            origin: None,
         }
     }
 
@@ -205,7 +248,12 @@ mod tests {
             ("dc1.consul.", Subject::Above),
             ("service.blue.tag.quorate.", Subject::Above),
             ("4.0.version.quorate.", Subject::Above),
-            ("web.service.dc2.consul.", Subject::Unknown),
+            ("web.service.dc_2.consul.", Subject::Unknown),
+            ("web.service.east.dc1.consul.", Subject::Unknown),
+            ("db1.node.east.consul.", Subject::Unknown),
+            ("origin.quorate.", Subject::Above),
+            ("ns.east.origin.quorate.", Subject::Origin("east".parse().unwrap())),
+            ("service.east.consul.", Subject::Origin("east".parse().unwrap())),
             ("web.service.blue.quorate.", Subject::Unknown),
         ] {
             assert_eq!(subject(name), Some(expected), "{name}");
@@ -236,6 +284,38 @@ mod tests {
             ..selection("web")
         };
         assert_eq!(subject("_web._grpc.service.quorate."), Some(service([grpc])));
+    }
+
+    #[test]
+    fn origin_is_the_last_part_of_a_name_without_another_meaning() {
+        let in_namespace = Selection {
+            namespace: "origin".parse().unwrap(),
+            ..selection("web")
+        };
+        let tagged = Selection {
+            tags: vec!["east.origin.blue".to_owned()],
+            ..selection("web")
+        };
+        for (name, selection, origin) in [
+            ("web.service.east.origin.quorate", selection("web"), Some("east")),
+            ("_web._tcp.East.consul", selection("web"), Some("east")),
+            (
+                "web.service.origin.ns.tag.origin.quorate",
+                in_namespace.clone(),
+                Some("tag"),
+            ),
+            ("web.service.dc1.origin.quorate", selection("web"), Some("dc1")),
+            ("web.service.dc1.consul", selection("web"), None),
+            ("web.service.origin.ns.quorate", in_namespace, None),
+            ("web.service.east.origin.blue.tag.quorate", tagged, None),
+        ] {
+            let expected = Subject::Service {
+                selections: vec![selection],
+                is_above: false,
+                origin: origin.map(|origin| origin.parse().unwrap()),
+            };
+            assert_eq!(subject(name), Some(expected), "{name}");
+        }
     }
 
     #[test]

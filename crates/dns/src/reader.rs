@@ -8,10 +8,12 @@ use std::{
 
 use quorate_consul_mapping::{
     attributes::{self, Attributes, CHECK_PROTOCOL, ServiceId, WEIGHT_UNIT},
+    copies,
     discovery::{self, MEMBERS_SERVICE},
 };
 use quorate_model::{
-    Address, Health, NamespaceName, ReadableServices, ResolvedInstance, Revision, ServiceKey, ServiceName, WatchScope,
+    Address, Health, NamespaceName, OriginName, ReadableServices, ResolvedInstance, Revision, ServiceKey, ServiceName,
+    WatchScope,
 };
 use quorate_registry::{CallerRegistry, InstancesVersion, ReadableCatalog, domain_name::Selection};
 
@@ -183,8 +185,8 @@ impl<'a> Reader<'a> {
 
     fn read_at(&mut self, depth: usize, domain: Domain, subject: &Subject) -> Option<Vec<Endpoint>> {
         let endpoints = match subject {
-            Subject::Service { selections, .. } => {
-                (selections.iter()).find_map(|selection| self.service(domain, selection))?
+            Subject::Service { selections, origin, .. } => {
+                (selections.iter()).find_map(|selection| self.service(domain, selection, origin.as_ref()))?
             }
             Subject::Address(address) => vec![Endpoint::new(&(*address).into(), 0, 0)],
             // Any client can give its service the name of a node as its address.
@@ -197,7 +199,9 @@ impl<'a> Reader<'a> {
                 let host = self.node(name).0.or_else(|| name.parse().ok());
                 host.iter().map(|host| Endpoint::new(host, 0, 0)).collect()
             }
-            Subject::Domain | Subject::NameServer | Subject::Above | Subject::Unknown => return None,
+            Subject::Domain | Subject::NameServer | Subject::Above | Subject::Origin(_) | Subject::Unknown => {
+                return None;
+            }
         };
         for host in endpoints.iter().filter_map(|endpoint| endpoint.host.host()) {
             self.follow(depth, host);
@@ -238,7 +242,7 @@ impl<'a> Reader<'a> {
     }
 
     /// The endpoints that a selection stands for; none if the service does not exist.
-    fn service(&mut self, domain: Domain, selection: &Selection) -> Option<Vec<Endpoint>> {
+    fn service(&mut self, domain: Domain, selection: &Selection, origin: Option<&OriginName>) -> Option<Vec<Endpoint>> {
         let (catalog, Selection { namespace, service, .. }) = (self.catalog, selection);
         self.spend(SEARCH_COST)?;
         let mut keys: Vec<&ServiceKey> = catalog.services_in_any_case(namespace, service).collect();
@@ -256,14 +260,19 @@ impl<'a> Reader<'a> {
         }
         self.spend(keys.iter().map(|key| catalog.instance_count(key)).sum())?;
         let mut endpoints = Vec::new();
-        for instance in keys.into_iter().flat_map(|key| catalog.instances(key)) {
+        let instances = keys.into_iter().flat_map(|key| catalog.instances(key));
+        let instances = instances.filter_map(|instance| match origin {
+            Some(origin) => copies::of_origin(instance, origin.as_str()),
+            None => Some(instance),
+        });
+        for instance in instances {
             match domain {
                 _ if discovery::health(&instance) == Health::Critical => {}
                 Domain::Quorate => endpoints.extend(quorate_endpoints(&instance, selection)),
                 Domain::Consul => endpoints.extend(self.consul_endpoints(&instance, selection)),
             }
         }
-        if has_members(domain, selection) && selection.tags.is_empty() {
+        if has_members(domain, selection) && selection.tags.is_empty() && origin.is_none() {
             endpoints.extend(self.member_endpoints());
         }
         Some(endpoints)
@@ -276,7 +285,11 @@ impl<'a> Reader<'a> {
             Some(tags) => selection.has_tags(|| tags.iter()),
             None => selection.has_tags(|| instance.spec().tags().iter()),
         };
-        let (node_address, node_health) = self.node(&ServiceId::of(instance).node);
+        let (node_address, node_health) = match instance.origin() {
+            // A local node with the same name may be another host.
+            Some(_) => (None, Health::Passing),
+            None => self.node(&ServiceId::of(instance).node),
+        };
         if !is_selected || node_health == Health::Critical {
             return Vec::new();
         }

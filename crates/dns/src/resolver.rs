@@ -187,14 +187,26 @@ impl Resolver {
     }
 
     async fn find(self: &Arc<Self>, call: &Call, question: Question) -> Result<Found, Error> {
+        // As in Consul, an unknown datacenter has no names.
+        if let Subject::Origin(origin)
+        | Subject::Service {
+            origin: Some(origin), ..
+        } = &question.subject
+            && question.domain == Domain::Consul
+            && !readable_catalog(call).await?.has_origin(&attributes::SERVICES, origin)
+        {
+            return Ok(None);
+        }
         let records = match &question.subject {
             Subject::Unknown => return Ok(None),
-            Subject::Above => Records::default(),
+            Subject::Above | Subject::Origin(_) => Records::default(),
             Subject::Domain => self.domain_records(call, &question).await,
             Subject::NameServer => self.address_records(question.kind, self.name_server_addresses(call).await),
             Subject::Address(address) => self.address_records(question.kind, vec![*address]),
             Subject::Node(name) => return self.find_node(call, name.clone(), question).await,
-            Subject::Service { selections, is_above } => {
+            Subject::Service {
+                selections, is_above, ..
+            } => {
                 let catalog = readable_catalog(call).await?;
                 let selected =
                     (selections.iter()).find_map(|selection| permission(&catalog, question.domain, selection));

@@ -28,7 +28,8 @@ pub(crate) struct Entry {
     pub(crate) status: Status,
 }
 
-/// One state of the default namespace, without lapsed instances and regardless of permissions. Cheap to clone.
+/// One state of the default namespace, without lapsed instances and idle copies, regardless of permissions. Cheap to
+/// clone.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Catalog {
     /// The services `Shop` and `shop` are one application, so several instances can have one name. They are sorted by
@@ -86,7 +87,7 @@ impl Catalog {
         let name = Name::of(&instance.instance);
         // The endpoint of a Consul service without a port is a placeholder, which clients would call.
         let has_no_port = ConsulAttributes::of(&instance).is_some_and(|attributes| attributes.has_no_port);
-        if has_no_port || instance.liveness() == Liveness::Lapsed {
+        if has_no_port || instance.is_idle() || instance.liveness() == Liveness::Lapsed {
             return self.remove(&name, instance.key(), changed_at);
         }
         let status = Status::of(&instance);

@@ -48,7 +48,7 @@ pub(crate) fn plan_registration(
         },
     ) = (&registration.key, &registration.attributes);
     let stored = before.and_then(Attributes::of).unwrap_or_default();
-    if let Some(live) = before.filter(|before| before.lapse().is_none()) {
+    if let Some(live) = before.filter(|before| before.lapse().is_none() || before.origin().is_some()) {
         require_own(Some(live))?;
         if live.lease().is_some() && dirty_at_ms.is_some() && *dirty_at_ms < stored.dirty_at_ms {
             return Ok(Vec::new());
@@ -242,6 +242,11 @@ fn is_own(instance: &Instance) -> bool {
 /// Refuses to change an instance of another API, whose owner would not notice and whose minimum would not apply.
 fn require_own(instance: Option<&Instance>) -> Result<&Instance, Refusal> {
     let instance = instance.ok_or_else(Refusal::not_found)?;
+    if let Some(origin) = instance.origin() {
+        let (key, origin) = (instance.key(), &origin.name);
+        let text = format!("{key} is a copy from the origin {origin}: change it there, or use another id");
+        return Err(Refusal::new(Reason::AlreadyExists, text));
+    }
     if !is_own(instance) {
         let text = format!("{} was registered over another API: change it there", instance.key());
         return Err(Refusal::new(Reason::AlreadyExists, text));

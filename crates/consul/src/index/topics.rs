@@ -26,6 +26,8 @@ pub(crate) enum Topic {
     All,
     /// Nothing: the response never changes.
     Constant,
+    /// The same topic in reads of an origin, which show idle copies too.
+    OfOrigins(Box<Self>),
 }
 
 #[derive(Debug, Default)]

@@ -4,9 +4,10 @@ use std::{collections::BTreeMap, net::IpAddr, sync::Arc};
 
 use quorate_consul_mapping::{
     attributes::{self, Attributes, KEY, SERVICES, ServiceId, TaggedAddress, WEIGHT_UNIT, Weights},
+    copies::{self, ORIGIN_KEY},
     names,
 };
-use quorate_model::{Instance, InstanceKey, ReadableServices, ResolvedInstance, ServiceKey, WatchScope};
+use quorate_model::{Availability, Instance, InstanceKey, ReadableServices, ResolvedInstance, ServiceKey, WatchScope};
 use quorate_registry::ReadableCatalog;
 use xxhash_rust::xxh3::xxh3_128;
 
@@ -18,9 +19,24 @@ use super::{
 /// The metadata of nodes with an agent.
 const AGENT_META: (&str, &str) = ("consul-network-segment", "");
 
-/// The catalog at one revision, and the name of the datacenter.
+/// The catalog at one revision, and the part of it that a request sees.
 #[derive(Debug, Clone)]
-pub(crate) struct View(pub(crate) ReadableCatalog, pub(crate) Arc<str>);
+pub(crate) struct View(pub(crate) ReadableCatalog, pub(crate) Scope);
+
+/// A datacenter with its name.
+#[derive(Debug, Clone)]
+pub(crate) enum Scope {
+    /// Local instances, and the copies that are [listed](is_listed).
+    Own(Arc<str>),
+    /// All copies of an origin.
+    Origin(Arc<str>),
+}
+
+/// Whether the own datacenter shows an instance. Clients of the catalog ignore health, so a standby copy appears only
+/// while it gets traffic: an override that disables an idle one must not reveal it.
+pub(crate) fn is_listed(instance: &ResolvedInstance) -> bool {
+    !instance.instance.is_standby() || instance.availability() == Availability::Enabled
+}
 
 /// The key of the service with this name, if a service can have it.
 pub(crate) fn service_key(name: &str) -> Option<ServiceKey> {
@@ -31,12 +47,35 @@ pub(crate) fn service_key(name: &str) -> Option<ServiceKey> {
 // === impl View ===
 
 impl View {
+    pub(crate) fn datacenter(&self) -> &Arc<str> {
+        let (Scope::Own(name) | Scope::Origin(name)) = &self.1;
+        name
+    }
+
+    /// An instance as the scope shows it, if it does.
+    fn shown(&self, instance: ResolvedInstance) -> Option<ResolvedInstance> {
+        match &self.1 {
+            Scope::Own(_) => Some(instance).filter(is_listed),
+            Scope::Origin(origin) => copies::of_origin(instance, origin),
+        }
+    }
+
+    /// An instance, if the client may read it.
+    pub(crate) fn instance(&self, key: &InstanceKey) -> Option<ResolvedInstance> {
+        self.shown(self.0.instance(key)?)
+    }
+
+    /// The instances of a service.
+    pub(crate) fn instances_of(&self, key: &ServiceKey) -> impl Iterator<Item = ResolvedInstance> {
+        (self.0.instances(key).into_iter()).filter_map(|instance| self.shown(instance))
+    }
+
     /// The instances with these keys that the client may read.
     pub(crate) fn instances<'a>(
         &self,
         keys: impl Iterator<Item = &'a InstanceKey>,
     ) -> impl Iterator<Item = ResolvedInstance> {
-        keys.filter_map(|key| self.0.instance(key))
+        keys.filter_map(|key| self.instance(key))
     }
 
     /// Those that the client may change.
@@ -63,13 +102,13 @@ impl View {
         };
         self.0
             .services_in_any_case(&SERVICES, &name)
-            .flat_map(|key| self.0.instances(key))
+            .flat_map(|key| self.instances_of(key))
             .collect()
     }
 
     /// A node. Each address has an agent, unless clients have registered it as an external node.
     pub(crate) fn node(&self, name: &str) -> Node {
-        node(name, self.record(name).as_ref(), &self.1)
+        node(name, self.record(name).as_ref(), self.datacenter())
     }
 
     /// A node as the client sees it because of these instances on it.
@@ -100,17 +139,24 @@ impl View {
 
     /// The record of a node, whether or not the client may read it.
     pub(crate) fn record(&self, node: &str) -> Option<ResolvedInstance> {
-        self.0.referenced_instance(&attributes::node_key(node).ok()?)
+        let record = self.0.referenced_instance(&attributes::node_key(node).ok()?);
+        record.filter(|record| self.shows_record(record))
+    }
+
+    /// Only local nodes have records, also if a mirror copies their namespace.
+    fn shows_record(&self, record: &ResolvedInstance) -> bool {
+        matches!(self.1, Scope::Own(_)) && record.origin().is_none()
     }
 
     /// Whether the client sees a node even without services.
     pub(crate) fn has_readable_record(&self, node: &str) -> bool {
-        attributes::node_key(node).is_ok_and(|key| self.0.instance(&key).is_some())
+        attributes::node_key(node).is_ok_and(|key| self.0.instance(&key).is_some_and(|it| self.shows_record(&it)))
     }
 
     /// The names of all such nodes.
     pub(crate) fn recorded_nodes(&self) -> impl Iterator<Item = String> {
         let records = self.0.instances(&attributes::records()).into_iter();
+        let records = records.filter(|record| self.shows_record(record));
         records.map(|record| names::decode(record.key().id.as_str()))
     }
 }
@@ -169,6 +215,20 @@ fn node(name: &str, record: Option<&ResolvedInstance>, datacenter: &Arc<str>) ->
     }
 }
 
+/// The node of a copy. Only its name is copied: unless that is an address, it has the address of the copy.
+pub(crate) fn node_of_copy(copy: &ResolvedInstance, datacenter: &Arc<str>) -> Node {
+    let name = ServiceId::of(copy).node;
+    let address = match family(&name) {
+        Some(_) => name.clone(),
+        None => copy.spec().endpoints().as_slice()[0].address.to_string(),
+    };
+    Node {
+        id: node_id(&name),
+        name,
+        ..node(&address, None, datacenter)
+    }
+}
+
 /// A UUID that identifies an address.
 pub(crate) fn node_id(address: &str) -> String {
     let digits = format!("{:032x}", xxh3_128(address.as_bytes()));
@@ -182,14 +242,18 @@ pub(crate) fn node_id(address: &str) -> String {
     .join("-")
 }
 
-/// An instance as a service on its node.
+/// An instance as a service on its node. A copy does not depend on the local node with that name, which may be another
+/// host.
 pub(crate) fn registration(instance: &ResolvedInstance, node: &Arc<Node>) -> Service {
+    let origin = instance.origin();
+    let node = origin.map_or_else(|| Arc::clone(node), |_| node_of_copy(instance, &node.datacenter).into());
     let stored = Attributes::of(instance);
     let spec = instance.spec();
     let endpoint = &spec.endpoints().as_slice()[0];
     let ServiceId { id, .. } = ServiceId::of(instance);
     let name = names::decode(instance.key().service.as_str());
-    let mut checks = checks::of(instance, stored.as_ref(), &id, &name);
+    // The lease of a copy appears as its check, because some clients ignore a service without one.
+    let mut checks = checks::of(instance, stored.as_ref().filter(|_| origin.is_none()), &id, &name);
     let is_own_weight = stored.is_some() && instance.weight() == spec.weight();
     let attributes = stored.unwrap_or_default();
     if node.is_in_maintenance() && attributes.is_in_node_maintenance && attributes.maintenance.is_none() {
@@ -215,10 +279,12 @@ pub(crate) fn registration(instance: &ResolvedInstance, node: &Arc<Node>) -> Ser
         passing: instance.weight().get().div_ceil(WEIGHT_UNIT),
         warning: 1,
     });
+    let mut meta = meta(&instance.instance);
+    meta.extend(origin.map(|origin| (ORIGIN_KEY.to_owned(), origin.name.to_string())));
     Service {
-        node: Arc::clone(node),
+        node,
         tags: tags(instance),
-        meta: meta(&instance.instance),
+        meta,
         address,
         port,
         tagged_addresses,

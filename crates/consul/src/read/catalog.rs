@@ -6,15 +6,15 @@ use axum::response::Response;
 use serde::Serialize;
 use serde_json::{Value as Json, json};
 
-use super::{list::List, query, query_list, query_nothing, respond};
+use super::{list::List, query, query_list, query_nothing, respond_with_list};
 use crate::{
     call::Call,
-    index::Topic,
+    index::{Entries, Table, Topic},
     json, lookup,
     mapping::{
         entities::{Node, Service},
         members, shapes,
-        view::{View, registration},
+        view::{View, node_of_copy, registration},
     },
     refusal::Refusal,
     reply::Reply,
@@ -27,8 +27,18 @@ struct NodeServices<T> {
     services: T,
 }
 
+/// The own datacenter, and then the origins of the copies that the client may read.
 pub(crate) async fn datacenters(call: Arc<Call>) -> Result<Response, Refusal> {
-    respond(&call, |_| Reply::json(&call, &[&*call.shared.datacenter])).await
+    let response = respond_with_list(call, |call, view| {
+        call.check_origin(view)?;
+        let (own, entries) = (&*call.shared.datacenter, call.shared.index.entries());
+        let readable = (entries.origins.keys()).filter(|(_, service)| view.0.readable().contains(service));
+        let origins = readable.map(|(origin, _)| origin.as_str()).filter(|name| *name != own);
+        let mut names: Vec<&str> = iter::once(own).chain(origins).collect();
+        names.dedup();
+        Reply::json(call, &names)
+    });
+    response.await
 }
 
 pub(crate) async fn list_nodes(call: Arc<Call>) -> Result<Response, Refusal> {
@@ -110,19 +120,41 @@ pub(super) fn by_id(objects: impl Iterator<Item = Json>, id: &'static str, servi
     }))
 }
 
-/// The nodes that the parameters select, of those with members, services or records.
+/// The nodes that the parameters select, of those with members, services, records or copies.
 pub(super) fn nodes(call: &Call, view: &View) -> impl Iterator<Item = Node> {
     let mut names: BTreeSet<String> = call.members().into_iter().map(|member| member.host).collect();
     names.extend(view.recorded_nodes());
-    // The index is locked for one node at a time, because other requests need it.
-    let after = |node: Option<&String>| call.shared.index.entries().nodes.first_after(node.map(String::as_str));
-    let with_services = iter::successors(after(None), |node| after(Some(node)));
-    names.extend(with_services.filter(|node| has_readable_service(call, view, node)));
+    names.extend(names_in(call, |entries| &entries.nodes).filter(|node| has_readable_service(call, view, node)));
+    let others: Vec<String> = names_in(call, |entries| &entries.copies)
+        .filter(|node| !names.contains(node))
+        .collect();
     let nodes = names.into_iter().map(|name| visible_node(call, view, &name));
+    let nodes = nodes.chain(others.into_iter().filter_map(|name| node_of_copies(call, view, &name)));
     nodes.filter(|node| call.parameters.accepts_node(node))
 }
 
-/// Whether the client sees a node: it has a member, a readable record, or a readable service.
+/// The nodes in a table. The index is locked for one at a time, because other requests need it.
+fn names_in(call: &Call, table: fn(&Entries) -> &Table) -> impl Iterator<Item = String> {
+    let after = move |node: Option<&String>| table(&call.shared.index.entries()).first_after(node.map(String::as_str));
+    iter::successors(after(None), move |node| after(Some(node)))
+}
+
+/// The node that the client sees under a name: the local one, or else that of copies.
+pub(super) fn listed_node(call: &Call, view: &View, name: &str) -> Option<Node> {
+    if may_read_node(call, view, name) {
+        return Some(visible_node(call, view, name));
+    }
+    node_of_copies(call, view, name)
+}
+
+fn node_of_copies(call: &Call, view: &View, name: &str) -> Option<Node> {
+    let first = view
+        .instances(call.shared.index.entries().copies.get(name, None))
+        .next()?;
+    Some(node_of_copy(&first, view.datacenter()))
+}
+
+/// Whether the client sees a local node: it has a member, a readable record, or a readable service.
 pub(crate) fn may_read_node(call: &Call, view: &View, name: &str) -> bool {
     view.has_readable_record(name)
         || has_readable_service(call, view, name)
@@ -140,18 +172,22 @@ fn has_readable_service(call: &Call, view: &View, node: &str) -> bool {
     view.instances(entries.nodes.get(node, None)).next().is_some()
 }
 
-/// The services on a node, without that of members.
-pub(super) fn services_on(call: &Call, view: &View, name: &str) -> impl ExactSizeIterator<Item = Service> + use<> {
+/// The services on a node, without copies and that of members.
+pub(super) fn services_on(call: &Call, view: &View, name: &str) -> impl Iterator<Item = Service> + use<> {
     let node = Arc::new(visible_node(call, view, name));
     let instances = lookup::services_on(call, view, name, None).into_iter();
     instances.map(move |instance| registration(&instance, &node))
 }
 
-/// A node with its services. None if it does not exist.
+/// A node with its services and copies. None if it does not exist.
 pub(super) fn node_services(call: &Call, view: &View, name: &str) -> Option<(Node, impl Iterator<Item = Service>)> {
     let mut members = members::services(&call.members(), view);
     members.retain(|service| service.node.name == name);
-    let services = services_on(call, view, name);
-    let exists = members.len() + services.len() > 0 || view.has_readable_record(name);
-    exists.then(|| (visible_node(call, view, name), members.into_iter().chain(services)))
+    let node = listed_node(call, view, name)?;
+    let (shared, copies) = (Arc::new(node.clone()), lookup::copies_on(call, view, name));
+    let copies = copies.into_iter().map(move |copy| registration(&copy, &shared));
+    Some((
+        node,
+        members.into_iter().chain(services_on(call, view, name)).chain(copies),
+    ))
 }

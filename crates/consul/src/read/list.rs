@@ -11,7 +11,7 @@ use serde_json::Value as Json;
 
 use super::{
     cache::{Previous, Rendered},
-    catalog::{may_read_node, nodes, visible_node},
+    catalog::{listed_node, nodes},
     rows::{Content, Order, Part, Row, Rows},
 };
 use crate::{
@@ -186,9 +186,8 @@ impl Renderer<'_> {
     fn add_part(&mut self, part: &Part) -> Result<(), Refusal> {
         let (call, view) = (self.call, self.view);
         match part {
-            Part::Node(name) if may_read_node(call, view, name) => self.add_node(&visible_node(call, view, name)),
-            Part::Node(_) => Ok(()),
-            Part::Instance(key) => view.0.instance(key).map_or(Ok(()), |found| self.add_instance(&found)),
+            Part::Node(name) => listed_node(call, view, name).map_or(Ok(()), |node| self.add_node(&node)),
+            Part::Instance(key) => view.instance(key).map_or(Ok(()), |found| self.add_instance(&found)),
             Part::Service(key) => {
                 self.add_name(key);
                 Ok(())
@@ -200,7 +199,8 @@ impl Renderer<'_> {
     fn add_node_with_services(&mut self, node: &Arc<Node>) -> Result<(), Refusal> {
         self.add_node(node)?;
         if self.list == List::State {
-            for instance in lookup::services_on(self.call, self.view, &node.name, None) {
+            let services = lookup::services_on(self.call, self.view, &node.name, None).into_iter();
+            for instance in services.chain(lookup::copies_on(self.call, self.view, &node.name)) {
                 self.add_service(&Part::Instance(instance.key().clone()), &registration(&instance, node))?;
             }
         }
@@ -289,7 +289,7 @@ impl Renderer<'_> {
     fn add_name(&mut self, key: &ServiceKey) {
         // Clients repeat this query after every registration, so the usual case translates only the tags.
         let selects_all = self.filter.is_empty() && !self.call.parameters.selects_nodes();
-        let mut instances = self.view.0.instances(key);
+        let mut instances: Vec<_> = self.view.instances_of(key).collect();
         instances.retain(|instance| {
             selects_all || {
                 let service = self.service(instance);

@@ -171,6 +171,15 @@ impl Parameters {
         Ok(())
     }
 
+    pub(crate) fn peer(&self) -> Option<&str> {
+        self.get("peer").filter(|name| !name.is_empty())
+    }
+
+    /// The requested datacenter, unless it is `own`.
+    pub(crate) fn other_datacenter(&self, own: &str) -> Option<&str> {
+        (self.get("dc")).filter(|name| !name.is_empty() && !name.eq_ignore_ascii_case(own))
+    }
+
     /// The filter for objects of this shape.
     pub(crate) fn filter(&self, shape: &Json) -> Result<Filter, Refusal> {
         let filter = self.get("filter").filter(|filter| !filter.trim().is_empty());
@@ -180,17 +189,16 @@ impl Parameters {
 
     /// Whether [`Self::accepts_node`] may be false.
     pub(crate) fn selects_nodes(&self) -> bool {
-        self.has("peer") || self.has("node-meta")
+        self.has("node-meta")
     }
 
-    /// Whether a node has all required metadata. No node belongs to a peered cluster.
+    /// Whether a node has all required metadata.
     pub(crate) fn accepts_node(&self, node: &Node) -> bool {
-        self.all("peer").all(str::is_empty)
-            && self.all("node-meta").all(|required| {
-                let (key, value) = required.split_once(':').unwrap_or((required, ""));
-                let found = node.meta.as_ref().and_then(|meta| meta.get(key));
-                found.is_some_and(|found| found == value)
-            })
+        self.all("node-meta").all(|required| {
+            let (key, value) = required.split_once(':').unwrap_or((required, ""));
+            let found = node.meta.as_ref().and_then(|meta| meta.get(key));
+            found.is_some_and(|found| found == value)
+        })
     }
 
     /// Whether a service has all required tags, and its node all required metadata.
