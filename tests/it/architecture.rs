@@ -99,6 +99,11 @@ const LAYERS: &[Layer] = &[
         may_use: &["model", "files", "client", "prober"],
     },
     Layer {
+        name: "mirror",
+        level: 3,
+        may_use: &["model", "files", "tls", "client", "consul-mapping"],
+    },
+    Layer {
         name: "registry",
         level: 3,
         may_use: &["model", "net", "state", "trace", "watch", "consensus", "prober", "tls"],
@@ -167,7 +172,9 @@ const LAYERS: &[Layer] = &[
     Layer {
         name: "cli",
         level: 7,
-        may_use: &["model", "files", "tls", "client", "agent", "server", "bench", "xds"],
+        may_use: &[
+            "model", "files", "tls", "client", "agent", "mirror", "server", "bench", "xds",
+        ],
     },
 ];
 

@@ -28,6 +28,7 @@ mod key;
 mod lease;
 mod lock;
 mod member;
+mod mirror;
 mod operator;
 mod paths;
 mod pick;
@@ -64,6 +65,7 @@ pub(crate) use lock::{LockArgs, LockBreakArgs, LockListArgs, LockRunArgs, LockVe
 pub(crate) use member::{
     AddArgs, KeepArgs, MemberArgs, MemberRefArgs, MemberVerb, PromoteArgs, ReplaceArgs, TransferLeaderArgs, UpdateArgs,
 };
+pub(crate) use mirror::{MirrorArgs, MirrorRunArgs, MirrorVerb, RemoteAddress};
 pub(crate) use operator::{
     AnyOverride, AnyTarget, OverrideArgs, OverrideClearArgs, OverrideListArgs, OverrideSetArgs, OverrideVerb,
     ServiceArgs, ServiceMetricsArgs, ServiceSetArgs, ServiceShowArgs, ServiceVerb,
@@ -261,6 +263,8 @@ pub(crate) enum ClientVerb {
     Key(Box<KeyArgs>),
     /// Run a command under a lock, or list or break locks.
     Lock(Box<LockArgs>),
+    /// Copy services between clusters, or from and to Consul, and list the origins of copies.
+    Mirror(MirrorArgs),
     /// Show the status of all members, and details of the first one that responds.
     Status(StatusArgs),
     /// List, add, remove or change the members of the cluster.

@@ -32,6 +32,7 @@ mod load_figures;
 mod member_names;
 mod members;
 mod metrics;
+mod mirror;
 mod operator;
 mod progress;
 mod propagation;
@@ -74,6 +75,7 @@ pub(crate) use members::{
     LeaderTransferredView, MemberAddedView, MemberChangedView, MemberRemovedView, MembersKeptView, MembersView,
 };
 pub(crate) use metrics::MetricsView;
+pub(crate) use mirror::OriginsView;
 pub(crate) use operator::{OverrideClearedView, OverrideSetView, OverridesView, SettingsSetView, SettingsView};
 pub(crate) use progress::ProgressLine;
 pub(crate) use search::{FoundView, HostChangedView, NamespacesView};

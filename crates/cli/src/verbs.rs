@@ -13,6 +13,7 @@ mod key;
 mod lease;
 mod lock;
 mod member;
+mod mirror;
 mod operator;
 mod read;
 mod run;
@@ -165,6 +166,7 @@ impl Context {
             ClientVerb::Guard(args) => guard::run(self, &args).await,
             ClientVerb::Key(args) => Box::pin(key::run(self, &args)).await,
             ClientVerb::Lock(args) => return Box::pin(lock::run(self, &args)).await,
+            ClientVerb::Mirror(args) => Box::pin(mirror::run(self, &args)).await,
             ClientVerb::Status(args) => read::status(self, &args).await,
             ClientVerb::Member(args) => member::run(self, &args).await,
             ClientVerb::TransferLeader(args) => member::transfer_leader(self, &args).await,

@@ -1,0 +1,328 @@
+//! Services of Consul as copies in Quorate, and copies as services of Consul.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use quorate_consul_mapping::{
+    attributes::{Attributes, KEY, NO_PORT, ServiceId, TaggedAddress, WEIGHT_UNIT, Weights},
+    copies::ORIGIN_KEY,
+    names,
+};
+use quorate_model::{
+    Address, Endpoint, InstanceSpec, InvalidValue, Metadata, OriginName, ServiceName, SpecParts, Tag, Tags, Weight,
+    limits,
+};
+use serde::{Deserialize, Deserializer, Serialize};
+use xxhash_rust::xxh3::xxh3_64;
+
+use super::api::QUOTE_LEN_MAX;
+use crate::copy::{Format, Item, Key};
+
+/// The limits of Consul for the metadata of a service. Keys have the same length as in Quorate.
+const META_PAIRS_MAX: usize = 64;
+const META_VALUE_LEN_MAX: usize = 512;
+
+const DEFAULT_WEIGHTS: Weights = Weights { passing: 1, warning: 1 };
+
+/// An instance with its node and all their checks.
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub(crate) struct Entry {
+    node: Node,
+    pub(crate) service: Service,
+    #[serde(default, deserialize_with = "or_default")]
+    checks: Vec<Check>,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub(crate) struct Node {
+    #[serde(rename = "Node")]
+    name: String,
+    address: String,
+    #[serde(deserialize_with = "or_default")]
+    pub(crate) meta: BTreeMap<String, String>,
+}
+
+#[derive(Debug, Default, Hash, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub(crate) struct Check {
+    node: String,
+    #[serde(rename = "CheckID")]
+    id: String,
+    status: String,
+    /// Empty for a check of a node.
+    pub(crate) service_name: String,
+}
+
+/// An instance. The fields that are serialized are those of a copy.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub(crate) struct Service {
+    #[serde(rename = "ID")]
+    id: String,
+    #[serde(rename = "Service")]
+    pub(crate) name: String,
+    /// Not empty for the proxies and gateways of Connect.
+    #[serde(skip_serializing)]
+    kind: String,
+    #[serde(deserialize_with = "or_default")]
+    tags: Vec<String>,
+    #[serde(deserialize_with = "or_default")]
+    meta: BTreeMap<String, String>,
+    address: String,
+    /// Consul accepts any number.
+    port: i64,
+    #[serde(deserialize_with = "if_valid")]
+    tagged_addresses: BTreeMap<String, TaggedAddress>,
+    #[serde(deserialize_with = "if_valid")]
+    weights: Weights,
+    enable_tag_override: bool,
+}
+
+/// Consul writes `null` for empty lists and maps.
+fn or_default<'de, D: Deserializer<'de>, T: Default + Deserialize<'de>>(deserializer: D) -> Result<T, D::Error> {
+    Ok(Option::deserialize(deserializer)?.unwrap_or_default())
+}
+
+/// Consul does not validate the numbers in these fields. An invalid one must not prevent the copies of other instances.
+fn if_valid<'de, D: Deserializer<'de>, T: Default + Deserialize<'de>>(deserializer: D) -> Result<T, D::Error> {
+    Ok(T::deserialize(serde_json::Value::deserialize(deserializer)?).unwrap_or_default())
+}
+
+/// The name of a service in Quorate. If it is too long, a substitute under which its instances count as skipped.
+pub(crate) fn service_name(name: &str) -> ServiceName {
+    let parsed = names::encode(name, false).parse();
+    parsed.unwrap_or_else(|_| substitute(name).parse().expect("the name is valid"))
+}
+
+/// An instance that has no key in Quorate.
+pub(crate) fn skipped(name: &str, id: &str, reason: String) -> (Key, Item) {
+    let id = substitute(id).parse().expect("the id is valid");
+    ((service_name(name), id), Err(reason))
+}
+
+/// No encoded name begins so.
+fn substitute(text: &str) -> String {
+    format!("x--skipped-{:016x}", xxh3_64(text.as_bytes()))
+}
+
+// === impl Entry ===
+
+impl Entry {
+    /// The copy of this instance, unless it is unavailable or not to be copied.
+    pub(crate) fn copy(&self, format: &Format) -> Option<(Key, Item)> {
+        let Self { node, service, checks } = self;
+        let is_available = checks
+            .iter()
+            .all(|it| ["passing", "warning"].contains(&it.status.as_str()));
+        if !is_available || !service.kind.is_empty() || service.meta.contains_key(ORIGIN_KEY) {
+            return None;
+        }
+        let key = match ServiceId::new(&node.name, &service.id).key(&service.name) {
+            Ok(key) => format.key(&key.service, &key.id),
+            Err(problem) => {
+                let id = format!("{:?} of {:?} on {:?}", service.id, service.name, node.name);
+                let reason = format!("{}: {problem}", id.chars().take(QUOTE_LEN_MAX).collect::<String>());
+                return Some(skipped(&service.name, &id, reason));
+            }
+        };
+        let spec = self.spec().map_err(|problem| problem.to_string());
+        let item = spec.and_then(|spec| format.item(&key, &spec, spec.weight()));
+        Some((key, item))
+    }
+
+    /// The instance as the Consul API of Quorate stores it.
+    fn spec(&self) -> Result<InstanceSpec, InvalidValue> {
+        let Self { node, service, checks } = self;
+        let address = Some(&service.address).filter(|it| !it.is_empty());
+        let address = Address::from_input(address.unwrap_or(&node.address))?;
+        address.check_destination()?;
+        let port = if service.port == 0 {
+            NO_PORT.into()
+        } else {
+            service.port
+        };
+        let mut weights = Some(service.weights)
+            .filter(|it| it.passing > 0)
+            .unwrap_or(DEFAULT_WEIGHTS);
+        // A copy has no checks, so it always passes.
+        if checks.iter().any(|check| check.status == "warning") {
+            weights.passing = weights.warning;
+        }
+        let valid: BTreeSet<&str> = service.tags.iter().map(String::as_str).collect();
+        let valid = valid.into_iter().filter(|tag| tag.parse::<Tag>().is_ok());
+        let tags: Vec<&str> = valid.take(limits::TAGS_MAX).collect();
+        let attributes = Attributes {
+            has_no_port: service.port == 0,
+            tags: (service.tags != tags).then(|| service.tags.clone()),
+            tagged_addresses: service.tagged_addresses.clone(),
+            enable_tag_override: service.enable_tag_override,
+            weights: Some(weights).filter(|it| *it != DEFAULT_WEIGHTS),
+            ..Attributes::default()
+        };
+        let mut metadata = service.meta.clone();
+        metadata.insert(KEY.to_owned(), attributes.to_text());
+        let endpoint = Endpoint {
+            address,
+            port: port.to_string().parse()?,
+            protocol: None,
+        };
+        InstanceSpec::new(SpecParts {
+            weight: Weight::new(weights.passing.saturating_mul(WEIGHT_UNIT)),
+            metadata: Metadata::parse(metadata)?,
+            tags: Tags::parse(tags)?,
+            ..SpecParts::new(endpoint.into())
+        })
+    }
+}
+
+// === impl Service ===
+
+impl Service {
+    /// A copy as Consul clients of Quorate see its instance, as far as Consul can store that.
+    pub(crate) fn of_copy(origin: &OriginName, key: &Key, spec: &InstanceSpec) -> Self {
+        let metadata = || {
+            spec.metadata()
+                .iter()
+                .map(|(key, value)| (key.as_str(), value.as_str()))
+        };
+        let attributes = metadata().find(|(key, _)| *key == KEY);
+        let attributes = attributes.and_then(|(_, text)| serde_json::from_str(text).ok());
+        let attributes: Attributes = attributes.unwrap_or_default();
+        let meta = metadata().filter(|(key, value)| {
+            let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_');
+            key.bytes().all(is_allowed) && !key.starts_with("consul-") && value.len() <= META_VALUE_LEN_MAX
+        });
+        let meta = meta.take(META_PAIRS_MAX - 1).chain([(ORIGIN_KEY, origin.as_str())]);
+        // An override replaces the weights of the client. Consul has no weight 0.
+        let weight = spec.weight().get();
+        let own = attributes
+            .weights
+            .filter(|it| it.passing.saturating_mul(WEIGHT_UNIT) == weight);
+        let mut weights = own.unwrap_or(Weights {
+            passing: weight.div_ceil(WEIGHT_UNIT),
+            warning: 1,
+        });
+        weights.passing = weights.passing.max(1);
+        let endpoint = &spec.endpoints().as_slice()[0];
+        let own_tags = || spec.tags().iter().map(ToString::to_string).collect();
+        Self {
+            id: Self::id_of(key),
+            name: names::decode(key.0.as_str()),
+            kind: String::new(),
+            tags: attributes.tags.unwrap_or_else(own_tags),
+            meta: meta.map(|(key, value)| (key.to_owned(), value.to_owned())).collect(),
+            address: endpoint.address.to_string(),
+            port: if attributes.has_no_port {
+                0
+            } else {
+                endpoint.port.get().into()
+            },
+            tagged_addresses: attributes.tagged_addresses,
+            weights,
+            enable_tag_override: attributes.enable_tag_override,
+        }
+    }
+
+    /// The id of a copy. In Consul, it has to be unique among all services of the node, regardless of letter case.
+    pub(crate) fn id_of((service, id): &Key) -> String {
+        let text = format!("{service}:{id}");
+        if text.bytes().any(|byte| byte.is_ascii_uppercase()) {
+            return format!("{text}:{:016x}", xxh3_64(text.as_bytes()));
+        }
+        text
+    }
+
+    /// The key of a copy. Absent if no mirror has written this service.
+    pub(crate) fn key(&self) -> Option<Key> {
+        let mut parts = self.id.split(':');
+        let key = (parts.next()?.parse().ok()?, parts.next()?.parse().ok()?);
+        (Self::id_of(&key) == self.id).then_some(key)
+    }
+
+    pub(crate) fn hash(&self) -> u64 {
+        xxh3_64(&serde_json::to_vec(self).expect("all maps have text keys"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_model::Origin;
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    fn format() -> Format {
+        Format {
+            origin: Origin::new("old".parse().unwrap(), false),
+            is_consul: false,
+        }
+    }
+
+    fn copy(node: &str, status: &str, fields: &Value) -> Option<(Key, Item)> {
+        let mut service = json!({ "ID": "web", "Service": "web", "Port": 80, "Tags": null, "Meta": null });
+        service
+            .as_object_mut()
+            .unwrap()
+            .extend(fields.as_object().unwrap().clone());
+        let node = json!({ "Node": node, "Address": "10.0.0.1" });
+        let entry = json!({ "Node": node, "Service": service, "Checks": [{ "Status": status }] });
+        serde_json::from_value::<Entry>(entry).unwrap().copy(&format())
+    }
+
+    #[test]
+    fn critical_instances_proxies_and_copies_are_not_copied() {
+        assert!(copy("a", "critical", &json!({})).is_none());
+        assert!(copy("a", "passing", &json!({ "Kind": "connect-proxy" })).is_none());
+        assert!(copy("a", "passing", &json!({ "Meta": { "quorate-origin": "new" } })).is_none());
+    }
+
+    #[test]
+    fn same_id_on_two_nodes_gives_two_copies() {
+        let [a, b] = ["a", "b"].map(|node| copy(node, "passing", &json!({})).unwrap());
+        assert_ne!(a.0, b.0);
+        assert_eq!(a.1.unwrap().spec.endpoints().as_slice()[0].to_string(), "10.0.0.1:80");
+    }
+
+    #[test]
+    fn warning_instance_gets_its_warning_weight() {
+        let fields = json!({ "Weights": { "Passing": 5, "Warning": 2 } });
+        let weight = |status| copy("a", status, &fields).unwrap().1.unwrap().spec.weight().get();
+        assert_eq!((weight("passing"), weight("warning")), (500, 200));
+    }
+
+    #[test]
+    fn invalid_instances_are_skipped() {
+        for fields in [
+            json!({ "Port": 70_000 }),
+            json!({ "Address": "not an address" }),
+            json!({ "Service": "x".repeat(200) }),
+        ] {
+            assert!(copy("a", "passing", &fields).unwrap().1.is_err(), "{fields}");
+        }
+    }
+
+    #[test]
+    fn service_survives_the_conversion_in_both_directions() {
+        let fields = json!({
+            "Service": "My web", "Tags": ["b", "a"], "Port": 0, "Address": "10.0.0.2",
+            "Meta": { "k": "v", "not.valid": "v", "long": "x".repeat(513) },
+            "Weights": { "Passing": 1000, "Warning": 3 },
+        });
+        let (key, item) = copy("a", "passing", &fields).unwrap();
+        let service = Service::of_copy(&"new".parse().unwrap(), &key, &item.unwrap().spec);
+        let written = json!(service);
+        for field in ["Service", "Tags", "Port", "Address", "Weights"] {
+            assert_eq!(written[field], fields[field]);
+        }
+        assert_eq!(written["Meta"], json!({ "k": "v", "quorate-origin": "new" }));
+        let listed: Service = serde_json::from_value(written).unwrap();
+        assert_eq!((listed.key(), listed.hash()), (Some(key), service.hash()));
+    }
+
+    #[test]
+    fn ids_of_copies_differ_in_any_letter_case() {
+        let id = |id: &str| Service::id_of(&("web".parse().unwrap(), id.parse().unwrap())).to_lowercase();
+        assert_ne!(id("a"), id("A"));
+    }
+}

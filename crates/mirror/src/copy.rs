@@ -1,0 +1,67 @@
+//! Converts instances of the source to copies, with a hash of what the target stores of them.
+
+use std::{
+    collections::BTreeMap,
+    hash::{DefaultHasher, Hash, Hasher as _},
+    rc::Rc,
+};
+
+use quorate_model::{InstanceId, InstanceSpec, Origin, ServiceName, Weight};
+
+use crate::{Registry, Side, consul};
+
+/// The service of a copy, and its id at the target.
+pub(crate) type Key = (ServiceName, InstanceId);
+
+/// A copy, or the reason why the instance cannot be copied.
+pub(crate) type Item = Result<Rc<Desired>, String>;
+
+pub(crate) type Items = BTreeMap<Key, Item>;
+
+/// A copy as the target should store it.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Desired {
+    pub(crate) spec: InstanceSpec,
+    pub(crate) hash: u64,
+}
+
+/// The form of the copies at one target.
+#[derive(Debug, Clone)]
+pub(crate) struct Format {
+    pub(crate) origin: Origin,
+    pub(crate) is_consul: bool,
+}
+
+impl Format {
+    pub(crate) fn new(origin: Origin, target: &Side) -> Self {
+        let is_consul = matches!(target.registry, Registry::Consul(_));
+        Self { origin, is_consul }
+    }
+
+    pub(crate) fn key(&self, service: &ServiceName, id: &InstanceId) -> Key {
+        (service.clone(), self.origin.copy_id(id))
+    }
+
+    pub(crate) fn item(&self, key: &Key, source: &InstanceSpec, weight: Weight) -> Item {
+        let spec = self.origin.copy_spec(source, weight).map_err(|it| it.to_string())?;
+        let hash = if self.is_consul {
+            consul::Service::of_copy(&self.origin.name, key, &spec).hash()
+        } else {
+            spec_hash(&spec, self.origin.standby)
+        };
+        Ok(Rc::new(Desired { spec, hash }))
+    }
+}
+
+/// The hash of a copy in Quorate.
+pub(crate) fn spec_hash(spec: &InstanceSpec, is_standby: bool) -> u64 {
+    let labels = (spec.version(), spec.locality(), spec.metadata(), spec.tags());
+    hash(&(spec.endpoints(), spec.weight(), labels, is_standby))
+}
+
+/// Only valid within this process.
+pub(crate) fn hash(value: &impl Hash) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    value.hash(&mut hasher);
+    hasher.finish()
+}

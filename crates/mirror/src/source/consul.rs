@@ -1,0 +1,342 @@
+//! Consul as the source. Consul limits the connections of a client, so two blocking queries detect all changes, and the
+//! affected services are then read.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    rc::Rc,
+    time::Duration,
+};
+
+use futures::{FutureExt as _, StreamExt as _, future::LocalBoxFuture, future::join3, stream};
+use quorate_consul_mapping::discovery::MEMBERS_SERVICE;
+use quorate_model::ServiceName;
+use serde::de::{DeserializeOwned, IgnoredAny};
+use tokio::{
+    sync::{mpsc, watch},
+    time::{Instant, sleep, sleep_until},
+};
+
+use super::Event;
+use crate::{
+    ConsulOptions, Error, Side,
+    consul::{self, Api, Check, Entry, REQUESTS_MAX},
+    copy::{Format, Items, hash},
+};
+
+const CATALOG_PATH: &str = "/v1/catalog/services";
+const HEALTH_PATH: &str = "/v1/health/state/any";
+
+/// The wait of the query of the catalog. Each response proves that Consul has a leader.
+const CATALOG_WAIT: Duration = Duration::from_secs(2);
+
+/// The wait of the query of all checks, whose response is large.
+const HEALTH_WAIT: Duration = Duration::from_secs(15);
+
+/// The least time between two queries, and between the starts of two rounds of reads.
+const PACE: Duration = Duration::from_millis(100);
+
+/// The pause after a failure.
+const PAUSE: Duration = Duration::from_secs(2);
+
+/// Some changes wake neither query, such as a new address of a node.
+const READ_ALL_INTERVAL: Duration = Duration::from_secs(60);
+
+/// The interval of markers during a long round.
+const MARKER_INTERVAL: Duration = Duration::from_secs(1);
+
+const NO_SERVICES: &str = "Consul lists no service, as it does for a token without `read` for services";
+const NO_INSTANCES: &str = "Consul lists no instance, as it does for a token without `read` for nodes";
+
+pub(crate) struct ConsulSource {
+    task: LocalBoxFuture<'static, ()>,
+    events: mpsc::Receiver<Event>,
+}
+
+/// The last result of a blocking query. Absent before the first response.
+type Latest<T> = Option<Result<Rc<T>, Error>>;
+
+/// The names of all services, with the index of the response.
+#[derive(Debug, Default, PartialEq, Eq)]
+struct Catalog {
+    index: u64,
+    names: BTreeSet<String>,
+}
+
+/// For each service, a hash of the states of its checks. Those of nodes have the empty name.
+type Health = BTreeMap<String, u64>;
+
+/// The response for one service.
+#[derive(Debug, Clone, Copy)]
+struct Version {
+    index: u64,
+    /// The number of its instances, in any state.
+    count: usize,
+}
+
+/// Reads services, and sends them to the worker.
+struct Reader {
+    api: Rc<Api>,
+    format: Format,
+    events: mpsc::Sender<Event>,
+    /// The results of the queries that the last complete round has covered.
+    catalog: Rc<Catalog>,
+    health: Rc<Health>,
+    versions: BTreeMap<String, Version>,
+    /// When all services were last read. Absent before the first comparison.
+    read_all_at: Option<Instant>,
+    /// Whether the last round was complete.
+    is_healthy: bool,
+}
+
+type Round = Vec<(String, Version, Items)>;
+
+// === impl ConsulSource ===
+
+impl ConsulSource {
+    pub(super) async fn open(side: &Rc<Side>, options: &ConsulOptions, format: Format) -> Result<Self, Error> {
+        let api = Rc::new(Api::new(side, options)?);
+        let (index, names) = api.get(CATALOG_PATH, None).await.map_err(|it| it.error)?;
+        let catalog = Catalog::new(&api, index, names)?;
+        // A few services are enough to show that the token may read nodes.
+        let mut has_instances = false;
+        for name in catalog.names.iter().take(REQUESTS_MAX) {
+            let entries = api.get::<Vec<IgnoredAny>>(&consul::health_path(name), None).await;
+            has_instances |= entries.map_or(true, |(_, entries)| !entries.is_empty());
+        }
+        if !has_instances {
+            return Err(side.denied(NO_INSTANCES));
+        }
+        let (sender, events) = mpsc::channel(1);
+        let reader = Reader {
+            api: Rc::clone(&api),
+            format,
+            events: sender,
+            catalog: Rc::default(),
+            health: Rc::default(),
+            versions: BTreeMap::new(),
+            read_all_at: None,
+            is_healthy: false,
+        };
+        let task = async move {
+            let (catalog, health) = (watch::Sender::new(None), watch::Sender::new(None));
+            let read = reader.run(catalog.subscribe(), health.subscribe());
+            let catalog = follow(&api, CATALOG_PATH, CATALOG_WAIT, catalog, Catalog::new);
+            let health = follow(&api, HEALTH_PATH, HEALTH_WAIT, health, |_, _, checks: Vec<Check>| {
+                Ok(summarize(&checks))
+            });
+            join3(Box::pin(read), Box::pin(catalog), Box::pin(health)).await;
+        };
+        let task = task.boxed_local();
+        Ok(Self { task, events })
+    }
+
+    pub(super) async fn next(&mut self) -> Event {
+        tokio::select! {
+            Some(event) = self.events.recv() => event,
+            () = &mut self.task => unreachable!("the queries never end"),
+        }
+    }
+}
+
+/// Repeats a blocking query forever, and publishes each result.
+async fn follow<B: DeserializeOwned, T>(
+    api: &Api,
+    path: &str,
+    wait: Duration,
+    latest: watch::Sender<Latest<T>>,
+    convert: impl Fn(&Api, u64, B) -> Result<T, Error>,
+) {
+    let mut index = 0;
+    loop {
+        let started = Instant::now();
+        let response = api.get(path, (index > 0).then_some((index, wait))).await;
+        let result = response.map_err(|it| it.error).and_then(|(next, body)| {
+            // The index goes back after a restore. Waiting for the previous one would miss changes.
+            index = next.max(1);
+            convert(api, next, body)
+        });
+        let has_failed = result.is_err();
+        latest.send_replace(Some(result.map(Rc::new)));
+        if has_failed {
+            index = 0;
+            sleep(PAUSE).await;
+        }
+        sleep_until(started + PACE).await;
+    }
+}
+
+/// Ignores the output of checks, which changes often and does not affect copies.
+fn summarize(checks: &[Check]) -> Health {
+    let mut health = Health::new();
+    for check in checks {
+        let sum = health.entry(check.service_name.clone()).or_default();
+        *sum = sum.wrapping_add(hash(check));
+    }
+    health
+}
+
+// === impl Catalog ===
+
+impl Catalog {
+    fn new(api: &Api, index: u64, names: BTreeMap<String, IgnoredAny>) -> Result<Self, Error> {
+        if names.is_empty() {
+            return Err(api.side.denied(NO_SERVICES));
+        }
+        let names = names.into_keys().collect();
+        Ok(Self { index, names })
+    }
+}
+
+// === impl Version ===
+
+impl Version {
+    /// A real removal advances the index. A narrower token and a restore do not.
+    fn hides_instances_of(self, previous: Self) -> bool {
+        self.count < previous.count && self.index <= previous.index
+    }
+}
+
+// === impl Reader ===
+
+impl Reader {
+    async fn run(mut self, mut catalog: watch::Receiver<Latest<Catalog>>, mut health: watch::Receiver<Latest<Health>>) {
+        loop {
+            tokio::select! {
+                _ = catalog.changed() => {}
+                _ = health.changed() => {}
+            }
+            let started = Instant::now();
+            let latest = (catalog.borrow_and_update().clone(), health.borrow_and_update().clone());
+            let result = match latest {
+                (Some(Err(error)), _) | (_, Some(Err(error))) => Err(error),
+                (Some(Ok(catalog)), Some(Ok(health))) => self.round(catalog, health).await,
+                (None, _) | (_, None) => continue,
+            };
+            self.is_healthy = result.is_ok();
+            match result {
+                Ok(()) => self.mark().await,
+                Err(error) => {
+                    self.send(Event::Failed(error)).await;
+                    sleep(PAUSE).await;
+                }
+            }
+            sleep_until(started + PACE).await;
+        }
+    }
+
+    /// Reads the services that may have changed. Sends them only if all reads succeed, so that the effect of a narrower
+    /// token is judged as a whole.
+    async fn round(&mut self, catalog: Rc<Catalog>, health: Rc<Health>) -> Result<(), Error> {
+        let names = health.keys().chain(self.health.keys());
+        let affected: BTreeSet<_> = names.filter(|it| health.get(*it) != self.health.get(*it)).collect();
+        let mut reads_all = catalog != self.catalog
+            || affected.first().is_some_and(|name| name.is_empty())
+            || self.read_all_at.is_none_or(|at| at.elapsed() >= READ_ALL_INTERVAL);
+        let all = || catalog.names.iter().chain(self.versions.keys()).collect();
+        let mut round = self.read(if reads_all { all() } else { affected }, &catalog).await?;
+        let is_hidden = round.iter().any(|(name, version, _)| {
+            let previous = self.versions.get(name);
+            previous.is_some_and(|previous| version.hides_instances_of(*previous))
+        });
+        if is_hidden && !reads_all {
+            reads_all = true;
+            round = self.read(all(), &catalog).await?;
+        }
+        let is_comparison = is_hidden || self.read_all_at.is_none();
+        let mut services = Vec::new();
+        for (name, version, items) in round {
+            services.push((consul::service_name(&name), items));
+            if version.count > 0 || catalog.names.contains(&name) {
+                self.versions.insert(name, version);
+            } else {
+                self.versions.remove(&name);
+            }
+        }
+        (self.catalog, self.health) = (catalog, health);
+        if reads_all {
+            self.read_all_at = Some(Instant::now());
+        }
+        self.send(event(services, is_comparison)).await;
+        Ok(())
+    }
+
+    async fn read(&self, names: BTreeSet<&String>, catalog: &Catalog) -> Result<Round, Error> {
+        let names = names.into_iter().filter(|name| *name != MEMBERS_SERVICE);
+        let reads = stream::iter(names).map(|name| self.read_service(name, catalog.names.contains(name)));
+        let mut reads = reads.buffer_unordered(REQUESTS_MAX);
+        let (mut round, mut marked_at) = (Round::new(), Instant::now());
+        while let Some(service) = reads.next().await {
+            round.push(service?);
+            // The copies of a large catalog must not become suspect while it is read.
+            if self.is_healthy && marked_at.elapsed() >= MARKER_INTERVAL {
+                self.mark().await;
+                marked_at = Instant::now();
+            }
+        }
+        Ok(round)
+    }
+
+    async fn read_service(&self, name: &str, is_listed: bool) -> Result<(String, Version, Items), Error> {
+        let (index, mut entries, problem) = match self.api.get::<Vec<Entry>>(&consul::health_path(name), None).await {
+            Ok((index, entries)) => (index, entries, None),
+            Err(failure) => match failure.refusal {
+                Some(problem) => (0, Vec::new(), Some(problem).filter(|_| is_listed)),
+                None => return Err(failure.error),
+            },
+        };
+        // Consul ignores the letter case of names, and lists each spelling.
+        entries.retain(|entry| entry.service.name == name);
+        let count = entries.len();
+        let mut items: Items = entries.iter().filter_map(|entry| entry.copy(&self.format)).collect();
+        items.extend(problem.map(|problem| consul::skipped(name, "", problem)));
+        Ok((name.to_owned(), Version { index, count }, items))
+    }
+
+    async fn mark(&self) {
+        let (is_fresh, checkpoint) = (true, None);
+        self.send(Event::Marker { is_fresh, checkpoint }).await;
+    }
+
+    async fn send(&self, event: Event) {
+        // The receiver is dropped together with this task.
+        let _closed = self.events.send(event).await;
+    }
+}
+
+fn event(services: Vec<(ServiceName, Items)>, is_comparison: bool) -> Event {
+    if is_comparison {
+        Event::All(services.into_iter().flat_map(|(_, items)| items).collect())
+    } else {
+        Event::Services(services)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn only_a_loss_without_a_newer_index_counts_as_hidden() {
+        let previous = Version { index: 7, count: 2 };
+        for (index, count, is_hidden) in [(8, 0, false), (7, 1, true), (3, 0, true), (7, 2, false), (7, 3, false)] {
+            let version = Version { index, count };
+            assert_eq!(version.hides_instances_of(previous), is_hidden, "{version:?}");
+        }
+    }
+
+    #[test]
+    fn health_of_a_service_depends_on_the_status_of_its_checks_and_not_on_their_output() {
+        let health = |status: &str, output: &str| {
+            let checks = json!([
+                { "Node": "n", "CheckID": "serfHealth", "Status": "passing", "ServiceName": "" },
+                { "Node": "n", "CheckID": "c", "Status": status, "ServiceName": "web", "Output": output },
+            ]);
+            summarize(&serde_json::from_value::<Vec<Check>>(checks).unwrap())
+        };
+        assert_eq!(health("passing", "a"), health("passing", "b"));
+        assert_eq!(health("passing", "a")[""], health("critical", "a")[""]);
+        assert_ne!(health("passing", "a")["web"], health("critical", "a")["web"]);
+    }
+}

@@ -1,0 +1,390 @@
+//! A namespace of Quorate as the source: a watch that is acknowledged by hand.
+
+use std::{future::pending, mem, rc::Rc, time::Duration};
+
+use futures::{
+    FutureExt as _, StreamExt as _,
+    future::{LocalBoxFuture, join_all},
+};
+use quorate_client::{Client, Reason, ResetReason, WatchChange, WatchCheckpoint, WatchEvent, WatchPosition, Watcher};
+use quorate_consul_mapping::copies::ORIGIN_KEY;
+use quorate_model::{
+    ClusterId, Consistency, Filter, Liveness, NamespaceName, OriginFilter, ResolvedInstance, Rule, ServiceName,
+};
+use tokio::time::{Instant, sleep};
+use tokio_stream::StreamMap;
+
+use super::Event;
+use crate::{
+    Error, ErrorKind, Side,
+    copy::{Format, Item, Items, Key},
+};
+
+/// The largest staleness of a current source: longer than an election.
+const STALENESS_MAX: Duration = Duration::from_secs(5);
+
+/// The pause after a failure.
+const PAUSE: Duration = Duration::from_secs(2);
+
+/// A watch contains newly permitted services only after it was opened again, so the rules are polled.
+const RULES_INTERVAL: Duration = Duration::from_secs(5);
+
+/// The holds of one worker, and those of all workers, which share the 1,000 subscriptions of a client.
+const HOLDS_MAX: usize = 256;
+const ALL_HOLDS_MAX: usize = 768;
+
+pub(crate) struct QuorateSource {
+    cluster: Cluster,
+    format: Format,
+    /// Completes when a new watch has to be opened.
+    opening: LocalBoxFuture<'static, Result<Start, Error>>,
+    watcher: Option<Watcher>,
+    /// The previous watch. It stays open until its successor has a state, so that barriers always wait for one.
+    replaced: Option<Watcher>,
+    /// The number of opened watches.
+    generation: u64,
+    gate: Gate,
+    /// The state of a `Reset` with the later changes, until the source has proved to be current.
+    unproved: Option<Items>,
+    queued: Option<Event>,
+    holds: StreamMap<ServiceName, Watcher>,
+    holds_max: usize,
+}
+
+/// Identifies the events up to a marker.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Checkpoint {
+    generation: u64,
+    events: WatchCheckpoint,
+}
+
+#[derive(Clone)]
+struct Cluster {
+    client: Client,
+    side: Rc<Side>,
+    namespace: NamespaceName,
+}
+
+/// The rules by which the token reads the namespace.
+#[derive(Debug, Clone, PartialEq, Eq)]
+enum Access {
+    Open,
+    Rules(Vec<Rule>),
+}
+
+/// The results of the reads that precede a watch.
+struct Start {
+    access: Access,
+    gate: Gate,
+}
+
+/// Decides whether the state of a watch is current. A member without a quorum still sends its state, and markers.
+#[derive(Debug, Default)]
+struct Gate {
+    /// The position of a linearizable read before the watch. An earlier state could roll copies back.
+    required: Option<WatchPosition>,
+    /// When the source was last known to be current.
+    current_at: Option<Instant>,
+}
+
+// === impl Gate ===
+
+impl Gate {
+    /// Returns whether the state after this event is current.
+    fn admits(&mut self, event: &WatchEvent, now: Instant) -> bool {
+        let Some(position) = event.position() else { return false };
+        let is_new_history = matches!(
+            event,
+            WatchEvent::Reset {
+                reason: ResetReason::Epoch | ResetReason::Ahead,
+                ..
+            }
+        );
+        if is_new_history || self.required.is_some_and(|it| it.epoch != position.epoch) {
+            *self = Self::default();
+        }
+        if let WatchEvent::Progress { staleness, .. } = event {
+            self.current_at = staleness.and_then(|staleness| now.checked_sub(staleness));
+        }
+        self.current_at.is_some_and(|at| now - at <= STALENESS_MAX)
+            && self.required.is_none_or(|it| position.revision >= it.revision)
+    }
+}
+
+// === impl Cluster ===
+
+impl Cluster {
+    /// Fails if the token can read nothing: a watch would then show an empty catalog.
+    async fn access(&self) -> Result<Access, Error> {
+        let status = match self.client.check_access().await {
+            Ok(response) if response.value.enforced => response.value,
+            // The first release has no access control.
+            Err(error) if error.reason() != Some(Reason::Unimplemented) => return Err(self.side.error(&error)),
+            Ok(_) | Err(_) => return Ok(Access::Open),
+        };
+        let (namespace, mut rules) = (&self.namespace, status.rules);
+        rules.retain(|rule| matches!(rule, Rule::Service(_, pattern) if pattern.reaches(namespace)));
+        if !rules.is_empty() {
+            return Ok(Access::Rules(rules));
+        }
+        Err(self.side.denied(match (status.token_problem, status.token) {
+            (Some(problem), _) => format!("access denied: {problem}"),
+            (None, None) => "access denied: the cluster requires a token".to_owned(),
+            (None, Some(_)) => format!("the token may read no service; it needs a rule such as `read {namespace}/*`"),
+        }))
+    }
+
+    /// Waits until the access differs from that of the running watch, if there is one.
+    async fn prepare_watch(self, known: Option<Access>, pause: Duration) -> Result<Start, Error> {
+        sleep(pause).await;
+        let access = loop {
+            match self.access().await {
+                Ok(access) if known.as_ref() == Some(&access) => {}
+                // The running watch notices an outage by itself.
+                Err(error) if known.is_some() && error.kind == ErrorKind::Unavailable => {}
+                result => break result?,
+            }
+            sleep(RULES_INTERVAL).await;
+        };
+        let (client, started) = (self.client.with_consistency(Consistency::Linearizable), Instant::now());
+        let header = client.list_services().await.map_err(|it| self.side.error(&it))?.header;
+        let (epoch, revision) = (header.epoch, header.revision);
+        let gate = Gate {
+            required: Some(WatchPosition { epoch, revision }),
+            current_at: Some(started),
+        };
+        Ok(Start { access, gate })
+    }
+}
+
+// === impl QuorateSource ===
+
+impl QuorateSource {
+    pub(super) fn new(
+        client: &Client,
+        side: &Rc<Side>,
+        namespace: &NamespaceName,
+        format: Format,
+        workers: usize,
+    ) -> Self {
+        let cluster = Cluster {
+            client: client.with_namespace(namespace.clone()),
+            side: Rc::clone(side),
+            namespace: namespace.clone(),
+        };
+        Self {
+            opening: cluster.clone().prepare_watch(None, Duration::ZERO).boxed_local(),
+            cluster,
+            format,
+            watcher: None,
+            replaced: None,
+            generation: 0,
+            gate: Gate::default(),
+            unproved: None,
+            queued: None,
+            holds: StreamMap::new(),
+            holds_max: HOLDS_MAX.min(ALL_HOLDS_MAX / workers),
+        }
+    }
+
+    /// Checks the address and the token. A missing quorum is no error.
+    pub(super) async fn check(&self) -> Result<ClusterId, Error> {
+        let client = self.cluster.client.with_consistency(Consistency::Stale);
+        let listed = client.list_services().await;
+        let header = listed.map_err(|error| self.cluster.side.error(&error))?.header;
+        match self.cluster.access().await {
+            Err(error) if error.kind != ErrorKind::Unavailable => Err(error),
+            Ok(_) | Err(_) => Ok(header.cluster_id),
+        }
+    }
+
+    pub(super) async fn next(&mut self) -> Event {
+        loop {
+            if let Some(event) = self.queued.take() {
+                return event;
+            }
+            let event = tokio::select! {
+                start = &mut self.opening => match start {
+                    Ok(start) => {
+                        self.open(start);
+                        None
+                    }
+                    Err(error) => Some(self.fail(error)),
+                },
+                event = next_event(self.watcher.as_mut()) => match event {
+                    Ok(event) => self.apply(event),
+                    Err(error) => {
+                        self.watcher = None;
+                        Some(self.fail(self.cluster.side.error(&error)))
+                    }
+                },
+                Some((service, event)) = self.holds.next() => {
+                    if event.is_err() {
+                        self.holds.remove(&service);
+                    }
+                    Some(Event::Held(service, event.is_ok()))
+                }
+            };
+            if let Some(event) = event {
+                return event;
+            }
+        }
+    }
+
+    fn fail(&mut self, error: Error) -> Event {
+        self.opening = self.cluster.clone().prepare_watch(None, PAUSE).boxed_local();
+        Event::Failed(error)
+    }
+
+    fn open(&mut self, start: Start) {
+        let watch = self.cluster.client.watch_namespace(filter());
+        let previous = self.watcher.replace(watch.acknowledge_by_hand().open());
+        self.replaced = self.replaced.take().or(previous);
+        self.generation += 1;
+        self.gate = start.gate;
+        let cluster = self.cluster.clone();
+        self.opening = cluster.prepare_watch(Some(start.access), RULES_INTERVAL).boxed_local();
+    }
+
+    fn apply(&mut self, event: WatchEvent) -> Option<Event> {
+        self.replaced = None;
+        let is_fresh = self.gate.admits(&event, Instant::now());
+        match event {
+            WatchEvent::Reset { instances, .. } => {
+                let items = self.unproved.insert(Items::new());
+                // Each instance is freed after its conversion.
+                let converted = instances.into_iter().map(|it| convert(&self.format, &it));
+                items.extend(converted.filter_map(|(key, item)| Some((key, item?))));
+            }
+            WatchEvent::Batch { changes, .. } => {
+                let changes = changes.iter().filter_map(|change| match change {
+                    WatchChange::Put(instance) => Some(convert(&self.format, instance)),
+                    WatchChange::Deleted(key) => Some((self.format.key(&key.service, &key.id), None)),
+                    WatchChange::GuardRaised(_) | WatchChange::GuardDropped(_) | _ => None,
+                });
+                let Some(items) = &mut self.unproved else {
+                    return Some(Event::Changes(changes.collect()));
+                };
+                for (key, item) in changes {
+                    match item {
+                        Some(item) => items.insert(key, item),
+                        None => items.remove(&key),
+                    };
+                }
+            }
+            WatchEvent::Progress { .. } => {}
+            WatchEvent::Loads(_) | _ => return None,
+        }
+        let (generation, events) = (self.generation, self.watcher.as_ref()?.checkpoint());
+        let checkpoint = events.map(|events| Checkpoint { generation, events });
+        let marker = Event::Marker { is_fresh, checkpoint };
+        if self.unproved.is_none() {
+            return Some(marker);
+        }
+        let items = self.unproved.take_if(|_| is_fresh)?;
+        self.queued = Some(marker);
+        Some(Event::All(items))
+    }
+
+    pub(crate) fn acknowledge(&self, checkpoint: Checkpoint) {
+        if let Some(watcher) = self
+            .watcher
+            .as_ref()
+            .filter(|_| checkpoint.generation == self.generation)
+        {
+            watcher.acknowledge_checkpoint(checkpoint.events);
+        }
+    }
+
+    /// Blocks the barriers of a service, from [`Event::Held`] on. Returns whether the hold is new.
+    pub(crate) fn hold(&mut self, service: &ServiceName) -> bool {
+        let is_new = self.holds.len() < self.holds_max && !self.holds.contains_key(service);
+        if is_new {
+            let watch = self.cluster.client.watch(service, filter());
+            self.holds.insert(service.clone(), watch.acknowledge_by_hand().open());
+        }
+        is_new
+    }
+
+    pub(crate) fn release(&mut self, service: &ServiceName) {
+        self.holds.remove(service);
+    }
+
+    /// Ends all subscriptions, so that barriers do not wait for a process that has exited.
+    pub(crate) async fn close(&mut self) {
+        let mut holds = mem::take(&mut self.holds);
+        let services: Vec<_> = holds.keys().cloned().collect();
+        let holds = services.iter().filter_map(|service| holds.remove(service));
+        let watchers = holds.chain(self.watcher.take()).chain(self.replaced.take());
+        join_all(watchers.map(Watcher::close)).await;
+    }
+}
+
+async fn next_event(watcher: Option<&mut Watcher>) -> Result<WatchEvent, quorate_client::Error> {
+    match watcher {
+        Some(watcher) => Watcher::next(watcher).await,
+        None => pending().await,
+    }
+}
+
+/// The barriers of other mirrors do not wait for subscriptions with this filter.
+fn filter() -> Filter {
+    Filter::default().with_origin(OriginFilter::Local)
+}
+
+fn convert(format: &Format, instance: &ResolvedInstance) -> (Key, Option<Item>) {
+    let (key, spec) = (format.key(&instance.key().service, &instance.key().id), instance.spec());
+    // Members of earlier releases ignore the filter.
+    let is_copy = instance.origin().is_some() || spec.metadata().iter().any(|(key, _)| key.as_str() == ORIGIN_KEY);
+    // Otherwise, two clusters that both lose a service would fail over to each other's dead instances.
+    let is_doubtful = format.origin.standby && instance.liveness() == Liveness::Suspect;
+    let item = (!is_copy && !is_doubtful).then(|| format.item(&key, spec, instance.weight()));
+    (key, item)
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_model::{Epoch, Revision};
+
+    use super::*;
+
+    fn reset(reason: ResetReason, revision: u64) -> WatchEvent {
+        WatchEvent::Reset {
+            reason,
+            epoch: Epoch::ZERO,
+            revision: Revision::new(revision),
+            instances: Vec::new(),
+        }
+    }
+
+    fn marker(revision: u64, staleness_s: Option<u64>) -> WatchEvent {
+        WatchEvent::Progress {
+            epoch: Epoch::ZERO,
+            revision: Revision::new(revision),
+            staleness: staleness_s.map(Duration::from_secs),
+        }
+    }
+
+    #[test]
+    fn state_is_current_only_at_the_required_revision_with_a_recent_proof() {
+        let start = Instant::now();
+        let mut gate = Gate {
+            required: marker(5, None).position(),
+            current_at: Some(start),
+        };
+        for (second, event, is_current) in [
+            (0, reset(ResetReason::New, 4), false),
+            (0, reset(ResetReason::New, 5), true),
+            (10, reset(ResetReason::Slow, 6), false),
+            (11, marker(6, None), false),
+            (12, marker(6, Some(6)), false),
+            (13, marker(6, Some(1)), true),
+            (14, reset(ResetReason::Large, 7), true),
+            (14, reset(ResetReason::Ahead, 2), false),
+            (15, marker(2, Some(0)), true),
+        ] {
+            let now = start + Duration::from_secs(second);
+            assert_eq!(gate.admits(&event, now), is_current, "{event:?} after {second} s");
+        }
+    }
+}

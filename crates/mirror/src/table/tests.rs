@@ -1,0 +1,141 @@
+//! Tests of the table. A key is written as `service/id`.
+
+use quorate_model::{Endpoint, InstanceSpec, SpecParts};
+
+use super::*;
+
+fn key(text: &str) -> Key {
+    let (service, id) = text.split_once('/').unwrap();
+    (service.parse().unwrap(), id.parse().unwrap())
+}
+
+fn copy(hash: u64) -> Rc<Desired> {
+    let endpoint = Endpoint {
+        address: "10.0.0.1".parse().unwrap(),
+        port: "80".parse().unwrap(),
+        protocol: None,
+    };
+    let spec = InstanceSpec::new(SpecParts::new(endpoint.into())).unwrap();
+    Rc::new(Desired { spec, hash })
+}
+
+fn items(keys: &str) -> Items {
+    keys.split_whitespace().map(|it| (key(it), Ok(copy(1)))).collect()
+}
+
+fn list(table: &mut Table, keys: &str) {
+    table.finish_list(Some(keys.split_whitespace().map(|it| (key(it), 1)).collect()));
+}
+
+/// The table after the first comparison.
+fn compared(stored: &str, desired: &str) -> Table {
+    let mut table = Table::default();
+    list(&mut table, stored);
+    table.compare(items(desired), false);
+    table
+}
+
+/// Finishes all changes with one outcome, and describes them.
+fn write_with(table: &mut Table, outcome: &Outcome) -> String {
+    let changes = table.take_changes();
+    let texts = changes.iter().map(|change| {
+        table.finish(change, outcome);
+        let sign = if change.desired.is_some() { '+' } else { '-' };
+        format!("{sign}{}/{}", change.key.0, change.key.1)
+    });
+    texts.collect::<Vec<_>>().join(" ")
+}
+
+fn write(table: &mut Table) -> String {
+    write_with(table, &Outcome::Done)
+}
+
+#[test]
+fn comparison_writes_only_differences_with_additions_first() {
+    assert_eq!(write(&mut compared("a/1 a/2", "a/1 a/2")), "");
+    let mut table = compared("a/1 a/2", "a/2 b/1");
+    assert_eq!(write(&mut table), "+b/1 -a/1");
+    assert_eq!((table.entries.len(), table.is_dirty()), (2, false));
+}
+
+#[test]
+fn changes_coalesce_while_a_write_is_in_flight() {
+    let mut table = compared("", "a/1");
+    let in_flight = table.take_changes();
+    table.set(&key("a/1"), None);
+    table.set(&key("a/2"), Some(Ok(copy(1))));
+    table.set(&key("a/2"), None);
+    assert!(table.finish(&in_flight[0], &Outcome::Done));
+    assert_eq!(write(&mut table), "-a/1");
+    assert!(table.entries.is_empty());
+}
+
+#[test]
+fn put_with_unknown_outcome_is_repeated_or_undone() {
+    let mut table = compared("", "a/1 a/2");
+    write_with(&mut table, &Outcome::Unknown);
+    table.set(&key("a/1"), None);
+    assert_eq!(write(&mut table), "+a/2 -a/1");
+}
+
+#[test]
+fn refused_update_removes_the_copy_and_is_retried_after_a_list() {
+    let mut table = compared("a/1", "a/1 a/2");
+    table.set(&key("a/1"), Some(Ok(copy(2))));
+    assert_eq!(write_with(&mut table, &Outcome::Refused("no".into())), "+a/1 +a/2");
+    assert_eq!(write(&mut table), "-a/1");
+    assert_eq!(table.take_notes(), ["skipped a/1: no", "skipped a/2: no"]);
+    list(&mut table, "");
+    assert_eq!(table.skipped(), 2);
+    assert_eq!(write(&mut table), "+a/1 +a/2");
+    assert_eq!(table.skipped(), 0);
+}
+
+#[test]
+fn invalid_instance_is_counted_until_it_leaves_its_service() {
+    let mut table = compared("a/1 b/1", "a/1 b/1");
+    table.set(&key("a/1"), Some(Err("too long".into())));
+    assert_eq!((write(&mut table).as_str(), table.skipped()), ("-a/1", 1));
+    table.set_service(&key("a/1").0, items("a/2"));
+    assert_eq!((write(&mut table).as_str(), table.skipped()), ("+a/2", 0));
+}
+
+#[test]
+fn list_repairs_the_target_but_ignores_concurrent_writes() {
+    let mut table = compared("a/1 a/2", "a/1 a/2");
+    table.start_list();
+    table.set(&key("a/2"), None);
+    table.set(&key("a/3"), Some(Ok(copy(1))));
+    assert_eq!(write(&mut table), "+a/3 -a/2");
+    list(&mut table, "a/2 a/4");
+    assert_eq!(write(&mut table), "+a/1 -a/4");
+}
+
+#[test]
+fn comparison_stops_only_if_more_than_one_and_more_than_half_are_lost() {
+    for (stored, desired, withheld) in [
+        ("a/1", "", 0),
+        ("a/1 a/2", "", 2),
+        ("a/1 a/2 b/1 b/2", "a/1 a/2", 0),
+        ("a/1 a/2 b/1", "b/1", 2),
+        ("a/1 a/2 a/3", "a/4 a/5 a/6", 0),
+        ("a/1 a/2 a/3", "b/1 b/2 b/3", 3),
+    ] {
+        assert_eq!(compared(stored, desired).withheld(), withheld, "{stored} to {desired}");
+    }
+    let mut table = compared("a/1 a/2", "");
+    table.compare(Items::new(), true);
+    assert_eq!(write(&mut table), "-a/1 -a/2");
+}
+
+#[test]
+fn stopped_comparison_applies_other_changes_and_resumes_when_instances_return() {
+    let mut table = compared("a/1 a/2 a/3 b/1", "b/1 c/1 c/2 c/3");
+    assert_eq!(write(&mut table), "+c/1 +c/2 +c/3");
+    table.set(&key("c/1"), None);
+    table.reconsider();
+    assert_eq!((write(&mut table).as_str(), table.withheld()), ("-c/1", 3));
+    table.set_service(&key("a/1").0, items("a/1 a/4"));
+    table.reconsider();
+    assert_eq!((write(&mut table).as_str(), table.withheld()), ("+a/4 -a/2 -a/3", 0));
+}
