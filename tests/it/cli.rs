@@ -6,6 +6,7 @@ use quorate_tests::{Cluster, ensure, eventually, run};
 use serde_json::Value;
 
 mod contexts;
+mod copies;
 mod hosts;
 mod status;
 mod watch;
@@ -42,6 +43,7 @@ const INSTANCE: &[&str] = &[
     "metadata",
     "modifyRevision",
     "namespace",
+    "origin",
     "overrides",
     "owner",
     "region",

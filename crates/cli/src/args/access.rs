@@ -3,7 +3,7 @@
 use std::{path::PathBuf, time::Duration};
 
 use clap::{Args, Subcommand};
-use quorate_model::{InvalidValue, Role, RoleName, Rule, TokenDescription, TokenId, keys::KeyRule};
+use quorate_model::{InvalidValue, MirrorRule, Role, RoleName, Rule, TokenDescription, TokenId, keys::KeyRule};
 
 use super::duration;
 use crate::failure::Failure;
@@ -86,6 +86,9 @@ pub(crate) enum RoleVerb {
     ///
     /// `key-read` and `key-write` have a pattern of keys, such as "key-write default/shop/*". Without any of them, the
     /// role keeps the rules for keys that it has.
+    ///
+    /// `mirror` has an origin and a pattern of services, such as "mirror east default/*". It allows a mirror to write
+    /// the copies of this origin. Without any of them, the role keeps the rules for mirrors that it has.
     Set(RoleSetArgs),
     /// List the roles with their rules.
     List,
@@ -106,12 +109,16 @@ pub(crate) struct RoleSetArgs {
     /// Remove the rules for keys that the role has.
     #[arg(long)]
     no_key_rules: bool,
+    /// Remove the rules for mirrors that the role has.
+    #[arg(long)]
+    no_mirror_rules: bool,
 }
 
-/// A rule of either kind.
+/// A rule of any kind.
 #[derive(Debug, Clone)]
 enum AnyRule {
     Keys(KeyRule),
+    Mirror(MirrorRule),
     Other(Rule),
 }
 
@@ -179,12 +186,13 @@ impl TokenRevokeArgs {
 // === impl RoleSetArgs ===
 
 impl RoleSetArgs {
-    /// The role. It sets rules for keys only if the command has some, or removes them.
+    /// The role. It sets rules for keys and for mirrors only if the command has some, or removes them.
     pub(crate) fn role(&self) -> Result<Role, Failure> {
-        let (mut key_rules, mut rules) = (Vec::new(), Vec::new());
+        let (mut key_rules, mut mirror_rules, mut rules) = (Vec::new(), Vec::new(), Vec::new());
         for rule in self.rules.iter().cloned() {
             match rule {
                 AnyRule::Keys(rule) => key_rules.push(rule),
+                AnyRule::Mirror(rule) => mirror_rules.push(rule),
                 AnyRule::Other(rule) => rules.push(rule),
             }
         }
@@ -194,6 +202,15 @@ impl RoleSetArgs {
             (false, true) => return Err(Failure::Usage("--no-key-rules contradicts a rule for keys".to_owned())),
             (true, true) | (false, false) => role.and_then(|role| role.with_key_rules(key_rules)),
         };
+        let role = match (mirror_rules.is_empty(), self.no_mirror_rules) {
+            (true, false) => role,
+            (false, true) => {
+                return Err(Failure::Usage(
+                    "--no-mirror-rules contradicts a rule for mirrors".to_owned(),
+                ));
+            }
+            (true, true) | (false, false) => role.and_then(|role| role.with_mirror_rules(mirror_rules)),
+        };
         role.map_err(|problem| Failure::Usage(problem.to_string()))
     }
 }
@@ -201,6 +218,9 @@ impl RoleSetArgs {
 fn any_rule(text: &str) -> Result<AnyRule, InvalidValue> {
     if text.trim_start().starts_with("key") {
         return text.parse().map(AnyRule::Keys);
+    }
+    if text.trim_start().starts_with("mirror") {
+        return text.parse().map(AnyRule::Mirror);
     }
     text.parse().map(AnyRule::Other)
 }

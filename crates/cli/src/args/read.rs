@@ -2,8 +2,8 @@
 
 use clap::Args;
 use quorate_model::{
-    Address, Availability, Consistency, Epoch, Filter, Health, Include, MaxStaleness, Port, ProtocolName, RegionName,
-    Revision, Selector, Selectors, ServiceName, Tag, VersionRequirement, ZoneName,
+    Address, Availability, Consistency, Epoch, Filter, Health, Include, MaxStaleness, OriginFilter, Port, ProtocolName,
+    RegionName, Revision, Selector, Selectors, ServiceName, Tag, VersionRequirement, ZoneName,
 };
 
 use super::{duration, tag_set};
@@ -42,6 +42,9 @@ pub(crate) struct InstancesArgs {
     /// Only instances in this region.
     #[arg(long)]
     pub(crate) region: Option<RegionName>,
+    /// Only the copies that the mirror with this name has made, or with `local` only instances that are not copies.
+    #[arg(long, value_name = "NAME|local")]
+    pub(crate) origin: Option<OriginFilter>,
     /// List the instances of all namespaces.
     #[arg(long, short = 'A')]
     pub(crate) all_namespaces: bool,
@@ -90,13 +93,17 @@ pub(super) struct FilterArgs {
     /// Only instances that have an endpoint with this protocol.
     #[arg(long, value_name = "P")]
     protocol: Option<ProtocolName>,
+    /// Only the copies that the mirror with this name has made, including idle standby copies, or with `local` only
+    /// instances that are not copies.
+    #[arg(long, value_name = "NAME|local")]
+    origin: Option<OriginFilter>,
     /// Include instances with this health, instead of passing and warning; may be repeated.
     #[arg(long, value_name = "H")]
     health: Vec<Health>,
     /// Include instances with this availability, instead of enabled; may be repeated.
     #[arg(long, value_name = "A")]
     availability: Vec<Availability>,
-    /// Include draining, disabled and unhealthy instances.
+    /// Include draining, disabled and unhealthy instances, and idle standby copies.
     #[arg(long)]
     all: bool,
 }
@@ -119,7 +126,7 @@ impl FilterArgs {
     /// The filter, without a zone.
     pub(super) fn filter(&self) -> Result<Filter, Failure> {
         let metadata = Selectors::try_from(self.metadata.clone());
-        Ok(Filter {
+        let filter = Filter {
             version: self.version.clone(),
             address: self.address.clone(),
             port: self.port,
@@ -130,7 +137,8 @@ impl FilterArgs {
             include: if self.all { Include::All } else { Include::Available },
             health: self.health.iter().copied().collect(),
             availability: self.availability.iter().copied().collect(),
-        })
+        };
+        Ok(self.origin.iter().cloned().fold(filter, Filter::with_origin))
     }
 }
 

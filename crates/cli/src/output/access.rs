@@ -4,7 +4,7 @@ use quorate_client::{
     AccessStatus, ClusterResponse, EnforcementSet, PeerSecurity, RefusedCaller, RefusedCallers, RoleDeleted, RoleSet,
     SetEnforcement, TokenCreated, TokenRevoked, TokenState, TokenStored,
 };
-use quorate_model::{Role, TokenId, keys::KeyRule};
+use quorate_model::{MirrorRule, Role, TokenId, keys::KeyRule};
 use serde::Serialize;
 
 use super::{
@@ -25,6 +25,7 @@ pub(crate) struct AccessView {
     roles: Vec<String>,
     rules: Vec<String>,
     key_rules: Vec<String>,
+    mirror_rules: Vec<String>,
     token_problem: String,
     members: Vec<PeerView>,
     /// Only with `--callers`.
@@ -93,6 +94,7 @@ struct RoleView {
     name: String,
     rules: Vec<String>,
     key_rules: Vec<String>,
+    mirror_rules: Vec<String>,
 }
 
 /// A rule, with the name of its role.
@@ -188,7 +190,8 @@ impl View for AccessView {
             },
             self.caller(),
         ];
-        lines.extend(self.rules.iter().chain(&self.key_rules).map(|rule| format!("  {rule}")));
+        let rules = self.rules.iter().chain(&self.key_rules).chain(&self.mirror_rules);
+        lines.extend(rules.map(|rule| format!("  {rule}")));
         lines.extend(self.unprotected_peers());
         if let Some(refused) = &self.refused {
             lines.extend([
@@ -262,6 +265,7 @@ impl AccessView {
     pub(crate) fn new(
         response: &ClusterResponse<AccessStatus>,
         key_rules: &[KeyRule],
+        mirror_rules: &[MirrorRule],
         refused: Option<&RefusedCallers>,
     ) -> Self {
         let access = &response.value;
@@ -272,6 +276,7 @@ impl AccessView {
             roles: access.roles.iter().map(ToString::to_string).collect(),
             rules: access.rules.iter().map(ToString::to_string).collect(),
             key_rules: key_rules.iter().map(ToString::to_string).collect(),
+            mirror_rules: mirror_rules.iter().map(ToString::to_string).collect(),
             token_problem: access.token_problem.clone().unwrap_or_default(),
             members: access.members.iter().map(PeerView::from).collect(),
             refused: refused.map(RefusedView::from),
@@ -373,6 +378,7 @@ impl From<&ClusterResponse<Vec<Role>>> for RolesView {
             name: role.name().to_string(),
             rules: role.rules().iter().map(ToString::to_string).collect(),
             key_rules: role.key_rules().iter().map(ToString::to_string).collect(),
+            mirror_rules: role.mirror_rules().iter().map(ToString::to_string).collect(),
         };
         Self {
             header: (&response.header).into(),
@@ -390,10 +396,9 @@ impl RoleView {
             role: self.name.clone(),
             rule: rule.to_owned(),
         };
-        if self.rules.is_empty() && self.key_rules.is_empty() {
-            return vec![row("")];
-        }
-        self.rules.iter().chain(&self.key_rules).map(|rule| row(rule)).collect()
+        let rules = self.rules.iter().chain(&self.key_rules).chain(&self.mirror_rules);
+        let rows: Vec<RuleRow> = rules.map(|rule| row(rule)).collect();
+        if rows.is_empty() { vec![row("")] } else { rows }
     }
 }
 

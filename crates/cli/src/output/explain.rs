@@ -1,7 +1,7 @@
 //! The output of `resolve --explain`.
 
 use quorate_client::{ClusterResponse, Explained};
-use quorate_model::{ExplainedInstance, ResolveRule};
+use quorate_model::ExplainedInstance;
 use serde::Serialize;
 
 use super::{
@@ -37,6 +37,11 @@ struct ExplainedInstanceView {
 const COLUMNS: &[Column<ExplainedInstanceView>] = &[
     Column::new("ID", |explained| explained.instance.id().to_owned()),
     Column::new("ADDRESS", |explained| explained.instance.main_address()),
+    Column::optional(
+        "ORIGIN",
+        |explained| explained.instance.is_copy(),
+        |explained| explained.instance.origin_text(),
+    ),
     Column::new("RETURNED", |explained| {
         if explained.included { "yes" } else { "no" }.to_owned()
     }),
@@ -79,7 +84,7 @@ impl From<&ExplainedInstance> for ExplainedInstanceView {
         Self {
             instance: (&explained.instance).into(),
             included: explained.included,
-            rule: cause.map(|cause| ResolveRule::as_str(cause.rule)),
+            rule: explained.rule_name(),
             explanation: cause.map(|cause| cause.explanation.clone()).unwrap_or_default(),
             since_revision: cause.map_or(0, |cause| cause.since.get()),
             xds_omission: omission.unwrap_or_default(),

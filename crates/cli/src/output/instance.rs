@@ -30,7 +30,7 @@ pub(super) const SEARCH_COLUMNS: &[Column<InstanceView>] = &[
     Column::wide("WEIGHT", |instance| instance.weight.to_string()),
     Column::wide("LOAD", |instance| value_or_dash(instance.load)),
     Column::wide("HEALTH", |instance| instance.health.to_owned()),
-    Column::wide("AVAILABILITY", |instance| instance.availability.to_owned()),
+    Column::wide("AVAILABILITY", |instance| instance.availability_text().to_owned()),
     Column::wide("LIVENESS", |instance| instance.liveness.to_owned()),
     Column::wide("OVERRIDES", |instance| {
         comma_separated(instance.overrides.iter().map(ToString::to_string))
@@ -39,6 +39,7 @@ pub(super) const SEARCH_COLUMNS: &[Column<InstanceView>] = &[
     Column::wide("METADATA", InstanceView::metadata_text),
     Column::wide("GENERATION", |instance| instance.generation.to_string()),
     Column::wide("REGION", |instance| or_dash(&instance.region)),
+    Column::optional("ORIGIN", InstanceView::is_copy, InstanceView::origin_text),
 ];
 
 /// An instance.
@@ -69,6 +70,15 @@ pub(super) struct InstanceView {
     checks: Vec<CheckStateView>,
     drain_remaining_ms: Option<u64>,
     load: Option<u32>,
+    origin: Option<OriginView>,
+}
+
+/// The origin of a copy.
+#[derive(Debug, Serialize)]
+struct OriginView {
+    name: String,
+    standby: bool,
+    idle: bool,
 }
 
 /// An endpoint.
@@ -92,12 +102,35 @@ impl InstanceView {
             service,
             id,
             health,
-            availability,
             liveness,
             ..
         } = self;
-        let endpoints = self.endpoints_text();
-        format!("{service}/{id} at {endpoints}: {health}, {availability}, {liveness}")
+        let (endpoints, availability) = (self.endpoints_text(), self.availability_text());
+        let origin = text_or_empty(
+            self.origin
+                .as_ref()
+                .map(|origin| format!(", from {}", origin.name))
+                .as_ref(),
+        );
+        format!("{service}/{id} at {endpoints}: {health}, {availability}, {liveness}{origin}")
+    }
+
+    pub(super) fn is_copy(&self) -> bool {
+        self.origin.is_some()
+    }
+
+    /// The value of `--origin` that selects the instance.
+    pub(super) fn origin_text(&self) -> String {
+        self.origin
+            .as_ref()
+            .map_or("local", |origin| origin.name.as_str())
+            .to_owned()
+    }
+
+    /// An idle copy has the availability `disabled`, although no operator has disabled it.
+    fn availability_text(&self) -> &'static str {
+        let is_idle = self.origin.as_ref().is_some_and(|origin| origin.idle);
+        if is_idle { "standby" } else { self.availability }
     }
 
     pub(super) fn id(&self) -> &str {
@@ -115,7 +148,10 @@ impl InstanceView {
     fn state(&self) -> String {
         let is_alive = [Liveness::Persistent.as_str(), Liveness::Live.as_str()].contains(&self.liveness);
         let problems = [
-            (self.availability, self.availability == Availability::Enabled.as_str()),
+            (
+                self.availability_text(),
+                self.availability == Availability::Enabled.as_str(),
+            ),
             (self.liveness, is_alive),
             (self.health, self.health == Health::Passing.as_str()),
         ];
@@ -167,6 +203,11 @@ impl From<&ResolvedInstance> for InstanceView {
             checks: check_views(&instance.instance),
             drain_remaining_ms: instance.standing.drain_remaining_ms,
             load: instance.standing.load.map(Load::get),
+            origin: instance.origin().map(|origin| OriginView {
+                name: origin.name.to_string(),
+                standby: origin.standby,
+                idle: instance.is_idle(),
+            }),
         }
     }
 }

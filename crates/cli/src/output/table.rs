@@ -10,6 +10,8 @@ pub(super) struct Column<R> {
     /// The only detail that includes the column; absent if both do.
     detail: Option<Detail>,
     cell: fn(&R) -> String,
+    /// If present, the column is shown only if this holds for one of the rows.
+    condition: Option<fn(&R) -> bool>,
 }
 
 // === impl Column ===
@@ -17,28 +19,49 @@ pub(super) struct Column<R> {
 impl<R> Column<R> {
     /// A column that is always shown.
     pub(super) const fn new(name: &'static str, cell: fn(&R) -> String) -> Self {
-        let detail = None;
-        Self { name, detail, cell }
+        Self {
+            name,
+            detail: None,
+            cell,
+            condition: None,
+        }
     }
 
     /// A column that summarizes columns of the wide table.
     pub(super) const fn brief(name: &'static str, cell: fn(&R) -> String) -> Self {
         let detail = Some(Detail::Brief);
-        Self { name, detail, cell }
+        Self {
+            detail,
+            ..Self::new(name, cell)
+        }
     }
 
     /// A column of the wide table.
     pub(super) const fn wide(name: &'static str, cell: fn(&R) -> String) -> Self {
         let detail = Some(Detail::Wide);
-        Self { name, detail, cell }
+        Self {
+            detail,
+            ..Self::new(name, cell)
+        }
+    }
+
+    /// A column that is shown only if `condition` holds for one of the rows.
+    pub(super) const fn optional(name: &'static str, condition: fn(&R) -> bool, cell: fn(&R) -> String) -> Self {
+        let condition = Some(condition);
+        Self {
+            condition,
+            ..Self::new(name, cell)
+        }
     }
 }
 
 /// Formats a table. Cells are never wrapped, so that ids and addresses can be copied.
 pub(super) fn table<'a, R: 'a>(columns: &[Column<R>], rows: impl IntoIterator<Item = &'a R>, detail: Detail) -> String {
+    let rows: Vec<&R> = rows.into_iter().collect();
     let columns = columns
         .iter()
-        .filter(|column| column.detail.is_none_or(|only| only == detail));
+        .filter(|column| column.detail.is_none_or(|only| only == detail))
+        .filter(|column| column.condition.is_none_or(|holds| rows.iter().copied().any(holds)));
     let columns: Vec<&Column<R>> = columns.collect();
     let mut table = Table::new();
     table

@@ -90,7 +90,7 @@ pub(super) async fn role(context: &Context, args: &RoleArgs) -> Result<(), Failu
     match &args.verb {
         RoleVerb::Set(args) => {
             let role = args.role()?;
-            if role.sets_key_rules() {
+            if role.sets_key_rules() || role.sets_mirror_rules() {
                 require_atomic_level(context).await?;
             }
             let response = context.send(context.client.put_role(role)).await?;
@@ -132,10 +132,21 @@ async fn check(context: &Context, args: &AccessCheckArgs) -> Result<(), Failure>
         value: report.status,
     };
     if !args.callers {
-        return context.print(&AccessView::new(&response, &report.key_rules, None));
+        return context.print(&AccessView::new(
+            &response,
+            &report.key_rules,
+            &report.mirror_rules,
+            None,
+        ));
     }
     let refused = members::refused_callers(context).await?;
-    context.print(&AccessView::new(&response, &report.key_rules, Some(&refused.callers)))?;
+    let view = AccessView::new(
+        &response,
+        &report.key_rules,
+        &report.mirror_rules,
+        Some(&refused.callers),
+    );
+    context.print(&view)?;
     if refused.missing.is_empty() {
         return Ok(());
     }

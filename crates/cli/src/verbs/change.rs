@@ -52,8 +52,8 @@ async fn with_condition(context: &Context, client: Client, args: &ConditionArgs)
     Ok(client.with_precondition(condition))
 }
 
-/// Fails if the cluster may have members that ignore conditions, atomicity, options of checks, rules for keys,
-/// minimums and overrides of versions. A caller that may not read the level cannot check this.
+/// Fails if the cluster may have members that ignore conditions, atomicity, options of checks, rules for keys and
+/// mirrors, minimums and overrides of versions. A caller that may not read the level cannot check this.
 pub(super) async fn require_atomic_level(context: &Context) -> Result<(), Failure> {
     let is_supported = match context.client.upgrade_status().await {
         Ok(status) => status.value.level >= FeatureLevel::ATOMIC,

@@ -81,7 +81,7 @@ pub(super) async fn set_availability(
     updated.try_for_each(|updated| require_propagated(updated.propagation.as_ref()))
 }
 
-/// The instances to change. Reports those that the command leaves out because of their namespace.
+/// The instances to change. Reports those that the command leaves out: copies, and instances of other namespaces.
 async fn find(
     context: &Context,
     args: &AvailabilityArgs,
@@ -91,8 +91,20 @@ async fn find(
     (search.service, search.address) = (args.target.service.clone(), Some(address.clone()));
     let client = context.client.with_consistency(Consistency::Linearizable);
     let mut found = context.send(client.find_instances(&search)).await?;
-    let (all, namespace) = (found.value.len(), &context.namespace);
-    (found.value).retain(|instance| args.target.all_namespaces || instance.key().namespace == *namespace);
+    let namespace = &context.namespace;
+    let is_selected =
+        |instance: &ResolvedInstance| args.target.all_namespaces || instance.key().namespace == *namespace;
+    let copies = found.value.iter().filter(|instance| instance.origin().is_some());
+    let copies = copies.filter(|copy| is_selected(copy)).count();
+    if copies > 0 {
+        let copies = output::count_text(copies as u64, "mirrored instance");
+        output::print_message(format_args!(
+            "skipped {copies} at {address}: change a copy at its origin, or use `quorate override set`"
+        ));
+    }
+    found.value.retain(|instance| instance.origin().is_none());
+    let all = found.value.len();
+    found.value.retain(is_selected);
     if found.value.len() < all {
         let others = output::count_text((all - found.value.len()) as u64, "instance");
         output::print_message(format_args!(
@@ -100,8 +112,9 @@ async fn find(
         ));
     }
     if found.value.is_empty() {
+        let kind = if copies > 0 { "local instance" } else { "instance" };
         return Err(Failure::NotFound(format!(
-            "no instance found at {address}, among the services that you may read"
+            "no {kind} found at {address}, among the services that you may read"
         )));
     }
     Ok(found)

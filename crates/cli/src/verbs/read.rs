@@ -3,7 +3,7 @@
 pub(super) mod member_statuses;
 
 use quorate_client::{ClusterResponse, Instances, Picked};
-use quorate_model::{InstanceSearch, RegionName, ResolvedInstance, ServiceName};
+use quorate_model::{InstanceSearch, OriginFilter, RegionName, ResolvedInstance, ServiceName};
 
 use super::Context;
 use crate::{
@@ -51,6 +51,7 @@ pub(super) async fn instances(context: &Context, args: &InstancesArgs) -> Result
         let mut response = context.send(client.list_instances(service)).await?;
         let instances = &mut response.value.instances;
         retain_region(instances, args.region.as_ref());
+        retain_origin(instances, args.origin.as_ref());
         if let Some(address) = &args.address {
             instances.retain(|instance| instance.spec().endpoints().iter().any(|at| at.address == *address));
         }
@@ -61,11 +62,16 @@ pub(super) async fn instances(context: &Context, args: &InstancesArgs) -> Result
     (search.service, search.address) = (args.service.clone(), args.address.clone());
     let mut response = context.send(client.find_instances(&search)).await?;
     retain_region(&mut response.value, args.region.as_ref());
+    retain_origin(&mut response.value, args.origin.as_ref());
     context.print(&FoundView::from(&response))
 }
 
 fn retain_region(instances: &mut Vec<ResolvedInstance>, region: Option<&RegionName>) {
     instances.retain(|instance| region.is_none() || instance.spec().locality().region.as_ref() == region);
+}
+
+fn retain_origin(instances: &mut Vec<ResolvedInstance>, origin: Option<&OriginFilter>) {
+    instances.retain(|instance| origin.is_none_or(|origin| origin.matches(instance.origin())));
 }
 
 pub(super) async fn namespaces(context: &Context, args: ReadArgs) -> Result<(), Failure> {

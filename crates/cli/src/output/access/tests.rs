@@ -50,8 +50,12 @@ fn access_check_prints_the_token_and_unprotected_members() {
     };
     let first = response(status);
     let key_rules = ["key-read shop/payments/*".parse().unwrap()];
-    check("access-check", &AccessView::new(&first, &key_rules, None));
-    let with_callers = AccessView::new(&first, &[], Some(&refused));
+    let mirror_rules = ["mirror east shop/*".parse().unwrap()];
+    check(
+        "access-check",
+        &AccessView::new(&first, &key_rules, &mirror_rules, None),
+    );
+    let with_callers = AccessView::new(&first, &[], &[], Some(&refused));
     check("access-check-callers", &with_callers);
     check_width(&with_callers);
 }
@@ -67,7 +71,7 @@ fn access_check_describes_each_kind_of_caller() {
             token_problem: problem.map(str::to_owned),
             members: Vec::new(),
         };
-        AccessView::new(&response(status), &[], None).text(Detail::Brief)
+        AccessView::new(&response(status), &[], &[], None).text(Detail::Brief)
     };
     assert!(text(None, None, &[]).contains("has no token"));
     assert!(text(None, None, &["cluster-read"]).contains("administrator token"));
