@@ -58,6 +58,8 @@ export async function token_that_may_only_read_sees_unknown_values_and_no_action
       page,
     );
   }
+  await tab.go("#/members");
+  await tab.sees("may not read the origins of copies");
   assert.deepEqual(tab.errors, []);
   tab.expected = /status of 401/;
   await cluster.call("DELETE", `tokens/${token.id}`);
@@ -70,9 +72,9 @@ export async function roles_and_tokens_are_created_changed_and_removed({ start, 
   const tab = await open(`${cluster.url()}/ui/#/access`);
   await tab.signIn(cluster.token);
   await tab.click("New role");
-  await tab.fill({ Name: "shop", Rules: "read default/*\nkey-read default/shop/*" });
+  await tab.fill({ Name: "shop", Rules: "read default/*\nkey-read default/shop/*\nmirror east default/*" });
   await tab.confirm("Save");
-  await tab.sees("key-read default/shop/*");
+  await tab.sees("key-read default/shop/*", "mirror east default/*");
   await tab.click("Edit shop");
   await tab.fill({ Rules: "operate default/web" });
   await cluster.call("PUT", "roles/shop", { rules: ["read default/*", "cluster-read"] });
@@ -81,7 +83,7 @@ export async function roles_and_tokens_are_created_changed_and_removed({ start, 
   assert.match(JSON.stringify((await cluster.call("GET", "roles")).roles.at(-1)), /cluster-read/);
   await tab.confirm("Save");
   const role = (await cluster.call("GET", "roles")).roles.find(({ name }) => name === "shop");
-  assert.deepEqual(role, { name: "shop", rules: ["operate default/web"], keyRules: null });
+  assert.deepEqual(role, { name: "shop", rules: ["operate default/web"], keyRules: null, mirrorRules: null });
   await tab.click("New token");
   await tab.click("shop", "checkbox");
   await tab.audit();

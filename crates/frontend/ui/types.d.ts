@@ -24,6 +24,7 @@ type Access = {
   roles: string[];
   rules: string[];
   keyRules: string[];
+  mirrorRules: string[];
   tokenProblem: string;
 };
 type Member = {
@@ -50,6 +51,14 @@ type Status = {
 };
 type MemberList = { header: Header; members: Member[]; lastLogIndex: number };
 type Cluster = { status: Status; list: MemberList | null };
+type OriginStatus = {
+  name: string;
+  namespace: string;
+  copies: number;
+  standby: number;
+  suspect: number;
+  renewedAgoMs: number | null;
+};
 
 type Endpoint = { address: string; port: number; protocol: string };
 type Check = {
@@ -82,15 +91,24 @@ type Instance = {
   leaseId: number;
   checks: CheckState[];
   load: number | null;
+  origin: { name: string; standby: boolean; idle: boolean } | null;
 };
 type Explained = { instance: Instance; explanation?: string };
-type Summary = { name: string; instances: number; available: number; suspect?: number; minAvailable?: number };
+/** Idle standby copies count only as `standby`. */
+type Summary = {
+  name: string;
+  instances: number;
+  available: number;
+  suspect?: number;
+  standby?: number;
+  minAvailable?: number;
+};
 type Metrics = { namespace: string; service: string; minAvailable: number } & Record<
   "available" | "suspect" | "unhealthy" | "lapsed" | "draining" | "disabled",
   number
 >;
 type Service = Summary & Metrics;
-type Host = { address: string; instances: number; available: number; services: string[]; zones: string[] };
+type Host = Omit<Summary, "name"> & { address: string; services: string[]; zones: string[] };
 type CatalogQuery = { kind: "search" | "hosts" | "host"; text: string };
 type CatalogResult = { total: number; instances: Instance[]; hosts: Host[] };
 type CatalogUpdate = { problem: string; isLoaded: boolean };
@@ -139,7 +157,12 @@ type KeyEntry = {
   author: string;
   comment: string;
 };
-type Role = { name: string; rules: string[]; keyRules: { rules: string[] } | null };
+type Role = {
+  name: string;
+  rules: string[];
+  keyRules: { rules: string[] } | null;
+  mirrorRules: { rules: string[] } | null;
+};
 type Token = {
   id: string;
   roles: string[];

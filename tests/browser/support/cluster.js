@@ -130,6 +130,25 @@ export class Cluster {
     return await this.call("POST", "tokens", { roles: ["limited"] });
   }
 
+  /** Starts a mirror that copies another cluster into this one. Returns its process when the copies are current. */
+  async mirror(name, source, flags = []) {
+    const child = this.#run(BINARY, [
+      "mirror",
+      "run",
+      name,
+      `--from=${source.url()}`,
+      `--endpoints=${this.url()}`,
+      ...flags,
+    ]);
+    let log = "";
+    child.stderr.on("data", (text) => {
+      log += text;
+    });
+    const [first] = await Promise.race([once(child.stdout, "data"), once(child, "close")]);
+    assert.match(String(first), /current/, log);
+    return child;
+  }
+
   async kill(member) {
     process.kill((await this.call("GET", "status", undefined, member)).process.pid, "SIGKILL");
   }

@@ -9,7 +9,11 @@ import { h } from "../view/dom.js";
 const scope = "In all namespaces";
 
 /** @param {Role} role */
-export const rulesOf = ({ rules, keyRules }) => [...rules, ...(keyRules?.rules ?? [])];
+export const rulesOf = ({ rules, keyRules, mirrorRules }) => [
+  ...rules,
+  ...(keyRules?.rules ?? []),
+  ...(mirrorRules?.rules ?? []),
+];
 
 /** @param {Role[]} roles */
 export async function createToken(roles) {
@@ -93,7 +97,8 @@ export function editRole(role) {
   let seen = textOf(role);
   /** What another writer has changed since the editor was opened. @type {Child} */
   let conflict = null;
-  const placeholder = "read default/*\noperate default/payments\nkey-read default/shop/*\ncluster-read";
+  const placeholder =
+    "read default/*\noperate default/payments\nkey-read default/shop/*\nmirror east default/*\ncluster-read";
   return ask({
     title: role ? `Edit the role ${role.name}` : "New role",
     scope,
@@ -122,9 +127,12 @@ export function editRole(role) {
         .map((line) => line.trim())
         .filter(Boolean);
       const forKeys = lines.filter((line) => line.startsWith("key-"));
-      // Without the field, a role keeps its rules for keys.
+      const forMirrors = lines.filter((line) => line.startsWith("mirror"));
+      // Without their field, a role keeps its rules for keys or for mirrors.
       const keyRules = forKeys.length || current?.keyRules ? { rules: forKeys } : undefined;
-      await write("PUT", "roles/_", { name, rules: lines.filter((line) => !forKeys.includes(line)), keyRules });
+      const mirrorRules = forMirrors.length || current?.mirrorRules ? { rules: forMirrors } : undefined;
+      const rules = lines.filter((line) => !forKeys.includes(line) && !forMirrors.includes(line));
+      await write("PUT", "roles/_", { name, rules, keyRules, mirrorRules });
     },
   });
 }

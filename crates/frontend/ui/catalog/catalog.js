@@ -1,6 +1,6 @@
 // All instances of a namespace, kept up to date by the events of a watch, with the queries of the pages.
 
-import { groupRank, hostAndPort, instanceState, isAvailable, rank } from "../data/health.js";
+import { countsOf, groupRank, hostAndPort, instanceState, rank } from "../data/health.js";
 
 /** A result is copied to the page, so it has at most this many rows: the worst ones. */
 const ROWS_MAX = 500;
@@ -14,8 +14,9 @@ const ROWS_MAX = 500;
 const keyOf = ({ service, id }) => `${service}/${id}`;
 
 /** The text in which a search looks. @param {Instance} instance */
-export function searchText({ service, id, version, region, zone, owner, tags, endpoints, metadata }) {
+export function searchText({ service, id, version, region, zone, owner, tags, endpoints, metadata, origin }) {
   const pairs = Object.entries(metadata).map(([name, value]) => `${name}=${value}`);
+  if (origin) pairs.push(`origin=${origin.name}`);
   return [service, id, version, region, zone, owner, ...tags, ...endpoints.map(hostAndPort), ...pairs]
     .join("\n")
     .toLowerCase();
@@ -95,8 +96,7 @@ export class Catalog {
     }
     const hosts = [...groups].map(([address, instances]) => ({
       address,
-      instances: instances.length,
-      available: instances.filter(isAvailable).length,
+      ...countsOf(instances),
       services: [...new Set(instances.map(({ service }) => service))].sort(),
       zones: [...new Set(instances.map(({ zone }) => zone).filter(Boolean))].sort(),
     }));

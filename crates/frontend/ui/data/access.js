@@ -8,7 +8,7 @@ import { read } from "./resources.js";
 let access = null;
 
 /** @type {Access} */
-const OPEN = { enforced: false, tokenId: "", roles: [], rules: [], keyRules: [], tokenProblem: "" };
+const OPEN = { enforced: false, tokenId: "", roles: [], rules: [], keyRules: [], mirrorRules: [], tokenProblem: "" };
 
 /** @returns {Resource<Access>} */
 export function useAccess() {

@@ -26,6 +26,9 @@ export function useCluster() {
   return { data: list.data || list.error ? { status, list: list.data } : null, error: null };
 }
 
+/** The origins of copies, in all namespaces. This needs the rule cluster-read. @returns {Resource<{ origins: OriginStatus[] }>} */
+export const useOrigins = () => use("origins", (get) => get("origins"), "volatile");
+
 /** @param {Cluster} cluster */
 export const membersOf = ({ status, list }) => list?.members ?? status.members;
 

@@ -31,7 +31,7 @@ export function accessPage() {
           badge({ tone: "warn", label: "not enforced" }),
           h("span", {}, "Every client may do everything, also without a token."),
         ];
-    const rules = [...access.rules, ...access.keyRules];
+    const rules = [...access.rules, ...access.keyRules, ...access.mirrorRules];
     /** @type {[Child, Child][]} */
     const own = [
       ["Token", access.tokenId || "the administrator token of this member"],

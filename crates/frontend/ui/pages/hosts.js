@@ -3,7 +3,7 @@
 import { setHostAvailability } from "../actions/instances.js";
 import { useCatalog } from "../catalog/client.js";
 import { mayDrain, mayRead } from "../data/access.js";
-import { groupRank, groupState, isAvailable } from "../data/health.js";
+import { countsOf, groupRank, groupState } from "../data/health.js";
 import {
   badge,
   button,
@@ -87,7 +87,7 @@ export function hostPage(address) {
     ];
   const resource = useCatalog({ kind: "host", text: address });
   const { instances: all = [], total: instances = 0 } = resource.data ?? {};
-  const counts = { instances, available: all.filter(isAvailable).length };
+  const counts = countsOf(all);
   const content = loaded(resource, () => [
     instances
       ? instanceTable(all.map((instance) => ({ instance })))
@@ -99,7 +99,11 @@ export function hostPage(address) {
     heading(
       userText(address),
       isCounted && [badge(groupState(counts)), healthBar(counts)],
-      isCounted && hostButtons(address, all),
+      isCounted &&
+        hostButtons(
+          address,
+          all.filter(({ origin }) => !origin),
+        ),
     ),
     card("Instances", null, content),
   ];

@@ -1,10 +1,22 @@
-// The members of the cluster.
+// The members of the cluster, and the origins of its copies.
 
 import { write } from "../api.js";
-import { mayManageCluster } from "../data/access.js";
-import { memberName, memberState, membersOf, tolerance, useCluster } from "../data/cluster.js";
-import { rank } from "../data/health.js";
-import { badge, button, callout, card, facts, heading, loaded, unknown, userText } from "../view/components.js";
+import { mayManageCluster, mayReadCluster } from "../data/access.js";
+import { memberName, memberState, membersOf, tolerance, useCluster, useOrigins } from "../data/cluster.js";
+import { originState, rank } from "../data/health.js";
+import {
+  badge,
+  button,
+  callout,
+  card,
+  empty,
+  facts,
+  forbidden,
+  heading,
+  loaded,
+  unknown,
+  userText,
+} from "../view/components.js";
 import { ask } from "../view/dialog.js";
 import { h } from "../view/dom.js";
 import { duration, number, size } from "../view/format.js";
@@ -74,6 +86,39 @@ function memberTable(cluster) {
   return table({ label: "Members", columns, rows: membersOf(cluster), key: ({ id }) => id, order: "Member" });
 }
 
+/** @type {Column<OriginStatus>[]} */
+const ORIGIN_COLUMNS = [
+  { title: "Origin", cell: ({ name }) => h("strong", {}, userText(name)), sort: ({ name }) => name },
+  { title: "Namespace", cell: ({ namespace }) => userText(namespace), sort: ({ namespace }) => namespace },
+  { title: "State", cell: (origin) => badge(originState(origin)), sort: (origin) => rank(originState(origin)) },
+  { title: "Copies", kind: "number", cell: ({ copies }) => number(copies), sort: ({ copies }) => copies },
+  { title: "Standby", kind: "number", cell: ({ standby }) => number(standby) },
+  { title: "Suspect", kind: "number", cell: ({ suspect }) => number(suspect) },
+  {
+    title: "Renewed",
+    kind: "number",
+    cell: ({ renewedAgoMs }) => (renewedAgoMs === null ? unknown() : `${duration(renewedAgoMs)} ago`),
+  },
+];
+
+/** @param {Cluster} cluster */
+function originTable({ list }) {
+  if (!mayReadCluster()) return forbidden("the origins of copies", "cluster-read");
+  if (!list) return empty("Unknown", "This member reaches no leader.");
+  return loaded(useOrigins(), ({ origins }) =>
+    origins.length
+      ? table({
+          label: "Origins",
+          columns: ORIGIN_COLUMNS,
+          rows: origins,
+          key: ({ name, namespace }) => `${namespace}/${name}`,
+          order: "State",
+          prefix: "origins-",
+        })
+      : empty("No copies", "A mirror copies the services of another cluster into this one."),
+  );
+}
+
 /** @param {Listener | null | undefined} listener */
 function tls(listener) {
   if (!listener) return unknown();
@@ -99,6 +144,7 @@ export function membersPage() {
       heading("Members", [badge(survival), h("span", {}, survival.detail)]),
       status.readOnly && callout("bad", `The cluster is read-only: ${status.readOnly}`),
       card("All members", null, memberTable(cluster)),
+      card("Origins", null, originTable(cluster)),
       card("This member", null, h("div", { class: "padded" }, facts(about))),
     ];
   });

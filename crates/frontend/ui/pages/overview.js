@@ -3,8 +3,8 @@
 import { scopeText } from "../actions/overrides.js";
 import { namespace } from "../api.js";
 import { mayRead, mayReadCluster } from "../data/access.js";
-import { memberName, memberState, membersOf, tolerance, useCluster } from "../data/cluster.js";
-import { groupRank, groupState, instanceState, rank } from "../data/health.js";
+import { memberName, memberState, membersOf, tolerance, useCluster, useOrigins } from "../data/cluster.js";
+import { failoverOrigins, groupRank, groupState, instanceState, isIdle, originState, rank } from "../data/health.js";
 import { useGuards, useInstances, useServices } from "../data/services.js";
 import {
   badge,
@@ -20,7 +20,7 @@ import {
   userText,
 } from "../view/components.js";
 import { h } from "../view/dom.js";
-import { count, duration, number } from "../view/format.js";
+import { count, duration, number, some } from "../view/format.js";
 import { failure } from "../view/instances.js";
 import { href } from "../view/route.js";
 import { table } from "../view/table.js";
@@ -74,14 +74,25 @@ function guardFinding({ scope, remainingMs }) {
   return { tone: "warn", label: "guard raised", name: scopeText(scope), address: href("guards"), rank: 1.5, detail };
 }
 
+/** @param {OriginStatus} origin @returns {Finding} */
+function originFinding(origin) {
+  const { name, namespace: space, copies, suspect, renewedAgoMs } = origin;
+  const renewal = renewedAgoMs === null ? "" : ` for ${duration(renewedAgoMs)}`;
+  const detail = () =>
+    `The mirror has not renewed ${number(suspect)} of ${number(copies)} copies${renewal}. They may be outdated: check the mirror and its source.`;
+  return { ...originState(origin), name: `origin ${name} in ${space}`, address: href("members"), rank: 1.5, detail };
+}
+
 /** @param {Service} service @param {number} position @returns {Finding} */
 function serviceFinding(service, position) {
   const { name, namespace: space, instances, available, minAvailable } = service;
   const detail = () => {
     const rows =
       position < CAUSES_MAX && instances <= CAUSE_INSTANCES_MAX ? useInstances(name, space).data?.instances : null;
-    const worst = rows
-      ?.map(({ instance }) => instance)
+    const all = rows?.map(({ instance }) => instance) ?? [];
+    const failover = failoverOrigins(all);
+    const worst = all
+      .filter((instance) => !isIdle(instance))
       .sort((one, other) => rank(instanceState(one)) - rank(instanceState(other)))[0];
     const cause =
       worst && instanceState(worst).tone !== "good" && `${worst.id}: ${failure(worst) || instanceState(worst).label}`;
@@ -89,7 +100,8 @@ function serviceFinding(service, position) {
     const counts = [...states, ...(available < minAvailable ? [`the minimum is ${number(minAvailable)}`] : [])].join(
       ", ",
     );
-    return [counts, cause && h("small", {}, userText(cause))];
+    const failedOver = failover.length > 0 && ["; failed over to ", userText(some(failover))];
+    return [counts, failedOver, cause && h("small", {}, userText(cause))];
   };
   const shown = space === namespace() ? name : `${space}/${name}`;
   return {
@@ -163,15 +175,17 @@ const COLUMNS = [
 
 export function overviewPage() {
   const [cluster, all, guards] = [useCluster(), useServices(""), useGuards()];
+  const origins = cluster.data?.list && mayReadCluster() ? useOrigins() : null;
   const services = all.data?.services;
   const isComplete = mayRead("*", "*") && !all.data?.nextPageToken;
   const troubled = (services ?? []).filter((service) => rank(groupState(service)) <= rank({ tone: "warn" }));
   const findings = [
     ...(cluster.data ? clusterFindings(cluster.data) : []),
     ...(guards.data?.guards ?? []).map(guardFinding),
+    ...(origins?.data?.origins ?? []).filter(({ suspect }) => suspect > 0).map(originFinding),
     ...troubled.sort((one, other) => groupRank(one) - groupRank(other)).map(serviceFinding),
   ];
-  const isKnown = isComplete && mayReadCluster();
+  const isKnown = isComplete && mayReadCluster() && !origins?.error;
   const nothing = () => {
     if (!isKnown) return empty("No problem is visible", "Parts of the cluster are unknown to this page.");
     if (services?.length)
@@ -182,7 +196,7 @@ export function overviewPage() {
       "quorate register web --address 10.0.0.1 --port 8080",
     );
   };
-  const pending = [cluster, all, guards].find(({ data }) => !data);
+  const pending = [cluster, all, guards, ...(origins && !origins.error ? [origins] : [])].find(({ data }) => !data);
   const summary = findings.length
     ? `${count(findings.length, isKnown ? "problem" : "visible problem")} in all namespaces, the worst first`
     : "All namespaces";

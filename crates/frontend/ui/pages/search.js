@@ -22,7 +22,7 @@ export function searchPage() {
   const [resource, matches] = [useCatalog({ kind: "search", text }), matcher(text)];
   const services = (useServices().data?.services ?? []).filter(({ name }) => matches(name.toLowerCase()));
   const hint =
-    "The search finds names, ids, addresses, versions, zones, owners, tags and metadata, such as team=shop. All words must match.";
+    "The search finds names, ids, addresses, versions, zones, owners, tags, origins and metadata, such as origin=east or team=shop. All words must match.";
   const content = loaded(resource, ({ instances, total }) => [
     total ? instanceTable(instances.map((instance) => ({ instance }))) : empty("No instance matches", hint),
     omissions(instances.length, total),

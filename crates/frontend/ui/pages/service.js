@@ -5,7 +5,7 @@ import { scopeText, setOverride } from "../actions/overrides.js";
 import { namespace } from "../api.js";
 import { matcher, searchText } from "../catalog/catalog.js";
 import { mayOperate, mayRead } from "../data/access.js";
-import { groupState, instanceState, isAvailable } from "../data/health.js";
+import { countsOf, failoverOrigins, groupState, instanceState, isProblem } from "../data/health.js";
 import { useGuards, useInstances, useOverrides, useSettings, useTimeline } from "../data/services.js";
 import {
   badge,
@@ -25,7 +25,7 @@ import {
   userText,
 } from "../view/components.js";
 import { h } from "../view/dom.js";
-import { number } from "../view/format.js";
+import { number, some } from "../view/format.js";
 import { instanceTable } from "../view/instances.js";
 import { href, param } from "../view/route.js";
 import { callerCards } from "./callers.js";
@@ -41,14 +41,14 @@ export function servicePage(name) {
   const counts = instances &&
     settings &&
     !resource.data?.nextPageToken && {
-      instances: instances.length,
-      available: instances.filter(isAvailable).length,
+      ...countsOf(instances),
       suspect: instances.filter((instance) => instanceState(instance).label === "suspect").length,
       minAvailable,
     };
   const needs = !mayOperate(name) && "operate";
   const tab = ["timeline", "callers"].includes(param("tab")) ? param("tab") : "";
   const guards = (useGuards().data?.guards ?? []).filter(({ scope }) => protects(scope, name, instances ?? []));
+  const failover = failoverOrigins(instances ?? []);
   return [
     heading(
       userText(name),
@@ -62,6 +62,8 @@ export function servicePage(name) {
     ),
     instances?.length === 0 &&
       callout("unknown", `No service with this name is registered in the namespace ${namespace()}.`),
+    failover.length > 0 &&
+      callout("warn", "Failed over: lookups return the standby copies of ", userText(some(failover)), "."),
     guards.map(({ scope }) =>
       callout(
         "warn",
@@ -94,8 +96,7 @@ function instanceCards(name, resource) {
     if (instances.length === 0)
       return empty("No instances", "Check the name and the namespace. The timeline shows instances that have left.");
     const rows = instances.filter(
-      ({ instance }) =>
-        matches(searchText(instance)) && !(param("problems") && instanceState(instance).tone === "good"),
+      ({ instance }) => matches(searchText(instance)) && !(param("problems") && !isProblem(instance)),
     );
     const limit =
       nextPageToken && note(`Only the first ${number(instances.length)} instances are shown. The search finds all.`);

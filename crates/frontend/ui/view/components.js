@@ -46,7 +46,7 @@ export const chips = (texts) =>
 
 /** The share of available instances as a small bar. @param {Omit<Summary, "name">} counts */
 export function healthBar(counts) {
-  const { available, instances } = counts;
+  const { available, instances, standby } = counts;
   // One unavailable instance among thousands stays visible.
   const width = available === instances ? (instances ? 100 : 0) : Math.min(94, (100 * available) / instances);
   const rest = h("rect", { class: groupState(counts).tone, x: `${width}%`, width: `${100 - width}%`, height: "100%" });
@@ -56,7 +56,11 @@ export function healthBar(counts) {
     h("rect", { class: "good", width: `${width}%`, height: "100%" }),
     rest,
   );
-  return h("span", { class: "health" }, bar, `${number(available)} of ${number(instances)}`);
+  const parts = [
+    (instances || !standby) && `${number(available)} of ${number(instances)}`,
+    standby && `${number(standby)} on standby`,
+  ];
+  return h("span", { class: "health" }, bar, parts.filter(Boolean).join(", "));
 }
 
 /** A time relative to now, with the exact time as its title. @param {number | null} atMs */

@@ -3,7 +3,7 @@
 import { deregister, setAvailability } from "../actions/instances.js";
 import { setOverride } from "../actions/overrides.js";
 import { mayDrain, mayOperate, mayRegister } from "../data/access.js";
-import { hostAndPort, instanceState, rank } from "../data/health.js";
+import { hostAndPort, instanceState, isIdle, rank } from "../data/health.js";
 import { actions, badge, button, chips, facts, link, time, userText } from "./components.js";
 import { h } from "./dom.js";
 import { duration } from "./format.js";
@@ -34,15 +34,28 @@ function address({ endpoints }) {
 }
 
 /** @param {Instance} instance */
+function overrideButton(instance) {
+  const { service, id } = instance;
+  return button("Override", () => setOverride(service, instance), { of: id, needs: !mayOperate(service) && "operate" });
+}
+
+/** @param {NonNullable<Instance["origin"]>} origin */
+const originText = ({ name, standby }) => [
+  userText(name),
+  `: a ${standby ? "standby " : ""}copy, which only its mirror and overrides can change`,
+];
+
+/** @param {Instance} instance */
 function rowActions(instance) {
   const { service, id, availability, overrides } = instance;
-  if (availability === "disabled" && overrides.some((kind) => !kind.endsWith("weight"))) {
+  if (availability === "disabled" && !isIdle(instance) && overrides.some((kind) => !kind.endsWith("weight"))) {
     return h(
       "a",
       { class: "button", href: href("overrides", "", { filter: service }), "aria-label": `Overrides of ${id}` },
       "Overrides",
     );
   }
+  if (instance.origin) return overrideButton(instance);
   const verb = availability === "enabled" ? "Drain" : "Enable";
   return button(verb, () => setAvailability(verb, instance), {
     of: id,
@@ -52,7 +65,7 @@ function rowActions(instance) {
 
 /** @param {Explained} row */
 function details({ instance, explanation }) {
-  const { service, id, endpoints } = instance;
+  const { service, id, endpoints, origin } = instance;
   const checks = instance.checks.map(({ check, health, output }) => {
     const target =
       check.http || check.tcp || check.grpc
@@ -74,7 +87,7 @@ function details({ instance, explanation }) {
   return [
     facts([
       ["Lookups", userText(explanation ? explanation : "return this instance")],
-      ["Checks", checks.length ? checks : "none"],
+      origin ? ["Origin", originText(origin)] : ["Checks", checks.length ? checks : "none"],
       [
         "Endpoints",
         chips(endpoints.map((endpoint) => `${endpoint.protocol && `${endpoint.protocol}://`}${hostAndPort(endpoint)}`)),
@@ -90,17 +103,19 @@ function details({ instance, explanation }) {
       ["Metadata", chips(Object.entries(instance.metadata).map(([name, value]) => `${name}=${value}`))],
     ]),
     actions(
-      instance.availability !== "disabled" &&
+      !origin &&
+        instance.availability !== "disabled" &&
         button("Disable", () => setAvailability("Disable", instance), {
           of: id,
           needs: !mayDrain(service) && "register or operate",
         }),
-      button("Override", () => setOverride(service, instance), { of: id, needs: !mayOperate(service) && "operate" }),
-      button("Deregister", () => deregister(instance), {
-        of: id,
-        kind: "danger",
-        needs: !mayRegister(service) && "register",
-      }),
+      overrideButton(instance),
+      !origin &&
+        button("Deregister", () => deregister(instance), {
+          of: id,
+          kind: "danger",
+          needs: !mayRegister(service) && "register",
+        }),
     ),
   ];
 }
@@ -122,7 +137,7 @@ export function instanceTable(rows, changedAt) {
   };
   const state = (/** @type {Explained} */ { instance, explanation }) => {
     const [current, atMs] = [instanceState(instance), changedAt?.get(instance.id)];
-    const reason = failure(instance) || (instance.overrides.length > 0 && explanation);
+    const reason = failure(instance) || (instance.overrides.length > 0 && !isIdle(instance) && explanation);
     return [
       badge(current),
       current.tone !== "good" && atMs && h("span", { class: "faint" }, " ", time(atMs)),
@@ -143,6 +158,11 @@ export function instanceTable(rows, changedAt) {
       cell: ({ instance }) => address(instance),
       sort: ({ instance }) => hostAndPort(instance.endpoints[0]),
     },
+    {
+      title: "Origin",
+      cell: ({ instance }) => userText(instance.origin?.name ?? "local"),
+      sort: ({ instance }) => instance.origin?.name ?? "",
+    },
     { title: "Version", cell: ({ instance }) => userText(instance.version), sort: ({ instance }) => instance.version },
     { title: "Zone", cell: ({ instance }) => userText(instance.zone), sort: ({ instance }) => instance.zone },
     {
@@ -153,9 +173,10 @@ export function instanceTable(rows, changedAt) {
     },
     { title: "Actions", kind: "actions", cell: ({ instance }) => rowActions(instance) },
   ];
+  const hidden = [changedAt && "Service", !rows.some(({ instance }) => instance.origin) && "Origin"];
   return table({
     label: "Instances",
-    columns: columns.filter(({ title }) => !(changedAt && title === "Service")),
+    columns: columns.filter(({ title }) => !hidden.includes(title)),
     rows,
     key: ({ instance }) => (changedAt ? instance.id : `${instance.service}/${instance.id}`),
     order: "State",
