@@ -18,7 +18,7 @@ from .errors import (
     QuorateError,
     UnavailableError,
 )
-from .instance import Endpoint, Instance
+from .instance import Endpoint, Instance, Origin
 from .key_cache import CachedKeys, KeyCache
 from .key_watch import KeyWatch
 from .keys import Keys
@@ -52,6 +52,7 @@ __all__ = [
     "LockHeldError",
     "NoInstanceError",
     "NotPropagatedError",
+    "Origin",
     "OutcomeUnknownError",
     "Quorate",
     "QuorateError",

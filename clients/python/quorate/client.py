@@ -111,6 +111,7 @@ class Quorate:
         zone: str = "",
         tags: Iterable[str] = (),
         selectors: Iterable[str] = (),
+        origin: str = "",
         any_state: bool = False,
         linearizable: bool = False,
     ) -> list[Instance]:
@@ -119,11 +120,13 @@ class Quorate:
         version: an exact version, or a range such as "^1.2".
         tags: tags that an instance must have, all of them.
         selectors: conditions on the metadata, such as "team=shop", "team!=shop", "team" or "!team".
-        any_state: also return instances that are draining, disabled, unhealthy or lapsed.
+        origin: only the copies that the mirror with this name has made, including idle standby copies; or "local" for
+            only the instances that are not copies.
+        any_state: also return instances that are draining, disabled, unhealthy or lapsed, and idle standby copies.
         linearizable: include every write that any client completed before this call. By default, the response includes
             those of this client.
         """
-        query = _filter(version, zone, tags, selectors, any_state)
+        query = _filter(version, zone, tags, selectors, origin, any_state)
         response = self._cluster.read(self._path(service, "/instances"), query, linearizable)
         return [Instance.from_json(value) for value in response["instances"]]
 
@@ -138,13 +141,14 @@ class Quorate:
         zone: str = "",
         tags: Iterable[str] = (),
         selectors: Iterable[str] = (),
+        origin: str = "",
     ) -> Instance:
         """Returns one of the instances that can be called now. Raises `NoInstanceError` if there is none.
 
         policy: "random", "round-robin", "weighted", "least-load", "consistent-hash" with a `hash_key`, or "zone-first"
             with a `caller_zone`.
         """
-        query = _filter(version, zone, tags, selectors, False)
+        query = _filter(version, zone, tags, selectors, origin, False)
         query += [("policy", policy), ("hashKey", hash_key), ("callerZone", caller_zone)]
         found = self._cluster.read(self._path(service, "/pick"), query)["instance"]
         if found is None:
@@ -160,13 +164,15 @@ class Quorate:
         zone: str = "",
         tags: Iterable[str] = (),
         selectors: Iterable[str] = (),
+        origin: str = "",
         any_state: bool = False,
     ) -> Watch:
         """Returns an iterator: first over what `resolve` returns, and then over the whole new list after each change.
 
         The arguments are those of `resolve`.
         """
-        return Watch(self._cluster, self._watch_query(service, _filter(version, zone, tags, selectors, any_state)))
+        query = self._watch_query(service, _filter(version, zone, tags, selectors, origin, any_state))
+        return Watch(self._cluster, query)
 
     def cache(
         self,
@@ -176,6 +182,7 @@ class Quorate:
         zone: str = "",
         tags: Iterable[str] = (),
         selectors: Iterable[str] = (),
+        origin: str = "",
         any_state: bool = False,
         max_age: float = 86400.0,
     ) -> ServiceCache:
@@ -184,7 +191,7 @@ class Quorate:
         max_age: the seconds without a confirmation by the cluster after which the cache raises `UnavailableError`.
         The other arguments are those of `resolve`.
         """
-        query = self._watch_query(service, _filter(version, zone, tags, selectors, any_state))
+        query = self._watch_query(service, _filter(version, zone, tags, selectors, origin, any_state))
         return ServiceCache(self._cluster, query, max_age)
 
     def keys(self) -> Keys:
@@ -209,12 +216,12 @@ class Quorate:
 
 
 def _filter(
-    version: str, zone: str, tags: Iterable[str], selectors: Iterable[str], any_state: bool
+    version: str, zone: str, tags: Iterable[str], selectors: Iterable[str], origin: str, any_state: bool
 ) -> list[tuple[str, object]]:
     for name, value in ("tags", tags), ("selectors", selectors):
         if isinstance(value, str):
             raise invalid(f'{name}: give a list, such as ["{value}"]')
-    query: list[tuple[str, object]] = [("version", version), ("zone", zone)]
+    query: list[tuple[str, object]] = [("version", version), ("zone", zone), ("origin", origin)]
     query += [("tags", tag) for tag in tags]
     query += [("selectors", selector) for selector in selectors]
     if any_state:

@@ -16,6 +16,17 @@ class Endpoint:
 
 
 @dataclass(frozen=True)
+class Origin:
+    """The registry from which a mirror has copied an instance."""
+
+    name: str
+    standby: bool
+    """Whether the instance is returned by default only after a failover."""
+    idle: bool
+    """Whether it is on standby and is not returned by default now. Its availability is then ``disabled``."""
+
+
+@dataclass(frozen=True)
 class Instance:
     """One running copy of a service."""
 
@@ -36,6 +47,8 @@ class Instance:
     """``enabled``, ``draining`` or ``disabled``."""
     liveness: str
     """``persistent`` (without a lease), ``live``, ``suspect`` or ``lapsed``."""
+    origin: Origin | None = None
+    """``None`` unless a mirror has copied the instance from another registry."""
 
     @property
     def address(self) -> str:
@@ -50,6 +63,7 @@ class Instance:
     @classmethod
     def from_json(cls, value: dict[str, Any]) -> Instance:
         """Converts an instance from a response of the HTTP API."""
+        origin = value.get("origin")
         return cls(
             service=value["service"],
             id=value["id"],
@@ -63,4 +77,5 @@ class Instance:
             health=value["health"],
             availability=value["availability"],
             liveness=value["liveness"],
+            origin=Origin(origin["name"], origin["standby"], origin["idle"]) if origin else None,
         )
