@@ -14,6 +14,7 @@ mod http_api;
 #[expect(dead_code, reason = "the tests use the rest")]
 mod http_client;
 mod leases;
+mod mirror;
 mod tls;
 mod xds;
 #[path = "../it/xds/client.rs"]
@@ -40,6 +41,7 @@ const MEASUREMENTS: &[(&str, Measurement)] = &[
     ("http-watches", || Box::pin(http_api::watches())),
     ("mass-lapse", || Box::pin(leases::mass_lapse())),
     ("million", || Box::pin(catalog::million())),
+    ("mirror", || Box::pin(mirror::changes_and_restart())),
     ("tls", || Box::pin(tls::rates())),
     ("xds", || Box::pin(xds::changes())),
 ];

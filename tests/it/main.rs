@@ -54,6 +54,8 @@ mod members_removal;
 mod members_replace;
 mod membership;
 mod metrics;
+mod mirrors;
+mod mirrors_protocols;
 mod monitoring;
 mod operator;
 mod packages;

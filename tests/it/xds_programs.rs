@@ -6,7 +6,7 @@ mod access;
 mod distribution;
 mod drains;
 mod failures;
-mod host;
+pub(crate) mod host;
 mod odd_input;
 
 use quorate_tests::{Cluster, Member};

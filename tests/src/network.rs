@@ -11,7 +11,7 @@ use std::{
 use rand::{RngExt as _, SeedableRng as _, rngs::SmallRng};
 
 use crate::{
-    MemberAddresses, ProcessEnvironment, random,
+    MemberAddresses, ProcessEnvironment, Proxy, random,
     tools::{missing, run_tool},
 };
 
@@ -35,6 +35,12 @@ const TABLE: &str = "
     add table inet quorate
     add chain inet quorate in { type filter hook input priority 0 ; policy accept ; }
     add chain inet quorate out { type filter hook output priority 0 ; policy accept ; }
+";
+
+/// The chain that redirects connections to proxies. It has a table of its own, which [`Network::heal`] keeps.
+const RELAY_TABLE: &str = "
+    add table ip relays
+    add chain ip relays out { type nat hook output priority -100 ; }
 ";
 
 /// Network namespaces of members, numbered from 1. They are connected with each other and with the host, and removed
@@ -104,6 +110,20 @@ impl Network {
             wrapper: within.map(str::to_owned).to_vec(),
             ..ProcessEnvironment::default()
         }
+    }
+
+    /// Starts a proxy of the client port of `member`, and redirects the connections of `callers` to it. They cannot
+    /// bypass it with an address that they discover.
+    pub(crate) fn intercept(&self, member: u64, callers: impl IntoIterator<Item = u64>) -> Proxy {
+        let server = self.addresses(member).client;
+        let proxy = Proxy::start_at(self.address_of(BRIDGE_HOST), server);
+        let (ip, relay) = (server.ip(), proxy.address());
+        let rule = format!("add rule ip relays out ip daddr {ip} tcp dport {CLIENT_PORT} dnat to {relay}\n");
+        for caller in callers {
+            self.nft(caller, &[RELAY_TABLE, &rule].concat())
+                .expect("the firewall translates addresses");
+        }
+        proxy
     }
 
     /// Drops all packets that `member` receives from `others`.

@@ -4,7 +4,7 @@
 mod connection;
 
 use std::{
-    net::SocketAddr,
+    net::{IpAddr, SocketAddr},
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering},
@@ -119,7 +119,12 @@ struct Counts {
 impl Proxy {
     /// Starts a proxy on the host of `server` that forwards everything. It runs on the current runtime.
     pub fn start(server: SocketAddr) -> Self {
-        let listener = std::net::TcpListener::bind((server.ip(), 0)).expect("the server is on this host");
+        Self::start_at(server.ip(), server)
+    }
+
+    /// Like [`start`](Self::start), at another address of this host.
+    pub(crate) fn start_at(ip: IpAddr, server: SocketAddr) -> Self {
+        let listener = std::net::TcpListener::bind((ip, 0)).expect("the address is of this host");
         listener.set_nonblocking(true).expect("the socket can be non-blocking");
         let address = listener.local_addr().expect("the listener is bound");
         let listener = TcpListener::from_std(listener).expect("a runtime with sockets");

@@ -29,7 +29,7 @@ const FIRST_PORT: u16 = 10_000;
 const BATCH: u16 = 500;
 
 /// The address and the network namespace of the first member, for other programs.
-pub(super) struct Host {
+pub(crate) struct Host {
     ip: IpAddr,
     wrapper: Vec<String>,
     files: PathBuf,
@@ -38,14 +38,14 @@ pub(super) struct Host {
     pub(super) options: Vec<String>,
 }
 
-pub(super) struct Envoy {
+pub(crate) struct Envoy {
     pub(super) program: Program,
     listen: SocketAddr,
     admin: HttpApi,
 }
 
 /// A process of `caller.py`.
-pub(super) struct Caller {
+pub(crate) struct Caller {
     program: Program,
     control: HttpApi,
 }
@@ -60,7 +60,7 @@ pub(super) struct Counts {
 }
 
 /// Whether the programs are installed. If not, the test is reported as skipped.
-pub(super) fn is_installed() -> bool {
+pub(crate) fn is_installed() -> bool {
     let is_installed = Path::new(INSTALLED).join("envoy").exists();
     if !is_installed {
         skip("Envoy and grpcio are not installed: run `.ci/long xds`");
@@ -71,7 +71,7 @@ pub(super) fn is_installed() -> bool {
 // === impl Host ===
 
 impl Host {
-    pub(super) fn of(cluster: &Cluster) -> Self {
+    pub(crate) fn of(cluster: &Cluster) -> Self {
         let members = cluster.present().map(|member| member.addresses().client.to_string());
         Self {
             ip: cluster.member(1).addresses().client.ip(),
@@ -95,14 +95,14 @@ impl Host {
     }
 
     /// Starts one process that serves all these ports.
-    pub(super) async fn backend(&self, ports: impl IntoIterator<Item = u16>) -> Program {
+    pub(crate) async fn backend(&self, ports: impl IntoIterator<Item = u16>) -> Program {
         let ports: Vec<String> = ports.into_iter().map(|port| port.to_string()).collect();
         let name = format!("backend-{}", ports[0]);
         self.script(&name, "backend.py", &ports, None).await
     }
 
     /// Starts Envoy with this node id and further flags of `xds bootstrap`, and waits until it has its clusters.
-    pub(super) async fn envoy(&self, node: &str, flags: &[&str]) -> Envoy {
+    pub(crate) async fn envoy(&self, node: &str, flags: &[&str]) -> Envoy {
         let (listen, admin) = (self.free_address(), self.free_address());
         let addresses = [&*format!("--listen={listen}"), &format!("--admin={admin}")];
         let file = self.bootstrap("envoy", node, &[&addresses, flags].concat()).await;
@@ -131,7 +131,7 @@ impl Host {
     }
 
     /// Starts a caller that uses `protocol`, which is `http` or `grpc`, through Envoy.
-    pub(super) async fn through(&self, envoy: &Envoy, protocol: &str) -> Caller {
+    pub(crate) async fn through(&self, envoy: &Envoy, protocol: &str) -> Caller {
         let name = format!("{protocol}-through-{}", envoy.program.name);
         self.caller(&name, &[protocol, &envoy.listen.to_string()], None).await
     }
@@ -258,7 +258,7 @@ impl Caller {
     }
 
     /// Waits until the calls of a name succeed, and reach exactly these backends.
-    pub(super) async fn wait_for_backends(&self, name: &str, ports: impl IntoIterator<Item = u16>) {
+    pub(crate) async fn wait_for_backends(&self, name: &str, ports: impl IntoIterator<Item = u16>) {
         let ports = BTreeSet::from_iter(ports);
         let what = format!("{} reaches {ports:?} as {name}", self.name());
         eventually(SETTLED_WITHIN, &what, async || {

@@ -1,0 +1,12 @@
+//! Mirrors between clusters, and between Quorate and Consul.
+
+#![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+mod command;
+mod drains;
+mod failover;
+mod loops;
+mod migration;
+mod outages;
+mod releases;
+mod sites;
