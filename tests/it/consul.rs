@@ -4,7 +4,7 @@
 
 mod blocking;
 mod checks;
-mod comparison;
+pub(crate) mod comparison;
 mod entries;
 mod hosts;
 mod keys;
@@ -89,6 +89,6 @@ async fn wait_passing(api: &HttpApi, service: &str, expected: &[&str]) {
     .await;
 }
 
-fn find_consul() -> Option<PathBuf> {
+pub(crate) fn find_consul() -> Option<PathBuf> {
     env::var_os(BINARY).map(PathBuf::from)
 }

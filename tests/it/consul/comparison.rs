@@ -72,7 +72,7 @@ fn problems(own: &Value, expected: &Value, explained: &[&str]) -> Vec<String> {
     unexplained.chain(outdated).collect()
 }
 
-async fn start_consul(binary: &Path, node: IpAddr, directory: &Path) -> (Child, HttpApi) {
+pub(crate) async fn start_consul(binary: &Path, node: IpAddr, directory: &Path) -> (Child, HttpApi) {
     let process = Command::new(binary)
         .args(["agent", "-dev", "-dns-port=-1", "-grpc-port=-1", "-serf-wan-port=-1"])
         .args(["bind", "client", "node"].map(|flag| format!("-{flag}={node}")))

@@ -2,7 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_tests::{Cluster, ProcessEnvironment, READY_WITHIN, certificates::Authority, ensure, eventually, run};
+use quorate_model::{CopyChange, InstanceSpec, Origin};
+use quorate_tests::{
+    Cluster, ProcessEnvironment, READY_WITHIN, certificates::Authority, ensure, eventually, id, parts, run, service,
+};
 use serde_json::Value;
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
@@ -107,7 +110,8 @@ async fn monitoring_page_has_every_metric_of_a_running_member() {
     member.set_environment(environment);
     member.start();
     member.wait_ready().await;
-    // Some metrics exist only for raised guards and for namespaces with services.
+    // Some metrics exist only for raised guards, for namespaces with services, and for origins.
+    write_copy(&cluster).await;
     cluster.run(&["guard", "raise", "--cluster"]).await.exited_with(0);
     let register = ["register", "web", "--id=a", "--address=10.0.0.1", "--port=80"];
     cluster.run(&register).await.exited_with(0);
@@ -264,6 +268,16 @@ struct Row {
     flag: Option<String>,
     variable: String,
     default: Option<String>,
+}
+
+/// Writes and renews a copy, as a mirror does.
+async fn write_copy(cluster: &Cluster) {
+    let origin = Origin::new("east".parse().expect("the name is valid"), false);
+    let spec = InstanceSpec::new(parts(80)).expect("the parts are valid");
+    let copy = CopyChange::put(service("copied"), origin.copy_id(&id("a")), spec);
+    let client = cluster.client();
+    client.write_copies(&origin, vec![copy]).await.expect("it is allowed");
+    client.renew_copies(&origin.name).await.expect("the origin exists");
 }
 
 /// Returns the metrics of services, including those that exist only with a minimum and with a reported load.
