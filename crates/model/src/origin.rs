@@ -69,7 +69,8 @@ impl OriginName {
     }
 
     fn strip_from<'a>(&self, id: &'a InstanceId) -> Option<&'a str> {
-        id.as_str().strip_prefix(self.as_str())?.strip_prefix('.')
+        let rest = id.as_str().strip_prefix(self.as_str())?.strip_prefix('.');
+        rest.filter(|rest| !rest.is_empty())
     }
 
     /// `NAME.text`, of ASCII characters. If that is longer than `len_max`, a hash replaces its end.

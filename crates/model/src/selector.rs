@@ -23,7 +23,7 @@ pub enum Selector {
 pub struct Selectors {
     conditions: Vec<Selector>,
     /// See [`Filter::with_origin`](crate::Filter::with_origin). A new field of the filter would break programs.
-    pub(crate) origin: Option<OriginFilter>,
+    pub(crate) origin: Option<Box<OriginFilter>>,
 }
 
 // === impl Selector ===

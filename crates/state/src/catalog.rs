@@ -101,7 +101,8 @@ impl Service {
         self.serving
     }
 
-    pub(crate) fn has_standby(&self) -> bool {
+    /// Whether the service has standby copies.
+    pub fn has_standby(&self) -> bool {
         self.standby > 0
     }
 

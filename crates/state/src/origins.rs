@@ -1,7 +1,7 @@
 //! The copies of each origin: the command that writes them, and an index of their numbers and leases.
 
 use imbl::OrdMap;
-use quorate_model::{CopyChange, Instance, LeaseId, NamespaceName, Origin, OriginName, ServiceKey};
+use quorate_model::{CopyChange, Instance, LeaseId, NamespaceName, Origin, OriginName, ServiceKey, ServiceName};
 
 /// Changes of the copies of one origin in one namespace. Each succeeds or is rejected separately.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -27,6 +27,8 @@ pub struct OriginCopies {
     pub suspect: usize,
     /// The number of copies of each lease.
     leases: OrdMap<LeaseId, usize>,
+    /// The number of copies of each service.
+    services: OrdMap<ServiceName, usize>,
 }
 
 /// The index of all copies. It is derived from the catalog, and neither stored nor hashed.
@@ -54,6 +56,11 @@ impl OriginCopies {
     /// The leases of the copies, in order.
     pub fn leases(&self) -> impl Iterator<Item = LeaseId> {
         self.leases.keys().copied()
+    }
+
+    /// The services that have copies, from `first` on, in order.
+    pub fn services_from(&self, first: ServiceName) -> impl Iterator<Item = &ServiceName> {
+        self.services.range(first..).map(|(name, _)| name)
     }
 }
 
@@ -95,13 +102,18 @@ impl Origins {
         add(&mut copies.count, true);
         add(&mut copies.standby, origin.standby);
         add(&mut copies.suspect, instance.lapse().is_some());
-        let of_lease = copies.leases.entry(lease).or_default();
-        add(of_lease, true);
-        if *of_lease == 0 {
-            copies.leases.remove(&lease);
-        }
+        count_in(&mut copies.leases, &lease, sign);
+        count_in(&mut copies.services, &instance.key().service, sign);
         if copies.count == 0 {
             self.copies.remove(&key);
         }
     }
+}
+
+/// Changes one of the counts. A count of 0 is not stored.
+fn count_in<K: Ord + Clone>(counts: &mut OrdMap<K, usize>, key: &K, sign: isize) {
+    match counts.get(key).copied().unwrap_or(0).saturating_add_signed(sign) {
+        0 => counts.remove(key),
+        count => counts.insert(key.clone(), count),
+    };
 }

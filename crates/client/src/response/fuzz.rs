@@ -238,6 +238,7 @@ fn outcomes() -> Vec<pb::write_batch_response::ItemOutcome> {
 
 fn explained(instance: pb::Instance) -> pb::ExplainedInstance {
     pb::ExplainedInstance {
+        standby: false,
         instance: Some(instance),
         included: false,
         rule: pb::ResolveRule::Lease.into(),

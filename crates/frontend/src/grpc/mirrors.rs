@@ -47,8 +47,12 @@ impl mirrors_server::Mirrors for MirrorsService {
         request: Request<pb::ListCopiesRequest>,
     ) -> Result<Response<pb::ListCopiesResponse>, Status> {
         let (registry, message, time_left) = accept(request);
-        let list = ListCopies::try_from(message)?;
-        let call = registry.list_copies(&list.origin, &list.namespace, list.after.as_ref(), time_left);
+        let ListCopies {
+            origin,
+            namespace,
+            after,
+        } = message.try_into()?;
+        let call = registry.list_copies(&origin, &namespace, after.as_ref(), time_left);
         let WithHeader { header, value } = call.await.map_err(|error| status(&error))?;
         let (copies, cut) = response::page(&value.instances, self.limits.page_len_max);
         let last = cut.and(value.instances[..copies.len()].last());

@@ -68,13 +68,13 @@ impl Filter {
     /// with `metadata`, so set that field first.
     #[must_use]
     pub fn with_origin(mut self, origin: OriginFilter) -> Self {
-        self.metadata.origin = Some(origin);
+        self.metadata.origin = Some(Box::new(origin));
         self
     }
 
     /// The required origin.
     pub fn origin(&self) -> Option<&OriginFilter> {
-        self.metadata.origin.as_ref()
+        self.metadata.origin.as_deref()
     }
 
     /// Whether an instance has the required origin.

@@ -5562,9 +5562,8 @@ pub mod mirrors_client {
                 .insert(GrpcMethod::new("quorate.cluster.v1.Mirrors", "WriteCopies"));
             self.inner.unary(req, path, codec).await
         }
-        /// Lists the copies of an origin as they were written, without overrides, ordered by service and id. Linearizable. A
-        /// page covers at most 10,000 instances, so it may be empty although more pages follow. PERMISSION_DENIED without the
-        /// rule `mirror` for one of the copies.
+        /// Lists the copies of an origin as they were written, without overrides, ordered by service and id. Linearizable.
+        /// PERMISSION_DENIED without the rule `mirror` for one of the copies.
         pub async fn list_copies(
             &mut self,
             request: impl tonic::IntoRequest<super::ListCopiesRequest>,
@@ -5589,7 +5588,7 @@ pub mod mirrors_client {
                 .insert(GrpcMethod::new("quorate.cluster.v1.Mirrors", "ListCopies"));
             self.inner.unary(req, path, codec).await
         }
-        /// Confirms that all copies of an origin in a namespace are current.
+        /// Confirms that all copies of an origin in a namespace are current. Needs the rule `mirror` for all of them.
         pub async fn renew_copies(
             &mut self,
             request: impl tonic::IntoRequest<super::RenewCopiesRequest>,
@@ -5688,9 +5687,8 @@ pub mod mirrors_server {
             tonic::Response<super::WriteCopiesResponse>,
             tonic::Status,
         >;
-        /// Lists the copies of an origin as they were written, without overrides, ordered by service and id. Linearizable. A
-        /// page covers at most 10,000 instances, so it may be empty although more pages follow. PERMISSION_DENIED without the
-        /// rule `mirror` for one of the copies.
+        /// Lists the copies of an origin as they were written, without overrides, ordered by service and id. Linearizable.
+        /// PERMISSION_DENIED without the rule `mirror` for one of the copies.
         async fn list_copies(
             &self,
             request: tonic::Request<super::ListCopiesRequest>,
@@ -5698,7 +5696,7 @@ pub mod mirrors_server {
             tonic::Response<super::ListCopiesResponse>,
             tonic::Status,
         >;
-        /// Confirms that all copies of an origin in a namespace are current.
+        /// Confirms that all copies of an origin in a namespace are current. Needs the rule `mirror` for all of them.
         async fn renew_copies(
             &self,
             request: tonic::Request<super::RenewCopiesRequest>,

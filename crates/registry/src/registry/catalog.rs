@@ -1,6 +1,10 @@
 //! The catalog as a caller sees it, for front ends that show it in other shapes than the contract.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Mutex, PoisonError},
+    time::Duration,
+};
 
 use async_recursion::async_recursion as boxed;
 use quorate_model::{
@@ -8,7 +12,7 @@ use quorate_model::{
     Permission, ReadableServices, ResolvedInstance, Revision, ServiceAction, ServiceKey, ServiceName,
     keys::{KeyAction, KeyPermission},
 };
-use quorate_state::{LeaseRecord, State};
+use quorate_state::{EffectiveStates, LeaseRecord, State};
 
 use super::{CallerRegistry, Registry};
 use crate::{CatalogFollower, Error, WithHeader, access::Grants, selection::select_instances};
@@ -19,6 +23,8 @@ pub struct ReadableCatalog {
     pub(super) state: Arc<State>,
     grants: Grants,
     readable: ReadableServices,
+    /// The effective states of the services with standby copies that were read, which may need a scan.
+    failovers: Arc<Mutex<BTreeMap<ServiceKey, EffectiveStates>>>,
 }
 
 // === impl Registry ===
@@ -100,6 +106,7 @@ impl ReadableCatalog {
             state,
             grants,
             readable,
+            failovers: Arc::default(),
         }
     }
 
@@ -154,11 +161,16 @@ impl ReadableCatalog {
 
     /// The same regardless of permissions, for an instance that contains attributes of readable ones.
     pub fn referenced_instance(&self, key: &InstanceKey) -> Option<ResolvedInstance> {
-        let instance = self.state.instance(key)?;
-        let standing = self
-            .state
-            .effective_states(&key.service_key())
-            .effective_state(&instance);
+        let service = self.state.service(&key.service_key())?;
+        let instance = Arc::clone(service.get(&key.id)?);
+        let compute = || self.state.effective_states(service.key());
+        let standing = if service.has_standby() {
+            let mut failovers = self.failovers.lock().unwrap_or_else(PoisonError::into_inner);
+            let states = failovers.entry(service.key().clone()).or_insert_with(compute);
+            states.effective_state(&instance)
+        } else {
+            compute().effective_state(&instance)
+        };
         Some(ResolvedInstance { instance, standing })
     }
 

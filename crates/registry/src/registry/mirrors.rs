@@ -3,20 +3,17 @@
 use std::time::Duration;
 
 use quorate_model::{
-    ClusterAction, Consistency, CopyChange, Epoch, FeatureLevel, InstanceKey, MirrorPermission, NamespaceName, Origin,
-    OriginName, Permission, ResolvedInstance, Revision, ServiceKey, ServiceName, limits,
+    ClusterAction, Consistency, CopyChange, Epoch, FeatureLevel, InstanceId, InstanceKey, MirrorPermission,
+    NamespaceName, Origin, OriginName, Permission, ResolvedInstance, Revision, ServiceKey, ServiceName, limits,
 };
 use quorate_state::{Command, CopyWrite, OriginCopies, Outcome, State};
 
 use super::{CallerRegistry, FoundInstances, Shared};
 use crate::{
     Error, Header, WithHeader,
-    access::{Needs, Refusal},
+    access::{Grants, Needs, Refusal},
     route::Retry,
 };
-
-/// The instances that one page of copies covers. That takes about a millisecond, in which the thread serves no others.
-const EXAMINED_MAX: usize = 10_000;
 
 /// The copies of one origin in one namespace.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -104,20 +101,14 @@ impl CallerRegistry {
         let permission = MirrorPermission::InNamespace(origin.clone(), namespace.clone());
         let (view, grants) = (self.authorize_read(permission, Consistency::Linearizable, &deadline)).await?;
         let value = copies_after(&view.state, origin, namespace, after);
-        for copies in value
-            .instances
-            .chunk_by(|one, other| one.key().service == other.key().service)
-        {
-            let permission = MirrorPermission::Service(origin.clone(), copies[0].key().service_key());
-            if !grants.allows_mirror(&permission) {
-                return Err(Refusal::Mirror(permission).into());
-            }
-        }
+        let mut services: Vec<&ServiceName> = value.instances.iter().map(|copy| &copy.key().service).collect();
+        services.dedup();
+        check_services(&grants, origin, namespace, services)?;
         let header = self.header(&view);
         Ok(WithHeader { header, value })
     }
 
-    /// Renews the leases of all copies of an origin in a namespace.
+    /// Renews the leases of all copies of an origin in a namespace. The caller must be allowed to mirror all of them.
     pub async fn renew_copies(
         &self,
         origin: &OriginName,
@@ -127,9 +118,12 @@ impl CallerRegistry {
         let deadline = self.deadline(time_left);
         let permission = MirrorPermission::InNamespace(origin.clone(), namespace.clone());
         // A member that lags behind would omit the newest leases.
-        let (view, _) = (self.authorize_read(permission, Consistency::Linearizable, &deadline)).await?;
-        let leases = view.state.origin(namespace, origin).into_iter();
-        let leases: Vec<_> = leases.flat_map(OriginCopies::leases).map(|id| (id, None)).collect();
+        let (view, grants) = (self.authorize_read(permission, Consistency::Linearizable, &deadline)).await?;
+        let mut leases = Vec::new();
+        if let Some(copies) = view.state.origin(namespace, origin) {
+            check_services(&grants, origin, namespace, copies.services_from(ServiceName::lowest()))?;
+            leases.extend(copies.leases().map(|id| (id, None)));
+        }
         let header = self.header(&view);
         drop(view);
         for chunk in leases.chunks(limits::LEASES_PER_FRAME_MAX) {
@@ -186,6 +180,27 @@ impl Shared {
     }
 }
 
+/// Refuses a caller that may not mirror one of these services.
+fn check_services<'a>(
+    grants: &Grants,
+    origin: &OriginName,
+    namespace: &NamespaceName,
+    services: impl IntoIterator<Item = &'a ServiceName>,
+) -> Result<(), Refusal> {
+    let permission = |service: &ServiceName| MirrorPermission::Service(origin.clone(), service_key(namespace, service));
+    let mut permissions = services.into_iter().map(permission);
+    let missing = permissions.find(|permission| !grants.allows_mirror(permission));
+    missing.map_or(Ok(()), |missing| Err(Refusal::Mirror(missing)))
+}
+
+fn service_key(namespace: &NamespaceName, service: &ServiceName) -> ServiceKey {
+    ServiceKey {
+        namespace: namespace.clone(),
+        service: service.clone(),
+    }
+}
+
+/// A page ends with a copy: the key of another instance must not appear in its token.
 fn copies_after(
     state: &State,
     origin: &OriginName,
@@ -193,27 +208,23 @@ fn copies_after(
     after: Option<&InstanceKey>,
 ) -> FoundInstances {
     let mut found = FoundInstances::default();
-    if !state.has_origin(namespace, origin) {
+    let Some(copies) = state.origin(namespace, origin) else {
         return found;
-    }
-    let first = ServiceKey {
-        namespace: namespace.clone(),
-        service: after.map_or_else(ServiceName::lowest, |key| key.service.clone()),
     };
-    let services = state.services_from(first);
-    let instances = (services.take_while(|service| service.key().namespace == *namespace)).flat_map(|service| {
+    // The ids of copies follow this one, because they begin with it.
+    let prefix: Option<InstanceId> = format!("{origin}.").parse().ok();
+    let first = after.map_or_else(ServiceName::lowest, |key| key.service.clone());
+    let services = copies.services_from(first);
+    for service in services.filter_map(|name| state.service(&service_key(namespace, name))) {
         let after = after.filter(|key| key.service == service.key().service);
-        service.instances_after(after.map(|key| &key.id))
-    });
-    for (examined, instance) in (1..).zip(instances) {
-        if instance.origin().is_some_and(|it| it.name == *origin) {
-            found
-                .instances
-                .push(ResolvedInstance::without_overrides(instance.clone()));
-        }
-        if examined == EXAMINED_MAX || found.instances.len() == limits::PAGE_SIZE_MAX {
-            found.next = Some(instance.key().clone());
-            break;
+        let instances = service.instances_after(after.map(|key| &key.id).or(prefix.as_ref()));
+        let with_prefix = instances.take_while(|instance| origin.is_prefix_of(&instance.key().id));
+        for copy in with_prefix.filter(|instance| instance.origin().is_some()) {
+            found.instances.push(ResolvedInstance::without_overrides(copy.clone()));
+            if found.instances.len() == limits::PAGE_SIZE_MAX {
+                found.next = Some(copy.key().clone());
+                return found;
+            }
         }
     }
     found

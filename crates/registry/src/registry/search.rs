@@ -1,6 +1,6 @@
 //! Reads across services: the namespaces, and searches for instances.
 
-use std::{sync::Arc, time::Duration};
+use std::{cell::LazyCell, rc::Rc, sync::Arc, time::Duration};
 
 use quorate_model::{
     Consistency, InstanceKey, InstanceSearch, NamespaceName, PageRequest, Permission, ReadableServices,
@@ -117,17 +117,18 @@ fn find(
     let examined = services.flat_map(|service| {
         let after = after.filter(|after| after.service == service.key().service);
         let after = after.filter(|after| after.namespace == service.key().namespace);
-        service.instances_after(after.map(|after| &after.id))
+        let states = Rc::new(LazyCell::new(move || state.effective_states(service.key())));
+        let instances = service.instances_after(after.map(|after| &after.id));
+        instances.map(move |instance| (instance, Rc::clone(&states)))
     });
     let (mut found, mut examined) = (FoundInstances::default(), examined.enumerate().peekable());
-    while let Some((before, instance)) = examined.next() {
+    while let Some((before, (instance, states))) = examined.next() {
         let mut addresses = instance.spec().endpoints().iter().map(|endpoint| &endpoint.address);
         if search
             .address
             .as_ref()
             .is_none_or(|wanted| addresses.any(|address| address == wanted))
         {
-            let states = state.effective_states(&instance.key().service_key());
             found.instances.push(ResolvedInstance {
                 standing: states.effective_state(instance),
                 instance: Arc::clone(instance),

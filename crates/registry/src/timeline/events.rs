@@ -155,7 +155,7 @@ fn cause(
         }
         Status::Overridden => {
             // The change does not contain the override, and a later entry may have replaced it.
-            let states = state.effective_states(&instance.key().service_key());
+            let states = state.effective_states_without_failover(&instance.key().service_key());
             let cause = explain(&states, &filter, instance).cause;
             let cause = cause.filter(|cause| cause.rule == ResolveRule::Override && cause.since <= revision);
             let explanation = cause.map_or_else(|| "an override disables it".to_owned(), |cause| cause.explanation);

@@ -7,8 +7,8 @@ use quorate_model::{
 
 use super::{Applied, MutationApplied, update_instance};
 use crate::{
-    CopyWrite, Effect, LeaseRecord, Mutation, MutationOutcome, OriginCopies, Outcome, RegistrationChange, Rejection,
-    State,
+    CopyWrite, Effect, Event, LeaseRecord, Mutation, MutationOutcome, OriginCopies, Outcome, RegistrationChange,
+    Rejection, State,
 };
 
 pub(super) fn apply(state: &mut State, write: &CopyWrite) -> Applied {
@@ -25,11 +25,7 @@ pub(super) fn apply(state: &mut State, write: &CopyWrite) -> Applied {
         };
         let applied = match &change.spec {
             Some(spec) => put(state, write, key, spec, &mut last_lease),
-            None => {
-                let is_own = state.instance(&key).is_some_and(|current| is_of(write, &current));
-                let event = is_own.then(|| state.remove(&key)).flatten();
-                Ok((MutationOutcome::Deregistered { existed: is_own }, event))
-            }
+            None => Ok(remove(state, write, &key)),
         };
         outcomes.push(applied.map(|(outcome, event)| {
             events.extend(event);
@@ -57,6 +53,12 @@ pub(super) fn check_not_a_copy(state: &State, mutation: &Mutation) -> Result<(),
 
 fn is_of(write: &CopyWrite, instance: &Instance) -> bool {
     instance.origin().is_some_and(|origin| origin.name == write.origin.name)
+}
+
+fn remove(state: &mut State, write: &CopyWrite, key: &InstanceKey) -> (MutationOutcome, Option<Event>) {
+    let existed = state.instance(key).is_some_and(|current| is_of(write, &current));
+    let event = existed.then(|| state.remove(key)).flatten();
+    (MutationOutcome::Deregistered { existed }, event)
 }
 
 fn put(

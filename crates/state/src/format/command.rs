@@ -203,10 +203,7 @@ impl From<&Command> for CommandV1 {
             Command::ExpireOverrides => Self::ExpireOverrides,
             Command::SetServiceSettings { service, patch, reset } => settings_v1(service, patch, *reset),
             Command::ClaimMember { id, reserved, nonce } => claim_v1(*id, *reserved, *nonce),
-            Command::LapseLeases { by, leases } => Self::LapseLeases {
-                by: (*by).into(),
-                leases: leases_v1(leases),
-            },
+            Command::LapseLeases { by, leases } => lapse_leases_v1(*by, leases),
             Command::ReviveLeases { by, leases } => Self::ReviveLeases {
                 by: (*by).into(),
                 leases: leases_v1(leases),
@@ -337,6 +334,13 @@ fn parse_bootstrap(cluster_id: u128, epoch: u64, level: u8, enforces_access: boo
         epoch: Epoch::new(epoch),
         level: FeatureLevel::new(level),
         enforces_access,
+    }
+}
+
+fn lapse_leases_v1(by: Leadership, leases: &[(LeaseId, Revision)]) -> CommandV1 {
+    CommandV1::LapseLeases {
+        by: by.into(),
+        leases: leases_v1(leases),
     }
 }
 

@@ -322,14 +322,20 @@ impl State {
         self.overrides.iter_in(namespace, service, after)
     }
 
-    /// The effective states of the instances of a service.
+    /// The effective states of the instances of a service. This may scan a service with standby copies, so call it once
+    /// for all its instances.
     pub fn effective_states(&self, service: &ServiceKey) -> EffectiveStates {
-        let overrides = self.overrides.of_service(service);
-        let states = EffectiveStates::new(overrides, self.guards.of_service(service), self.log_time);
+        let states = self.effective_states_without_failover(service);
         match self.has_standby().then(|| self.catalog.service(service)).flatten() {
             Some(service) => states.with_failover(service),
             None => states,
         }
+    }
+
+    /// The same as if all standby copies were needed, and replaced no other instance. Scans nothing.
+    pub fn effective_states_without_failover(&self, service: &ServiceKey) -> EffectiveStates {
+        let overrides = self.overrides.of_service(service);
+        EffectiveStates::new(overrides, self.guards.of_service(service), self.log_time)
     }
 
     /// Whether any service has standby copies.

@@ -58,12 +58,8 @@ fn resolved(node: &Node) -> Vec<String> {
 }
 
 fn is_invalid(outcome: &Outcome) -> bool {
-    let rejection = match outcome {
-        Outcome::Batch(items) => items[0].as_ref().err(),
-        _ => None,
-    };
     matches!(outcome, Outcome::Rejected(Rejection::Invalid { .. }))
-        || matches!(rejection, Some(Rejection::Invalid { .. }))
+        || matches!(outcome, Outcome::Batch(items) if matches!(items[..], [Err(Rejection::Invalid { .. })]))
 }
 
 #[test]
