@@ -8,6 +8,7 @@ mod consul_keys;
 mod dns_clients;
 mod from_creation;
 mod matrix;
+mod mirrors;
 mod revoked;
 mod rights;
 pub(crate) mod setup;
