@@ -95,6 +95,8 @@ pub(crate) fn query_headers(index: Revision, header: &Header, options: ReadOptio
         // Clients treat 0 as an error.
         (INDEX, index.get().max(1).to_string()),
         ("x-consul-effective-consistency", consistency.to_owned()),
+        // By this header, a mirror recognizes that the API is not that of Consul.
+        ("x-quorate-cluster-id", header.cluster_id.to_string()),
     ];
     let leader = leader_headers(header.leader.is_some(), age_ms);
     (headers, leader, options.is_cached.then_some([("x-cache", "MISS")]))

@@ -6,6 +6,7 @@ use std::{
     rc::Rc,
 };
 
+use quorate_consul_mapping::{discovery::MEMBERS_SERVICE, names};
 use quorate_model::{InstanceId, InstanceSpec, Origin, ServiceName, Weight};
 
 use crate::{Registry, Side, consul};
@@ -45,6 +46,12 @@ impl Format {
     pub(crate) fn item(&self, key: &Key, source: &InstanceSpec, weight: Weight) -> Item {
         let spec = self.origin.copy_spec(source, weight).map_err(|it| it.to_string())?;
         let hash = if self.is_consul {
+            if names::decode(key.0.as_str()).eq_ignore_ascii_case(MEMBERS_SERVICE) {
+                return Err("Consul uses this service name for its servers".to_owned());
+            }
+            if weight.get() == 0 {
+                return Err("its weight is 0, which Consul cannot store".to_owned());
+            }
             consul::Service::of_copy(&self.origin.name, key, &spec).hash()
         } else {
             spec_hash(&spec, self.origin.standby)
@@ -64,4 +71,38 @@ pub(crate) fn hash(value: &impl Hash) -> u64 {
     let mut hasher = DefaultHasher::new();
     value.hash(&mut hasher);
     hasher.finish()
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_model::{Endpoint, SpecParts};
+
+    use super::*;
+
+    #[test]
+    fn service_consul_and_weight_zero_are_skipped_only_for_consul() {
+        let endpoint = Endpoint {
+            address: "10.0.0.1".parse().unwrap(),
+            port: "80".parse().unwrap(),
+            protocol: None,
+        };
+        let spec = InstanceSpec::new(SpecParts::new(endpoint.into())).unwrap();
+        for (name, weight, fits_consul) in [
+            ("web", 1, true),
+            ("web", 0, false),
+            ("consul", 1, false),
+            ("Consul", 1, false),
+        ] {
+            let key = (consul::service_name(name), "a".parse().unwrap());
+            for is_consul in [false, true] {
+                let origin = Origin::new("new".parse().unwrap(), false);
+                let item = Format { origin, is_consul }.item(&key, &spec, Weight::new(weight));
+                assert_eq!(
+                    item.is_ok(),
+                    fits_consul || !is_consul,
+                    "{name} with the weight {weight}"
+                );
+            }
+        }
+    }
 }

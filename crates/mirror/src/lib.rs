@@ -88,7 +88,11 @@ pub async fn remove(target: Side, options: Options) -> Result<(), Error> {
     for namespace in &options.namespaces {
         let count = Target::new(&side, namespace, &options.origin)?.remove_all().await?;
         let name = &options.origin.name;
-        (options.print)(&format!("mirror {name}: removed {count} copies in {namespace}"));
+        let target = &side.name;
+        (options.print)(&match count {
+            0 => format!("mirror {name}: {target} has no copies of this name in {namespace}"),
+            _ => format!("mirror {name}: removed {count} copies in {namespace} from {target}"),
+        });
     }
     Ok(())
 }

@@ -8,6 +8,9 @@ use quorate_model::{MemberAddress, NamespaceName, Origin};
 /// Each namespace needs subscriptions at the source, and a client has at most 1,000.
 pub const NAMESPACES_MAX: usize = 64;
 
+/// The advice of a member for a request without a token. The variable does not apply to the remote side.
+const TOKEN_ADVICE: &str = ": send one as `authorization: Bearer …`, or set QUORATE_TOKEN_FILE";
+
 /// The settings that concern both sides.
 #[derive(Debug, Clone)]
 pub struct Options {
@@ -97,12 +100,20 @@ impl Side {
     }
 
     pub(crate) fn denied(&self, problem: impl Display) -> Error {
+        let problem = problem.to_string().replace(TOKEN_ADVICE, "");
         self.failed(format_args!("{problem}; check the token of {}", self.token_flag))
     }
 
     pub(crate) fn unavailable(&self, problem: impl Display) -> Error {
         let Self { name, tls_flags, .. } = self;
-        let message = format!("{name}: {problem}; check that it runs, its address, and {tls_flags}");
+        let problem = problem.to_string();
+        let check = if problem.ends_with('?') { " Check" } else { "; check" };
+        let hint = if problem.contains("does not respond with HTTP/2") {
+            "; if it is Consul, give --from or --to its address as consul://HOST:PORT"
+        } else {
+            ""
+        };
+        let message = format!("{name}: {problem}{check} that it runs, its address, and {tls_flags}{hint}");
         Error::new(ErrorKind::Unavailable, message)
     }
 
@@ -118,5 +129,41 @@ impl Side {
             _ if error.is_retryable() => self.unavailable(error),
             _ => self.failed(error),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    impl Side {
+        /// A side that is never contacted.
+        pub(crate) fn for_tests() -> (Self, ConsulOptions) {
+            let options = ConsulOptions {
+                address: "127.0.0.1:1".parse().unwrap(),
+                uses_tls: false,
+                ca_file: None,
+                identity: None,
+                token_file: None,
+                timeout: Duration::ZERO,
+            };
+            let side = Self {
+                registry: Registry::Consul(Box::new(options.clone())),
+                name: "the target".to_owned(),
+                token_flag: "--token-file",
+                tls_flags: "--tls",
+            };
+            (side, options)
+        }
+    }
+
+    #[test]
+    fn advice_for_an_unavailable_side_fits_the_problem() {
+        let message = |problem: &str| Side::for_tests().0.unavailable(problem).message;
+        assert_eq!(
+            message("is it up?"),
+            "the target: is it up? Check that it runs, its address, and --tls"
+        );
+        assert!(message("the server does not respond with HTTP/2").ends_with("consul://HOST:PORT"));
     }
 }

@@ -22,6 +22,8 @@ pub(crate) enum Source {
 /// The first event with instances is [`All`](Self::All).
 #[derive(Debug)]
 pub(crate) enum Event {
+    /// The services of Quorate before the first watch, including those without an available instance.
+    Listed(Vec<ServiceName>),
     /// The whole state, for a full comparison.
     All(Items),
     /// The whole state of some services.
@@ -55,7 +57,10 @@ impl Source {
                 let id = source.check().await?;
                 Ok((Self::Quorate(Box::new(source)), Some(id)))
             }
-            Registry::Consul(options) => Ok((Self::Consul(ConsulSource::open(side, options, format).await?), None)),
+            Registry::Consul(options) => {
+                let (source, id) = ConsulSource::open(side, options, format).await?;
+                Ok((Self::Consul(source), id))
+            }
         }
     }
 

@@ -260,15 +260,18 @@ impl Table {
     }
 
     /// Records the hashes of the target's copies, or that the list has failed. Refused puts are then tried again.
-    pub(crate) fn finish_list(&mut self, listed: Option<BTreeMap<Key, u64>>) {
+    /// Returns the number of copies that need a repair.
+    pub(crate) fn finish_list(&mut self, listed: Option<BTreeMap<Key, u64>>) -> usize {
         let written = self.written_during_list.take().unwrap_or_default();
-        let Some(mut listed) = listed else { return };
-        let mut changed = Vec::new();
+        let Some(mut listed) = listed else { return 0 };
+        let (mut changed, mut repairs) = (Vec::new(), 0);
         for (key, entry) in &mut self.entries {
             let stored = listed.remove(key).map_or(Stored::Absent, Stored::Hash);
             if entry.stored != Stored::Unknown && (entry.stored != stored || entry.is_refused) && !written.contains(key)
             {
+                let differs = entry.stored != stored;
                 (entry.stored, entry.is_refused) = (stored, false);
+                repairs += usize::from(differs && entry.needs_write() && !self.withheld.contains(key));
                 changed.push(key.clone());
             }
         }
@@ -278,11 +281,17 @@ impl Table {
             if is_stopped {
                 self.withheld.insert(key.clone());
             }
+            repairs += usize::from(!is_stopped);
             changed.push(key);
         }
         for key in &changed {
             self.reconcile(key);
         }
+        repairs
+    }
+
+    pub(crate) fn has_copies(&self, service: &ServiceName) -> bool {
+        self.of_service(service).next().is_some()
     }
 
     pub(crate) fn is_dirty(&self) -> bool {

@@ -4,7 +4,7 @@ mod consul;
 
 use std::{collections::BTreeMap, rc::Rc};
 
-use quorate_client::{Client, Header};
+use quorate_client::{Client, Header, Reason};
 use quorate_model::{CopyChange, NamespaceName, Origin, Propagate, ServiceName, limits::COPIES_PER_WRITE_MAX};
 use tokio::task::yield_now;
 
@@ -103,14 +103,24 @@ impl Target {
     }
 
     /// Waits briefly, and returns whether all members and watchers of a service have reached a revision.
-    pub(crate) async fn has_propagated(&self, service: &ServiceName, written: &Header) -> Result<bool, Error> {
+    /// With `is_optional`, a service that the token may not mirror counts as propagated.
+    pub(crate) async fn has_propagated(
+        &self,
+        service: &ServiceName,
+        written: &Header,
+        is_optional: bool,
+    ) -> Result<bool, Error> {
         let Self::Quorate(target) = self else { return Ok(true) };
         let wait = Propagate::from_ms(BARRIER_WAIT_MS).expect("the wait is within the limits");
         let response = target
             .client
             .await_copies(&target.origin.name, service, written, wait)
             .await;
-        Ok(response.map_err(|error| target.side.error(&error))?.value.is_complete())
+        match response {
+            Ok(response) => Ok(response.value.is_complete()),
+            Err(error) if is_optional && error.reason() == Some(Reason::PermissionDenied) => Ok(true),
+            Err(error) => Err(target.side.error(&error)),
+        }
     }
 
     /// Returns the number of removed copies.

@@ -3,7 +3,12 @@
 
 mod report;
 
-use std::{collections::VecDeque, iter, rc::Rc, time::Duration};
+use std::{
+    collections::{BTreeSet, VecDeque},
+    iter,
+    rc::Rc,
+    time::Duration,
+};
 
 use futures::{FutureExt as _, StreamExt as _, future::LocalBoxFuture, stream::FuturesUnordered};
 use quorate_client::Header;
@@ -62,6 +67,8 @@ pub(crate) struct Worker<'a> {
     /// The markers that wait for a write: at most one for the running write, and one for the next.
     markers: VecDeque<Marker>,
     acks: Acks<Checkpoint, Rc<Header>>,
+    /// The services without copies that are awaited since the start. The token may lack the rule for them.
+    optional: BTreeSet<ServiceName>,
     /// The newest revision of the target. Absent for Consul.
     header: Option<Rc<Header>>,
     /// Limits the barriers of all workers.
@@ -154,6 +161,7 @@ impl<'a> Worker<'a> {
             completed: 0,
             markers: VecDeque::new(),
             acks: Acks::new(),
+            optional: BTreeSet::new(),
             header: listing.header.map(Rc::new),
             slots,
             source_error: None,
@@ -195,6 +203,15 @@ impl<'a> Worker<'a> {
 
     fn observe(&mut self, event: Event) {
         match event {
+            // The previous process may have removed the last copy of a service.
+            Event::Listed(services) => {
+                for service in services {
+                    if self.header.is_some() && !self.table.has_copies(&service) {
+                        self.acks.add_write(&service, 0);
+                        self.optional.insert(service);
+                    }
+                }
+            }
             Event::All(items) => {
                 self.table.compare(items, self.options.allows_removal);
                 self.has_compared = true;
@@ -266,6 +283,7 @@ impl<'a> Worker<'a> {
     fn await_propagation(&mut self, service: &ServiceName, write: u64) {
         if self.header.is_some() && self.source.quorate().is_some() {
             self.acks.add_write(service, write);
+            self.optional.remove(service);
         }
     }
 
@@ -280,9 +298,10 @@ impl<'a> Worker<'a> {
         let Some(newest) = &self.header else { return };
         while let Some((service, header)) = self.acks.start_barrier(newest) {
             let (target, slots) = (Rc::clone(&self.target), Rc::clone(&self.slots));
+            let is_optional = self.optional.contains(&service);
             let job = async move {
                 let (slot, started) = (slots.acquire().await, Instant::now());
-                let result = target.has_propagated(&service, &header).await;
+                let result = target.has_propagated(&service, &header, is_optional).await;
                 drop(slot);
                 if !matches!(result, Ok(true)) {
                     sleep_until(started + BARRIER_PACE).await;
@@ -323,7 +342,12 @@ impl<'a> Worker<'a> {
                 self.list
                     .finish(result.as_ref().err().cloned(), LIST_INTERVAL, self.status);
                 let (header, copies) = result.map_or((None, None), |it| (it.header, Some(it.copies)));
-                self.table.finish_list(copies);
+                let repairs = self.table.finish_list(copies);
+                if repairs > 0 {
+                    self.report.detail(format_args!(
+                        "repairing {repairs} copies that are missing at the target, or were changed by others"
+                    ));
+                }
                 self.set_header(header);
             }
             Done::Renewal(result) => {
@@ -370,6 +394,7 @@ impl<'a> Worker<'a> {
         let Some(source) = self.source.quorate() else { return };
         if self.acks.finish_barrier(service, barrier) == Hold::Release {
             source.release(service);
+            self.optional.remove(service);
         } else if source.hold(service) {
             let cause = result.as_ref().err().map(|error| error.message.as_str());
             let cause = cause.unwrap_or("a member or a watcher of the target lags");
@@ -394,7 +419,8 @@ impl<'a> Worker<'a> {
         self.status.is_current.set(matches!(state, State::Current));
         self.status.skipped.set(self.table.skipped());
         self.status.withheld.set(self.table.withheld());
-        self.report.set_state(state, || self.table.count_copies());
+        self.report
+            .set_state(state, self.table.skipped(), || self.table.count_copies());
         for note in self.table.take_notes() {
             self.report.detail(note);
         }

@@ -14,7 +14,7 @@ use quorate_tests::{
 use rustix::process::Signal;
 use serde_json::Value;
 
-use crate::json_api::client::HttpApi;
+use crate::{consul, json_api::client::HttpApi};
 
 /// A cluster with TLS that enforces access.
 struct Secured {
@@ -39,12 +39,16 @@ fn pull(source: &Cluster, target: &Cluster) -> String {
 
 /// Starts a mirror, and waits until it reports this number of current copies.
 async fn start(target: &Cluster, name: &str, line: &str, copies: usize) -> Process {
+    let expected = format!("mirror east: {copies} copies in default are current\n");
+    start_with_output(target, name, line, &expected).await
+}
+
+async fn start_with_output(target: &Cluster, name: &str, line: &str, expected: &str) -> Process {
     let mirror = Process::start(target.files(), name, words(line));
     eventually(SETTLED_WITHIN, "the first comparison is complete", async || {
         ensure(mirror.output().ends_with('\n'), mirror.log())
     })
     .await;
-    let expected = format!("mirror east: {copies} copies in default are current\n");
     assert_eq!(mirror.output(), expected);
     mirror
 }
@@ -207,7 +211,16 @@ async fn mirror_copies_changes_restarts_without_writes_and_removes_its_copies() 
     stop(mirror).await;
 
     let removed = target.run_ok(&["mirror", "run", "east", "--remove"]).await;
-    assert_eq!(removed, "mirror east: removed 1 copies in default\n");
+    let side = format!("the target (--endpoints {})", address(&target));
+    assert_eq!(
+        removed,
+        format!("mirror east: removed 1 copies in default from {side}\n")
+    );
+    let removed = target.run_ok(&["mirror", "run", "east", "--remove"]).await;
+    assert_eq!(
+        removed,
+        format!("mirror east: {side} has no copies of this name in default\n")
+    );
     assert_eq!(instances(&to).await, "web/local:80");
 }
 
@@ -247,9 +260,14 @@ async fn wrong_address_certificate_token_or_cluster_ends_the_start_with_its_side
         (format!("{from} --remote-ca={own_ca}"), 1, "--remote-token-file"),
         (source.remote("foreign"), 1, "--remote-token-file"),
         (source.remote("blind"), 1, "--remote-token-file"),
+        (source.remote("blind"), 1, "no service in default"),
     ] {
         let failed = run_mirror(&format!("--from {remote} {local}")).await.exited_with(code);
         failed.assert_stderr_line(&["the source (--from ", cause]);
+        assert!(
+            !failed.stderr.contains("QUORATE_TOKEN_FILE") && !failed.stderr.contains("?;"),
+            "{failed:?}"
+        );
     }
     let failed = run_mirror(&format!("--from {good} {}", target.local("plain"))).await;
     failed
@@ -271,7 +289,8 @@ async fn push_with_tls_and_tokens_skips_the_services_without_a_mirror_rule() {
     let loopback = Loopback::claim();
     let (listener, to, local) = (loopback.port(9000), target.remote("narrow"), source.local("reader"));
     let line = format!("mirror run east --to {to} {local} --listen={listener}");
-    let mirror = start(&target.cluster, "mirror", &line, 1).await;
+    let expected = "mirror east: 1 copies in default are current; skipped instances: 1\n";
+    let mirror = start_with_output(&target.cluster, "mirror", &line, expected).await;
 
     assert_eq!(instances(&target.admin).await, "web/east.1:80");
     assert!(mirror.log().contains("skipped db/east.1"), "{}", mirror.log());
@@ -279,6 +298,12 @@ async fn push_with_tls_and_tokens_skips_the_services_without_a_mirror_rule() {
         wait_for_metric(listener, name, value).await;
     }
     assert_eq!(HttpApi::at(listener).get("/readyz").await.status, 200);
+    source.administer(&["drain", "db", "--id=1", "--wait"]).await;
+    assert_eq!(
+        metric(listener, "failures_total").await,
+        0,
+        "the denied barrier is no failure"
+    );
 
     source.cluster.kill_all();
     wait_for_metric(listener, "current", 0).await;
@@ -332,7 +357,7 @@ async fn frozen_watcher_at_the_target_blocks_only_the_drains_of_its_service() {
     for instance in ["db/1", "web/1"] {
         register(&source.client(), instance, 80).await;
     }
-    let _mirror = start(&target, "mirror", &pull(&source, &target), 2).await;
+    let mirror = start(&target, "mirror", &pull(&source, &target), 2).await;
     let watch = target.client().watch(&service("db"), Filter::default());
     let mut frozen = watch.acknowledge_by_hand().open();
     assert!(matches!(frozen.next().await.unwrap(), WatchEvent::Reset { .. }));
@@ -345,7 +370,28 @@ async fn frozen_watcher_at_the_target_blocks_only_the_drains_of_its_service() {
     assert_eq!(instances(&target.client()).await, "");
     source.run(&drain_db).await.exited_with(4);
 
+    stop(mirror).await;
+    let _mirror = start(&target, "restarted", &pull(&source, &target), 0).await;
+    source.run(&drain_db).await.exited_with(4);
+
     // The drain waits already when the watcher ends, or finds no laggard.
     let drain = source.run_ok(&["drain", "db", "--id=1", "--wait"]);
     tokio::join!(drain, frozen.close());
+}
+
+#[tokio::test]
+#[ignore = "long: mirrors"]
+async fn consul_api_of_quorate_is_refused_as_a_target_and_as_the_source_of_its_own_cluster() {
+    let (cluster, other) = tokio::join!(Box::pin(consul::start(1, "")), Cluster::start(1));
+    register(&cluster.client(), "web/1", 80).await;
+    let api = consul::address(&cluster, 1);
+    for (flag, local, cause) in [
+        ("--from", &cluster, "the same cluster"),
+        ("--to", &cluster, "without consul://"),
+        ("--to", &other, "without consul://"),
+    ] {
+        let failed = run_mirror(&format!("{flag} consul://{api} --endpoints={}", address(local))).await;
+        failed.exited_with(1).assert_stderr_line(&[flag, cause]);
+    }
+    assert_eq!(instances(&cluster.client()).await, "web/1:80");
 }

@@ -1,6 +1,14 @@
 //! Requests to Consul, over a pool of HTTP/1.1 connections.
 
-use std::{cell::RefCell, error::Error as StdError, io, pin::Pin, rc::Rc, sync::Arc, time::Duration};
+use std::{
+    cell::{Cell, RefCell},
+    error::Error as StdError,
+    io,
+    pin::Pin,
+    rc::Rc,
+    sync::Arc,
+    time::Duration,
+};
 
 use futures::FutureExt as _;
 use http::{HeaderValue, Method, Request, StatusCode, header::HOST};
@@ -10,6 +18,7 @@ use hyper_util::rt::TokioIo;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use quorate_client::{BoxIo, Connector as _, TcpConnector};
 use quorate_files::{display_path, read_text};
+use quorate_model::ClusterId;
 use quorate_tls::{ClientConfig, Identity, Roots, ServerName, TlsError};
 use serde::de::DeserializeOwned;
 use tokio::{task::unconstrained, time::timeout};
@@ -32,6 +41,8 @@ type BoxError = Box<dyn StdError + Send + Sync>;
 
 pub(crate) struct Api {
     pub(crate) side: Rc<Side>,
+    /// Present if the last read was served by the Consul API of Quorate.
+    pub(crate) cluster_id: Cell<Option<ClusterId>>,
     options: ConsulOptions,
     /// At most as many as there were concurrent requests.
     idle: RefCell<Vec<Connection>>,
@@ -54,6 +65,7 @@ struct Connection {
 struct Response {
     status: StatusCode,
     index: Option<u64>,
+    cluster_id: Option<ClusterId>,
     body: Bytes,
 }
 
@@ -77,6 +89,7 @@ impl Api {
     pub(crate) fn new(side: &Rc<Side>, options: &ConsulOptions) -> Result<Self, Error> {
         let api = Self {
             side: Rc::clone(side),
+            cluster_id: Cell::default(),
             options: options.clone(),
             idle: RefCell::default(),
         };
@@ -99,6 +112,7 @@ impl Api {
         };
         let uri = format!("{path}?consistent{blocking}");
         let response = self.send(Method::GET, &uri, "", wait + TRANSFER_TIME).await?;
+        self.cluster_id.set(response.cluster_id);
         let invalid = |problem: &str| {
             let advice = "check that the address is that of Consul's HTTP API";
             self.side
@@ -236,10 +250,11 @@ impl Connection {
         let mut exchange = Box::pin(async {
             sender.ready().await?;
             let (head, body) = sender.send_request(request).await?.into_parts();
-            let index = head.headers.get("x-consul-index");
+            let text = |name: &str| head.headers.get(name)?.to_str().ok();
             Ok::<_, BoxError>(Response {
                 status: head.status,
-                index: index.and_then(|index| index.to_str().ok()?.parse().ok()),
+                index: text("x-consul-index").and_then(|it| it.parse().ok()),
+                cluster_id: text("x-quorate-cluster-id").and_then(|it| it.parse().ok()),
                 body: Limited::new(body, RESPONSE_LEN_MAX).collect().await?.to_bytes(),
             })
         });

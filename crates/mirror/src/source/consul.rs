@@ -9,7 +9,7 @@ use std::{
 
 use futures::{FutureExt as _, StreamExt as _, future::LocalBoxFuture, future::join3, stream};
 use quorate_consul_mapping::discovery::MEMBERS_SERVICE;
-use quorate_model::ServiceName;
+use quorate_model::{ClusterId, ServiceName};
 use serde::de::{DeserializeOwned, IgnoredAny};
 use tokio::{
     sync::{mpsc, watch},
@@ -93,7 +93,12 @@ type Round = Vec<(String, Version, Items)>;
 // === impl ConsulSource ===
 
 impl ConsulSource {
-    pub(super) async fn open(side: &Rc<Side>, options: &ConsulOptions, format: Format) -> Result<Self, Error> {
+    /// Also returns the id of the cluster, if the API is that of Quorate.
+    pub(super) async fn open(
+        side: &Rc<Side>,
+        options: &ConsulOptions,
+        format: Format,
+    ) -> Result<(Self, Option<ClusterId>), Error> {
         let api = Rc::new(Api::new(side, options)?);
         let (index, names) = api.get(CATALOG_PATH, None).await.map_err(|it| it.error)?;
         let catalog = Catalog::new(&api, index, names)?;
@@ -106,6 +111,7 @@ impl ConsulSource {
         if !has_instances {
             return Err(side.denied(NO_INSTANCES));
         }
+        let cluster_id = api.cluster_id.get();
         let (sender, events) = mpsc::channel(1);
         let reader = Reader {
             api: Rc::clone(&api),
@@ -127,7 +133,7 @@ impl ConsulSource {
             join3(Box::pin(read), Box::pin(catalog), Box::pin(health)).await;
         };
         let task = task.boxed_local();
-        Ok(Self { task, events })
+        Ok((Self { task, events }, cluster_id))
     }
 
     pub(super) async fn next(&mut self) -> Event {
@@ -178,6 +184,10 @@ fn summarize(checks: &[Check]) -> Health {
 // === impl Catalog ===
 
 impl Catalog {
+    #[expect(
+        clippy::zero_sized_map_values,
+        reason = "Consul sends an object, and only its keys matter"
+    )]
     fn new(api: &Api, index: u64, names: BTreeMap<String, IgnoredAny>) -> Result<Self, Error> {
         if names.is_empty() {
             return Err(api.side.denied(NO_SERVICES));

@@ -76,6 +76,7 @@ enum Access {
 struct Start {
     access: Access,
     gate: Gate,
+    services: Vec<ServiceName>,
 }
 
 /// Decides whether the state of a watch is current. A member without a quorum still sends its state, and markers.
@@ -130,7 +131,9 @@ impl Cluster {
         Err(self.side.denied(match (status.token_problem, status.token) {
             (Some(problem), _) => format!("access denied: {problem}"),
             (None, None) => "access denied: the cluster requires a token".to_owned(),
-            (None, Some(_)) => format!("the token may read no service; it needs a rule such as `read {namespace}/*`"),
+            (None, Some(_)) => {
+                format!("the token may read no service in {namespace}; it needs a rule such as `read {namespace}/*`")
+            }
         }))
     }
 
@@ -147,13 +150,14 @@ impl Cluster {
             sleep(RULES_INTERVAL).await;
         };
         let (client, started) = (self.client.with_consistency(Consistency::Linearizable), Instant::now());
-        let header = client.list_services().await.map_err(|it| self.side.error(&it))?.header;
-        let (epoch, revision) = (header.epoch, header.revision);
+        let listed = client.list_services().await.map_err(|it| self.side.error(&it))?;
+        let (epoch, revision) = (listed.header.epoch, listed.header.revision);
+        let services = listed.value.into_iter().map(|it| it.name).collect();
         let gate = Gate {
             required: Some(WatchPosition { epoch, revision }),
             current_at: Some(started),
         };
-        Ok(Start { access, gate })
+        Ok(Start { access, gate, services })
     }
 }
 
@@ -205,10 +209,7 @@ impl QuorateSource {
             }
             let event = tokio::select! {
                 start = &mut self.opening => match start {
-                    Ok(start) => {
-                        self.open(start);
-                        None
-                    }
+                    Ok(start) => self.open(start),
                     Err(error) => Some(self.fail(error)),
                 },
                 event = next_event(self.watcher.as_mut()) => match event {
@@ -236,7 +237,7 @@ impl QuorateSource {
         Event::Failed(error)
     }
 
-    fn open(&mut self, start: Start) {
+    fn open(&mut self, start: Start) -> Option<Event> {
         let watch = self.cluster.client.watch_namespace(filter());
         let previous = self.watcher.replace(watch.acknowledge_by_hand().open());
         self.replaced = self.replaced.take().or(previous);
@@ -244,6 +245,7 @@ impl QuorateSource {
         self.gate = start.gate;
         let cluster = self.cluster.clone();
         self.opening = cluster.prepare_watch(Some(start.access), RULES_INTERVAL).boxed_local();
+        (self.generation == 1).then_some(Event::Listed(start.services))
     }
 
     fn apply(&mut self, event: WatchEvent) -> Option<Event> {

@@ -23,8 +23,8 @@ fn items(keys: &str) -> Items {
     keys.split_whitespace().map(|it| (key(it), Ok(copy(1)))).collect()
 }
 
-fn list(table: &mut Table, keys: &str) {
-    table.finish_list(Some(keys.split_whitespace().map(|it| (key(it), 1)).collect()));
+fn list(table: &mut Table, keys: &str) -> usize {
+    table.finish_list(Some(keys.split_whitespace().map(|it| (key(it), 1)).collect()))
 }
 
 /// The table after the first comparison.
@@ -85,7 +85,7 @@ fn refused_update_removes_the_copy_and_is_retried_after_a_list() {
     assert_eq!(write_with(&mut table, &Outcome::Refused("no".into())), "+a/1 +a/2");
     assert_eq!(write(&mut table), "-a/1");
     assert_eq!(table.take_notes(), ["skipped a/1: no", "skipped a/2: no"]);
-    list(&mut table, "");
+    assert_eq!(list(&mut table, ""), 0, "a retry is no repair");
     assert_eq!(table.skipped(), 2);
     assert_eq!(write(&mut table), "+a/1 +a/2");
     assert_eq!(table.skipped(), 0);
@@ -107,7 +107,7 @@ fn list_repairs_the_target_but_ignores_concurrent_writes() {
     table.set(&key("a/2"), None);
     table.set(&key("a/3"), Some(Ok(copy(1))));
     assert_eq!(write(&mut table), "+a/3 -a/2");
-    list(&mut table, "a/2 a/4");
+    assert_eq!(list(&mut table, "a/2 a/4"), 2);
     assert_eq!(write(&mut table), "+a/1 -a/4");
 }
 

@@ -48,7 +48,7 @@ impl Report {
     }
 
     /// `count_copies` is only called for a message.
-    pub(super) fn set_state(&mut self, state: State<'_>, count_copies: impl FnOnce() -> usize) {
+    pub(super) fn set_state(&mut self, state: State<'_>, skipped: usize, count_copies: impl FnOnce() -> usize) {
         let id = match state {
             State::Stopped(_) => ("stopped", None),
             State::SourceFailed(error) => ("source", Some(error.kind)),
@@ -75,7 +75,11 @@ impl Report {
             State::Current => {
                 self.has_been_current = true;
                 let (name, count, namespace) = (&self.options.origin.name, count_copies(), &self.namespace);
-                (self.options.print)(&format!("mirror {name}: {count} copies in {namespace} are current"));
+                let line = format!("mirror {name}: {count} copies in {namespace} are current");
+                (self.options.print)(&match skipped {
+                    0 => line,
+                    _ => format!("{line}; skipped instances: {skipped}"),
+                });
             }
         }
     }
