@@ -18,6 +18,7 @@ const OPERATOR: &str = "quorate.cluster.v1.Operator";
 const ACCESS: &str = "quorate.cluster.v1.Access";
 const GOVERNANCE: &str = "quorate.cluster.v1.Governance";
 const XDS: &str = "quorate.cluster.v1.Xds";
+const MIRRORS: &str = "quorate.cluster.v1.Mirrors";
 
 /// Calls one version of the reflection service. Both versions have the same messages, in different packages.
 macro_rules! listed_services {
@@ -83,6 +84,7 @@ async fn reflection_lists_the_services_in_both_versions() {
                 ACCESS,
                 CLUSTER,
                 GOVERNANCE,
+                MIRRORS,
                 OPERATOR,
                 XDS,
                 KEYS,
@@ -100,7 +102,7 @@ async fn reflection_lists_the_services_in_both_versions() {
 async fn member_is_serving_only_while_it_is_ready() {
     let cluster = Cluster::start(3).await;
     for service in [
-        "", REGISTRY, LEASES, WATCHES, KEYS, LOCKS, CLUSTER, OPERATOR, ACCESS, GOVERNANCE, XDS,
+        "", REGISTRY, LEASES, WATCHES, KEYS, LOCKS, CLUSTER, OPERATOR, ACCESS, GOVERNANCE, MIRRORS, XDS,
     ] {
         assert_eq!(
             health(cluster.member(1), service).await,

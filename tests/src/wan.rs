@@ -67,7 +67,7 @@ impl Wan {
 
     /// Cuts the first member of a site off from the other ones, until [`heal`](Self::heal).
     pub fn isolate_first_member(&self, site: &Site) {
-        let (first, others) = (*site.hosts.start(), Vec::from_iter(site.hosts.clone().skip(1)));
+        let (first, others) = (*site.hosts.start(), site.hosts.clone().skip(1).collect::<Vec<_>>());
         self.network.deafen(first, &others);
         self.network.mute(first, &others);
     }
@@ -118,7 +118,10 @@ impl Site {
     /// The client addresses of its members, separated by commas.
     pub fn endpoints(&self) -> String {
         let addresses = self.cluster.present().map(|member| member.addresses().client);
-        Vec::from_iter(addresses.map(|address| address.to_string())).join(",")
+        addresses
+            .map(|address| address.to_string())
+            .collect::<Vec<_>>()
+            .join(",")
     }
 
     /// The address of the Consul API of its first member.

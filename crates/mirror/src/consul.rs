@@ -2,8 +2,10 @@
 
 mod api;
 mod entities;
+mod target;
 
 pub(crate) use self::{
     api::{Api, Failure, REQUESTS_MAX, health_path},
     entities::{Check, Entry, Node, Service, service_name, skipped},
+    target::ConsulTarget,
 };

@@ -1,16 +1,14 @@
 //! The registry to which a worker writes.
 
-mod consul;
-
 use std::{collections::BTreeMap, rc::Rc};
 
 use quorate_client::{Client, Header, Reason};
 use quorate_model::{CopyChange, NamespaceName, Origin, Propagate, ServiceName, limits::COPIES_PER_WRITE_MAX};
 use tokio::task::yield_now;
 
-use self::consul::ConsulTarget;
 use crate::{
     Error, Registry, Side,
+    consul::ConsulTarget,
     copy::{Key, spec_hash},
     table::{Change, Outcome},
 };

@@ -84,11 +84,11 @@ async fn role_keeps_its_mirror_rules_until_they_are_removed() {
         let line = [&["role", "set", "east"], arguments].concat();
         cluster.run(&line).await.exited_with(code);
         let listed = output(&cluster, "role list").await;
-        let role = listed["roles"]
+        let found = listed["roles"]
             .as_array()
             .unwrap()
             .iter()
             .find(|it| it["name"] == "east");
-        assert_eq!(role.unwrap()["mirrorRules"], expected, "{arguments:?}");
+        assert_eq!(found.unwrap()["mirrorRules"], expected, "{arguments:?}");
     }
 }

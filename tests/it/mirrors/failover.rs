@@ -50,7 +50,7 @@ async fn ports_in_consul_api(site: &Site) -> BTreeSet<u16> {
 async fn wait_for_all_apis(site: &Site, view: &mut View, envoy: &Caller, expected: &Ids, ports: Range<u16>) {
     view.wait_for(expected).await;
     assert_eq!(resolve(site, "web").await, *expected);
-    let ports = BTreeSet::from_iter(ports);
+    let ports: BTreeSet<_> = ports.collect();
     eventually(SETTLED_WITHIN, "DNS and the Consul API follow", async || {
         let found = [ports_in_dns(site).await, ports_in_consul_api(site).await];
         ensure(found.iter().all(|found| *found == ports), format!("{found:?}"))

@@ -8,11 +8,11 @@ use quorate_model::OriginName;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::Listing;
 use crate::{
     ConsulOptions, Error, Side,
     consul::{Api, Failure, Node, REQUESTS_MAX, Service},
     table::{Change, Outcome},
+    target::Listing,
 };
 
 const REGISTER_PATH: &str = "/v1/catalog/register";
@@ -32,7 +32,7 @@ struct NodeServices {
 }
 
 impl ConsulTarget {
-    pub(super) fn new(side: &Rc<Side>, options: &ConsulOptions, origin: &OriginName) -> Result<Self, Error> {
+    pub(crate) fn new(side: &Rc<Side>, options: &ConsulOptions, origin: &OriginName) -> Result<Self, Error> {
         Ok(Self {
             api: Api::new(side, options)?,
             origin: origin.clone(),
@@ -41,7 +41,7 @@ impl ConsulTarget {
     }
 
     /// Creates the node if it is missing. That also checks the token: without permission, Consul lists nothing.
-    pub(super) async fn prepare(&self) -> Result<Listing, Error> {
+    pub(crate) async fn prepare(&self) -> Result<Listing, Error> {
         let listing = self.read_node().await?;
         if self.api.cluster_id.get().is_some() {
             let problem = "this is the Consul API of Quorate; give the client port of that cluster, without consul://";
@@ -61,7 +61,7 @@ impl ConsulTarget {
     }
 
     /// A missing node has no copies. The next put creates it again.
-    pub(super) async fn list(&self) -> Result<Listing, Error> {
+    pub(crate) async fn list(&self) -> Result<Listing, Error> {
         Ok(self.read_node().await?.unwrap_or_default())
     }
 
@@ -93,7 +93,7 @@ impl ConsulTarget {
     }
 
     /// The first removal starts when all puts are complete.
-    pub(super) async fn write(&self, changes: &[Change], outcomes: &mut Vec<Outcome>) -> Result<(), Error> {
+    pub(crate) async fn write(&self, changes: &[Change], outcomes: &mut Vec<Outcome>) -> Result<(), Error> {
         for run in changes.chunk_by(|one, next| one.desired.is_some() == next.desired.is_some()) {
             let mut writes = stream::iter(run).map(|it| self.write_one(it)).buffered(REQUESTS_MAX);
             while let Some(outcome) = writes.next().await {
@@ -138,7 +138,7 @@ impl ConsulTarget {
     }
 
     /// Also removes all its services.
-    pub(super) async fn remove_node(&self) -> Result<(), Error> {
+    pub(crate) async fn remove_node(&self) -> Result<(), Error> {
         let removed = self.put(DEREGISTER_PATH, &json!({ "Node": self.node })).await;
         removed.map_err(|failure| failure.error)
     }
