@@ -59,7 +59,7 @@ async fn released_client_lists_and_changes_roles_without_losing_their_rules_for_
     set_role(
         &Store::of(member).await.0,
         "app",
-        &["read default/web", "key-read default/app/*"],
+        &["read default/web", "key-read default/app/*", "mirror east default/*"],
     )
     .await;
     let endpoints = format!("--endpoints={}", member.addresses().client);
@@ -75,7 +75,11 @@ async fn released_client_lists_and_changes_roles_without_losing_their_rules_for_
     run(&["role", "set", "app", "read default/db"]).await;
 
     let roles = HttpApi::of(member).get("/v1/roles").await.ok();
-    let expected =
-        json!({"name": "app", "rules": ["read default/db"], "keyRules": {"rules": ["key-read default/app/*"]}});
+    let expected = json!({
+        "name": "app",
+        "rules": ["read default/db"],
+        "keyRules": {"rules": ["key-read default/app/*"]},
+        "mirrorRules": {"rules": ["mirror east default/*"]},
+    });
     assert!(roles["roles"].as_array().unwrap().contains(&expected), "{roles}");
 }
