@@ -52,21 +52,17 @@ class Rewrite(unittest.TestCase):
         full = bench.rewrite(PAGE, SETUP, measured(*bench.TABLES))
         self.assertNotIn(bench.NOT_MEASURED, full)
         self.assertIn("- **Commit:** `0123abcd`\n- **Other systems:** etcd 1.2.3, ZooKeeper 1.2.3, Consul 1.2.3", full)
-        self.assertEqual(full.count("<!-- begin "), len(bench.TABLES) + 3)
-        self.assertEqual(bench.rewrite(full, SETUP, {}), full)
+        self.assertEqual(full.count("<!-- begin "), len(bench.TABLES) + 1)
+        self.assertEqual(bench.rewrite(full, SETUP, measured(*bench.TABLES)), full)
         replaced = bench.replace_part("a <!-- begin x -->old<!-- end x --> b", "x", "new")
         self.assertEqual(replaced, "a <!-- begin x -->\n\nnew\n\n<!-- end x --> b")
 
-    def test_tables_of_another_run_are_emptied_only_if_their_setup_is_rewritten(self):
+    def test_tables_of_another_run_are_emptied(self):
         full = bench.rewrite(PAGE, SETUP, measured(*bench.TABLES))
         page = bench.rewrite(full, {"Commit": "`4567cdef`"}, measured("key-memory"))
-        start, rest = page.split("<!-- begin keys-setup -->")
-        keys, end = rest.split("<!-- begin consul-keys-setup -->")
-        self.assertTrue(full.startswith(start) and full.endswith(end))
-        of_keys = [table for table in bench.TABLES.values() if table.setup == bench.KEYS_SETUP]
-        self.assertEqual(keys.count(bench.NOT_MEASURED), len(of_keys) - 1)
-        self.assertNotIn("0123abcd", keys)
-        self.assertIn("- **Commit:** `4567cdef`\n- **Other systems:** etcd 1.2.3\n", keys)
+        self.assertEqual(page.count(bench.NOT_MEASURED), len(bench.TABLES) - 1)
+        self.assertNotIn("0123abcd", page)
+        self.assertIn("- **Commit:** `4567cdef`\n- **Other systems:** etcd 1.2.3\n", page)
 
     def test_details_come_from_one_stage_and_a_table_without_peers_has_no_ratio(self):
         rows = [bench.Row(f"overwrites, {name}", name, "MiB", ()) for name in ["a", "b"]]
