@@ -17,7 +17,8 @@ const WATCHED_SERVICES: usize = 10;
 const WATCHED_PREFIX: &str = "service-000";
 
 /// A change starts at this interval, also if earlier ones have not arrived.
-const CHANGE_INTERVAL: Duration = Duration::from_millis(25);
+/// All changes take longer than a minute, and so include a periodic list of the mirror.
+const CHANGE_INTERVAL: Duration = Duration::from_millis(35);
 
 /// Concurrent batches that load the catalog.
 const WRITERS: usize = 8;
@@ -27,7 +28,7 @@ const PROBES: usize = 21;
 
 pub(crate) async fn changes_and_restart() {
     let (services, members) = (number("INSTANCES", 100_000) / SERVICE_LEN, number("MEMBERS", 3) as u64);
-    let changes = number("CHANGES", 1_000);
+    let changes = number("CHANGES", 2_000);
     assert!(services >= WATCHED_SERVICES, "INSTANCES is too small");
     assert!(changes <= 2 * WATCHED_SERVICES * SERVICE_LEN, "CHANGES is too large");
     let Some(wan) = Wan::make(2 * members) else { return };
