@@ -91,6 +91,7 @@ pub async fn remove(target: Side, options: Options) -> Result<(), Error> {
         let target = &side.name;
         (options.print)(&match count {
             0 => format!("mirror {name}: {target} has no copies of this name in {namespace}"),
+            1 => format!("mirror {name}: removed 1 copy in {namespace} from {target}"),
             _ => format!("mirror {name}: removed {count} copies in {namespace} from {target}"),
         });
     }

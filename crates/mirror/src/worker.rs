@@ -345,7 +345,7 @@ impl<'a> Worker<'a> {
                 let repairs = self.table.finish_list(copies);
                 if repairs > 0 {
                     self.report.detail(format_args!(
-                        "repairing {repairs} copies that are missing at the target, or were changed by others"
+                        "repairing copies that are missing at the target, or were changed by others: {repairs}"
                     ));
                 }
                 self.set_header(header);

@@ -212,10 +212,7 @@ async fn mirror_copies_changes_restarts_without_writes_and_removes_its_copies() 
 
     let removed = target.run_ok(&["mirror", "run", "east", "--remove"]).await;
     let side = format!("the target (--endpoints {})", address(&target));
-    assert_eq!(
-        removed,
-        format!("mirror east: removed 1 copies in default from {side}\n")
-    );
+    assert_eq!(removed, format!("mirror east: removed 1 copy in default from {side}\n"));
     let removed = target.run_ok(&["mirror", "run", "east", "--remove"]).await;
     assert_eq!(
         removed,
