@@ -35,6 +35,12 @@ export async function standby_copy_is_no_problem_until_a_failover_and_accepts_on
   await tab.go("#/overview");
   await tab.sees("1 draining; failed over to east");
   await tab.go("#/services/web");
+  await cluster.call("PATCH", "services/web/settings", { minAvailable: 1 });
+  await tab.sees("below minimum");
+  await tab.go("#/overview");
+  await tab.sees("1 draining, the minimum is 1; failed over to east");
+  await cluster.call("PATCH", "services/web/settings", { minAvailable: 0 });
+  await tab.go("#/services/web");
   await tab.click("Override east.there");
   await tab.fill({ Reason: "too far away" });
   await tab.confirm("Set");

@@ -135,6 +135,9 @@ async fn standby_copy_appears_only_during_failover_or_by_its_origin() {
         assert_eq!(lists_with_copy(&api, "").await, lists);
         assert_eq!(lists_with_copy(&api, "&dc=East").await, all);
         assert_eq!(ads.accept().await.ports(), [format!("web {port}")]);
+        let metrics = HttpApi::of(cluster.member(1)).get("/v1/service-metrics").await.ok();
+        let counts = lines(&metrics["services"], &["/available", "/failover"]);
+        assert_eq!(counts, [if is_failover { "0 1" } else { "1 0" }]);
         for (name, address) in [
             ("web.service.quorate.", address),
             ("web.service.consul.", address),

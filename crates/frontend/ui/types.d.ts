@@ -101,10 +101,12 @@ type Summary = {
   available: number;
   suspect?: number;
   standby?: number;
+  /** The standby copies among the available instances. They do not count towards the minimum. */
+  failover?: number;
   minAvailable?: number;
 };
 type Metrics = { namespace: string; service: string; minAvailable: number } & Record<
-  "available" | "suspect" | "unhealthy" | "lapsed" | "draining" | "disabled",
+  "available" | "failover" | "suspect" | "unhealthy" | "lapsed" | "draining" | "disabled",
   number
 >;
 type Service = Summary & Metrics;

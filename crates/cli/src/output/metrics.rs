@@ -26,6 +26,7 @@ struct ServiceMetricsView {
     service: String,
     available: u32,
     suspect: u32,
+    failover: u32,
     unhealthy: u32,
     lapsed: u32,
     draining: u32,
@@ -39,7 +40,7 @@ struct ServiceMetricsView {
 const COLUMNS: &[Column<ServiceMetricsView>] = &[
     Column::new("NAMESPACE", |row| row.namespace.clone()),
     Column::new("SERVICE", |row| row.service.clone()),
-    Column::new("AVAILABLE", |row| row.available.to_string()),
+    Column::new("AVAILABLE", ServiceMetricsView::available),
     Column::new("MINIMUM", |row| {
         value_or_dash((row.min_available > 0).then_some(row.min_available))
     }),
@@ -79,6 +80,14 @@ impl View for MetricsView {
 // === impl ServiceMetricsView ===
 
 impl ServiceMetricsView {
+    /// For example `4`, or `0 (failover to 2)`.
+    fn available(&self) -> String {
+        match self.failover {
+            0 => self.available.to_string(),
+            copies => format!("{} (failover to {copies})", self.available),
+        }
+    }
+
     /// For example `1 unhealthy, 2 draining`.
     fn unavailable(&self) -> String {
         let counts = [
@@ -105,6 +114,7 @@ impl From<&ServiceMetrics> for ServiceMetricsView {
             service: metrics.service.clone(),
             available: metrics.available,
             suspect: metrics.suspect,
+            failover: metrics.failover,
             unhealthy: metrics.unhealthy,
             lapsed: metrics.lapsed,
             draining: metrics.draining,

@@ -12,10 +12,13 @@ pub struct ServiceMetrics {
     pub namespace: String,
     /// The service.
     pub service: String,
-    /// The instances in default responses, without suspect instances. The minimum applies to this number.
+    /// The instances in default responses, without suspect instances and standby copies. The minimum applies to this
+    /// number.
     pub available: u32,
     /// The instances that only a guard keeps in default responses.
     pub suspect: u32,
+    /// The standby copies that default responses contain in place of local instances.
+    pub failover: u32,
     /// The instances with a check that is critical, or has no result yet.
     pub unhealthy: u32,
     /// The other instances whose lease has lapsed.
@@ -48,6 +51,7 @@ fn metrics(message: pb::ServiceMetrics) -> ServiceMetrics {
         service: message.service,
         available: message.available,
         suspect: message.suspect,
+        failover: message.failover,
         unhealthy: message.unhealthy,
         lapsed: message.lapsed,
         draining: message.draining,

@@ -166,6 +166,7 @@ fn metrics((key, metrics): (ServiceKey, ServiceMetrics)) -> pb::ServiceMetrics {
         service: key.service.into(),
         available: metrics.available,
         suspect: metrics.suspect,
+        failover: metrics.failover,
         unhealthy: metrics.unhealthy,
         lapsed: metrics.lapsed,
         draining: metrics.draining,

@@ -18,7 +18,7 @@ use crate::http::{Endpoint, Failure, HttpRequest};
 
 const PATH: &str = "/v1/metrics/services";
 
-/// The services on the page: each has up to nine time series.
+/// The services on the page: each has up to ten time series.
 const SERVICES_MAX: usize = 10_000;
 
 /// The series of a metric for one service: the value of the label `state`, if it has one, and the number.
@@ -34,6 +34,7 @@ const METRICS: [(&str, &str, &str, Series); 4] = [
             let states = [
                 ("available", it.available),
                 ("suspect", it.suspect),
+                ("failover", it.failover),
                 ("unhealthy", it.unhealthy),
                 ("lapsed", it.lapsed),
                 ("draining", it.draining),

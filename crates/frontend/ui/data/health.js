@@ -48,11 +48,15 @@ export function instanceState({ availability, health, liveness, weight, origin }
   return health === "warning" ? { tone: "warn", label: "warning" } : { tone: "good", label: "available" };
 }
 
+/** @param {Omit<Summary, "name">} counts */
+export const isBelowMinimum = ({ available, failover = 0, minAvailable = 0 }) => available - failover < minAvailable;
+
 /** The state of a service or a host. @param {Omit<Summary, "name">} counts @returns {State} */
-export function groupState({ instances, available, suspect = 0, standby = 0, minAvailable = 0 }) {
+export function groupState(counts) {
+  const { instances, available, suspect = 0, standby = 0 } = counts;
   if (available === 0 && suspect > 0) return { tone: "bad", label: "only suspects" };
   if (available === 0 && instances > 0) return { tone: "bad", label: "none available" };
-  if (available < minAvailable) return { tone: "bad", label: "below minimum" };
+  if (isBelowMinimum(counts)) return { tone: "bad", label: "below minimum" };
   if (instances === 0) return { tone: "idle", label: standby ? "standby" : "no instances" };
   return available < instances ? { tone: "warn", label: "degraded" } : { tone: "good", label: "available" };
 }

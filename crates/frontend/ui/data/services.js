@@ -13,8 +13,9 @@ export function useServices(space = namespace()) {
       await get("service-metrics", { namespace: space }, ["services"])
     );
     const services = page.services.map((row) => {
-      const instances = row.available + row.suspect + row.unhealthy + row.lapsed + row.draining + row.disabled;
-      return { ...row, name: row.service, instances };
+      const available = row.available + row.failover;
+      const instances = available + row.suspect + row.unhealthy + row.lapsed + row.draining + row.disabled;
+      return { ...row, name: row.service, available, instances };
     });
     return { ...page, services };
   });

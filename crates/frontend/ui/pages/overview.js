@@ -4,7 +4,16 @@ import { scopeText } from "../actions/overrides.js";
 import { namespace } from "../api.js";
 import { mayRead, mayReadCluster } from "../data/access.js";
 import { memberName, memberState, membersOf, tolerance, useCluster, useOrigins } from "../data/cluster.js";
-import { failoverOrigins, groupRank, groupState, instanceState, isIdle, originState, rank } from "../data/health.js";
+import {
+  failoverOrigins,
+  groupRank,
+  groupState,
+  instanceState,
+  isBelowMinimum,
+  isIdle,
+  originState,
+  rank,
+} from "../data/health.js";
 import { useGuards, useInstances, useServices } from "../data/services.js";
 import {
   badge,
@@ -85,7 +94,7 @@ function originFinding(origin) {
 
 /** @param {Service} service @param {number} position @returns {Finding} */
 function serviceFinding(service, position) {
-  const { name, namespace: space, instances, available, minAvailable } = service;
+  const { name, namespace: space, instances, minAvailable } = service;
   const detail = () => {
     const rows =
       position < CAUSES_MAX && instances <= CAUSE_INSTANCES_MAX ? useInstances(name, space).data?.instances : null;
@@ -97,7 +106,7 @@ function serviceFinding(service, position) {
     const cause =
       worst && instanceState(worst).tone !== "good" && `${worst.id}: ${failure(worst) || instanceState(worst).label}`;
     const states = UNAVAILABLE.filter((state) => service[state]).map((state) => `${number(service[state])} ${state}`);
-    const counts = [...states, ...(available < minAvailable ? [`the minimum is ${number(minAvailable)}`] : [])].join(
+    const counts = [...states, ...(isBelowMinimum(service) ? [`the minimum is ${number(minAvailable)}`] : [])].join(
       ", ",
     );
     const failedOver = failover.length > 0 && ["; failed over to ", userText(some(failover))];

@@ -43,6 +43,7 @@ export function servicePage(name) {
     !resource.data?.nextPageToken && {
       ...countsOf(instances),
       suspect: instances.filter((instance) => instanceState(instance).label === "suspect").length,
+      failover: instances.filter((instance) => instanceState(instance).label === "active").length,
       minAvailable,
     };
   const needs = !mayOperate(name) && "operate";

@@ -4261,7 +4261,7 @@ pub struct ServiceMetrics {
     /// The service.
     #[prost(string, tag = "2")]
     pub service: ::prost::alloc::string::String,
-    /// The instances in default responses, without suspect ones. The minimum applies to this number.
+    /// The instances in default responses, without suspect ones and standby copies. The minimum applies to this number.
     #[prost(uint32, tag = "3")]
     pub available: u32,
     /// The instances that only a guard keeps in default responses.
@@ -4288,6 +4288,9 @@ pub struct ServiceMetrics {
     /// The lookups that this member has counted.
     #[prost(uint64, tag = "11")]
     pub lookups: u64,
+    /// The standby copies that default responses contain in place of local instances. Idle copies are not counted.
+    #[prost(uint32, tag = "12")]
+    pub failover: u32,
 }
 /// Whether a list of callers contains the records of a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]

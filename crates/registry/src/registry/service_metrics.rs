@@ -17,10 +17,12 @@ const EXAMINED_MAX: usize = 10_000;
 /// The metrics of a service. Each instance is counted in one state.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ServiceMetrics {
-    /// The instances in default responses, without suspect ones.
+    /// The instances in default responses, without suspect ones and standby copies.
     pub available: u32,
     /// The instances that only a guard keeps in them.
     pub suspect: u32,
+    /// The standby copies that they contain in place of local instances.
+    pub failover: u32,
     /// The instances with a check that is critical, or has no result.
     pub unhealthy: u32,
     /// The other instances with a lapsed lease.
@@ -110,9 +112,11 @@ impl CallerRegistry {
                 Some(Mismatch::Health) => &mut metrics.unhealthy,
                 Some(Mismatch::Liveness) => &mut metrics.lapsed,
                 Some(_) if instance.availability() == Availability::Draining => &mut metrics.draining,
-                None if instance.weight().get() > 0 && instance.liveness() == Liveness::Suspect => &mut metrics.suspect,
-                None if instance.weight().get() > 0 => &mut metrics.available,
-                Some(_) | None => &mut metrics.disabled,
+                Some(_) => &mut metrics.disabled,
+                None if instance.weight().get() == 0 => &mut metrics.disabled,
+                None if instance.instance.is_standby() => &mut metrics.failover,
+                None if instance.liveness() == Liveness::Suspect => &mut metrics.suspect,
+                None => &mut metrics.available,
             } += 1;
         }
         metrics
