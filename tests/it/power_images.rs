@@ -14,6 +14,7 @@ use std::{
     time::Duration,
 };
 
+use futures::future::join_all;
 use quorate_client::{ClusterResponse, Reason, Role, Status};
 use quorate_model::{Consistency, InstanceId, ServiceName, Term};
 use quorate_tests::{
@@ -306,25 +307,9 @@ async fn moment(cluster: &Cluster, term: Term, rng: &mut StdRng) -> Moment {
 /// Isolates the leader with an uncommitted write until another member leads, so that it has to truncate the write.
 /// Returns the term of the new leader.
 async fn depose(cluster: &Cluster) -> Term {
-    let leader = cluster.leader().await;
-    let others: Vec<_> = cluster
-        .members()
-        .iter()
-        .filter(|it| it.number() != leader.number())
-        .collect();
-    for other in &others {
-        // A shutdown, so that their records are complete. Paused members could still receive the write.
-        other.terminate().await;
-    }
-    let alone = status(leader).await;
-    let uncommitted = (service("unheard"), id(&alone.header.term.to_string()));
-    register_uncommitted(cluster, leader, &uncommitted).await;
-    // These may be writes of the load: with enough of them in flight, the leader accepts no more.
-    eventually(READY_WITHIN, "the leader has uncommitted entries", async || {
-        let now = status(leader).await;
-        ensure(now.value.last_log_index > now.value.applied_index, format!("{now:?}"))
-    })
-    .await;
+    let what = "an isolated leader has uncommitted entries";
+    let (leader, uncommitted) = eventually(SETTLED_WITHIN, what, async || isolate_leader(cluster).await).await;
+    let others: Vec<_> = others_than(cluster, leader).collect();
     leader.pause_and_wait().await;
     for other in &others {
         other.start();
@@ -344,6 +329,30 @@ async fn depose(cluster: &Cluster) -> Term {
     assert_eq!(found.unwrap_err().reason(), Some(Reason::NotFound));
     leader.resume();
     term
+}
+
+/// Stops the followers, and sends a write to the leader. Returns the leader and the instance of the write.
+///
+/// If the followers stop slowly, the leader notices that it has no quorum, and refuses the write. They then start again.
+async fn isolate_leader(cluster: &Cluster) -> Result<(&Member, (ServiceName, InstanceId)), String> {
+    let leader = cluster.leader().await;
+    // A shutdown, so that their records are complete. Paused members could still receive the write.
+    join_all(others_than(cluster, leader).map(Member::terminate)).await;
+    let alone = status(leader).await;
+    let uncommitted = (service("unheard"), id(&alone.value.last_log_index.to_string()));
+    register_uncommitted(cluster, leader, &uncommitted).await;
+    // These may be writes of the load: with enough of them in flight, the leader accepts no more.
+    let now = status(leader).await;
+    if now.value.last_log_index > now.value.applied_index {
+        return Ok((leader, uncommitted));
+    }
+    others_than(cluster, leader).for_each(Member::start);
+    join_all(cluster.members().iter().map(Member::wait_ready)).await;
+    Err(format!("{now:?}"))
+}
+
+fn others_than<'a>(cluster: &'a Cluster, member: &Member) -> impl Iterator<Item = &'a Member> {
+    cluster.members().iter().filter(|it| it.number() != member.number())
 }
 
 /// Sends the leader a write that cannot be committed.
