@@ -333,7 +333,7 @@ async fn depose(cluster: &Cluster) -> Term {
 
 /// Stops the followers, and sends a write to the leader. Returns the leader and the instance of the write.
 ///
-/// If the followers stop slowly, the leader notices that it has no quorum, and refuses the write. They then start again.
+/// If the followers stop slowly, the leader has no quorum and refuses the write. The followers then start again.
 async fn isolate_leader(cluster: &Cluster) -> Result<(&Member, (ServiceName, InstanceId)), String> {
     let leader = cluster.leader().await;
     // A shutdown, so that their records are complete. Paused members could still receive the write.
