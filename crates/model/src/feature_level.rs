@@ -31,7 +31,7 @@ impl FeatureLevel {
     /// | 3 | a minimum of available instances, and overrides of versions |
     /// | 3 | unguarded leases |
     /// | 3 | copies of instances, and rules for mirrors |
-    pub const NEWEST: Self = Self(3);
+    pub const NEWEST: Self = Self(4);
 
     /// The level from which access can be controlled.
     pub const ACCESS: Self = Self(2);
