@@ -22,6 +22,7 @@ mod log_clock;
 mod log_loss_check;
 mod meters;
 mod network;
+mod problem;
 mod rounds;
 pub mod runtime;
 mod snapshot;
@@ -47,6 +48,7 @@ pub use network::{
     RenewalTable, ReplicationOutcome, identify, identify_all, peer_routes, request_join, request_removal_status,
     resolve_all, starting_routes,
 };
+pub use problem::{Problem, ProblemKind};
 pub use status::{ClusterView, Member, MemberRole, Role, Status};
 pub use timing::{Retention, Timing};
 pub use type_config::{Applied, EncodedCommand, MemberInfo, TargetRole, TypeConfig};

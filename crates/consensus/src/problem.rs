@@ -1,0 +1,37 @@
+//! Problems of a cluster, as operators see them.
+
+use quorate_model::MemberId;
+
+/// A fault that a member has observed, with its remedy.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Problem {
+    /// The kind of the fault.
+    pub kind: ProblemKind,
+    /// The member that has the fault; absent if the fault is not that of one member.
+    pub member: Option<MemberId>,
+    /// What is wrong, with the names of the members.
+    pub message: String,
+    /// What an operator should do.
+    pub advice: String,
+}
+
+/// The kind of a [`Problem`], from the most to the least severe.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum ProblemKind {
+    /// This member reaches no majority of the voters, and no member that it reaches has a leader.
+    NoQuorum,
+    /// A majority of the voters is connected, and has no leader.
+    NoLeader,
+    /// The leader has entries that it cannot commit.
+    CommitStalled,
+    /// No member has contact with a member.
+    MemberDown,
+    /// A running member accepts no connections from some members.
+    NoConnections,
+    /// A link delivers only short messages.
+    LargePacketsLost,
+    /// A link loses or delays many messages.
+    PacketLoss,
+    /// The syncs of a member are slow, or do not end.
+    SlowDisk,
+}
