@@ -68,11 +68,14 @@ unpack_releases() {
     local releases=$PWD/../shared
     unpack_release QUORATE_RELEASE_ZERO "$releases/release-0"
     unpack_release QUORATE_RELEASE_ONE "$releases/release-1"
+    unpack_release QUORATE_RELEASE_TWO "$releases/release-2"
     if [[ -n ${BUILD_RELEASES-} ]]; then
         build_release QUORATE_RELEASE_ZERO 4157cd4bacf573faceb6506278d8f803fbcc6f18
         build_release QUORATE_RELEASE_ONE 33a434aa32fcb465f0aaf89f831af67c5d62ef94
+        build_release QUORATE_RELEASE_TWO 6958e6b7088e27813f2bbecf453a501907f87a1f
     fi
     if [[ -d $releases/release-1 ]]; then export QUORATE_RELEASE_ONE_DATA=${QUORATE_RELEASE_ONE_DATA:-$releases/release-1}; fi
+    if [[ -d $releases/release-2 ]]; then export QUORATE_RELEASE_TWO_DATA=${QUORATE_RELEASE_TWO_DATA:-$releases/release-2}; fi
     # Istio's definition of a ServiceEntry is kept beside the releases.
     export QUORATE_TEST_ISTIO=${QUORATE_TEST_ISTIO:-$releases/schemas/istio-service-entry.yaml}
 }
