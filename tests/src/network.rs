@@ -142,12 +142,23 @@ impl Network {
         self.drop_packets(member, others, "in ip saddr", &probability);
     }
 
-    fn drop_packets(&self, member: u64, others: &[u64], which: &str, probability: &str) {
+    /// Drops the packets that `member` receives from any other host, if they meet a condition of nftables.
+    pub fn drop_received(&self, member: u64, condition: &str) {
+        let rule = format!("add rule inet quorate in iif eth0 {condition} counter drop");
+        self.nft(member, &rule).expect("the condition is valid");
+    }
+
+    /// Drops the packets that `member` receives from `others`, if they meet a condition of nftables.
+    pub fn drop_received_from(&self, member: u64, others: &[u64], condition: &str) {
+        self.drop_packets(member, others, "in ip saddr", condition);
+    }
+
+    fn drop_packets(&self, member: u64, others: &[u64], which: &str, condition: &str) {
         let rules = others.iter().fold(String::new(), |mut rules, other| {
             let address = self.address(*other);
             let _ = writeln!(
                 rules,
-                "add rule inet quorate {which} {address} {probability} counter drop"
+                "add rule inet quorate {which} {address} {condition} counter drop"
             );
             rules
         });
