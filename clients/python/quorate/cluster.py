@@ -7,17 +7,20 @@ import logging
 import string
 import time
 from collections.abc import Iterable, Iterator
+from functools import partial
 from typing import Any, Callable, TypeVar
 from urllib.parse import quote, urlencode
 
-from . import cancellation
+from . import cancellation, freshness
 from .connections import Abandoned, Connections, Exchange, Member, Request
 from .errors import OutcomeUnknownError, QuorateError, UnavailableError, unknown
+from .freshness import Comparison, Header
 from .leader import LeaderMonitor
 from .settings import Settings
 from .waiting import OnWait
 
 Query = Iterable[tuple[str, object]]
+Fetch = Callable[[Member, float, float], dict[str, Any]]
 T = TypeVar("T")
 
 logger = logging.getLogger("quorate")
@@ -42,8 +45,9 @@ class Cluster:
         self._leader = LeaderMonitor(self._connections, self._replace)
         self._discovered: tuple[Member, ...] = ()
         self._members_index = 0
-        # Whether the last failure of a member was a timeout, and its time.
+        # Whether the last failure of a member was a timeout, and its time. A negative time puts a member first.
         self._failures: dict[Member, tuple[bool, float]] = {}
+        self._comparisons: dict[Member, Comparison] = {}
         self._seen: tuple[int, int] | None = None
 
     def members(self) -> list[Member]:
@@ -59,6 +63,61 @@ class Cluster:
         """Lets later requests try `other` before `member`."""
         self.mark_failed(member)
         self._failures.pop(other, None)
+
+    def compare(self, member: Member, header: Header | None, timeout: float) -> Comparison | None:
+        """Looks for a member that is fresher than one that has sent an outdated `header`, or a response without one.
+
+        Later requests prefer it. If it is current, the watches of `member` move as well.
+        """
+        others = [other for other in self.members() if other != member]
+        if not others:
+            return None
+
+        def prefer(other: Member, is_current: bool) -> None:
+            self._failures[other] = False, -time.monotonic()
+            if is_current:
+                self._connections.interrupt_streams(member)
+
+        comparison = self._comparisons.get(member)
+        if comparison is None or not comparison.is_usable(header is not None):
+            comparison = self._comparisons[member] = Comparison(comparison)
+            comparison.start(member, header, others, self._request_header, prefer)
+        comparison.wait(timeout)
+        return comparison
+
+    def _request_header(self, member: Member) -> Header | None:
+        try:
+            request = self._prepare("GET", "/v1/status", (), None, True)
+            text = self._connections.fetch(member, request, freshness.INTERVAL, time.monotonic() + freshness.INTERVAL)
+            return dict(json.loads(text)["header"])
+        except (QuorateError, ValueError, KeyError, TypeError) as error:
+            logger.debug("member %s did not report its staleness: %s", member, error)
+            return None
+
+    def _look_up(self, fetch: Fetch, member: Member, silence: float, deadline: float) -> dict[str, Any]:
+        """Reads from `member`, and again from a fresher member if it is outdated."""
+
+        def from_fresher(header: Header | None) -> dict[str, Any] | None:
+            comparison = self.compare(member, header, (deadline - time.monotonic()) / 2)
+            fresher = comparison.fresher if comparison else None
+            remaining = deadline - time.monotonic()
+            if fresher is None or self._failure(fresher)[1] > 0 or remaining <= 0:
+                return None
+            try:
+                return fetch(fresher, min(silence, remaining), deadline)
+            except QuorateError as error:
+                if not (error.retryable or isinstance(error, OutcomeUnknownError)):
+                    raise
+                self.mark_failed(fresher)
+                return None
+
+        try:
+            response = fetch(member, silence, deadline)
+        except QuorateError as error:
+            if error.reason in _ABSENT and (found := from_fresher(None)):
+                return found
+            raise
+        return response if freshness.is_current(response["header"]) else from_fresher(response["header"]) or response
 
     def _supervise(self, member: Member, request: Request) -> OnWait | None:
         is_balancer = self.given == (member,) and member not in self._discovered
@@ -102,6 +161,9 @@ class Cluster:
             self._members_index = header["membersIndex"]
         except (QuorateError, ValueError, KeyError, TypeError) as error:
             logger.debug("member %s did not list the members: %s", member, error)
+            if isinstance(error, OutcomeUnknownError):
+                # Its large packets may vanish. Each further request to it would wait for the list again.
+                self.mark_failed(member)
 
     def read(self, path: str, query: Query = (), linearizable: bool = False) -> dict[str, Any]:
         """Reads a state that is at least as new as all that this client has seen, on any member."""
@@ -109,16 +171,16 @@ class Cluster:
         if linearizable:
             return self.request("GET", path, [*query, ("consistency", "linearizable")])
         if seen is None:
-            return self.request("GET", path, query)
+            return self.request("GET", path, query, is_lookup=True)
         at_least = [("consistency.atLeast.epoch", seen[0]), ("consistency.atLeast.revision", seen[1])]
         try:
-            return self.request("GET", path, [*query, *at_least])
+            return self.request("GET", path, [*query, *at_least], is_lookup=True)
         except QuorateError as error:
             if error.reason not in ("EPOCH_MISMATCH", "REVISION_AHEAD"):
                 raise
             # The catalog was restored from a snapshot, or belongs to a new cluster.
             self._seen = None
-            return self.request("GET", path, query)
+            return self.request("GET", path, query, is_lookup=True)
 
     def request(
         self,
@@ -131,12 +193,14 @@ class Cluster:
         repeatable: bool | None = None,
         hold: float = 0,
         supervised: bool = True,
+        is_lookup: bool = False,
     ) -> dict[str, Any]:
         """Sends a request, and returns the JSON object of the response.
 
         `repeatable` tells whether the request may be sent again after an attempt that may have had an effect. The
         default depends on the method and on a request key. `hold` is the time for which the request asks a member to
         delay its response. `supervised` tells whether a late response starts the search for a new leader.
+        `is_lookup` tells whether an outdated response is replaced with that of a fresher member.
         """
         if repeatable is None:
             repeatable = method in ("GET", "PUT", "DELETE") or _has_request_key(body)
@@ -155,7 +219,8 @@ class Cluster:
             self.discover(member, header, deadline)
             return response
 
-        return self._fail_over(request, fetch, timeout or self._settings.timeout, conclusive)
+        attempt = partial(self._look_up, fetch) if is_lookup else fetch
+        return self._fail_over(request, attempt, timeout or self._settings.timeout, conclusive)
 
     def stream(self, path: str, query: Query, headers: dict[str, str]) -> Exchange:
         """Opens a response that does not end."""
@@ -203,7 +268,8 @@ class Cluster:
                     break
                 try:
                     result = attempt(member, min(silence, remaining), deadline)
-                    self._failures.pop(member, None)
+                    if 0 < self._failure(member)[1] <= began:
+                        self._failures.pop(member, None)
                 except QuorateError as error:
                     cancellation.check()
                     timed_out = time.monotonic() - began > min(silence, remaining) / 2

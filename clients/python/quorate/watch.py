@@ -17,6 +17,7 @@ from typing import Any, NamedTuple, Protocol, TypeVar, final
 from .cluster import Cluster, Query
 from .connections import Exchange, Member
 from .errors import UnavailableError
+from .freshness import is_current
 from .instance import Instance
 
 V = TypeVar("V")
@@ -28,7 +29,7 @@ _PROGRESS_MS = 3000
 _SILENCE_MAX = 10.0
 # The shortest time between two connections, also if members accept the watch and then end it.
 _CONNECT_INTERVAL = 1.0
-# A watch leaves a member that has had no contact with a quorum for this many seconds, as in the Rust client.
+# A watch reconnects at this staleness even if no member is known to be current, such as behind a load balancer.
 _STALENESS_MAX = 15.0
 
 
@@ -171,11 +172,17 @@ class BaseWatch(Iterator[V]):
         if event.kind == "opened":
             self._opened_confirmed_at = _confirmed_at(data["header"])
             self._cluster.discover(member, data["header"], time.monotonic() + _SILENCE_MAX)
+            if not is_current(data["header"]):
+                comparison = self._cluster.compare(member, data["header"], _SILENCE_MAX)
+                if comparison and comparison.fresher and comparison.is_current:
+                    raise ConnectionError("the member is outdated")
         if event.kind == "progress":
             self._last_id = event.id
             confirmed_at = _confirmed_at(data)
             if self._observer and self._instances is not None:
                 self._observer.received(self._instances, confirmed_at)
+            if not is_current(data):
+                self._cluster.compare(member, None, 0)
             if confirmed_at is not None and time.monotonic() - max(confirmed_at, self._connected_at) > _STALENESS_MAX:
                 raise ConnectionError("the member has no contact with a quorum")
         if event.kind not in ("reset", "batch"):

@@ -88,7 +88,7 @@ class Member:
                     self.send_chunks(response)
                     return
                 status, content = response if isinstance(response, tuple) else (200, response)
-                header = {"epoch": 1, "revision": 1, "membersIndex": 0}
+                header = {"epoch": 1, "revision": 1, "membersIndex": 0, "stalenessMs": 0}
                 text = json.dumps({"header": header, **content} if status == 200 else content).encode()
                 self.send_response(status)
                 self.send_header("Content-Length", str(len(text)))

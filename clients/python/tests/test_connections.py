@@ -78,7 +78,7 @@ class Balancer(TestCase):
             return {"members": [{"clientAddress": member.address} for member in self.silent]}
         if self.failures:
             return self.failures.pop()
-        return {"header": {"epoch": 1, "revision": 1, "membersIndex": 7}, "instances": []}
+        return {"header": {"epoch": 1, "revision": 1, "membersIndex": 7, "stalenessMs": 0}, "instances": []}
 
     def test_balancer_is_tried_again_after_one_silent_member_and_then_preferred(self):
         self.failures = [(502, {})]

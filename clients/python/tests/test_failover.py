@@ -107,7 +107,7 @@ class FailOver(TestCase):
         def respond(call: Call) -> object:
             if call.path == "/v1/members":
                 return {"members": [{"clientAddress": first.address}, {"clientAddress": second.address}]}
-            return {"header": {"epoch": 1, "revision": 1, "membersIndex": 7}, "instances": []}
+            return {"header": {"epoch": 1, "revision": 1, "membersIndex": 7, "stalenessMs": 0}, "instances": []}
 
         first = self.member(respond)
         registry = Quorate(first.address)
@@ -135,7 +135,7 @@ class FailOver(TestCase):
         def respond(call: Call) -> object:
             if "consistency.atLeast.revision" in call.query and call.query["consistency.atLeast.epoch"] == ["1"]:
                 return 412, error("EPOCH_MISMATCH", False)
-            return {"instances": [], "header": {"epoch": 1, "revision": 5, "membersIndex": 0}}
+            return {"instances": [], "header": {"epoch": 1, "revision": 5, "membersIndex": 0, "stalenessMs": 0}}
 
         member = self.member(respond)
         registry = Quorate(member.address)

@@ -37,6 +37,7 @@ class HangingLeader(TestCase):
             return 504, error("OUTCOME_UNKNOWN", False)
         cluster, term, leader = self.reports[index]
         header = {"clusterId": cluster, "epoch": 1, "revision": 1, "membersIndex": 0, "memberId": index + 1}
+        header["stalenessMs"] = 0
         header |= {"term": term, "leaderId": leader + 1, "leaderAddress": self.addresses[leader]}
         if call.path == "/v1/watch":
             reset = {"epoch": 1, "revision": 1, "more": False, "instances": [instance(f"from-{index}")]}

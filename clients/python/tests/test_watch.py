@@ -90,7 +90,7 @@ class Watch(TestCase):
         def respond(call: Call) -> object:
             if call.path == "/v1/members":
                 return {"members": [{"clientAddress": second.address}]}
-            return [event("opened", 1, header={"membersIndex": 7}), reset(1, "a")]
+            return [event("opened", 1, header={"membersIndex": 7, "stalenessMs": 0}), reset(1, "a")]
 
         first, second = self.member(respond), self.member([put(2, "b")])
         watch = Quorate(first.address).watch("web")
