@@ -272,6 +272,20 @@ impl Log {
             .await
     }
 
+    /// Writes the current vote again in the background, so that [`Log::progress`] shows the time of a recent sync.
+    pub fn test_sync(&self) {
+        let Ok(mut state) = self.0.lock_open() else { return };
+        // Read and queued under one lock: an older vote must not follow a newer vote.
+        if let Some(vote) = state.vote.clone() {
+            state.queue.push(Job {
+                work: Work::SaveVote(vote),
+                done: Box::new(drop),
+            });
+            drop(state);
+            self.0.wake_writer();
+        }
+    }
+
     /// Saves the committed position in the background, and never before the entries that it covers are durable.
     pub fn save_committed(&self, index: u64, log_id: Bytes) -> Result<(), LogError> {
         let mut state = self.0.lock_open()?;

@@ -6,7 +6,7 @@
 //! # Invariants
 //! * The watermark is never ahead of the durable log: it is written after the sync.
 //! * It is lowered, durably, before the log is truncated below it.
-//! * It lags at most by [`INTERVAL`] and the duration of one write.
+//! * It lags at most by [`INTERVAL`], or the time of ten syncs if that is longer, and the duration of one write.
 
 use std::{io, path::PathBuf, time::Duration};
 

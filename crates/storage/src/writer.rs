@@ -148,17 +148,27 @@ impl Writer {
         let Some((last, _)) = records.last() else {
             return Ok(());
         };
-        let engine = &self.shared.engine;
-        engine.append(records)?;
+        self.shared.engine.append(records)?;
         self.save_committed()?;
-        let started = self.clock.now();
-        engine.sync()?;
-        self.shared.syncs.record(self.clock.now().saturating_sub(started));
+        let time = self.sync()?;
+        self.shared.syncs.record(time);
         self.durable = LogEnd {
             next: last + 1,
             checksum: last_checksum,
         };
         Ok(())
+    }
+
+    /// Syncs the engine, and returns the duration.
+    fn sync(&mut self) -> io::Result<Duration> {
+        let started = self.clock.now();
+        self.shared.engine.sync()?;
+        // The time of a simulated disk has passed before the step.
+        let time = self.clock.now().saturating_sub(started) + self.shared.engine.sync_time();
+        self.watermark.note_sync(time);
+        let progress = &mut self.shared.lock().progress;
+        (progress.finished, progress.last_sync) = (progress.finished + 1, time);
+        Ok(time)
     }
 
     /// Adds the committed position to the unit if all entries that it covers are durable.
@@ -192,9 +202,9 @@ impl Writer {
         self.finish(result, done)
     }
 
-    fn save(&self, slot: Slot, value: &[u8]) -> io::Result<()> {
+    fn save(&mut self, slot: Slot, value: &[u8]) -> io::Result<()> {
         self.shared.engine.save(slot, value)?;
-        self.shared.engine.sync()
+        self.sync().map(drop)
     }
 
     /// Removes the highest records first, so that a crash in between leaves a log without a gap.
@@ -204,8 +214,7 @@ impl Writer {
         while next > end.next {
             let from = next.saturating_sub(REMOVALS_MAX).max(end.next);
             self.shared.engine.remove(from..next)?;
-            self.shared.engine.sync()?;
-            self.count_progress();
+            self.sync()?;
             next = from;
         }
         self.durable = end;
@@ -292,8 +301,7 @@ impl Writer {
         let chunk = leftover.start..to;
         leftover.start = to;
         self.shared.engine.remove(chunk)?;
-        self.shared.engine.sync()?;
-        self.count_progress();
+        self.sync()?;
         Ok(true)
     }
 
@@ -311,7 +319,7 @@ impl Writer {
     /// Writes the committed position and the watermark, which are otherwise written along with a unit.
     fn write_positions(&mut self) -> io::Result<()> {
         if self.save_committed()? {
-            self.shared.engine.sync()?;
+            self.sync()?;
         }
         self.watermark.write(self.durable)
     }
@@ -336,10 +344,6 @@ impl Writer {
             Ok(_) => Step::Worked,
             Err(error) => self.fail(&error, Completions::default()),
         }
-    }
-
-    fn count_progress(&self) {
-        self.shared.lock().progress.finished += 1;
     }
 
     fn fail(&self, error: &io::Error, in_flight: Completions) -> Step {

@@ -3,6 +3,7 @@
 use std::{
     fmt,
     sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError},
+    time::Duration,
 };
 
 use bytes::Bytes;
@@ -73,13 +74,15 @@ pub(crate) enum Phase {
     Failed(FatalError),
 }
 
-/// Progress of the writer, for the watchdog.
+/// Progress of the writer, for the watchdog and for reports about the disk.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Progress {
     /// Number of finished steps since the log was opened.
     pub finished: u64,
     /// Whether the writer is working or has queued work.
     pub busy: bool,
+    /// The duration of the last sync of the engine.
+    pub last_sync: Duration,
 }
 
 // === impl Shared ===

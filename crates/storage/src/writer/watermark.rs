@@ -7,12 +7,17 @@ use crate::{
     watermark::{INTERVAL, LogEnd, WatermarkSlot},
 };
 
+/// A write of the watermark takes two syncs, during which entries wait. A slow disk gets the time of this many syncs
+/// between two writes.
+const SYNCS_PER_INTERVAL: u32 = 10;
+
 pub(super) struct Watermark {
     slot: Box<dyn WatermarkSlot>,
     clock: Arc<dyn Clock>,
     /// The stored value.
     written: LogEnd,
     written_at: Duration,
+    interval: Duration,
 }
 
 // === impl Watermark ===
@@ -25,7 +30,13 @@ impl Watermark {
             clock,
             written,
             written_at,
+            interval: INTERVAL,
         }
+    }
+
+    /// Adapts the interval to the duration of the last sync.
+    pub(super) fn note_sync(&mut self, time: Duration) {
+        self.interval = INTERVAL.max(time.saturating_mul(SYNCS_PER_INTERVAL));
     }
 
     /// Time until the next write: of the watermark, or of `more` data that is written along with it. `None` if there is
@@ -35,7 +46,7 @@ impl Watermark {
             return None;
         }
         let passed = self.clock.now().saturating_sub(self.written_at);
-        Some(INTERVAL.saturating_sub(passed))
+        Some(self.interval.saturating_sub(passed))
     }
 
     pub(super) fn write_if_due(&mut self, durable: LogEnd) -> io::Result<()> {
