@@ -9,21 +9,24 @@ use openraft::{
     async_runtime::WatchReceiver as _,
     errors::Fatal,
     metrics::{RaftMetrics, RaftServerMetrics},
+    raft::AppendEntriesRequest,
 };
 use quorate_model::{
     Clock, Identity, LogIndex, MemberAddress, MemberId, MemberLabel, MemberName, Revision, RunId, Term,
 };
 use quorate_state::State;
-use quorate_storage::{Log, SnapshotStore};
+use quorate_storage::{EntryCodec as _, Log, SnapshotStore};
 use quorate_watch::Hub;
-use tokio::sync::{Semaphore, oneshot};
+use tokio::sync::{Semaphore, oneshot, watch};
 
 use crate::{
     RaftLog,
     acked_positions::AckedPositions,
+    codec::Codec,
     contacts::{Contacts, SilentMember},
     disk_reports::DiskReports,
     error::StartError,
+    health::Health,
     leader_contact::LeaderContact,
     log_clock::LogClock,
     log_loss_check,
@@ -35,16 +38,19 @@ use crate::{
     state_machine::{self, StateMachine},
     status::{ClusterView, Member, MemberRole, Role, Status},
     timing::{Retention, Timing},
-    type_config::{TargetRole, TypeConfig},
+    type_config::{TargetRole, TypeConfig, Vote},
     view::{self, Stopping, ViewReader},
 };
 
 mod bootstrap;
+mod campaigns;
+mod hand_over;
 mod heartbeats;
 mod leader_failover;
 mod leadership;
 mod log_retention;
 mod membership;
+mod monitor;
 mod pings;
 mod propose;
 mod read_index;
@@ -124,6 +130,9 @@ pub struct Consensus {
     contacts: Contacts,
     disk_reports: Arc<DiskReports>,
     leader_contact: Arc<LeaderContact>,
+    health: Arc<Health>,
+    /// The last leadership of this member whose transfer was requested.
+    transfers: watch::Sender<Option<Vote>>,
     hub: Hub,
     /// Permits for the bytes of proposed commands, held until a command is applied or its proposer gives up.
     proposed_bytes: Arc<Semaphore>,
@@ -137,20 +146,11 @@ impl Consensus {
     /// Loads the stored data and starts to take part in the cluster. Its tasks run on the runtime of the caller.
     #[boxed]
     pub async fn start(parts: ConsensusParts) -> Result<Self, StartError> {
-        let ConsensusParts {
-            identity,
-            process,
-            timing,
-            retention,
-            log,
-            snapshots,
-            connector,
-            clock,
-            hub,
-        } = parts;
+        let (identity, process, timing, retention) = (parts.identity, parts.process, parts.timing, parts.retention);
+        let (log, connector, clock, hub) = (parts.log, parts.connector, parts.clock, parts.hub);
         let config = Arc::new(timing.raft_config(retention, identity.cluster_id)?);
         let (publisher, views) = view::channel();
-        let snapshots = SnapshotCache::new(snapshots);
+        let snapshots = SnapshotCache::new(parts.snapshots);
         log_loss_check::check(identity, &process, &log, &snapshots, &connector).await?;
         let (acked_positions, contacts) = (AckedPositions::default(), Contacts::default());
         let log_clock = Arc::new(LogClock::new(identity.member_id.get(), Arc::clone(&clock)));
@@ -167,18 +167,21 @@ impl Consensus {
         let locator = Locator::new(identity, connector, process.configured_peers.clone());
         let stored = log.log().clone();
         let next_round = NextRound::new(stored.clone());
+        let health = Arc::new(Health::new(identity.member_id, timing));
         let network = PeerNetwork::new(
             sender.clone(),
             locator.clone(),
             acked_positions.clone(),
             contacts.clone(),
             Arc::clone(&next_round),
+            Arc::clone(&health),
             timing,
         );
         let raft = Raft::new(identity.member_id.get(), config, network, log, state_machine)
             .await
             .map_err(|error| StartError::Storage(error.to_string()))?;
-        drop(NodeRuntime::spawn(heartbeats::run(raft.clone(), timing.heartbeat)));
+        let heartbeats = heartbeats::run(raft.clone(), Arc::clone(&health), timing);
+        drop(NodeRuntime::spawn(heartbeats));
         let meters = Meters::start(&raft);
         if stored.vote().is_some() {
             wait_term_loaded(&raft).await;
@@ -200,6 +203,8 @@ impl Consensus {
             contacts,
             disk_reports: Arc::new(DiskReports::new(clock)),
             leader_contact: Arc::default(),
+            health,
+            transfers: watch::Sender::default(),
             hub,
             proposed_bytes: Arc::new(Semaphore::new(PROPOSED_BYTES_MAX)),
             meters,
@@ -309,7 +314,7 @@ impl Consensus {
     /// Waits until `condition` holds for the server metrics: the term, the leader and the state of this member. They
     /// change rarely. The other metrics change with every entry, and would wake the waiting task thousands of times a
     /// second.
-    async fn wait_server_metrics(&self, mut condition: impl FnMut(&ServerMetrics) -> bool) {
+    pub(crate) async fn wait_server_metrics(&self, mut condition: impl FnMut(&ServerMetrics) -> bool) {
         let mut metrics = self.raft.server_metrics();
         loop {
             if condition(&metrics.borrow_watched()) {
@@ -388,6 +393,24 @@ impl Consensus {
             .external_request(|state| drop(sender.send(read(state))))
             .await?;
         value.await.map_err(|_| Fatal::Stopped)
+    }
+
+    /// Returns the vote of this member, even if it is still being synced. Raft does not respond during that sync.
+    pub(crate) fn newest_vote(&self) -> Option<Vote> {
+        Codec::decode_vote(&self.log.vote()?).ok()
+    }
+
+    /// Passes a heartbeat to raft, and does not wait for the response.
+    pub(crate) fn deliver(&self, heartbeat: AppendEntriesRequest<TypeConfig>) {
+        drop(self.raft.stream_append(futures::stream::iter([heartbeat])));
+    }
+
+    pub(crate) fn log(&self) -> &Log {
+        &self.log
+    }
+
+    pub(crate) fn health(&self) -> &Health {
+        &self.health
     }
 
     pub(crate) fn raft(&self) -> &QuorateRaft {

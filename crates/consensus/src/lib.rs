@@ -17,6 +17,7 @@ mod contacts;
 mod disk_reports;
 mod error;
 mod handle;
+mod health;
 mod leader_contact;
 mod log_clock;
 mod log_loss_check;

@@ -8,6 +8,7 @@ mod gate;
 mod instant;
 mod random;
 mod simulation;
+mod timeout;
 
 use std::{fmt, future::Future, time::Duration};
 
@@ -20,7 +21,9 @@ pub use self::{
     instant::NodeInstant,
     random::NodeRandom,
     simulation::{ClockRate, SimulationContext},
+    timeout::NodeTimeout,
 };
+pub(crate) use timeout::with_own_timeout;
 
 /// Wraps a task of a node. In a simulation the task pauses while its node is stopped; elsewhere it runs unchanged.
 pub fn gated<T: Future>(task: T) -> impl Future<Output = T::Output> {
@@ -52,7 +55,7 @@ impl AsyncRuntime for NodeRuntime {
     type Sleep = tokio::time::Sleep;
     type Instant = NodeInstant;
     type TimeoutError = tokio::time::error::Elapsed;
-    type Timeout<R, T: Future<Output = R> + OptionalSend> = tokio::time::Timeout<T>;
+    type Timeout<R, T: Future<Output = R> + OptionalSend> = NodeTimeout<T>;
     type ThreadLocalRng = NodeRandom;
 
     fn spawn<T>(future: T) -> Self::JoinHandle<T::Output>
@@ -75,11 +78,11 @@ impl AsyncRuntime for NodeRuntime {
     }
 
     fn timeout<R, F: Future<Output = R> + OptionalSend>(duration: Duration, future: F) -> Self::Timeout<R, F> {
-        TokioRuntime::timeout(simulation::real(duration), future)
+        NodeTimeout(Box::pin(TokioRuntime::timeout(simulation::real(duration), future)))
     }
 
     fn timeout_at<R, F: Future<Output = R> + OptionalSend>(deadline: Self::Instant, future: F) -> Self::Timeout<R, F> {
-        tokio::time::timeout_at(deadline.real(), future)
+        NodeTimeout(Box::pin(tokio::time::timeout_at(deadline.real(), future)))
     }
 
     fn is_panic(join_error: &Self::JoinError) -> bool {

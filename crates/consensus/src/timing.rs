@@ -26,6 +26,9 @@ const HEARTBEATS_PER_TIMEOUT_MAX: u32 = 5;
 /// Longest interval between pings of the leader: a follower misses eight pings before it releases the leader.
 const PING_INTERVAL_MAX: Duration = Duration::from_millis(50);
 
+/// Shortest interval between the tests of a link. Short election timeouts do not shorten the retransmissions of TCP.
+const LINK_INTERVAL_MIN: Duration = Duration::from_millis(250);
+
 /// When snapshots are written, and how much of the log is kept.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Retention {
@@ -54,8 +57,7 @@ pub struct Timing {
 // === impl Timing ===
 
 impl Default for Timing {
-    /// For members on one network, with disks that may stall for some hundred milliseconds: a silent leader is
-    /// replaced within half a second.
+    /// For members on one network: a silent leader is replaced within half a second.
     fn default() -> Self {
         Self {
             heartbeat: Duration::from_millis(100),
@@ -96,8 +98,23 @@ impl Timing {
     /// How long a leader without a quorum sends no heartbeats, so that a follower that it still reaches can vote for
     /// another candidate: the lease of the follower, its election timeout, the votes, and the same again for an
     /// election that fails.
-    fn quorum_loss_pause(self) -> Duration {
+    pub(crate) fn quorum_loss_pause(self) -> Duration {
         4 * self.election_max
+    }
+
+    /// How long a sick voter does not campaign after the last sign of a leader: the time for two elections.
+    pub(crate) fn abstention(self) -> Duration {
+        3 * self.election_max
+    }
+
+    /// Interval between the short tests of a link.
+    pub(crate) fn link_interval(self) -> Duration {
+        (self.election_max / 4).max(LINK_INTERVAL_MIN)
+    }
+
+    /// Timeout of the test of a link: a new connection and the longest round trip that heartbeats allow.
+    pub(crate) fn link_timeout(self) -> Duration {
+        6 * self.link_interval()
     }
 
     pub(crate) fn raft_config(self, retention: Retention, cluster_id: ClusterId) -> Result<Config, StartError> {
@@ -122,8 +139,8 @@ impl Timing {
             backoff: BACKOFF.to_owned(),
             // An isolated member must not depose the leader when it reconnects.
             enable_pre_vote: Some(true),
-            // Otherwise a leader that reaches a minority keeps those members from electing another one.
-            quorum_loss_probe_interval: Some(ms(self.quorum_loss_pause())),
+            // `handle::heartbeats` pauses the heartbeats of a leader without a quorum.
+            quorum_loss_probe_interval: None,
             // A restarted leader has to win an election: its peers may have elected another one.
             enable_leader_restore: Some(false),
             // The peer network permanently rejects a follower that lost entries. Until then raft has to accept that its

@@ -1,27 +1,60 @@
-//! Heartbeats at their configured interval.
+//! Heartbeats at their configured interval, with pauses while the leader has no quorum.
 //!
 //! openraft has one setting for the interval and the timeout of heartbeats, so that a round trip must not take longer
 //! than the interval. Here that setting is the timeout, and this task triggers heartbeats at the configured interval.
+//!
+//! A leader that reaches only a minority would keep those members from electing another leader, so it pauses its
+//! heartbeats. openraft can do that too, but counts the sync of a new leader's vote as time without a quorum.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
-use openraft::{AsyncRuntime as _, ServerState, async_runtime::WatchReceiver as _};
+use openraft::{AsyncRuntime as _, Instant as _, ServerState, async_runtime::WatchReceiver as _};
+use tokio::time::Instant;
 
-use super::QuorateRaft;
-use crate::runtime::NodeRuntime;
+use super::{Metrics, QuorateRaft};
+use crate::{health::Health, runtime::NodeRuntime, timing::Timing};
 
-/// Triggers a heartbeat every `interval` while this member leads. Returns when raft has stopped.
-pub(super) async fn run(raft: QuorateRaft, interval: Duration) {
+/// Triggers heartbeats while this member leads. Returns when raft has stopped.
+pub(super) async fn run(raft: QuorateRaft, health: Arc<Health>, timing: Timing) {
     let mut metrics = raft.server_metrics();
     loop {
-        let leads = metrics.borrow_watched().state == ServerState::Leader;
-        if leads {
+        let (vote, mut since) = (metrics.borrow_watched().vote, Instant::now());
+        let mut is_paused = false;
+        let leads = |now: &super::ServerMetrics| now.state == ServerState::Leader && now.vote == vote;
+        while leads(&metrics.borrow_watched()) {
+            // With lossy links, a quorum is often late, and a pause would only cause an election.
+            let patience = if health.lossy.get() {
+                2 * timing.quorum_loss_pause()
+            } else {
+                timing.election_max
+            };
+            let silence = quorum_silence(&raft.metrics().borrow_watched()).unwrap_or(Duration::MAX);
+            let changes = if is_paused {
+                silence < patience || since.elapsed() >= timing.quorum_loss_pause()
+            } else {
+                silence.min(since.elapsed()) >= patience
+            };
+            if changes {
+                (is_paused, since) = (!is_paused, Instant::now());
+            }
+            health.heartbeats_paused.set(is_paused);
             if raft.trigger().heartbeat().await.is_err() {
                 return;
             }
-            NodeRuntime::sleep(interval).await;
-        } else if metrics.changed().await.is_err() {
+            NodeRuntime::sleep(timing.heartbeat).await;
+        }
+        health.heartbeats_paused.set(false);
+        let leads_again = metrics.borrow_watched().state == ServerState::Leader;
+        if !leads_again && metrics.changed().await.is_err() {
             return;
         }
     }
+}
+
+/// The age of the last message of this leader to which a quorum has responded.
+pub(super) fn quorum_silence(metrics: &Metrics) -> Option<Duration> {
+    if metrics.membership_config.membership().voter_ids().eq([metrics.id]) {
+        return Some(Duration::ZERO);
+    }
+    metrics.last_quorum_acked.map(|at| at.elapsed())
 }

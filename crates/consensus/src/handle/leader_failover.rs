@@ -1,12 +1,13 @@
 //! Replaces a leader as soon as its process has ended or its pings have stopped.
 //!
 //! Raft alone waits for a second and more, because missing heartbeats do not distinguish a dead leader from a slow
-//! disk. But the operating system closes the connections of a process that has ended, and refuses new ones; and pings
-//! wait for no disk. A member that observes either failure grants its vote to other candidates from then on, and starts
+//! link. But the operating system closes the connections of a process that has ended, and refuses new ones; and pings
+//! wait for nothing. A member that observes either failure grants its vote to other candidates from then on, and starts
 //! a pre-vote. See docs/adr/0016-fast-leader-failover.md.
 
 use std::{io, time::Duration};
 
+use async_recursion::async_recursion as boxed;
 use openraft::{AsyncRuntime as _, async_runtime::WatchReceiver as _, errors::Fatal, raft::TransferLeaderRequest};
 use quorate_net::Backoff;
 use rand::RngExt as _;
@@ -38,11 +39,14 @@ const ELECTION_DELAY_MS: std::ops::RangeInclusive<u64> = 10..=60;
 // === impl Consensus ===
 
 impl Consensus {
-    /// Sends pings while this member leads. Otherwise watches the leader, and starts an election as soon as the leader
-    /// has failed. Returns when raft has stopped.
+    /// Observes links, disks and the leader, and has a failed or sick leader replaced. Returns when raft has stopped.
+    #[boxed]
     pub async fn run_leader_failover(&self) {
         tokio::select! {
-            () = self.send_pings() => {}
+            () = self.test_links() => {}
+            () = self.monitor() => {}
+            () = self.log_problems() => {}
+            () = self.lead() => {}
             _stopped = self.watch_leaders() => {}
         }
     }
@@ -99,6 +103,7 @@ impl Consensus {
                 // A process that was never reached may still run, at another address.
                 Ok(Err(error)) if was_reachable && error.kind() == io::ErrorKind::ConnectionRefused => return,
                 Ok(Err(_)) | Err(_) => {
+                    self.peer_channels.locator().note_failed_dial(member.id.get());
                     backoff.wait().await;
                 }
             }
@@ -120,7 +125,9 @@ impl Consensus {
                 break;
             }
             let response = self.contacts.next_response();
-            self.raft.trigger().elect(true).await?;
+            if !self.health.abstains.get() {
+                self.raft.trigger().elect(true).await?;
+            }
             let _in_time = timeout(self.timing.election_min, response).await;
             let delay = Duration::from_millis(NodeRuntime::thread_rng().random_range(ELECTION_DELAY_MS));
             sleep(delay).await;

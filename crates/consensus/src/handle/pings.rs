@@ -1,10 +1,10 @@
 //! Pings of the leader, by which its followers tell a silent leader from a slow one.
 //!
-//! A heartbeat waits for the response to the previous heartbeat, and that response waits for the disk of the follower.
-//! Pings are sent outside raft and have no response, so that they keep their interval with any disk and any round trip.
+//! A heartbeat waits for the response to the previous heartbeat, and raft sends none while it syncs a vote. Pings are
+//! sent outside raft and have no response, so that they keep their interval with any disk and any round trip.
 
 use futures::future::join_all;
-use openraft::{ServerState, async_runtime::WatchReceiver as _};
+use openraft::async_runtime::WatchReceiver as _;
 use tokio::time::sleep;
 
 use super::Consensus;
@@ -13,15 +13,13 @@ use crate::type_config::{MemberInfo, Vote};
 // === impl Consensus ===
 
 impl Consensus {
-    /// Pings the other voters whenever this member leads. Never returns.
-    pub(super) async fn send_pings(&self) {
+    /// Pings the other voters with the vote of this leader. Never returns.
+    pub(super) async fn send_pings(&self, vote: Vote) {
         loop {
-            self.wait_server_metrics(|metrics| metrics.state == ServerState::Leader && metrics.vote.committed)
-                .await;
             let leading = self.raft.server_metrics().borrow_watched().clone();
             let membership = leading.membership_config.membership();
             let voters = membership.voter_ids().filter(|id| *id != leading.id);
-            let streams = voters.filter_map(|id| Some(self.ping(id, membership.get_node(&id)?, leading.vote)));
+            let streams = voters.filter_map(|id| Some(self.ping(id, membership.get_node(&id)?, vote)));
             let pinging = async {
                 join_all(streams).await;
                 // There is no other voter.

@@ -8,10 +8,13 @@ use quorate_model::MemberId;
 use tokio::time::timeout;
 
 use super::Consensus;
-use crate::status::{Member, MemberRole, Role};
+use crate::{
+    health::rank,
+    status::{Member, MemberRole, Role},
+};
 
 impl Consensus {
-    /// Transfers leadership to the follower with the longest log, and waits for another leader. Does nothing on a
+    /// Transfers leadership to the best follower, and waits for another leader. Does nothing on a
     /// member that does not lead or has no responsive follower.
     pub async fn step_down(&self, time_left: Duration) {
         if let Some(successor) = self.transfer_candidate() {
@@ -25,7 +28,9 @@ impl Consensus {
     pub async fn transfer_leadership(&self, to: MemberId, time_left: Duration) -> Option<MemberId> {
         let label = self.label(to);
         tracing::info!(%to, name = label.name(), "transferring leadership");
+        let vote = self.raft.server_metrics().borrow_watched().vote;
         self.raft().trigger().transfer_leader(to.get()).await.ok()?;
+        self.transfers.send_replace(Some(vote));
         let handed_over = self
             .wait_server_metrics(|metrics| metrics.state != ServerState::Leader && metrics.current_leader.is_some());
         if timeout(time_left, handed_over).await.is_err() {
@@ -60,8 +65,8 @@ impl Consensus {
         }
     }
 
-    /// Returns the responsive voter with the longest log, if this member leads. Among several, returns the one with the
-    /// latest response: others may have stopped since.
+    /// Returns the responsive voter with the best links and disk, if this member leads. Among equal voters, the longest
+    /// log decides, and then the latest response: the other voters may have stopped since.
     pub fn transfer_candidate(&self) -> Option<MemberId> {
         let status = self.status();
         if status.role != Role::Leader {
@@ -69,8 +74,10 @@ impl Consensus {
         }
         let others = status.members.iter().filter(|member| Some(member.id) != status.leader);
         let voters = others.filter(|member| member.role == MemberRole::Voter && self.is_responsive(member));
+        let topology = self.topology();
+        let fitness = |member: &Member| Reverse(rank(topology.fitness(member.id)));
         voters
-            .max_by_key(|member| (member.matched, Reverse(member.last_heard)))
+            .max_by_key(|member| (fitness(member), member.matched, Reverse(member.last_heard)))
             .map(|member| member.id)
     }
 }

@@ -30,15 +30,21 @@ use super::{
 use crate::{
     acked_positions::{AckedPosition, AckedPositions},
     contacts::Contacts,
+    handle::member_id,
+    health::{Health, LinkHistory, LinkState, SLOW_SYNC, SYNCS_PER_WRITE_MAX},
     rounds::NextRound,
+    runtime::with_own_timeout,
     snapshot::{Snapshot, SnapshotData},
     timing::Timing,
     type_config::{LeaderId, MemberInfo, TypeConfig, Vote},
 };
 
-/// Timeout of a request on a replication stream. A follower responds after its disk has synced, so this is the longest
-/// sync that a leader waits for. It sends the entries again afterwards.
+/// Timeout of a request on a replication stream, beyond the time that the follower reports for its syncs. The leader
+/// sends the entries again afterwards.
 const REPLICATION_STALL_LIMIT: Duration = Duration::from_secs(5);
+
+/// Timeout of a request for a vote, which waits for the disk of the voter. A member with a slower disk stops.
+const VOTE_TIMEOUT: Duration = quorate_storage::STALL_MAX;
 
 pub(super) type RaftClient = pb::raft_client::RaftClient<IdentifiedChannel>;
 
@@ -51,6 +57,7 @@ pub(crate) struct PeerNetwork {
     acked_positions: AckedPositions,
     contacts: Contacts,
     next_round: Arc<NextRound>,
+    health: Arc<Health>,
     warm_channels: WarmChannels,
     slow_peers: SlowPeers,
 }
@@ -69,6 +76,7 @@ pub(crate) struct PeerClient {
     acked_positions: AckedPositions,
     contacts: Contacts,
     next_round: Arc<NextRound>,
+    health: Arc<Health>,
     slow_peers: SlowPeers,
     /// Present in clients for heartbeats only.
     heartbeats: Option<HeartbeatState>,
@@ -96,6 +104,7 @@ impl PeerNetwork {
         acked_positions: AckedPositions,
         contacts: Contacts,
         next_round: Arc<NextRound>,
+        health: Arc<Health>,
         timing: Timing,
     ) -> Self {
         Self {
@@ -106,6 +115,7 @@ impl PeerNetwork {
             acked_positions,
             contacts,
             next_round,
+            health,
             slow_peers: SlowPeers::default(),
         }
     }
@@ -130,6 +140,7 @@ impl PeerNetwork {
             acked_positions: self.acked_positions.clone(),
             contacts: self.contacts.clone(),
             next_round: Arc::clone(&self.next_round),
+            health: Arc::clone(&self.health),
             slow_peers: self.slow_peers.clone(),
             heartbeats: None,
         }
@@ -165,15 +176,15 @@ impl fmt::Debug for PeerClient {
 }
 
 impl PeerClient {
-    /// Waits for the response to a unary call, for at most the time that raft allows.
+    /// Waits for the response to a unary call, for at most `limit`.
     async fn unary<T, E>(
         &self,
-        option: &RPCOption,
+        limit: Duration,
         call: impl Future<Output = Result<tonic::Response<T>, Status>>,
         parse: impl FnOnce(T) -> Result<E, wire::Malformed>,
     ) -> Result<E, RPCError<TypeConfig>> {
         self.check_trusted()?;
-        let result = timeout(time_limit(option), call).await.map_err(|_| self.stalled())?;
+        let result = timeout(limit, call).await.map_err(|_| self.stalled())?;
         let response = result.map_err(|status| unreachable(&status))?;
         self.contacts.note(self.target);
         Ok(parse(response.into_inner()).map_err(|error| unreachable(&error))?)
@@ -183,16 +194,16 @@ impl PeerClient {
     async fn warm_unary<T, E>(
         &self,
         request: &'static str,
-        option: &RPCOption,
+        limit: Duration,
         call: impl Future<Output = Result<tonic::Response<T>, Status>>,
         parse: impl FnOnce(T) -> Result<E, wire::Malformed>,
     ) -> Result<E, RPCError<TypeConfig>> {
-        let (sent_at, limit) = (Instant::now(), time_limit(option));
+        let sent_at = Instant::now();
         self.warm_channel.note_request();
-        let result = self.unary(option, call, parse).await;
+        let result = self.unary(limit, call, parse).await;
         match &result {
             Ok(_) => self.warm_channel.note_response(),
-            Err(_) if sent_at.elapsed() >= limit => self.slow_peers.note_timeout(&self.label, request, limit),
+            Err(_) if sent_at.elapsed() >= limit => self.note_timeout(request, limit),
             Err(_) => {}
         }
         result
@@ -257,14 +268,20 @@ impl PeerClient {
         limit: Duration,
     ) -> Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>> {
         self.check_trusted()?;
+        if self.health.heartbeats_paused.get() {
+            return Err(unreachable(&io::Error::other("a leader without a quorum pauses its heartbeats")).into());
+        }
         let leadership = request.vote.leader_id;
         let stream = self.heartbeats.as_mut().and_then(|state| state.stream.take());
-        let request = wire::append_to_wire(request);
+        let request = pb::AppendRequest {
+            is_heartbeat: true,
+            ..wire::append_to_wire(request)
+        };
         let result = timeout(limit, HeartbeatStream::send(stream, &mut self.warm_client, request)).await;
-        let result = result.unwrap_or_else(|_| {
-            self.slow_peers.note_timeout(&self.label, "heartbeat", limit);
-            Err(Status::deadline_exceeded("no response in time"))
-        });
+        let Ok(result) = result else {
+            self.note_timeout("heartbeat", limit);
+            return Err(self.stalled().into());
+        };
         self.log_reachability(result.as_ref().err());
         let (response, stream) = result.map_err(|status| unreachable(&status))?;
         self.contacts.note(self.target);
@@ -288,8 +305,23 @@ impl PeerClient {
         }
     }
 
-    /// Logs when a peer stops responding, and when it responds again.
+    /// Advises longer timeouts if the network is slow. The problems of the cluster name all other causes.
+    fn note_timeout(&self, request: &'static str, limit: Duration) {
+        if self.link_is(|link| link.is_slower_than(limit * 3 / 4)) {
+            self.slow_peers.note_timeout(&self.label, request, limit);
+        }
+    }
+
+    fn link_is(&self, condition: impl FnOnce(&mut LinkHistory) -> bool) -> bool {
+        member_id(Some(self.target)).and_then(|id| self.health.with_link(id, condition)) == Some(true)
+    }
+
+    /// Logs the error with which a peer stops responding, and when it responds again.
     fn log_reachability(&mut self, problem: Option<&Status>) {
+        // The peer is not to blame for lost packets.
+        if problem.is_some() && self.link_is(|link| matches!(link.state(), LinkState::Unsteady | LinkState::Lossy)) {
+            return;
+        }
         let Some(HeartbeatState { is_responding, .. }) = &mut self.heartbeats else {
             return;
         };
@@ -394,13 +426,13 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
     async fn vote(
         &mut self,
         request: VoteRequest<TypeConfig>,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
         let before = self.acked_positions.highest(self.target);
         let mut client = self.warm_client.clone();
         let call = client.vote(wire::vote_request_to_wire(&request));
-        let response = self.warm_unary("vote", &option, call, wire::vote_response_from_wire);
-        let response = response.await?;
+        let response = self.warm_unary("vote", VOTE_TIMEOUT, call, wire::vote_response_from_wire);
+        let response = with_own_timeout(response).await?;
         // The vote in the response is the requested one, and does not contain the leader that the peer followed before.
         self.check_vote(before, response, None)
     }
@@ -413,7 +445,7 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
         let before = self.acked_positions.highest(self.target);
         let mut client = self.warm_client.clone();
         let call = client.pre_vote(wire::vote_request_to_wire(&request));
-        let response = self.warm_unary("pre-vote", &option, call, wire::vote_response_from_wire);
+        let response = self.warm_unary("pre-vote", time_limit(&option), call, wire::vote_response_from_wire);
         let response = response.await?;
         // A vote that is not committed belongs to a candidate, which truncates no logs.
         let following = response.vote.committed.then_some(response.vote.leader_id.term);
@@ -442,7 +474,7 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
             .chain(chunks)
             .map(|part| pb::InstallSnapshotRequest { part: Some(part) });
         let mut client = self.client.clone();
-        let call = self.unary(&option, client.install_snapshot(parts), |response| {
+        let call = self.unary(time_limit(&option), client.install_snapshot(parts), |response| {
             wire::vote_from_wire(response.vote)
         });
         let result = tokio::select! {
@@ -463,8 +495,13 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
     ) -> Result<TransferLeaderResponse<TypeConfig>, RPCError<TypeConfig>> {
         let mut client = self.warm_client.clone();
         let call = client.transfer_leader(wire::transfer_to_wire(&request));
-        self.warm_unary("transfer of leadership", &option, call, wire::transfer_result_from_wire)
-            .await
+        self.warm_unary(
+            "transfer of leadership",
+            time_limit(&option),
+            call,
+            wire::transfer_result_from_wire,
+        )
+        .await
     }
 }
 
@@ -482,12 +519,19 @@ impl AppendResponses<'_> {
     /// Returns the next response. Waits without a limit while no request is in flight, and at most for the stall limit
     /// otherwise.
     async fn next(&mut self) -> Result<Option<StreamAppendResult<TypeConfig>>, RPCError<TypeConfig>> {
+        let mut waited = Duration::ZERO;
+        let sync = || member_id(Some(self.peer.target)).map_or(Duration::ZERO, |id| self.peer.health.sync_of(id));
         loop {
             let response = match timeout(REPLICATION_STALL_LIMIT, self.responses.message()).await {
                 Ok(result) => result.map_err(|status| unreachable(&status))?,
                 Err(_) if self.in_flight.is_empty() => continue,
+                Err(_) if sync() >= SLOW_SYNC && waited < sync() * SYNCS_PER_WRITE_MAX => {
+                    waited += REPLICATION_STALL_LIMIT;
+                    continue;
+                }
                 Err(_) => return Err(self.peer.stalled().into()),
             };
+            waited = Duration::ZERO;
             let Some(response) = response else { return Ok(None) };
             let result = wire::append_result_from_wire(response).map_err(|error| unreachable(&error))?;
             self.peer.note_append_result(self.leadership, &result);

@@ -49,13 +49,17 @@ pub(crate) struct PeerChannels {
 
 /// The purpose of a connection: urgent requests do not wait behind large ones.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum ChannelPurpose {
+pub(super) enum ChannelPurpose {
     /// Writes, reads, membership changes, and queries for propagation and callers.
     Requests,
     /// Renewals of leases.
     Renewals,
     /// Pings of the leader.
     Pings,
+    /// Short tests of the link.
+    ShortTests,
+    /// Long tests of the link. A lost packet holds up all later data of its connection.
+    LongTests,
 }
 
 /// Whether a node is a member of the cluster, as far as this member knows.
@@ -228,7 +232,13 @@ impl PeerChannels {
         RaftClient::new(self.identified(target, ChannelPurpose::Pings, info))
     }
 
-    fn identified(&self, target: u64, purpose: ChannelPurpose, info: &MemberInfo) -> IdentifiedChannel {
+    /// Closes a connection, so that the next request has to open a new one.
+    pub(super) fn close(&self, target: u64, purpose: ChannelPurpose) {
+        let mut channels = self.channels.lock().unwrap_or_else(PoisonError::into_inner);
+        channels.remove(&(target, purpose));
+    }
+
+    pub(super) fn identified(&self, target: u64, purpose: ChannelPurpose, info: &MemberInfo) -> IdentifiedChannel {
         let identity = AttachIdentity::new(self.sender.clone(), target);
         IdentifiedChannel::new(self.channel(target, purpose, &info.peer_address), identity)
     }

@@ -5,6 +5,7 @@ use std::{pin::Pin, sync::Arc, time::Duration};
 use futures::{
     Stream, StreamExt as _, TryStreamExt as _,
     future::{self, BoxFuture},
+    stream,
 };
 use quorate_model::{FeatureLevel, JoinNonce, MemberId};
 use quorate_proto::peer as pb;
@@ -17,8 +18,10 @@ use tonic::{
 use super::{
     Applicant, MESSAGE_LEN_MAX, MembershipHandler,
     callers::{CallerHandler, CallersService},
+    heartbeat_responder,
     identify::report_to_wire,
     identity::{self, CheckIdentity},
+    links::LinksService,
     members::{self, MembersService},
     propagation::{PropagationHandler, PropagationService},
     recall::add_acknowledged,
@@ -81,6 +84,7 @@ pub fn peer_routes(
         .max_decoding_message_size(MESSAGE_LEN_MAX)
         .max_encoding_message_size(MESSAGE_LEN_MAX);
     let forward = ForwardServer::new(peers);
+    let links = pb::links_server::LinksServer::new(LinksService(consensus.clone()));
     let change = MembersServer::new(MembersService::new(Arc::clone(&members)));
     let renewals = RenewalsServer::new(RenewalsService::new(renewals))
         .max_decoding_message_size(MESSAGE_LEN_MAX)
@@ -96,6 +100,7 @@ pub fn peer_routes(
     };
     Routes::default()
         .add_service(InterceptedService::new(raft, check.clone()))
+        .add_service(InterceptedService::new(links, check.clone()))
         .add_service(InterceptedService::new(forward, check.clone()))
         .add_service(InterceptedService::new(change, check.clone()))
         .add_service(InterceptedService::new(renewals, check.clone()))
@@ -143,16 +148,23 @@ impl pb::raft_server::Raft for PeerService {
         &self,
         request: Request<Streaming<pb::AppendRequest>>,
     ) -> Result<Response<Self::AppendStream>, Status> {
+        let mut requests = request.into_inner();
+        let first = requests.message().await?;
+        let are_heartbeats = first.as_ref().is_some_and(|first| first.is_heartbeat);
         // A failed or malformed request ends the stream; the leader notices and opens another one.
-        let requests = request
-            .into_inner()
+        let requests = stream::iter(first.map(Ok))
+            .chain(requests)
             .map(|request| Ok(wire::append_from_wire(request?)?));
         let requests = requests.inspect_err(|status: &Status| tracing::debug!(%status, "a replication stream failed"));
         let requests = requests.take_while(|request| future::ready(request.is_ok()));
         let leader_contact = Arc::clone(self.consensus.leader_contact());
         let requests = requests.filter_map(|request| future::ready(request.ok()));
         let requests = requests.inspect(move |request| leader_contact.note_message(request.vote.leader_id));
-        let results = self.consensus.raft().stream_append(requests);
+        let results = if are_heartbeats {
+            heartbeat_responder::respond(self.consensus.clone(), requests.boxed()).boxed()
+        } else {
+            self.consensus.raft().stream_append(requests).boxed()
+        };
         let responses = results.map(|result| result.as_ref().map(wire::append_result_to_wire).map_err(unavailable));
         Ok(Response::new(responses.boxed()))
     }
@@ -267,6 +279,7 @@ impl pb::forward_server::Forward for PeerService {
         let sender = identity::sender(request.metadata());
         let request = request.into_inner();
         if let Some(sender) = sender {
+            self.consensus.health().note_call(sender);
             self.consensus
                 .note_disk_report(sender, &request.short_of_disk, request.free_disk_bytes);
         }

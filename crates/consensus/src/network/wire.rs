@@ -222,6 +222,7 @@ pub(crate) fn append_to_wire(request: AppendEntriesRequest<TypeConfig>) -> pb::A
         previous: optional_log_id(request.prev_log_id.as_ref()),
         entries: request.entries.into_iter().map(entry_to_wire).collect(),
         leader_commit: optional_log_id(request.leader_commit.as_ref()),
+        is_heartbeat: false,
     }
 }
 

@@ -51,7 +51,7 @@ async fn leader_that_refuses_connections_but_sends_heartbeats_is_not_replaced() 
 }
 
 /// Starts a cluster with the default timing, in which each follower has received pings. Returns it with its leader.
-async fn pinged_cluster(size: u64, latency: Duration) -> (Cluster, u64) {
+pub(crate) async fn pinged_cluster(size: u64, latency: Duration) -> (Cluster, u64) {
     let mut cluster = Cluster::distant(size, latency).await;
     let leader = cluster.leader().await;
     cluster.start_leader_failover(leader).await;
@@ -60,7 +60,7 @@ async fn pinged_cluster(size: u64, latency: Duration) -> (Cluster, u64) {
 }
 
 /// Lets simulated time pass, in which the leader commits writes.
-async fn write_for(cluster: &Cluster, leader: u64, time: Duration) {
+pub(crate) async fn write_for(cluster: &Cluster, leader: u64, time: Duration) {
     let until = Instant::now() + time;
     let mut writes = tokio::time::interval(Duration::from_millis(100));
     while writes.tick().await < until {

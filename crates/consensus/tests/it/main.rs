@@ -18,5 +18,6 @@ mod read_only;
 mod reads;
 mod replication;
 mod rounds;
+mod sick_members;
 mod slow_network;
 mod snapshots;

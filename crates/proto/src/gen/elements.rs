@@ -7,6 +7,7 @@ pub(crate) const REQUESTS: &[(fn() -> std::any::TypeId, &[Field])] = &[
     (std::any::TypeId::of::<crate::generated::cluster::v1::WriteCopiesRequest>, CLUSTER_V1_WRITE_COPIES_REQUEST),
     (std::any::TypeId::of::<crate::generated::peer::v1::AppendRequest>, PEER_V1_APPEND_REQUEST),
     (std::any::TypeId::of::<crate::generated::peer::v1::AwaitRequest>, PEER_V1_AWAIT_REQUEST),
+    (std::any::TypeId::of::<crate::generated::peer::v1::LinkTest>, PEER_V1_LINK_TEST),
     (std::any::TypeId::of::<crate::generated::peer::v1::ListCallersRequest>, PEER_V1_LIST_CALLERS_REQUEST),
     (std::any::TypeId::of::<crate::generated::peer::v1::ProposeRequest>, PEER_V1_PROPOSE_REQUEST),
     (std::any::TypeId::of::<crate::generated::registry::v1::PickRequest>, REGISTRY_V1_PICK_REQUEST),
@@ -57,6 +58,9 @@ const PEER_V1_AWAIT_REQUEST_KEYS: &[Field] = &[
 ];
 const PEER_V1_ENTRY: &[Field] = &[
     Field::single(4, PEER_V1_MEMBERSHIP),
+];
+const PEER_V1_LINK_TEST: &[Field] = &[
+    Field::repeated::<crate::generated::peer::v1::HealthReport>(1, &[]),
 ];
 const PEER_V1_LIST_CALLERS_REQUEST: &[Field] = &[
     Field::repeated::<String>(4, &[]),

@@ -124,6 +124,10 @@ pub struct AppendRequest {
     /// The last entry that the leader knows to be committed.
     #[prost(message, optional, tag = "4")]
     pub leader_commit: ::core::option::Option<LogId>,
+    /// Whether the stream carries only heartbeats. The receiver may then respond without waiting for its disk, and with no
+    /// matching entry. Ignored before version 0.4.0.
+    #[prost(bool, tag = "5")]
+    pub is_heartbeat: bool,
 }
 /// See `Raft.Append`.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -154,6 +158,75 @@ pub mod append_response {
         #[prost(message, tag = "3")]
         HigherVote(super::Vote),
     }
+}
+/// See `Links.Test`.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct LinkTest {
+    /// The report of the sender, and reports of members to which the receiver has faulty links.
+    #[prost(message, repeated, tag = "1")]
+    pub reports: ::prost::alloc::vec::Vec<HealthReport>,
+    /// The last hand-over that the sender knows.
+    #[prost(message, optional, tag = "2")]
+    pub hand_over: ::core::option::Option<HandOver>,
+    /// Whether the process of the sender was busy or paused, so that the round trip says nothing about the link.
+    #[prost(bool, tag = "3")]
+    pub has_lagged: bool,
+    /// Makes the message longer than a packet.
+    #[prost(bytes = "bytes", tag = "4")]
+    pub padding: ::prost::bytes::Bytes,
+}
+/// The observations of one member. The lists contain the members to which it has opened connections with a fault.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct HealthReport {
+    /// The member.
+    #[prost(uint64, tag = "1")]
+    pub member_id: u64,
+    /// Milliseconds since it made the report.
+    #[prost(uint32, tag = "2")]
+    pub age_ms: u32,
+    /// Links with a few late responses.
+    #[prost(uint64, repeated, tag = "3")]
+    pub unsteady: ::prost::alloc::vec::Vec<u64>,
+    /// Links with many late responses.
+    #[prost(uint64, repeated, tag = "4")]
+    pub lossy: ::prost::alloc::vec::Vec<u64>,
+    /// Links that deliver only short messages.
+    #[prost(uint64, repeated, tag = "5")]
+    pub short_only: ::prost::alloc::vec::Vec<u64>,
+    /// Links that deliver nothing.
+    #[prost(uint64, repeated, tag = "6")]
+    pub down: ::prost::alloc::vec::Vec<u64>,
+    /// The duration of its last sync.
+    #[prost(uint32, tag = "7")]
+    pub last_sync_ms: u32,
+    /// For how long its disk has had work without completing any.
+    #[prost(uint32, tag = "8")]
+    pub disk_wait_ms: u32,
+    /// The leader from which it receives heartbeats, or itself while a quorum responds to its heartbeats; otherwise 0.
+    #[prost(uint64, tag = "9")]
+    pub leader_id: u64,
+    /// The term of that leader.
+    #[prost(uint64, tag = "10")]
+    pub leader_term: u64,
+    /// For how long it has had entries as the leader without committing any.
+    #[prost(uint32, tag = "11")]
+    pub commit_wait_ms: u32,
+}
+/// The last hand-over of leadership.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct HandOver {
+    /// The term of the leader that made this record.
+    #[prost(uint64, tag = "1")]
+    pub term: u64,
+    /// The voter that an operator has chosen for the next term; otherwise 0.
+    #[prost(uint64, tag = "2")]
+    pub chosen_id: u64,
+    /// The automatic hand-overs since the last hand-over that helped.
+    #[prost(uint32, tag = "3")]
+    pub count: u32,
+    /// Milliseconds since the record was made.
+    #[prost(uint32, tag = "4")]
+    pub age_ms: u32,
 }
 /// See `Raft.Ping`.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1745,6 +1818,292 @@ pub mod raft_server {
     /// Generated gRPC service name
     pub const SERVICE_NAME: &str = "quorate.peer.v1.Raft";
     impl<T> tonic::server::NamedService for RaftServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
+/// Generated client implementations.
+pub mod links_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// Tests of the links between members. Members of versions before 0.4.0 do not implement it. See
+    /// docs/adr/0045-sick-members.md.
+    #[derive(Debug, Clone)]
+    pub struct LinksClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl<T> LinksClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> LinksClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            LinksClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Exchanges reports, or padding if the request has padding.
+        pub async fn test(
+            &mut self,
+            request: impl tonic::IntoRequest<super::LinkTest>,
+        ) -> std::result::Result<tonic::Response<super::LinkTest>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::MessageCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/quorate.peer.v1.Links/Test",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("quorate.peer.v1.Links", "Test"));
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod links_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with LinksServer.
+    #[async_trait]
+    pub trait Links: std::marker::Send + std::marker::Sync + 'static {
+        /// Exchanges reports, or padding if the request has padding.
+        async fn test(
+            &self,
+            request: tonic::Request<super::LinkTest>,
+        ) -> std::result::Result<tonic::Response<super::LinkTest>, tonic::Status>;
+    }
+    /// Tests of the links between members. Members of versions before 0.4.0 do not implement it. See
+    /// docs/adr/0045-sick-members.md.
+    #[derive(Debug)]
+    pub struct LinksServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> LinksServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for LinksServer<T>
+    where
+        T: Links,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/quorate.peer.v1.Links/Test" => {
+                    #[allow(non_camel_case_types)]
+                    struct TestSvc<T: Links>(pub Arc<T>);
+                    impl<T: Links> tonic::server::UnaryService<super::LinkTest>
+                    for TestSvc<T> {
+                        type Response = super::LinkTest;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::LinkTest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Links>::test(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = TestSvc(inner);
+                        let codec = crate::codec::MessageCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for LinksServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "quorate.peer.v1.Links";
+    impl<T> tonic::server::NamedService for LinksServer<T> {
         const NAME: &'static str = SERVICE_NAME;
     }
 }

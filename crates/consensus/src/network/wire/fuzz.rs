@@ -75,6 +75,7 @@ fn append_messages_reject_damaged_bytes() {
             payload: Some(payload),
         });
         pb::AppendRequest {
+            is_heartbeat: false,
             vote: Some(vote),
             entries: entries.collect(),
             previous: Some(previous),

@@ -1,0 +1,77 @@
+//! Delays the campaigns of this voter beyond the election timeout of raft.
+//!
+//! A campaign aborts the election before it. So a voter waits for the slow disks that an election needs, and longer
+//! after each failed election. A sick voter also abstains for a while: it lets better voters campaign first.
+
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use super::Consensus;
+use crate::{
+    health::{Reason, Topology, advantage},
+    type_config::Vote,
+};
+
+/// The delay stops growing after this number of failed elections, at 7 minimum election timeouts.
+const FAILED_ELECTIONS_MAX: u64 = 3;
+
+/// The recent elections and leaders.
+#[derive(Debug)]
+pub(super) struct Campaigns {
+    /// The vote of this member, and when it last changed.
+    vote: (Option<Vote>, Instant),
+    /// The term of the last leader, or the first term that this process has seen.
+    led_term: Option<u64>,
+    /// When another member was last known to have a leader.
+    led_at: Instant,
+}
+
+// === impl Campaigns ===
+
+impl Campaigns {
+    pub(super) fn new() -> Self {
+        Self {
+            vote: (None, Instant::now()),
+            led_term: None,
+            led_at: Instant::now(),
+        }
+    }
+
+    /// Decides whether this member may campaign until the next tick.
+    pub(super) fn tick(&mut self, consensus: &Consensus, topology: &Topology) {
+        let (timing, now, vote) = (consensus.timing, Instant::now(), consensus.newest_vote());
+        if self.vote.0 != vote {
+            self.vote = (vote, now);
+        }
+        let term = vote.map_or(0, |vote| vote.leader_id.term);
+        if vote.is_some_and(|vote| vote.committed) {
+            self.led_term = Some(term);
+        }
+        if topology.leader().is_some() {
+            self.led_at = now;
+        }
+        let abstains = is_sick(consensus, topology) && now - self.led_at < timing.abstention();
+        consensus.health.abstains.set(abstains);
+
+        // The election of the current term is still running.
+        let failed = term
+            .saturating_sub(*self.led_term.get_or_insert(term))
+            .saturating_sub(1);
+        let backoff = timing.election_min * ((1 << failed.min(FAILED_ELECTIONS_MAX)) - 1);
+        let delay: Duration = backoff + topology.fitness(consensus.identity.member_id).disk_allowance();
+        let heard_at = consensus.leader_contact.last_message_at().unwrap_or(self.vote.1);
+        let has_waited = now - heard_at.max(self.vote.1) >= delay;
+        consensus.raft.runtime_config().elect(has_waited && !abstains);
+    }
+}
+
+/// Whether this member would hand over after a won election, or may miss a working leader by chance.
+fn is_sick(consensus: &Consensus, topology: &Topology) -> bool {
+    let (own, leader) = (consensus.identity.member_id, consensus.leader());
+    let fitness = topology.fitness(own);
+    // The last report of a failed leader is still good, and the members notice the failure at different times.
+    let mut rivals = topology.rivals(own).filter(|(id, _)| Some(*id) != leader);
+    consensus.health.lossy.get()
+        || rivals.any(|(_, rival)| advantage(rival, fitness).is_some_and(|reason| reason != Reason::FewerVoters))
+}

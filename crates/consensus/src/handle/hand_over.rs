@@ -1,0 +1,130 @@
+//! A sick leader hands over to a voter that can do the work, and no transfer of leadership stays unfinished.
+
+use std::time::Duration;
+
+use openraft::{ServerState, async_runtime::WatchReceiver as _, raft::VoteRequest};
+use quorate_model::MemberId;
+use tokio::time::{Instant, sleep};
+
+use super::Consensus;
+use crate::{
+    health::{Decision, HandOver, HandOverTimer, Reason, TICK, choose_successor},
+    type_config::Vote,
+};
+
+/// A voter is current if it has the entries that were committed this long ago. It catches up during the transfer.
+const CURRENT_WITHIN: Duration = Duration::from_secs(1);
+
+// === impl Consensus ===
+
+impl Consensus {
+    /// Records that an operator has chosen the next leader, which then stays until its links or its disk get worse.
+    pub fn note_chosen_leader(&self, chosen: MemberId) {
+        let (term, chosen) = (self.cluster_view().term.get(), Some(chosen));
+        self.health
+            .note_hand_over(HandOver { term, chosen, count: 0 }, Instant::now());
+    }
+
+    /// Sends pings and looks for a better leader whenever this member leads. Never returns.
+    pub(super) async fn lead(&self) {
+        loop {
+            self.wait_server_metrics(|metrics| metrics.state == ServerState::Leader && metrics.vote.committed)
+                .await;
+            let vote = self.raft.server_metrics().borrow_watched().vote;
+            tokio::select! {
+                biased;
+                () = self.wait_server_metrics(|now| now.vote != vote || now.state != ServerState::Leader) => {}
+                () = self.lead_term(vote) => {}
+            }
+        }
+    }
+
+    /// Never returns: the end of the leadership cancels it.
+    async fn lead_term(&self, vote: Vote) {
+        let transfer_has_failed = async {
+            let mut transfers = self.transfers.subscribe();
+            tokio::select! {
+                biased;
+                _started = transfers.wait_for(|from| *from == Some(vote)) => {}
+                () = self.hand_over_when_due(vote.leader_id.term) => {}
+            }
+            self.wait_for_election(self.timing.election_min).await;
+        };
+        tokio::select! {
+            biased;
+            () = transfer_has_failed => {}
+            () = self.send_pings(vote) => {}
+        }
+        // A transfer ends the heartbeats. Without pings too, the other voters elect a leader as if this member had
+        // failed, and do not need the entries that it could not deliver.
+        tracing::info!("no successor is known yet: this member falls silent");
+        self.wait_for_election(self.timing.quorum_loss_pause()).await;
+        tracing::warn!("no other member has become the leader: this member takes part in elections again");
+        self.abdicate(vote).await;
+        std::future::pending::<()>().await;
+    }
+
+    async fn wait_for_election(&self, time: Duration) {
+        let started = Instant::now();
+        while started.elapsed() < time + self.topology().fitness(self.identity.member_id).disk_allowance() {
+            sleep(TICK).await;
+        }
+    }
+
+    /// Starts a transfer when another voter has been clearly better for long enough.
+    async fn hand_over_when_due(&self, term: u64) {
+        let own = self.identity.member_id;
+        let mut timer = HandOverTimer::new(self.topology().fitness(own), Instant::now());
+        let committed = || self.metrics().borrow_watched().local_committed.map(|last| last.index);
+        let (mut required, mut next_required) = (committed(), (committed(), Instant::now()));
+        loop {
+            sleep(TICK).await;
+            let (topology, last, now) = (self.topology(), self.health.hand_over(), Instant::now());
+            if now - next_required.1 >= CURRENT_WITHIN {
+                (required, next_required) = (next_required.0, (committed(), now));
+            }
+            let is_current = |id: MemberId| {
+                let matched = self.member(id).and_then(|member| member.matched);
+                matched.is_some_and(|index| Some(index.get()) >= required) && !self.acked_positions.has_lost(id.get())
+            };
+            let is_chosen = last.is_some_and(|(last, _)| last.chosen == Some(own) && last.term == term - 1);
+            let is_accepted = timer.is_unchanged(topology.fitness(own)) && is_chosen;
+            let successor = choose_successor(&topology, own, is_current);
+            let successor = successor.filter(|successor| !is_accepted || successor.reason == Reason::CommitStalled);
+            let note = |count| {
+                self.health.note_hand_over(
+                    HandOver {
+                        term,
+                        chosen: None,
+                        count,
+                    },
+                    now,
+                )
+            };
+            match timer.decide(successor, last, now) {
+                Decision::Stay => {}
+                Decision::ResetPause => note(0),
+                Decision::HandOver(successor) => {
+                    note(last.map_or(1, |(last, _)| last.count.saturating_add(1)));
+                    let (to, label) = (successor.id, self.label(successor.id));
+                    tracing::warn!(%to, name = label.name(), "handing over leadership: {}", successor.reason);
+                    // If raft has stopped, other tasks report it.
+                    let _stopped = self.raft.trigger().transfer_leader(to.get()).await;
+                    return;
+                }
+            }
+        }
+    }
+
+    /// Ends a leadership whose transfer has failed, which openraft would neither resume nor end.
+    ///
+    /// The member enters the next term without a vote: no member has the id 0, and each candidate ranks above it.
+    async fn abdicate(&self, vote: Vote) {
+        let request = VoteRequest {
+            vote: Vote::new(vote.leader_id.term + 1, 0),
+            last_log_id: self.raft.data_metrics().borrow_watched().last_log,
+            leadership_transfer: true,
+        };
+        let _stopped = self.raft.vote(request).await;
+    }
+}

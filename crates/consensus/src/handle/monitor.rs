@@ -1,0 +1,214 @@
+//! Observes the disk and the commits of this member, and draws the conclusions from the reports of all members.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use openraft::{ServerState, async_runtime::WatchReceiver as _, raft::AppendEntriesRequest};
+use quorate_model::MemberId;
+use quorate_storage::Log;
+use tokio::time::{Instant, sleep};
+
+use super::{Consensus, campaigns::Campaigns, heartbeats::quorum_silence};
+use crate::{
+    health::{Diagnosis, FAST_SYNC, LinkState, Report, SYNCS_PER_WRITE_MAX, TICK, Topology},
+    problem::{Problem, ProblemKind},
+    type_config::{LeaderId, Vote},
+};
+
+/// An idle disk whose last sync was not fast is tested again after this time, so that one slow sync does not last.
+const DISK_TEST_AFTER: Duration = Duration::from_secs(1);
+
+/// The interval at which problems are logged. A problem has to be present twice, which an ordinary election is not.
+const LOG_INTERVAL: Duration = Duration::from_secs(1);
+
+/// A problem has ended for the log after this time, so that an intermittent fault has one line.
+const ENDED_AFTER: Duration = Duration::from_secs(15);
+
+/// After a hand-over, clients have this time to leave the old leader, whose connections may hang: two attempts to renew
+/// a lease with the default TTL.
+const CLIENTS_MOVE_WITHIN: Duration = Duration::from_secs(5);
+
+/// Measures for how long a value has not changed. It counts ticks, so that a pause of the process does not count.
+#[derive(Debug, Default)]
+struct Stopwatch {
+    value: Option<u64>,
+    time: Duration,
+}
+
+/// Observes the writer of the log.
+#[derive(Debug, Default)]
+struct DiskMonitor {
+    busy: Stopwatch,
+    idle: Stopwatch,
+    /// The pause before the next test, which leaves a slow disk most of its time for entries.
+    test_pause: Duration,
+}
+
+// === impl Consensus ===
+
+impl Consensus {
+    /// Returns the faults of members, links and disks that this member knows, the most severe first.
+    pub fn problems(&self) -> Vec<Problem> {
+        let mut topology = self.topology();
+        let own = self.identity.member_id;
+        // An election may have ended since the last tick.
+        topology.reports.entry(own).or_default().leader = self.active_leader();
+        let diagnosis = Diagnosis {
+            own,
+            members: &self.status().members,
+            topology: &topology,
+            running_within: self.timing.link_timeout().saturating_sub(self.timing.link_interval()),
+        };
+        diagnosis.problems()
+    }
+
+    /// Whether requests of this member cannot reach a leader, so that clients should use another member.
+    pub fn is_isolated(&self) -> bool {
+        self.health.isolated.get()
+    }
+
+    /// Returns the shortest time within which requests of a majority of the voters have arrived at this member. Absent
+    /// while this member is isolated.
+    pub fn reached_by_majority_within(&self) -> Option<Duration> {
+        let within = self.health.called_by_majority_within(&self.voter_sets());
+        within.filter(|_| !self.is_isolated())
+    }
+
+    /// Whether requests of a majority of the voters keep arriving at this member. Each voter sends its next request
+    /// after a round trip at the latest, and a round trip is shorter than the minimum election timeout.
+    pub fn is_reached_by_majority(&self) -> bool {
+        let limit = self.timing.election_min.max(2 * self.timing.link_interval()) + TICK;
+        self.reached_by_majority_within().is_some_and(|time| time < limit)
+    }
+
+    /// Whether a sick leader has handed over so recently that clients may still be waiting for it.
+    pub fn follows_hand_over(&self) -> bool {
+        let last = self.health.hand_over();
+        last.is_some_and(|(last, at)| last.count > 0 && at.elapsed() < CLIENTS_MOVE_WITHIN)
+    }
+
+    pub(super) fn topology(&self) -> Topology {
+        self.health.topology(self.voter_sets())
+    }
+
+    /// Updates the report and the conclusions of this member. Never returns.
+    pub(super) async fn monitor(&self) {
+        let (mut disk, mut commit, mut campaigns) = (DiskMonitor::default(), Stopwatch::default(), Campaigns::new());
+        let own = self.identity.member_id;
+        loop {
+            self.health.tick(Report {
+                leader: self.active_leader(),
+                commit_wait: commit.tick(self.first_uncommitted()),
+                ..disk.tick(&self.log)
+            });
+            let topology = self.topology();
+            self.health.isolated.set(topology.is_isolated(own, self.leader()));
+            self.health
+                .lossy
+                .set(topology.fitness(own).quorum_link == LinkState::Lossy);
+            campaigns.tick(self, &topology);
+            self.step_down_if_replaced(&topology);
+            sleep(TICK).await;
+        }
+    }
+
+    /// Logs one line when a problem begins, and one when it has ended. Never returns.
+    pub(super) async fn log_problems(&self) {
+        let mut logged: BTreeMap<(ProblemKind, Option<MemberId>), (String, Instant)> = BTreeMap::new();
+        let mut previous = Vec::new();
+        loop {
+            sleep(LOG_INTERVAL).await;
+            let mut problems = self.problems();
+            // Elections have their own lines.
+            problems.retain(|problem| problem.kind != ProblemKind::NoLeader);
+            for problem in &problems {
+                let key = (problem.kind, problem.member);
+                if let Some((_, seen_at)) = logged.get_mut(&key) {
+                    *seen_at = Instant::now();
+                } else if previous.contains(&key) {
+                    tracing::warn!("{}: {}", problem.message, problem.advice);
+                    logged.insert(key, (problem.message.clone(), Instant::now()));
+                }
+            }
+            logged.retain(|_, (problem, seen_at)| {
+                let lasts = seen_at.elapsed() < ENDED_AFTER;
+                if !lasts {
+                    tracing::info!(problem = problem.as_str(), "a problem has ended");
+                }
+                lasts
+            });
+            previous = problems.iter().map(|problem| (problem.kind, problem.member)).collect();
+        }
+    }
+
+    /// The leader from which this member receives heartbeats, or this member while a quorum responds to it.
+    fn active_leader(&self) -> Option<LeaderId> {
+        let metrics = self.metrics();
+        let metrics = metrics.borrow_watched();
+        let silence = if metrics.state == ServerState::Leader {
+            quorum_silence(&metrics)?
+        } else {
+            self.leader_contact.last_message_at()?.elapsed()
+        };
+        (metrics.vote.committed && silence < self.timing.election_max).then_some(metrics.vote.leader_id)
+    }
+
+    /// The index of the first entry that waits for its commit, if this member leads.
+    fn first_uncommitted(&self) -> Option<u64> {
+        let metrics = self.metrics();
+        let metrics = metrics.borrow_watched();
+        let next = metrics.local_committed.map_or(0, |last| last.index + 1);
+        (metrics.state == ServerState::Leader && metrics.last_log_index >= Some(next)).then_some(next)
+    }
+
+    /// A leader that accepts no connections learns of its successor only from reports. Raft then gets the first
+    /// heartbeat of that successor, which has no content besides the vote.
+    fn step_down_if_replaced(&self, topology: &Topology) {
+        let own = self.identity.member_id.get();
+        let Some(newest) = topology.leader().filter(|newest| newest.node_id != own) else {
+            return;
+        };
+        if self
+            .newest_vote()
+            .is_some_and(|vote| vote.leader_id.node_id == own && vote.leader_id < newest)
+        {
+            self.deliver(AppendEntriesRequest {
+                vote: Vote::new_committed(newest.term, newest.node_id),
+                prev_log_id: None,
+                entries: Vec::new(),
+                leader_commit: None,
+            });
+        }
+    }
+}
+
+// === impl Stopwatch ===
+
+impl Stopwatch {
+    /// Returns for how long `value` has been the same; zero without a value.
+    fn tick(&mut self, value: Option<u64>) -> Duration {
+        let is_same = value.is_some() && value == self.value;
+        (self.value, self.time) = (value, if is_same { self.time + TICK } else { Duration::ZERO });
+        self.time
+    }
+}
+
+// === impl DiskMonitor ===
+
+impl DiskMonitor {
+    /// Returns the part of a report that concerns the disk.
+    fn tick(&mut self, log: &Log) -> Report {
+        let progress = log.progress();
+        let idle_for = self.idle.tick((!progress.busy).then_some(progress.finished));
+        if progress.last_sync < FAST_SYNC {
+            self.test_pause = Duration::ZERO;
+        } else if idle_for >= DISK_TEST_AFTER.max(self.test_pause) {
+            self.test_pause = progress.last_sync * SYNCS_PER_WRITE_MAX;
+            log.test_sync();
+        }
+        Report {
+            last_sync: progress.last_sync,
+            disk_wait: self.busy.tick(progress.busy.then_some(progress.finished)),
+            ..Report::default()
+        }
+    }
+}

@@ -1,0 +1,252 @@
+//! Names the members that cause the faults in a topology. All functions are pure.
+
+use std::{collections::BTreeSet, time::Duration};
+
+use quorate_model::MemberId;
+
+use super::{LinkState, Report, SLOW_SYNC, Topology};
+use crate::{
+    problem::{Problem, ProblemKind},
+    status::Member,
+};
+
+/// A commit that waits for this time is shown as stalled even if slow disks explain it: clients have given up by then.
+const COMMIT_WAIT_SHOWN: Duration = Duration::from_secs(10);
+
+/// The connections that the first member opens to the second member.
+type Direction = (MemberId, MemberId);
+
+/// The knowledge of one member.
+#[derive(Debug)]
+pub(crate) struct Diagnosis<'a> {
+    pub(crate) own: MemberId,
+    pub(crate) members: &'a [Member],
+    pub(crate) topology: &'a Topology,
+    /// A member with a younger report is still running, even if links to it are down.
+    pub(crate) running_within: Duration,
+}
+
+// === impl Diagnosis ===
+
+impl Diagnosis<'_> {
+    /// Returns all problems, the most severe first.
+    pub(crate) fn problems(&self) -> Vec<Problem> {
+        let silent: Vec<Problem> = self.ids().filter_map(|id| self.silence(id)).collect();
+        let is_silent = |id: &MemberId| silent.iter().any(|problem| problem.member == Some(*id));
+        let running: Vec<MemberId> = self.ids().filter(|id| !is_silent(id)).collect();
+        let mut problems = silent;
+        problems.extend(self.leadership());
+        for state in [LinkState::Down, LinkState::ShortOnly, LinkState::Lossy] {
+            problems.extend(self.link_problems(&running, state));
+        }
+        for (id, report) in self.topology.reports.iter().filter(|(id, _)| running.contains(id)) {
+            problems.extend(self.stall(*id, report));
+            problems.extend(self.slow_disk(*id, report));
+        }
+        problems.sort_by_key(|problem| (problem.kind, problem.member));
+        problems
+    }
+
+    fn leadership(&self) -> Option<Problem> {
+        let topology = self.topology;
+        if topology.leader().is_some() {
+            return None;
+        }
+        let has_majority = topology.fitness(self.own).quorum_link.works() || topology.rivals(self.own).next().is_some();
+        let (kind, message, advice) = if has_majority || self.members.is_empty() {
+            let advice = "wait for the election; if it takes longer than some seconds, read the logs of the voters";
+            (ProblemKind::NoLeader, "the cluster has no leader".to_owned(), advice)
+        } else {
+            let message = format!("{} reaches no majority of the voters", self.name(self.own));
+            let advice = "start the missing voters, or repair the network between the members";
+            (ProblemKind::NoQuorum, message, advice)
+        };
+        Some(problem(kind, None, message, advice))
+    }
+
+    fn silence(&self, id: MemberId) -> Option<Problem> {
+        let report = self.topology.reports.get(&id);
+        let callers = self
+            .ids()
+            .filter(|from| self.topology.outgoing(*from, id) == LinkState::Down);
+        let callers: Vec<MemberId> = callers.collect();
+        if callers.is_empty() || report.is_some_and(|report| report.age < self.running_within) {
+            return None;
+        }
+        let (name, callers, address) = (self.name(id), self.names(&callers), self.address(id));
+        let message = format!("{name} does not respond to {callers} at {address}");
+        let advice =
+            format!("check that {name} is running and that its host is reachable; replace {name} if it is lost");
+        Some(problem(ProblemKind::MemberDown, Some(id), message, &advice))
+    }
+
+    fn stall(&self, id: MemberId, report: &Report) -> Option<Problem> {
+        let is_replaced = self.topology.leader().is_some_and(|newest| newest.node_id != id.get());
+        let disks_hang = report.commit_wait >= COMMIT_WAIT_SHOWN;
+        (!is_replaced && (disks_hang || self.topology.is_stalled(id))).then(|| {
+            let (name, seconds) = (self.name(id), report.commit_wait.as_secs());
+            let message = format!("the leader {name} has committed none of its waiting entries for {seconds} s");
+            let advice = "repair the links and disks of the voters: a majority has to receive and sync each entry";
+            problem(ProblemKind::CommitStalled, Some(id), message, advice)
+        })
+    }
+
+    fn slow_disk(&self, id: MemberId, report: &Report) -> Option<Problem> {
+        let name = self.name(id);
+        let message = if report.disk_wait >= (2 * SLOW_SYNC).max(3 * report.last_sync) {
+            let seconds = report.disk_wait.as_secs();
+            format!("the disk of {name} has completed no sync for {seconds} s")
+        } else if report.last_sync >= SLOW_SYNC {
+            format!(
+                "the disk of {name} needs {:.1} s for a sync",
+                report.last_sync.as_secs_f64()
+            )
+        } else {
+            return None;
+        };
+        let advice = format!("check the disk of {name} for errors, throttling and the load of other programs");
+        Some(problem(ProblemKind::SlowDisk, Some(id), message, &advice))
+    }
+
+    /// Explains the links in `state` with few members: the member with the most such links first.
+    fn link_problems(&self, running: &[MemberId], state: LinkState) -> Vec<Problem> {
+        let all = running.iter().flat_map(|from| running.iter().map(|to| (*from, *to)));
+        let is_faulty = |(from, to): &Direction| {
+            self.topology.outgoing(*from, *to) == state && self.topology.link(*from, *to) == state
+        };
+        let mut faulty: BTreeSet<Direction> = all.filter(is_faulty).collect();
+        let mut problems = Vec::new();
+        loop {
+            let faults = running.iter().map(|id| LinkFault::of(*id, running, &faulty));
+            let worst = faults
+                .rev()
+                .max_by_key(|fault| (fault.peers.len(), fault.callers.len()));
+            let Some(fault) = worst.filter(|fault| !fault.peers.is_empty()) else {
+                return problems;
+            };
+            faulty.retain(|(from, to)| *from != fault.member && *to != fault.member);
+            problems.push(self.link_problem(&fault, state));
+        }
+    }
+
+    fn link_problem(&self, fault: &LinkFault, state: LinkState) -> Problem {
+        let (name, peers) = (self.name(fault.member), self.names(&fault.peers));
+        // The cause of one faulty link may be at either end.
+        let (culprit, links, place) = if fault.peers.len() > 1 {
+            (
+                Some(fault.member),
+                format!("on the links of {name} to {peers}"),
+                format!("of {name}"),
+            )
+        } else {
+            let between = format!("between {name} and {peers}");
+            (None, between.clone(), between)
+        };
+        match state {
+            LinkState::Down if !fault.has_outgoing => {
+                let message = format!(
+                    "{name} accepts no connections from {peers} at {}",
+                    self.address(fault.member)
+                );
+                let advice = format!("open this port in the firewall, and check `advertise_peer` and TLS of {name}");
+                problem(ProblemKind::NoConnections, Some(fault.member), message, &advice)
+            }
+            LinkState::Down => {
+                let message = if fault.callers.is_empty() {
+                    format!("{name} cannot open connections to {peers}")
+                } else {
+                    format!("connections fail {links}")
+                };
+                let advice = format!("check the firewall rules and the routes {place}");
+                problem(ProblemKind::NoConnections, culprit, message, &advice)
+            }
+            LinkState::ShortOnly => {
+                let advice = format!("check the MTU of the interfaces and tunnels {place}");
+                problem(
+                    ProblemKind::LargePacketsLost,
+                    culprit,
+                    format!("large packets are lost {links}"),
+                    &advice,
+                )
+            }
+            LinkState::Lossy | LinkState::Unsteady | LinkState::Good => {
+                let advice = format!("check the network {place} for errors and congestion");
+                problem(
+                    ProblemKind::PacketLoss,
+                    culprit,
+                    format!("packets are lost or delayed {links}"),
+                    &advice,
+                )
+            }
+        }
+    }
+
+    fn ids(&self) -> impl Iterator<Item = MemberId> {
+        self.members.iter().map(|member| member.id)
+    }
+
+    fn member(&self, id: MemberId) -> Option<&Member> {
+        self.members.iter().find(|member| member.id == id)
+    }
+
+    fn address(&self, id: MemberId) -> String {
+        let address = self.member(id).map(|member| member.info.peer_address.to_string());
+        address.unwrap_or_default()
+    }
+
+    fn name(&self, id: MemberId) -> String {
+        let name = self.member(id).and_then(|member| member.info.name.as_ref());
+        name.map_or_else(|| format!("member {id}"), ToString::to_string)
+    }
+
+    fn names(&self, ids: &[MemberId]) -> String {
+        let mut names: Vec<String> = ids.iter().map(|id| self.name(*id)).collect();
+        names.sort();
+        let last = names.pop().unwrap_or_default();
+        if names.is_empty() {
+            last
+        } else {
+            format!("{} and {last}", names.join(", "))
+        }
+    }
+}
+
+/// The faulty links of one member.
+struct LinkFault {
+    member: MemberId,
+    /// The other ends of the links.
+    peers: Vec<MemberId>,
+    /// The peers whose connections to the member are faulty.
+    callers: Vec<MemberId>,
+    /// Whether connections that the member opens are faulty.
+    has_outgoing: bool,
+}
+
+// === impl LinkFault ===
+
+impl LinkFault {
+    fn of(member: MemberId, running: &[MemberId], faulty: &BTreeSet<Direction>) -> Self {
+        let calls = |peer: &MemberId| faulty.contains(&(*peer, member));
+        let is_called = |peer: &MemberId| faulty.contains(&(member, *peer));
+        Self {
+            member,
+            peers: running
+                .iter()
+                .copied()
+                .filter(|peer| calls(peer) || is_called(peer))
+                .collect(),
+            callers: running.iter().copied().filter(calls).collect(),
+            has_outgoing: running.iter().any(is_called),
+        }
+    }
+}
+
+fn problem(kind: ProblemKind, member: Option<MemberId>, message: String, advice: &str) -> Problem {
+    let advice = advice.to_owned();
+    Problem {
+        kind,
+        member,
+        message,
+        advice,
+    }
+}

@@ -1,0 +1,200 @@
+//! The state of the link to one peer, from the results of its tests.
+
+use std::{collections::VecDeque, time::Duration};
+
+use tokio::time::Instant;
+
+/// The number of tests from which loss is estimated: those of about ten seconds.
+const TESTS_KEPT: usize = 40;
+
+/// A response is late if it takes twice the shortest round trip and this time. TCP sends a lost packet again after
+/// 200 ms or more.
+const LATE_AFTER: Duration = Duration::from_millis(150);
+
+/// From this number of late responses on, a link is unsteady. A lossy link stays lossy until it has fewer.
+const UNSTEADY_FROM: usize = 2;
+
+/// From this number of late responses on, a link is lossy.
+const LOSSY_FROM: usize = 5;
+
+/// After this number of failed long tests in a row, a link counts as losing large packets.
+const LONG_FAILURES_MAX: u32 = 2;
+
+/// On a link with late responses, tests also fail by chance. They have to fail this many times as long.
+const LOSS_PATIENCE: u32 = 3;
+
+/// The number of consecutive round trips that show a slow network rather than lost packets.
+const SLOW_TESTS: usize = 4;
+
+/// The state of a link, from the best to the worst.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum LinkState {
+    /// No fault is known.
+    #[default]
+    Good,
+    /// A few responses are late. Such a link is neither a problem nor clearly better than a lossy link.
+    Unsteady,
+    /// Many responses are late.
+    Lossy,
+    /// Short messages arrive, and long messages do not.
+    ShortOnly,
+    /// No message arrives.
+    Down,
+}
+
+/// The recent tests of a link.
+#[derive(Debug, Default)]
+pub(crate) struct LinkHistory {
+    /// The round trips of the last short tests. Consecutive failures are one entry of `Duration::MAX`.
+    round_trips: VecDeque<Duration>,
+    /// The state according to the round trips.
+    loss: LinkState,
+    /// The start of the first short test that failed after the last response.
+    failing_since: Option<Instant>,
+    /// The first response to a short test after the last failure.
+    working_since: Option<Instant>,
+    is_down: bool,
+    long_failures: u32,
+    /// Whether a long test has failed often enough. Only a successful long test ends this state.
+    is_short_only: bool,
+}
+
+// === impl LinkState ===
+
+impl LinkState {
+    /// Whether messages of any length arrive.
+    pub(crate) fn works(self) -> bool {
+        self <= Self::Lossy
+    }
+}
+
+// === impl LinkHistory ===
+
+impl LinkHistory {
+    pub(crate) fn state(&self) -> LinkState {
+        match (self.is_down, self.is_short_only) {
+            (true, _) => LinkState::Down,
+            (false, true) => LinkState::ShortOnly,
+            (false, false) => self.loss,
+        }
+    }
+
+    /// Whether each of the last round trips has taken at least `time`.
+    pub(crate) fn is_slower_than(&self, time: Duration) -> bool {
+        self.round_trips.iter().rev().take(SLOW_TESTS).all(|last| *last >= time)
+    }
+
+    /// Records the response to a short test. The round trip is absent if a busy process has prolonged it.
+    pub(crate) fn note_response(&mut self, round_trip: Option<Duration>) {
+        // An outage says nothing about loss, and a new connection takes several round trips.
+        let was_down = std::mem::take(&mut self.is_down);
+        let has_failed = self.failing_since.take().is_some();
+        let is_first = self.working_since.is_none();
+        self.working_since.get_or_insert_with(Instant::now);
+        match round_trip {
+            _ if has_failed && (!was_down || self.loss > LinkState::Good) => self.push(Duration::MAX),
+            Some(round_trip) if !is_first => self.push(round_trip),
+            Some(_) | None => {}
+        }
+    }
+
+    /// Records that the short test from `sent_at` has failed. The link is down after `down_after` without a response.
+    pub(crate) fn note_failure(&mut self, sent_at: Instant, down_after: Duration) {
+        let failing_for = self.failing_since.get_or_insert(sent_at).elapsed();
+        self.is_down = failing_for >= down_after * self.patience();
+        (self.working_since, self.long_failures) = (None, 0);
+    }
+
+    /// Records the result of the long test from `sent_at`. A failure counts only if short tests worked meanwhile.
+    pub(crate) fn note_long_test(&mut self, sent_at: Instant, has_passed: bool) {
+        if has_passed {
+            (self.long_failures, self.is_short_only) = (0, false);
+        } else if self.working_since.is_some_and(|since| since <= sent_at) {
+            self.long_failures = self.long_failures.saturating_add(1);
+            self.is_short_only |= self.long_failures >= LONG_FAILURES_MAX * self.patience();
+        }
+    }
+
+    fn patience(&self) -> u32 {
+        if self.loss == LinkState::Lossy {
+            LOSS_PATIENCE
+        } else {
+            1
+        }
+    }
+
+    fn push(&mut self, round_trip: Duration) {
+        if self.round_trips.len() == TESTS_KEPT {
+            self.round_trips.pop_front();
+        }
+        self.round_trips.push_back(round_trip);
+        let shortest = self.round_trips.iter().min().unwrap_or(&round_trip);
+        let limit = shortest.saturating_mul(2).saturating_add(LATE_AFTER);
+        self.loss = match self.round_trips.iter().filter(|time| **time >= limit).count() {
+            LOSSY_FROM.. => LinkState::Lossy,
+            UNSTEADY_FROM.. => self.loss.max(LinkState::Unsteady),
+            _ => LinkState::Good,
+        };
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::time::advance;
+
+    use super::*;
+
+    const DOWN_AFTER: Duration = Duration::from_millis(1_500);
+
+    fn respond(link: &mut LinkHistory, round_trips_ms: &[u64]) -> LinkState {
+        for ms in round_trips_ms {
+            link.note_response(Some(Duration::from_millis(*ms)));
+        }
+        link.state()
+    }
+
+    async fn time_out(link: &mut LinkHistory) -> LinkState {
+        let sent_at = Instant::now();
+        advance(DOWN_AFTER).await;
+        link.note_failure(sent_at, DOWN_AFTER);
+        link.state()
+    }
+
+    #[test]
+    fn retransmissions_make_a_link_lossy_and_jitter_does_not() {
+        let mut distant = LinkHistory::default();
+        assert_eq!(respond(&mut distant, &[200, 400].repeat(30)), LinkState::Good);
+        let mut link = LinkHistory::default();
+        assert_eq!(respond(&mut link, &[1, 1, 205].repeat(4)), LinkState::Unsteady);
+        assert_eq!(respond(&mut link, &[205]), LinkState::Lossy);
+        assert_eq!(respond(&mut link, &[1; TESTS_KEPT - 2]), LinkState::Lossy);
+        assert_eq!(respond(&mut link, &[1]), LinkState::Good);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn link_is_down_after_a_timeout_and_a_lossy_link_after_three() {
+        let mut link = LinkHistory::default();
+        link.note_failure(Instant::now(), DOWN_AFTER);
+        assert_eq!(link.state(), LinkState::Good, "one refused connection");
+        assert_eq!(time_out(&mut link).await, LinkState::Down);
+        assert_eq!(respond(&mut link, &[1]), LinkState::Good);
+        respond(&mut link, &[1, 205].repeat(5));
+        for expected in [LinkState::Lossy, LinkState::Lossy, LinkState::Down] {
+            assert_eq!(time_out(&mut link).await, expected);
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn long_tests_count_only_while_short_tests_work() {
+        let (mut link, during_outage) = (LinkHistory::default(), Instant::now());
+        time_out(&mut link).await;
+        respond(&mut link, &[1]);
+        link.note_long_test(during_outage, false);
+        link.note_long_test(Instant::now(), false);
+        assert_eq!(link.state(), LinkState::Good);
+        link.note_long_test(Instant::now(), false);
+        assert_eq!(link.state(), LinkState::ShortOnly);
+        link.note_long_test(Instant::now(), true);
+        assert_eq!(link.state(), LinkState::Good);
+    }
+}

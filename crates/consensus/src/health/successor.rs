@@ -1,0 +1,84 @@
+//! Chooses the voter that should lead instead of the leader. All functions are pure.
+
+use std::{cmp::Reverse, fmt};
+
+use quorate_model::MemberId;
+
+use super::{FAST_SYNC, Fitness, LinkState, SLOW_SYNC, Topology};
+
+/// Why another voter would lead better, from the most to the least urgent.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Reason {
+    NoMajority,
+    CommitStalled,
+    PacketLoss,
+    FewerVoters,
+    SlowDisk,
+}
+
+/// A voter that is clearly better than the leader.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Successor {
+    pub(crate) id: MemberId,
+    pub(crate) reason: Reason,
+    pub(crate) fitness: Fitness,
+}
+
+/// Returns the best voter that is clearly better than `leader`.
+///
+/// A successor has to be current, unless the leader has no majority: such a leader cannot bring a voter up to date.
+pub(crate) fn choose_successor(
+    topology: &Topology,
+    leader: MemberId,
+    is_current: impl Fn(MemberId) -> bool,
+) -> Option<Successor> {
+    let (own, is_stalled) = (topology.fitness(leader), topology.is_stalled(leader));
+    let successors = topology.rivals(leader).filter_map(|(id, fitness)| {
+        let is_steady = |other| other != leader && topology.link(id, other) <= LinkState::Unsteady;
+        let stall = (is_stalled && topology.voters.is_majority(is_steady)).then_some(Reason::CommitStalled);
+        let reason = advantage(fitness, own).into_iter().chain(stall).min()?;
+        (reason == Reason::NoMajority || is_current(id)).then_some(Successor { id, reason, fitness })
+    });
+    successors.min_by_key(|successor| (successor.reason, rank(successor.fitness), !is_current(successor.id)))
+}
+
+/// Returns why `rival` is clearly better than `leader`, if it is.
+///
+/// A rival that is better in one respect is not worse in a more urgent respect, so leadership cannot move in a circle.
+/// Unsteady links and disks between fast and slow are a margin for the noise of measurements.
+pub(crate) fn advantage(rival: Fitness, leader: Fitness) -> Option<Reason> {
+    let is_steady = rival.quorum_link <= LinkState::Unsteady;
+    let has_fast_disks = rival.quorum_sync.is_some_and(|sync| sync.max(rival.sync) < FAST_SYNC);
+    if rival.quorum_link.works() && !leader.quorum_link.works() {
+        Some(Reason::NoMajority)
+    } else if rival.quorum_link == LinkState::Good && leader.quorum_link == LinkState::Lossy {
+        Some(Reason::PacketLoss)
+    } else if is_steady && rival.voters_reached > leader.voters_reached {
+        Some(Reason::FewerVoters)
+    } else if is_steady && rival.voters_reached == leader.voters_reached && has_fast_disks && leader.sync >= SLOW_SYNC {
+        Some(Reason::SlowDisk)
+    } else {
+        None
+    }
+}
+
+/// Orders voters from the best leader to the worst.
+pub(crate) fn rank(fitness: Fitness) -> impl Ord {
+    (
+        fitness.quorum_link.max(LinkState::Unsteady),
+        Reverse(fitness.voters_reached),
+        fitness.sync >= SLOW_SYNC,
+    )
+}
+
+impl fmt::Display for Reason {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::NoMajority => "this member has no working links to a majority",
+            Self::CommitStalled => "this member cannot commit its entries",
+            Self::PacketLoss => "the links of this member lose packets",
+            Self::FewerVoters => "another voter has working links to more voters",
+            Self::SlowDisk => "the disk of this member is slow",
+        })
+    }
+}

@@ -1,0 +1,150 @@
+//! The reports of all members at one moment, and how well each voter could lead.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use quorate_model::MemberId;
+
+use super::LinkState;
+use crate::{handle::VoterSets, type_config::LeaderId};
+
+/// A disk is slow from this time for a sync on. Writes then take about a second.
+pub(crate) const SLOW_SYNC: Duration = Duration::from_millis(500);
+
+/// A disk is fast below this time for a sync: clearly better than a slow disk, and no concern for elections.
+pub(crate) const FAST_SYNC: Duration = Duration::from_millis(100);
+
+/// An entry or a vote waits for at most this many syncs: the running sync, two for the watermark, and its own.
+pub(crate) const SYNCS_PER_WRITE_MAX: u32 = 4;
+
+/// A commit is stalled after this time beyond what the disks need: several retransmissions of TCP.
+const COMMIT_STALLED_AFTER: Duration = Duration::from_secs(3);
+
+/// The longest time that is allowed for disks. The watchdog of the log ends a member that needs more.
+const DISK_ALLOWANCE_MAX: Duration = quorate_storage::STALL_MAX;
+
+/// The observations of one member.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct Report {
+    /// The time since the member made the report.
+    pub(crate) age: Duration,
+    /// The links on which the member opens connections, unless they are good.
+    pub(crate) links: BTreeMap<MemberId, LinkState>,
+    /// The duration of its last sync.
+    pub(crate) last_sync: Duration,
+    /// For how long its disk has had work without completing any.
+    pub(crate) disk_wait: Duration,
+    /// The leader from which it receives heartbeats, or itself while a quorum responds to its heartbeats.
+    pub(crate) leader: Option<LeaderId>,
+    /// For how long it has had entries as the leader without committing any.
+    pub(crate) commit_wait: Duration,
+}
+
+/// The recent reports. A member without a report is down, cut off, or of an older version.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Topology {
+    pub(crate) voters: VoterSets,
+    pub(crate) reports: BTreeMap<MemberId, Report>,
+}
+
+/// How well a voter could lead.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Fitness {
+    /// The worst link that it needs for a majority.
+    pub(crate) quorum_link: LinkState,
+    /// The number of voters that it works with, including itself.
+    pub(crate) voters_reached: usize,
+    /// The time that its disk needs for a sync.
+    pub(crate) sync: Duration,
+    /// The slowest sync that it needs for a majority; absent without a majority.
+    pub(crate) quorum_sync: Option<Duration>,
+}
+
+// === impl Report ===
+
+impl Report {
+    pub(crate) fn sync(&self) -> Duration {
+        self.last_sync.max(self.disk_wait)
+    }
+}
+
+// === impl Topology ===
+
+impl Topology {
+    /// The state of the connections that `from` opens to `to`. Unknown counts as good.
+    pub(crate) fn outgoing(&self, from: MemberId, to: MemberId) -> LinkState {
+        let reported = self.reports.get(&from).and_then(|report| report.links.get(&to));
+        reported.copied().unwrap_or_default()
+    }
+
+    /// The worse direction of a link. A leader opens connections for entries, and a follower for requests.
+    pub(crate) fn link(&self, one: MemberId, other: MemberId) -> LinkState {
+        self.outgoing(one, other).max(self.outgoing(other, one))
+    }
+
+    pub(crate) fn fitness(&self, member: MemberId) -> Fitness {
+        let voters = self.voters.voters();
+        let link = |id| self.link(member, id);
+        let sync = |id| self.reports.get(&id).map_or(Duration::ZERO, Report::sync);
+        let links = voters.iter().map(|id| link(*id));
+        let quorum_links = links.filter(|worst| self.voters.is_majority(|id| link(id) <= *worst));
+        let syncs = voters.iter().map(|id| sync(*id));
+        let suffices = |slowest: &Duration| self.voters.is_majority(|id| link(id).works() && sync(id) <= *slowest);
+        Fitness {
+            quorum_link: quorum_links.min().unwrap_or(LinkState::Down),
+            voters_reached: voters.iter().filter(|id| link(**id).works()).count(),
+            sync: sync(member),
+            quorum_sync: syncs.filter(suffices).min(),
+        }
+    }
+
+    /// The voters that have a report and work with a majority, apart from `member`.
+    pub(crate) fn rivals(&self, member: MemberId) -> impl Iterator<Item = (MemberId, Fitness)> {
+        let voters = self.voters.voters().into_iter();
+        voters
+            .filter(move |id| *id != member && self.reports.contains_key(id))
+            .map(|id| (id, self.fitness(id)))
+            .filter(|(_, fitness)| fitness.quorum_link.works())
+    }
+
+    /// The newest leadership that is active according to any report.
+    pub(crate) fn leader(&self) -> Option<LeaderId> {
+        self.reports.values().filter_map(|report| report.leader).max()
+    }
+
+    /// Whether `leader` has committed nothing for longer than the disks explain.
+    pub(crate) fn is_stalled(&self, leader: MemberId) -> bool {
+        let wait = self.reports.get(&leader).map(|report| report.commit_wait);
+        wait >= Some(COMMIT_STALLED_AFTER + self.fitness(leader).disk_allowance())
+    }
+
+    /// Whether requests of `member` cannot reach a leader, and an election would not change that.
+    pub(crate) fn is_isolated(&self, member: MemberId, known_leader: Option<MemberId>) -> bool {
+        let reaches = |id| match self.outgoing(member, id) {
+            LinkState::Good | LinkState::Unsteady | LinkState::Lossy => true,
+            // If all members lose large packets, short requests are still worth an attempt.
+            LinkState::ShortOnly => self.rivals(member).next().is_none(),
+            LinkState::Down => false,
+        };
+        let is_usable = |leader: &MemberId| self.leader().is_none_or(|newest| newest.node_id == leader.get());
+        let leader = known_leader.filter(is_usable).filter(|leader| *leader != member);
+        if self.voters.voters().is_empty() || leader.is_some_and(reaches) {
+            return false;
+        }
+        let leads_without_member = |(id, _): (MemberId, Fitness)| {
+            self.leader().is_some_and(|newest| newest.node_id == id.get())
+                && self.leader() == self.reports.get(&id).and_then(|report| report.leader)
+                && !self.link(member, id).works()
+        };
+        !self.voters.is_majority(reaches) || self.rivals(member).any(leads_without_member)
+    }
+}
+
+// === impl Fitness ===
+
+impl Fitness {
+    /// The time that the disks of a majority may need for an entry or a vote. Zero if they are fast.
+    pub(crate) fn disk_allowance(&self) -> Duration {
+        let sync = self.quorum_sync.filter(|sync| *sync >= FAST_SYNC).unwrap_or_default();
+        (sync * SYNCS_PER_WRITE_MAX).min(DISK_ALLOWANCE_MAX)
+    }
+}

@@ -1,0 +1,54 @@
+//! Responds to heartbeats without waiting for the disk.
+//!
+//! Raft responds to a heartbeat after all earlier entries are durable. But the leader concludes only that this member
+//! has not voted for a later leader. Every vote is in the log before any member learns of it, so the vote in the log
+//! proves that, even while it is being synced. The response names no entry, so it acknowledges none.
+
+use std::pin::pin;
+
+use futures::{Stream, StreamExt as _, stream};
+use openraft::{
+    errors::Fatal,
+    raft::{AppendEntriesRequest, StreamAppendResult},
+};
+use tokio::time::Instant;
+
+use crate::{handle::Consensus, type_config::TypeConfig};
+
+type Heartbeat = AppendEntriesRequest<TypeConfig>;
+
+/// Returns the responses to a stream of heartbeats.
+pub(super) fn respond(
+    consensus: Consensus,
+    heartbeats: impl Stream<Item = Heartbeat> + Unpin,
+) -> impl Stream<Item = Result<StreamAppendResult<TypeConfig>, Fatal<TypeConfig>>> {
+    let start = (consensus, heartbeats, Instant::now());
+    stream::unfold(start, |(consensus, mut heartbeats, mut next_for_raft)| async move {
+        let heartbeat = heartbeats.next().await?;
+        let response = if confirms(&consensus, &heartbeat) {
+            // Raft needs heartbeats for its timers, and keeps each of them until the disk has synced. Reads cause
+            // thousands in a second.
+            if Instant::now() >= next_for_raft {
+                next_for_raft = Instant::now() + consensus.timing().heartbeat / 4;
+                consensus.deliver(heartbeat);
+            }
+            Ok(Ok(None))
+        } else {
+            pin!(consensus.raft().stream_append(stream::iter([heartbeat])))
+                .next()
+                .await?
+        };
+        Some((response, (consensus, heartbeats, next_for_raft)))
+    })
+}
+
+/// Whether this member has no later vote, and still has what it acknowledged to the sender. Otherwise raft decides.
+fn confirms(consensus: &Consensus, heartbeat: &Heartbeat) -> bool {
+    let Some(vote) = consensus.newest_vote().filter(|_| heartbeat.entries.is_empty()) else {
+        return false;
+    };
+    match heartbeat.prev_log_id {
+        None => vote <= heartbeat.vote,
+        Some(acknowledged) => vote == heartbeat.vote && consensus.log().last() >= Some(acknowledged.index),
+    }
+}

@@ -1,0 +1,249 @@
+//! Tests of the links between members. Short tests carry the reports of both members.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::future::{join, join_all};
+use openraft::async_runtime::WatchReceiver as _;
+use quorate_model::MemberId;
+use quorate_proto::peer as pb;
+use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tonic::{Code, Request, Response, Status};
+
+use super::{forward::ChannelPurpose, identity};
+use crate::{
+    handle::{Consensus, member_id},
+    health::{Gossip, HandOver, LinkState, Report},
+    status::{Member, MemberRole},
+    type_config::LeaderId,
+};
+
+/// The content of a long test and of its response: it fills several packets of a network without jumbo frames.
+static PADDING: [u8; 4 << 10] = [0; 4 << 10];
+
+/// Long tests are rarer than short tests, because they cost most of the bytes.
+const SHORT_TESTS_PER_LONG_TEST: u32 = 8;
+
+/// The gRPC service `Links`.
+pub(super) struct LinksService(pub(super) Consensus);
+
+// === impl Consensus ===
+
+impl Consensus {
+    /// Tests the links to all members, except those between two learners. Never returns.
+    pub(crate) async fn test_links(&self) {
+        loop {
+            let membership = self.raft().server_metrics().borrow_watched().membership_config.clone();
+            let own = self.identity().member_id;
+            let is_voter = self.voter_sets().voters().contains(&own);
+            let mut peers = self.status().members;
+            peers.retain(|peer| peer.id != own && (is_voter || peer.role == MemberRole::Voter));
+            self.health()
+                .set_peers(&peers.iter().map(|peer| peer.id).collect::<Vec<_>>());
+            let tests = peers
+                .iter()
+                .map(|peer| join(self.send_short_tests(peer), self.send_long_tests(peer)));
+            tokio::select! {
+                biased;
+                () = self.wait_server_metrics(|now| now.membership_config != membership) => {}
+                _never = join_all(tests), if !peers.is_empty() => {}
+            }
+        }
+    }
+
+    async fn send_short_tests(&self, peer: &Member) {
+        let (health, timing) = (self.health(), self.timing());
+        loop {
+            // A firewall may block new connections, and let the connection of the tests pass.
+            if self.peer_channels().locator().take_failed_dial(peer.id.get()) {
+                self.peer_channels().close(peer.id.get(), ChannelPurpose::ShortTests);
+            }
+            let (request, sent_at) = (gossip_to_wire(&health.gossip_for(peer.id)), Instant::now());
+            let response = self.send_test(peer, ChannelPurpose::ShortTests, request).await;
+            let elapsed = sent_at.elapsed();
+            if let Some(gossip) = response.map(gossip_from_wire) {
+                let round_trip = (!gossip.has_lagged && !health.has_lagged_since(sent_at)).then_some(elapsed);
+                health.with_link(peer.id, |link| link.note_response(round_trip));
+                health.receive(peer.id, gossip);
+            } else if elapsed < timing.link_timeout() + timing.link_interval() {
+                // A timeout that ends much too late shows a pause of this process.
+                health.with_link(peer.id, |link| link.note_failure(sent_at, timing.link_timeout()));
+            }
+            sleep_until(sent_at + timing.link_interval()).await;
+        }
+    }
+
+    async fn send_long_tests(&self, peer: &Member) {
+        loop {
+            let (request, sent_at) = (long_test(), Instant::now());
+            let has_passed = self.send_test(peer, ChannelPurpose::LongTests, request).await.is_some();
+            self.health()
+                .with_link(peer.id, |link| link.note_long_test(sent_at, has_passed));
+            if has_passed {
+                sleep(SHORT_TESTS_PER_LONG_TEST * self.timing().link_interval()).await;
+            } else {
+                sleep_until(sent_at + self.timing().link_timeout()).await;
+            }
+        }
+    }
+
+    async fn send_test(&self, peer: &Member, purpose: ChannelPurpose, request: pb::LinkTest) -> Option<pb::LinkTest> {
+        let channel = self.peer_channels().identified(peer.id.get(), purpose, &peer.info);
+        let mut client = pb::links_client::LinksClient::new(channel);
+        match timeout(self.timing().link_timeout(), client.test(request)).await.ok()? {
+            Ok(response) => Some(response.into_inner()),
+            // A member of an older version has responded.
+            Err(status) => (status.code() == Code::Unimplemented).then(pb::LinkTest::default),
+        }
+    }
+}
+
+// === impl LinksService ===
+
+#[tonic::async_trait]
+impl pb::links_server::Links for LinksService {
+    async fn test(&self, request: Request<pb::LinkTest>) -> Result<Response<pb::LinkTest>, Status> {
+        let sender = identity::sender(request.metadata());
+        let sender = sender.ok_or_else(|| Status::invalid_argument("the request names no sender"))?;
+        if !request.get_ref().padding.is_empty() {
+            return Ok(Response::new(long_test()));
+        }
+        let health = self.0.health();
+        health.note_call(sender);
+        health.receive(sender, gossip_from_wire(request.into_inner()));
+        Ok(Response::new(gossip_to_wire(&health.gossip_for(sender))))
+    }
+}
+
+fn long_test() -> pb::LinkTest {
+    pb::LinkTest {
+        padding: Bytes::from_static(&PADDING),
+        ..pb::LinkTest::default()
+    }
+}
+
+fn gossip_to_wire(gossip: &Gossip) -> pb::LinkTest {
+    pb::LinkTest {
+        reports: gossip.reports.iter().map(report_to_wire).collect(),
+        hand_over: gossip.hand_over.map(|(last, age)| pb::HandOver {
+            term: last.term,
+            chosen_id: last.chosen.map_or(0, MemberId::get),
+            count: last.count,
+            age_ms: to_ms(age),
+        }),
+        has_lagged: gossip.has_lagged,
+        padding: Bytes::new(),
+    }
+}
+
+fn gossip_from_wire(test: pb::LinkTest) -> Gossip {
+    Gossip {
+        reports: test.reports.into_iter().filter_map(report_from_wire).collect(),
+        hand_over: test.hand_over.map(|last| {
+            let (term, chosen, count) = (last.term, member_id(Some(last.chosen_id)), last.count);
+            (HandOver { term, chosen, count }, from_ms(last.age_ms))
+        }),
+        has_lagged: test.has_lagged,
+    }
+}
+
+fn report_to_wire((id, report): (&MemberId, &Report)) -> pb::HealthReport {
+    let links = |wanted| {
+        let matching = report.links.iter().filter(|(_, state)| **state == wanted);
+        matching.map(|(id, _)| id.get()).collect()
+    };
+    pb::HealthReport {
+        member_id: id.get(),
+        age_ms: to_ms(report.age),
+        unsteady: links(LinkState::Unsteady),
+        lossy: links(LinkState::Lossy),
+        short_only: links(LinkState::ShortOnly),
+        down: links(LinkState::Down),
+        last_sync_ms: to_ms(report.last_sync),
+        disk_wait_ms: to_ms(report.disk_wait),
+        leader_id: report.leader.map_or(0, |leader| leader.node_id),
+        leader_term: report.leader.map_or(0, |leader| leader.term),
+        commit_wait_ms: to_ms(report.commit_wait),
+    }
+}
+
+fn report_from_wire(report: pb::HealthReport) -> Option<(MemberId, Report)> {
+    let lists = [
+        (LinkState::Unsteady, report.unsteady),
+        (LinkState::Lossy, report.lossy),
+        (LinkState::ShortOnly, report.short_only),
+        (LinkState::Down, report.down),
+    ];
+    let links = lists.into_iter().flat_map(|(state, ids)| {
+        ids.into_iter()
+            .filter_map(move |id| Some((member_id(Some(id))?, state)))
+    });
+    let (term, node_id) = (report.leader_term, report.leader_id);
+    let parsed = Report {
+        age: from_ms(report.age_ms),
+        links: links.collect(),
+        last_sync: from_ms(report.last_sync_ms),
+        disk_wait: from_ms(report.disk_wait_ms),
+        leader: (node_id > 0).then_some(LeaderId { term, node_id }),
+        commit_wait: from_ms(report.commit_wait_ms),
+    };
+    Some((member_id(Some(report.member_id))?, parsed))
+}
+
+fn to_ms(time: Duration) -> u32 {
+    u32::try_from(time.as_millis()).unwrap_or(u32::MAX)
+}
+
+fn from_ms(ms: u32) -> Duration {
+    Duration::from_millis(ms.into())
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+    use prost::Message as _;
+    use quorate_fuzz::Fuzz;
+
+    use super::*;
+
+    #[test]
+    fn gossip_survives_damaged_messages() {
+        let ids = || (1..9_u64).prop_map(|id| MemberId::try_from(id).unwrap());
+        let states = prop::sample::select(&[
+            LinkState::Unsteady,
+            LinkState::Lossy,
+            LinkState::ShortOnly,
+            LinkState::Down,
+        ]);
+        let reports = (
+            prop::collection::btree_map(ids(), states, 0..5),
+            any::<[u32; 4]>(),
+            1..9_u64,
+        );
+        let reports = reports.prop_map(|(links, times, term)| {
+            let [age, last_sync, disk_wait, commit_wait] = times.map(from_ms);
+            let leader = Some(LeaderId { term, node_id: 2 });
+            Report {
+                age,
+                links,
+                last_sync,
+                disk_wait,
+                leader,
+                commit_wait,
+            }
+        });
+        let messages = (
+            prop::collection::btree_map(ids(), reports, 0..4),
+            prop::option::of(ids()),
+            any::<(u64, u32, bool)>(),
+        );
+        let messages = messages.prop_map(|(reports, chosen, (term, count, has_lagged))| Gossip {
+            reports,
+            hand_over: Some((HandOver { term, chosen, count }, from_ms(count / 2))),
+            has_lagged,
+        });
+        let encode = |gossip: Gossip| gossip_to_wire(&gossip).encode_to_vec();
+        Fuzz::new("gossip", messages.prop_map(encode))
+            .round_trips(|bytes| pb::LinkTest::decode(bytes).ok().map(gossip_from_wire), encode);
+    }
+}

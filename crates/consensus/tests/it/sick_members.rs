@@ -1,0 +1,166 @@
+//! Members with broken links or slow disks, in simulated time.
+
+use std::time::Duration;
+
+use quorate_consensus::{ProblemKind, Role};
+use tokio::time::{Instant, timeout};
+
+use crate::{
+    cluster::{Cluster, DEADLINE, allocate, eventually},
+    leader_failover::{pinged_cluster, write_for},
+};
+
+const SECOND: Duration = Duration::from_secs(1);
+
+/// Returns a cluster that member 1 leads.
+async fn start(size: u64) -> Cluster {
+    let (cluster, leader) = pinged_cluster(size, Duration::from_millis(1)).await;
+    assert_eq!(leader, 1);
+    cluster
+}
+
+/// Waits until another member than `old` has committed an entry as the leader.
+async fn successor_of(cluster: &Cluster, old: u64, within: Duration) -> u64 {
+    let started = Instant::now();
+    let leads = |id: &u64| *id != old && cluster.node(*id).own_leadership().is_some();
+    let new = eventually("successor", || cluster.nodes.keys().copied().find(leads)).await;
+    assert!(started.elapsed() <= within, "a successor after {:?}", started.elapsed());
+    new
+}
+
+fn problems(cluster: &Cluster, at: u64) -> Vec<(ProblemKind, Option<u64>)> {
+    let problems = cluster.node(at).problems().into_iter();
+    problems
+        .map(|problem| (problem.kind, problem.member.map(quorate_model::MemberId::get)))
+        .collect()
+}
+
+fn cut(cluster: &Cluster, one: u64, other: u64) {
+    cluster.network.mute(one, other);
+    cluster.network.mute(other, one);
+}
+
+#[tokio::test(start_paused = true)]
+async fn leader_behind_a_firewall_hands_over_and_all_members_name_it() {
+    let cluster = start(3).await;
+    for follower in 2..=3 {
+        cluster.network.hold(follower, 1, follower);
+    }
+    let new = successor_of(&cluster, 1, 4 * SECOND).await;
+    write_for(&cluster, new, SECOND).await;
+    assert_eq!(cluster.node(1).status().role, Role::Follower);
+    for id in 1..=3 {
+        assert_eq!(problems(&cluster, id), [(ProblemKind::NoConnections, Some(1))]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn leader_that_an_operator_has_chosen_stays_until_it_gets_worse() {
+    let cluster = start(3).await;
+    cut(&cluster, 1, 2);
+    assert_eq!(successor_of(&cluster, 1, 10 * SECOND).await, 3);
+    let chosen = 1.try_into().unwrap();
+    cluster.node(3).note_chosen_leader(chosen);
+    assert_eq!(
+        cluster.node(3).transfer_leadership(chosen, DEADLINE).await,
+        Some(chosen)
+    );
+    write_for(&cluster, 1, 12 * SECOND).await;
+    assert_eq!(cluster.node(1).status().role, Role::Leader);
+    assert!(cluster.node(2).is_isolated());
+    cluster.network.hold(3, 1, 3);
+    successor_of(&cluster, 1, 5 * SECOND).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn slow_disks_delay_writes_but_no_reads_and_cause_no_election() {
+    let cluster = start(3).await;
+    let term = cluster.node(1).status().term;
+    for node in cluster.nodes.values() {
+        node.disk.set_sync_time(5 * SECOND);
+    }
+    for nonce in 2..5 {
+        let started = Instant::now();
+        let reading = async {
+            eventually("running sync", || (started.elapsed() > 2 * SECOND).then_some(())).await;
+            timeout(SECOND / 10, cluster.read_index(1))
+                .await
+                .expect("a read waits for no sync");
+        };
+        tokio::join!(cluster.write(2, nonce), reading);
+        assert!(started.elapsed() >= 4 * SECOND, "a heartbeat has acknowledged an entry");
+    }
+    assert_eq!(cluster.node(1).status().term, term);
+    for node in cluster.nodes.values() {
+        node.disk.set_sync_time(Duration::ZERO);
+    }
+    assert_eq!(
+        problems(&cluster, 2),
+        [1, 2, 3].map(|id| (ProblemKind::SlowDisk, Some(id)))
+    );
+    eventually("recovery of idle disks", || {
+        problems(&cluster, 2).is_empty().then_some(())
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn voters_with_slow_disks_elect_a_leader_within_ten_syncs() {
+    for (size, slow, sync) in [(3, 2..=2, 1), (3, 3..=3, 1), (3, 2..=3, 3), (5, 2..=5, 2)] {
+        let mut cluster = start(size).await;
+        for id in slow {
+            cluster.nodes[&id].disk.set_sync_time(sync * SECOND);
+        }
+        cluster.kill(1).await;
+        successor_of(&cluster, 1, 10 * sync * SECOND).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn follower_whose_later_vote_is_being_synced_confirms_no_read() {
+    let mut cluster = start(3).await;
+    cluster.nodes[&2].disk.set_sync_time(5 * SECOND);
+    cluster.kill(3).await;
+    let mut request = tonic::Request::new(quorate_proto::peer::VoteRequest {
+        vote: Some(quorate_proto::peer::Vote {
+            term: 9,
+            member_id: 3,
+            committed: false,
+        }),
+        last_log_id: Some(quorate_proto::peer::LogId {
+            term: 8,
+            member_id: 3,
+            index: 999,
+        }),
+        leadership_transfer: true,
+    });
+    for (key, value) in crate::cluster::identity_metadata(3, 2) {
+        request.metadata_mut().insert(key, value.parse().unwrap());
+    }
+    let mut voter = quorate_proto::peer::raft_client::RaftClient::new(cluster.channel(2));
+    assert!(
+        timeout(SECOND / 10, voter.vote(request)).await.is_err(),
+        "a vote before its sync"
+    );
+    let read = cluster.node(1).read_index(1.try_into().unwrap(), SECOND).await;
+    assert!(read.is_err(), "{read:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn leader_whose_transfer_has_failed_can_be_elected_again() {
+    let cluster = start(3).await;
+    let [own, target] = [1, 3].map(|id| id.try_into().unwrap());
+    // Neither of the other members can request votes.
+    cluster.network.isolate(3);
+    cluster.network.refuse(2, 1);
+    assert_eq!(cluster.node(1).transfer_leadership(target, SECOND).await, None);
+    let term = cluster.node(1).status().term;
+    eventually("later leadership", || {
+        cluster
+            .node(1)
+            .own_leadership()
+            .filter(|_| cluster.node(1).status().term > term)
+    })
+    .await;
+    cluster.node(1).propose(own, allocate(7), DEADLINE).await.unwrap();
+}
