@@ -11,6 +11,8 @@ use quorate_state::State;
 pub(crate) trait ConsensusApi: Clone + Send + Sync + 'static {
     fn leader(&self) -> Option<MemberId>;
 
+    fn is_isolated(&self) -> bool;
+
     fn is_reached_by_leader(&self) -> bool;
 
     /// Whether the leader responds to this member.
@@ -54,6 +56,10 @@ pub(crate) trait ConsensusApi: Clone + Send + Sync + 'static {
 impl ConsensusApi for Consensus {
     fn leader(&self) -> Option<MemberId> {
         self.leader()
+    }
+
+    fn is_isolated(&self) -> bool {
+        self.is_isolated()
     }
 
     fn is_reached_by_leader(&self) -> bool {

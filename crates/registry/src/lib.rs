@@ -26,6 +26,7 @@ mod error;
 mod expiry;
 mod follower;
 mod gather;
+mod isolation;
 mod limits;
 mod liveness;
 mod lookups;

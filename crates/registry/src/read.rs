@@ -12,7 +12,8 @@ use quorate_model::{Clock, Consistency, Epoch, MaxStaleness, Revision};
 use quorate_state::State;
 
 use crate::{
-    Error, Limits, Tasks, backoff::LEADER_RETRY, consensus_api::ConsensusApi, deadline::Deadline, readiness::Readiness,
+    Error, Limits, Tasks, backoff::LEADER_RETRY, consensus_api::ConsensusApi, deadline::Deadline,
+    isolation::reachable_leader, readiness::Readiness,
 };
 use freshness::Freshness;
 pub(crate) use freshness::staleness;
@@ -182,8 +183,13 @@ impl<Q: ConsensusApi> Reader<Q> {
         let mut backoff = LEADER_RETRY;
         deadline.left()?;
         loop {
-            if deadline.wait_for(self.wait_leader()).await.is_err() {
-                return Err(Error::NoLeader);
+            match deadline.wait_for(reachable_leader(&self.consensus, None)).await {
+                Ok(Ok(_)) => {}
+                Ok(Err(_)) if self.consensus.leader().is_some() => {
+                    let problem = "this member is cut off from the majority".to_owned();
+                    return Err(Error::NoQuorum { problem });
+                }
+                Ok(Err(_)) | Err(_) => return Err(Error::NoLeader),
             }
             let problem = match deadline.wait_for(self.read_index.next_index()).await {
                 Ok(Ok(confirmed)) => return Ok(confirmed),
@@ -195,12 +201,6 @@ impl<Q: ConsensusApi> Reader<Q> {
             if deadline.wait_for(backoff.wait()).await.is_err() {
                 return Err(unconfirmed(problem));
             }
-        }
-    }
-
-    async fn wait_leader(&self) {
-        while self.consensus.leader().is_none() {
-            self.consensus.wait_leader().await;
         }
     }
 }

@@ -11,7 +11,9 @@ use quorate_consensus::{Applied, ProposeError};
 use quorate_model::MemberId;
 use quorate_state::{Limit, Outcome, Rejection};
 
-use crate::{Error, Tasks, backoff::LEADER_RETRY, consensus_api::ConsensusApi, deadline::Deadline};
+use crate::{
+    Error, Tasks, backoff::LEADER_RETRY, consensus_api::ConsensusApi, deadline::Deadline, isolation::reachable_leader,
+};
 use proposer::Proposer;
 
 /// Whether a command can be retried after it may have been appended.
@@ -120,13 +122,8 @@ impl<Q: ConsensusApi> Route<Q> {
 
     /// The leader that the last member reported, or the one that this member follows.
     pub(crate) async fn leader(&self, hint: Option<MemberId>, deadline: &Deadline) -> Result<MemberId, Error> {
-        loop {
-            if let Some(leader) = hint.or_else(|| self.consensus.leader()) {
-                return Ok(leader);
-            }
-            let leader = deadline.wait_for(self.consensus.wait_leader()).await;
-            leader.map_err(|_| Error::NoLeader)?;
-        }
+        let leader = deadline.wait_for(reachable_leader(&self.consensus, hint)).await;
+        leader.unwrap_or(Err(Error::NoLeader))
     }
 }
 

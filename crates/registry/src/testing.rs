@@ -240,6 +240,10 @@ impl ConsensusApi for ScriptedConsensus {
         *self.shared.is_reached_by_leader.lock().unwrap()
     }
 
+    fn is_isolated(&self) -> bool {
+        false
+    }
+
     fn leader_responds(&self) -> bool {
         true
     }

@@ -11,6 +11,7 @@
 //! - A lease never lapses within its TTL after the client sent a renewal that was acknowledged.
 //! - A lapse is proposed only by a leader that knows all renewals acknowledged by earlier leaders, and whose leadership
 //!   a quorum confirmed after the lease was found due. It takes effect in that leadership only.
+//! - A leader proposes no lapse while requests of a majority of the voters do not arrive at it.
 //! - A load that was reported with an acknowledged renewal is known to a majority, and so to later leaders, until the
 //!   holder reports another one or the lease lapses. The lessor itself decides nothing by it.
 //! - A renewal that arrives while the lapse of its lease is proposed waits for the outcome of the proposal.
@@ -40,7 +41,7 @@ use quorate_model::{Clock, Leadership, LeaseId, Load, Renewal, ResolvedInstance,
 use quorate_state::{Command, LeaseRecord, State};
 use tokio::{
     sync::watch,
-    time::{Instant, MissedTickBehavior, interval, timeout_at},
+    time::{Instant, MissedTickBehavior, interval, sleep, timeout_at},
 };
 
 use crate::{Error, TaskPolicy, Tasks, deadline::Deadline, read::Reader};
@@ -447,8 +448,13 @@ async fn run_lease_clock(shared: Arc<Shared>) {
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         ticks.tick().await;
-        let confirmed = shared.reader.fresh_as_of();
+        let mut confirmed = shared.reader.fresh_as_of();
         let now = shared.clock.now();
+        if shared.consensus.own_leadership().is_some() {
+            // A leader confirms itself on its own connections, while renewals arrive on those of other members.
+            let reached_within = shared.consensus.reached_by_majority_within();
+            confirmed = confirmed.min(reached_within.map(|time| now.saturating_sub(time)));
+        }
         shared.table().tick(now, confirmed);
         shared.sync_leases().await;
         loop {
@@ -486,6 +492,9 @@ async fn run_leader_terms(lessor: Lessor) {
 async fn expire_leases(lessor: &Lessor, leadership: Leadership) {
     let shared = &lessor.shared;
     promotion::run(shared, leadership).await;
+    while shared.consensus.follows_hand_over() {
+        sleep(lease_clock::TICK).await;
+    }
     shared.is_armed.send_replace(true);
     let leases = shared.consensus.view().lease_count();
     tracing::info!(tenure = %leadership, leases, "leases lapse from now on unless they are renewed");

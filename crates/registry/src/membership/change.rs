@@ -293,6 +293,7 @@ impl Membership {
             return Err(ChangeFailure::Retryable(ChangeError::Refused(reason)));
         }
         let time_left = deadline.left().map_err(|_| out_of_time())?;
+        self.consensus.note_chosen_leader(to);
         match self.consensus.transfer_leadership(to, time_left).await {
             Some(leader) if leader == to => Ok(outcome(to, true)),
             Some(other) => {

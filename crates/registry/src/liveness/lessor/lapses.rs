@@ -7,7 +7,7 @@ use quorate_model::{Leadership, LeaseId, Revision, limits};
 use quorate_state::{Command, Outcome};
 use tokio::time::{Instant, sleep};
 
-use super::{Lessor, Shared, lease_clock::TICK};
+use super::{Lessor, Shared, lease_clock::TICK, promotion::GRACE};
 
 /// Lapses that are proposed at the same time.
 const PENDING_LAPSES_MAX: usize = 16_384;
@@ -15,11 +15,18 @@ const PENDING_LAPSES_MAX: usize = 16_384;
 /// How long a quorum has to confirm this leader, and how long an entry may take.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Lets due leases lapse. Never returns.
+/// Lets due leases lapse while renewals can arrive. Never returns.
 pub(super) async fn run(lessor: &Lessor, leadership: Leadership) {
+    let shared = &lessor.shared;
+    let mut armed_from = Instant::now();
     loop {
         sleep(TICK).await;
-        while lessor.shared.table().has_due() {
+        if !shared.consensus.is_reached_by_majority() {
+            armed_from = Instant::now() + GRACE;
+        }
+        let is_armed = Instant::now() >= armed_from;
+        shared.is_armed.send_replace(is_armed);
+        while is_armed && shared.table().has_due() {
             if !lapse_due_leases(lessor, leadership).await {
                 break;
             }

@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep};
 use super::{LEASES_PER_CHUNK, Shared, table::ReportSource};
 
 /// The delay after a successful query, in which renewals that are on their way arrive.
-const GRACE: Duration = Duration::from_secs(1);
+pub(super) const GRACE: Duration = Duration::from_secs(1);
 
 /// How long voters have to respond before the TTL of every lease restarts: a member that restarts is back by then.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(4);

@@ -233,6 +233,10 @@ impl RenewalBatch {
         let mut backoff = LEADER_RETRY;
         let mut hint: Option<MemberId> = None;
         loop {
+            if shared.consensus.is_isolated() {
+                let problem = "this member is cut off from the majority".to_owned();
+                return Err(Error::NoQuorum { problem });
+            }
             let left = until.saturating_duration_since(Instant::now());
             let problem = match hint.take().or_else(|| shared.consensus.leader()) {
                 None => {
