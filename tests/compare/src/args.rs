@@ -60,8 +60,8 @@ pub(crate) struct RunArgs {
     /// The systems to compare.
     #[arg(long, value_name = "PEER,…", value_delimiter = ',', value_parser = peer, default_values = peer_names())]
     peers: Vec<Peer>,
-    /// The stages to run; all by default.
-    #[arg(long, value_name = "STAGE,…", value_delimiter = ',', value_parser = stage, default_values = stage_names(), hide_default_value = true)]
+    /// The stages to run; by default all but `partial-…`, which need root.
+    #[arg(long, value_name = "STAGE,…", value_delimiter = ',', value_parser = stage, default_values = default_stage_names(), hide_default_value = true)]
     stages: Vec<Stage>,
     /// The duration of each measurement in seconds.
     #[arg(long, value_name = "S", default_value = "4", value_parser = seconds)]
@@ -239,6 +239,10 @@ fn peer(name: &str) -> Result<Peer, String> {
 
 fn stage_names() -> Vec<&'static str> {
     Stage::all().map(Stage::name).collect()
+}
+
+fn default_stage_names() -> impl Iterator<Item = &'static str> {
+    Stage::all().filter(|stage| !stage.is_partial()).map(Stage::name)
 }
 
 fn stage(name: &str) -> Result<Stage, String> {

@@ -21,6 +21,7 @@ mod medians;
 mod member;
 mod memory;
 mod network;
+mod partial;
 mod plot;
 mod preload;
 mod restart;

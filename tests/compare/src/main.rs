@@ -13,7 +13,7 @@ use std::{process::ExitCode, thread::available_parallelism};
 use clap::Parser as _;
 use quorate_bench::{Error, adapter::hold_with, find_max};
 use quorate_model::MemberAddress;
-use rustix::process::{Resource, getrlimit, setrlimit};
+use rustix::process::{Resource, geteuid, getrlimit, setrlimit};
 use serde::Serialize;
 use tokio::runtime::Builder;
 
@@ -58,6 +58,9 @@ async fn run(verb: Verb) -> Result<String, Error> {
     match verb {
         Verb::Run(args) => {
             let plan = args.plan();
+            if plan.stages.iter().any(|stage| stage.is_partial()) && !geteuid().is_root() {
+                return Err(Error::Plan("the stages of partial failures need root".to_owned()));
+            }
             if plan.stages.iter().any(|stage| stage.drops_packets()) {
                 compare::enter_own_namespace()?;
             }

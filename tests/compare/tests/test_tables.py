@@ -52,7 +52,7 @@ class Rewrite(unittest.TestCase):
         full = bench.rewrite(PAGE, SETUP, measured(*bench.TABLES))
         self.assertNotIn(bench.NOT_MEASURED, full)
         self.assertIn("- **Commit:** `0123abcd`\n- **Other systems:** etcd 1.2.3, ZooKeeper 1.2.3, Consul 1.2.3", full)
-        self.assertEqual(full.count("<!-- begin "), len(bench.TABLES) + 1)
+        self.assertEqual(full.count("<!-- begin "), len(bench.TABLES) + 2)
         self.assertEqual(bench.rewrite(full, SETUP, measured(*bench.TABLES)), full)
         replaced = bench.replace_part("a <!-- begin x -->old<!-- end x --> b", "x", "new")
         self.assertEqual(replaced, "a <!-- begin x -->\n\nnew\n\n<!-- end x --> b")
@@ -82,6 +82,20 @@ class Rewrite(unittest.TestCase):
         ]:
             with self.subTest(message), self.assertRaisesRegex(bench.RunError, message):
                 bench.rewrite(page, SETUP, results)
+
+    def test_partial_failures_replace_only_their_part(self) -> None:
+        results = results_of(bench.PARTIAL)
+        for row in bench.PARTIAL:
+            results.figures[f"{row.key}, returned"] = {"quorate": 1, "etcd": 0}
+            results.figures[f"{row.key}, acknowledged"] = {"quorate": 99.75, "etcd": 0}
+        measurements = mock.patch.multiple(bench, measure_clusters=lambda *_: results, describe_setup=lambda _: SETUP)
+        with tempfile.TemporaryDirectory() as directory, measurements:
+            path = Path(directory, "page.md")
+            path.write_text(PAGE, encoding="utf-8")
+            bench.run_partial(bench.Plan(Path("quorate"), Path("quorate-compare"), 1, 20, Path(directory)), path)
+            page = path.read_text(encoding="utf-8")
+        self.assertIn("| 1,234 ms | did not return | 99 % | 0 % |\n\n- **Commit:** `0123abcd`", page)
+        self.assertEqual(bench.replace_part(page, "partial", ""), bench.replace_part(PAGE, "partial", ""))
 
     def test_interrupted_run_keeps_its_tables_and_measures_only_the_rest(self):
         names = ["memory", "dns"]

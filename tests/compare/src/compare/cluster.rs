@@ -23,6 +23,7 @@ use tokio::{
 use super::{
     ComparePlan,
     member::{Member, command},
+    network::{Firewall, GROUPS_START},
     preload::PreloadHandle,
 };
 use crate::{
@@ -66,6 +67,7 @@ pub(super) struct Cluster {
     members: u16,
     preloaded: u64,
     servers: Vec<Child>,
+    firewall: Option<Firewall>,
     /// Instances that stay registered during all measurements.
     preloads: Vec<PreloadHandle>,
 }
@@ -81,7 +83,7 @@ struct LaunchPlan {
 
 impl Cluster {
     /// Starts a cluster on free ports with empty data directories, and waits until every server answers.
-    pub(super) async fn start(peer: Peer, plan: &ComparePlan) -> Result<Self, Error> {
+    pub(super) async fn start(peer: Peer, plan: &ComparePlan, firewall: Option<Firewall>) -> Result<Self, Error> {
         let directory = plan.directory.join(peer.name());
         let refused = |error: io::Error| Error::Target(format!("{} cannot be started: {error}", peer.name()));
         if directory.exists() {
@@ -99,12 +101,16 @@ impl Cluster {
             members: plan.members,
             preloaded: plan.loaded,
             servers: Vec::new(),
+            firewall,
             preloads: Vec::new(),
         };
         for (number, arguments) in (1..).zip(started) {
             let log = cluster.directory.join(format!("server-{number}.log"));
-            let server = command(arguments, &log).and_then(|mut command| command.spawn());
-            cluster.servers.push(server.map_err(refused)?);
+            let mut server = command(arguments, &log).map_err(refused)?;
+            if cluster.firewall.is_some() {
+                server.gid(GROUPS_START + number);
+            }
+            cluster.servers.push(server.spawn().map_err(refused)?);
         }
         cluster.version = cluster.wait_until_ready().await?;
         Ok(cluster)
@@ -157,6 +163,10 @@ impl Cluster {
         let refused = |error| Error::Target(format!("a member of {} cannot be restarted: {error}", self.peer.name()));
         self.servers.push(started.map_err(refused)?);
         Ok(())
+    }
+
+    pub(super) fn firewall(&self) -> Option<&Firewall> {
+        self.firewall.as_ref()
     }
 
     pub(super) fn peer(&self) -> Peer {

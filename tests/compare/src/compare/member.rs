@@ -89,7 +89,7 @@ impl Member {
 
     /// The inodes of its sockets.
     pub(super) fn sockets(&self) -> Result<BTreeSet<u64>, Error> {
-        let files = Process::new(self.pid.as_raw_nonzero().get()).and_then(|process| process.fd());
+        let files = Process::new(self.id()).and_then(|process| process.fd());
         // A file may be closed while it is listed.
         let files = files.map_err(|error| self.error(error))?.flatten();
         let sockets = files.filter_map(|file| match file.target {
@@ -99,15 +99,26 @@ impl Member {
         Ok(sockets.collect())
     }
 
+    /// Its process id.
+    pub(super) fn id(&self) -> i32 {
+        self.pid.as_raw_nonzero().get()
+    }
+
+    /// The id of its group.
+    pub(super) fn group(&self) -> Result<u32, Error> {
+        let status = Process::new(self.id()).and_then(|process| process.status());
+        Ok(status.map_err(|error| self.error(error))?.egid)
+    }
+
     /// Its processor time and memory.
     pub(super) fn stat(&self) -> Result<Stat, Error> {
-        let stat = Process::new(self.pid.as_raw_nonzero().get()).and_then(|process| process.stat());
+        let stat = Process::new(self.id()).and_then(|process| process.stat());
         stat.map_err(|error| self.error(error))
     }
 
     fn error(&self, problem: impl std::fmt::Display) -> Error {
         Error::Process {
-            pid: self.pid.as_raw_nonzero().get().cast_unsigned(),
+            pid: self.id().cast_unsigned(),
             problem: problem.to_string(),
         }
     }

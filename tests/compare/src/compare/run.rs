@@ -12,7 +12,9 @@ use super::{
     cluster::Cluster,
     failover,
     journal::{Journal, Window, WindowResult},
-    keys, memory, preload, restart,
+    keys, memory,
+    network::Firewall,
+    partial, preload, restart,
     stage::{CallTarget, Measurement},
 };
 use crate::{
@@ -114,7 +116,8 @@ async fn run_fresh(
 /// Starts a cluster with the idle instances of the plan.
 async fn start(plan: &ComparePlan, stage: Stage, peer: Peer, progress: &impl Fn(String)) -> Result<Cluster, Error> {
     progress(format!("starting {}", peer.name()));
-    let mut cluster = Cluster::start(peer, plan).await?;
+    let firewall = stage.is_partial().then(|| Firewall::new(plan.members)).transpose()?;
+    let mut cluster = Cluster::start(peer, plan, firewall).await?;
     // A restart stage registers its instances at a time of its choice.
     if plan.loaded > 0 && peer.is_registry() && !matches!(stage.measurement(), Measurement::Restart(_)) {
         progress(format!("registering {} instances with {}", plan.loaded, peer.name()));
@@ -159,6 +162,7 @@ async fn measure(
             memory::measure(cluster).await
         }
         Measurement::Failover(failure) => failover::measure(cluster, failure).await,
+        Measurement::Partial(fault) => partial::measure(cluster, fault, time).await,
         Measurement::Restart(written) => restart::measure(cluster, stage.preloaded(plan.loaded), written).await,
         Measurement::KeyCalls { call, callers } => keys::measure_calls(cluster, call, callers, time).await,
         Measurement::KeyWatch { watchers } => measure_watchers(cluster, watchers, time, watch_key).await,

@@ -72,6 +72,8 @@ pub(super) enum Measurement {
     Memory { leases: usize },
     /// Time without writes after the leader has failed.
     Failover(Failure),
+    /// Longest time without writes while a fault lasts.
+    Partial(Fault),
     /// Time until a killed follower serves again.
     Restart(WriteTime),
     /// Throughput and latency of puts or gets, at all servers.
@@ -95,6 +97,25 @@ pub(super) enum Failure {
     Stop,
     /// All packets from and to it are dropped.
     Drop,
+}
+
+/// A partial failure.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Fault {
+    /// A firewall closes the ports of the leader.
+    ClosedPorts,
+    /// Packets above 1,400 bytes to and from the leader vanish.
+    SmallMtu,
+    /// 20 % of the packets to and from the leader vanish.
+    Loss,
+    /// The link between the leader and one follower is cut.
+    CutLink,
+    /// Each sync takes 1 s on all members.
+    SlowDisks,
+    /// The syncs of the leader hang.
+    HangingDisk,
+    /// The leader is killed, and the election needs a voter whose syncs take 1 s.
+    DeathBesideSlowVoter,
 }
 
 /// When the instances are registered that the restarted member has to serve.
@@ -202,6 +223,13 @@ const TABLE: &[Entry] = &[
     failing("failover", Failure::Kill),
     failing("failover-stop", Failure::Stop),
     failing("failover-drop", Failure::Drop),
+    with_keys("partial-ports", Measurement::Partial(Fault::ClosedPorts)),
+    with_keys("partial-mtu", Measurement::Partial(Fault::SmallMtu)),
+    with_keys("partial-loss", Measurement::Partial(Fault::Loss)),
+    with_keys("partial-link", Measurement::Partial(Fault::CutLink)),
+    with_keys("partial-slow-disks", Measurement::Partial(Fault::SlowDisks)),
+    with_keys("partial-hanging-disk", Measurement::Partial(Fault::HangingDisk)),
+    with_keys("partial-slow-voter", Measurement::Partial(Fault::DeathBesideSlowVoter)),
     Entry {
         name: "restart",
         work: Measurement::Restart(WriteTime::BeforeKill),
@@ -302,6 +330,7 @@ impl Stage {
             Measurement::Calls { .. } | Measurement::KeyCalls { .. } => Unit::PerSecond,
             Measurement::Watch { .. }
             | Measurement::Failover(_)
+            | Measurement::Partial(_)
             | Measurement::Restart(_)
             | Measurement::KeyWatch { .. }
             | Measurement::BesideLargeValues => Unit::Ms,
@@ -333,7 +362,12 @@ impl Stage {
 
     /// Whether the stage needs a network namespace for its firewall rules.
     pub(crate) fn drops_packets(self) -> bool {
-        self.0.work == Measurement::Failover(Failure::Drop)
+        self.0.work == Measurement::Failover(Failure::Drop) || self.is_partial()
+    }
+
+    /// Whether the stage measures a partial failure, which needs root.
+    pub(crate) fn is_partial(self) -> bool {
+        matches!(self.0.work, Measurement::Partial(_))
     }
 
     /// Whether all windows use the same clusters. Otherwise each window starts a fresh cluster.
@@ -345,6 +379,7 @@ impl Stage {
             | Measurement::KeyWatch { .. } => true,
             Measurement::Memory { .. }
             | Measurement::Failover(_)
+            | Measurement::Partial(_)
             | Measurement::Restart(_)
             | Measurement::KeyMemory { .. }
             | Measurement::BesideLargeValues

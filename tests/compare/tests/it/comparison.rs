@@ -6,7 +6,7 @@ use std::{
     process::{Command, Stdio},
 };
 
-use quorate_tests::{Finished, binary_under_test, skip};
+use quorate_tests::{Finished, binary_under_test, missing, skip};
 use serde_json::Value;
 use tempfile::TempDir;
 
@@ -178,6 +178,17 @@ async fn silent_leader_is_replaced_and_its_cluster_is_removed() {
         let left: Vec<_> = commands.filter(|line| line.contains(&path)).collect();
         assert!(left.is_empty(), "members are left: {left:?}");
     }
+}
+
+/// The first stage fails unless its firewall has dropped packets.
+#[tokio::test]
+async fn partial_failures_affect_packets_and_syncs() {
+    if let Some(problem) = missing(&["nft", "strace"]) {
+        return skip(&problem);
+    }
+    let directory = TempDir::with_prefix("quorate-test-").expect("a temporary directory");
+    let rows = rows(&compare(&directory, &["--stages=partial-link,partial-slow-disks", "--repeats=1"]).await);
+    assert!(rows[1]["value"].as_f64() >= Some(1_000.0), "{rows:?}");
 }
 
 #[tokio::test]
