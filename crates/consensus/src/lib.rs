@@ -49,6 +49,7 @@ pub use network::{
     RenewalTable, ReplicationOutcome, identify, identify_all, peer_routes, request_join, request_removal_status,
     resolve_all, starting_routes,
 };
+pub use network::{ProbeHandler, ProbeOutcome, ProbeRequest, Substitutes, with_probe_service};
 pub use problem::{Problem, ProblemKind};
 pub use status::{ClusterView, Member, MemberRole, Role, Status};
 pub use timing::{Retention, Timing};

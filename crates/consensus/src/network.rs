@@ -13,6 +13,7 @@ mod links;
 mod locator;
 mod members;
 mod ping_stream;
+mod probes;
 mod propagation;
 mod proposed_command;
 mod recall;
@@ -33,6 +34,7 @@ pub use identify::{Addresses, BootstrapProgress, NodeReport, identify, identify_
 pub(crate) use identity::{SenderAddresses, SenderInfo};
 pub(crate) use locator::Locator;
 pub use members::{MemberList, MemberOutcome, MemberRequest, MembershipHandler, request_removal_status};
+pub use probes::{ProbeHandler, ProbeOutcome, ProbeRequest, Substitutes, with_probe_service};
 pub use propagation::{PropagationHandler, PropagationQuery, PropagationStatus};
 pub use proposed_command::ProposedCommand;
 pub use quorate_net::{BoxIo, Io};

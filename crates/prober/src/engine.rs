@@ -1,6 +1,6 @@
 //! The main loop: starts probes that are due, evaluates their results, and applies new target lists.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::VecDeque, sync::Arc, time::Duration};
 
 use futures::{
     StreamExt as _,
@@ -11,15 +11,20 @@ use quorate_model::{Clock, Health, Revision, Verdict};
 use tokio::{sync::watch, time::sleep};
 
 use crate::{
-    CheckTransition, ProbeConfig, ProberHost, TargetList,
-    probe::{ProbeClient, ProbeResult},
+    CheckTransition, Peers, ProbeConfig, ProberHost, TargetList,
+    confirm::{self, ReachedBy},
+    probe::{Contact, ProbeClient, ProbeResult},
     schedule::{Due, Schedule, TargetId},
     slots::{LastProbe, ProbeSlots, SlotClass},
     targets::{RunningProbe, Stage, TargetState, Targets},
 };
 
 /// The maximum number of concurrent probes. Each needs a file descriptor and the memory for one response.
-const PROBES_MAX: usize = 256;
+pub const PROBES_MAX: usize = 256;
+
+/// The maximum number of concurrent retries, which test whether this member reaches the target of a moved check again.
+/// Most of them time out, so they do not use the slots of probes, and leave half of the name lookups to those.
+const RETRIES_MAX: usize = 16;
 
 /// The longest interval between probes while the health of a check is unknown: a client that has just registered waits
 /// for its instance to pass.
@@ -32,11 +37,12 @@ const REPORT_RETRY_AFTER: Duration = Duration::from_secs(5);
 pub type RandomDelay = Box<dyn FnMut(Duration) -> Duration + Send>;
 
 /// A finished probe: its target, the class of its slot, and its result, which is absent if the probe was aborted.
-type FinishedProbe = (TargetId, SlotClass, Option<ProbeResult>);
+type FinishedProbe = (TargetId, SlotClass, Option<(ProbeResult, ReachedBy)>);
 
 struct Engine<H> {
     target_lists: watch::Receiver<Arc<TargetList>>,
     host: H,
+    peers: Arc<dyn Peers>,
     client: ProbeClient,
     clock: Arc<dyn Clock>,
     random_delay: RandomDelay,
@@ -44,6 +50,9 @@ struct Engine<H> {
     targets: Targets,
     schedule: Schedule,
     running: FuturesUnordered<BoxFuture<'static, FinishedProbe>>,
+    /// Moved checks that wait for a retry, each at most once.
+    waiting_retries: VecDeque<TargetId>,
+    retries: FuturesUnordered<BoxFuture<'static, (TargetId, Contact)>>,
 }
 
 /// Probes the targets of the newest list and reports changed checks to `host`, until the sender of the lists is
@@ -51,6 +60,7 @@ struct Engine<H> {
 pub async fn run<H: ProberHost>(
     target_lists: watch::Receiver<Arc<TargetList>>,
     host: H,
+    peers: Arc<dyn Peers>,
     config: ProbeConfig,
     clock: Arc<dyn Clock>,
     random_delay: RandomDelay,
@@ -58,6 +68,7 @@ pub async fn run<H: ProberHost>(
     let engine = Engine {
         target_lists,
         host,
+        peers,
         client: ProbeClient::new(config, Arc::clone(&clock)),
         clock,
         random_delay,
@@ -65,6 +76,8 @@ pub async fn run<H: ProberHost>(
         targets: Targets::default(),
         schedule: Schedule::new(ProbeSlots::new(PROBES_MAX)),
         running: FuturesUnordered::new(),
+        waiting_retries: VecDeque::new(),
+        retries: FuturesUnordered::new(),
     };
     engine.run().await;
 }
@@ -76,6 +89,7 @@ impl<H: ProberHost> Engine<H> {
         self.update_targets();
         loop {
             self.start_due_probes();
+            self.start_retries();
             let wait = self
                 .schedule
                 .next_due_at()
@@ -87,6 +101,7 @@ impl<H: ProberHost> Engine<H> {
                     Err(_sender_dropped) => return,
                 },
                 Some(finished) = self.running.next() => self.finish_probe(finished),
+                Some((id, contact)) = self.retries.next() => self.finish_retry(id, contact),
                 () = sleep(wait.unwrap_or_default()), if wait.is_some() => {}
             }
         }
@@ -96,7 +111,11 @@ impl<H: ProberHost> Engine<H> {
         let list = Arc::clone(&self.target_lists.borrow_and_update());
         self.assignment = list.assignment;
         let changes = self.targets.replace(&list);
-        for (id, target) in changes.removed {
+        if !changes.removed.is_empty() {
+            self.waiting_retries.retain(|id| self.targets.get_mut(*id).is_some());
+        }
+        for (id, mut target) in changes.removed {
+            set_reached_by(&*self.peers, &mut target, ReachedBy::Own);
             match target.stage {
                 Stage::Idle => {}
                 Stage::Waiting(due) => self.schedule.remove(due, id),
@@ -127,26 +146,57 @@ impl<H: ProberHost> Engine<H> {
             target.stage = Stage::Running(RunningProbe {
                 due,
                 started_at: now,
+                reached_by: target.reached_by,
                 leader_confirmed: self.host.is_leader_confirmed(),
                 abort,
             });
             let (client, (service, index)) = (self.client.clone(), target.shared_target());
-            let probe = async move { client.probe(&service[index]).await };
+            let (peers, last) = (Arc::clone(&self.peers), target.reached_by);
+            let probe = async move { confirm::probe(&client, &*peers, &service[index], last).await };
             let probe = Abortable::new(probe, registration);
             let finished = async move { (id, due.class, probe.await.ok()) };
             self.running.push(Box::pin(finished));
         }
     }
 
+    fn start_retries(&mut self) {
+        while self.retries.len() < RETRIES_MAX
+            && let Some(id) = self.waiting_retries.pop_front()
+        {
+            if let Some(target) = self.targets.get_mut(id) {
+                let (client, (service, index)) = (self.client.clone(), target.shared_target());
+                let retry = async move { (id, client.probe(&service[index]).await.contact) };
+                self.retries.push(Box::pin(retry));
+            }
+        }
+    }
+
+    fn finish_retry(&mut self, id: TargetId, contact: Contact) {
+        if let Some(target) = self.targets.get_mut(id) {
+            target.is_retrying = false;
+            if contact != Contact::NoResponse {
+                set_reached_by(&*self.peers, target, ReachedBy::Own);
+            }
+        }
+    }
+
     fn finish_probe(&mut self, (id, class, result): FinishedProbe) {
         self.schedule.release_slot(class);
         // A target that was removed in the meantime is no longer found.
-        let (Some(target), Some(result)) = (self.targets.get_mut(id), result) else {
+        let (Some(target), Some((result, reached_by))) = (self.targets.get_mut(id), result) else {
             return;
         };
         let Stage::Running(probe) = std::mem::replace(&mut target.stage, Stage::Idle) else {
             return;
         };
+        // A retry that has succeeded during the probe is more recent.
+        if target.reached_by == probe.reached_by {
+            set_reached_by(&*self.peers, target, reached_by);
+        }
+        if matches!(target.reached_by, ReachedBy::Substitute(_)) && !target.is_retrying {
+            target.is_retrying = true;
+            self.waiting_retries.push_back(id);
+        }
         let now = self.clock.now();
         target.last = Some(LastProbe {
             duration: now.saturating_sub(probe.started_at),
@@ -173,6 +223,18 @@ impl<H: ProberHost> Engine<H> {
             now + (self.random_delay)(probe_interval(target))
         };
         schedule_probe(&mut self.schedule, id, target, at);
+    }
+}
+
+/// Records the member that has reached a target. A move is published only with its second response: a single one may be
+/// due to a lost packet, or to an instance that has just started.
+fn set_reached_by(peers: &dyn Peers, target: &mut TargetState, reached_by: ReachedBy) {
+    if let ReachedBy::Substitute(_) = std::mem::replace(&mut target.reached_by, reached_by) {
+        let substitute = match reached_by {
+            ReachedBy::Substitute(member) => Some(member),
+            ReachedBy::Own | ReachedBy::NoMember => None,
+        };
+        peers.set_substitute(target.target(), substitute);
     }
 }
 

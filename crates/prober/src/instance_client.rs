@@ -58,7 +58,8 @@ impl InstanceClient {
             server_name: None,
             ca_pem: None,
         });
-        let io = self.0.connect(endpoint, tls.as_ref(), b"http/1.1").await?;
+        let io = self.0.connect(endpoint, tls.as_ref(), b"http/1.1").await;
+        let io = io.map_err(|failure| failure.message)?;
         let host = HeaderValue::from_str(&endpoint.to_string()).map_err(|error| error.to_string())?;
         request.headers_mut().insert(header::HOST, host);
         request

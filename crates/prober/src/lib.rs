@@ -8,11 +8,13 @@
 //!
 //! - A probe result counts only if a quorum confirmed the leader of this member both when the probe started and when it
 //!   ended: a member that is cut off cannot tell its own network failure from a failure of the target.
+//! - A probe without a response fails only if the members that confirm it get none either, or are unavailable.
 //! - Results for targets that are no longer on the list are discarded.
 //! - Only the endpoints of an instance are probed, and none in a network that the policy refuses, also where a host
 //!   name resolves to it. Redirects are not followed.
 //! - The number of concurrent probes is limited, and targets that do not respond cannot use all slots.
 
+mod confirm;
 mod dial;
 mod engine;
 mod instance_client;
@@ -33,8 +35,9 @@ use quorate_model::{
     ServiceKey, Verdict,
 };
 
+pub use confirm::{CONFIRMING_MEMBERS, Confirmation, Peers};
 pub use dial::Dial;
-pub use engine::{RandomDelay, run};
+pub use engine::{PROBES_MAX, RandomDelay, run};
 pub use instance_client::InstanceClient;
 pub use policy::{ProbePolicy, parse_networks};
 pub use probe::{ProbeClient, ProbeResult};

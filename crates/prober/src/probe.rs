@@ -12,7 +12,11 @@ use tokio::time::timeout;
 
 pub(crate) use http::describe;
 
-use crate::{BoxIo, CheckTarget, ProbeConfig, dial, tls::TlsClient};
+use crate::{
+    BoxIo, CheckTarget, Confirmation, ProbeConfig,
+    dial::{self, DialError},
+    tls::TlsClient,
+};
 
 /// The result of a probe.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -23,6 +27,18 @@ pub struct ProbeResult {
     pub timed_out: bool,
     /// Describes the response or the failure.
     pub output: CheckOutput,
+    pub(crate) contact: Contact,
+}
+
+/// Whether a probe has reached its target.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Contact {
+    /// The result is that of a response.
+    Responded,
+    /// No complete response has arrived. A refused connection is none, because a firewall may have sent the refusal.
+    NoResponse,
+    /// The policy of this member refuses the address.
+    Forbidden,
 }
 
 /// Runs probes. Cheap to clone.
@@ -33,12 +49,68 @@ pub struct ProbeClient {
 }
 
 /// Describes why a probe failed.
-type ProbeFailure = String;
+#[derive(Debug)]
+pub(crate) struct ProbeFailure {
+    contact: Contact,
+    pub(crate) message: String,
+}
+
+// === impl ProbeFailure ===
+
+impl ProbeFailure {
+    fn bad_response(message: impl Into<String>) -> Self {
+        Self {
+            contact: Contact::Responded,
+            message: message.into(),
+        }
+    }
+
+    fn no_response(message: impl Into<String>) -> Self {
+        Self {
+            contact: Contact::NoResponse,
+            message: message.into(),
+        }
+    }
+}
+
+impl From<DialError> for ProbeFailure {
+    fn from(error: DialError) -> Self {
+        let contact = match error {
+            DialError::Refused { .. } => Contact::Forbidden,
+            DialError::Unresolved { .. } | DialError::NoAddress { .. } | DialError::Failed { .. } => {
+                Contact::NoResponse
+            }
+        };
+        Self {
+            contact,
+            message: error.to_string(),
+        }
+    }
+}
+
+impl From<hyper::Error> for ProbeFailure {
+    fn from(error: hyper::Error) -> Self {
+        if error.is_parse() {
+            Self::bad_response(describe(&error))
+        } else {
+            Self::no_response(describe(&error))
+        }
+    }
+}
 
 // === impl ProbeResult ===
 
-#[cfg(test)]
 impl ProbeResult {
+    pub(crate) fn responded(verdict: Verdict, output: CheckOutput) -> Self {
+        Self {
+            verdict,
+            timed_out: false,
+            output,
+            contact: Contact::Responded,
+        }
+    }
+
+    #[cfg(test)]
     pub(crate) fn is_passing(&self) -> bool {
         self.verdict == Verdict::Passing
     }
@@ -46,11 +118,15 @@ impl ProbeResult {
 
 impl From<Result<(Verdict, String), ProbeFailure>> for ProbeResult {
     fn from(result: Result<(Verdict, String), ProbeFailure>) -> Self {
-        let (verdict, output) = result.unwrap_or_else(|failure| (Verdict::Critical, failure));
+        let (verdict, output, contact) = match result {
+            Ok((verdict, output)) => (verdict, output, Contact::Responded),
+            Err(failure) => (Verdict::Critical, failure.message, failure.contact),
+        };
         Self {
             verdict,
             timed_out: false,
             output: CheckOutput::from_lossy(&output),
+            contact,
         }
     }
 }
@@ -73,6 +149,16 @@ impl ProbeClient {
             .await
     }
 
+    /// Probes the target once on behalf of another member.
+    pub async fn confirm(&self, target: &CheckTarget) -> Confirmation {
+        let result = self.probe(target).await;
+        match result.contact {
+            Contact::Responded => Confirmation::Responded(result.verdict, result.output),
+            Contact::NoResponse => Confirmation::NoResponse,
+            Contact::Forbidden => Confirmation::Unavailable,
+        }
+    }
+
     /// Probes an endpoint once, within `time_max`.
     #[boxed]
     pub async fn probe_endpoint(
@@ -93,7 +179,7 @@ impl ProbeClient {
                 timed_out: true,
                 ..Err(timeout_message(time_max)).into()
             },
-            Err(_panic) => Err("the response made the probe panic".to_owned()).into(),
+            Err(_panic) => Err(ProbeFailure::bad_response("the response made the probe panic")).into(),
         }
     }
 
@@ -113,7 +199,9 @@ impl ProbeClient {
                 let io = self.connect(endpoint, probe.tls.as_ref(), b"h2").await?;
                 Ok((Verdict::Passing, grpc::check_health(io, probe, endpoint).await?))
             }
-            Probe::Reported => Err("members do not run this check: its result is reported".to_owned()),
+            Probe::Reported => Err(ProbeFailure::no_response(
+                "members do not run this check: its result is reported",
+            )),
         }
     }
 
@@ -124,16 +212,16 @@ impl ProbeClient {
         protocol: &'static [u8],
     ) -> Result<BoxIo, ProbeFailure> {
         let ProbeConfig { dial, policy, .. } = &self.config;
-        let io = dial::connect_allowed(&**dial, policy, endpoint).await;
-        let io = io.map_err(|error| error.to_string())?;
+        let io = dial::connect_allowed(&**dial, policy, endpoint).await?;
         let Some(tls) = tls else {
             return Ok(io);
         };
         let encrypted = self.tls.handshake(io, tls, &endpoint.address, protocol).await;
-        encrypted.map_err(|error| error.to_string())
+        // The cause may be a firewall, or the clock or the authorities of this member.
+        encrypted.map_err(|error| ProbeFailure::no_response(error.to_string()))
     }
 }
 
 fn timeout_message(time_max: Duration) -> ProbeFailure {
-    format!("no response within {} ms", time_max.as_millis())
+    ProbeFailure::no_response(format!("no response within {} ms", time_max.as_millis()))
 }

@@ -11,6 +11,7 @@ use quorate_model::{CheckName, InstanceId, ServiceKey, Verdict};
 
 use crate::{
     CheckTarget, TargetList,
+    confirm::ReachedBy,
     schedule::{Due, TargetId},
     slots::LastProbe,
     streak::Streak,
@@ -33,6 +34,9 @@ pub(crate) struct TargetState {
     pub(crate) stage: Stage,
     pub(crate) streak: Streak,
     pub(crate) last: Option<LastProbe>,
+    pub(crate) reached_by: ReachedBy,
+    /// Whether a retry from this member waits or runs.
+    pub(crate) is_retrying: bool,
     /// Whether the target already has its own random offset in the interval.
     pub(crate) is_spread: bool,
     /// The verdict that was reported last, and when, until the state contains it.
@@ -55,6 +59,8 @@ pub(crate) enum Stage {
 pub(crate) struct RunningProbe {
     pub(crate) due: Due,
     pub(crate) started_at: Duration,
+    /// The member that had reached the target when the probe started.
+    pub(crate) reached_by: ReachedBy,
     /// Whether the leader was confirmed when the probe started.
     pub(crate) leader_confirmed: bool,
     pub(crate) abort: AbortHandle,
@@ -84,6 +90,8 @@ impl TargetState {
             stage: Stage::Idle,
             streak: Streak::default(),
             last: None,
+            reached_by: ReachedBy::Own,
+            is_retrying: false,
             is_spread: false,
             reported: None,
         }

@@ -1,5 +1,6 @@
 //! The prober over scripted connections, in simulated time.
 
+mod confirmations;
 mod harness;
 mod requests;
 

@@ -34,7 +34,7 @@ use std::{
     time::Duration,
 };
 
-use quorate_consensus::{ClusterView, Connector, Consensus};
+use quorate_consensus::{ClusterView, Connector, Consensus, ProbeHandler};
 use quorate_model::{Clock, Epoch};
 use quorate_watch::Hub;
 use rand::rngs::StdRng;
@@ -137,6 +137,7 @@ struct Shared {
     readiness: Readiness,
     membership: Membership,
     lessor: Lessor,
+    confirmations: Arc<prober::Confirmations>,
     /// The loads that watchers receive.
     loads: Arc<LoadTopics>,
     propagation: PropagationBarrier<Consensus, Consensus, Hub>,
@@ -204,10 +205,10 @@ impl Registry {
             // Not the seed of the picks.
             seed: seed.rotate_left(u64::BITS / 2),
         };
-        prober::start(prober_parts, &tasks);
         let propagation = start_propagation(&consensus, &clock, limits, &tasks);
         let new_limit = |limit, max| Arc::new(Shares::new(limit, max, Arc::clone(&limit_reports)));
         let shared = Shared {
+            confirmations: prober::start(prober_parts, &tasks),
             lookups: Lookups::new(Arc::clone(&clock)),
             caller_lists: caller_list::CallerListPermits::default(),
             timeline: events::start(&consensus, &clock, &readiness, &tasks),
@@ -245,6 +246,11 @@ impl Registry {
     /// Whether this member is ready: a quorum confirms its leader, and it has caught up.
     pub fn readiness(&self) -> watch::Receiver<bool> {
         self.shared.readiness.subscribe()
+    }
+
+    /// The handler for requests of other members about probes, for the peer listener.
+    pub fn probe_handler(&self) -> Arc<dyn ProbeHandler> {
+        Arc::<prober::Confirmations>::clone(&self.shared.confirmations)
     }
 
     /// The tasks of the node.

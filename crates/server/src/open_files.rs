@@ -8,7 +8,7 @@ use crate::listener::{HANDSHAKES_MAX, SURPLUS_MAX};
 /// health checks and 32 name lookups.
 const OWN_FILES: u64 = 512;
 
-/// Files for connections from peers. Each peer has a few.
+/// Files for connections from peers. Each peer has a few, which leaves enough for 768 probes on their behalf.
 const PEER_CONNECTIONS: u64 = 1_024;
 
 /// The limit of open files of this process.

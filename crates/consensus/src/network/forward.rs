@@ -32,6 +32,7 @@ use crate::{
 type CallersClient = pb::callers_client::CallersClient<IdentifiedChannel>;
 type ForwardClient = pb::forward_client::ForwardClient<IdentifiedChannel>;
 type MembersClient = pb::members_client::MembersClient<IdentifiedChannel>;
+type ProbesClient = pb::probes_client::ProbesClient<IdentifiedChannel>;
 type PropagationClient = pb::propagation_client::PropagationClient<IdentifiedChannel>;
 type RenewalsClient = pb::renewals_client::RenewalsClient<IdentifiedChannel>;
 
@@ -52,6 +53,8 @@ pub(crate) struct PeerChannels {
 pub(super) enum ChannelPurpose {
     /// Writes, reads, membership changes, and queries for propagation and callers.
     Requests,
+    /// Probes of instances, which may last for their whole timeout.
+    Probes,
     /// Renewals of leases.
     Renewals,
     /// Pings of the leader.
@@ -209,6 +212,10 @@ impl PeerChannels {
 
     pub(super) fn members_client(&self, target: u64, info: &MemberInfo) -> MembersClient {
         MembersClient::new(self.identified(target, ChannelPurpose::Requests, info))
+    }
+
+    pub(super) fn probes_client(&self, target: u64, info: &MemberInfo) -> ProbesClient {
+        ProbesClient::new(self.identified(target, ChannelPurpose::Probes, info))
     }
 
     pub(super) fn propagation_client(&self, target: u64, info: &MemberInfo) -> PropagationClient {

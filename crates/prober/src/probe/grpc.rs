@@ -20,7 +20,8 @@ const RESPONSE_LEN_MAX: usize = 1 << 10;
 
 /// Sends the request of the check. Returns the serving status if it passes.
 pub(crate) async fn check_health(io: BoxIo, probe: &GrpcProbe, endpoint: &Endpoint) -> Result<String, ProbeFailure> {
-    let origin = origin(probe, endpoint).map_err(|error| format!("cannot build the request: {error}"))?;
+    let origin = origin(probe, endpoint)
+        .map_err(|error| ProbeFailure::no_response(format!("cannot build the request: {error}")))?;
     let channel = channel(io, origin).await.map_err(|error| describe(&error))?;
     let request = HealthCheckRequest {
         service: probe
@@ -34,13 +35,20 @@ pub(crate) async fn check_health(io: BoxIo, probe: &GrpcProbe, endpoint: &Endpoi
         Ok(response) => match response.into_inner().status() {
             ServingStatus::Serving => Ok("SERVING".to_owned()),
             status @ (ServingStatus::Unknown | ServingStatus::NotServing | ServingStatus::ServiceUnknown) => {
-                Err(status.as_str_name().to_owned())
+                Err(ProbeFailure::bad_response(status.as_str_name()))
             }
         },
-        Err(status) if status.code() == Code::NotFound => {
-            Err("the server has no health status for this service".to_owned())
+        Err(status) if status.code() == Code::NotFound => Err(ProbeFailure::bad_response(
+            "the server has no health status for this service",
+        )),
+        Err(status) => {
+            let message = format!("{:?}: {}", status.code(), status.message());
+            // Only errors of the connection have a source.
+            Err(match std::error::Error::source(&status) {
+                Some(_) => ProbeFailure::no_response(message),
+                None => ProbeFailure::bad_response(message),
+            })
         }
-        Err(status) => Err(format!("{:?}: {}", status.code(), status.message())),
     }
 }
 
@@ -85,5 +93,5 @@ fn describe(error: &transport::Error) -> ProbeFailure {
         text = inner.to_string();
         cause = inner.source();
     }
-    text
+    ProbeFailure::no_response(text)
 }

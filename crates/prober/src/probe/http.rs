@@ -75,7 +75,9 @@ pub(super) async fn check(
             Step::Redirect(next) => hop = next,
         }
     }
-    Err(format!("stopped after {REDIRECTS_MAX} redirects"))
+    Err(ProbeFailure::bad_response(format!(
+        "stopped after {REDIRECTS_MAX} redirects"
+    )))
 }
 
 impl<'a> Hop<'a> {
@@ -84,9 +86,9 @@ impl<'a> Hop<'a> {
         let mut builder = http1::Builder::new();
         builder.max_buf_size(HEADERS_LEN_MAX);
         let handshake = builder.handshake(TokioIo::new(io)).await;
-        let (mut sender, connection) = handshake.map_err(|error| describe(&error))?;
+        let (mut sender, connection) = handshake?;
         let exchange = async {
-            let response = sender.send_request(request).await.map_err(|error| describe(&error))?;
+            let response = sender.send_request(request).await?;
             self.evaluate(response).await
         };
         let mut exchange = pin!(exchange);
@@ -121,7 +123,7 @@ impl<'a> Hop<'a> {
         // Each probe opens a new connection.
         request = request.header(header::CONNECTION, "close");
         let request = request.body(Full::from(self.body.to_owned()));
-        request.map_err(|error| format!("cannot build the request: {error}"))
+        request.map_err(|error| ProbeFailure::no_response(format!("cannot build the request: {error}")))
     }
 
     async fn evaluate(&self, response: Response<Incoming>) -> Result<Step<'a>, ProbeFailure> {
@@ -132,18 +134,18 @@ impl<'a> Hop<'a> {
             let next = self.redirected(status, &String::from_utf8_lossy(location.as_bytes()));
             return next
                 .map(Step::Redirect)
-                .ok_or_else(|| format!("{output} to a location that is no HTTP URL"));
+                .ok_or_else(|| ProbeFailure::bad_response(format!("{output} to a location that is no HTTP URL")));
         }
         if status == 429 && self.options.warns_when_throttled {
             return Ok(Step::Done(Verdict::Warning, output));
         }
         if !parts.status.contains(status) {
-            return Err(output);
+            return Err(ProbeFailure::bad_response(output));
         }
         match &parts.body_contains {
-            Some(text) if !body_contains(response.into_body(), text).await? => {
-                Err(format!("{output}, but the body does not contain the expected text"))
-            }
+            Some(text) if !body_contains(response.into_body(), text).await? => Err(ProbeFailure::bad_response(
+                format!("{output}, but the body does not contain the expected text"),
+            )),
             Some(_) | None => Ok(Step::Done(Verdict::Passing, output)),
         }
     }
@@ -188,7 +190,7 @@ async fn body_contains(mut body: Incoming, text: &BodyText) -> Result<bool, Prob
     let text = text.as_str().as_bytes();
     let mut searched: Vec<u8> = Vec::new();
     while let Some(frame) = body.frame().await {
-        let frame = frame.map_err(|error| describe(&error))?;
+        let frame = frame?;
         let Ok(data) = frame.into_data() else {
             continue;
         };
@@ -207,7 +209,7 @@ async fn body_contains(mut body: Incoming, text: &BodyText) -> Result<bool, Prob
 }
 
 /// Joins the messages of an error and its causes: the reason is in the innermost one.
-pub(crate) fn describe(error: &hyper::Error) -> ProbeFailure {
+pub(crate) fn describe(error: &hyper::Error) -> String {
     let mut text = error.to_string();
     let mut cause = std::error::Error::source(error);
     while let Some(inner) = cause {

@@ -16,7 +16,7 @@ use std::{
 use futures::{FutureExt as _, future::BoxFuture};
 use quorate_model::{
     Availability, Check, Clock, Endpoint, Generation, Health, Instance, InstanceKey, InstanceParts, InstanceSpec, Pace,
-    PaceParts, Port, Probe, Revision, SpecParts, Verdict,
+    PaceParts, Port, Probe, Revision, SpecParts, Vantage, Verdict,
 };
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
@@ -25,6 +25,7 @@ use tokio::{
     time::{Instant, sleep},
 };
 
+use super::confirmations::ScriptedPeers;
 use crate::{
     BoxIo, CheckTarget, CheckTransition, Dial, ProbeConfig, ProbePolicy, ProberHost, RandomDelay, TargetList, Trust,
     run,
@@ -51,6 +52,8 @@ pub(super) struct Target {
 
 /// A running prober with its scripted environment.
 pub(super) struct Rig {
+    /// The other members: none, unless a test adds them.
+    pub(super) peers: Arc<ScriptedPeers>,
     started_at: Instant,
     script: Arc<Script>,
     target_lists: watch::Sender<Arc<TargetList>>,
@@ -199,6 +202,27 @@ impl Target {
             pace: Pace::new(pace).unwrap(),
             ..self.inner.check().clone()
         };
+        self.check(check)
+    }
+
+    pub(super) fn vantage_points(self, points: u32) -> Self {
+        let check = Check {
+            vantage: Vantage::new(points, None).unwrap(),
+            ..self.inner.check().clone()
+        };
+        self.check(check)
+    }
+
+    pub(super) fn address(self, address: &str) -> Self {
+        let endpoint = Endpoint {
+            address: address.parse().unwrap(),
+            ..self.inner.endpoint().clone()
+        };
+        let inner = target(&format!("i-{}", self.number), endpoint, self.inner.check().clone());
+        Self { inner, ..self }
+    }
+
+    fn check(self, check: Check) -> Self {
         self.with_parts(|parts| {
             let mut spec = parts.spec.clone().into_parts();
             spec.checks = vec![check].try_into().unwrap();
@@ -245,6 +269,7 @@ impl Rig {
         let leader_confirmed = Arc::new(AtomicBool::new(true));
         let (sender, reports) = mpsc::unbounded_channel();
         let mut rig = Self {
+            peers: Arc::default(),
             started_at: Instant::now(),
             script: Arc::clone(&script),
             target_lists: watch::Sender::default(),
@@ -266,7 +291,9 @@ impl Rig {
         };
         let clock = Arc::new(TokioClock(Instant::now()));
         let lists = rig.target_lists.subscribe();
-        rig.prober.spawn(run(lists, host, config, clock, random_delay(7)));
+        let peers = Arc::clone(&rig.peers);
+        rig.prober
+            .spawn(run(lists, host, peers, config, clock, random_delay(7)));
         rig
     }
 

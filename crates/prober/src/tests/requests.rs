@@ -18,8 +18,8 @@ use quorate_model::{
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream, duplex};
 
 use crate::{
-    BoxIo, CheckTarget, Dial, ProbeConfig, ProbePolicy, Trust,
-    probe::{ProbeClient, ProbeResult},
+    BoxIo, CheckTarget, Confirmation, Dial, ProbeConfig, ProbePolicy, Trust,
+    probe::{Contact, ProbeClient, ProbeResult},
 };
 
 /// The time at which certificates are verified: in 2026.
@@ -143,6 +143,40 @@ async fn probe_response(probe: Probe, response: &[u8]) -> (ProbeResult, String) 
 
 fn assert_result(result: &ProbeResult, is_good: bool, output: &str) {
     assert_eq!((result.is_passing(), result.output.as_str()), (is_good, output));
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_failures_without_a_complete_response_need_a_confirmation() {
+    for (response, contact) in [
+        ("HTTP/1.1 500 Failed\r\n\r\n", Contact::Responded),
+        ("HTTP/1.1 200 OK\r\n\r\nbad", Contact::Responded),
+        ("SSH-2.0\r\n", Contact::Responded),
+        ("HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\n", Contact::NoResponse),
+        ("", Contact::NoResponse),
+    ] {
+        let (result, _) = probe_response(expecting_body("good"), response.as_bytes()).await;
+        assert_eq!(
+            (result.verdict, result.contact),
+            (quorate_model::Verdict::Critical, contact),
+            "{response}"
+        );
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn member_confirms_no_probe_of_an_address_that_it_refuses() {
+    let dial = SingleConnection::default();
+    let dialed = Arc::clone(&dial.dialed);
+    let prober = prober(dial, Trust::none());
+    assert_eq!(
+        prober.confirm(&target("127.0.0.1", Probe::Tcp)).await,
+        Confirmation::Unavailable
+    );
+    assert_eq!(*dialed.lock().unwrap(), []);
+    assert_eq!(
+        prober.confirm(&target("10.0.0.1", Probe::Tcp)).await,
+        Confirmation::NoResponse
+    );
 }
 
 #[tokio::test(start_paused = true)]

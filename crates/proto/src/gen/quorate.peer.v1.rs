@@ -4296,3 +4296,431 @@ pub mod joining_server {
         const NAME: &'static str = SERVICE_NAME;
     }
 }
+/// See `Probes.Run`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RunProbeRequest {
+    /// The namespace of the instance.
+    #[prost(string, tag = "1")]
+    pub namespace: ::prost::alloc::string::String,
+    /// Its service.
+    #[prost(string, tag = "2")]
+    pub service: ::prost::alloc::string::String,
+    /// Its id.
+    #[prost(string, tag = "3")]
+    pub id: ::prost::alloc::string::String,
+    /// The name of the check.
+    #[prost(string, tag = "4")]
+    pub check: ::prost::alloc::string::String,
+    /// The revision of the last change of the instance, which the member must have applied.
+    #[prost(uint64, tag = "5")]
+    pub revision: u64,
+}
+/// See `Probes.Run`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RunProbeResponse {
+    /// The result with its output; absent if the instance did not respond.
+    #[prost(oneof = "run_probe_response::Result", tags = "1, 2, 3")]
+    pub result: ::core::option::Option<run_probe_response::Result>,
+}
+/// Nested message and enum types in `RunProbeResponse`.
+pub mod run_probe_response {
+    /// The result with its output; absent if the instance did not respond.
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Result {
+        /// The instance works.
+        #[prost(string, tag = "1")]
+        Passing(::prost::alloc::string::String),
+        /// It works, but needs attention.
+        #[prost(string, tag = "2")]
+        Warning(::prost::alloc::string::String),
+        /// It has responded with a failure.
+        #[prost(string, tag = "3")]
+        Critical(::prost::alloc::string::String),
+    }
+}
+/// See `Probes.AnnounceMoved`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AnnounceMovedRequest {
+    /// The member that cannot reach the instances.
+    #[prost(uint64, tag = "1")]
+    pub member_id: u64,
+    /// For each check, the xxh3 hash of namespace, service, id and name of the check, joined by zero bytes.
+    #[prost(fixed64, repeated, tag = "2")]
+    pub checks: ::prost::alloc::vec::Vec<u64>,
+    /// For each check, the member that runs it.
+    #[prost(uint64, repeated, tag = "3")]
+    pub substitutes: ::prost::alloc::vec::Vec<u64>,
+}
+/// See `Probes.AnnounceMoved`.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AnnounceMovedResponse {}
+/// Generated client implementations.
+pub mod probes_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// Probes of instances on behalf of other members. Since version 0.4.0.
+    #[derive(Debug, Clone)]
+    pub struct ProbesClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl<T> ProbesClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> ProbesClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            ProbesClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Probes an instance once. The member takes the address and the request from its own state, and applies its own
+        /// network rules. UNAVAILABLE if it cannot run the probe.
+        pub async fn run(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RunProbeRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RunProbeResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::MessageCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/quorate.peer.v1.Probes/Run",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("quorate.peer.v1.Probes", "Run"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Replaces the list of the sender's checks that other members run. It expires unless it is repeated.
+        pub async fn announce_moved(
+            &mut self,
+            request: impl tonic::IntoRequest<super::AnnounceMovedRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::AnnounceMovedResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::MessageCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/quorate.peer.v1.Probes/AnnounceMoved",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("quorate.peer.v1.Probes", "AnnounceMoved"));
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod probes_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with ProbesServer.
+    #[async_trait]
+    pub trait Probes: std::marker::Send + std::marker::Sync + 'static {
+        /// Probes an instance once. The member takes the address and the request from its own state, and applies its own
+        /// network rules. UNAVAILABLE if it cannot run the probe.
+        async fn run(
+            &self,
+            request: tonic::Request<super::RunProbeRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RunProbeResponse>,
+            tonic::Status,
+        >;
+        /// Replaces the list of the sender's checks that other members run. It expires unless it is repeated.
+        async fn announce_moved(
+            &self,
+            request: tonic::Request<super::AnnounceMovedRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::AnnounceMovedResponse>,
+            tonic::Status,
+        >;
+    }
+    /// Probes of instances on behalf of other members. Since version 0.4.0.
+    #[derive(Debug)]
+    pub struct ProbesServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> ProbesServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for ProbesServer<T>
+    where
+        T: Probes,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/quorate.peer.v1.Probes/Run" => {
+                    #[allow(non_camel_case_types)]
+                    struct RunSvc<T: Probes>(pub Arc<T>);
+                    impl<T: Probes> tonic::server::UnaryService<super::RunProbeRequest>
+                    for RunSvc<T> {
+                        type Response = super::RunProbeResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RunProbeRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Probes>::run(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RunSvc(inner);
+                        let codec = crate::codec::MessageCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/quorate.peer.v1.Probes/AnnounceMoved" => {
+                    #[allow(non_camel_case_types)]
+                    struct AnnounceMovedSvc<T: Probes>(pub Arc<T>);
+                    impl<
+                        T: Probes,
+                    > tonic::server::UnaryService<super::AnnounceMovedRequest>
+                    for AnnounceMovedSvc<T> {
+                        type Response = super::AnnounceMovedResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::AnnounceMovedRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Probes>::announce_moved(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = AnnounceMovedSvc(inner);
+                        let codec = crate::codec::MessageCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for ProbesServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "quorate.peer.v1.Probes";
+    impl<T> tonic::server::NamedService for ProbesServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}

@@ -4,6 +4,8 @@
 //! list from the state, runs its probes in `quorate-prober`, and reports changed results through the log.
 
 mod assignment;
+mod confirmation;
+mod moved_checks;
 mod report_queue;
 mod target_feed;
 
@@ -11,10 +13,13 @@ use std::sync::Arc;
 
 use quorate_consensus::Consensus;
 use quorate_model::Clock;
-use quorate_prober::ProbeConfig;
+use quorate_prober::{ProbeClient, ProbeConfig};
 use tokio::sync::watch;
 
 use crate::{TaskPolicy, Tasks, pick_state::PickState, read::Reader};
+
+pub(crate) use confirmation::Confirmations;
+use moved_checks::MovedChecks;
 
 /// The dependencies of the prober tasks.
 pub(crate) struct Parts {
@@ -27,7 +32,7 @@ pub(crate) struct Parts {
 }
 
 /// Starts the tasks that run this member's share of the checks.
-pub(crate) fn start(parts: Parts, tasks: &Tasks) {
+pub(crate) fn start(parts: Parts, tasks: &Tasks) -> Arc<Confirmations> {
     let Parts {
         consensus,
         reader,
@@ -38,12 +43,18 @@ pub(crate) fn start(parts: Parts, tasks: &Tasks) {
     let own = consensus.identity().member_id;
     let (list_sender, lists) = watch::channel(Arc::default());
     let reports = report_queue::start(own, consensus.clone(), reader, Arc::clone(&clock), tasks);
+    let moved = Arc::new(MovedChecks::new(Arc::clone(&clock)));
+    let announcing = Arc::clone(&moved).announce(consensus.clone());
+    tasks.spawn("moved-checks", TaskPolicy::Essential, announcing);
+    let client = ProbeClient::new(probing.clone(), Arc::clone(&clock));
+    let confirmations = Arc::new(Confirmations::new(consensus.clone(), client, moved, tasks.clone()));
+    let peers = Arc::clone(&confirmations);
     let random = PickState::new(seed);
     let random_delay = Box::new(move |max| random.within(max));
     tasks.spawn(
         "prober",
         TaskPolicy::Essential,
-        quorate_prober::run(lists, reports, probing, Arc::clone(&clock), random_delay),
+        quorate_prober::run(lists, reports, peers, probing, Arc::clone(&clock), random_delay),
     );
     tasks.spawn(
         "check-targets",
@@ -51,4 +62,5 @@ pub(crate) fn start(parts: Parts, tasks: &Tasks) {
         target_feed::run(own, consensus.clone(), list_sender),
     );
     assignment::start(own, consensus, clock, tasks);
+    confirmations
 }

@@ -42,10 +42,36 @@ impl CallerRegistry {
             }
         });
         let mut explained = read.await?;
-        for ExplainedInstance { instance, .. } in &mut explained.value.instances {
+        for ExplainedInstance { instance, cause, .. } in &mut explained.value.instances {
             self.shared.fill_loads(std::slice::from_mut(instance));
+            self.add_moved_checks(&instance.instance, cause);
         }
         Ok(explained)
+    }
+
+    /// Adds the members that cannot reach an instance to its explanation.
+    fn add_moved_checks(&self, instance: &Instance, cause: &mut Option<Cause>) {
+        for (check, _) in instance.checks() {
+            let Some((assigned, substitute)) = self.shared.confirmations.moved.find(instance.key(), &check.name) else {
+                continue;
+            };
+            let [assigned, substitute] = [assigned, substitute].map(|member| self.shared.consensus.label(member));
+            let explanation = format!(
+                "member {assigned} cannot reach it, so member {substitute} runs check {}",
+                check.name
+            );
+            *cause = Some(match cause.take() {
+                Some(first) => Cause {
+                    explanation: format!("{}; {explanation}", first.explanation),
+                    ..first
+                },
+                None => Cause {
+                    rule: ResolveRule::Health,
+                    explanation,
+                    since: instance.modify_revision(),
+                },
+            });
+        }
     }
 }
 

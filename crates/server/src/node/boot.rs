@@ -2,7 +2,9 @@
 
 use std::{path::Path, sync::Arc, time::Duration};
 
-use quorate_consensus::{Addresses, Connector, Consensus, Process, RaftLog, TargetRole, peer_routes};
+use quorate_consensus::{
+    Addresses, Connector, Consensus, Process, RaftLog, TargetRole, peer_routes, with_probe_service,
+};
 use quorate_files::read_text;
 use quorate_model::{Clock, Epoch, Identity, MemberId, RunId};
 use quorate_registry::{
@@ -206,6 +208,7 @@ fn serve_peers(
         registry.propagation_handler(),
         registry.caller_handler(),
     );
+    let routes = with_probe_service(routes, consensus, registry.probe_handler());
     let incoming = listener::peer_connections(listener, tls.peer(), servers::PEER_CONNECTIONS_MAX, tasks.stopping());
     servers::serve_peers(routes, incoming, tasks);
 }

@@ -1,0 +1,107 @@
+//! Other members confirm a probe that gets no response, because the fault may be in the network of this member.
+
+use std::{pin::pin, time::Duration};
+
+use futures::{StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
+use quorate_model::{CheckOutput, MemberId, Verdict};
+use tokio::time::timeout;
+
+use crate::{
+    CheckTarget,
+    probe::{Contact, ProbeClient, ProbeResult},
+};
+
+/// The members that are asked at the same time. With this one, they are a majority of five.
+pub const CONFIRMING_MEMBERS: usize = 2;
+
+/// How much longer than its probe another member may take: enough to open a connection to it.
+const PEER_DELAY_MAX: Duration = Duration::from_secs(1);
+
+/// The other members that run checks.
+pub trait Peers: Send + Sync + 'static {
+    /// Their ids, in the order in which they are asked about `target`.
+    fn candidates(&self, target: &CheckTarget) -> Vec<MemberId>;
+
+    /// Asks `member` to probe `target` once.
+    fn probe<'a>(&'a self, member: MemberId, target: &'a CheckTarget) -> BoxFuture<'a, Confirmation>;
+
+    /// Records the member that probes `target` in the place of this one, or that there is none any more.
+    fn set_substitute(&self, target: &CheckTarget, substitute: Option<MemberId>);
+}
+
+/// The result of a probe by another member.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Confirmation {
+    /// The instance has responded to that member.
+    Responded(Verdict, CheckOutput),
+    /// The instance has not responded to that member either.
+    NoResponse,
+    /// That member has not run the probe.
+    Unavailable,
+}
+
+/// The member that got the last response of a target. It determines where the next probe starts.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum ReachedBy {
+    /// This member, which is also assumed for a new target.
+    Own,
+    /// Another member: the check has moved there.
+    Substitute(MemberId),
+    /// No member. The next probe runs on several at once, so that only the first failure takes two timeouts.
+    NoMember,
+}
+
+/// Probes a target from the member that reached it `last`, and from others if that one gets no response.
+pub(crate) async fn probe(
+    client: &ProbeClient,
+    peers: &dyn Peers,
+    target: &CheckTarget,
+    last: ReachedBy,
+) -> (ProbeResult, ReachedBy) {
+    // Each member has a vote of its own in such a check.
+    if target.check().vantage.points() > 1 {
+        return (client.probe(target).await, ReachedBy::Own);
+    }
+    if let ReachedBy::Substitute(member) = last
+        && let Ok(Confirmation::Responded(verdict, output)) =
+            timeout(target.timeout() + PEER_DELAY_MAX, peers.probe(member, target)).await
+    {
+        return (ProbeResult::responded(verdict, output), last);
+    }
+    let mut others = pin!(ask_others(peers, target, last));
+    let mut own = pin!(client.probe(target));
+    let (own, have_others_failed) = tokio::select! {
+        biased;
+        result = &mut own => (result, false),
+        confirmed = &mut others, if last != ReachedBy::Own => match confirmed {
+            Some(confirmed) => return confirmed,
+            None => (own.await, true),
+        },
+    };
+    if own.contact != Contact::NoResponse {
+        return (own, ReachedBy::Own);
+    }
+    let confirmed = if have_others_failed { None } else { others.await };
+    confirmed.unwrap_or((own, ReachedBy::NoMember))
+}
+
+/// Returns the first response that another member gets. The next candidate replaces one that does not run the probe.
+async fn ask_others(peers: &dyn Peers, target: &CheckTarget, last: ReachedBy) -> Option<(ProbeResult, ReachedBy)> {
+    let mut candidates = peers.candidates(target);
+    candidates.retain(|member| last != ReachedBy::Substitute(*member));
+    let mut candidates = candidates.into_iter();
+    let ask = |member: MemberId| async move { (member, peers.probe(member, target).await) };
+    let mut asked: FuturesUnordered<_> = candidates.by_ref().take(CONFIRMING_MEMBERS).map(ask).collect();
+    let first_response = async {
+        loop {
+            match asked.next().await? {
+                (member, Confirmation::Responded(verdict, output)) => {
+                    return Some((ProbeResult::responded(verdict, output), ReachedBy::Substitute(member)));
+                }
+                (_, Confirmation::NoResponse) => {}
+                (_, Confirmation::Unavailable) => asked.extend(candidates.next().map(ask)),
+            }
+        }
+    };
+    timeout(target.timeout() + PEER_DELAY_MAX, first_response).await.ok()?
+}
