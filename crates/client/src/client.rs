@@ -218,14 +218,19 @@ impl Client {
     {
         let deadline = self.rpc.deadline();
         let consistency = self.consistency();
+        let kind = if consistency == Consistency::Linearizable {
+            RequestKind::Read
+        } else {
+            RequestKind::Lookup
+        };
         let first = request(consistency);
-        let response = self.rpc.call_until(deadline, RequestKind::Read, &first, &send).await;
+        let response = self.rpc.call_until(deadline, kind, &first, &send).await;
         let is_restored = matches!(&response, Err(error) if error.reason() == Some(Reason::EpochMismatch));
         match consistency {
             Consistency::AtLeast { epoch: Some(epoch), .. } if is_restored && self.consistency.is_none() => {
                 self.rpc.revisions().forget(epoch);
                 let second = request(self.consistency());
-                self.rpc.call_until(deadline, RequestKind::Read, &second, &send).await
+                self.rpc.call_until(deadline, kind, &second, &send).await
             }
             Consistency::AtLeast { .. }
             | Consistency::Stale

@@ -103,6 +103,10 @@
 //!   client.
 //! - [`Linearizable`](model::Consistency::Linearizable): a state that includes all writes acknowledged before the read.
 //!
+//! If a response is more than 5 s stale, or of unknown staleness, the client asks the other members for their staleness,
+//! repeats the read on the freshest one, and stays there. Watches and renewals follow if that member is current. The
+//! read waits at most 1 s for the comparison, and returns the stale response if no member is fresher.
+//!
 //! # Exactly-once writes
 //!
 //! If the response to a write of a [`Client`] is lost, the write fails with [`Error::OutcomeUnknown`]. Check
@@ -209,6 +213,7 @@ mod environment;
 mod error;
 pub mod keys;
 mod lease_keeper;
+pub mod model;
 mod register_options;
 mod registration;
 mod renamed;
@@ -226,7 +231,6 @@ mod watch_multiplexer;
 mod watcher;
 mod write;
 
-pub use quorate_model as model;
 pub use quorate_net::{BoxIo, Io};
 pub use quorate_proto::{
     request::{Lifetime, SetEnforcement},
@@ -249,11 +253,11 @@ pub use response::{
     Laggard, LaggingSession, Leader, LeaderTransferred, LeaseGranted, LeaseReport, LeaseRevoked, LeaseState,
     LeaseStatus, ListenerSecurity, Member, MemberAdded, MemberList, MemberObservation, MemberRemoved, MemberVersion,
     NameSource, NamespaceSummary, Observation, OriginStatus, OverrideCleared, OverrideSet, OverrideState, Overrides,
-    PeerSecurity, Picked, ProcessStatus, Propagation, RefusedCaller, RefusedCallers, RefusedCopy, RegisterChange,
-    Registered, Renewed, Role, RoleDeleted, RoleSet, SecurityStatus, ServiceConfig, ServiceConfigured, ServiceEvent,
-    ServiceMetrics, ServiceSummary, SettingsSet, SettingsState, SilentMember, Status, StatusReport, TargetRole,
-    Timeline, TokenCreated, TokenRevoked, TokenState, TokenStored, UpgradeFinished, UpgradeReport, UpgradeStatus,
-    VersionOverrideState, XdsClient, XdsRejection,
+    PeerSecurity, Picked, Problem, ProcessStatus, Propagation, RefusedCaller, RefusedCallers, RefusedCopy,
+    RegisterChange, Registered, Renewed, Role, RoleDeleted, RoleSet, SecurityStatus, ServiceConfig, ServiceConfigured,
+    ServiceEvent, ServiceMetrics, ServiceSummary, SettingsSet, SettingsState, SilentMember, Status, StatusReport,
+    TargetRole, Timeline, TokenCreated, TokenRevoked, TokenState, TokenStored, UpgradeFinished, UpgradeReport,
+    UpgradeStatus, Verdict, VersionOverrideState, XdsClient, XdsRejection,
 };
 pub use service_cache::{CacheBuilder, CacheState, ServiceCache};
 pub use service_channel::{ChannelBuilder, INSTANCE_WAIT_DEFAULT, ServiceChannel, ServiceUri};

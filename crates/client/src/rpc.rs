@@ -30,6 +30,7 @@ use crate::{
 mod activity;
 mod election;
 mod failure;
+mod freshness;
 mod leader_probe;
 mod member_channel;
 mod member_pool;
@@ -44,6 +45,7 @@ mod tests;
 use election::Election;
 use failure::Failure;
 pub(crate) use failure::{error_chain, is_catalog_rejection};
+use freshness::Comparisons;
 use leader_probe::LeaderProbes;
 use member_channel::ChannelFactory;
 pub(crate) use member_channel::MemberChannel;
@@ -70,6 +72,8 @@ type AnySend<'a> =
 pub(crate) enum RequestKind {
     /// Changes nothing. May always be sent again.
     Read,
+    /// A read of the replicated state that an outdated member also serves. It is then repeated on a fresher one.
+    Lookup,
     /// A write that must not be executed twice. Sent again only if no earlier attempt was executed.
     Write,
     /// A write with a request key, or one that sets a fixed state. Sent again even if an earlier attempt may have been
@@ -106,6 +110,7 @@ pub(crate) struct RpcClientParts {
 pub(crate) struct RpcClient {
     members: Arc<MemberPool>,
     probes: Mutex<LeaderProbes>,
+    comparisons: Mutex<Comparisons>,
     deadline: Duration,
     revisions: RevisionTracker,
     rng: Mutex<SmallRng>,
@@ -117,7 +122,7 @@ pub(crate) struct RpcClient {
 impl RequestKind {
     fn is_write(self) -> bool {
         match self {
-            Self::Read => false,
+            Self::Read | Self::Lookup => false,
             Self::Write | Self::IdempotentWrite => true,
         }
     }
@@ -136,6 +141,7 @@ impl RpcClient {
         Self {
             members: Arc::new(members),
             probes: Mutex::default(),
+            comparisons: Mutex::default(),
             deadline: parts.deadline,
             revisions: RevisionTracker::default(),
             rng: Mutex::new(parts.rng),
@@ -226,12 +232,13 @@ impl RpcClient {
         F: Fn(MemberService, Request<Q>) -> R + Sync,
         R: Future<Output = Result<Response<M>, Status>> + Send,
     {
-        check_len(request.encoded_len())?;
+        let len = request.encoded_len();
+        check_len(len)?;
         let send = |channel, head: Request<()>| -> BoxFuture<'_, _> {
             let response = send(channel, head.map(|()| request.clone()));
             Box::pin(async { Ok(response.await?.map(erase::<M, T>)) })
         };
-        let outcome = self.call_members(deadline.into(), kind, &send).await?;
+        let outcome = self.call_members(deadline.into(), kind, len, &send).await?;
         let ClusterResponse { header, value } = outcome.response;
         let value = *value.downcast().expect("`send` has returned a value of this type");
         Ok(CallOutcome {
@@ -246,6 +253,7 @@ impl RpcClient {
         &self,
         deadline: Deadline,
         kind: RequestKind,
+        len: usize,
         send: &AnySend<'_>,
     ) -> Result<CallOutcome<AnyValue>, Error> {
         let mut retry = RetryState::new(kind, deadline);
@@ -263,7 +271,9 @@ impl RpcClient {
                 };
                 let attempt = async {
                     if kind == RequestKind::Write {
-                        member.ensure_responsive(retry.shared_timeout(members_left)).await?;
+                        member
+                            .ensure_responsive(len, retry.shared_timeout(members_left))
+                            .await?;
                     }
                     member.send(&(), &send, retry.next_attempt_timeout(members_left)).await
                 };
@@ -290,10 +300,8 @@ impl RpcClient {
                     Ok(message) => self.accept(kind, member, message)?,
                     Err(failure) => Err(failure),
                 };
-                match result {
+                match self.complete(kind, member, result, &retry, &send).await? {
                     Ok(response) => {
-                        self.record_response(member, kind, &response.header);
-                        self.refresh_members_if_due(member, retry.remaining()).await;
                         let earlier_response_lost = retry.has_lost_response();
                         return Ok(CallOutcome {
                             response,
@@ -310,6 +318,31 @@ impl RpcClient {
             let wait = self.retry_delay(retry.backoff());
             retry.next_round(last, wait).await?;
         }
+    }
+
+    /// Records the result of an attempt. Replaces that of a lookup if the member is outdated.
+    async fn complete(
+        &self,
+        kind: RequestKind,
+        member: &Arc<MemberChannel>,
+        result: Result<ClusterResponse<AnyValue>, Failure>,
+        retry: &RetryState,
+        send: &AnySend<'_>,
+    ) -> Result<Result<ClusterResponse<AnyValue>, Failure>, Error> {
+        let header = match &result {
+            Ok(response) => {
+                self.record_response(member, kind, &response.header);
+                Some(&response.header)
+            }
+            Err(failure) if kind == RequestKind::Lookup && failure.is_not_found() => None,
+            Err(_) => return Ok(result),
+        };
+        self.refresh_members_if_due(member, retry.remaining()).await;
+        if kind != RequestKind::Lookup {
+            return Ok(result);
+        }
+        let fresher = self.look_up_fresher(member, header, retry, send).await?;
+        Ok(fresher.map_or(result, Ok))
     }
 
     /// Checks a response. An invalid response to a write is an unknown outcome: the write may have taken effect, in
@@ -329,8 +362,8 @@ impl RpcClient {
         let was_removed = is_foreign && self.members.remove(member);
         let message = error.to_string();
         match kind {
-            RequestKind::Read if was_removed => Ok(Err(Failure::Unreachable { message })),
-            RequestKind::Read => Err(error),
+            RequestKind::Read | RequestKind::Lookup if was_removed => Ok(Err(Failure::Unreachable { message })),
+            RequestKind::Read | RequestKind::Lookup => Err(error),
             RequestKind::Write | RequestKind::IdempotentWrite => Err(Error::OutcomeUnknown { message }),
         }
     }

@@ -643,6 +643,7 @@ pub(crate) fn header(cluster: u128) -> ResponseHeader {
     ResponseHeader {
         cluster_id: format!("{cluster:032x}"),
         member_id: 1,
+        staleness_ms: Some(0),
         ..ResponseHeader::default()
     }
 }

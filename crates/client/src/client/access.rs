@@ -86,7 +86,7 @@ impl Client {
     /// Lists the roles by name, including the built-in role `admin`.
     pub async fn list_roles(&self) -> Result<ClusterResponse<Vec<Role>>, Error> {
         let send = |channel, request| async move { AccessClient::new(channel).list_roles(request).await };
-        self.rpc.call(RequestKind::Read, pb::ListRolesRequest {}, send).await
+        self.rpc.call(RequestKind::Lookup, pb::ListRolesRequest {}, send).await
     }
 
     /// Deletes a role. Succeeds if it does not exist.

@@ -57,7 +57,7 @@ impl Client {
             service: service.to_string(),
         };
         let send = |channel, request| async move { governance_client(channel).list_events(request).await };
-        self.rpc.call(RequestKind::Read, request, send).await
+        self.rpc.call(RequestKind::Lookup, request, send).await
     }
 
     /// Lists the metrics of `service`, or of all services of the namespace that this client may read, ordered by name.

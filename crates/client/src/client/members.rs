@@ -19,7 +19,9 @@ impl Client {
     /// Lists the members as the leader sees them, with their replication progress.
     pub async fn list_members(&self) -> Result<ClusterResponse<MemberList>, Error> {
         let send = |channel, request| async move { ClusterClient::new(channel).list_members(request).await };
-        self.rpc.call(RequestKind::Read, pb::ListMembersRequest {}, send).await
+        self.rpc
+            .call(RequestKind::Lookup, pb::ListMembersRequest {}, send)
+            .await
     }
 
     /// Reserves a member id for a node that has not started yet, and returns it. The node that joins from
@@ -92,7 +94,7 @@ impl Client {
     /// refuse this with `UNIMPLEMENTED`.
     pub async fn upgrade_status(&self) -> Result<ClusterResponse<UpgradeStatus>, Error> {
         let send = |channel, request| async move { ClusterClient::new(channel).get_upgrade(request).await };
-        self.rpc.call(RequestKind::Read, pb::GetUpgradeRequest {}, send).await
+        self.rpc.call(RequestKind::Lookup, pb::GetUpgradeRequest {}, send).await
     }
 
     /// Raises the cluster to the newest feature level, once every member supports it. Afterwards, members cannot be

@@ -108,7 +108,9 @@ impl Client {
     /// [`Error::AccessDenied`] without the rule `cluster-read`.
     pub async fn origins(&self) -> Result<ClusterResponse<Vec<OriginStatus>>, Error> {
         let send = |channel, request| async move { mirrors_client(channel).list_origins(request).await };
-        self.rpc.call(RequestKind::Read, pb::ListOriginsRequest {}, send).await
+        self.rpc
+            .call(RequestKind::Lookup, pb::ListOriginsRequest {}, send)
+            .await
     }
 }
 

@@ -122,7 +122,7 @@ impl Keys {
     pub async fn store(&self) -> Result<ClusterResponse<KeyStore>, Error> {
         let send = |channel, request| async move { keys_client(channel).get_key_store(request).await };
         let request = pb::GetKeyStoreRequest {};
-        self.client.rpc.call(RequestKind::Read, request, send).await
+        self.client.rpc.call(RequestKind::Lookup, request, send).await
     }
 
     async fn get_key(&self, name: &KeyName, selection: KeySelection) -> Result<ClusterResponse<Arc<KeyEntry>>, Error> {

@@ -152,7 +152,7 @@ impl Failure {
     /// Converts the failure that ended a request to an error. `earlier_response_lost`: the response to an earlier
     /// attempt was lost.
     pub(super) fn into_error(self, kind: RequestKind, earlier_response_lost: bool) -> Error {
-        let changes = kind != RequestKind::Read;
+        let changes = kind.is_write();
         let may_have_effect = changes && earlier_response_lost && !self.is_catalog_rejection();
         match self {
             Self::Unreachable { message }
@@ -174,6 +174,17 @@ impl Failure {
             Self::Refused { reason, message } => Error::refused(reason, message),
             Self::BelowMinimum { message } => Error::BelowMinimum { message },
         }
+    }
+
+    /// Whether the state of the member does not contain the requested object.
+    pub(super) fn is_not_found(&self) -> bool {
+        matches!(
+            self,
+            Self::Refused {
+                reason: Reason::NotFound | Reason::LeaseNotFound,
+                ..
+            }
+        )
     }
 
     pub(super) fn is_catalog_rejection(&self) -> bool {

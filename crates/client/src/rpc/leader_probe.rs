@@ -10,14 +10,12 @@ use std::{
 };
 
 use quorate_model::ClusterId;
-use quorate_proto::cluster::{StatusRequest, cluster_client::ClusterClient};
 use tokio::{
     task::{AbortHandle, JoinSet},
     time::{Instant, sleep, timeout},
 };
 
 use super::{Election, MemberChannel, MemberPool, RpcClient, member_channel::SILENCE_MIN};
-use crate::{ClusterResponse, Status};
 
 /// The time that a member has to respond before the first probe. Many times the duration of a write.
 const PATIENCE: Duration = Duration::from_millis(100);
@@ -118,19 +116,13 @@ impl RpcClient {
     }
 }
 
-/// Requests the status of `witness`, which needs neither a permission nor a leader, and records the leader in it.
+/// Records the leader that `witness` reports.
 async fn probe(members: Arc<MemberPool>, witness: Arc<MemberChannel>, cluster: ClusterId, is_spare: bool) {
-    let send = |channel, request| async move { ClusterClient::new(channel).status(request).await };
-    match witness.send(&StatusRequest {}, &send, PROBE_TIMEOUT).await {
-        Ok(message) => {
-            let response = ClusterResponse::<Status>::try_from(message).ok();
-            if let Some(response) = response.filter(|response| response.header.cluster_id == cluster) {
-                members.record_header(&witness, &response.header);
-            }
-        }
+    match witness.request_header(PROBE_TIMEOUT).await {
+        Ok(Some(header)) if header.cluster_id == cluster => members.record_header(&witness, &header),
         // A load balancer may connect the next probe to another member.
         Err(failure) if is_spare && failure.is_unresponsive() => witness.disconnect(),
-        Err(_) => {}
+        Ok(_) | Err(_) => {}
     }
 }
 

@@ -19,13 +19,17 @@ use tokio::{
     task::{AbortHandle, JoinSet},
     time::{Instant, timeout},
 };
-use tonic::{Request, Response, Status, transport::Endpoint};
+use tonic::{Request, Response, Status, metadata::AsciiMetadataValue, transport::Endpoint};
 
 use crate::{
-    Connector, connector,
+    ClusterResponse, Connector, Header, connector,
     cooldown::Cooldown,
     credentials::Credentials,
-    rpc::{MemberService, activity::Activity, failure::Failure},
+    rpc::{
+        MemberService,
+        activity::{Activity, QUIET_MAX},
+        failure::Failure,
+    },
 };
 
 /// Interval of HTTP/2 pings on a connection with requests in flight that receives nothing.
@@ -37,6 +41,12 @@ const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The time without received bytes after which a member counts as silent. Shorter than the fastest election.
 pub(super) const SILENCE_MIN: Duration = Duration::from_millis(250);
+
+/// The longest request that fits, with its headers, into a packet that passes any tunnel.
+const SMALL_LEN_MAX: usize = 900;
+
+/// Makes a status request longer than an Ethernet packet. HPACK does not compress this letter.
+const PADDING: &[u8] = &[b'X'; 1_600];
 
 /// Settings for new channels.
 #[derive(Debug, Clone)]
@@ -60,6 +70,8 @@ pub(crate) struct MemberChannel {
     member_id: Mutex<Option<MemberId>>,
     /// When a request was last overdue.
     stalled_at: Mutex<Option<Instant>>,
+    /// When the member last responded to a request with [`PADDING`].
+    padded_at: Mutex<Option<Instant>>,
     /// Tells the streams to leave the member.
     replaced: watch::Sender<()>,
 }
@@ -92,6 +104,7 @@ impl MemberChannel {
             cluster: Mutex::default(),
             member_id: Mutex::default(),
             stalled_at: Mutex::default(),
+            padded_at: Mutex::default(),
             replaced: watch::Sender::default(),
         }
     }
@@ -148,7 +161,7 @@ impl MemberChannel {
         stalled_at.is_some_and(|at| at.elapsed().max(SILENCE_MIN) <= self.silence())
     }
 
-    /// Records that the member was the leader, and that the cluster has replaced it while it was silent.
+    /// Moves requests and streams to other members: this one is outdated, or a silent leader that was replaced.
     pub(super) fn mark_replaced(&self) {
         self.start_cooldown();
         self.replaced.send_replace(());
@@ -174,16 +187,27 @@ impl MemberChannel {
 
     /// Checks that the member responds before a write is sent that must not be sent twice. If the connection has been
     /// quiet, the member has to respond to a status request first. If this fails, nothing of the write has been sent.
-    pub(super) async fn ensure_responsive(&self, max_wait: Duration) -> Result<(), Failure> {
+    ///
+    /// A link with a wrong MTU drops only large packets. So before a write with a large `len`, the request is large too.
+    pub(super) async fn ensure_responsive(&self, len: usize, max_wait: Duration) -> Result<(), Failure> {
         let connection = self
             .active_channel(max_wait)
             .await
             .inspect_err(|_| self.mark_unresponsive())?;
-        if !connection.activity.is_quiet() {
+        let is_padded = len > SMALL_LEN_MAX && lock(&self.padded_at).is_none_or(|at| at.elapsed() >= QUIET_MAX);
+        if !is_padded && !connection.activity.is_quiet() {
             return Ok(());
         }
         let limit = max_wait.min(self.factory.connect_timeout);
-        let send = |channel, request| async move { ClusterClient::new(channel).status(request).await };
+        let send = |channel, mut request: Request<_>| async move {
+            if is_padded {
+                let mut padding = AsciiMetadataValue::try_from(PADDING).expect("it consists of letters");
+                // Otherwise HPACK replaces a repetition with an index.
+                padding.set_sensitive(true);
+                request.metadata_mut().insert("quorate-padding", padding);
+            }
+            ClusterClient::new(channel).status(request).await
+        };
         match self.send(&StatusRequest {}, &send, limit).await {
             Err(failure @ Failure::Unreachable { .. }) => Err(failure),
             Err(Failure::ResponseLost {
@@ -191,8 +215,20 @@ impl MemberChannel {
                 is_unresponsive: true,
             }) => Err(Failure::Unreachable { message }),
             // An error status is a response, too.
-            Ok(_) | Err(_) => Ok(()),
+            Ok(_) | Err(_) => {
+                if is_padded {
+                    *lock(&self.padded_at) = Some(Instant::now());
+                }
+                Ok(())
+            }
         }
+    }
+
+    /// Requests the status, which needs neither a permission nor a leader. Returns its header if that is valid.
+    pub(super) async fn request_header(&self, max_wait: Duration) -> Result<Option<Header>, Failure> {
+        let send = |channel, request| async move { ClusterClient::new(channel).status(request).await };
+        let message = self.send(&StatusRequest {}, &send, max_wait).await?;
+        Ok(ClusterResponse::new(message.header, ()).ok().map(|it| it.header))
     }
 
     /// Sends a request once. The member has `max_wait` to respond, which is also sent to it as the timeout of the

@@ -103,7 +103,7 @@ impl RetryState {
     /// repeated leaves time for the other members. One that may not gets all the remaining time.
     pub(super) fn next_attempt_timeout(&self, members_left: usize) -> Duration {
         match self.kind {
-            RequestKind::Read | RequestKind::IdempotentWrite => self.shared_timeout(members_left),
+            RequestKind::Read | RequestKind::Lookup | RequestKind::IdempotentWrite => self.shared_timeout(members_left),
             RequestKind::Write => self.remaining(),
         }
     }
@@ -123,7 +123,7 @@ impl RetryState {
 
     fn attempt_time_min(&self) -> Duration {
         match self.kind {
-            RequestKind::Read | RequestKind::IdempotentWrite => Duration::ZERO,
+            RequestKind::Read | RequestKind::Lookup | RequestKind::IdempotentWrite => Duration::ZERO,
             RequestKind::Write => WRITE_TIME_MIN,
         }
     }
@@ -174,7 +174,7 @@ impl RetryState {
 
     /// Selects the failure that explains the end of the request best, which need not be the last one.
     fn final_error(&self, failure: Failure) -> Error {
-        let is_unknown = self.kind != RequestKind::Read && !failure.is_catalog_rejection();
+        let is_unknown = self.kind.is_write() && !failure.is_catalog_rejection();
         let explanation = match &self.lost_response {
             // If an earlier write may have taken effect, a later attempt that was not executed explains nothing.
             Some(lost) if is_unknown => Some(lost),

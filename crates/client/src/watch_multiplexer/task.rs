@@ -117,7 +117,7 @@ impl Task {
                     Some(command) => self.handle_command(command),
                     None => break,
                 },
-                message = next_message(self.stream.as_mut()) => self.handle_message(message),
+                message = next_message(self.stream.as_mut()) => self.handle_message(message).await,
                 () = sleep_until_wake(wake) => self.on_wake().await,
                 Some(_) = self.closing.join_next() => {}
             }

@@ -187,11 +187,16 @@ impl Task {
                 Some(Message::Opened(opened)) => {
                     let response = self.rpc.check_message::<_, ()>(member, opened)?;
                     self.rpc.record_header(member, &response.header);
+                    if self.rpc.is_left_behind(member, &response.header).await {
+                        return Err(unavailable("the member is outdated"));
+                    }
                     is_opened = true;
                     None
                 }
                 Some(_) if !is_opened => return Err(violation(member, "the first message is not a header".to_owned())),
-                Some(message) => self.apply(message).map_err(|problem| violation(member, problem))?,
+                Some(message) => self
+                    .apply(member, message)
+                    .map_err(|problem| violation(member, problem))?,
                 // An unknown message of a later version.
                 None => None,
             };
@@ -207,11 +212,12 @@ impl Task {
     }
 
     /// Queues the update that a message completes. Returns the staleness of a progress marker.
-    fn apply(&mut self, message: Message) -> Result<Option<Duration>, String> {
+    fn apply(&mut self, member: &Arc<MemberChannel>, message: Message) -> Result<Option<Duration>, String> {
         let (event, staleness) = match message {
             Message::Reset(part) => (self.assembler.part(part, true)?, None),
             Message::Batch(part) => (self.assembler.part(part, false)?, None),
             Message::Progress(progress) => {
+                self.rpc.record_progress(member, progress.staleness_ms);
                 let staleness = progress.staleness_ms.map(Duration::from_millis);
                 (Some(self.assembler.progress(&progress)?), staleness)
             }

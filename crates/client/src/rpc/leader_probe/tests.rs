@@ -10,7 +10,7 @@ use quorate_proto::{
 
 use super::*;
 use crate::{
-    Builder, Client, Connecting, Connector, Error, Registered, SessionOptions, TcpConnector,
+    Builder, Client, ClusterResponse, Connecting, Connector, Error, Registered, SessionOptions, TcpConnector,
     rpc::{Deadline, RequestKind, registry_client},
     testing::{self, Behavior, MockMember, MockMembers, header},
 };

@@ -15,14 +15,14 @@ use tonic::Status;
 use super::{Task, new_backoff};
 use crate::{Error, revision_tracker::SeenRevision, rpc::MemberChannel, watch_multiplexer::entry::Delivery};
 
-/// The maximum staleness of a member while there are others.
+/// The maximum staleness of a stream while there are other members, even if none of them is known to be current.
 pub(crate) const STALENESS_MAX: Duration = Duration::from_secs(15);
 
 // === impl Task ===
 
 impl Task {
     /// Handles a message, or the end of the stream.
-    pub(super) fn handle_message(&mut self, received: Result<Option<pb::WatchResponse>, Status>) {
+    pub(super) async fn handle_message(&mut self, received: Result<Option<pb::WatchResponse>, Status>) {
         let message = match received {
             Ok(Some(message)) => message,
             Ok(None) => return self.fail_over(&unavailable("the member ended the stream")),
@@ -38,7 +38,7 @@ impl Task {
         };
         let is_opened = self.stream.as_ref().is_some_and(|stream| stream.is_opened);
         match (payload, SubscriptionId::try_from(message.subscription_id)) {
-            (Told::Opened(opened), Err(_)) if !is_opened => self.handle_opened(opened),
+            (Told::Opened(opened), Err(_)) if !is_opened => self.handle_opened(opened).await,
             (_, _) if !is_opened => self.fail_over(&self.violation_error("the first message is not a header")),
             (Told::Ended(ended), Err(_)) => self.fail_over(&ended_error(ended).1),
             (payload, Ok(id)) => self.handle_event(id, payload),
@@ -46,7 +46,7 @@ impl Task {
         }
     }
 
-    fn handle_opened(&mut self, opened: Opened) {
+    async fn handle_opened(&mut self, opened: Opened) {
         let Some(stream) = self.stream.as_mut() else {
             return;
         };
@@ -55,6 +55,9 @@ impl Task {
             Ok(response) => {
                 stream.is_opened = true;
                 self.rpc.record_header(&member, &response.header);
+                if self.rpc.is_left_behind(&member, &response.header).await {
+                    return self.fail_over(&unavailable("the member is outdated"));
+                }
                 self.refresh_members(member);
             }
             Err(error) => self.fail_over(&error),
@@ -82,7 +85,12 @@ impl Task {
         };
         let staleness = match payload {
             Told::Ended(ended) => return self.handle_ended(token, ended),
-            Told::Progress(progress) => progress.staleness_ms,
+            Told::Progress(progress) => {
+                if let Some(stream) = &self.stream {
+                    self.rpc.record_progress(stream.member(), progress.staleness_ms);
+                }
+                progress.staleness_ms
+            }
             Told::Opened(_) | Told::Reset(_) | Told::Batch(_) | Told::Loads(_) => None,
         };
         match entry.apply(id, payload) {
