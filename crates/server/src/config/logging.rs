@@ -8,6 +8,11 @@ use super::{ConfigError, layers::Layers, settings::Settings};
 /// openraft explicitly comes after this one and overrides it.
 const QUIET: &str = "openraft=error";
 
+/// After a failure of the disk, these modules repeat its error for each pending write or request. The storage and the
+/// process log it already. They are silent unless a filter names openraft.
+const REPEATED_ERRORS: &str =
+    "openraft::storage::callback=off,openraft::raft::raft_inner=off,openraft::raft::stream_append=off";
+
 /// Prefixes of the modules that log. A filter may consist of one of these without a level, such as `quorate_registry`.
 const MODULES: &[&str] = &["h2", "hyper_util", "openraft", "quorate", "sled", "tonic", "tower"];
 
@@ -52,7 +57,13 @@ impl Logging {
 
     /// The filter for log lines.
     pub(crate) fn filter(&self) -> EnvFilter {
-        EnvFilter::try_new(&self.filter).expect("it was accepted when it was parsed")
+        let names_raft = self.filter.split(',').skip(1).any(|it| it.starts_with("openraft"));
+        let filter = if names_raft {
+            self.filter.clone()
+        } else {
+            format!("{REPEATED_ERRORS},{}", self.filter)
+        };
+        EnvFilter::try_new(filter).expect("it was accepted when it was parsed")
     }
 }
 

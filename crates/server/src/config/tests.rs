@@ -488,12 +488,19 @@ fn invalid_log_settings_are_rejected() {
 fn filter_for_openraft_overrides_the_default_one() {
     let default_raft = flags(|flags| flags.log_level = Some("debug".into())).load().unwrap();
     assert!(default_raft.logging().filter().to_string().contains("openraft=error"));
+    assert!(
+        default_raft
+            .logging()
+            .filter()
+            .to_string()
+            .contains("openraft::storage::callback=off")
+    );
     let explicit_raft = flags(|flags| flags.log_level = Some("info,openraft=debug".into()))
         .load()
         .unwrap();
     let filter = explicit_raft.logging().filter().to_string();
     assert!(
-        filter.contains("openraft=debug") && !filter.contains("openraft=error"),
+        filter.contains("openraft=debug") && !filter.contains("openraft=error") && !filter.contains("=off"),
         "{filter}"
     );
 }
