@@ -40,6 +40,46 @@ tests:
           - labels: '{alertname="QuorateMemberNotReady", instance="not-ready"}'
             value: 1
 
+  - name: a leader cannot commit
+    interval: 1m
+    input_series:
+      - series: quorate_problems{job="quorate-a", instance="1", kind="commit-stalled", member_id="1"}
+        values: _ 1 1
+      - series: quorate_problems{job="quorate-b", instance="1", kind="commit-stalled"}
+        values: 0 0 1
+    promql_expr_test:
+      - expr: count by (alertname, job) (ALERTS{alertstate="firing"})
+        eval_time: 2m
+        exp_samples:
+          - labels: '{alertname="QuorateCommitStalled", job="quorate-a"}'
+            value: 1
+
+  - name: two members report an isolated one, which reports them too
+    interval: 1m
+    input_series:
+      - series: quorate_ready{job="quorate", instance="1"}
+        values: 1 1 1
+      - series: quorate_ready{job="quorate", instance="2"}
+        values: 1 1 1
+      - series: quorate_ready{job="quorate", instance="3"}
+        values: 0 0 0
+      - series: quorate_problems{job="quorate", instance="1", kind="member-down", member_id="3"}
+        values: 1 1 1
+      - series: quorate_problems{job="quorate", instance="2", kind="member-down", member_id="3"}
+        values: 1 1 1
+      - series: quorate_problems{job="quorate", instance="3", kind="member-down", member_id="1"}
+        values: 1 1 1
+      - series: quorate_problems{job="quorate", instance="1", kind="slow-disk", member_id="1"}
+        values: _ 1 1
+      - series: quorate_problems{job="quorate", instance="1", kind="certificate-expires", member_id="1"}
+        values: 1 1 1
+    promql_expr_test:
+      - expr: count by (kind, member_id) (ALERTS{alertname="QuorateMemberProblem", alertstate="firing"})
+        eval_time: 2m
+        exp_samples:
+          - labels: '{kind="member-down", member_id="3"}'
+            value: 1
+
   - name: no member of a cluster is ready
     interval: 1m
     input_series:

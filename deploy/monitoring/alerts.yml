@@ -41,6 +41,31 @@ groups:
           description: No member is ready. Writes and linearizable reads fail.
           runbook: docs/troubleshooting.md#no-quorum
 
+      - alert: QuorateCommitStalled
+        expr: max by (job) (quorate_problems{kind="commit-stalled"}) > 0
+        for: 30s
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.job }} commits no writes"
+          description: The leader cannot commit its log entries, even if all members are ready. Run `quorate status` for the cause.
+          runbook: docs/troubleshooting.md#problems-in-the-status
+
+      # Without the kinds that have alerts of their own. Only ready members count: an isolated one misses all others.
+      - alert: QuorateMemberProblem
+        expr: |
+          max by (job, kind, member_id) (
+            quorate_problems{kind!~"no-quorum|no-leader|commit-stalled|read-only|not-ready|audit-failing|certificate-.*"}
+              and on (job, instance) quorate_ready == 1
+          ) > 0
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.job }} has the problem {{ $labels.kind }}{{ with $labels.member_id }} at member {{ . }}{{ end }}"
+          description: The cluster may tolerate fewer further failures. Run `quorate status` for the cause and what to do.
+          runbook: docs/troubleshooting.md#problems-in-the-status
+
       - alert: QuorateFrequentElections
         expr: max by (job) (delta(quorate_term[10m])) > 5
         labels:

@@ -10,12 +10,12 @@ export async function overview_shows_killed_members_until_the_last_one_is_gone({
   await tab.confirm("Transfer");
   assert.equal((await cluster.call("GET", "status", undefined, 3)).header.leaderId, 3);
   await tab.go("#/overview");
-  await tab.sees("Survives 1 failure");
+  await tab.sees("Healthy", "Survives 1 failure");
   await cluster.kill(3);
-  await tab.sees("Survives no failure", "2 of 3 voters respond");
+  await tab.sees("Degraded", "member-down", "Survives no failure", "2 of 3 voters respond");
   await tab.seesRows("Problems", ["dev-3"]);
   await cluster.kill(1);
-  await tab.sees("No leader", "may be outdated");
+  await tab.sees("Unavailable", "no-quorum", "may be outdated");
   await cluster.kill(2);
   await tab.sees("This member does not respond", "dev-1 at 127.0.0.1");
   await tab.audit();

@@ -313,6 +313,7 @@ async fn status_shows_the_members_as_json_and_as_a_table() {
             "lastLogIndex",
             "leases",
             "members",
+            "problems",
             "process",
             "readOnly",
             "ready",
@@ -320,6 +321,7 @@ async fn status_shows_the_members_as_json_and_as_a_table() {
             "security",
             "services",
             "stateHash",
+            "verdict",
             "version",
         ],
     );

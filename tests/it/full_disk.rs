@@ -173,6 +173,9 @@ async fn wait_until_read_only(cluster: &Cluster) {
         assert!(response.value.ready, "a read-only cluster serves reads and removals");
         assert!(response.value.free_disk_bytes.is_some());
     }
+    let status = cluster.run_ok(&["status"]).await;
+    assert!(status.starts_with("degraded: "), "{status}");
+    assert_eq!(status.matches("\nread-only: ").count(), 1, "{status}");
 }
 
 /// Asserts that every member rejects writes that grow the catalog, and accepts all other requests.

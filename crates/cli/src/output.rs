@@ -44,6 +44,7 @@ mod table;
 mod timeline;
 mod tls;
 mod upgrade;
+mod verdict;
 mod view;
 mod watch;
 mod watch_figures;

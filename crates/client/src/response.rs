@@ -21,6 +21,7 @@ mod mirrors;
 mod operator;
 mod parse;
 mod pick;
+mod problems;
 mod propagation;
 mod security;
 mod timeline;
@@ -45,6 +46,7 @@ pub use operator::{
 };
 pub(crate) use parse::{ResponsePage, parse_list, parse_optional};
 pub use pick::Picked;
+pub use problems::{Problem, Verdict};
 pub use propagation::{Laggard, LaggingSession, Propagation};
 pub use security::{ListenerSecurity, SecurityStatus};
 pub use timeline::{EventKind, ServiceEvent, Timeline};
@@ -192,6 +194,10 @@ pub struct StatusReport {
     /// False if the client lacks the permission to read the cluster. Only the version, the role, the readiness, the
     /// members and the enforcement of access are valid then.
     pub has_details: bool,
+    /// The state of the cluster, as this member sees it.
+    pub verdict: Verdict,
+    /// The problems that this member knows, the most severe first.
+    pub problems: Vec<Problem>,
 }
 
 /// The status of a member and its view of the cluster.

@@ -24,6 +24,8 @@ pub enum ProblemKind {
     NoLeader,
     /// The leader has entries that it cannot commit.
     CommitStalled,
+    /// A voter is short of disk space, so the cluster rejects writes that add data.
+    ReadOnly,
     /// No member has contact with a member.
     MemberDown,
     /// A running member accepts no connections from some members.
@@ -34,4 +36,38 @@ pub enum ProblemKind {
     PacketLoss,
     /// The syncs of a member are slow, or do not end.
     SlowDisk,
+    /// This member has not caught up with a leader.
+    NotReady,
+    /// This member cannot write its audit file.
+    AuditFailing,
+    /// A certificate of this member expires soon, or has expired.
+    CertificateExpires,
+    /// This member cannot use a changed certificate.
+    CertificateNotLoaded,
+}
+
+// === impl ProblemKind ===
+
+impl ProblemKind {
+    /// The kinds with which all writes through this member fail.
+    pub const OUTAGES: [Self; 3] = [Self::NoQuorum, Self::NoLeader, Self::CommitStalled];
+
+    /// The name in the API and in metrics.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::NoQuorum => "no-quorum",
+            Self::NoLeader => "no-leader",
+            Self::CommitStalled => "commit-stalled",
+            Self::ReadOnly => "read-only",
+            Self::MemberDown => "member-down",
+            Self::NoConnections => "no-connections",
+            Self::LargePacketsLost => "large-packets-lost",
+            Self::PacketLoss => "packet-loss",
+            Self::SlowDisk => "slow-disk",
+            Self::NotReady => "not-ready",
+            Self::AuditFailing => "audit-failing",
+            Self::CertificateExpires => "certificate-expires",
+            Self::CertificateNotLoaded => "certificate-not-loaded",
+        }
+    }
 }

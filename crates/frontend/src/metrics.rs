@@ -21,8 +21,8 @@ use metrics_exporter_prometheus::PrometheusBuilder;
 use quorate_gateway::{Error, MethodCounts, Requirement, TokenFileStatus};
 use quorate_model::{ClusterAction, GuardScope, NamespaceName};
 use quorate_registry::{
-    AuditStatus, CallerLimit, Header, LeaseStatus, Measurements, MemberMetrics, NamespaceCounts, NodeStatus,
-    ProcessUsage, Role, SecurityStatus, Traffic,
+    AuditStatus, CallerLimit, Header, LeaseStatus, Measurements, MemberMetrics, NamespaceCounts, NodeStatus, Problem,
+    ProblemKind, ProcessUsage, Role, SecurityStatus, Traffic,
 };
 use quorate_state::{KeyCounts, RaisedGuard, SessionCounts};
 use quorate_watch::{HubStatus, ProxyCounts};
@@ -80,6 +80,7 @@ fn render(
     with_local_recorder(&recorder, || {
         record_header(&status.header);
         record_member(&status.value);
+        record_problems(&status.value.problems);
         record_consensus(consensus);
         if let Some(usage) = &status.value.process {
             record_process(usage);
@@ -106,6 +107,21 @@ fn render(
         guards.guards.iter().take(GUARDS_MAX).for_each(record_guard);
     });
     recorder.handle().render()
+}
+
+fn record_problems(problems: &[Problem]) {
+    describe_gauge!(
+        "quorate_problems",
+        "Problems that the member knows, by kind and affected member"
+    );
+    // These series always exist, so that a healthy member differs from one of an older version.
+    for kind in ProblemKind::OUTAGES {
+        gauge!("quorate_problems", "kind" => kind.as_str(), "member_id" => "").set(0.0);
+    }
+    for problem in problems {
+        let member_id = problem.member.map(|id| id.to_string()).unwrap_or_default();
+        gauge!("quorate_problems", "kind" => problem.kind.as_str(), "member_id" => member_id).increment(1.0);
+    }
 }
 
 fn record_consensus(measured: &Measurements) {

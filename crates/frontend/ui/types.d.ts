@@ -43,12 +43,14 @@ type Status = {
   version: string;
   ready: boolean;
   instances: number;
-  readOnly: string;
+  verdict?: string;
+  problems?: ClusterProblem[];
   detailsHidden: boolean;
   members: Member[];
   silentMembers: { memberId: number }[];
   security: { accessEnforced: boolean; client: Listener | null; peer: Listener | null } | null;
 };
+type ClusterProblem = { kind: string; memberId: number; message: string; advice: string };
 type MemberList = { header: Header; members: Member[]; lastLogIndex: number };
 type Cluster = { status: Status; list: MemberList | null };
 type OriginStatus = {

@@ -62,7 +62,7 @@ pub use liveness::{
 pub use lookups::Watching;
 pub use membership::MemberVersion;
 pub use propagation::{Laggard, LaggingSession, Propagation};
-pub use quorate_consensus::{CallerQuery, MissingRecords, Observation};
+pub use quorate_consensus::{CallerQuery, MissingRecords, Observation, Problem, ProblemKind};
 pub use quorate_consensus::{
     Measurements, Member, MemberInfo, MemberList, MemberOutcome, MemberRequest, MemberRole, Role, SilentMember,
     TargetRole,
@@ -72,7 +72,7 @@ pub use quorate_watch::{Awaited, ProxyClient, ProxySession, ProxyStatus, Waiter,
 pub use registry::{
     AccessStatus, AvailableInstances, CHECK_TIMER_OWNER, CallerRegistry, DiskSpace, Evaluation, FoundInstances,
     InstancesVersion, KeyPage, KeyStoreStatus, NamespacePage, Parts, ReadableCatalog, ReadableKeys, Registry,
-    ServiceState, ServiceVersion, SnapshotStream, UpgradeStatus,
+    ServiceState, ServiceVersion, SnapshotStream, UpgradeStatus, Verdict,
 };
 pub use registry::{CallerPage, NameSource, OriginStatus, ServiceCaller, ServiceMetrics, ServiceMetricsPage};
 pub use security::{ConnectionSecurity, ListenerSecurity, SecurityStatus, Traffic};

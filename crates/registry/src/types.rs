@@ -11,7 +11,7 @@ use quorate_model::{
 use quorate_state::{Effect, LeaseRecord, RaisedGuard, RegistrationChange};
 use quorate_watch::HubStatus;
 
-use crate::{AuditStatus, CallerLimit, LeaseStatus, LeaseTiming, SecurityStatus};
+use crate::{AuditStatus, CallerLimit, LeaseStatus, LeaseTiming, Problem, SecurityStatus, Verdict};
 
 /// A result, with the header of its response.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -277,6 +277,8 @@ pub struct NodeStatus {
     pub audit: Option<AuditStatus>,
     /// How often callers were refused something because they had reached their share of a limit.
     pub limited: Vec<(CallerLimit, u64)>,
+    /// The problems that it knows, the most severe first.
+    pub problems: Vec<Problem>,
     /// Whether the caller may see more than the role, the readiness, the members and the enforcement of access.
     pub has_details: bool,
 }
@@ -284,6 +286,11 @@ pub struct NodeStatus {
 // === impl NodeStatus ===
 
 impl NodeStatus {
+    /// The state of the cluster; absent if the caller may not see the problems.
+    pub fn verdict(&self) -> Option<Verdict> {
+        self.has_details.then(|| Verdict::of(&self.problems))
+    }
+
     /// The part that clients need to find members and to check their readiness.
     pub(crate) fn without_details(self) -> Self {
         Self {
@@ -307,6 +314,7 @@ impl NodeStatus {
             },
             audit: None,
             limited: Vec::new(),
+            problems: Vec::new(),
             has_details: false,
         }
     }

@@ -297,6 +297,7 @@ async fn reads_show_guards_and_overrides_only_of_readable_services() {
         .await
         .unwrap();
     assert_eq!(status.header.unwrap().guards_raised, 0);
+    assert_eq!(status.verdict, "");
 }
 
 #[tokio::test]

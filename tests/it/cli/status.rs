@@ -7,6 +7,28 @@ use quorate_tests::{
     secure::{self, Certificates},
 };
 
+/// Waits until `status` begins with `verdict` and contains `part`.
+async fn wait_for_verdict(cluster: &Cluster, verdict: &str, part: &str) {
+    eventually(READY_WITHIN, verdict, async || {
+        let printed = cluster.run_ok(&["status"]).await;
+        ensure(printed.starts_with(verdict) && printed.contains(part), printed)
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn verdict_follows_the_loss_and_the_return_of_members() {
+    let cluster = Cluster::start(3).await;
+    wait_for_verdict(&cluster, "healthy: ", "3 voters, survives 1 failure").await;
+    cluster.member(1).kill();
+    wait_for_verdict(&cluster, "degraded: ", "\nmember-down: ").await;
+    cluster.member(2).kill();
+    wait_for_verdict(&cluster, "unavailable: ", "\nno-quorum: ").await;
+    cluster.member(1).start();
+    cluster.member(2).start();
+    wait_for_verdict(&cluster, "healthy: ", "3 voters").await;
+}
+
 #[tokio::test]
 async fn status_names_a_certificate_problem_and_invents_no_hidden_values() {
     let (elsewhere, mut cluster) = (Loopback::claim(), Cluster::empty());
@@ -48,7 +70,7 @@ async fn status_names_a_certificate_problem_and_invents_no_hidden_values() {
         text.contains("access enforced") && text.contains("cluster-read"),
         "{text}"
     );
-    for invented in ["off", "0 services", "state hash", "renewals"] {
+    for invented in ["healthy", "off", "0 services", "state hash", "renewals"] {
         assert!(!text.contains(invented), "{text}");
     }
     assert!(!json.contains("stateHash") && !json.contains("\"off\""), "{json}");

@@ -2,14 +2,15 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use quorate_client::{ClusterResponse, Error, Role, Status};
-use quorate_model::{MemberAddress, MemberId};
+use quorate_client::{ClusterResponse, Role, Status, StatusReport};
+use quorate_model::{LogIndex, MemberAddress, MemberId};
 use serde::Serialize;
 
 use super::{
     format::{duration_text, milliseconds, or_dash, value_or_dash},
     member_names::{member_label, member_name},
     table::{Column, table},
+    verdict::{Diagnosis, best_informed},
     view::Detail,
 };
 
@@ -18,8 +19,10 @@ use super::{
 pub(crate) struct MemberStatuses {
     /// The response of each member that has responded.
     pub(crate) responses: Vec<ClusterResponse<Status>>,
+    /// The verdict and the problems in each response.
+    pub(super) diagnoses: BTreeMap<MemberId, Diagnosis>,
     /// The error at each address without a response.
-    pub(crate) errors: Vec<(MemberAddress, Error)>,
+    pub(crate) errors: Vec<(MemberAddress, String)>,
 }
 
 /// The members of the cluster. Members that did not respond are included with the details that others reported.
@@ -27,6 +30,9 @@ pub(crate) struct MemberStatuses {
 #[serde(transparent)]
 pub(super) struct ClusterStatusView {
     members: Vec<MemberStatusView>,
+    /// Whether a member has sent a verdict. Versions before 0.4.0 do not report the loss of the quorum themselves.
+    #[serde(skip)]
+    has_verdict: bool,
 }
 
 /// A member. If it did not respond, only its id, address and vote are known, and `silent_ms` if others report it.
@@ -47,6 +53,10 @@ struct MemberStatusView {
     silent_ms: Option<u64>,
     /// Why this command has no status of the member.
     problem: String,
+    #[serde(skip)]
+    peer_address: String,
+    #[serde(skip)]
+    matched_index: Option<u64>,
 }
 
 const COLUMNS: &[Column<MemberStatusView>] = &[
@@ -56,18 +66,56 @@ const COLUMNS: &[Column<MemberStatusView>] = &[
     Column::new("READY", |member| {
         value_or_dash(member.ready.map(|ready| if ready { "yes" } else { "no" }))
     }),
-    Column::new("REVISION", |member| value_or_dash(member.revision)),
+    Column::wide("REVISION", |member| value_or_dash(member.revision)),
     Column::new("LAG", |member| value_or_dash(member.lag)),
     Column::new("VERSION", |member| or_dash(&member.version)),
-    Column::new("SILENT FOR", |member| value_or_dash(member.silent_for())),
+    Column::new("CLIENT ADDRESS", |member| member.client_address.clone()),
+    Column::wide("PEER ADDRESS", |member| member.peer_address.clone()),
+    Column::wide("VOTER", |member| if member.voter { "yes" } else { "no" }.to_owned()),
+    Column::wide("MATCHED INDEX", |member| value_or_dash(member.matched_index)),
+    Column::optional(
+        "SILENT FOR",
+        |member| member.silent_ms.is_some(),
+        |member| value_or_dash(member.silent_for()),
+    ),
 ];
+
+// === impl MemberStatuses ===
+
+impl MemberStatuses {
+    /// Adds the response of a member, unless it has responded before.
+    pub(crate) fn add(&mut self, ClusterResponse { header, value: report }: ClusterResponse<StatusReport>) {
+        if !self.has_responded(header.member_id) {
+            self.diagnoses.insert(header.member_id, (&report).into());
+            let value = report.status;
+            self.responses.push(ClusterResponse { header, value });
+        }
+    }
+
+    /// Whether every listed member has responded.
+    pub(crate) fn is_complete(&self) -> bool {
+        let mut members = self.responses.iter().flat_map(|response| &response.value.members);
+        members.all(|member| self.has_responded(member.id))
+    }
+
+    pub(super) fn diagnosis(&self, id: MemberId) -> Diagnosis {
+        self.diagnoses.get(&id).cloned().unwrap_or_default()
+    }
+
+    fn has_responded(&self, id: MemberId) -> bool {
+        self.diagnoses.contains_key(&id)
+    }
+}
 
 // === impl ClusterStatusView ===
 
 impl ClusterStatusView {
     /// Combines the responses of the members. The list of members comes from the response with the latest membership.
-    pub(super) fn new(MemberStatuses { responses, errors }: &MemberStatuses) -> Self {
-        let newest = responses.iter().max_by_key(|response| response.header.members_index);
+    pub(super) fn new(all: &MemberStatuses) -> Self {
+        let MemberStatuses { responses, errors, .. } = all;
+        // Of equal responses the last one counts, and only the leader knows the matched indexes.
+        let candidates = responses.iter().chain(best_informed(all));
+        let newest = candidates.max_by_key(|response| response.header.members_index);
         let latest = responses.iter().map(|response| response.header.revision.get()).max();
         let silent = silent_members(responses);
         let members = newest
@@ -77,12 +125,14 @@ impl ClusterStatusView {
                 let response = responses.iter().find(|response| response.header.member_id == member.id);
                 let revision = response.map(|response| response.header.revision.get());
                 let error = errors.iter().find(|(address, _)| *address == member.client_address);
-                let problem = error.map_or("another member responds there".to_owned(), |(_, error)| cause(error));
+                let problem = error.map_or("another member responds there".to_owned(), |(_, error)| error.clone());
                 MemberStatusView {
                     id: member.id.get(),
                     name: member_name(member.id.get()),
                     problem: if response.is_some() { String::new() } else { problem },
                     client_address: member.client_address.to_string(),
+                    peer_address: member.peer_address.to_string(),
+                    matched_index: member.matched_index.map(LogIndex::get),
                     voter: member.voter,
                     role: response.map_or("", |response| response.value.role.as_str()),
                     ready: response.map(|response| response.value.ready),
@@ -96,19 +146,20 @@ impl ClusterStatusView {
             });
         Self {
             members: members.collect(),
+            has_verdict: all.diagnoses.values().any(Diagnosis::is_known),
         }
     }
 
-    /// A row for each member, the causes of missing responses, and a warning if there is no quorum.
-    pub(super) fn text(&self, detail: Detail) -> String {
+    /// A row for each member.
+    pub(super) fn table(&self, detail: Detail) -> String {
+        table(COLUMNS, &self.members, detail)
+    }
+
+    /// The causes of missing responses, and a warning if members of older versions have no quorum.
+    pub(super) fn warnings(&self) -> impl Iterator<Item = String> {
         let failed = self.members.iter().filter(|member| !member.problem.is_empty());
         let problems = failed.map(|member| format!("member {}: {}", member_label(member.id), member.problem));
-        let warnings: Vec<String> = problems.chain(self.quorum_loss()).collect();
-        let members = table(COLUMNS, &self.members, detail);
-        if warnings.is_empty() {
-            return members;
-        }
-        format!("{members}\n\n{}", warnings.join("\n"))
+        problems.chain(self.quorum_loss().filter(|_| !self.has_verdict))
     }
 
     /// Returns a warning with the silent voters if the other voters are not a majority.
@@ -159,14 +210,6 @@ impl MemberStatusView {
     fn silent_for(&self) -> Option<String> {
         self.silent_ms.map(duration_text)
     }
-}
-
-/// The error of the last attempt, without the summary before it.
-fn cause(error: &Error) -> String {
-    if let Error::Unavailable { message, .. } | Error::Deadline { message } = error {
-        return message.clone();
-    }
-    error.to_string()
 }
 
 /// The silent members, as reported by the leader of the latest term, or by all members if there is no leader.

@@ -92,13 +92,13 @@ pub(super) struct MemberView {
 }
 
 const COLUMNS: &[Column<MemberView>] = &[
-    MemberView::ID,
-    MemberView::NAME,
-    MemberView::ROLE,
+    Column::new("MEMBER", |member| member.id.to_string()),
+    Column::new("NAME", |member| or_dash(&member.name)),
+    Column::new("ROLE", |member| member.role.to_owned()),
     Column::wide("TARGET ROLE", |member| member.calling.to_owned()),
-    MemberView::CLIENT_ADDRESS,
-    MemberView::PEER_ADDRESS,
-    MemberView::MATCHED,
+    Column::new("CLIENT ADDRESS", |member| member.client_address.clone()),
+    Column::wide("PEER ADDRESS", |member| member.peer_address.clone()),
+    Column::new("MATCHED INDEX", |member| value_or_dash(member.matched_index)),
     Column::new("LAST CONTACT", |member| {
         let silence = member.is_silent.then(|| "no response".to_owned());
         value_or_dash(member.last_heard_ms.map(|ms| format!("{ms} ms ago")).or(silence))
@@ -187,14 +187,6 @@ impl MembersKeptView {
 // === impl MemberView ===
 
 impl MemberView {
-    pub(super) const ID: Column<Self> = Column::new("MEMBER", |member| member.id.to_string());
-    pub(super) const NAME: Column<Self> = Column::new("NAME", |member| or_dash(&member.name));
-    pub(super) const ROLE: Column<Self> = Column::new("ROLE", |member| member.role.to_owned());
-    pub(super) const CLIENT_ADDRESS: Column<Self> =
-        Column::new("CLIENT ADDRESS", |member| member.client_address.clone());
-    pub(super) const PEER_ADDRESS: Column<Self> = Column::wide("PEER ADDRESS", |member| member.peer_address.clone());
-    pub(super) const MATCHED: Column<Self> = Column::new("MATCHED INDEX", |member| value_or_dash(member.matched_index));
-
     /// The view of a member in a cluster with this leader.
     pub(super) fn new(member: &Member, leader_id: u64) -> Self {
         let id = member.id.get();

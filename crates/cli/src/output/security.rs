@@ -32,7 +32,7 @@ struct ListenerView {
 // === impl SecurityView ===
 
 impl SecurityView {
-    /// A line with the settings, and one for each problem.
+    /// The lines with the settings.
     pub(super) fn lines(&self) -> Vec<String> {
         let access = if self.access_enforced { "enforced" } else { "open" };
         let mut lines = vec![format!("access {access}")];
@@ -48,15 +48,16 @@ impl SecurityView {
             let peers = comma_separated(self.plain_text_peers.iter().map(|id| member_label(*id).to_string()));
             lines.push(format!("connections without TLS to members: {peers}"));
         }
-        for (callers, listener) in [("clients", client), ("peers", peer)] {
-            if !listener.problem.is_empty() {
-                lines.push(format!(
-                    "the changed certificate for {callers} is not used: {}",
-                    listener.problem
-                ));
-            }
-        }
         lines
+    }
+
+    /// A line for each changed certificate that is not used.
+    pub(super) fn problem_lines(&self) -> impl Iterator<Item = String> {
+        let listeners = [("clients", &self.client), ("peers", &self.peer)];
+        listeners.into_iter().filter_map(|(callers, listener)| {
+            let problem = &listener.as_ref()?.problem;
+            (!problem.is_empty()).then(|| format!("the changed certificate for {callers} is not used: {problem}"))
+        })
     }
 
     pub(super) fn new(security: &SecurityStatus, has_details: bool) -> Self {

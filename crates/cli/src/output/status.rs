@@ -10,7 +10,7 @@ use super::{
     member_label,
     members::MemberView,
     security::SecurityView,
-    table::{Column, table},
+    verdict::VerdictView,
     view::{Detail, View},
 };
 
@@ -19,6 +19,11 @@ use super::{
 #[serde(rename_all = "camelCase")]
 pub(crate) struct StatusView {
     header: HeaderView,
+    #[serde(flatten)]
+    verdict: VerdictView,
+    /// Whether the member that responded lists its problems itself, as versions from 0.4.0 do.
+    #[serde(skip)]
+    lists_problems: bool,
     version: String,
     role: &'static str,
     ready: bool,
@@ -67,26 +72,25 @@ struct LeaseStatusView {
     resets: u64,
 }
 
-const MEMBER_COLUMNS: &[Column<MemberView>] = &[
-    MemberView::ID,
-    MemberView::NAME,
-    MemberView::ROLE,
-    MemberView::CLIENT_ADDRESS,
-    MemberView::PEER_ADDRESS,
-    MemberView::MATCHED,
-];
-
 impl View for StatusView {
     fn text(&self, detail: Detail) -> String {
-        let mut lines = vec![
-            self.cluster.text(detail),
-            String::new(),
-            table(MEMBER_COLUMNS, &self.members, detail),
-            String::new(),
+        let mut problems = self.verdict.problem_lines();
+        problems.extend(self.cluster.warnings());
+        if !self.lists_problems {
+            let read_only = self.details.iter().filter(|details| !details.read_only.is_empty());
+            problems.extend(read_only.map(|details| format!("read-only: {}", details.read_only)));
+            problems.extend(self.security.iter().flat_map(SecurityView::problem_lines));
+        }
+        let mut member = self.member_lines();
+        member.push(self.header.line());
+        let mut parts = vec![
+            self.verdict.line(),
+            self.cluster.table(detail),
+            problems.join("\n"),
+            member.join("\n"),
         ];
-        lines.extend(self.member_lines());
-        lines.push(self.header.line());
-        lines.join("\n")
+        parts.retain(|part| !part.is_empty());
+        parts.join("\n\n")
     }
 }
 
@@ -99,6 +103,8 @@ impl StatusView {
         let header = HeaderView::from(&response.header);
         let members = status.members.iter();
         Self {
+            verdict: VerdictView::new(response, has_details, all),
+            lists_problems: all.diagnosis(response.header.member_id).is_known(),
             version: status.version.clone(),
             role: status.role.as_str(),
             ready: status.ready,
@@ -142,9 +148,6 @@ impl StatusView {
         lines.extend(details.process.as_ref().map(ProcessStatusView::line));
         let free_mib = details.free_disk_bytes.map(|bytes| bytes >> 20);
         lines.extend(free_mib.map(|mib| format!("{mib} MiB free disk space")));
-        if !details.read_only.is_empty() {
-            lines.push(format!("read-only: {}", details.read_only));
-        }
         lines
     }
 }

@@ -4,9 +4,9 @@
 use std::{env, fs, path::Path, time::Duration};
 
 use quorate_client::{
-    ClusterResponse, Deregistered, Error, GuardState, Header, InstanceLoad, InstanceUpdated, Instances, Laggard,
+    ClusterResponse, Deregistered, GuardState, Header, InstanceLoad, InstanceUpdated, Instances, Laggard,
     LaggingSession, Leader, LeaseStatus, ListenerSecurity, Member, Picked, ProcessStatus, Propagation, RegisterChange,
-    Registered, ResetReason, Role, SecurityStatus, ServiceSummary, SilentMember, Status, TargetRole, TlsMode,
+    Registered, ResetReason, Role, SecurityStatus, ServiceSummary, SilentMember, Status, TargetRole, TlsMode, Verdict,
     WatchChange, WatchEvent,
 };
 use quorate_model::{
@@ -16,7 +16,10 @@ use quorate_model::{
     ResolvedInstance, Revision, ServiceKey, SpecParts, StateHash, Tags, Term, Tls, Weight,
 };
 
-use super::*;
+use super::{
+    verdict::{Diagnosis, ProblemView},
+    *,
+};
 
 /// The terminal width that brief tables should fit.
 const TERMINAL_WIDTH: usize = 80;
@@ -437,8 +440,7 @@ fn member(id: u64, voter: bool, matched: Option<u64>) -> Member {
     }
 }
 
-#[test]
-fn status_prints_the_cluster_and_one_member() {
+fn follower_status() -> ClusterResponse<Status> {
     let status = Status {
         version: "0.1.0".to_owned(),
         role: Role::Follower,
@@ -468,22 +470,78 @@ fn status_prints_the_cluster_and_one_member() {
         silent_members: Vec::new(),
         security: Some(security()),
     };
-    let first = response(status);
+    response(status)
+}
+
+/// The status of three members, of which the first leads. Each has a verdict, and problems as kind and member.
+fn status_of(reports: &[(Verdict, &[(&str, u64)])]) -> StatusView {
+    let mut all = MemberStatuses::default();
+    for (id, &(verdict, problems)) in (1..).zip(reports) {
+        let mut response = follower_status();
+        response.header.member_id = MemberId::try_from(id).unwrap();
+        response.value.role = if id == 1 { Role::Leader } else { Role::Follower };
+        response.value.members[2].voter = true;
+        let problems = problems.iter().map(|&(kind, member_id)| ProblemView {
+            kind: kind.to_owned(),
+            member_id,
+            message: format!("member {member_id} has a fault that member {id} reports"),
+            advice: "repair it".to_owned(),
+        });
+        let problems = problems.collect();
+        all.diagnoses
+            .insert(response.header.member_id, Diagnosis { verdict, problems });
+        all.responses.push(response);
+    }
+    StatusView::new(&all.responses[0], true, &all)
+}
+
+#[test]
+fn status_prefers_the_majority_to_an_isolated_leader_and_adds_local_problems() {
+    let view = status_of(&[
+        (
+            Verdict::Unavailable,
+            &[("no-quorum", 0), ("commit-stalled", 1), ("member-down", 2)],
+        ),
+        (
+            Verdict::Degraded,
+            &[("member-down", 1), ("slow-disk", 2), ("audit-failing", 2)],
+        ),
+        (Verdict::Degraded, &[("member-down", 1), ("slow-disk", 2)]),
+    ]);
+    check("status-isolated", &view);
+    check_width(&view);
+}
+
+#[test]
+fn status_is_healthy_only_if_every_member_says_so() {
+    let (healthy, older) = ((Verdict::Healthy, &[][..]), (Verdict::Unknown, &[][..]));
+    let stalled = (Verdict::Unavailable, &[("commit-stalled", 1)][..]);
+    let isolated = (Verdict::Unavailable, &[("no-quorum", 0)][..]);
+    for (reports, start) in [
+        (&[healthy; 3][..], "healthy: 3 voters, survives 1 failure"),
+        (&[healthy; 2], "unknown: member 3 has not sent"),
+        (&[healthy, older, healthy], "unknown: member 2 has a version"),
+        (&[isolated, older, older], "unknown: member 1 reports a problem"),
+        (&[stalled, healthy, healthy], "unavailable: "),
+        (&[isolated], "unavailable: "),
+    ] {
+        let text = status_of(reports).text(Detail::Brief);
+        assert!(text.starts_with(start), "{start}\n{text}");
+    }
+}
+
+#[test]
+fn status_of_older_members_prints_the_cluster_and_one_member() {
+    let first = follower_status();
     let mut leader = first.clone();
     (leader.header.member_id, leader.header.revision) = (MemberId::FIRST, Revision::new(43));
     leader.value.role = Role::Leader;
     leader.value.silent_members = vec![silent(3, 12)];
-    let all = |responses| {
-        let message = "connection refused".to_owned();
-        let errors = [1, 3].map(|id| {
-            (
-                member(id, true, None).client_address,
-                Error::Deadline {
-                    message: message.clone(),
-                },
-            )
-        });
+    let all = |responses: Vec<ClusterResponse<Status>>| {
+        let errors = [1, 3].map(|id| (member(id, true, None).client_address, "connection refused".to_owned()));
+        let ids = responses.iter().map(|response| response.header.member_id);
         MemberStatuses {
+            diagnoses: ids.map(|id| (id, Diagnosis::default())).collect(),
             responses,
             errors: errors.into(),
         }

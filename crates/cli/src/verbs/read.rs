@@ -94,13 +94,12 @@ pub(super) async fn services(context: &Context, args: &ServicesArgs) -> Result<(
 }
 
 pub(super) async fn status(context: &Context, args: &StatusArgs) -> Result<(), Failure> {
-    let ClusterResponse { header, value: report } = context.status_report().await?;
+    let (ClusterResponse { header, value: report }, members) = member_statuses::all_statuses(context).await?;
     let (id, is_ready) = (member_label(header.member_id.get()), report.status.ready);
     let response = ClusterResponse {
         header,
         value: report.status,
     };
-    let members = member_statuses::all_statuses(context, response.clone()).await;
     context.print(&StatusView::new(&response, report.has_details, &members))?;
     if is_ready || !args.ready {
         return Ok(());

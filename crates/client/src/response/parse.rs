@@ -11,8 +11,8 @@ use quorate_proto::{
 
 use super::{
     CheckReported, ClusterResponse, Deregistered, Header, InstanceUpdated, Instances, Leader, LeaseStatus, Member,
-    NamespaceSummary, ProcessStatus, RegisterChange, Registered, Role, ServiceSummary, SilentMember, Status,
-    StatusReport, TargetRole,
+    NamespaceSummary, Problem, ProcessStatus, RegisterChange, Registered, Role, ServiceSummary, SilentMember, Status,
+    StatusReport, TargetRole, Verdict,
 };
 
 /// A page of a list, with the token of the next page.
@@ -228,7 +228,9 @@ impl TryFrom<pb::FindInstancesResponse> for ClusterResponse<ResponsePage<Vec<Res
 impl TryFrom<cluster_pb::StatusResponse> for ClusterResponse<StatusReport> {
     type Error = InvalidField;
 
-    fn try_from(message: cluster_pb::StatusResponse) -> Result<Self, InvalidField> {
+    fn try_from(mut message: cluster_pb::StatusResponse) -> Result<Self, InvalidField> {
+        let verdict = Verdict::from_name(&message.verdict);
+        let problems = message.problems.drain(..).map(Problem::from).collect();
         let members = message.members.iter();
         let names = members.filter_map(|member| Some((member.id.try_into().ok()?, member.name.parse().ok()?)));
         let (names, is_hidden) = (names.collect(), message.details_hidden);
@@ -243,6 +245,8 @@ impl TryFrom<cluster_pb::StatusResponse> for ClusterResponse<StatusReport> {
             status,
             names,
             has_details,
+            verdict,
+            problems,
         };
         Ok(Self { header, value })
     }

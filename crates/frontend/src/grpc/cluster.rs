@@ -3,13 +3,14 @@
 mod members;
 mod snapshot;
 
+use quorate_model::MemberId;
 use quorate_proto::{
     cluster::{self as pb, cluster_server},
     convert::InvalidField,
 };
 use quorate_registry::{
-    LeaseStatus, ListenerSecurity, MemberOutcome, MemberRequest, NodeStatus, ProcessUsage, Role, SecurityStatus,
-    SilentMember, WithHeader,
+    LeaseStatus, ListenerSecurity, MemberOutcome, MemberRequest, NodeStatus, Problem, ProcessUsage, Role,
+    SecurityStatus, SilentMember, Verdict, WithHeader,
 };
 use quorate_watch::HubStatus;
 use tonic::{Request, Response, Status};
@@ -170,6 +171,8 @@ fn status_response(result: WithHeader<NodeStatus>) -> pb::StatusResponse {
         version: env!("CARGO_PKG_VERSION").to_owned(),
         role: role(status.role).into(),
         ready: status.ready,
+        verdict: status.verdict().map_or("", Verdict::as_str).to_owned(),
+        problems: status.problems.into_iter().map(problem).collect(),
         last_log_index: status.last_log.get(),
         applied_index: status.applied.get(),
         state_hash: status.state_hash.to_string(),
@@ -184,6 +187,15 @@ fn status_response(result: WithHeader<NodeStatus>) -> pb::StatusResponse {
         silent_members: status.silent_members.iter().map(silent).collect(),
         security: Some(security(&status.security, status.has_details)),
         details_hidden: !status.has_details,
+    }
+}
+
+fn problem(problem: Problem) -> pb::Problem {
+    pb::Problem {
+        kind: problem.kind.as_str().to_owned(),
+        member_id: problem.member.map_or(0, MemberId::get),
+        message: problem.message,
+        advice: problem.advice,
     }
 }
 

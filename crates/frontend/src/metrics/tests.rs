@@ -91,6 +91,12 @@ fn status() -> WithHeader<NodeStatus> {
             records: 77,
             is_failing: true,
         }),
+        problems: vec![Problem {
+            kind: ProblemKind::SlowDisk,
+            member: Some(MemberId::FIRST),
+            message: String::new(),
+            advice: String::new(),
+        }],
         has_details: true,
         limited: vec![(CallerLimit::Requests, 12), (CallerLimit::Connections, 0)],
     };
@@ -168,6 +174,8 @@ fn requests() -> MethodCounts {
 
 /// The lines for the values of [`metrics`].
 const LINES: &[&str] = &[
+    "quorate_problems{kind=\"commit-stalled\",member_id=\"\"} 0",
+    "quorate_problems{kind=\"slow-disk\",member_id=\"1\"} 1",
     "quorate_term 7",
     "quorate_revision 41",
     "quorate_staleness_seconds 0.25",

@@ -1,4 +1,4 @@
-// The members, and how many failures the cluster can still survive.
+// The members, the verdict, and how many failures the cluster can still survive.
 
 import { count } from "../view/format.js";
 import { noteRevision, use } from "./resources.js";
@@ -47,18 +47,37 @@ export function memberState({ id, lastHeardMs }, { status, list }) {
   return list ? { tone: "good", label: "responds" } : { tone: "unknown", label: "unknown" };
 }
 
-/** How many more voters may fail. @param {Cluster} cluster @returns {State & { detail: string }} */
-export function tolerance(cluster) {
-  if (!cluster.list)
-    return { tone: "bad", label: "No leader", detail: "This member reaches no leader, and accepts no writes." };
+/** @type {Map<string | undefined, State>} */
+const VERDICTS = new Map([
+  ["healthy", { tone: "good", label: "Healthy" }],
+  ["degraded", { tone: "warn", label: "Degraded" }],
+  ["unavailable", { tone: "bad", label: "Unavailable" }],
+]);
+
+/** The verdict of the member that serves this page. @param {Cluster} cluster @returns {State & { detail: string }} */
+export const verdict = (cluster) => ({
+  ...(VERDICTS.get(cluster.status.verdict) ?? { tone: "unknown", label: "Unknown" }),
+  detail: tolerance(cluster),
+});
+
+/** The kinds of problems that are failures even while the cluster is available. */
+const FAILURES = ["read-only", "member-down", "audit-failing"];
+
+/** @param {Cluster} cluster @returns {(ClusterProblem & { tone: Tone })[]} */
+export const problemsOf = ({ status }) =>
+  (status.problems ?? []).map((problem) => ({
+    ...problem,
+    tone: status.verdict === "unavailable" || FAILURES.includes(problem.kind) ? "bad" : "warn",
+  }));
+
+/** How many more voters may fail. @param {Cluster} cluster @returns {string} */
+function tolerance(cluster) {
+  if (cluster.status.verdict === "unavailable") return "Writes through this member fail.";
+  if (!cluster.list) return "This member reaches no leader.";
+  if (cluster.status.detailsHidden) return "The health of members needs the rule cluster-read.";
   const voters = membersOf(cluster).filter(({ voter }) => voter);
-  if (cluster.status.detailsHidden)
-    return { tone: "unknown", label: "Unknown", detail: "The health of members needs the rule cluster-read." };
   const responding = voters.filter((member) => memberState(member, cluster).tone === "good").length;
   const spare = responding - (Math.floor(voters.length / 2) + 1);
   const detail = `${responding} of ${count(voters.length, "voter")} ${responding === 1 ? "responds" : "respond"}`;
-  if (spare < 0) return { tone: "bad", label: "No quorum", detail };
-  if (spare > 0)
-    return { tone: responding < voters.length ? "warn" : "good", label: `Survives ${count(spare, "failure")}`, detail };
-  return { tone: responding < voters.length ? "bad" : "idle", label: "Survives no failure", detail };
+  return `Survives ${spare > 0 ? count(spare, "failure") : "no failure"}: ${detail}`;
 }

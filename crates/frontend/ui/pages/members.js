@@ -2,7 +2,7 @@
 
 import { write } from "../api.js";
 import { mayManageCluster, mayReadCluster } from "../data/access.js";
-import { memberName, memberState, membersOf, tolerance, useCluster, useOrigins } from "../data/cluster.js";
+import { memberName, memberState, membersOf, problemsOf, useCluster, useOrigins, verdict } from "../data/cluster.js";
 import { originState, rank } from "../data/health.js";
 import {
   badge,
@@ -132,7 +132,7 @@ function tls(listener) {
 export function membersPage() {
   return loaded(useCluster(), (cluster) => {
     const { status } = cluster;
-    const survival = tolerance(cluster);
+    const state = verdict(cluster);
     const security = status.detailsHidden ? null : status.security;
     /** @type {[Child, Child][]} */
     const about = [
@@ -141,8 +141,8 @@ export function membersPage() {
       ["TLS for members", tls(security?.peer)],
     ];
     return [
-      heading("Members", [badge(survival), h("span", {}, survival.detail)]),
-      status.readOnly && callout("bad", `The cluster is read-only: ${status.readOnly}`),
+      heading("Members", [badge(state), h("span", {}, state.detail)]),
+      problemsOf(cluster).map(({ tone, message, advice }) => callout(tone, userText(message), h("div", {}, advice))),
       card("All members", null, memberTable(cluster)),
       card("Origins", null, originTable(cluster)),
       card("This member", null, h("div", { class: "padded" }, facts(about))),

@@ -3,7 +3,7 @@
 import { scopeText } from "../actions/overrides.js";
 import { namespace } from "../api.js";
 import { mayRead, mayReadCluster } from "../data/access.js";
-import { memberName, memberState, membersOf, tolerance, useCluster, useOrigins } from "../data/cluster.js";
+import { memberName, membersOf, problemsOf, useCluster, useOrigins, verdict } from "../data/cluster.js";
 import {
   failoverOrigins,
   groupRank,
@@ -40,41 +40,22 @@ const CAUSE_INSTANCES_MAX = 200;
 
 const UNAVAILABLE = /** @type {const} */ (["unhealthy", "lapsed", "suspect", "draining", "disabled"]);
 
-/** A certificate that expires within this time is a problem. */
-const CERTIFICATE_MS = 14 * 86_400_000;
-
-/** @typedef {State & { name: string, address: string, rank: number, detail: () => Child, counts?: Summary }} Finding */
+/** @typedef {State & { name: string, address: string, rank: number, detail: () => Child, counts?: Summary, position?: number }} Finding */
 
 /** @param {Cluster} cluster @returns {Finding[]} */
 function clusterFindings(cluster) {
-  /** @type {(tone: Tone, label: string, name: string, detail: string) => Finding} */
-  const finding = (tone, label, name, detail) => ({
-    tone,
-    label,
-    name,
-    address: href("members"),
-    rank: 2 * rank({ tone }) - 1,
-    detail: () => detail,
+  return problemsOf(cluster).map(({ tone, kind, memberId, message, advice }, position) => {
+    const member = membersOf(cluster).find(({ id }) => id === memberId);
+    return {
+      tone,
+      label: kind,
+      name: member ? memberName(member) : "Cluster",
+      address: href("members"),
+      rank: 2 * rank({ tone }) - 1,
+      detail: () => [userText(message), h("small", {}, advice)],
+      position,
+    };
   });
-  const { status, list } = cluster;
-  const survival = tolerance(cluster);
-  const silent = membersOf(cluster).filter((member) => memberState(member, cluster).tone === "bad");
-  const certificates = Object.entries({ clients: status.security?.client, members: status.security?.peer }).flatMap(
-    ([peers, listener]) => {
-      const ms = listener?.certificateExpiresMs ?? Infinity;
-      const problem =
-        listener?.problem || (ms < CERTIFICATE_MS && (ms ? `It expires in ${duration(ms)}.` : "It has expired."));
-      return problem ? [finding(ms ? "warn" : "bad", "certificate", `TLS for ${peers}`, problem)] : [];
-    },
-  );
-  return [
-    ...(list ? [] : [finding("bad", "no leader", "Cluster", survival.detail)]),
-    ...(status.readOnly ? [finding("bad", "read-only", "Cluster", status.readOnly)] : []),
-    ...silent.map((member) =>
-      finding("bad", "no response", memberName(member), `The member at ${member.clientAddress} is silent.`),
-    ),
-    ...certificates,
-  ];
 }
 
 /** @param {Guard} guard @returns {Finding} */
@@ -194,7 +175,7 @@ export function overviewPage() {
     ...(origins?.data?.origins ?? []).filter(({ suspect }) => suspect > 0).map(originFinding),
     ...troubled.sort((one, other) => groupRank(one) - groupRank(other)).map(serviceFinding),
   ];
-  const isKnown = isComplete && mayReadCluster() && !origins?.error;
+  const isKnown = isComplete && mayReadCluster() && !origins?.error && Boolean(cluster.data?.status.verdict);
   const nothing = () => {
     if (!isKnown) return empty("No problem is visible", "Parts of the cluster are unknown to this page.");
     if (services?.length)
@@ -216,7 +197,7 @@ export function overviewPage() {
     h(
       "div",
       { class: "tiles" },
-      tile("Cluster", "members", cluster.data && tolerance(cluster.data)),
+      tile("Cluster", "members", cluster.data && verdict(cluster.data)),
       serviceTiles(services, isComplete),
       guardTile(guards.data?.guards),
     ),
@@ -228,7 +209,7 @@ export function overviewPage() {
           label: "Problems",
           columns: COLUMNS,
           rows: findings,
-          key: ({ label, name, address }) => `${label} ${name} ${address}`,
+          key: ({ label, name, address, position }) => `${label} ${name} ${address} ${position}`,
           order: "State",
         }),
       pending ? loaded({ data: null, error: pending.error }, nothing) : findings.length === 0 && nothing(),

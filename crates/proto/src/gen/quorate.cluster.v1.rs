@@ -93,6 +93,29 @@ pub struct StatusResponse {
     /// and `security.access_enforced` are valid then; the other fields are absent or 0.
     #[prost(bool, tag = "18")]
     pub details_hidden: bool,
+    /// The state of the cluster as this member sees it: `healthy`, `degraded` (there are problems) or `unavailable` (writes
+    /// through this member fail). Empty if details are hidden, and before version 0.4.0. Treat any other value as unknown.
+    #[prost(string, tag = "19")]
+    pub verdict: ::prost::alloc::string::String,
+    /// The problems that this member knows, the most severe first.
+    #[prost(message, repeated, tag = "20")]
+    pub problems: ::prost::alloc::vec::Vec<Problem>,
+}
+/// A fault of the cluster or of a member, with its remedy.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Problem {
+    /// A word for programs, such as `no-quorum` or `slow-disk`. Later versions may add kinds.
+    #[prost(string, tag = "1")]
+    pub kind: ::prost::alloc::string::String,
+    /// The member that has the fault; 0 if the fault is not that of one member.
+    #[prost(uint64, tag = "2")]
+    pub member_id: u64,
+    /// What is wrong, for people.
+    #[prost(string, tag = "3")]
+    pub message: ::prost::alloc::string::String,
+    /// What an operator should do.
+    #[prost(string, tag = "4")]
+    pub advice: ::prost::alloc::string::String,
 }
 /// The protection of a member's connections.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -239,10 +239,12 @@ impl CallerRegistry {
             security,
             audit: audit.status(),
             limited: limit_reports.counts().collect(),
+            problems: Vec::new(),
             has_details: true,
         };
         let value = if self.may_read_cluster() {
-            value
+            let problems = self.shared.problems(&value);
+            NodeStatus { problems, ..value }
         } else {
             value.without_details()
         };

@@ -34,8 +34,8 @@ pub(super) async fn wait_until_applied(
 ) -> Result<Vec<MemberId>, Failure> {
     let deadline = Instant::now() + timeout;
     loop {
-        let first = context.send(context.client.status()).await?;
-        let responses = all_statuses(context, first).await.responses;
+        let (_, all) = all_statuses(context).await?;
+        let responses = all.responses;
         let mut missing = members(&responses);
         for response in responses.iter().filter(|response| response.header.revision >= revision) {
             missing.remove(&response.header.member_id);

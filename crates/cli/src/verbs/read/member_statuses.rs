@@ -1,87 +1,78 @@
 //! Requests the status of all members in parallel.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::time::Duration;
 
-use quorate_client::{ClusterResponse, Error, Status};
-use quorate_model::{MemberAddress, MemberId};
-use tokio::task::JoinSet;
+use quorate_client::{ClusterResponse, Error, StatusReport};
+use quorate_model::MemberAddress;
+use tokio::{task::JoinSet, time::Instant};
 
-use crate::{output::MemberStatuses, verbs::Context};
+use crate::{failure::Failure, output::MemberStatuses, verbs::Context};
 
 /// The timeout of each request. A member that is down delays the command by this time.
 const REQUEST_TIMEOUT_MAX: Duration = Duration::from_secs(1);
 
-/// Pending requests and received responses.
-struct StatusRequests<'a> {
-    context: &'a Context,
+type Report = ClusterResponse<StatusReport>;
+
+/// At most one request to each address.
+#[derive(Default)]
+struct StatusRequests {
     requested: Vec<MemberAddress>,
-    pending: JoinSet<Result<ClusterResponse<Status>, (MemberAddress, Error)>>,
-    responses: BTreeMap<MemberId, ClusterResponse<Status>>,
+    pending: JoinSet<(MemberAddress, Result<Report, Error>)>,
 }
 
-/// Returns the status of each member that responds, including `first`. The requests are sent to the endpoints of the
-/// command and to the client addresses of the members.
-pub(in crate::verbs) async fn all_statuses(context: &Context, first: ClusterResponse<Status>) -> MemberStatuses {
-    let mut requests = StatusRequests {
-        context,
-        requested: Vec::new(),
-        pending: JoinSet::new(),
-        responses: BTreeMap::new(),
-    };
-    requests.add(first);
-    let mut errors = Vec::new();
-    while !requests.is_complete()
-        && let Some(response) = requests.pending.join_next().await
-    {
-        match response {
-            Ok(Ok(response)) => requests.add(response),
-            Ok(Err(error)) => errors.push(error),
+/// Returns the status of the first endpoint that responds, and that of each member that responds. The requests are sent
+/// to the endpoints of the command and to the client addresses of the members.
+pub(in crate::verbs) async fn all_statuses(context: &Context) -> Result<(Report, MemberStatuses), Failure> {
+    // These requests begin at once, so that the command waits only once for a first endpoint that is silent.
+    let (mut requests, started) = (StatusRequests::default(), Instant::now());
+    requests.send(context, &context.endpoints);
+    let first = context.status_report().await?;
+    if started.elapsed() > 2 * REQUEST_TIMEOUT_MAX {
+        // Their results are outdated: the cluster may have started in the meantime.
+        requests = StatusRequests::default();
+        requests.send(context, &context.endpoints);
+    }
+    let mut all = MemberStatuses::default();
+    all.add(first.clone());
+    while !all.is_complete() {
+        let members = all.responses.iter().flat_map(|response| &response.value.members);
+        requests.send(context, members.map(|member| &member.client_address));
+        match requests.pending.join_next().await {
+            Some(Ok((_, Ok(report)))) if report.header.cluster_id == first.header.cluster_id => all.add(report),
+            Some(Ok((address, Ok(report)))) => {
+                let cause = format!("{address} belongs to cluster {}", report.header.cluster_id);
+                all.errors.push((address, cause));
+            }
+            Some(Ok((address, Err(error)))) => all.errors.push((address, cause(&error))),
             // Only a panic ends a task otherwise.
-            Err(_) => {}
+            Some(Err(_)) => {}
+            None => break,
         }
     }
-    let responses = requests.responses.into_values().collect();
-    MemberStatuses { responses, errors }
+    Ok((first, all))
+}
+
+/// The error of the last attempt, without the summary before it.
+fn cause(error: &Error) -> String {
+    if let Error::Unavailable { message, .. } | Error::Deadline { message } = error {
+        return message.clone();
+    }
+    error.to_string()
 }
 
 // === impl StatusRequests ===
 
-impl StatusRequests<'_> {
-    /// Stores a response. Sends requests to the members that it lists and to the endpoints, unless all have responded.
-    fn add(&mut self, response: ClusterResponse<Status>) {
-        let members = response
-            .value
-            .members
-            .iter()
-            .map(|member| member.client_address.clone());
-        let addresses: Vec<_> = members.chain(self.context.endpoints.iter().cloned()).collect();
-        let cluster_id = response.header.cluster_id;
-        self.responses.insert(response.header.member_id, response);
-        if self.is_complete() {
-            return;
-        }
+impl StatusRequests {
+    fn send<'a>(&mut self, context: &Context, addresses: impl IntoIterator<Item = &'a MemberAddress>) {
         for address in addresses {
-            if self.requested.contains(&address) {
+            if self.requested.contains(address) {
                 continue;
             }
             self.requested.push(address.clone());
-            let builder = self
-                .context
-                .builder
-                .clone()
-                .endpoints([address.clone()])
-                .discover(false);
-            let builder = builder.cluster_id(cluster_id);
-            let client = builder.deadline(self.context.timeout.min(REQUEST_TIMEOUT_MAX)).build();
-            let status = async { client?.status().await };
-            self.pending
-                .spawn(async { status.await.map_err(|error| (address, error)) });
+            let builder = context.builder.clone().endpoints([address.clone()]).discover(false);
+            let client = builder.deadline(context.timeout.min(REQUEST_TIMEOUT_MAX)).build();
+            let (address, report) = (address.clone(), async { client?.status_report().await });
+            self.pending.spawn(async { (address, report.await) });
         }
-    }
-
-    /// Whether every listed member has responded.
-    fn is_complete(&self) -> bool {
-        let mut members = self.responses.values().flat_map(|response| &response.value.members);
-        members.all(|member| self.responses.contains_key(&member.id))
     }
 }

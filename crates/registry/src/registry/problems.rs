@@ -1,0 +1,141 @@
+//! The problems that a member knows, and its verdict. The command line, the web interface and the metrics show them.
+
+use std::time::Duration;
+
+use quorate_consensus::{Problem, ProblemKind};
+use quorate_model::MemberId;
+
+use super::Shared;
+use crate::{ListenerSecurity, NodeStatus};
+
+/// A certificate that expires within this time is a problem. The alert rule has the same limit.
+const CERTIFICATE_TIME_MIN: Duration = Duration::from_secs(7 * 24 * 3_600);
+
+/// The state of the cluster, as one member sees it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Verdict {
+    /// The member knows no problem.
+    Healthy,
+    /// There are problems, and the cluster commits writes.
+    Degraded,
+    /// Writes through this member fail.
+    Unavailable,
+}
+
+// === impl Verdict ===
+
+impl Verdict {
+    pub(crate) fn of(problems: &[Problem]) -> Self {
+        let is_outage = |problem: &Problem| ProblemKind::OUTAGES.contains(&problem.kind);
+        if problems.iter().any(is_outage) {
+            Self::Unavailable
+        } else if problems.is_empty() {
+            Self::Healthy
+        } else {
+            Self::Degraded
+        }
+    }
+
+    /// The name in the API.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Healthy => "healthy",
+            Self::Degraded => "degraded",
+            Self::Unavailable => "unavailable",
+        }
+    }
+}
+
+// === impl Shared ===
+
+impl Shared {
+    /// The problems of links and disks, and those in the `status` of this member. The most severe is first.
+    pub(super) fn problems(&self, status: &NodeStatus) -> Vec<Problem> {
+        let mut problems = self.consensus.problems();
+        let id = self.consensus.identity().member_id;
+        let own = |kind, fault: &str, advice: &str| Problem {
+            kind,
+            member: Some(id),
+            message: format!("{} {fault}", member_name(status, id)),
+            advice: advice.to_owned(),
+        };
+        // An outage already explains it.
+        if !status.ready && Verdict::of(&problems) != Verdict::Unavailable {
+            let fault = "is not ready: it has not caught up with a leader";
+            let advice = "wait if it has just started; otherwise check its log and its link to the leader";
+            problems.push(own(ProblemKind::NotReady, fault, advice));
+        }
+        problems.extend(status.read_only.iter().map(|reason| Problem {
+            kind: ProblemKind::ReadOnly,
+            member: None,
+            message: format!("the cluster is read-only: {reason}"),
+            advice: "free space on that disk, or enlarge it".to_owned(),
+        }));
+        if status.audit.as_ref().is_some_and(|audit| audit.is_failing) {
+            let advice = "check the free space and the permissions of `audit_file`";
+            problems.push(own(ProblemKind::AuditFailing, "cannot write its audit file", advice));
+        }
+        for (callers, listener) in [("clients", &status.security.client), ("peers", &status.security.peer)] {
+            if let Some(expiry) = close_expiry(listener) {
+                let fault = format!("has a certificate for {callers} that {expiry}");
+                let advice = "replace the files of the certificate; the member loads them without a restart";
+                problems.push(own(ProblemKind::CertificateExpires, &fault, advice));
+            }
+            if let Some(cause) = &listener.problem {
+                let fault = format!("does not use its changed certificate for {callers}: {cause}");
+                let advice = "correct the files before the previous certificate expires";
+                problems.push(own(ProblemKind::CertificateNotLoaded, &fault, advice));
+            }
+        }
+        problems.sort_by_key(|problem| (problem.kind, problem.member));
+        problems
+    }
+}
+
+/// A member as the subject of a message.
+fn member_name(status: &NodeStatus, id: MemberId) -> String {
+    let member = status.members.iter().find(|member| member.id == id);
+    let name = member.and_then(|member| member.info.name.as_ref());
+    name.map_or_else(|| format!("member {id}"), ToString::to_string)
+}
+
+/// Describes the expiry of a certificate, if it is a problem.
+fn close_expiry(listener: &ListenerSecurity) -> Option<String> {
+    let left = listener.certificate_expires_in?;
+    (left < CERTIFICATE_TIME_MIN).then(|| match left.as_secs().div_ceil(3_600) {
+        0 => "has expired".to_owned(),
+        hours => format!("expires within {hours} h"),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn verdict_follows_the_worst_problem() {
+        let problems = [ProblemKind::SlowDisk, ProblemKind::CommitStalled].map(|kind| Problem {
+            kind,
+            member: None,
+            message: String::new(),
+            advice: String::new(),
+        });
+        assert_eq!(Verdict::of(&[]), Verdict::Healthy);
+        assert_eq!(Verdict::of(&problems[..1]), Verdict::Degraded);
+        assert_eq!(Verdict::of(&problems), Verdict::Unavailable);
+    }
+
+    #[test]
+    fn certificate_is_a_problem_in_its_last_week() {
+        let expiry = |certificate_expires_in| {
+            close_expiry(&ListenerSecurity {
+                certificate_expires_in,
+                ..ListenerSecurity::default()
+            })
+        };
+        assert_eq!(expiry(None), None);
+        assert_eq!(expiry(Some(CERTIFICATE_TIME_MIN)), None);
+        assert_eq!(expiry(Some(Duration::from_secs(5))).unwrap(), "expires within 1 h");
+        assert_eq!(expiry(Some(Duration::ZERO)).unwrap(), "has expired");
+    }
+}
