@@ -271,6 +271,8 @@ impl RpcClient {
                 };
                 let attempt = async {
                     if kind == RequestKind::Write {
+                        // The size matters only while another member could take the write.
+                        let len = if members_left > 1 { len } else { 0 };
                         member
                             .ensure_responsive(len, retry.shared_timeout(members_left))
                             .await?;
