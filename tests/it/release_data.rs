@@ -1,6 +1,7 @@
 //! Data directories and saved snapshots of each release open completely: all responses are the same as then.
 //!
-//! The data of version 0.1.0 is in `tests/release-0`. `QUORATE_RELEASE_ONE_DATA` names the directory with that of 0.2.0.
+//! The data of version 0.1.0 is in `tests/release-0`. `QUORATE_RELEASE_ONE_DATA` and `QUORATE_RELEASE_TWO_DATA` name
+//! the directories with that of 0.2.0 and 0.3.0.
 
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
@@ -12,7 +13,9 @@ use std::{
     process::Command,
 };
 
-use quorate_tests::{Finished, MemberAddresses, Process, READY_WITHIN, ensure, eventually, run, run_with, skip};
+use quorate_tests::{
+    Finished, MemberAddresses, Process, READY_WITHIN, ensure, eventually, run, run_program, run_with, skip,
+};
 use serde_json::{Map, Value};
 use tempfile::TempDir;
 
@@ -24,7 +27,7 @@ const ENGINES: [&str; 2] = ["sled", "segments"];
 const ARCHIVES: [&str; 2] = ["data-stopped.tar.gz", "data-killed.tar.gz"];
 
 /// Fields that change over time, or that depend on the responding member.
-const CHANGING_FIELDS: [&str; 9] = [
+const CHANGING_FIELDS: [&str; 11] = [
     "header",
     "renewedAgoMs",
     "remainingMs",
@@ -34,6 +37,8 @@ const CHANGING_FIELDS: [&str; 9] = [
     "CreateIndex",
     "ModifyIndex",
     "ContentHash",
+    "lastRenewalTimestamp",
+    "lastUpdatedTimestamp",
 ];
 
 /// The secret in the `admin_token_file` of the server.
@@ -45,8 +50,9 @@ struct Opened {
     source: PathBuf,
     client: SocketAddr,
     consul: SocketAddr,
+    eureka: SocketAddr,
     process: Process,
-    _files: TempDir,
+    files: TempDir,
 }
 
 #[tokio::test]
@@ -78,24 +84,46 @@ async fn data_of_release_zero_opens_completely() {
 
 #[tokio::test]
 async fn data_of_release_one_opens_completely() {
-    let Some(data) = env::var_os("QUORATE_RELEASE_ONE_DATA") else {
-        return skip("QUORATE_RELEASE_ONE_DATA does not name the data of version 0.2.0");
+    open_all("QUORATE_RELEASE_ONE_DATA", 33, &[]).await;
+}
+
+#[tokio::test]
+async fn data_of_release_two_opens_completely() {
+    // The stored minimum allows one drain.
+    let drains = [("drain governed-1 --id=g0", 0), ("drain governed-1 --id=g1", 7)];
+    open_all("QUORATE_RELEASE_TWO_DATA", 52, &drains).await;
+}
+
+/// Opens each file in the directory that `variable` names, compares `count` responses, and checks the exit codes of
+/// `commands`.
+async fn open_all(variable: &str, count: usize, commands: &[(&str, i32)]) {
+    let Some(data) = env::var_os(variable) else {
+        return skip(&format!("{variable} does not name the data of the release"));
     };
     for engine in ENGINES {
         let data = Path::new(&data).join(engine);
         let stored = read_json(&data.join("answers.json"));
         let answers = stored["answers"].as_object().unwrap();
-        assert_eq!(answers.len(), 33);
+        assert_eq!(answers.len(), count);
         let parts = stored["tokenParts"].as_array().unwrap().iter();
         let token = parts.filter_map(Value::as_str).collect::<Vec<_>>().join("_");
 
         for file in ARCHIVES.into_iter().chain(["state.snap"]) {
             let opened = Opened::start(data.join(file), engine).await;
-            opened.compare(answers).await;
+            let mut answers = answers.clone();
+            // A restore ends all locks, and their leases.
+            if file == "state.snap" && answers.contains_key("locks: keys") {
+                answers.retain(|name, _| !name.starts_with("locks") && name != "leases");
+            }
+            opened.compare(&answers).await;
             // Access is still enforced, and the stored token has its role.
             opened.register("shop", Some(&token)).await.exited_with(0);
             opened.register("other", Some(&token)).await.exited_with(1);
             opened.register("shop", None).await.exited_with(1);
+            for (line, code) in commands {
+                let command: Vec<_> = line.split(' ').collect();
+                opened.run(&command, Some(ADMIN)).await.exited_with(*code);
+            }
         }
     }
 }
@@ -109,8 +137,8 @@ impl Opened {
         let data = files.path().join("data");
         let data_dir = format!("--data-dir={}", data.display());
         // In the Consul API, the services of a member's host belong to its address, which was this one.
-        let free = [(); 3].map(|()| TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap());
-        let [client, peer, consul] = free.map(|listener| listener.local_addr().unwrap());
+        let free = [(); 4].map(|()| TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap());
+        let [client, peer, consul, eureka] = free.map(|listener| listener.local_addr().unwrap());
         if source.ends_with("state.snap") {
             let arguments = [
                 "snapshot".to_owned(),
@@ -129,7 +157,10 @@ impl Opened {
         fs::write(&admin, ADMIN).unwrap();
         fs::set_permissions(&admin, fs::Permissions::from_mode(0o600)).unwrap();
         let configuration = files.path().join("quorate.toml");
-        let text = format!("admin_token_file = '{}'\nlisten_consul = '{consul}'", admin.display());
+        let text = format!(
+            "admin_token_file = '{}'\nlisten_consul = '{consul}'\nlisten_eureka = '{eureka}'",
+            admin.display()
+        );
         fs::write(&configuration, text).unwrap();
         let mut arguments = vec![
             "server".to_owned(),
@@ -141,8 +172,9 @@ impl Opened {
             source,
             client,
             consul,
+            eureka,
             process: Process::start(files.path(), "server", arguments),
-            _files: files,
+            files,
         };
         eventually(READY_WITHIN, "the server is ready", async || {
             let finished = opened.run(&["status", "--ready"], Some(ADMIN)).await;
@@ -165,10 +197,20 @@ impl Opened {
 
     async fn answer(&self, name: &str) -> Value {
         let command: &[&str] = match name.split(' ').collect::<Vec<_>>()[..] {
-            ["consul", path] => {
-                let api = HttpApi::at(self.consul).with("x-consul-token", ADMIN);
-                return api.get(&format!("/v1/{path}")).await.ok();
+            ["consul", "kv"] => return self.consul("kv/app/flagged").await,
+            ["consul", path] => return self.consul(path).await,
+            ["locks:", "sessions"] => return self.consul("session/list").await,
+            ["locks:", "keys"] => return self.consul("kv/locks/?recurse").await,
+            ["eureka"] => {
+                let api = HttpApi::at(self.eureka).with("accept", "application/json");
+                return api.with_token(ADMIN).get("/eureka/apps/ORDERS").await.ok();
             }
+            ["long", "value"] => return self.hash_of("app/long").await,
+            ["history", ..] => &["key", "history", name.trim_start_matches("history ")],
+            ["keys"] => &["key", "list", "app/"],
+            ["keys", "of", namespace] => &["key", "list", "--namespace", namespace],
+            ["settings", "1"] => &["service", "show", "governed-1"],
+            ["settings", "2"] => &["service", "show", "governed-2"],
             [kind @ ("guards" | "leases" | "roles" | "tokens")] => &[kind.trim_end_matches('s'), "list"],
             [namespace, "services"] => &["services", "--namespace", namespace],
             [namespace, "overrides"] => &["override", "list", "--namespace", namespace],
@@ -177,6 +219,22 @@ impl Opened {
             _ => panic!("no request is known for {name}"),
         };
         serde_json::from_str(&self.run(command, Some(ADMIN)).await.exited_with(0).stdout).unwrap()
+    }
+
+    async fn consul(&self, path: &str) -> Value {
+        let api = HttpApi::at(self.consul).with("x-consul-token", ADMIN);
+        api.get(&format!("/v1/{path}")).await.ok()
+    }
+
+    /// The SHA-256 of the value of a key.
+    async fn hash_of(&self, key: &str) -> Value {
+        let (api, file) = (
+            HttpApi::at(self.client).with_token(ADMIN),
+            self.files.path().join("value"),
+        );
+        fs::write(&file, api.get(&format!("/v1/keys/{key}?raw")).await.body).unwrap();
+        let output = run_program("sha256sum", &[file.to_str().unwrap()]).await.exited_with(0);
+        output.stdout.split(' ').next().into()
     }
 
     async fn register(&self, service: &str, token: Option<&str>) -> Finished {

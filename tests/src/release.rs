@@ -30,9 +30,14 @@ impl Release {
         Self::find("0.2.0", FeatureLevel::new(2), "QUORATE_RELEASE_ONE")
     }
 
+    /// Version 0.3.0. Reports a skipped test unless `QUORATE_RELEASE_TWO` names its binary.
+    pub fn two() -> Option<Self> {
+        Self::find("0.3.0", FeatureLevel::new(3), "QUORATE_RELEASE_TWO")
+    }
+
     /// All releases whose binaries are available, oldest first.
     pub fn all() -> Vec<Self> {
-        [Self::zero(), Self::one()].into_iter().flatten().collect()
+        [Self::zero(), Self::one(), Self::two()].into_iter().flatten().collect()
     }
 
     /// An environment that starts this binary.

@@ -98,7 +98,7 @@ async fn stopped_member_is_named_as_silent_and_its_callers_return_with_it() {
 #[tokio::test]
 #[ignore = "long: clusters"]
 async fn member_of_a_release_is_named_as_too_old() {
-    for release in Release::all() {
+    for release in [Release::zero(), Release::one()].into_iter().flatten() {
         let mut cluster = Cluster::empty();
         let (environment, addresses) = (release.environment(), cluster.addresses(1));
         let old = cluster.add_with(environment, addresses, &["--bootstrap".to_owned()]);

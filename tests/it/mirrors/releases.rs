@@ -75,6 +75,10 @@ impl OldClient {
         self.release.level == FeatureLevel::ZERO
     }
 
+    fn knows_mirrors(&self) -> bool {
+        self.release.level >= FeatureLevel::MIRRORS
+    }
+
     /// Runs a command with a table and with JSON as its output, and returns the JSON.
     async fn run(&self, command: &[&str]) -> Value {
         let (binary, mut output) = (self.release.binary.to_str().unwrap(), String::new());
@@ -115,11 +119,12 @@ impl OldClient {
         for entry in explained {
             let (id, state) = state(&entry["instance"]);
             assert_eq!(entry["included"], available.contains_key(&id), "{entry}");
-            // The release does not know the rule `standby`, so only the text names it.
+            // Version 0.2.0 does not know the rule `standby`, so only the text names it.
             let names_origin = entry["explanation"].as_str().unwrap().contains("copy from east");
             assert_eq!(names_origin, id.starts_with("east."), "{entry}");
             if state.starts_with("disabled") {
-                assert_eq!(entry["rule"], "override", "{entry}");
+                let rule = if self.knows_mirrors() { "standby" } else { "override" };
+                assert_eq!(entry["rule"], rule, "{entry}");
             }
         }
     }
@@ -158,18 +163,20 @@ async fn releases_read_idle_active_and_suspect_copies() {
     for client in clients.iter().filter(|client| !client.is_first_release()) {
         let response = client.run(&["role", "list"]).await;
         let role = list(&response["roles"]).iter().find(|role| role["name"] == "from-east");
-        assert_eq!(list(&role.unwrap()["rules"]), ["read default/*"]);
+        let rules = ["read default/*", "mirror east default/*"];
+        let known = if client.knows_mirrors() { 2 } else { 1 };
+        assert_eq!(list(&role.unwrap()["rules"]), &rules[..known]);
     }
 }
 
 #[tokio::test]
 #[ignore = "long: mirrors"]
 async fn releases_are_sources_of_mirrors() {
-    let Some(wan) = Wan::make(3) else { return };
+    let Some(wan) = Wan::make(4) else { return };
     let target = wan.site("west", 1).await;
     let (mut sources, mut mirrors, mut expected) = (Vec::new(), Vec::new(), ids(["own"]));
     register(&target, "own", 80).await;
-    for (name, release) in ["zero", "one"].into_iter().zip(Release::all()) {
+    for (name, release) in ["zero", "one", "two"].into_iter().zip(Release::all()) {
         let source = wan.site_of(name, &release).await;
         register(&source, "early", 81).await;
         mirrors.push(target.mirror_from(&source, &[]).await);
