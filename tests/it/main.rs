@@ -31,6 +31,7 @@ mod exactly_once;
 mod examples;
 mod failover;
 mod faults;
+mod first_endpoint;
 mod flips;
 mod full_disk;
 mod gateway;

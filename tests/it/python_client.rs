@@ -30,7 +30,7 @@ def print(*words):
 ";
 
 /// Starts Python in the directory of the client. Returns `None` and reports a skipped test if it is not installed.
-fn python(arguments: &[&str], environment: &[(&str, String)]) -> Option<Child> {
+pub(crate) fn python(arguments: &[&str], environment: &[(&str, String)]) -> Option<Child> {
     let started = Command::new("python3")
         .args(arguments)
         .envs(environment.iter().map(|(name, value)| (name, value)))
