@@ -347,13 +347,19 @@ impl Consensus {
         let metrics = self.metrics();
         let metrics = metrics.borrow_watched();
         let ids = metrics.membership_config.membership().nodes().map(|(id, _)| *id);
+        let members = ids.filter_map(|id| member_in(&metrics, id)).map(|mut member| {
+            // A member with a hanging disk responds to heartbeats, but no quorum can count on it.
+            let hang = || self.health.report_of(member.id)?.disk_hang();
+            member.last_heard = member.last_heard.map(|silence| silence.max(hang().unwrap_or_default()));
+            member
+        });
         Status {
             role: Role::from(metrics.state),
             term: Term::new(metrics.current_term),
             leader: member_id(metrics.current_leader),
             last_log: LogIndex::new(metrics.last_log_index.unwrap_or(0)),
             applied: self.view().applied(),
-            members: ids.filter_map(|id| member_in(&metrics, id)).collect(),
+            members: members.collect(),
         }
     }
 

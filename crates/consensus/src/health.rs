@@ -214,10 +214,8 @@ impl Health {
         }
     }
 
-    /// Returns the time that the disk of a peer needs for a sync; zero without a report.
-    pub(crate) fn sync_of(&self, peer: MemberId) -> Duration {
-        let report = self.lock().peers.get(&peer).and_then(|peer| self.newest(peer));
-        report.as_ref().map_or(Duration::ZERO, Report::sync)
+    pub(crate) fn report_of(&self, peer: MemberId) -> Option<Report> {
+        self.newest(self.lock().peers.get(&peer)?)
     }
 
     pub(crate) fn topology(&self, voters: VoterSets) -> Topology {

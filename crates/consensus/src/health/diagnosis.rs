@@ -93,8 +93,8 @@ impl Diagnosis<'_> {
 
     fn slow_disk(&self, id: MemberId, report: &Report) -> Option<Problem> {
         let name = self.name(id);
-        let message = if report.disk_wait >= (2 * SLOW_SYNC).max(3 * report.last_sync) {
-            let seconds = report.disk_wait.as_secs();
+        let message = if let Some(hang) = report.disk_hang() {
+            let seconds = hang.as_secs();
             format!("the disk of {name} has completed no sync for {seconds} s")
         } else if report.last_sync >= SLOW_SYNC {
             format!(

@@ -65,6 +65,12 @@ impl Report {
     pub(crate) fn sync(&self) -> Duration {
         self.last_sync.max(self.disk_wait)
     }
+
+    /// For how long the disk has been hanging: its wait, unless its last sync explains the wait.
+    pub(crate) fn disk_hang(&self) -> Option<Duration> {
+        let limit = (2 * SLOW_SYNC).max(self.last_sync * SYNCS_PER_WRITE_MAX);
+        (self.disk_wait >= limit).then_some(self.disk_wait)
+    }
 }
 
 // === impl Topology ===

@@ -520,7 +520,8 @@ impl AppendResponses<'_> {
     /// otherwise.
     async fn next(&mut self) -> Result<Option<StreamAppendResult<TypeConfig>>, RPCError<TypeConfig>> {
         let mut waited = Duration::ZERO;
-        let sync = || member_id(Some(self.peer.target)).map_or(Duration::ZERO, |id| self.peer.health.sync_of(id));
+        let report = || self.peer.health.report_of(member_id(Some(self.peer.target))?);
+        let sync = || report().map_or(Duration::ZERO, |report| report.sync());
         loop {
             let response = match timeout(REPLICATION_STALL_LIMIT, self.responses.message()).await {
                 Ok(result) => result.map_err(|status| unreachable(&status))?,

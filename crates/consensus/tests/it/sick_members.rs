@@ -105,6 +105,16 @@ async fn slow_disks_delay_writes_but_no_reads_and_cause_no_election() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn follower_with_a_hanging_disk_does_not_count_as_responsive() {
+    let cluster = start(3).await;
+    cluster.nodes[&2].disk.set_sync_time(DEADLINE);
+    write_for(&cluster, 1, 2 * SECOND).await;
+    let (leader, members) = (cluster.node(1), cluster.node(1).status().members);
+    assert!(!leader.is_responsive(&members[1]) && leader.is_responsive(&members[2]));
+    assert_eq!(problems(&cluster, 3), [(ProblemKind::SlowDisk, Some(2))]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn voters_with_slow_disks_elect_a_leader_within_ten_syncs() {
     for (size, slow, sync) in [(3, 2..=2, 1), (3, 3..=3, 1), (3, 2..=3, 3), (5, 2..=5, 2)] {
         let mut cluster = start(size).await;
