@@ -91,16 +91,8 @@ impl Consensus {
             let is_accepted = timer.is_unchanged(topology.fitness(own)) && is_chosen;
             let successor = choose_successor(&topology, own, is_current);
             let successor = successor.filter(|successor| !is_accepted || successor.reason == Reason::CommitStalled);
-            let note = |count| {
-                self.health.note_hand_over(
-                    HandOver {
-                        term,
-                        chosen: None,
-                        count,
-                    },
-                    now,
-                )
-            };
+            let chosen = None;
+            let note = |count| self.health.note_hand_over(HandOver { term, chosen, count }, now);
             match timer.decide(successor, last, now) {
                 Decision::Stay => {}
                 Decision::ResetPause => note(0),

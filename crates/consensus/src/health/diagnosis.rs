@@ -117,8 +117,8 @@ impl Diagnosis<'_> {
         let mut faulty: BTreeSet<Direction> = all.filter(is_faulty).collect();
         let mut problems = Vec::new();
         loop {
-            let faults = running.iter().map(|id| LinkFault::of(*id, running, &faulty));
-            let worst = faults
+            let suspects = running.iter().map(|id| LinkFault::of(*id, running, &faulty));
+            let worst = suspects
                 .rev()
                 .max_by_key(|fault| (fault.peers.len(), fault.callers.len()));
             let Some(fault) = worst.filter(|fault| !fault.peers.is_empty()) else {
