@@ -131,8 +131,8 @@ pub struct Consensus {
     disk_reports: Arc<DiskReports>,
     leader_contact: Arc<LeaderContact>,
     health: Arc<Health>,
-    /// The last leadership of this member whose transfer was requested.
-    transfers: watch::Sender<Option<Vote>>,
+    /// The last leadership of this member whose transfer was requested, and the target.
+    transfers: watch::Sender<Option<(Vote, MemberId)>>,
     hub: Hub,
     /// Permits for the bytes of proposed commands, held until a command is applied or its proposer gives up.
     proposed_bytes: Arc<Semaphore>,

@@ -37,9 +37,8 @@ use crate::{handle::VoterSets, timing::Timing};
 /// The interval at which this member observes itself and draws conclusions.
 pub(crate) const TICK: Duration = Duration::from_millis(100);
 
-/// A tick that is late by more than this time shows that the process is busy or was paused. Each pause that could pass
-/// for a lost packet delays a tick by as much.
-const LAG_MAX: Duration = Duration::from_millis(50);
+/// The number of ticks whose delays show how busy the process is.
+const LAGS_KEPT: usize = 20;
 
 /// The reports in one message, besides that of the sender. With them, a short test still fits into one packet.
 const RELAYED_REPORTS_MAX: usize = 8;
@@ -73,7 +72,8 @@ struct Observations {
     peers: BTreeMap<MemberId, Peer>,
     hand_over: Option<(HandOver, Instant)>,
     ticked_at: Option<Instant>,
-    lagged_at: Option<Instant>,
+    /// The delays of the last ticks.
+    lags: [Duration; LAGS_KEPT],
 }
 
 #[derive(Debug, Default)]
@@ -93,8 +93,8 @@ pub(crate) struct Gossip {
     pub(crate) reports: BTreeMap<MemberId, Report>,
     /// The last hand-over, and its age.
     pub(crate) hand_over: Option<(HandOver, Duration)>,
-    /// Whether the process of the sender was busy or paused a moment ago.
-    pub(crate) has_lagged: bool,
+    /// The longest recent delay of a tick of the sender.
+    pub(crate) lag: Duration,
 }
 
 // === impl Health ===
@@ -124,13 +124,14 @@ impl Health {
     /// Records the report of this member. Called once in each [`TICK`].
     pub(crate) fn tick(&self, own: Report) {
         let mut observations = self.lock();
-        observations.lagged_at = observations.last_lag();
+        observations.lags.rotate_right(1);
+        observations.lags[0] = observations.current_lag();
         (observations.own, observations.ticked_at) = (own, Some(Instant::now()));
     }
 
-    /// Whether this process was busy or paused after `time`.
-    pub(crate) fn has_lagged_since(&self, time: Instant) -> bool {
-        self.lock().last_lag() > Some(time)
+    /// The longest recent delay of a tick.
+    pub(crate) fn lag(&self) -> Duration {
+        self.lock().lag()
     }
 
     /// Reads or changes the history of the link to a member.
@@ -185,7 +186,7 @@ impl Health {
         Gossip {
             reports: relayed.chain([(self.own, observations.own_report())]).collect(),
             hand_over: observations.hand_over.map(|(last, at)| (last, at.elapsed())),
-            has_lagged: observations.last_lag().is_some_and(|at| at.elapsed() < TICK),
+            lag: observations.lag(),
         }
     }
 
@@ -262,9 +263,13 @@ impl Observations {
         }
     }
 
-    fn last_lag(&self) -> Option<Instant> {
-        let is_late = self.ticked_at.is_some_and(|at| at.elapsed() > TICK + LAG_MAX);
-        is_late.then(Instant::now).or(self.lagged_at)
+    fn lag(&self) -> Duration {
+        self.lags.iter().copied().fold(self.current_lag(), Duration::max)
+    }
+
+    fn current_lag(&self) -> Duration {
+        self.ticked_at
+            .map_or(Duration::ZERO, |at| at.elapsed().saturating_sub(TICK))
     }
 }
 

@@ -3,8 +3,6 @@
 //! A campaign aborts the election before it. So a voter waits for the slow disks that an election needs, and longer
 //! after each failed election. A sick voter also abstains for a while: it lets better voters campaign first.
 
-use std::time::Duration;
-
 use tokio::time::Instant;
 
 use super::Consensus;
@@ -25,6 +23,8 @@ pub(super) struct Campaigns {
     led_term: Option<u64>,
     /// When another member was last known to have a leader.
     led_at: Instant,
+    /// When the next step of an election would have been reported, after the last sync of a slow disk.
+    disks_idle_from: Instant,
 }
 
 // === impl Campaigns ===
@@ -35,6 +35,7 @@ impl Campaigns {
             vote: (None, Instant::now()),
             led_term: None,
             led_at: Instant::now(),
+            disks_idle_from: Instant::now(),
         }
     }
 
@@ -59,9 +60,10 @@ impl Campaigns {
             .saturating_sub(*self.led_term.get_or_insert(term))
             .saturating_sub(1);
         let backoff = timing.election_min * ((1 << failed.min(FAILED_ELECTIONS_MAX)) - 1);
-        let delay: Duration = backoff + topology.fitness(consensus.identity.member_id).disk_allowance();
-        let heard_at = consensus.leader_contact.last_message_at().unwrap_or(self.vote.1);
-        let has_waited = now - heard_at.max(self.vote.1) >= delay;
+        if topology.are_disks_busy(consensus.identity.member_id) {
+            self.disks_idle_from = now + timing.election_max;
+        }
+        let has_waited = now >= self.disks_idle_from.max(self.vote.1) + backoff;
         consensus.raft.runtime_config().elect(has_waited && !abstains);
     }
 }

@@ -41,14 +41,22 @@ impl Consensus {
 
     /// Never returns: the end of the leadership cancels it.
     async fn lead_term(&self, vote: Vote) {
+        let mut transfers = self.transfers.subscribe();
+        let requested = async {
+            let transfer = transfers.wait_for(|transfer| transfer.is_some_and(|(from, _)| from == vote));
+            transfer.await.ok()?.map(|(_, to)| to)
+        };
         let transfer_has_failed = async {
-            let mut transfers = self.transfers.subscribe();
+            let to = tokio::select! {
+                biased;
+                Some(to) = requested => to,
+                to = self.wait_for_successor(vote.leader_id.term) => to,
+            };
             tokio::select! {
                 biased;
-                _started = transfers.wait_for(|from| *from == Some(vote)) => {}
-                () = self.hand_over_when_due(vote.leader_id.term) => {}
+                () = self.wait_for_election(self.timing.election_min) => {}
+                () = self.repeat_transfer(to) => {}
             }
-            self.wait_for_election(self.timing.election_min).await;
         };
         tokio::select! {
             biased;
@@ -64,15 +72,28 @@ impl Consensus {
         std::future::pending::<()>().await;
     }
 
-    async fn wait_for_election(&self, time: Duration) {
-        let started = Instant::now();
-        while started.elapsed() < time + self.topology().fitness(self.identity.member_id).disk_allowance() {
-            sleep(TICK).await;
+    /// A target with a slow disk rejects the transfer until it has synced the last entry. Never returns.
+    async fn repeat_transfer(&self, to: MemberId) {
+        loop {
+            // If raft has stopped, other tasks report it.
+            let _stopped = self.raft.trigger().transfer_leader(to.get()).await;
+            sleep(self.timing.election_min).await;
         }
     }
 
-    /// Starts a transfer when another voter has been clearly better for long enough.
-    async fn hand_over_when_due(&self, term: u64) {
+    /// Waits for `time`, and for the slow disks that an election needs.
+    async fn wait_for_election(&self, time: Duration) {
+        let mut until = Instant::now() + time;
+        while Instant::now() < until {
+            sleep(TICK).await;
+            if self.topology().are_disks_busy(self.identity.member_id) {
+                until = Instant::now() + time.max(self.timing.election_max);
+            }
+        }
+    }
+
+    /// Waits until another voter has been clearly better for long enough.
+    async fn wait_for_successor(&self, term: u64) -> MemberId {
         let own = self.identity.member_id;
         let mut timer = HandOverTimer::new(self.topology().fitness(own), Instant::now());
         let committed = || self.metrics().borrow_watched().local_committed.map(|last| last.index);
@@ -100,9 +121,7 @@ impl Consensus {
                     note(last.map_or(1, |(last, _)| last.count.saturating_add(1)));
                     let (to, label) = (successor.id, self.label(successor.id));
                     tracing::warn!(%to, name = label.name(), "handing over leadership: {}", successor.reason);
-                    // If raft has stopped, other tasks report it.
-                    let _stopped = self.raft.trigger().transfer_leader(to.get()).await;
-                    return;
+                    return to;
                 }
             }
         }

@@ -95,10 +95,11 @@ impl Consensus {
         let (mut disk, mut commit, mut campaigns) = (DiskMonitor::default(), Stopwatch::default(), Campaigns::new());
         let own = self.identity.member_id;
         loop {
+            let leader = self.active_leader();
             self.health.tick(Report {
-                leader: self.active_leader(),
+                leader,
                 commit_wait: commit.tick(self.first_uncommitted()),
-                ..disk.tick(&self.log)
+                ..disk.tick(&self.log, leader.is_some())
             });
             let topology = self.topology();
             self.health.isolated.set(topology.is_isolated(own, self.leader()));
@@ -195,13 +196,13 @@ impl Stopwatch {
 // === impl DiskMonitor ===
 
 impl DiskMonitor {
-    /// Returns the part of a report that concerns the disk.
-    fn tick(&mut self, log: &Log) -> Report {
+    /// Returns the part of a report that concerns the disk. Without a leader, a test would delay the election.
+    fn tick(&mut self, log: &Log, has_leader: bool) -> Report {
         let progress = log.progress();
         let idle_for = self.idle.tick((!progress.busy).then_some(progress.finished));
         if progress.last_sync < FAST_SYNC {
             self.test_pause = Duration::ZERO;
-        } else if idle_for >= DISK_TEST_AFTER.max(self.test_pause) {
+        } else if has_leader && idle_for >= DISK_TEST_AFTER.max(self.test_pause) {
             self.test_pause = progress.last_sync * SYNCS_PER_WRITE_MAX;
             log.test_sync();
         }

@@ -30,7 +30,7 @@ impl Consensus {
         tracing::info!(%to, name = label.name(), "transferring leadership");
         let vote = self.raft.server_metrics().borrow_watched().vote;
         self.raft().trigger().transfer_leader(to.get()).await.ok()?;
-        self.transfers.send_replace(Some(vote));
+        self.transfers.send_replace(Some((vote, to)));
         let handed_over = self
             .wait_server_metrics(|metrics| metrics.state != ServerState::Leader && metrics.current_leader.is_some());
         if timeout(time_left, handed_over).await.is_err() {

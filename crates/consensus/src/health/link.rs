@@ -11,6 +11,9 @@ const TESTS_KEPT: usize = 40;
 /// 200 ms or more.
 const LATE_AFTER: Duration = Duration::from_millis(150);
 
+/// A test passes through several tasks of each process, and may wait for each of them as long as a timer does.
+const LAGS_PER_ROUND_TRIP: u32 = 5;
+
 /// From this number of late responses on, a link is unsteady. A lossy link stays lossy until it has fewer.
 const UNSTEADY_FROM: usize = 2;
 
@@ -81,20 +84,21 @@ impl LinkHistory {
 
     /// Whether each of the last round trips has taken at least `time`.
     pub(crate) fn is_slower_than(&self, time: Duration) -> bool {
-        self.round_trips.iter().rev().take(SLOW_TESTS).all(|last| *last >= time)
+        let last = self.round_trips.iter().rev().take(SLOW_TESTS);
+        last.filter(|last| **last >= time).count() == SLOW_TESTS
     }
 
-    /// Records the response to a short test. The round trip is absent if a busy process has prolonged it.
-    pub(crate) fn note_response(&mut self, round_trip: Option<Duration>) {
+    /// Records the response to a short test. `lag` is the sum of the recent delays of timers in both processes.
+    pub(crate) fn note_response(&mut self, round_trip: Duration, lag: Duration) {
         // An outage says nothing about loss, and a new connection takes several round trips.
         let was_down = std::mem::take(&mut self.is_down);
         let has_failed = self.failing_since.take().is_some();
         let is_first = self.working_since.is_none();
         self.working_since.get_or_insert_with(Instant::now);
-        match round_trip {
-            _ if has_failed && (!was_down || self.loss > LinkState::Good) => self.push(Duration::MAX),
-            Some(round_trip) if !is_first => self.push(round_trip),
-            Some(_) | None => {}
+        if has_failed && (!was_down || self.loss > LinkState::Good) && lag < LATE_AFTER {
+            self.push(Duration::MAX);
+        } else if !is_first && (round_trip < LATE_AFTER || round_trip > lag * LAGS_PER_ROUND_TRIP) {
+            self.push(round_trip);
         }
     }
 
@@ -148,7 +152,7 @@ mod tests {
 
     fn respond(link: &mut LinkHistory, round_trips_ms: &[u64]) -> LinkState {
         for ms in round_trips_ms {
-            link.note_response(Some(Duration::from_millis(*ms)));
+            link.note_response(Duration::from_millis(*ms), Duration::ZERO);
         }
         link.state()
     }
@@ -169,6 +173,15 @@ mod tests {
         assert_eq!(respond(&mut link, &[205]), LinkState::Lossy);
         assert_eq!(respond(&mut link, &[1; TESTS_KEPT - 2]), LinkState::Lossy);
         assert_eq!(respond(&mut link, &[1]), LinkState::Good);
+    }
+
+    #[test]
+    fn late_responses_of_a_busy_process_are_no_loss() {
+        let mut link = LinkHistory::default();
+        for ms in [5, 205].repeat(20) {
+            link.note_response(Duration::from_millis(ms), Duration::from_millis(45));
+        }
+        assert_eq!(link.state(), LinkState::Good);
     }
 
     #[tokio::test(start_paused = true)]

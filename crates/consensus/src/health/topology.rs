@@ -19,9 +19,6 @@ pub(crate) const SYNCS_PER_WRITE_MAX: u32 = 4;
 /// A commit is stalled after this time beyond what the disks need: several retransmissions of TCP.
 const COMMIT_STALLED_AFTER: Duration = Duration::from_secs(3);
 
-/// The longest time that is allowed for disks. The watchdog of the log ends a member that needs more.
-const DISK_ALLOWANCE_MAX: Duration = quorate_storage::STALL_MAX;
-
 /// The observations of one member.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Report {
@@ -120,7 +117,20 @@ impl Topology {
     /// Whether `leader` has committed nothing for longer than the disks explain.
     pub(crate) fn is_stalled(&self, leader: MemberId) -> bool {
         let wait = self.reports.get(&leader).map(|report| report.commit_wait);
-        wait >= Some(COMMIT_STALLED_AFTER + self.fitness(leader).disk_allowance())
+        wait >= Some(COMMIT_STALLED_AFTER + self.write_time(leader))
+    }
+
+    /// Whether an election of `member` may be waiting for a disk. Disks that no majority needs do not count.
+    pub(crate) fn are_disks_busy(&self, member: MemberId) -> bool {
+        let (voters, write_time) = (self.voters.voters(), self.write_time(member));
+        let mut reports = voters.iter().filter_map(|id| self.reports.get(id));
+        reports.any(|report| !report.disk_wait.is_zero() && report.sync() <= write_time)
+    }
+
+    /// The time that the disks of a majority may need for an entry or a vote. Zero if they are fast.
+    fn write_time(&self, member: MemberId) -> Duration {
+        let sync = self.fitness(member).quorum_sync.filter(|sync| *sync >= FAST_SYNC);
+        sync.unwrap_or_default() * SYNCS_PER_WRITE_MAX
     }
 
     /// Whether requests of `member` cannot reach a leader, and an election would not change that.
@@ -142,15 +152,5 @@ impl Topology {
                 && !self.link(member, id).works()
         };
         !self.voters.is_majority(reaches) || self.rivals(member).any(leads_without_member)
-    }
-}
-
-// === impl Fitness ===
-
-impl Fitness {
-    /// The time that the disks of a majority may need for an entry or a vote. Zero if they are fast.
-    pub(crate) fn disk_allowance(&self) -> Duration {
-        let sync = self.quorum_sync.filter(|sync| *sync >= FAST_SYNC).unwrap_or_default();
-        (sync * SYNCS_PER_WRITE_MAX).min(DISK_ALLOWANCE_MAX)
     }
 }

@@ -62,8 +62,8 @@ impl Consensus {
             let response = self.send_test(peer, ChannelPurpose::ShortTests, request).await;
             let elapsed = sent_at.elapsed();
             if let Some(gossip) = response.map(gossip_from_wire) {
-                let round_trip = (!gossip.has_lagged && !health.has_lagged_since(sent_at)).then_some(elapsed);
-                health.with_link(peer.id, |link| link.note_response(round_trip));
+                let lag = gossip.lag + health.lag();
+                health.with_link(peer.id, |link| link.note_response(elapsed, lag));
                 health.receive(peer.id, gossip);
             } else if elapsed < timing.link_timeout() + timing.link_interval() {
                 // A timeout that ends much too late shows a pause of this process.
@@ -131,7 +131,7 @@ fn gossip_to_wire(gossip: &Gossip) -> pb::LinkTest {
             count: last.count,
             age_ms: to_ms(age),
         }),
-        has_lagged: gossip.has_lagged,
+        lag_ms: to_ms(gossip.lag),
         padding: Bytes::new(),
     }
 }
@@ -143,7 +143,7 @@ fn gossip_from_wire(test: pb::LinkTest) -> Gossip {
             let (term, chosen, count) = (last.term, member_id(Some(last.chosen_id)), last.count);
             (HandOver { term, chosen, count }, from_ms(last.age_ms))
         }),
-        has_lagged: test.has_lagged,
+        lag: from_ms(test.lag_ms),
     }
 }
 
@@ -235,12 +235,12 @@ mod tests {
         let messages = (
             prop::collection::btree_map(ids(), reports, 0..4),
             prop::option::of(ids()),
-            any::<(u64, u32, bool)>(),
+            any::<(u64, u32, u32)>(),
         );
-        let messages = messages.prop_map(|(reports, chosen, (term, count, has_lagged))| Gossip {
+        let messages = messages.prop_map(|(reports, chosen, (term, count, lag_ms))| Gossip {
             reports,
             hand_over: Some((HandOver { term, chosen, count }, from_ms(count / 2))),
-            has_lagged,
+            lag: from_ms(lag_ms),
         });
         let encode = |gossip: Gossip| gossip_to_wire(&gossip).encode_to_vec();
         Fuzz::new("gossip", messages.prop_map(encode))

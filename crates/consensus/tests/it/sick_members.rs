@@ -115,6 +115,22 @@ async fn follower_with_a_hanging_disk_does_not_count_as_responsive() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn transfer_during_slow_syncs_takes_one_election() {
+    let cluster = start(3).await;
+    let ([own, target], term) = ([1, 2].map(|id| id.try_into().unwrap()), cluster.node(1).status().term);
+    for node in cluster.nodes.values() {
+        node.disk.set_sync_time(2 * SECOND);
+    }
+    cluster.node(1).propose(own, allocate(7), SECOND / 2).await.unwrap_err();
+    assert_eq!(
+        cluster.node(1).transfer_leadership(target, DEADLINE).await,
+        Some(target)
+    );
+    cluster.write(2, 8).await;
+    assert_eq!(cluster.node(2).status().term.get(), term.get() + 1);
+}
+
+#[tokio::test(start_paused = true)]
 async fn voters_with_slow_disks_elect_a_leader_within_ten_syncs() {
     for (size, slow, sync) in [(3, 2..=2, 1), (3, 3..=3, 1), (3, 2..=3, 3), (5, 2..=5, 2)] {
         let mut cluster = start(size).await;

@@ -168,9 +168,9 @@ pub struct LinkTest {
     /// The last hand-over that the sender knows.
     #[prost(message, optional, tag = "2")]
     pub hand_over: ::core::option::Option<HandOver>,
-    /// Whether the process of the sender was busy or paused, so that the round trip says nothing about the link.
-    #[prost(bool, tag = "3")]
-    pub has_lagged: bool,
+    /// The longest recent delay of the sender's timers. The round trips of a busy process say nothing about its links.
+    #[prost(uint32, tag = "3")]
+    pub lag_ms: u32,
     /// Makes the message longer than a packet.
     #[prost(bytes = "bytes", tag = "4")]
     pub padding: ::prost::bytes::Bytes,
