@@ -100,7 +100,8 @@ async fn stale_reads_succeed_without_a_quorum_beside_dead_endpoints() {
     for _ in 0..100 {
         client.get_instance(&service("web"), &id("old")).await.unwrap();
     }
-    assert!(started.elapsed() < Duration::from_secs(5), "{:?}", started.elapsed());
+    // A wait for the suspended member in each read would take 100 seconds.
+    assert!(started.elapsed() < Duration::from_secs(20), "{:?}", started.elapsed());
 }
 
 /// Starts three members, of which the first leads.

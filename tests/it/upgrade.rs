@@ -6,7 +6,7 @@ use futures::{StreamExt as _, stream};
 use quorate_client::{Error, Reason};
 use quorate_model::FeatureLevel;
 use quorate_tests::{
-    Cluster, Load, Member, ProcessEnvironment, READY_WITHIN, Release, SETTLED_WITHIN, id, parts, registration,
+    Cluster, Load, Member, ProcessEnvironment, READY_WITHIN, Release, SETTLED_WITHIN, id, label, parts, registration,
     report_figure, seed, service,
 };
 
@@ -151,7 +151,9 @@ async fn raise_level(release: &Release) {
     };
     as_in_release(register().await);
     let refused = new.client().finish_upgrade().await.unwrap_err().to_string();
-    let expected = format!("member 1 supports only feature level {}", release.level);
+    let has_names = release.level >= FeatureLevel::MEMBER_NAMES;
+    let name = |id: u64| if has_names { label(id) } else { id.to_string() };
+    let expected = format!("member {} supports only feature level {}", name(1), release.level);
     assert!(refused.contains(&expected), "{refused}");
     assert_eq!(new.client().upgrade_status().await.unwrap().value.level, release.level);
 
@@ -160,7 +162,7 @@ async fn raise_level(release: &Release) {
     cluster.member(LEARNER).kill();
     let refused = new.client().finish_upgrade().await.unwrap_err().to_string();
     assert!(
-        refused.contains("member 4 does not report its supported level"),
+        refused.contains(&format!("member {} does not report its supported level", name(LEARNER))),
         "{refused}"
     );
     cluster.member(LEARNER).start();

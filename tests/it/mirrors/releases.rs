@@ -163,9 +163,7 @@ async fn releases_read_idle_active_and_suspect_copies() {
     for client in clients.iter().filter(|client| !client.is_first_release()) {
         let response = client.run(&["role", "list"]).await;
         let role = list(&response["roles"]).iter().find(|role| role["name"] == "from-east");
-        let rules = ["read default/*", "mirror east default/*"];
-        let known = if client.knows_mirrors() { 2 } else { 1 };
-        assert_eq!(list(&role.unwrap()["rules"]), &rules[..known]);
+        assert_eq!(list(&role.unwrap()["rules"]), ["read default/*"]);
     }
 }
 
