@@ -65,7 +65,7 @@ class Freshness(TestCase):
         missing = 404, error("NOT_FOUND", False)
         for staleness_ms, requests in (0, 0), (60_000, 2):
             first, second = self.serving("", staleness_ms, missing), self.serving("", 0, missing)
-            self.assertIsNone(Quorate([first.address, second.address]).keys().get("a"))
+            self.assertIsNone(Quorate([first.address, second.address]).keys().get("a", linearizable=False))
             self.assertEqual(len(second.calls), requests)
 
     def test_new_cache_does_not_begin_with_an_outdated_list(self) -> None:
