@@ -1,6 +1,6 @@
 //! Invariants that are checked after each tick.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, fmt::Debug};
 
 use quorate_storage::Slot;
 use quorate_tests::record::Operation;
@@ -39,7 +39,9 @@ impl Invariants {
     pub(crate) fn check(&mut self, acknowledged: &[Operation], hosts: &[Host], voters: usize) {
         self.checked_writes += acknowledged.len();
         for operation in acknowledged {
-            self.check_durable(operation, hosts, voters);
+            if let Some(revision) = operation.acknowledged_at() {
+                self.check_durable(revision, operation, hosts, voters);
+            }
         }
         for host in hosts {
             self.check_disk(host);
@@ -47,10 +49,7 @@ impl Invariants {
     }
 
     /// An acknowledged write must be synced on the disks of a majority.
-    fn check_durable(&mut self, operation: &Operation, hosts: &[Host], voters: usize) {
-        let Some(revision) = operation.acknowledged_at() else {
-            return;
-        };
+    pub(crate) fn check_durable(&mut self, revision: u64, operation: &dyn Debug, hosts: &[Host], voters: usize) {
         self.checked += 1;
         let ends = hosts.iter().filter_map(|host| host.disk.durable_indexes());
         let holders = ends.filter(|(_, last)| *last >= revision).count();

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 /// Longest time without an acknowledged write while a majority is connected: the leases of the leader and its
 /// followers, two elections, and the deadlines of clients that still call the old leader.
-const OUTAGE_MAX: Duration = Duration::from_secs(8);
+pub(crate) const OUTAGE_MAX: Duration = Duration::from_secs(8);
 
 /// Tracks the longest time without writes that no fault explains.
 #[derive(Debug, Default)]

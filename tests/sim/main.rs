@@ -3,8 +3,9 @@
 //! The seed determines everything: the number of members, the speed of their clocks, the operations of clients, and the
 //! faults with their times ([`plan`]). A run ([`simulation`]) drives the nodes of `quorate-server` and clients of the
 //! SDK on turmoil's network, injects the planned faults ([`fault`]), checks invariants after each tick ([`invariant`]),
-//! ends all faults, and checks the recorded history. Each seed runs in a process of its own ([`runner`]), so that
-//! panics, aborts and thread-local state of one run do not affect another.
+//! and ends all faults. It then checks [`progress`] during one [`lasting`] fault, and finally the recorded history.
+//! Each seed runs in a process of its own ([`runner`]), so that panics, aborts and thread-local state of one run do not
+//! affect another.
 //!
 //! docs/testing.md describes how to run it.
 
@@ -12,11 +13,13 @@ mod conditional;
 mod fault;
 mod holders;
 mod invariant;
+mod lasting;
 mod liveness;
 mod network;
 mod node;
 mod operator;
 mod plan;
+mod progress;
 mod relay;
 mod runner;
 mod seed_result;

@@ -1,5 +1,7 @@
 //! Listeners and connections of simulated nodes, on turmoil's network and behind the gate of the node.
 
+mod filter;
+
 use std::{
     fmt, io,
     net::{IpAddr, Ipv4Addr, SocketAddr},
@@ -13,9 +15,11 @@ use quorate_consensus::{BoxIo, runtime::Gate};
 use quorate_model::MemberAddress;
 use quorate_server::Listener;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use turmoil::net::{TcpListener, TcpStream};
+use turmoil::net::TcpListener;
 
 use crate::relay::Relay;
+use filter::FilteredStream;
+pub(crate) use filter::{Filter, Rule, set_filter};
 
 /// Port of the client listener on every host.
 pub(crate) const CLIENT_PORT: u16 = 7300;
@@ -39,7 +43,7 @@ pub(crate) struct SimConnector {
 
 /// A connection without progress while the gate of its node is closed.
 struct GatedIo {
-    stream: TcpStream,
+    stream: FilteredStream,
     gate: Gate,
 }
 
@@ -80,7 +84,7 @@ impl Listener for SimListener {
     fn accept(&mut self) -> BoxFuture<'_, io::Result<(BoxIo, SocketAddr)>> {
         Box::pin(async {
             let (stream, address) = self.listener.accept().await?;
-            let gate = self.gate.clone();
+            let (stream, gate) = (FilteredStream::accepted(stream)?, self.gate.clone());
             Ok((Box::pin(GatedIo { stream, gate }) as BoxIo, address))
         })
     }
@@ -105,7 +109,7 @@ impl SimConnector {
     }
 
     async fn open(self, address: MemberAddress) -> io::Result<BoxIo> {
-        let stream = TcpStream::connect((address.host().to_string(), address.port().get())).await?;
+        let stream = FilteredStream::connect(address.host().to_string(), address.port().get()).await?;
         let io = Box::pin(GatedIo {
             stream,
             gate: self.gate,

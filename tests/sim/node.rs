@@ -4,7 +4,10 @@ use std::{
     future, io,
     net::{IpAddr, SocketAddr},
     path::{Path, PathBuf},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{
+        Arc, Mutex, MutexGuard, PoisonError,
+        atomic::{AtomicBool, AtomicU64, Ordering},
+    },
     time::Duration,
 };
 
@@ -39,6 +42,7 @@ pub(crate) struct Host {
     pub(crate) disk: MemoryDisk,
     /// Suspends the node.
     pub(crate) gate: Gate,
+    pub(crate) instances: Arc<ProbedInstances>,
     seed: u64,
     rate: ClockRate,
     config_file: Arc<Path>,
@@ -84,17 +88,39 @@ struct NodeClock {
     rate: ClockRate,
 }
 
-/// Connects to nothing: no instance of a simulation is probed.
-#[derive(Debug)]
-struct NothingToProbe;
+/// The probed instances as one host reaches them. All of them accept connections.
+#[derive(Debug, Default)]
+pub(crate) struct ProbedInstances {
+    is_disconnected: AtomicBool,
+    lost_probes: AtomicU64,
+}
 
-impl Dial for NothingToProbe {
+// === impl ProbedInstances ===
+
+impl ProbedInstances {
+    /// Loses all probes from now on.
+    pub(crate) fn disconnect(&self) {
+        self.is_disconnected.store(true, Ordering::Relaxed);
+    }
+
+    /// Lets probes pass again, and returns the number of lost ones.
+    pub(crate) fn reconnect(&self) -> u64 {
+        self.is_disconnected.store(false, Ordering::Relaxed);
+        self.lost_probes.load(Ordering::Relaxed)
+    }
+}
+
+impl Dial for ProbedInstances {
     fn resolve(&self, _host: &str) -> BoxFuture<'static, io::Result<Vec<IpAddr>>> {
         Box::pin(future::ready(Err(io::ErrorKind::NotFound.into())))
     }
 
     fn connect(&self, _address: SocketAddr) -> BoxFuture<'static, io::Result<BoxIo>> {
-        Box::pin(future::ready(Err(io::ErrorKind::ConnectionRefused.into())))
+        if self.is_disconnected.load(Ordering::Relaxed) {
+            self.lost_probes.fetch_add(1, Ordering::Relaxed);
+            return Box::pin(future::pending());
+        }
+        Box::pin(future::ready(Ok(Box::pin(tokio::io::empty()) as BoxIo)))
     }
 }
 
@@ -115,6 +141,7 @@ impl Host {
             name: format!("node-{number}").into(),
             disk,
             gate: Gate::default(),
+            instances: Arc::default(),
             seed: seed.wrapping_mul(0x9E37_79B9_7F4A_7C15).wrapping_add(number as u64),
             rate,
             config_file: config_file.into(),
@@ -242,7 +269,7 @@ impl Host {
             eureka_listener: None,
             peer_listener: Box::new(SimListener::bind(PEER_PORT, &self.gate).await?),
             connector: Arc::new(SimConnector::new(self.gate.clone(), self.relay.clone())),
-            dial: Arc::new(NothingToProbe),
+            dial: Arc::<ProbedInstances>::clone(&self.instances),
             clock: Arc::new(NodeClock {
                 started_at: Instant::now(),
                 offset: Duration::from_secs(self.seed % 100_000),

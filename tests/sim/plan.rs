@@ -5,7 +5,7 @@ use std::time::Duration;
 use quorate_consensus::runtime::ClockRate;
 use rand::{RngExt as _, SeedableRng as _, rngs::SmallRng, seq::SliceRandom as _};
 
-use crate::fault::FaultKind;
+use crate::{fault::FaultKind, lasting::LastingFault};
 
 /// Duration of the phase in which faults begin.
 pub(crate) const FAULT_PHASE: Duration = Duration::from_secs(16);
@@ -55,6 +55,8 @@ pub(crate) struct Plan {
     pub(crate) is_relayed: bool,
     /// The faults, with their times since the start of the clients.
     pub(crate) faults: Vec<PlannedFault>,
+    /// The fault that follows the others, and stays in place.
+    pub(crate) lasting: Option<LastingFault>,
 }
 
 /// A planned fault.
@@ -93,6 +95,7 @@ impl Plan {
             retained_changes: *RETAINED_CHANGES
                 .get(rng.random_range(0..RETAINED_CHANGES.len()))
                 .expect("one of several"),
+            lasting: Some(LastingFault::of(seed, &mut rng)),
         }
     }
 }

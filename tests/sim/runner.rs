@@ -15,7 +15,6 @@ use std::{
 use serde_json::json;
 
 use crate::{
-    plan::Plan,
     seed_result::{SeedResult, Summary},
     simulation, telemetry,
 };
@@ -53,7 +52,8 @@ fn run_one(seed: u64) -> ExitCode {
     #[cfg(quorate_planted)]
     options::plant();
     let directory = tempfile::tempdir().expect("a temporary directory");
-    let result = simulation::run(&Plan::of(seed), directory.path());
+    let plan = options::plan(seed).expect("the options were checked");
+    let result = simulation::run(&plan, directory.path());
     print(&result.to_json().to_string());
     ExitCode::SUCCESS
 }
@@ -101,8 +101,10 @@ fn conclude(options: &Options, results: &BTreeMap<u64, SeedResult>, took: Durati
     }
     for result in &total.failed {
         print(&format!(
-            "FAILED: seed {}; to repeat it: QUORATE_SEEDS={} {COMMAND}",
-            result.seed, result.seed
+            "FAILED: seed {}; to repeat it: {}QUORATE_SEEDS={} {COMMAND}",
+            result.seed,
+            options::plan_variables(),
+            result.seed
         ));
     }
     options.report(&json!({ "secondsOfTheLastRun": took.as_secs(), "total": total.to_json() }));

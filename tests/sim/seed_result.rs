@@ -90,7 +90,7 @@ impl SeedResult {
         ];
         for (what, min) in min {
             let count = self.count(what);
-            if count < min {
+            if count < min && !plan.faults.is_empty() {
                 self.problems
                     .push(format!("too little traffic: {count} {what} instead of at least {min}"));
             }

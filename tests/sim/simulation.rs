@@ -2,12 +2,14 @@
 
 mod connected;
 mod injection;
+mod lasting_phase;
 mod propagation;
 mod recovery;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     path::Path,
+    rc::Rc,
     sync::{
         Arc,
         atomic::{AtomicBool, AtomicU32, Ordering},
@@ -15,7 +17,7 @@ use std::{
     time::Duration,
 };
 
-use futures::future::{join, try_join, try_join_all};
+use futures::future::{FutureExt as _, join, try_join, try_join_all};
 use quorate_client::{Builder, Client, Role};
 use quorate_consensus::runtime::Gate;
 use quorate_tests::{
@@ -36,6 +38,7 @@ use crate::{
     node::{ClientClock, Host, Start, write_config},
     operator::OperatorQueue,
     plan::{FAULT_PHASE, Plan, PlannedFault, QUIET_PHASE, SPARE_HOSTS},
+    progress::Progress,
     relay::Relay,
     seed_result::SeedResult,
     status_monitor::StatusMonitor,
@@ -68,12 +71,17 @@ pub(crate) struct Simulation<'a> {
     watchers: Watchers,
     operator: OperatorQueue,
     recorder: Recorder,
-    /// Stops the clients.
+    /// Stops the clients that load the cluster during the storm.
+    stop_load: Arc<AtomicBool>,
+    /// Stops the other clients.
     stop: Arc<AtomicBool>,
     /// Number of running clients.
     running_clients: Arc<AtomicU32>,
     invariants: Invariants,
     liveness: Liveness,
+    progress: Rc<Progress>,
+    /// Time that the cluster needed to recover from the lasting fault.
+    recovery: Option<Duration>,
     pending: Vec<PlannedFault>,
     active: Vec<ActiveFault>,
     /// Hosts of members that were removed or destroyed, or have failed unexpectedly. They are not used again.
@@ -131,10 +139,13 @@ impl Simulation<'_> {
             watchers: Watchers::new(&plan, Arc::clone(&clock)),
             operator: OperatorQueue::default(),
             recorder: Recorder::new(clock),
+            stop_load: Arc::default(),
             stop: Arc::default(),
             running_clients: Arc::default(),
             invariants: Invariants::default(),
             liveness: Liveness::default(),
+            progress: Rc::default(),
+            recovery: None,
             pending: plan.faults.clone(),
             active: Vec::new(),
             retired: BTreeSet::new(),
@@ -202,6 +213,10 @@ impl Simulation<'_> {
         self.start_lease_holders();
         self.run_faults()?;
         self.drain_with_barrier()?;
+        self.stop_load.store(true, Ordering::Relaxed);
+        if let Some(fault) = self.plan.lasting {
+            self.run_lasting_fault(fault)?;
+        }
         self.recover()?;
         self.read_all()?;
         self.finish_watchers()
@@ -234,29 +249,29 @@ impl Simulation<'_> {
     }
 
     fn start_clients(&mut self) {
-        let addresses: Vec<_> = self
-            .hosts
-            .iter()
-            .take(self.plan.members)
-            .map(|host| client_address(&host.name))
-            .collect();
         for number in 1..=self.plan.clients {
-            let worker = Worker {
-                builder: self.client_builder(u64::from(number) + 100, self.client_connector(number)),
-                addresses: addresses.clone(),
-                number,
-                seed: self.plan.seed,
-                interval: self.plan.client_interval,
-                recorder: self.recorder.clone(),
-                stop: Arc::clone(&self.stop),
-            };
-            let running_clients = Arc::clone(&self.running_clients);
-            running_clients.fetch_add(1, Ordering::Relaxed);
-            self.sim.client(format!("client-{number}"), async move {
-                worker.run().await;
-                running_clients.fetch_sub(1, Ordering::Relaxed);
-                Ok(())
-            });
+            let working = self.worker(number, self.plan.client_interval, Arc::clone(&self.stop_load));
+            self.sim.client(format!("client-{number}"), working.map(Ok));
+        }
+    }
+
+    /// Runs a client of the workload until `stop` is set.
+    fn worker(&self, number: u32, interval: Duration, stop: Arc<AtomicBool>) -> impl Future<Output = ()> + use<> {
+        let hosts = self.live_hosts().into_iter();
+        let worker = Worker {
+            builder: self.client_builder(u64::from(number) + 100, self.client_connector(number)),
+            addresses: hosts.map(|host| client_address(&self.hosts[host].name)).collect(),
+            number,
+            seed: self.plan.seed,
+            interval,
+            recorder: self.recorder.clone(),
+            stop,
+        };
+        let running_clients = Arc::clone(&self.running_clients);
+        running_clients.fetch_add(1, Ordering::Relaxed);
+        async move {
+            worker.run().await;
+            running_clients.fetch_sub(1, Ordering::Relaxed);
         }
     }
 
@@ -312,10 +327,7 @@ impl Simulation<'_> {
             self.step()?;
             self.update_liveness();
         }
-        let quiet_until = self.sim.elapsed() + QUIET_PHASE;
-        self.step_until(PHASE_TIMEOUT, "a phase without faults", |simulation| {
-            simulation.sim.elapsed() >= quiet_until
-        })
+        self.step_for(QUIET_PHASE)
     }
 
     fn inject_due(&mut self, started_at: Duration, now: Duration) {
@@ -427,6 +439,14 @@ impl Simulation<'_> {
         Ok(())
     }
 
+    fn step_for(&mut self, time: Duration) -> Result<(), String> {
+        let until = self.sim.elapsed() + time;
+        while self.sim.elapsed() < until {
+            self.step()?;
+        }
+        Ok(())
+    }
+
     fn describe(&self) -> String {
         let hosts = self.live_hosts().into_iter().map(|host| {
             let status = self.statuses.latest(host, Duration::ZERO);
@@ -469,6 +489,14 @@ impl Simulation<'_> {
             self.liveness.reset(self.sim.elapsed());
         }
         self.invariants.check(&acknowledged, &self.hosts, self.plan.members);
+        for revision in self.progress.unchecked.take() {
+            self.invariants.check_durable(
+                revision,
+                &"a write during the lasting fault",
+                &self.hosts,
+                self.plan.members,
+            );
+        }
         Ok(())
     }
 

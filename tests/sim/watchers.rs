@@ -69,7 +69,8 @@ impl Watchers {
             control: Arc::default(),
             running: Arc::default(),
             stop: Arc::default(),
-            clients: plan.clients,
+            // One more client runs during the lasting fault.
+            clients: plan.clients + 1,
             seed: plan.seed,
         }
     }

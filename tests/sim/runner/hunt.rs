@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::{
     Pool,
-    options::{Options, PLANTED},
+    options::{LASTING, Options, PLANTED, SKIP_STORM},
     print,
 };
 
@@ -39,13 +39,14 @@ pub(super) fn hunt(options: &Options, bugs: &[Planted]) -> ExitCode {
     }
 }
 
-/// Returns the seeds that find a bug.
+/// Returns the seeds that find a bug. They run either the lasting fault that fits the bug, or the storm.
 fn finders(options: &Options, bug: Planted) -> Vec<u64> {
-    let mut pool = Pool::new(
-        options.seeds.clone(),
-        options.processes,
-        vec![(PLANTED, bug.name().to_owned())],
-    );
+    let mut variables = vec![
+        (PLANTED, bug.name().to_owned()),
+        (LASTING, bug.lasting_fault().unwrap_or("none").to_owned()),
+    ];
+    variables.extend(bug.lasting_fault().map(|_| (SKIP_STORM, "1".to_owned())));
+    let mut pool = Pool::new(options.seeds.clone(), options.processes, variables);
     let mut finders = Vec::new();
     while let Some(result) = pool.next() {
         let seed = result.seed;

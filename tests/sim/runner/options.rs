@@ -8,13 +8,19 @@ use quorate_model::planted::Planted;
 use serde_json::{Value, json};
 
 use super::{COMMAND, print};
-use crate::seed_result::SeedResult;
+use crate::{lasting::LastingKind, plan::Plan, seed_result::SeedResult};
 
 /// Flag that runs a single seed in this process.
 pub(super) const ONE: &str = "--one-seed";
 
 /// The seeds to run: `A..B`, or a single one.
 const SEEDS: &str = "QUORATE_SEEDS";
+
+/// The lasting fault of all seeds: its name, optionally with `:leader` or `:follower`, or `none`.
+pub(super) const LASTING: &str = "QUORATE_SIM_LASTING";
+
+/// If set, runs have no faults before the lasting one.
+pub(super) const SKIP_STORM: &str = "QUORATE_SIM_SKIP_STORM";
 
 /// File for the summary, as JSON. The result of each seed is stored beside it, so that an interrupted run can continue.
 const SUMMARY_FILE: &str = "QUORATE_SIM_EVIDENCE";
@@ -32,7 +38,7 @@ pub(super) const PLANTED: &str = "QUORATE_PLANTED";
 #[cfg(quorate_planted)]
 const ALL_PLANTED: &str = "all";
 
-/// The first consecutive seeds that together have every kind of fault, and clusters with 3, 5 and 7 members.
+/// The first consecutive seeds that together have every fault of the storm, and clusters with 3, 5 and 7 members.
 /// `.ci/long seeds` runs them.
 const COVERING_SEEDS: Range<u64> = 84..88;
 
@@ -73,9 +79,10 @@ impl Options {
             None => available_parallelism().map_or(1, usize::from),
         };
         let summary_file = variable(SUMMARY_FILE).map(PathBuf::from);
+        let has_storm = !plan(seeds.start)?.faults.is_empty();
         Ok(Some(Self {
             one,
-            checks_fault_counts: seeds == COVERING_SEEDS || seeds.end - seeds.start >= CHECKED_SEEDS_MIN,
+            checks_fault_counts: has_storm && (seeds == COVERING_SEEDS || seeds.end - seeds.start >= CHECKED_SEEDS_MIN),
             seeds,
             processes: processes.max(1),
             summary_file,
@@ -117,7 +124,7 @@ impl Options {
         };
         let Range { start, end } = self.seeds;
         let report = json!({
-            "command": format!("{SEEDS}={start}..{end} {COMMAND}"),
+            "command": format!("{}{SEEDS}={start}..{end} {COMMAND}", plan_variables()),
             "commit": variable(COMMIT).unwrap_or_else(|| "unknown".to_owned()),
             "processors": available_parallelism().map_or(1, usize::from),
             "told": summary,
@@ -131,6 +138,30 @@ impl Options {
     fn results_file(&self) -> Option<PathBuf> {
         self.summary_file.as_deref().map(|path| path.with_extension("jsonl"))
     }
+}
+
+/// The plan of a seed, with the changes that the variables select.
+pub(super) fn plan(seed: u64) -> Result<Plan, String> {
+    let mut plan = Plan::of(seed);
+    if variable(SKIP_STORM).is_some() {
+        plan.faults.clear();
+    }
+    if let Some(choice) = variable(LASTING) {
+        plan.lasting = plan.lasting.and_then(|fault| fault.with_choice(&choice));
+        if plan.lasting.is_none() && choice != "none" {
+            let names = LastingKind::ALL.map(LastingKind::name).join(", ");
+            return Err(format!(
+                "{LASTING} must be none or NAME[:leader|:follower], not {choice:?}; the names are {names}"
+            ));
+        }
+    }
+    Ok(plan)
+}
+
+/// The variables that change plans, as the beginning of a shell command.
+pub(super) fn plan_variables() -> String {
+    let assignment = |name| Some(format!("{name}={} ", variable(name)?));
+    [LASTING, SKIP_STORM].into_iter().filter_map(assignment).collect()
 }
 
 /// Whether `cargo test` was called for other tests, or to list them.

@@ -92,7 +92,7 @@ impl Simulation<'_> {
             .collect()
     }
 
-    fn name(&self, host: usize) -> String {
+    pub(super) fn name(&self, host: usize) -> String {
         self.hosts[host].name.to_string()
     }
 

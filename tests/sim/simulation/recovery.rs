@@ -154,9 +154,7 @@ impl Simulation<'_> {
                 };
                 links.iter().for_each(restore);
             }
-            FaultEnd::FastDisk => hosts.iter().for_each(|host| {
-                self.hosts[*host].disk.set_sync_time(self.plan.sync_times[*host]);
-            }),
+            FaultEnd::FastDisk => self.set_sync_times(&hosts, None),
             FaultEnd::FreeDisk { .. } => {
                 self.count(kind);
                 for host in &hosts {
@@ -200,7 +198,7 @@ impl Simulation<'_> {
         }
     }
 
-    fn restart(&mut self, hosts: &[usize]) {
+    pub(super) fn restart(&mut self, hosts: &[usize]) {
         for host in hosts {
             let name = self.hosts[*host].name.to_string();
             self.sim.bounce(name);
@@ -264,6 +262,16 @@ impl Simulation<'_> {
             .extend(counts.map(|(what, count)| (what.to_owned(), count)));
         let outage = "longest ms without writes while a majority was connected".to_owned();
         result.counts.insert(outage, self.liveness.longest_ms());
+        if let Some((fault, recovery)) = self.plan.lasting.zip(self.recovery) {
+            let (name, ms) = (
+                fault.kind.name(),
+                u64::try_from(recovery.as_millis()).unwrap_or(u64::MAX),
+            );
+            result.faults.insert(format!("lasting/{name}"), 1);
+            result
+                .counts
+                .insert(format!("lasting/{name}: longest ms until recovery"), ms);
+        }
         result.hashes_compared = compared;
         result.snapshots_installed = telemetry::snapshots_installed();
         result.acknowledgements_checked = self.invariants.checked();
