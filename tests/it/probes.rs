@@ -1,5 +1,7 @@
 //! Checks on real processes: their results, and their costs.
 
+mod unreachable;
+
 use std::{
     net::{IpAddr, Ipv4Addr, SocketAddr},
     sync::{
@@ -124,7 +126,10 @@ struct Target {
 
 impl Target {
     fn start() -> Self {
-        let listener = listener();
+        Self::serve(listener())
+    }
+
+    fn serve(listener: TcpListener) -> Self {
         let address = listener.local_addr().expect("the listener has an address");
         let status = Arc::new(AtomicU16::new(200));
         let (sender, requests) = mpsc::unbounded_channel();

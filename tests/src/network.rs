@@ -103,6 +103,11 @@ impl Network {
         }
     }
 
+    /// The address at which the members reach the process of the test.
+    pub fn bridge_address(&self) -> IpAddr {
+        self.address_of(BRIDGE_HOST)
+    }
+
     /// Environment that starts a process in the namespace of this member.
     pub fn environment(&self, number: u64) -> ProcessEnvironment {
         let within = ["ip", "netns", "exec", &self.namespace(number)];
@@ -151,6 +156,12 @@ impl Network {
     /// Drops the packets that `member` receives from `others`, if they meet a condition of nftables.
     pub fn drop_received_from(&self, member: u64, others: &[u64], condition: &str) {
         self.drop_packets(member, others, "in ip saddr", condition);
+    }
+
+    /// Responds with a reset to the connections that `member` opens to this port.
+    pub fn reject_connections(&self, member: u64, port: u16) {
+        let rule = format!("add rule inet quorate out tcp dport {port} counter reject with tcp reset");
+        self.nft(member, &rule).expect("the namespace has a firewall");
     }
 
     fn drop_packets(&self, member: u64, others: &[u64], which: &str, condition: &str) {

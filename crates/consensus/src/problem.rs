@@ -36,6 +36,8 @@ pub enum ProblemKind {
     PacketLoss,
     /// The syncs of a member are slow, or do not end.
     SlowDisk,
+    /// A member cannot reach checked instances that other members reach.
+    InstancesUnreachable,
     /// This member has not caught up with a leader.
     NotReady,
     /// This member cannot write its audit file.
@@ -64,6 +66,7 @@ impl ProblemKind {
             Self::LargePacketsLost => "large-packets-lost",
             Self::PacketLoss => "packet-loss",
             Self::SlowDisk => "slow-disk",
+            Self::InstancesUnreachable => "instances-unreachable",
             Self::NotReady => "not-ready",
             Self::AuditFailing => "audit-failing",
             Self::CertificateExpires => "certificate-expires",

@@ -87,8 +87,20 @@ impl Shared {
                 problems.push(own(ProblemKind::CertificateNotLoaded, &fault, advice));
             }
         }
+        let moved = self.confirmations.moved.counts().into_iter();
+        problems.extend(moved.map(|(member, checks)| instances_unreachable(status, member, checks)));
         problems.sort_by_key(|problem| (problem.kind, problem.member));
         problems
+    }
+}
+
+fn instances_unreachable(status: &NodeStatus, member: MemberId, checks: usize) -> Problem {
+    let name = member_name(status, member);
+    Problem {
+        kind: ProblemKind::InstancesUnreachable,
+        member: Some(member),
+        message: format!("{name} cannot reach checked instances, so other members run {checks} of its checks"),
+        advice: "Check its firewall, its routes and its resolver. Its log names one of the instances.".to_owned(),
     }
 }
 

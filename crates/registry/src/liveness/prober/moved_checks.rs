@@ -56,6 +56,13 @@ impl MovedChecks {
         announced.find_map(|(member, (moved, _))| Some((*member, *moved.get(&hash(key, check))?)))
     }
 
+    /// The members with moved checks, and the number of those.
+    pub(crate) fn counts(&self) -> Vec<(MemberId, usize)> {
+        let lists = self.current();
+        let announced = lists.announced.iter();
+        announced.map(|(member, (moved, _))| (*member, moved.len())).collect()
+    }
+
     pub(super) fn set_own(&self, key: &InstanceKey, check: &CheckName, substitute: Option<MemberId>) {
         let mut lists = self.current();
         let Some(substitute) = substitute else {
@@ -117,4 +124,24 @@ fn hash(key: &InstanceKey, check: &CheckName) -> u64 {
         check.as_str(),
     ];
     xxh3_64(names.join("\0").as_bytes())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::{ManualClock, member};
+
+    #[test]
+    fn announcement_counts_until_it_is_withdrawn_or_expires() {
+        let clock = Arc::new(ManualClock::default());
+        let moved = MovedChecks::new(Arc::<ManualClock>::clone(&clock));
+        for id in [1, 2] {
+            moved.note_announcement(member(id), [(id, member(3))].into());
+        }
+        moved.note_announcement(member(1), Substitutes::new());
+        clock.advance(ANNOUNCEMENT_AGE_MAX);
+        assert_eq!(moved.counts(), [(member(2), 1)]);
+        clock.advance(Duration::from_millis(1));
+        assert_eq!(moved.counts(), []);
+    }
 }
