@@ -60,6 +60,7 @@ mod mirrors_protocols;
 mod monitoring;
 mod operator;
 mod packages;
+mod partial;
 mod planted_bugs;
 mod power_cut;
 mod power_images;
