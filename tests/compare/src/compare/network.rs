@@ -133,7 +133,7 @@ impl Firewall {
 // === impl Table ===
 
 impl Table {
-    /// Rules that drop belong into `input`: there the sender receives no error, as with a packet that is lost on its way.
+    /// Rules that drop belong into `input`: there the sender receives no error, as with a lost packet.
     fn create(name: &'static str, input: &str, output: &str) -> Result<Self, Error> {
         if !is_in_own_namespace()? {
             let problem = "packets are dropped only in a network namespace that the run has created";
