@@ -175,6 +175,8 @@ fn requests() -> MethodCounts {
 /// The lines for the values of [`metrics`].
 const LINES: &[&str] = &[
     "quorate_problems{kind=\"commit-stalled\",member_id=\"\"} 0",
+    "quorate_problems{kind=\"no-leader\",member_id=\"\"} 0",
+    "quorate_problems{kind=\"no-quorum\",member_id=\"\"} 0",
     "quorate_problems{kind=\"slow-disk\",member_id=\"1\"} 1",
     "quorate_term 7",
     "quorate_revision 41",
