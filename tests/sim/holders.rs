@@ -53,6 +53,8 @@ struct LeaseTable {
     leases: BTreeMap<LeaseId, Entry>,
     /// When the zone was paused for the first time.
     paused_since: Option<Duration>,
+    /// Time that the commit of a lapse may take because of the lasting fault.
+    commit_delay: Duration,
     problems: BTreeSet<String>,
     renewals: u64,
     checks: u64,
@@ -102,6 +104,11 @@ impl LeaseHolders {
     /// Suspends or resumes all holders.
     pub(crate) fn set_suspended(&self, suspended: bool) {
         self.holders_suspended.store(suspended, Ordering::Relaxed);
+    }
+
+    /// A lapse is a write, so a fault that delays writes also delays the lapse of abandoned leases.
+    pub(crate) fn allow_commit_delay(&self, delay: Duration) {
+        self.lock().commit_delay = delay;
     }
 
     fn are_suspended(&self) -> bool {
@@ -336,7 +343,7 @@ impl LeaseTable {
                     unarmed,
                     resets,
                 } = allowance(abandoned_at);
-                let bound = entry.ttl.mul_f64(1.11) + Duration::from_secs(3);
+                let bound = entry.ttl.mul_f64(1.11) + Duration::from_secs(3) + self.commit_delay;
                 // Nothing lapses without a leader. A new leader may count up to three seconds of that time again.
                 let more =
                     unarmed + uncounted.mul_f64(1.06) + (entry.ttl.mul_f64(1.06) + Duration::from_secs(2)) * resets;

@@ -70,6 +70,8 @@ impl Simulation<'_> {
         );
         tracing::info!("{context}");
         self.progress.begin(began_at);
+        self.holders
+            .allow_commit_delay(fault.recovery_max() + fault.disk_delay());
         self.inject_lasting(&phase)?;
         match self.wait_for_progress(&phase, began_at) {
             Ok(recovery) => self.recovery = Some(recovery),
