@@ -15,6 +15,7 @@ use tracing::Span;
 use super::{Consensus, PROPOSED_BYTES_MAX};
 use crate::{
     error::ProposeError,
+    health::LinkState,
     network::ProposedCommand,
     type_config::{Applied, EncodedCommand},
 };
@@ -63,6 +64,10 @@ impl Consensus {
         time_left: Duration,
     ) -> Result<Vec<Result<Applied, ProposeError>>, ProposeError> {
         let member = self.member(leader).ok_or(ProposeError::NotLeader(None))?;
+        // Commands that were not sent can go to the next leader, while lost commands have an unknown outcome.
+        if self.health.with_link(leader, |link| link.state()) == Some(LinkState::Down) {
+            return Err(ProposeError::NotLeader(None));
+        }
         tokio::select! {
             biased;
             proposed = self.peer_channels.propose(leader.get(), &member.info, commands, time_left) => proposed,

@@ -23,7 +23,7 @@ const LOSSY_FROM: usize = 5;
 /// After this number of failed long tests in a row, a link counts as losing large packets.
 const LONG_FAILURES_MAX: u32 = 2;
 
-/// On a link with late responses, tests also fail by chance. They have to fail this many times as long.
+/// On a lossy link and between busy processes, tests fail by chance. They have to fail this many times as long.
 const LOSS_PATIENCE: u32 = 3;
 
 /// The number of consecutive round trips that show a slow network rather than lost packets.
@@ -56,6 +56,8 @@ pub(crate) struct LinkHistory {
     failing_since: Option<Instant>,
     /// The first response to a short test after the last failure.
     working_since: Option<Instant>,
+    /// Whether the processes were busy at the last response.
+    is_busy: bool,
     is_down: bool,
     long_failures: u32,
     /// Whether a long test has failed often enough. Only a successful long test ends this state.
@@ -90,12 +92,13 @@ impl LinkHistory {
 
     /// Records the response to a short test. `lag` is the sum of the recent delays of timers in both processes.
     pub(crate) fn note_response(&mut self, round_trip: Duration, lag: Duration) {
+        self.is_busy = lag >= LATE_AFTER;
         // An outage says nothing about loss, and a new connection takes several round trips.
         let was_down = std::mem::take(&mut self.is_down);
         let has_failed = self.failing_since.take().is_some();
         let is_first = self.working_since.is_none();
         self.working_since.get_or_insert_with(Instant::now);
-        if has_failed && (!was_down || self.loss > LinkState::Good) && lag < LATE_AFTER {
+        if has_failed && (!was_down || self.loss > LinkState::Good) && !self.is_busy {
             self.push(Duration::MAX);
         } else if !is_first && (round_trip < LATE_AFTER || round_trip > lag * LAGS_PER_ROUND_TRIP) {
             self.push(round_trip);
@@ -120,7 +123,7 @@ impl LinkHistory {
     }
 
     fn patience(&self) -> u32 {
-        if self.loss == LinkState::Lossy {
+        if self.loss == LinkState::Lossy || self.is_busy {
             LOSS_PATIENCE
         } else {
             1
