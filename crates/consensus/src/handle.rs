@@ -353,10 +353,12 @@ impl Consensus {
             member.last_heard = member.last_heard.map(|silence| silence.max(hang().unwrap_or_default()));
             member
         });
+        let role = Role::from(metrics.state);
+        let is_deposed = role == Role::Leader && self.is_voting_for_another();
         Status {
-            role: Role::from(metrics.state),
+            role: if is_deposed { Role::Follower } else { role },
             term: Term::new(metrics.current_term),
-            leader: member_id(metrics.current_leader),
+            leader: member_id(metrics.current_leader).filter(|_| !is_deposed),
             last_log: LogIndex::new(metrics.last_log_index.unwrap_or(0)),
             applied: self.view().applied(),
             members: members.collect(),
@@ -404,6 +406,12 @@ impl Consensus {
     /// Returns the vote of this member, even if it is still being synced. Raft does not respond during that sync.
     pub(crate) fn newest_vote(&self) -> Option<Vote> {
         Codec::decode_vote(&self.log.vote()?).ok()
+    }
+
+    /// Whether the newest vote is for another member. The metrics of a deposed leader change only after its sync.
+    fn is_voting_for_another(&self) -> bool {
+        let own = self.identity.member_id.get();
+        self.newest_vote().is_some_and(|vote| vote.leader_id.node_id != own)
     }
 
     /// Passes a heartbeat to raft, and does not wait for the response.

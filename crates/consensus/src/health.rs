@@ -28,7 +28,7 @@ use tokio::time::Instant;
 pub(crate) use self::{
     diagnosis::Diagnosis,
     hand_overs::{Decision, HandOver, HandOverTimer},
-    link::{LinkHistory, LinkState},
+    link::{LinkHistory, LinkState, RareTest},
     successor::{Reason, Successor, advantage, choose_successor, rank},
     topology::{FAST_SYNC, Fitness, Report, SLOW_SYNC, SYNCS_PER_WRITE_MAX, Topology},
 };

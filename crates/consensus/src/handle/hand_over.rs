@@ -67,8 +67,10 @@ impl Consensus {
         // failed, and do not need the entries that it could not deliver.
         tracing::info!("no successor is known yet: this member falls silent");
         self.wait_for_election(self.timing.quorum_loss_pause()).await;
-        tracing::warn!("no other member has become the leader: this member takes part in elections again");
-        self.abdicate(vote).await;
+        if !self.is_voting_for_another() {
+            tracing::warn!("no other member has become the leader: this member takes part in elections again");
+            self.abdicate(vote).await;
+        }
         std::future::pending::<()>().await;
     }
 

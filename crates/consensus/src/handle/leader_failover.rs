@@ -103,7 +103,6 @@ impl Consensus {
                 // A process that was never reached may still run, at another address.
                 Ok(Err(error)) if was_reachable && error.kind() == io::ErrorKind::ConnectionRefused => return,
                 Ok(Err(_)) | Err(_) => {
-                    self.peer_channels.locator().note_failed_dial(member.id.get());
                     backoff.wait().await;
                 }
             }

@@ -109,6 +109,11 @@ impl Consensus {
         if count == 0 {
             return Vec::new();
         }
+        // Raft would refuse the commands only after the sync of the vote.
+        if self.is_voting_for_another() {
+            let leader = self.leader().filter(|leader| *leader != self.identity.member_id);
+            return vec![Err(ProposeError::NotLeader(leader)); count];
+        }
         let len = commands.iter().map(|command| command.bytes.len()).sum::<usize>();
         let len = len.min(PROPOSED_BYTES_MAX);
         let permits = self

@@ -36,7 +36,12 @@ impl Diagnosis<'_> {
         let running: Vec<MemberId> = self.ids().filter(|id| !is_silent(id)).collect();
         let mut problems = silent;
         problems.extend(self.leadership());
-        for state in [LinkState::Down, LinkState::ShortOnly, LinkState::Lossy] {
+        for state in [
+            LinkState::Down,
+            LinkState::ShortOnly,
+            LinkState::EstablishedOnly,
+            LinkState::Lossy,
+        ] {
             problems.extend(self.link_problems(&running, state));
         }
         for (id, report) in self.topology.reports.iter().filter(|(id, _)| running.contains(id)) {
@@ -143,7 +148,7 @@ impl Diagnosis<'_> {
             (None, between.clone(), between)
         };
         match state {
-            LinkState::Down if !fault.has_outgoing => {
+            LinkState::Down | LinkState::EstablishedOnly if !fault.has_outgoing => {
                 let message = format!(
                     "{name} accepts no connections from {peers} at {}",
                     self.address(fault.member)
@@ -158,6 +163,11 @@ impl Diagnosis<'_> {
                     format!("connections fail {links}")
                 };
                 let advice = format!("check the firewall rules and the routes {place}");
+                problem(ProblemKind::NoConnections, culprit, message, &advice)
+            }
+            LinkState::EstablishedOnly => {
+                let message = format!("only established connections work {links}");
+                let advice = format!("check the firewall rules, the name resolution and the certificates {place}");
                 problem(ProblemKind::NoConnections, culprit, message, &advice)
             }
             LinkState::ShortOnly => {

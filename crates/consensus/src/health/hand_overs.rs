@@ -104,7 +104,7 @@ impl HandOverTimer {
             (false, _) => now - self.unrivalled_at >= BETTER_FOR,
         };
         let pause = match successor.reason {
-            Reason::NoMajority | Reason::FewerVoters => BROKEN_LINKS_PAUSE,
+            Reason::NoMajority | Reason::NoNewConnections | Reason::FewerVoters => BROKEN_LINKS_PAUSE,
             Reason::CommitStalled | Reason::PacketLoss | Reason::SlowDisk => SLOWNESS_PAUSE,
         };
         let has_paused = last.is_none_or(|(last, at)| now - at >= pause * (1 << (last.count - 1).min(DOUBLINGS_MAX)));

@@ -23,6 +23,9 @@ const LOSSY_FROM: usize = 5;
 /// After this number of failed long tests in a row, a link counts as losing large packets.
 const LONG_FAILURES_MAX: u32 = 2;
 
+/// The same for new connections, which fail with one lost packet.
+const CONNECTION_FAILURES_MAX: u32 = 3;
+
 /// On a lossy link and between busy processes, tests fail by chance. They have to fail this many times as long.
 const LOSS_PATIENCE: u32 = 3;
 
@@ -39,6 +42,8 @@ pub(crate) enum LinkState {
     Unsteady,
     /// Many responses are late.
     Lossy,
+    /// Established connections work, and no new connection opens. A new leader could not use the link.
+    EstablishedOnly,
     /// Short messages arrive, and long messages do not.
     ShortOnly,
     /// No message arrives.
@@ -59,15 +64,29 @@ pub(crate) struct LinkHistory {
     /// Whether the processes were busy at the last response.
     is_busy: bool,
     is_down: bool,
-    long_failures: u32,
-    /// Whether a long test has failed often enough. Only a successful long test ends this state.
-    is_short_only: bool,
+    long_messages: Failures,
+    new_connections: Failures,
+}
+
+/// A test that is rarer than the short test, because it costs more.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum RareTest {
+    LongMessage,
+    NewConnection,
+}
+
+/// The failures of a rare test.
+#[derive(Debug, Default)]
+struct Failures {
+    in_a_row: u32,
+    /// Whether the test has failed often enough. Only a passed test ends this state.
+    is_broken: bool,
 }
 
 // === impl LinkState ===
 
 impl LinkState {
-    /// Whether messages of any length arrive.
+    /// Whether messages of any length arrive, also on new connections.
     pub(crate) fn works(self) -> bool {
         self <= Self::Lossy
     }
@@ -77,10 +96,15 @@ impl LinkState {
 
 impl LinkHistory {
     pub(crate) fn state(&self) -> LinkState {
-        match (self.is_down, self.is_short_only) {
-            (true, _) => LinkState::Down,
-            (false, true) => LinkState::ShortOnly,
-            (false, false) => self.loss,
+        match (
+            self.is_down,
+            self.long_messages.is_broken,
+            self.new_connections.is_broken,
+        ) {
+            (true, _, _) => LinkState::Down,
+            (false, true, _) => LinkState::ShortOnly,
+            (false, false, true) => LinkState::EstablishedOnly,
+            (false, false, false) => self.loss,
         }
     }
 
@@ -109,16 +133,22 @@ impl LinkHistory {
     pub(crate) fn note_failure(&mut self, sent_at: Instant, down_after: Duration) {
         let failing_for = self.failing_since.get_or_insert(sent_at).elapsed();
         self.is_down = failing_for >= down_after * self.patience();
-        (self.working_since, self.long_failures) = (None, 0);
+        self.working_since = None;
+        (self.long_messages.in_a_row, self.new_connections.in_a_row) = (0, 0);
     }
 
-    /// Records the result of the long test from `sent_at`. A failure counts only if short tests worked meanwhile.
-    pub(crate) fn note_long_test(&mut self, sent_at: Instant, has_passed: bool) {
+    /// Records the result of the test from `sent_at`. A failure counts only if short tests worked meanwhile.
+    pub(crate) fn note_test(&mut self, test: RareTest, sent_at: Instant, has_passed: bool) {
+        let patience = self.patience();
+        let (failures, max) = match test {
+            RareTest::LongMessage => (&mut self.long_messages, LONG_FAILURES_MAX),
+            RareTest::NewConnection => (&mut self.new_connections, CONNECTION_FAILURES_MAX),
+        };
         if has_passed {
-            (self.long_failures, self.is_short_only) = (0, false);
+            *failures = Failures::default();
         } else if self.working_since.is_some_and(|since| since <= sent_at) {
-            self.long_failures = self.long_failures.saturating_add(1);
-            self.is_short_only |= self.long_failures >= LONG_FAILURES_MAX * self.patience();
+            failures.in_a_row = failures.in_a_row.saturating_add(1);
+            failures.is_broken |= failures.in_a_row >= max * patience;
         }
     }
 
@@ -205,12 +235,12 @@ mod tests {
         let (mut link, during_outage) = (LinkHistory::default(), Instant::now());
         time_out(&mut link).await;
         respond(&mut link, &[1]);
-        link.note_long_test(during_outage, false);
-        link.note_long_test(Instant::now(), false);
+        link.note_test(RareTest::LongMessage, during_outage, false);
+        link.note_test(RareTest::LongMessage, Instant::now(), false);
         assert_eq!(link.state(), LinkState::Good);
-        link.note_long_test(Instant::now(), false);
+        link.note_test(RareTest::LongMessage, Instant::now(), false);
         assert_eq!(link.state(), LinkState::ShortOnly);
-        link.note_long_test(Instant::now(), true);
+        link.note_test(RareTest::LongMessage, Instant::now(), true);
         assert_eq!(link.state(), LinkState::Good);
     }
 }

@@ -10,6 +10,7 @@ use super::{FAST_SYNC, Fitness, LinkState, SLOW_SYNC, Topology};
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Reason {
     NoMajority,
+    NoNewConnections,
     CommitStalled,
     PacketLoss,
     FewerVoters,
@@ -49,8 +50,10 @@ pub(crate) fn choose_successor(
 pub(crate) fn advantage(rival: Fitness, leader: Fitness) -> Option<Reason> {
     let is_steady = rival.quorum_link <= LinkState::Unsteady;
     let has_fast_disks = rival.quorum_sync.is_some_and(|sync| sync.max(rival.sync) < FAST_SYNC);
-    if rival.quorum_link.works() && !leader.quorum_link.works() {
+    if rival.quorum_link.works() && leader.quorum_link > LinkState::EstablishedOnly {
         Some(Reason::NoMajority)
+    } else if rival.quorum_link.works() && leader.quorum_link == LinkState::EstablishedOnly {
+        Some(Reason::NoNewConnections)
     } else if rival.quorum_link == LinkState::Good && leader.quorum_link == LinkState::Lossy {
         Some(Reason::PacketLoss)
     } else if is_steady && rival.voters_reached > leader.voters_reached {
@@ -75,6 +78,7 @@ impl fmt::Display for Reason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::NoMajority => "this member has no working links to a majority",
+            Self::NoNewConnections => "new connections between this member and a majority fail",
             Self::CommitStalled => "this member cannot commit its entries",
             Self::PacketLoss => "the links of this member lose packets",
             Self::FewerVoters => "another voter has working links to more voters",

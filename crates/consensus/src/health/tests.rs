@@ -110,7 +110,7 @@ fn faulty_links_of_the_leader_have_a_successor_and_one_message() {
 
 #[test]
 fn leader_stays_if_a_follower_or_all_members_have_the_fault() {
-    for state in [Lossy, ShortOnly, Down] {
+    for state in [Lossy, EstablishedOnly, ShortOnly, Down] {
         assert_eq!(successor(&cluster(3, state, &[(1, 2), (3, 2)])), None);
         assert_eq!(successor(&cluster(3, state, &[(1, 2), (2, 3), (3, 1)])), None);
     }

@@ -136,7 +136,7 @@ impl Topology {
     /// Whether requests of `member` cannot reach a leader, and an election would not change that.
     pub(crate) fn is_isolated(&self, member: MemberId, known_leader: Option<MemberId>) -> bool {
         let reaches = |id| match self.outgoing(member, id) {
-            LinkState::Good | LinkState::Unsteady | LinkState::Lossy => true,
+            LinkState::Good | LinkState::Unsteady | LinkState::Lossy | LinkState::EstablishedOnly => true,
             // If all members lose large packets, short requests are still worth an attempt.
             LinkState::ShortOnly => self.rivals(member).next().is_none(),
             LinkState::Down => false,
@@ -146,10 +146,13 @@ impl Topology {
         if self.voters.voters().is_empty() || leader.is_some_and(reaches) {
             return false;
         }
+        // Raft follows a new leader only after the sync of its vote.
+        let waits_for_disk =
+            leader.is_none() && self.reports.get(&member).is_some_and(|own| own.disk_wait >= SLOW_SYNC);
         let leads_without_member = |(id, _): (MemberId, Fitness)| {
             self.leader().is_some_and(|newest| newest.node_id == id.get())
                 && self.leader() == self.reports.get(&id).and_then(|report| report.leader)
-                && !self.link(member, id).works()
+                && (waits_for_disk || !self.link(member, id).works())
         };
         !self.voters.is_majority(reaches) || self.rivals(member).any(leads_without_member)
     }

@@ -9,7 +9,7 @@ use quorate_net::{BatchedWrites, BoxIo};
 use tonic::transport::{Channel, Endpoint};
 
 /// How long a connection attempt may take.
-pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// An idle connection is pinged after this interval, and closed if there is no response within the timeout. A half-open
 /// connection is closed within the sum of the two.

@@ -239,12 +239,6 @@ impl PeerChannels {
         RaftClient::new(self.identified(target, ChannelPurpose::Pings, info))
     }
 
-    /// Closes a connection, so that the next request has to open a new one.
-    pub(super) fn close(&self, target: u64, purpose: ChannelPurpose) {
-        let mut channels = self.channels.lock().unwrap_or_else(PoisonError::into_inner);
-        channels.remove(&(target, purpose));
-    }
-
     pub(super) fn identified(&self, target: u64, purpose: ChannelPurpose, info: &MemberInfo) -> IdentifiedChannel {
         let identity = AttachIdentity::new(self.sender.clone(), target);
         IdentifiedChannel::new(self.channel(target, purpose, &info.peer_address), identity)

@@ -10,10 +10,10 @@ use quorate_proto::peer as pb;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tonic::{Code, Request, Response, Status};
 
-use super::{forward::ChannelPurpose, identity};
+use super::{forward::ChannelPurpose, identify, identity};
 use crate::{
     handle::{Consensus, member_id},
-    health::{Gossip, HandOver, LinkState, Report},
+    health::{Gossip, HandOver, LinkState, RareTest, Report},
     status::{Member, MemberRole},
     type_config::LeaderId,
 };
@@ -23,6 +23,9 @@ static PADDING: [u8; 4 << 10] = [0; 4 << 10];
 
 /// Long tests are rarer than short tests, because they cost most of the bytes.
 const SHORT_TESTS_PER_LONG_TEST: u32 = 8;
+
+/// A new connection costs a handshake. All members notice a common fault within the time that a hand-over waits.
+const SHORT_TESTS_PER_NEW_CONNECTION: u32 = 12;
 
 /// The gRPC service `Links`.
 pub(super) struct LinksService(pub(super) Consensus);
@@ -40,9 +43,10 @@ impl Consensus {
             peers.retain(|peer| peer.id != own && (is_voter || peer.role == MemberRole::Voter));
             self.health()
                 .set_peers(&peers.iter().map(|peer| peer.id).collect::<Vec<_>>());
-            let tests = peers
-                .iter()
-                .map(|peer| join(self.send_short_tests(peer), self.send_long_tests(peer)));
+            let tests = peers.iter().map(|peer| {
+                let rare = [RareTest::LongMessage, RareTest::NewConnection].map(|test| self.repeat_test(peer, test));
+                join(self.send_short_tests(peer), join_all(rare))
+            });
             tokio::select! {
                 biased;
                 () = self.wait_server_metrics(|now| now.membership_config != membership) => {}
@@ -54,10 +58,6 @@ impl Consensus {
     async fn send_short_tests(&self, peer: &Member) {
         let (health, timing) = (self.health(), self.timing());
         loop {
-            // A firewall may block new connections, and let the connection of the tests pass.
-            if self.peer_channels().locator().take_failed_dial(peer.id.get()) {
-                self.peer_channels().close(peer.id.get(), ChannelPurpose::ShortTests);
-            }
             let (request, sent_at) = (gossip_to_wire(&health.gossip_for(peer.id)), Instant::now());
             let response = self.send_test(peer, ChannelPurpose::ShortTests, request).await;
             let elapsed = sent_at.elapsed();
@@ -73,16 +73,27 @@ impl Consensus {
         }
     }
 
-    async fn send_long_tests(&self, peer: &Member) {
+    async fn repeat_test(&self, peer: &Member, test: RareTest) {
+        let timing = self.timing();
         loop {
-            let (request, sent_at) = (long_test(), Instant::now());
-            let has_passed = self.send_test(peer, ChannelPurpose::LongTests, request).await.is_some();
+            let sent_at = Instant::now();
+            let (has_passed, pause) = match test {
+                RareTest::LongMessage => {
+                    let response = self.send_test(peer, ChannelPurpose::LongTests, long_test()).await;
+                    (response.is_some(), SHORT_TESTS_PER_LONG_TEST)
+                }
+                RareTest::NewConnection => {
+                    let connector = self.peer_channels().locator().connector_to_any();
+                    let response = identify(connector, &self.address_in_use(peer), timing.link_timeout()).await;
+                    (response.is_ok(), SHORT_TESTS_PER_NEW_CONNECTION)
+                }
+            };
             self.health()
-                .with_link(peer.id, |link| link.note_long_test(sent_at, has_passed));
+                .with_link(peer.id, |link| link.note_test(test, sent_at, has_passed));
             if has_passed {
-                sleep(SHORT_TESTS_PER_LONG_TEST * self.timing().link_interval()).await;
+                sleep(pause * timing.link_interval()).await;
             } else {
-                sleep_until(sent_at + self.timing().link_timeout()).await;
+                sleep_until(sent_at + timing.link_timeout()).await;
             }
         }
     }
@@ -157,6 +168,7 @@ fn report_to_wire((id, report): (&MemberId, &Report)) -> pb::HealthReport {
         age_ms: to_ms(report.age),
         unsteady: links(LinkState::Unsteady),
         lossy: links(LinkState::Lossy),
+        established_only: links(LinkState::EstablishedOnly),
         short_only: links(LinkState::ShortOnly),
         down: links(LinkState::Down),
         last_sync_ms: to_ms(report.last_sync),
@@ -171,6 +183,7 @@ fn report_from_wire(report: pb::HealthReport) -> Option<(MemberId, Report)> {
     let lists = [
         (LinkState::Unsteady, report.unsteady),
         (LinkState::Lossy, report.lossy),
+        (LinkState::EstablishedOnly, report.established_only),
         (LinkState::ShortOnly, report.short_only),
         (LinkState::Down, report.down),
     ];

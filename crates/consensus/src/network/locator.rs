@@ -21,12 +21,9 @@ use std::{
 use futures::future::BoxFuture;
 use quorate_model::{Identity, MemberAddress, MemberId, MemberName};
 use quorate_net::Backoff;
-use tokio::{sync::Notify, time::timeout};
+use tokio::sync::Notify;
 
-use super::{
-    BoxIo, Connector, NodeReport, SenderAddresses, channel::CONNECT_TIMEOUT, identify_all, resolve_all,
-    revocable::Revocable,
-};
+use super::{BoxIo, Connector, NodeReport, SenderAddresses, identify_all, resolve_all, revocable::Revocable};
 use crate::{handle::Consensus, status::Member};
 
 /// Timeout of an identify request: the same as for a connection attempt.
@@ -63,8 +60,6 @@ struct Location {
     found: Option<MemberAddress>,
     /// Whether it was dialed after the last check.
     is_unchecked: bool,
-    /// Whether an attempt to connect has failed, and no later attempt has succeeded.
-    has_failed_dial: bool,
     /// Its last report.
     report: Option<NodeReport>,
     /// Set when another address is dialed from now on: connections to the previous one are closed.
@@ -147,22 +142,6 @@ impl Locator {
     /// Returns the connector that dials exactly the given address.
     pub(crate) fn connector_to_any(&self) -> &Arc<dyn Connector> {
         &self.0.connector
-    }
-
-    /// Records that an attempt to connect to `member` has failed.
-    pub(crate) fn note_failed_dial(&self, member: u64) {
-        self.replace_failed_dial(member, true);
-    }
-
-    /// Whether the last attempt to connect to `member` has failed. Returns each failure once.
-    pub(super) fn take_failed_dial(&self, member: u64) -> bool {
-        self.replace_failed_dial(member, false)
-    }
-
-    fn replace_failed_dial(&self, member: u64, has_failed: bool) -> bool {
-        let mut locations = self.lock();
-        let location = locations.get_mut(&member);
-        location.is_some_and(|location| std::mem::replace(&mut location.has_failed_dial, has_failed))
     }
 
     fn address(&self, member: u64, recorded: &MemberAddress) -> MemberAddress {
@@ -367,7 +346,6 @@ impl Location {
             recorded,
             found: None,
             is_unchecked: false,
-            has_failed_dial: false,
             report: None,
             is_revoked: Arc::default(),
         }
@@ -380,14 +358,7 @@ impl Connector for MemberConnector {
     fn connect(&self, recorded: MemberAddress) -> BoxFuture<'static, io::Result<BoxIo>> {
         let (address, is_revoked) = self.locator.dial(self.member, &recorded);
         let connecting = self.locator.0.connector.connect(address);
-        let (locator, member) = (self.locator.clone(), self.member);
-        // This timeout starts before that of the channel, which would cancel the attempt without a record.
-        let connecting = timeout(CONNECT_TIMEOUT, connecting);
-        Box::pin(async move {
-            let connected = connecting.await.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
-            locator.replace_failed_dial(member, connected.is_err());
-            Ok(Revocable::wrap(connected?, is_revoked))
-        })
+        Box::pin(async move { Ok(Revocable::wrap(connecting.await?, is_revoked)) })
     }
 }
 

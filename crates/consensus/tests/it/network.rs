@@ -10,6 +10,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use crate::{
     cluster::{Cluster, DEADLINE, identity_metadata},
     reads::{UNCONFIRMED_READ_TIMEOUT, leader_without_connections},
+    sick_members::SECOND,
 };
 
 /// Sends a snapshot stream to `to`, as its leader would.
@@ -153,4 +154,34 @@ async fn read_index_is_not_confirmed_by_a_follower_with_another_vote_or_missing_
         "a follower that lost entries confirmed the read"
     );
     assert!(send(follower, Some(vote), last).await);
+}
+
+#[tokio::test(start_paused = true)]
+async fn follower_whose_later_vote_is_being_synced_confirms_no_read() {
+    let mut cluster = Cluster::of(3, Retention::default()).await;
+    cluster.nodes[&2].disk.set_sync_time(5 * SECOND);
+    cluster.kill(3).await;
+    let mut request = tonic::Request::new(pb::VoteRequest {
+        vote: Some(pb::Vote {
+            term: 9,
+            member_id: 3,
+            committed: false,
+        }),
+        last_log_id: Some(pb::LogId {
+            term: 8,
+            member_id: 3,
+            index: 999,
+        }),
+        leadership_transfer: true,
+    });
+    for (key, value) in identity_metadata(3, 2) {
+        request.metadata_mut().insert(key, value.parse().unwrap());
+    }
+    let mut voter = pb::raft_client::RaftClient::new(cluster.channel(2));
+    assert!(
+        timeout(SECOND / 10, voter.vote(request)).await.is_err(),
+        "a vote before its sync"
+    );
+    let read = cluster.node(1).read_index(1.try_into().unwrap(), SECOND).await;
+    assert!(read.is_err(), "{read:?}");
 }

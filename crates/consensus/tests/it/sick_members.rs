@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorate_consensus::{ProblemKind, Role};
+use quorate_consensus::{ProblemKind, ProposeError, Role};
 use tokio::time::{Instant, timeout};
 
 use crate::{
@@ -10,7 +10,7 @@ use crate::{
     leader_failover::{pinged_cluster, write_for},
 };
 
-const SECOND: Duration = Duration::from_secs(1);
+pub(crate) const SECOND: Duration = Duration::from_secs(1);
 
 /// Returns a cluster that member 1 leads.
 async fn start(size: u64) -> Cluster {
@@ -143,33 +143,28 @@ async fn voters_with_slow_disks_elect_a_leader_within_ten_syncs() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn follower_whose_later_vote_is_being_synced_confirms_no_read() {
-    let mut cluster = start(3).await;
-    cluster.nodes[&2].disk.set_sync_time(5 * SECOND);
-    cluster.kill(3).await;
-    let mut request = tonic::Request::new(quorate_proto::peer::VoteRequest {
-        vote: Some(quorate_proto::peer::Vote {
-            term: 9,
-            member_id: 3,
-            committed: false,
-        }),
-        last_log_id: Some(quorate_proto::peer::LogId {
-            term: 8,
-            member_id: 3,
-            index: 999,
-        }),
-        leadership_transfer: true,
-    });
-    for (key, value) in crate::cluster::identity_metadata(3, 2) {
-        request.metadata_mut().insert(key, value.parse().unwrap());
-    }
-    let mut voter = quorate_proto::peer::raft_client::RaftClient::new(cluster.channel(2));
-    assert!(
-        timeout(SECOND / 10, voter.vote(request)).await.is_err(),
-        "a vote before its sync"
-    );
-    let read = cluster.node(1).read_index(1.try_into().unwrap(), SECOND).await;
-    assert!(read.is_err(), "{read:?}");
+async fn leader_that_accepts_no_new_connections_hands_over_unless_no_member_does() {
+    let cluster = start(3).await;
+    let term = cluster.node(1).status().term;
+    cluster.network.block_new_connections(&[1, 2, 3]);
+    write_for(&cluster, 1, 15 * SECOND).await;
+    assert_eq!(cluster.node(1).status().term, term);
+    assert!(!cluster.node(2).is_isolated() && !problems(&cluster, 2).is_empty());
+    cluster.network.block_new_connections(&[1]);
+    successor_of(&cluster, 1, 10 * SECOND).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn replaced_leader_refuses_writes_while_its_disk_hangs() {
+    let cluster = start(3).await;
+    cluster.nodes[&1].disk.set_sync_time(DEADLINE);
+    cluster.write(1, 2).await;
+    let new = successor_of(&cluster, 1, 7 * SECOND).await;
+    write_for(&cluster, new, SECOND).await;
+    let old = cluster.node(1);
+    let refused = old.propose(1.try_into().unwrap(), allocate(7), SECOND).await;
+    assert!(matches!(refused, Err(ProposeError::NotLeader(None))), "{refused:?}");
+    assert_eq!((old.status().role, old.is_isolated()), (Role::Follower, true));
 }
 
 #[tokio::test(start_paused = true)]

@@ -211,6 +211,9 @@ pub struct HealthReport {
     /// For how long it has had entries as the leader without committing any.
     #[prost(uint32, tag = "11")]
     pub commit_wait_ms: u32,
+    /// Links on which only established connections work.
+    #[prost(uint64, repeated, tag = "12")]
+    pub established_only: ::prost::alloc::vec::Vec<u64>,
 }
 /// The last hand-over of leadership.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -100,7 +100,7 @@ fn instances_unreachable(status: &NodeStatus, member: MemberId, checks: usize) -
         kind: ProblemKind::InstancesUnreachable,
         member: Some(member),
         message: format!("{name} cannot reach checked instances, so other members run {checks} of its checks"),
-        advice: "Check its firewall, its routes and its resolver. Its log names one of the instances.".to_owned(),
+        advice: "check its firewall, its routes and its resolver; its log names one of the instances".to_owned(),
     }
 }
 

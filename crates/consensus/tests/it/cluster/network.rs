@@ -91,6 +91,11 @@ impl Network {
         self.break_connections(|from, to| [from, to] == [&direction[0], &direction[1]]);
     }
 
+    /// Lets new connections from and to exactly these members fail. Established connections keep working.
+    pub(crate) fn block_new_connections(&self, ids: &[u64]) {
+        *self.isolated.lock().unwrap() = ids.iter().map(|id| address(*id).to_string()).collect();
+    }
+
     fn break_connections(&self, are_cut: impl Fn(&String, &String) -> bool) {
         self.relays.lock().unwrap().retain(|(from, to, relay)| {
             let cut = are_cut(from, to);
