@@ -61,9 +61,17 @@ impl Consensus {
         diagnosis.problems()
     }
 
-    /// Whether requests of this member cannot reach a leader, so that clients should use another member.
+    /// Whether this member cannot work with a leader, so that clients should use another member.
     pub fn is_isolated(&self) -> bool {
         self.health.isolated.get()
+    }
+
+    /// Whether another member leads, and short requests reach it. Even an isolated member can then pass renewals on.
+    pub fn can_call_leader(&self) -> bool {
+        let link = self
+            .leader()
+            .and_then(|id| self.health.with_link(id, |link| link.state()));
+        link.is_some_and(|state| state != LinkState::Down)
     }
 
     /// Returns the shortest time within which requests of a majority of the voters have arrived at this member. Absent

@@ -165,6 +165,7 @@ fn member_is_isolated_only_if_an_election_would_not_help_it() {
     let is_isolated = |state, faulty: &[_]| cluster(3, state, faulty).is_isolated(id(2), Some(id(1)));
     assert!(is_isolated(Down, &[(2, 1), (2, 3)]));
     assert!(is_isolated(Down, &[(2, 1)]), "the leader works without this member");
+    assert!(is_isolated(Down, &[(1, 2), (3, 2)]), "this member receives no entries");
     assert!(is_isolated(ShortOnly, &[(2, 1), (2, 3)]));
     assert!(
         !is_isolated(Down, &[(2, 1), (3, 1)]),

@@ -133,7 +133,7 @@ impl Topology {
         sync.unwrap_or_default() * SYNCS_PER_WRITE_MAX
     }
 
-    /// Whether requests of `member` cannot reach a leader, and an election would not change that.
+    /// Whether `member` cannot work with a leader, and an election would not change that.
     pub(crate) fn is_isolated(&self, member: MemberId, known_leader: Option<MemberId>) -> bool {
         let reaches = |id| match self.outgoing(member, id) {
             LinkState::Good | LinkState::Unsteady | LinkState::Lossy | LinkState::EstablishedOnly => true,
@@ -143,7 +143,8 @@ impl Topology {
         };
         let is_usable = |leader: &MemberId| self.leader().is_none_or(|newest| newest.node_id == leader.get());
         let leader = known_leader.filter(is_usable).filter(|leader| *leader != member);
-        if self.voters.voters().is_empty() || leader.is_some_and(reaches) {
+        let is_connected = |leader| reaches(leader) && self.outgoing(leader, member) <= LinkState::EstablishedOnly;
+        if self.voters.voters().is_empty() || leader.is_some_and(is_connected) {
             return false;
         }
         // Raft follows a new leader only after the sync of its vote.

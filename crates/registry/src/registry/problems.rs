@@ -59,6 +59,14 @@ impl Shared {
             message: format!("{} {fault}", member_name(status, id)),
             advice: advice.to_owned(),
         };
+        if self.consensus.is_isolated() && Verdict::of(&problems) != Verdict::Unavailable {
+            let advice = "use another member until the other problems are repaired";
+            problems.push(own(
+                ProblemKind::NoQuorum,
+                "cannot work with the leader, and refuses writes",
+                advice,
+            ));
+        }
         // An outage already explains it.
         if !status.ready && Verdict::of(&problems) != Verdict::Unavailable {
             let fault = "is not ready: it has not caught up with a leader";
