@@ -46,7 +46,7 @@ struct DiskMonitor {
 // === impl Consensus ===
 
 impl Consensus {
-    /// Returns the faults of members, links and disks that this member knows, the most severe first.
+    /// Returns the faults of members, links and disks that this member knows.
     pub fn problems(&self) -> Vec<Problem> {
         let mut topology = self.topology();
         let own = self.identity.member_id;
@@ -58,7 +58,20 @@ impl Consensus {
             topology: &topology,
             running_within: self.timing.link_timeout().saturating_sub(self.timing.link_interval()),
         };
-        diagnosis.problems()
+        let mut problems = diagnosis.problems();
+        let leads = self.active_leader().is_some_and(|leader| leader.node_id == own.get());
+        let is_refusing = problems
+            .iter()
+            .any(|problem| problem.kind == ProblemKind::NoConnections);
+        if leads && is_refusing && !self.is_reached_by_majority() && topology.rivals(own).next().is_none() {
+            problems.push(Problem {
+                kind: ProblemKind::NoConnections,
+                member: None,
+                message: "no lease lapses, because a majority cannot send renewals to the leader".to_owned(),
+                advice: "repair the links to the leader: dead instances and their locks stay until then".to_owned(),
+            });
+        }
+        problems
     }
 
     /// Whether this member cannot work with a leader, so that clients should use another member.
