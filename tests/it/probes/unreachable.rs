@@ -179,3 +179,17 @@ async fn probes_are_confirmed_beside_a_member_of_version_0_3_0() {
     site.drop_responses(3);
     site.wait_for_all(&instances, Health::Critical).await;
 }
+
+#[tokio::test]
+#[ignore = "long: partial"]
+async fn checks_leave_a_member_that_responds_but_cannot_call_the_leader() {
+    let Some(site) = Site::start(3, None).await else {
+        return;
+    };
+    let follower = site.cluster.leader().await.number() % 3 + 1;
+    let instances = [site.add("old", &[follower]).await];
+    let port = site.network.addresses(follower).peer.port();
+    site.network.drop_received(follower, &format!("tcp sport {port}"));
+    site.target.respond_with(500);
+    site.wait_for_all(&instances, Health::Critical).await;
+}

@@ -79,6 +79,11 @@ impl Consensus {
         self.health.isolated.get()
     }
 
+    /// Whether messages of any length pass between this member and `member`, in both directions.
+    pub fn is_linked_with(&self, member: MemberId) -> bool {
+        self.topology().link(self.identity.member_id, member) <= LinkState::EstablishedOnly
+    }
+
     /// Whether another member leads, and short requests reach it. Even an isolated member can then pass renewals on.
     pub fn can_call_leader(&self) -> bool {
         let link = self

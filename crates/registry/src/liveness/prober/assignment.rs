@@ -47,7 +47,9 @@ async fn run(own: MemberId, consensus: Consensus, clock: Arc<dyn Clock>) {
             .map_or(now, |(_, since)| since);
         leader_since = Some((status.term, since));
         let assigned = view.probers().map_or(&[][..], |probers| probers.members());
-        let members = available_members(&status, own, assigned, now.saturating_sub(since));
+        let mut members = available_members(&status, own, assigned, now.saturating_sub(since));
+        // An isolated member suspends its checks, even if it still responds to heartbeats.
+        members.retain(|member| consensus.is_linked_with(*member));
         if members != assigned {
             propose_probers(own, &consensus, members).await;
         }
