@@ -75,7 +75,13 @@ impl Diagnosis<'_> {
             .ids()
             .filter(|from| self.topology.outgoing(*from, id) == LinkState::Down);
         let callers: Vec<MemberId> = callers.collect();
-        if callers.is_empty() || report.is_some_and(|report| report.age < self.running_within) {
+        // Of a member with an older version, only the tests of the voters are known.
+        let reaches = |from: &MemberId| self.topology.reports.contains_key(from) && !callers.contains(from);
+        let is_running = match report {
+            Some(report) => report.age < self.running_within,
+            None => self.topology.voters.voters().iter().any(reaches),
+        };
+        if callers.is_empty() || is_running {
             return None;
         }
         let (name, callers, address) = (self.name(id), self.names(&callers), self.address(id));
@@ -162,7 +168,7 @@ impl Diagnosis<'_> {
                 } else {
                     format!("connections fail {links}")
                 };
-                let advice = format!("check the firewall rules and the routes {place}");
+                let advice = format!("check the firewall rules, the routes and TLS {place}");
                 problem(ProblemKind::NoConnections, culprit, message, &advice)
             }
             LinkState::EstablishedOnly => {

@@ -124,6 +124,11 @@ fn members_without_reports_are_no_problem_and_no_successors() {
     report(&mut topology, 1).links.insert(id(2), Down);
     assert_eq!(successor(&topology), None);
     assert_eq!(messages(&topology), ["n2 does not respond to n1 at 10.0.0.2:7400"]);
+    topology.reports.insert(id(3), Report::default());
+    assert_eq!(
+        messages(&topology),
+        ["n2 accepts no connections from n1 at 10.0.0.2:7400"]
+    );
 }
 
 #[test]

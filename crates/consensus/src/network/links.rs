@@ -18,8 +18,8 @@ use crate::{
     type_config::LeaderId,
 };
 
-/// The content of a long test and of its response: it fills several packets of a network without jumbo frames.
-static PADDING: [u8; 4 << 10] = [0; 4 << 10];
+/// The content of a long test and of its response: it fills even a jumbo frame of 9,000 bytes.
+static PADDING: [u8; 9 << 10] = [0; 9 << 10];
 
 /// Long tests are rarer than short tests, because they cost most of the bytes.
 const SHORT_TESTS_PER_LONG_TEST: u32 = 8;
