@@ -127,10 +127,12 @@ impl Membership {
     }
 
     pub(super) fn rules<'a>(&self, status: &'a Status) -> MembershipRules<'a> {
+        let ids = status.members.iter().map(|member| member.id);
         MembershipRules {
             status,
             leader: self.own_id(),
             silence_max: 2 * self.consensus.timing().election_max,
+            unlinked: ids.filter(|id| !self.consensus.is_linked_with(*id)).collect(),
         }
     }
 

@@ -9,13 +9,15 @@ use quorate_model::{MemberId, MemberLabel, limits};
 pub(super) const LAG_ENTRIES_MAX: u64 = 100;
 
 /// Decides about membership changes.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone)]
 pub(super) struct MembershipRules<'a> {
     pub(super) status: &'a Status,
     /// The current leader.
     pub(super) leader: MemberId,
     /// A member that has not responded for longer counts as not running.
     pub(super) silence_max: Duration,
+    /// The members whose link to the leader is broken. They may still respond to heartbeats.
+    pub(super) unlinked: Vec<MemberId>,
 }
 
 /// The decision about a requested change.
@@ -173,8 +175,20 @@ impl MembershipRules<'_> {
                 "the cluster would lose its quorum: {shortage}; {}",
                 shortage.advice()
             )),
-            None => Decision::Apply(change),
+            None => self
+                .broken_link(voters)
+                .map_or(Decision::Apply(change), Decision::NotYet),
         }
+    }
+
+    /// The reason against `voters`, if their quorum needs a broken link, and the current quorum does not.
+    fn broken_link(&self, voters: &[MemberId]) -> Option<String> {
+        let works = |id: &&MemberId| self.is_responding(**id) && !self.unlinked.contains(id);
+        let has_quorum = |voters: &[MemberId]| voters.iter().filter(works).count() > voters.len() / 2;
+        let member = self.label(*voters.iter().find(|id| self.unlinked.contains(id))?);
+        (has_quorum(&self.voters()) && !has_quorum(voters)).then(|| {
+            format!("the cluster would lose its quorum: the link to member {member} is broken; see `quorate status`")
+        })
     }
 
     /// The reason why no change can be committed, if too few voters respond.

@@ -99,6 +99,7 @@ fn only_running_members_that_advertise_other_addresses_have_moved() {
         status: &status,
         leader: id(1),
         silence_max: Duration::from_secs(2),
+        unlinked: Vec::new(),
     };
     let report = |advertised: Option<u64>| NodeReport {
         addresses: advertised.map(addresses),

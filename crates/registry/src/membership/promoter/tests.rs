@@ -57,6 +57,7 @@ fn next(members: Vec<Member>, is_joint: bool) -> Option<PromoterStep> {
         status: &status,
         leader: id(1),
         silence_max: Duration::from_secs(2),
+        unlinked: Vec::new(),
     };
     next_step(&rules, is_joint)
 }

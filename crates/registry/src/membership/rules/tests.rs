@@ -50,6 +50,7 @@ fn rules(status: &Status) -> MembershipRules<'_> {
         status,
         leader: id(1),
         silence_max: SILENCE_MAX,
+        unlinked: Vec::new(),
     }
 }
 
@@ -245,4 +246,13 @@ fn leadership_needs_a_responding_voter() {
     assert_eq!(rules.cannot_lead(id(2)), None);
     assert_reason(&rules.cannot_lead(id(3)).unwrap(), &["silent"]);
     assert_reason(&rules.cannot_lead(id(4)).unwrap(), &["promote it first"]);
+}
+
+#[test]
+fn change_whose_quorum_needs_a_broken_link_is_refused() {
+    let status = leading([voter(1), voter(2), voter(3)]);
+    let mut rules = rules(&status);
+    rules.unlinked = vec![id(3)];
+    assert_reason(&rules.remove(id(2)), &["the link to member 3 is broken"]);
+    assert_eq!(rules.remove(id(3)), Decision::Apply(MembershipChange::Remove(id(3))));
 }
