@@ -74,7 +74,7 @@ scenarios! {
     leader_in_isolation_is_replaced:                 Isolation,            Leader,   MovesWithin(5),   Some(5);
     leader_with_a_hanging_disk_does_not_stop_writes: HangingDisk,          Leader,   ChangesAtMost(1), Some(15);
     leader_dying_beside_a_slow_voter_is_replaced:    DeathBesideSlowVoter, Leader,   MovesWithin(10),  Some(15);
-    leader_with_slow_syncs_does_not_stop_writes:     SyncMs(1_200),        Leader,   ChangesAtMost(1), Some(15);
+    leader_with_slow_syncs_does_not_stop_writes:     SyncMs(1_200),        Leader,   Stays,            Some(0);
     follower_with_closed_ports_is_tolerated:         ClosedPorts,          Follower, Stays,            Some(5);
     follower_with_small_mtu_is_tolerated:            SmallMtu,             Follower, Stays,            Some(10);
     follower_with_packet_loss_is_tolerated:          Loss,                 Follower, Stays,            Some(30);

@@ -7,7 +7,7 @@ use tokio::time::Instant;
 
 use super::Consensus;
 use crate::{
-    health::{Reason, Topology, advantage},
+    health::{FAST_SYNC, Reason, SLOW_SYNC, Topology, advantage},
     type_config::Vote,
 };
 
@@ -68,12 +68,14 @@ impl Campaigns {
     }
 }
 
-/// Whether this member would hand over after a won election, or may miss a working leader by chance.
+/// Whether this member may miss a working leader by chance, would slow an election down, or would hand over afterwards.
 fn is_sick(consensus: &Consensus, topology: &Topology) -> bool {
     let (own, leader) = (consensus.identity.member_id, consensus.leader());
     let fitness = topology.fitness(own);
     // The last report of a failed leader is still good, and the members notice the failure at different times.
     let mut rivals = topology.rivals(own).filter(|(id, _)| Some(*id) != leader);
+    let has_fast_majority = fitness.quorum_sync.is_some_and(|sync| sync < FAST_SYNC);
     consensus.health.lossy.get()
+        || (fitness.sync >= SLOW_SYNC && has_fast_majority)
         || rivals.any(|(_, rival)| advantage(rival, fitness).is_some_and(|reason| reason != Reason::FewerVoters))
 }

@@ -18,7 +18,7 @@ const CURRENT_WITHIN: Duration = Duration::from_secs(1);
 // === impl Consensus ===
 
 impl Consensus {
-    /// Records that an operator has chosen the next leader, which then stays until its links or its disk get worse.
+    /// Records that an operator has chosen the next leader, which then stays until its links get worse.
     pub fn note_chosen_leader(&self, chosen: MemberId) {
         let (term, chosen) = (self.cluster_view().term.get(), Some(chosen));
         self.health

@@ -105,7 +105,7 @@ impl HandOverTimer {
         };
         let pause = match successor.reason {
             Reason::NoMajority | Reason::NoNewConnections | Reason::FewerVoters => BROKEN_LINKS_PAUSE,
-            Reason::CommitStalled | Reason::PacketLoss | Reason::SlowDisk => SLOWNESS_PAUSE,
+            Reason::CommitStalled | Reason::PacketLoss => SLOWNESS_PAUSE,
         };
         let has_paused = last.is_none_or(|(last, at)| now - at >= pause * (1 << (last.count - 1).min(DOUBLINGS_MAX)));
         if has_lasted && has_paused {

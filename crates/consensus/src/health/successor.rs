@@ -4,7 +4,7 @@ use std::{cmp::Reverse, fmt};
 
 use quorate_model::MemberId;
 
-use super::{FAST_SYNC, Fitness, LinkState, SLOW_SYNC, Topology};
+use super::{Fitness, LinkState, SLOW_SYNC, Topology};
 
 /// Why another voter would lead better, from the most to the least urgent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -14,7 +14,6 @@ pub(crate) enum Reason {
     CommitStalled,
     PacketLoss,
     FewerVoters,
-    SlowDisk,
 }
 
 /// A voter that is clearly better than the leader.
@@ -46,20 +45,17 @@ pub(crate) fn choose_successor(
 /// Returns why `rival` is clearly better than `leader`, if it is.
 ///
 /// A rival that is better in one respect is not worse in a more urgent respect, so leadership cannot move in a circle.
-/// Unsteady links and disks between fast and slow are a margin for the noise of measurements.
+/// Unsteady links are a margin for the noise of measurements.
 pub(crate) fn advantage(rival: Fitness, leader: Fitness) -> Option<Reason> {
     let is_steady = rival.quorum_link <= LinkState::Unsteady;
-    let has_fast_disks = rival.quorum_sync.is_some_and(|sync| sync.max(rival.sync) < FAST_SYNC);
     if rival.quorum_link.works() && leader.quorum_link > LinkState::EstablishedOnly {
         Some(Reason::NoMajority)
     } else if rival.quorum_link.works() && leader.quorum_link == LinkState::EstablishedOnly {
         Some(Reason::NoNewConnections)
     } else if rival.quorum_link == LinkState::Good && leader.quorum_link == LinkState::Lossy {
         Some(Reason::PacketLoss)
-    } else if is_steady && rival.voters_reached > leader.voters_reached {
+    } else if is_steady && rival.steady_voters > leader.voters_reached {
         Some(Reason::FewerVoters)
-    } else if is_steady && rival.voters_reached == leader.voters_reached && has_fast_disks && leader.sync >= SLOW_SYNC {
-        Some(Reason::SlowDisk)
     } else {
         None
     }
@@ -82,7 +78,6 @@ impl fmt::Display for Reason {
             Self::CommitStalled => "this member cannot commit its entries",
             Self::PacketLoss => "the links of this member lose packets",
             Self::FewerVoters => "another voter has working links to more voters",
-            Self::SlowDisk => "the disk of this member is slow",
         })
     }
 }

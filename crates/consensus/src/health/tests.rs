@@ -132,17 +132,19 @@ fn members_without_reports_are_no_problem_and_no_successors() {
 }
 
 #[test]
-fn slow_disk_moves_leadership_only_to_a_majority_of_fast_disks() {
+fn leader_stays_if_the_other_voter_lags_or_only_has_a_lossy_link_more() {
+    let mut topology = cluster(3, Down, &[(1, 2)]);
+    assert_eq!(choose_successor(&topology, id(1), |_| false), None);
+    report(&mut topology, 3).links.insert(id(2), Lossy);
+    assert_eq!(successor(&topology), None);
+}
+
+#[test]
+fn slow_disks_are_named_and_move_no_leadership() {
     let mut topology = cluster(3, Good, &[]);
     report(&mut topology, 1).last_sync = SECOND;
-    assert_eq!(successor(&topology), Some((2, Reason::SlowDisk)));
-    assert_eq!(
-        choose_successor(&topology, id(1), |_| false),
-        None,
-        "no voter is current"
-    );
-    report(&mut topology, 3).disk_wait = 7 * SECOND;
     assert_eq!(successor(&topology), None);
+    report(&mut topology, 3).disk_wait = 7 * SECOND;
     let expected = [
         "the disk of n1 needs 1.0 s for a sync",
         "the disk of n3 has completed no sync for 7 s",

@@ -50,6 +50,8 @@ pub(crate) struct Fitness {
     pub(crate) quorum_link: LinkState,
     /// The number of voters that it works with, including itself.
     pub(crate) voters_reached: usize,
+    /// The same without lossy links, which are down at times.
+    pub(crate) steady_voters: usize,
     /// The time that its disk needs for a sync.
     pub(crate) sync: Duration,
     /// The slowest sync that it needs for a majority; absent without a majority.
@@ -95,6 +97,7 @@ impl Topology {
         Fitness {
             quorum_link: quorum_links.min().unwrap_or(LinkState::Down),
             voters_reached: voters.iter().filter(|id| link(**id).works()).count(),
+            steady_voters: voters.iter().filter(|id| link(**id) <= LinkState::Unsteady).count(),
             sync: sync(member),
             quorum_sync: syncs.filter(suffices).min(),
         }

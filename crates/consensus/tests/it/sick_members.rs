@@ -158,8 +158,9 @@ async fn leader_that_accepts_no_new_connections_hands_over_unless_no_member_does
 async fn replaced_leader_refuses_writes_while_its_disk_hangs() {
     let cluster = start(3).await;
     cluster.nodes[&1].disk.set_sync_time(DEADLINE);
-    cluster.write(1, 2).await;
-    let new = successor_of(&cluster, 1, 7 * SECOND).await;
+    write_for(&cluster, 1, SECOND).await;
+    cluster.node(1).step_down(SECOND).await;
+    let new = successor_of(&cluster, 1, SECOND).await;
     write_for(&cluster, new, SECOND).await;
     let old = cluster.node(1);
     let refused = old.propose(1.try_into().unwrap(), allocate(7), SECOND).await;
