@@ -129,10 +129,11 @@ impl Simulation<'_> {
         let working = self.worker(self.plan.clients + 1, WORKER_INTERVAL, Arc::clone(&self.stop));
         let (progress, kind) = (Rc::clone(&self.progress), phase.fault.kind);
         let measuring = async move {
-            let mut clients = vec![
-                progress.write(writers).boxed_local(),
-                progress.hold_lock(client.clone()).boxed_local(),
-            ];
+            let mut clients = vec![progress.write(writers).boxed_local()];
+            // A holder gives its lock up without a leader, and this election may take longer than the TTL.
+            if kind != LastingKind::SlowElection {
+                clients.push(progress.hold_lock(client.clone()).boxed_local());
+            }
             if kind == LastingKind::Isolation {
                 clients.push(progress.call_isolated(builder, addresses).boxed_local());
             } else if kind == LastingKind::LostProbes {
