@@ -26,7 +26,10 @@ const LONG_FAILURES_MAX: u32 = 2;
 /// The same for new connections, which fail with one lost packet.
 const CONNECTION_FAILURES_MAX: u32 = 3;
 
-/// On a lossy link and between busy processes, tests fail by chance. They have to fail this many times as long.
+/// With timers that are this late, a test can time out on a good link. Shorter delays must not postpone a hand-over.
+const STARVED_FROM: Duration = Duration::from_millis(400);
+
+/// On a lossy link and between starved processes, tests fail by chance. They have to fail this many times as long.
 const LOSS_PATIENCE: u32 = 3;
 
 /// The number of consecutive round trips that show a slow network rather than lost packets.
@@ -61,8 +64,8 @@ pub(crate) struct LinkHistory {
     failing_since: Option<Instant>,
     /// The first response to a short test after the last failure.
     working_since: Option<Instant>,
-    /// Whether the processes were busy at the last response.
-    is_busy: bool,
+    /// The delays of the timers in both processes at the last response.
+    lag: Duration,
     is_down: bool,
     long_messages: Failures,
     new_connections: Failures,
@@ -116,13 +119,13 @@ impl LinkHistory {
 
     /// Records the response to a short test. `lag` is the sum of the recent delays of timers in both processes.
     pub(crate) fn note_response(&mut self, round_trip: Duration, lag: Duration) {
-        self.is_busy = lag >= LATE_AFTER;
+        self.lag = lag;
         // An outage says nothing about loss, and a new connection takes several round trips.
         let was_down = std::mem::take(&mut self.is_down);
         let has_failed = self.failing_since.take().is_some();
         let is_first = self.working_since.is_none();
         self.working_since.get_or_insert_with(Instant::now);
-        if has_failed && (!was_down || self.loss > LinkState::Good) && !self.is_busy {
+        if has_failed && (!was_down || self.loss > LinkState::Good) && lag < LATE_AFTER {
             self.push(Duration::MAX);
         } else if !is_first && (round_trip < LATE_AFTER || round_trip > lag * LAGS_PER_ROUND_TRIP) {
             self.push(round_trip);
@@ -153,7 +156,7 @@ impl LinkHistory {
     }
 
     fn patience(&self) -> u32 {
-        if self.loss == LinkState::Lossy || self.is_busy {
+        if self.loss == LinkState::Lossy || self.lag >= STARVED_FROM {
             LOSS_PATIENCE
         } else {
             1
@@ -215,6 +218,15 @@ mod tests {
             link.note_response(Duration::from_millis(ms), Duration::from_millis(45));
         }
         assert_eq!(link.state(), LinkState::Good);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_starved_processes_get_more_time_for_a_response() {
+        for (lag, expected) in [(STARVED_FROM / 2, LinkState::Down), (STARVED_FROM, LinkState::Good)] {
+            let mut link = LinkHistory::default();
+            link.note_response(lag, lag);
+            assert_eq!(time_out(&mut link).await, expected);
+        }
     }
 
     #[tokio::test(start_paused = true)]
