@@ -101,7 +101,7 @@ impl Progress {
     async fn write_once(&self, index: usize, client: &Client) {
         let mut spec = parts(u16::try_from(index + 1).expect("a fault lasts a few minutes at most"));
         if index.is_multiple_of(LARGE_ONE_IN) {
-            spec.metadata = Metadata::parse([("padding", "x".repeat(2_000).as_str())]).expect("within the limits");
+            spec.metadata = large_metadata();
         }
         let sent = self.elapsed();
         self.writes.borrow_mut().push(Write { sent, result: None });
@@ -114,6 +114,16 @@ impl Progress {
             .borrow_mut()
             .extend(result.iter().map(|(_, revision)| revision));
         self.writes.borrow_mut()[index].result = Some(result);
+    }
+
+    /// Sends a large write to the member that loses large packets. As the leader, it then has the longest log.
+    pub(crate) async fn write_undeliverable(&self, sick: Builder) -> Result<(), Error> {
+        self.wait_until(Duration::ZERO).await;
+        let (client, mut spec) = (sick.build()?, parts(80));
+        spec.metadata = large_metadata();
+        let (name, instance) = (service("progress"), id("large"));
+        let _unknown = client.register(&name, &instance, registration(spec)).await;
+        Ok(())
     }
 
     /// Acquires a lock before the fault, and holds it.
@@ -204,6 +214,10 @@ impl Progress {
             sleep(INTERVAL / 5).await;
         }
     }
+}
+
+fn large_metadata() -> Metadata {
+    Metadata::parse([("padding", "x".repeat(2_000).as_str())]).expect("within the limits")
 }
 
 async fn register_probed(client: &Client, port: u16) -> Result<(), Error> {

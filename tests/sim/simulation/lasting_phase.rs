@@ -136,6 +136,9 @@ impl Simulation<'_> {
             }
             if kind == LastingKind::Isolation {
                 clients.push(progress.call_isolated(builder, addresses).boxed_local());
+            } else if kind == LastingKind::LargePackets {
+                let sick = builder.endpoints([addresses[0].clone()]).discover(false);
+                clients.push(progress.write_undeliverable(sick).boxed_local());
             } else if kind == LastingKind::LostProbes {
                 clients.push(progress.observe_probed(client, addresses.len()).boxed_local());
             }
@@ -156,7 +159,8 @@ impl Simulation<'_> {
         let clients = ["holders", "progress"];
         match phase.fault.kind {
             LastingKind::Firewall => self.filter(sick, others, &clients, Rule::Inbound),
-            LastingKind::LargePackets => self.filter(sick, others, &clients, Rule::LargePackets),
+            // The large write of the client `progress` has to arrive.
+            LastingKind::LargePackets => self.filter(sick, others, &["holders"], Rule::LargePackets),
             LastingKind::PacketLoss => {
                 let rng = SmallRng::seed_from_u64(self.rng.random());
                 self.filter(sick, others, &clients, Rule::Loss(rng));
