@@ -264,7 +264,7 @@ fn generated_histories_reach_all_cases() {
     use proptest::{strategy::ValueTree as _, test_runner::TestRunner};
     let mut runner = TestRunner::deterministic();
     let mut seen = BTreeMap::<&str, usize>::new();
-    for _ in 0..64 {
+    for _ in 0..96 {
         let steps = steps_of_leases().new_tree(&mut runner).expect("no filter").current();
         let (mut state, mut naive) = (State::new(), Naive::default());
         for (index, step) in (1..).zip(&steps) {
