@@ -124,6 +124,11 @@ async fn bootstrapping_node_that_lost_its_data_creates_no_second_cluster() {
     }
     for member in cluster.members() {
         member.wait_ready().await;
+        // With only two voters, the loss of one would end the quorum.
+        let promoted = member.wait_until("knows three voters", READY_WITHIN, |status| {
+            status.value.members.iter().filter(|member| member.voter).count() == 3
+        });
+        promoted.await;
     }
     let client = cluster.client();
     client
