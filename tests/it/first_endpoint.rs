@@ -2,10 +2,7 @@
 
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-use std::{
-    fs,
-    time::{Duration, Instant},
-};
+use std::{fs, time::Duration};
 
 use quorate_client::{
     Client, Registration, ServiceCache,
@@ -19,7 +16,7 @@ use quorate_tests::{
 use tokio::{
     io::{AsyncBufReadExt as _, BufReader},
     process::Child,
-    time::{sleep, timeout},
+    time::{Instant, sleep, timeout},
 };
 
 use crate::python_client::python;

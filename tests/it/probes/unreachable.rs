@@ -38,6 +38,7 @@ impl Site {
             });
             promoted.await;
         }
+        #[expect(clippy::disallowed_methods, reason = "the test is the checked instance")]
         let listener = TcpListener::bind((network.bridge_address(), 0)).await;
         let target = Target::serve(listener.expect("the bridge has this address"));
         Some(Self {
