@@ -63,7 +63,7 @@ async fn member_is_not_ready_until_the_leader_reaches_it() {
     let member = cluster.member(moved);
     eventually(READY_WITHIN, "the member finds itself unreachable", async || {
         let log = member.log();
-        ensure(log.contains("the leader does not reach this member"), log)
+        ensure(log.contains("check `advertise_peer`"), log)
     })
     .await;
     assert!(!member.status().await.unwrap().value.ready);
