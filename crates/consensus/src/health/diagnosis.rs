@@ -212,6 +212,9 @@ impl Diagnosis<'_> {
 
     fn name(&self, id: MemberId) -> String {
         let name = self.member(id).and_then(|member| member.info.name.as_ref());
+        // Members on one host have the same name by default.
+        let mut others = self.members.iter().filter(|other| other.id != id);
+        let name = name.filter(|_| others.all(|other| other.info.name.as_ref() != name));
         name.map_or_else(|| format!("member {id}"), ToString::to_string)
     }
 
