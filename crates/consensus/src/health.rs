@@ -85,6 +85,8 @@ struct Peer {
     relayed: Option<(Report, Instant)>,
     /// When the last request on a connection of the peer arrived.
     called_at: Option<Instant>,
+    /// While this member leads and the peer lacks committed entries: the next entry of the peer, and since when.
+    lacks: Option<(u64, Instant)>,
 }
 
 /// The content of a test of a link, and of its response.
@@ -144,6 +146,23 @@ impl Health {
         if let Some(peer) = self.lock().peers.get_mut(&peer) {
             peer.called_at = Some(Instant::now());
         }
+    }
+
+    /// Records the first committed entry that each peer lacks.
+    pub(crate) fn note_lacking(&self, first_lacking: impl Fn(MemberId) -> Option<u64>) {
+        for (id, peer) in &mut self.lock().peers {
+            let unchanged = |index| peer.lacks.filter(|(known, _)| *known == index);
+            peer.lacks = first_lacking(*id).map(|index| unchanged(index).unwrap_or((index, Instant::now())));
+        }
+    }
+
+    /// For how long each peer that lacks committed entries has acknowledged none.
+    pub(crate) fn replication_waits(&self) -> BTreeMap<MemberId, Duration> {
+        let peers = &self.lock().peers;
+        peers
+            .iter()
+            .filter_map(|(id, peer)| Some((*id, peer.lacks?.1.elapsed())))
+            .collect()
     }
 
     /// The shortest time within which a majority of the voters has called this member.

@@ -38,7 +38,7 @@ pub enum ProblemKind {
     SlowDisk,
     /// A member cannot reach checked instances that other members reach.
     InstancesUnreachable,
-    /// This member has not caught up with a leader.
+    /// A member has not caught up with a leader.
     NotReady,
     /// This member cannot write its audit file.
     AuditFailing,

@@ -13,6 +13,8 @@ pub(crate) trait ConsensusApi: Clone + Send + Sync + 'static {
 
     fn is_isolated(&self) -> bool;
 
+    fn is_outpaced(&self) -> bool;
+
     fn is_reached_by_leader(&self) -> bool;
 
     /// Whether the leader responds to this member.
@@ -60,6 +62,10 @@ impl ConsensusApi for Consensus {
 
     fn is_isolated(&self) -> bool {
         self.is_isolated()
+    }
+
+    fn is_outpaced(&self) -> bool {
+        self.is_outpaced()
     }
 
     fn is_reached_by_leader(&self) -> bool {

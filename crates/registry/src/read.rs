@@ -4,7 +4,7 @@ mod freshness;
 mod meter;
 mod read_index;
 
-use std::{pin::pin, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use async_recursion::async_recursion as boxed;
 use quorate_consensus::{ReadIndexError, Stopping};
@@ -12,8 +12,12 @@ use quorate_model::{Clock, Consistency, Epoch, MaxStaleness, Revision};
 use quorate_state::State;
 
 use crate::{
-    Error, Limits, Tasks, backoff::LEADER_RETRY, consensus_api::ConsensusApi, deadline::Deadline,
-    isolation::reachable_leader, readiness::Readiness,
+    Error, Limits, Tasks,
+    backoff::LEADER_RETRY,
+    consensus_api::ConsensusApi,
+    deadline::Deadline,
+    isolation::{catch_up, reachable_leader},
+    readiness::Readiness,
 };
 use freshness::Freshness;
 pub(crate) use freshness::staleness;
@@ -126,10 +130,9 @@ impl<Q: ConsensusApi> Reader<Q> {
     /// Waits until `revision` is applied. Fails as soon as a quorum confirms that the cluster has not reached it.
     async fn wait_for_revision(&self, revision: Revision, base: Revision, deadline: &Deadline) -> Result<(), Error> {
         let index = revision.index(base);
-        let mut applied = pin!(self.consensus.wait_applied(index));
-        let applied = tokio::select! {
+        tokio::select! {
             biased;
-            applied = &mut applied => applied,
+            applied = self.consensus.wait_applied(index) => applied.map_err(|Stopping| Error::stopping()),
             confirmed = self.confirm_index(deadline) => {
                 let confirmed = confirmed?;
                 if confirmed.index < index {
@@ -139,10 +142,9 @@ impl<Q: ConsensusApi> Reader<Q> {
                         reached,
                     });
                 }
-                deadline.wait_for(applied).await?
+                deadline.wait_for(catch_up(&self.consensus, index)).await?
             }
-        };
-        applied.map_err(|Stopping| Error::stopping())
+        }
     }
 
     /// The time at which this member was last known to be up to date, on its own clock.
@@ -166,8 +168,7 @@ impl<Q: ConsensusApi> Reader<Q> {
     #[boxed]
     pub(crate) async fn barrier(&self, deadline: &Deadline) -> Result<(), Error> {
         let confirmed = self.confirm_index(deadline).await?;
-        let applied = deadline.wait_for(self.consensus.wait_applied(confirmed.index)).await?;
-        applied.map_err(|Stopping| Error::stopping())?;
+        deadline.wait_for(catch_up(&self.consensus, confirmed.index)).await??;
         self.freshness.note(confirmed.as_of);
         Ok(())
     }

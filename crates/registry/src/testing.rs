@@ -61,6 +61,7 @@ struct Shared {
     log_time: watch::Sender<LogTime>,
     /// Whether requests of the leader arrive.
     is_reached_by_leader: Mutex<bool>,
+    is_outpaced: Mutex<bool>,
     silent: Mutex<Vec<SilentMember>>,
 }
 
@@ -134,6 +135,7 @@ impl ScriptedConsensus {
             on_view: Mutex::default(),
             state: Mutex::default(),
             log_time: watch::Sender::default(),
+            is_outpaced: Mutex::default(),
             is_reached_by_leader: Mutex::new(true),
             silent: Mutex::default(),
         };
@@ -163,6 +165,10 @@ impl ScriptedConsensus {
             .lock()
             .unwrap()
             .push(SilentMember { label, silent_for });
+    }
+
+    pub(crate) fn slow_down_disk(&self) {
+        *self.shared.is_outpaced.lock().unwrap() = true;
     }
 
     pub(crate) fn set_applied(&self, index: u64) {
@@ -242,6 +248,10 @@ impl ConsensusApi for ScriptedConsensus {
 
     fn is_isolated(&self) -> bool {
         false
+    }
+
+    fn is_outpaced(&self) -> bool {
+        *self.shared.is_outpaced.lock().unwrap()
     }
 
     fn leader_responds(&self) -> bool {

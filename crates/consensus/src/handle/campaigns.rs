@@ -7,7 +7,7 @@ use tokio::time::Instant;
 
 use super::Consensus;
 use crate::{
-    health::{FAST_SYNC, Reason, SLOW_SYNC, Topology, advantage},
+    health::{Reason, Topology, advantage},
     type_config::Vote,
 };
 
@@ -74,8 +74,7 @@ fn is_sick(consensus: &Consensus, topology: &Topology) -> bool {
     let fitness = topology.fitness(own);
     // The last report of a failed leader is still good, and the members notice the failure at different times.
     let mut rivals = topology.rivals(own).filter(|(id, _)| Some(*id) != leader);
-    let has_fast_majority = fitness.quorum_sync.is_some_and(|sync| sync < FAST_SYNC);
     consensus.health.lossy.get()
-        || (fitness.sync >= SLOW_SYNC && has_fast_majority)
+        || fitness.is_outpaced()
         || rivals.any(|(_, rival)| advantage(rival, fitness).is_some_and(|reason| reason != Reason::FewerVoters))
 }

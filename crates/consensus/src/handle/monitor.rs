@@ -56,6 +56,7 @@ impl Consensus {
             own,
             members: &self.status().members,
             topology: &topology,
+            replication_waits: self.health.replication_waits(),
             running_within: self.timing.link_timeout().saturating_sub(self.timing.link_interval()),
         };
         let mut problems = diagnosis.problems();
@@ -77,6 +78,11 @@ impl Consensus {
     /// Whether this member cannot work with a leader, so that clients should use another member.
     pub fn is_isolated(&self) -> bool {
         self.health.isolated.get()
+    }
+
+    /// Whether the disk of this member is slow, while the disks of a majority are fast.
+    pub fn is_outpaced(&self) -> bool {
+        self.topology().fitness(self.identity.member_id).is_outpaced()
     }
 
     /// Whether messages of any length pass between this member and `member`, in both directions.
@@ -127,6 +133,7 @@ impl Consensus {
                 commit_wait: commit.tick(self.first_uncommitted()),
                 ..disk.tick(&self.log, leader.is_some())
             });
+            self.observe_replication();
             let topology = self.topology();
             self.health.isolated.set(topology.is_isolated(own, self.leader()));
             self.health
@@ -185,6 +192,18 @@ impl Consensus {
         let metrics = metrics.borrow_watched();
         let next = metrics.local_committed.map_or(0, |last| last.index + 1);
         (metrics.state == ServerState::Leader && metrics.last_log_index >= Some(next)).then_some(next)
+    }
+
+    fn observe_replication(&self) {
+        let (replication, committed) = {
+            let metrics = self.metrics();
+            let metrics = metrics.borrow_watched();
+            (metrics.replication.clone(), metrics.local_committed)
+        };
+        self.health.note_lacking(|peer| {
+            let matched = *replication.as_ref()?.get(&peer.get())?;
+            (matched < committed).then(|| matched.map_or(0, |last| last.index + 1))
+        });
     }
 
     /// A leader that accepts no connections learns of its successor only from reports. Raft then gets the first

@@ -1,6 +1,9 @@
 //! Names the members that cause the faults in a topology. All functions are pure.
 
-use std::{collections::BTreeSet, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use quorate_model::MemberId;
 
@@ -13,6 +16,9 @@ use crate::{
 /// A commit that waits for this time is shown as stalled even if slow disks explain it: clients have given up by then.
 const COMMIT_WAIT_SHOWN: Duration = Duration::from_secs(10);
 
+/// A follower that acknowledges no entry for this time is shown. A short outage or a restart ends earlier.
+const REPLICATION_WAIT_SHOWN: Duration = Duration::from_secs(10);
+
 /// The connections that the first member opens to the second member.
 type Direction = (MemberId, MemberId);
 
@@ -22,6 +28,8 @@ pub(crate) struct Diagnosis<'a> {
     pub(crate) own: MemberId,
     pub(crate) members: &'a [Member],
     pub(crate) topology: &'a Topology,
+    /// For how long followers that lack committed entries have acknowledged none. Only the leader knows these times.
+    pub(crate) replication_waits: BTreeMap<MemberId, Duration>,
     /// A member with a younger report is still running, even if links to it are down.
     pub(crate) running_within: Duration,
 }
@@ -48,17 +56,20 @@ impl Diagnosis<'_> {
             problems.extend(self.stall(*id, report));
             problems.extend(self.slow_disk(*id, report));
         }
+        for id in running {
+            if problems.iter().all(|problem| problem.member != Some(id)) {
+                problems.extend(self.stuck_replication(id));
+            }
+        }
         problems.sort_by_key(|problem| (problem.kind, problem.member));
         problems
     }
 
     fn leadership(&self) -> Option<Problem> {
-        let topology = self.topology;
-        if topology.leader().is_some() {
+        if self.topology.leader().is_some() {
             return None;
         }
-        let has_majority = topology.fitness(self.own).quorum_link.works() || topology.rivals(self.own).next().is_some();
-        let (kind, message, advice) = if has_majority || self.members.is_empty() {
+        let (kind, message, advice) = if self.knows_majority() || self.members.is_empty() {
             let advice = "wait for the election; if it takes longer than some seconds, read the logs of the voters";
             (ProblemKind::NoLeader, "the cluster has no leader".to_owned(), advice)
         } else {
@@ -67,6 +78,18 @@ impl Diagnosis<'_> {
             (ProblemKind::NoQuorum, message, advice)
         };
         Some(problem(kind, None, message, advice))
+    }
+
+    /// Whether a majority of the voters is known to be connected.
+    fn knows_majority(&self) -> bool {
+        let has_contact = |id: MemberId| {
+            self.topology
+                .reports
+                .get(&id)
+                .is_some_and(|it| it.age < self.running_within)
+        };
+        self.topology.fitness(self.own).quorum_link.works()
+            || self.topology.rivals(self.own).any(|(id, _)| has_contact(id))
     }
 
     fn silence(&self, id: MemberId) -> Option<Problem> {
@@ -86,8 +109,14 @@ impl Diagnosis<'_> {
         }
         let (name, callers, address) = (self.name(id), self.names(&callers), self.address(id));
         let message = format!("{name} does not respond to {callers} at {address}");
-        let advice =
-            format!("check that {name} is running and that its host is reachable; replace {name} if it is lost");
+        let advice = if self.knows_majority() {
+            format!("check that {name} is running and that its host is reachable; replace {name} if it is lost")
+        } else {
+            format!(
+                "check that {name} is running, and the network of {}",
+                self.name(self.own)
+            )
+        };
         Some(problem(ProblemKind::MemberDown, Some(id), message, &advice))
     }
 
@@ -99,6 +128,17 @@ impl Diagnosis<'_> {
             let message = format!("the leader {name} has committed none of its waiting entries for {seconds} s");
             let advice = "repair the links and disks of the voters: a majority has to receive and sync each entry";
             problem(ProblemKind::CommitStalled, Some(id), message, advice)
+        })
+    }
+
+    fn stuck_replication(&self, id: MemberId) -> Option<Problem> {
+        let wait = *self.replication_waits.get(&id)?;
+        (wait >= REPLICATION_WAIT_SHOWN && self.topology.link(self.own, id).works()).then(|| {
+            let (name, seconds) = (self.name(id), wait.as_secs());
+            let message = format!("{name} lacks committed entries, and has acknowledged none for {seconds} s");
+            let advice =
+                format!("wait if {name} is receiving a snapshot; otherwise read the logs of {name} and of the leader");
+            problem(ProblemKind::NotReady, Some(id), message, &advice)
         })
     }
 

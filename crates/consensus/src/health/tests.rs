@@ -4,6 +4,7 @@ use proptest::prelude::*;
 
 use super::{LinkState::*, *};
 use crate::{
+    problem::{Problem, ProblemKind},
     status::{Member, MemberRole},
     type_config::{LeaderId, MemberInfo, TargetRole},
 };
@@ -40,6 +41,13 @@ fn successor(topology: &Topology) -> Option<(u64, Reason)> {
 }
 
 fn messages(topology: &Topology) -> Vec<String> {
+    problems(topology, BTreeMap::new())
+        .into_iter()
+        .map(|problem| problem.message)
+        .collect()
+}
+
+fn problems(topology: &Topology, replication_waits: BTreeMap<MemberId, Duration>) -> Vec<Problem> {
     let member = |id: MemberId| Member {
         id,
         info: MemberInfo {
@@ -58,13 +66,37 @@ fn messages(topology: &Topology) -> Vec<String> {
         own: id(1),
         members: &members,
         topology,
+        replication_waits,
         running_within: SECOND,
     };
-    diagnosis
-        .problems()
-        .into_iter()
-        .map(|problem| problem.message)
-        .collect()
+    diagnosis.problems()
+}
+
+#[tokio::test(start_paused = true)]
+async fn follower_that_acknowledges_no_entries_is_named_unless_a_link_explains_it() {
+    let health = Health::new(id(1), Timing::default());
+    health.set_peers(&[id(2), id(3)]);
+    for second in 0..10 {
+        health.note_lacking(|peer| Some(if peer == id(2) { 7 } else { second }));
+        tokio::time::advance(SECOND).await;
+    }
+    let named = |faulty: &[_]| {
+        let problems = problems(&cluster(3, Down, faulty), health.replication_waits());
+        problems.iter().map(|it| (it.kind, it.member)).collect::<Vec<_>>()
+    };
+    assert_eq!(named(&[]), [(ProblemKind::NotReady, Some(id(2)))]);
+    assert_eq!(named(&[(1, 2), (2, 1)]), [(ProblemKind::NoConnections, None)]);
+}
+
+#[test]
+fn isolated_member_does_not_advise_to_replace_its_peers() {
+    let mut topology = cluster(3, Down, &[(1, 2), (1, 3)]);
+    for (member, report) in &mut topology.reports {
+        (report.leader, report.age) = (None, 2 * SECOND * u32::from(*member != id(1)));
+    }
+    let problems = problems(&topology, BTreeMap::new());
+    assert_eq!(problems[0].kind, ProblemKind::NoQuorum);
+    assert_eq!(problems[1].advice, "check that n2 is running, and the network of n1");
 }
 
 #[test]

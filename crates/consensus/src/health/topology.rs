@@ -72,6 +72,15 @@ impl Report {
     }
 }
 
+// === impl Fitness ===
+
+impl Fitness {
+    /// Whether the disk of the member is slow, while the disks of a majority are fast.
+    pub(crate) fn is_outpaced(self) -> bool {
+        self.sync >= SLOW_SYNC && self.quorum_sync.is_some_and(|sync| sync < FAST_SYNC)
+    }
+}
+
 // === impl Topology ===
 
 impl Topology {

@@ -55,6 +55,20 @@ async fn linearizable_read_contacts_the_leader_and_stale_read_does_not() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn member_that_falls_behind_on_a_slow_disk_refuses_linearizable_reads() {
+    let (script, mut requests, reader) = set_up();
+    let (limit, started) = (deadline(LONG), tokio::time::Instant::now());
+    let leader = async {
+        requests.recv().await.unwrap().respond(Ok(1_001));
+        tokio::time::sleep(Duration::from_secs(3)).await;
+        script.slow_down_disk();
+    };
+    let (view, ()) = tokio::join!(reader.read(Consistency::Linearizable, &limit), leader);
+    assert!(view.unwrap_err().to_string().contains("its disk is slow"));
+    assert_eq!(started.elapsed().as_secs(), 4);
+}
+
+#[tokio::test(start_paused = true)]
 async fn reads_during_a_request_share_the_next_one() {
     let (_script, mut requests, reader) = set_up();
     let (first, second) = (Mutex::new(Vec::new()), Mutex::new(Vec::new()));

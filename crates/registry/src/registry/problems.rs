@@ -108,7 +108,7 @@ fn instances_unreachable(status: &NodeStatus, member: MemberId, checks: usize) -
         kind: ProblemKind::InstancesUnreachable,
         member: Some(member),
         message: format!("{name} cannot reach checked instances, so other members run {checks} of its checks"),
-        advice: "check its firewall, its routes and its resolver; its log names one of the instances".to_owned(),
+        advice: format!("check the firewalls of the instances, and the network of {name}, whose log names an instance"),
     }
 }
 
