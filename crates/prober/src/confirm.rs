@@ -51,17 +51,23 @@ pub(crate) enum ReachedBy {
     NoMember,
 }
 
-/// Probes a target from the member that reached it `last`, and from others if that one gets no response.
+/// Probes a target from the member that reached it `last`, and from `peers` if that member gets no response.
 pub(crate) async fn probe(
     client: &ProbeClient,
-    peers: &dyn Peers,
+    peers: Option<&dyn Peers>,
     target: &CheckTarget,
     last: ReachedBy,
 ) -> (ProbeResult, ReachedBy) {
-    // Each member has a vote of its own in such a check.
-    if target.check().vantage.points() > 1 {
-        return (client.probe(target).await, ReachedBy::Own);
-    }
+    // If several members run a check, each member has a vote of its own.
+    let Some(peers) = peers.filter(|_| target.check().vantage.points() <= 1) else {
+        let own = client.probe(target).await;
+        let reached_by = if own.contact == Contact::NoResponse {
+            last
+        } else {
+            ReachedBy::Own
+        };
+        return (own, reached_by);
+    };
     if let ReachedBy::Substitute(member) = last
         && let Ok(Confirmation::Responded(verdict, output)) =
             timeout(target.timeout() + PEER_DELAY_MAX, peers.probe(member, target)).await

@@ -26,6 +26,12 @@ pub const PROBES_MAX: usize = 256;
 /// Most of them time out, so they do not use the slots of probes, and leave half of the name lookups to those.
 const RETRIES_MAX: usize = 16;
 
+/// The longest time of a retry, so that checks with long timeouts do not occupy all retries.
+const RETRY_TIME_MAX: Duration = Duration::from_secs(10);
+
+/// The shortest interval between confirmations of a dead instance, which would otherwise triple the cost of its check.
+const DEAD_CONFIRM_INTERVAL: Duration = Duration::from_secs(5);
+
 /// The longest interval between probes while the health of a check is unknown: a client that has just registered waits
 /// for its instance to pass.
 const UNKNOWN_INTERVAL: Duration = Duration::from_secs(1);
@@ -151,8 +157,13 @@ impl<H: ProberHost> Engine<H> {
                 abort,
             });
             let (client, (service, index)) = (self.client.clone(), target.shared_target());
-            let (peers, last) = (Arc::clone(&self.peers), target.reached_by);
-            let probe = async move { confirm::probe(&client, &*peers, &service[index], last).await };
+            let last = target.reached_by;
+            let is_dead = last == ReachedBy::NoMember && target.target().current_health() == Health::Critical;
+            let peers = (!is_dead || now >= target.confirm_from).then(|| Arc::clone(&self.peers));
+            if peers.is_some() {
+                target.confirm_from = now + DEAD_CONFIRM_INTERVAL;
+            }
+            let probe = async move { confirm::probe(&client, peers.as_deref(), &service[index], last).await };
             let probe = Abortable::new(probe, registration);
             let finished = async move { (id, due.class, probe.await.ok()) };
             self.running.push(Box::pin(finished));
@@ -165,7 +176,10 @@ impl<H: ProberHost> Engine<H> {
         {
             if let Some(target) = self.targets.get_mut(id) {
                 let (client, (service, index)) = (self.client.clone(), target.shared_target());
-                let retry = async move { (id, client.probe(&service[index]).await.contact) };
+                let retry = async move {
+                    let result = tokio::time::timeout(RETRY_TIME_MAX, client.probe(&service[index])).await;
+                    (id, result.map_or(Contact::NoResponse, |result| result.contact))
+                };
                 self.retries.push(Box::pin(retry));
             }
         }

@@ -35,6 +35,8 @@ pub(crate) struct TargetState {
     pub(crate) streak: Streak,
     pub(crate) last: Option<LastProbe>,
     pub(crate) reached_by: ReachedBy,
+    /// From when other members are asked again, while the check is critical and no member gets a response.
+    pub(crate) confirm_from: Duration,
     /// Whether a retry from this member waits or runs.
     pub(crate) is_retrying: bool,
     /// Whether the target already has its own random offset in the interval.
@@ -91,6 +93,7 @@ impl TargetState {
             streak: Streak::default(),
             last: None,
             reached_by: ReachedBy::Own,
+            confirm_from: Duration::ZERO,
             is_retrying: false,
             is_spread: false,
             reported: None,

@@ -229,3 +229,12 @@ async fn five_thousand_moved_checks_keep_their_interval_and_return_after_the_rep
     rig.expect_no_report_for(seconds(10)).await;
     assert_eq!(rig.peers.requests(), before);
 }
+
+#[tokio::test(start_paused = true)]
+async fn dead_instance_is_confirmed_at_most_every_five_seconds() {
+    let target = Target::new(1, Refuse).timeout(seconds(1));
+    let mut rig = start(target.health(Health::Critical), &[Older]);
+    rig.expect_no_report_for(seconds(60)).await;
+    assert!(rig.probe_count(1) >= 59);
+    assert!((10..=12).contains(&rig.peers.requests()), "{}", rig.peers.requests());
+}
