@@ -18,7 +18,7 @@ use std::{
 };
 
 use quorate_client::{Builder, Client, Error, LeaseOptions, Lifetime, RegisterOptions};
-use quorate_model::{Consistency, Filter, LeaseId, LeaseTtl, RemoveAfter, Renewal, ServiceName};
+use quorate_model::{Consistency, Filter, LeaseId, LeaseTtl, RemoveAfter, Renewal, ResolvedInstance, ServiceName};
 use quorate_tests::{id, parts, registration, service};
 
 /// Number of holders, and of leases that each of them keeps alive.
@@ -55,6 +55,8 @@ struct LeaseTable {
     paused_since: Option<Duration>,
     /// Time that the commit of a lapse may take because of the lasting fault.
     commit_delay: Duration,
+    /// Whether a fault may delay renewals beyond the TTL.
+    are_renewals_late: bool,
     problems: BTreeSet<String>,
     renewals: u64,
     checks: u64,
@@ -109,6 +111,12 @@ impl LeaseHolders {
     /// A lapse is a write, so a fault that delays writes also delays the lapse of abandoned leases.
     pub(crate) fn allow_commit_delay(&self, delay: Duration) {
         self.lock().commit_delay = delay;
+    }
+
+    /// Without a healthy majority for `time`, a lease may lapse before its next renewal arrives.
+    pub(crate) fn allow_late_renewals(&self, time: Duration) {
+        self.allow_commit_delay(time);
+        self.lock().are_renewals_late = true;
     }
 
     fn are_suspended(&self) -> bool {
@@ -251,9 +259,10 @@ impl LeaseHolders {
                 self.lock().record_check(&lapsed, requested_at, now(), &allowance);
             }
             if let Ok(response) = client.resolve(&service("fleet"), Filter::default()).await {
+                self.lock().record_instances(&response.value.instances);
                 let count = response.value.instances.len();
                 min = min.max(count.min(RESOLVED_MIN));
-                if count < min {
+                if count < min && !self.lock().are_renewals_late {
                     self.lock().problems.insert(format!(
                         "a default read of the fleet returned {count} instances, less than {min}"
                     ));
@@ -291,14 +300,34 @@ impl LeaseHolders {
 // === impl LeaseTable ===
 
 impl LeaseTable {
+    fn may_lapse(&self, lease: LeaseId) -> bool {
+        let is_in_zone = self
+            .leases
+            .get(&lease)
+            .is_some_and(|entry| entry.holder <= ZONE_HOLDERS);
+        self.are_renewals_late || is_in_zone && self.paused_since.is_some()
+    }
+
+    /// Finds a short lapse by its trace: the response to the renewal that ends the lapse may be lost.
+    fn record_instances(&mut self, instances: &[ResolvedInstance]) {
+        for instance in instances.iter().map(|resolved| &resolved.instance) {
+            let Some(lease) = instance.lease().filter(|lease| !self.may_lapse(*lease)) else {
+                continue;
+            };
+            if instance.modify_revision() > instance.create_revision() {
+                self.problems
+                    .insert(format!("lease {lease} was renewed on time, but has lapsed in between"));
+            }
+        }
+    }
+
     fn record_renewal(&mut self, lease: LeaseId, renewal: Renewal, sent: Duration) {
         self.renewals += 1;
-        let was_paused = self.paused_since.is_some();
+        let may_lapse = self.may_lapse(lease);
         let Some(entry) = self.leases.get_mut(&lease) else {
             return;
         };
         entry.answered = (sent, now());
-        let may_lapse = entry.holder <= ZONE_HOLDERS && was_paused;
         match renewal {
             Renewal::Live => {}
             Renewal::Revived if may_lapse => {}

@@ -23,6 +23,8 @@ pub(crate) enum LastingKind {
     HangingDisk,
     /// One member loses a fifth of its packets.
     PacketLoss,
+    /// All links between members lose a fifth of their packets.
+    SharedLoss,
     /// The probes of one member reach no instance.
     LostProbes,
     /// All followers lose power while they answer heartbeats during slow syncs, and the leader too if it is sick.
@@ -49,7 +51,11 @@ pub(crate) struct LastingFault {
 // === impl LastingKind ===
 
 impl LastingKind {
-    pub(crate) const ALL: [Self; 11] = [
+    pub(crate) const ALL: [Self; 12] = [
+        Self::Firewall,
+        Self::LargePackets,
+        Self::CutLink,
+        Self::Isolation,
         Self::SlowDisks,
         Self::SlowElection,
         Self::SlowDisk,
@@ -57,10 +63,7 @@ impl LastingKind {
         Self::PacketLoss,
         Self::LostProbes,
         Self::PowerCut,
-        Self::Firewall,
-        Self::LargePackets,
-        Self::CutLink,
-        Self::Isolation,
+        Self::SharedLoss,
     ];
 
     /// Name in reports and options.
@@ -71,6 +74,7 @@ impl LastingKind {
             Self::SlowDisk => "slow-disk",
             Self::HangingDisk => "hanging-disk",
             Self::PacketLoss => "packet-loss",
+            Self::SharedLoss => "shared-loss",
             Self::LostProbes => "lost-probes",
             Self::PowerCut => "power-cut",
             Self::Firewall => "firewall",
@@ -149,7 +153,7 @@ impl LastingFault {
             LastingKind::Firewall | LastingKind::Isolation => Duration::from_secs(5),
             LastingKind::LargePackets => Duration::from_secs(10),
             LastingKind::CutLink | LastingKind::SlowDisk | LastingKind::HangingDisk => Duration::from_secs(15),
-            LastingKind::PacketLoss => Duration::from_secs(30),
+            LastingKind::PacketLoss | LastingKind::SharedLoss => Duration::from_secs(30),
             LastingKind::SlowElection => 10 * self.sync_time(),
             LastingKind::PowerCut => POWER_CUT_AFTER + OUTAGE_MAX,
         }
@@ -158,7 +162,8 @@ impl LastingFault {
     /// Most changes of leader. A leader that no other voter surpasses has to stay.
     pub(crate) fn leader_changes_max(self) -> usize {
         let is_harmless = matches!(self.kind, LastingKind::SlowDisks | LastingKind::LostProbes);
-        let may_change = self.is_at_leader() && !is_harmless || self.kind == LastingKind::PowerCut;
+        let may_change =
+            self.is_at_leader() && !is_harmless || matches!(self.kind, LastingKind::PowerCut | LastingKind::SharedLoss);
         if may_change { 3 } else { 0 }
     }
 }

@@ -1,6 +1,7 @@
 //! Clients that measure progress during a lasting fault. These are errors:
 //!
 //! - a lock with the default TTL is lost;
+//! - a linearizable read waits for slow disks;
 //! - an isolated member does not refuse a write as not executed, or a client does not leave that member;
 //! - the check of a healthy instance stops passing.
 
@@ -122,8 +123,20 @@ impl Progress {
         let (client, mut spec) = (sick.build()?, parts(80));
         spec.metadata = large_metadata();
         let (name, instance) = (service("progress"), id("large"));
-        let _unknown = client.register(&name, &instance, registration(spec)).await;
+        let result = client.register(&name, &instance, registration(spec)).await;
+        tracing::debug!(?result, "the large write has ended");
         Ok(())
+    }
+
+    /// Has the leader confirm reads, each in less time than the shortest slow sync.
+    pub(crate) async fn read_promptly(&self, leader: Builder) -> Result<(), Error> {
+        self.wait_until(Duration::ZERO).await;
+        let client = leader.deadline(3 * INTERVAL).build()?;
+        let client = client.with_consistency(Consistency::Linearizable);
+        loop {
+            client.resolve(&service("progress"), Filter::default()).await?;
+            sleep(INTERVAL).await;
+        }
     }
 
     /// Acquires a lock before the fault, and holds it.

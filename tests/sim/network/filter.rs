@@ -13,7 +13,7 @@ use std::{
     time::Duration,
 };
 
-use bytes::{Buf as _, Bytes};
+use bytes::{Buf as _, BytesMut};
 use rand::{RngExt as _, rngs::SmallRng};
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
@@ -36,10 +36,10 @@ thread_local! {
     static FILTER: RefCell<Option<Filter>> = const { RefCell::new(None) };
 }
 
-/// Drops packets between a host and its peers.
+/// Drops packets between hosts and their peers.
 #[derive(Debug)]
 pub(crate) struct Filter {
-    pub(crate) host: IpAddr,
+    pub(crate) hosts: Vec<IpAddr>,
     pub(crate) peers: Vec<IpAddr>,
     pub(crate) rule: Rule,
 }
@@ -72,7 +72,7 @@ pub(super) struct FilteredStream {
 }
 
 struct Packet {
-    bytes: Bytes,
+    bytes: BytesMut,
     next_attempt: Pin<Box<Sleep>>,
     timeout: Duration,
 }
@@ -87,11 +87,11 @@ pub(crate) fn set_filter(filter: Option<Filter>) {
 impl Route {
     fn loses(self, len: usize) -> bool {
         FILTER.with_borrow_mut(|filter| {
-            let Some(Filter { host, peers, rule }) = filter else {
+            let Some(Filter { hosts, peers, rule }) = filter else {
                 return false;
             };
-            let is_inbound = self.server == *host && peers.contains(&self.client);
-            let is_outbound = self.client == *host && peers.contains(&self.server);
+            let is_inbound = hosts.contains(&self.server) && peers.contains(&self.client);
+            let is_outbound = hosts.contains(&self.client) && peers.contains(&self.server);
             (is_inbound || is_outbound)
                 && match rule {
                     Rule::All => true,
@@ -170,6 +170,11 @@ impl AsyncRead for FilteredStream {
 
 impl AsyncWrite for FilteredStream {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        // TCP combines the writes that wait behind a lost packet.
+        if let Some(waiting) = self.unsent.get_mut(1) {
+            waiting.bytes.extend_from_slice(bytes);
+            return Poll::Ready(Ok(bytes.len()));
+        }
         let (delay, timeout) = if !self.unsent.is_empty() {
             (Duration::ZERO, DATA_TIMEOUT)
         } else if self.route.loses(bytes.len()) {
@@ -178,7 +183,7 @@ impl AsyncWrite for FilteredStream {
             return self.stream().poll_write(cx, bytes);
         };
         self.unsent.push_back(Packet {
-            bytes: Bytes::copy_from_slice(bytes),
+            bytes: bytes.into(),
             next_attempt: Box::pin(sleep(delay)),
             timeout,
         });

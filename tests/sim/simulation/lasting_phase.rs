@@ -1,6 +1,11 @@
 //! Injects the lasting fault, and checks that the cluster makes progress while the fault stays in place.
 
-use std::{collections::BTreeSet, rc::Rc, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    rc::Rc,
+    sync::Arc,
+    time::Duration,
+};
 
 use futures::future::{FutureExt as _, join, join_all};
 use quorate_client::DEADLINE_DEFAULT;
@@ -19,6 +24,9 @@ const DURATION_MIN: Duration = Duration::from_millis(LEASE_TTL_MS_DEFAULT);
 
 /// Time for which the cluster has to work without an interruption before the phase ends.
 const STEADY_TIME: Duration = Duration::from_secs(5);
+
+/// Duration of [`LastingKind::SharedLoss`].
+const SHARED_LOSS_FOR: Duration = Duration::from_secs(60);
 
 /// Interval between two evaluations of the progress.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
@@ -73,7 +81,13 @@ impl Simulation<'_> {
         self.holders
             .allow_commit_delay(fault.recovery_max() + fault.disk_delay());
         self.inject_lasting(&phase)?;
-        match self.wait_for_progress(&phase, began_at) {
+        let observed = if fault.kind == LastingKind::SharedLoss {
+            self.holders.allow_late_renewals(SHARED_LOSS_FOR);
+            self.observe_leaders(&phase)
+        } else {
+            self.wait_for_progress(&phase, began_at)
+        };
+        match observed {
             Ok(recovery) => self.recovery = Some(recovery),
             Err(problem) => self.progress.report(format!("{problem}\n{}", self.describe())),
         }
@@ -117,9 +131,13 @@ impl Simulation<'_> {
         let address = |host: &usize| client_address(&self.hosts[*host].name);
         let addresses: Vec<_> = phase.hosts.iter().map(address).collect();
         let builder = self.client_builder(7_000, Self::direct_connector());
-        let writers = phase.working().iter().map(|host| {
-            let pinned = builder.clone().endpoints([address(host)]).discover(false);
-            pinned
+        let pinned = |number: u64, host: &usize| {
+            let builder = self.client_builder(number, Self::direct_connector());
+            builder.endpoints([address(host)]).discover(false)
+        };
+        let (sick, leader) = (pinned(7_002, &phase.hosts[0]), pinned(7_003, &phase.leader));
+        let writers = (7_010..).zip(phase.working()).map(|(number, host)| {
+            pinned(number, host)
                 .deadline(phase.fault.write_deadline())
                 .build()
                 .expect("an endpoint")
@@ -130,15 +148,16 @@ impl Simulation<'_> {
         let (progress, kind) = (Rc::clone(&self.progress), phase.fault.kind);
         let measuring = async move {
             let mut clients = vec![progress.write(writers).boxed_local()];
-            // A holder gives its lock up without a leader, and this election may take longer than the TTL.
-            if kind != LastingKind::SlowElection {
+            // These faults leave no healthy majority, and may delay renewals for longer than the TTL.
+            if !matches!(kind, LastingKind::SlowElection | LastingKind::SharedLoss) {
                 clients.push(progress.hold_lock(client.clone()).boxed_local());
             }
             if kind == LastingKind::Isolation {
                 clients.push(progress.call_isolated(builder, addresses).boxed_local());
             } else if kind == LastingKind::LargePackets {
-                let sick = builder.endpoints([addresses[0].clone()]).discover(false);
                 clients.push(progress.write_undeliverable(sick).boxed_local());
+            } else if kind == LastingKind::SlowDisks {
+                clients.push(progress.read_promptly(leader).boxed_local());
             } else if kind == LastingKind::LostProbes {
                 clients.push(progress.observe_probed(client, addresses.len()).boxed_local());
             }
@@ -158,15 +177,19 @@ impl Simulation<'_> {
         // The status monitor keeps its connections, so that it can observe the sick member.
         let clients = ["holders", "progress"];
         match phase.fault.kind {
-            LastingKind::Firewall => self.filter(sick, others, &clients, Rule::Inbound),
+            LastingKind::Firewall => self.filter(&[sick], others, &clients, Rule::Inbound),
             // The large write of the client `progress` has to arrive.
-            LastingKind::LargePackets => self.filter(sick, others, &["holders"], Rule::LargePackets),
+            LastingKind::LargePackets => self.filter(&[sick], others, &["holders"], Rule::LargePackets),
             LastingKind::PacketLoss => {
                 let rng = SmallRng::seed_from_u64(self.rng.random());
-                self.filter(sick, others, &clients, Rule::Loss(rng));
+                self.filter(&[sick], others, &clients, Rule::Loss(rng));
             }
-            LastingKind::CutLink => self.filter(sick, &others[..1], &[], Rule::All),
-            LastingKind::Isolation => self.filter(sick, others, &[], Rule::All),
+            LastingKind::SharedLoss => {
+                let rng = SmallRng::seed_from_u64(self.rng.random());
+                self.filter(&phase.hosts, &phase.hosts, &[], Rule::Loss(rng));
+            }
+            LastingKind::CutLink => self.filter(&[sick], &others[..1], &[], Rule::All),
+            LastingKind::Isolation => self.filter(&[sick], others, &[], Rule::All),
             LastingKind::LostProbes => self.hosts[sick].instances.disconnect(),
             LastingKind::SlowDisks => self.set_sync_times(&phase.hosts, Some(sync_time)),
             LastingKind::SlowDisk => self.set_sync_times(&[sick], Some(sync_time)),
@@ -191,11 +214,12 @@ impl Simulation<'_> {
         Ok(())
     }
 
-    fn filter(&self, host: usize, members: &[usize], clients: &[&str], rule: Rule) {
+    fn filter(&self, hosts: &[usize], members: &[usize], clients: &[&str], rule: Rule) {
         let names = members.iter().map(|member| &*self.hosts[*member].name);
         let peers = names.chain(clients.iter().copied()).map(|name| self.sim.lookup(name));
-        let (host, peers) = (self.sim.lookup(self.name(host)), peers.collect());
-        set_filter(Some(Filter { host, peers, rule }));
+        let hosts = hosts.iter().map(|host| self.sim.lookup(self.name(*host)));
+        let (hosts, peers) = (hosts.collect(), peers.collect());
+        set_filter(Some(Filter { hosts, peers, rule }));
     }
 
     /// Sets the duration of syncs, or restores the normal one.
@@ -219,6 +243,25 @@ impl Simulation<'_> {
         if kind == LastingKind::LostProbes && self.hosts[sick].instances.reconnect() == 0 {
             self.progress.report("no probe was lost".to_owned());
         }
+    }
+
+    /// Checks that leadership does not flap, although no majority is healthy. Returns the time of the last change.
+    fn observe_leaders(&mut self, phase: &Phase) -> Result<Duration, String> {
+        let (mut elapsed, mut elected) = (Duration::ZERO, BTreeMap::new());
+        while elapsed < SHARED_LOSS_FOR {
+            self.step_for(CHECK_INTERVAL)?;
+            elapsed += CHECK_INTERVAL;
+            if let Some((_, term)) = self.current_leader().filter(|(_, term)| *term > phase.term) {
+                elected.entry(term).or_insert(elapsed);
+            }
+        }
+        if elected.len() > phase.fault.leader_changes_max() {
+            return Err(format!("too many changes of leader: {elected:?}"));
+        }
+        if self.progress.revision_at(elapsed) == self.progress.revision_at(elapsed / 2) {
+            return Err("no write succeeded in the second half".to_owned());
+        }
+        Ok(elected.into_values().max().unwrap_or_default())
     }
 
     /// Waits until the cluster has worked for [`STEADY_TIME`]. Returns the time that it needed to recover.
