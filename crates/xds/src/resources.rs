@@ -4,7 +4,8 @@ use envoy_types::pb::{
     envoy::{
         config::{
             cluster::v3::{
-                Cluster, OutlierDetection,
+                CircuitBreakers, Cluster, OutlierDetection,
+                circuit_breakers::Thresholds,
                 cluster::{
                     ClusterDiscoveryType, CommonLbConfig, DiscoveryType, EdsClusterConfig,
                     common_lb_config::{LocalityConfigSpecifier, LocalityWeightedLbConfig},
@@ -12,7 +13,7 @@ use envoy_types::pb::{
             },
             core::v3::{
                 AggregatedConfigSource, ApiVersion, ConfigSource, Http1ProtocolOptions, Http2ProtocolOptions,
-                config_source::ConfigSourceSpecifier,
+                RoutingPriority, config_source::ConfigSourceSpecifier,
             },
             listener::v3::{ApiListener, Listener},
             route::v3::{
@@ -36,6 +37,9 @@ use envoy_types::pb::{
     google::protobuf::{Any, Duration, UInt32Value},
 };
 use prost::{Message, Name};
+
+/// The largest threshold of a circuit breaker that is also a signed integer of 32 bits, as in Java.
+const UNLIMITED: Option<UInt32Value> = Some(UInt32Value { value: u32::MAX >> 1 });
 
 /// A type of resource.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -95,11 +99,30 @@ pub(crate) fn cluster(name: &str) -> Vec<u8> {
         // Otherwise Envoy keeps calling a preferred zone whose instances refuse connections.
         outlier_detection: Some(OutlierDetection {
             max_ejection_percent: Some(UInt32Value { value: 100 }),
+            // Ejection by success rate is on by default, and crashes grpc-js unless all its parameters are set.
+            enforcing_success_rate: Some(UInt32Value { value: 0 }),
             ..OutlierDetection::default()
         }),
+        circuit_breakers: Some(no_circuit_breakers()),
         ..Cluster::default()
     };
     cluster.encode_to_vec()
+}
+
+/// By default, clients allow 1,024 requests and connections for a cluster, and 3 retries at a time.
+fn no_circuit_breakers() -> CircuitBreakers {
+    let thresholds = [RoutingPriority::Default, RoutingPriority::High].map(|priority| Thresholds {
+        priority: priority.into(),
+        max_connections: UNLIMITED,
+        max_pending_requests: UNLIMITED,
+        max_requests: UNLIMITED,
+        max_retries: UNLIMITED,
+        ..Thresholds::default()
+    });
+    CircuitBreakers {
+        thresholds: thresholds.into(),
+        ..CircuitBreakers::default()
+    }
 }
 
 /// The listener for a gRPC channel to this name. It routes all calls to the cluster of the same name.
