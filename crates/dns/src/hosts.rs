@@ -1,23 +1,29 @@
 //! The addresses of the host names of instances.
 //!
 //! The C library and forwarders such as dnsmasq do not follow a CNAME record into another domain. So the member looks
-//! up host names itself, in a task of its own, and caches the results.
+//! up host names itself, in a task of its own, and caches the results. xDS uses the same cache.
 
 use std::{
-    collections::HashMap,
+    collections::{BTreeMap, BTreeSet, HashMap},
     io,
     net::IpAddr,
-    sync::{Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
 
 use futures::{StreamExt as _, stream};
+use quorate_model::Address;
+use quorate_registry::{CallerRegistry, ReadableCatalog, domain_name::Selection};
 use tokio::{
     sync::{Semaphore, mpsc, watch},
     time::{Instant, timeout_at},
 };
 
-use super::server::CONCURRENT_QUERIES;
+use super::{
+    name::{self, Domain, Subject},
+    reader::{Endpoint, LONG_BUDGET, Reader},
+    server::CONCURRENT_QUERIES,
+};
 
 /// The host names of a service that are looked up, so that it causes at most 200 lookups a second.
 pub(crate) const NAMES_OF_SERVICE_MAX: usize = 1_024;
@@ -28,16 +34,27 @@ pub(crate) const ADDRESSES_MAX: usize = 256;
 /// The names in the cache, and in the queue, which contains each at most once. They usually take about 8 MiB.
 const NAMES_MAX: usize = 16_384;
 
+/// Further room for the first names of each service, so that a few large services cannot exclude all others.
+const RESERVE: usize = NAMES_MAX / 4;
+const RESERVE_OF_SERVICE: usize = 16;
+
 /// Concurrent lookups. Each needs a thread.
 const LOOKUPS_MAX: usize = 32;
 
 /// Those of one service, so that names whose server does not respond leave threads to other services.
 const LOOKUPS_OF_SERVICE_MAX: usize = LOOKUPS_MAX / 4;
 
+/// Those in one domain, for the same reason: many services may have names at the same server.
+const LOOKUPS_OF_DOMAIN_MAX: usize = LOOKUPS_MAX / 2;
+
+/// How long xDS keeps the addresses of a name whose lookups fail. Its clients cannot try another resolver, and an
+/// outage looks like a deleted name.
+const KEPT_AGE_MAX: Duration = Duration::from_mins(5);
+
 /// The age at which a result is looked up again. The operating system does not report its TTL.
 const REFRESH_AGE: Duration = Duration::from_secs(5);
 
-/// The age from which queries wait for the new result, and from which a full cache drops a name.
+/// The age from which queries wait for the new result, and the idle time after which a full cache drops a name.
 const OUTDATED_AGE: Duration = Duration::from_secs(10);
 
 /// How long queries wait for a lookup after its start. Clients repeat a query after a second at the earliest.
@@ -46,12 +63,25 @@ const WAIT_MAX: Duration = Duration::from_millis(500);
 /// The queries that wait for lookups. The other places stay free for other queries.
 const WAITING_MAX: usize = CONCURRENT_QUERIES / 2;
 
-/// The cache of host names.
-#[derive(Debug)]
-pub(crate) struct Hosts {
-    names: Mutex<HashMap<String, Host>>,
+/// The cache of host names. Clones share it.
+#[derive(Debug, Clone)]
+pub struct Hosts {
+    names: Arc<Mutex<HashMap<String, Host>>>,
     queue: mpsc::Sender<Vec<Lookup>>,
-    waiting: Semaphore,
+    waiting: Arc<Semaphore>,
+    /// The age up to which this clone returns the last addresses of a name whose lookup has failed.
+    kept_age_max: Duration,
+}
+
+/// The addresses of the host names of a service.
+#[derive(Debug)]
+pub struct ServiceHosts {
+    /// By name, each in ascending order.
+    pub addresses: BTreeMap<Address, Vec<IpAddr>>,
+    /// The start of the latest lookup of a name that has no recent result.
+    pub pending_since: Option<Instant>,
+    /// Whether some names are in our domains, so that the result depends on the caller's permissions.
+    pub uses_catalog: bool,
 }
 
 /// A name in the cache.
@@ -61,12 +91,17 @@ struct Host {
     result: watch::Receiver<Option<Resolved>>,
     /// The start of the latest lookup.
     requested: Instant,
+    /// When a client last needed it.
+    used: Instant,
+    /// Since when clients have needed it without a long pause. An earlier result may be very old.
+    used_since: Instant,
 }
 
 #[derive(Debug, Clone)]
 struct Resolved {
-    /// None if the lookup has failed.
-    addresses: Vec<IpAddr>,
+    /// Those of the latest successful lookup, with its time.
+    found: Option<(Vec<IpAddr>, Instant)>,
+    has_failed: bool,
     at: Instant,
 }
 
@@ -77,23 +112,75 @@ type Lookup = (String, watch::Sender<Option<Resolved>>);
 #[derive(Debug)]
 pub struct HostLookups(mpsc::Receiver<Vec<Lookup>>);
 
+/// The limits of concurrent lookups, by the domain above a name.
+#[derive(Debug, Default)]
+struct Domains(Mutex<HashMap<String, Arc<Semaphore>>>);
+
 // === impl Hosts ===
 
 impl Hosts {
-    pub(crate) fn new() -> (Self, HostLookups) {
-        let (queue, lookups) = mpsc::channel(NAMES_MAX);
+    /// Creates the cache. The node has to run its lookups.
+    pub fn new() -> (Self, HostLookups) {
+        let (queue, lookups) = mpsc::channel(NAMES_MAX + RESERVE);
         let hosts = Self {
-            names: Mutex::default(),
+            names: Arc::default(),
             queue,
-            waiting: Semaphore::new(WAITING_MAX),
+            waiting: Arc::new(Semaphore::new(WAITING_MAX)),
+            kept_age_max: Duration::ZERO,
         };
         (hosts, HostLookups(lookups))
+    }
+
+    /// The known addresses of `names`, which are hosts of the selected instances. Starts lookups, and does not wait.
+    pub fn of_service(
+        &self,
+        (registry, catalog): (&CallerRegistry, &ReadableCatalog),
+        datacenter: &str,
+        selection: &Selection,
+        names: &BTreeSet<&Address>,
+    ) -> ServiceHosts {
+        let mut reader = Reader::new(registry, catalog, datacenter, LONG_BUDGET);
+        let mut texts = names.iter().filter_map(|host| host.host());
+        let uses_catalog = texts.any(|text| name::parse(text, datacenter).is_some());
+        if uses_catalog {
+            let service = Subject::Service {
+                selections: vec![selection.clone()],
+                is_above: false,
+                origin: None,
+            };
+            // The reader records the targets of the names in our domains.
+            reader.read(Domain::Quorate, &service);
+        }
+        let endpoints: Vec<_> = names.iter().map(|host| Endpoint::new(host, 0, 0)).collect();
+        let foreign = reader.foreign_names(&endpoints);
+        self.refresh(&foreign);
+        // Read before the addresses, because a lookup may end in between.
+        let pending_since = foreign
+            .iter()
+            .filter_map(|name| self.names().get(name)?.awaited_since())
+            .max();
+        let keeping = Self {
+            kept_age_max: KEPT_AGE_MAX,
+            ..self.clone()
+        };
+        let addresses = names
+            .iter()
+            .map(|&host| (host.clone(), reader.addresses(host, &keeping)));
+        ServiceHosts {
+            addresses: addresses.collect(),
+            pending_since,
+            uses_catalog,
+        }
     }
 
     /// The addresses of a name from its latest lookup.
     pub(crate) fn addresses(&self, name: &str) -> Vec<IpAddr> {
         let resolved = self.names().get(name).and_then(|host| host.result.borrow().clone());
-        resolved.map(|resolved| resolved.addresses).unwrap_or_default()
+        let usable = resolved.and_then(|resolved| {
+            let (addresses, at) = resolved.found?;
+            (!resolved.has_failed || at.elapsed() < self.kept_age_max).then_some(addresses)
+        });
+        usable.unwrap_or_default()
     }
 
     /// Starts the lookups of those names of a service that have no recent result. Known names wait until its earlier
@@ -101,19 +188,29 @@ impl Hosts {
     pub(crate) fn refresh(&self, wanted: &[String]) {
         let (mut names, now) = (self.names(), Instant::now());
         if names.len() + wanted.len() > NAMES_MAX {
-            names.retain(|_, host| host.is_pending() || host.is_newer(OUTDATED_AGE, now));
+            names.retain(|_, host| host.is_pending() || (host.result.borrow().is_some() && host.is_used(now)));
         }
         let is_busy = wanted.iter().any(|name| names.get(name).is_some_and(Host::is_pending));
         let mut lookups = Vec::new();
-        for name in wanted {
-            let previous = match names.get(name) {
+        for (index, name) in wanted.iter().enumerate() {
+            if let Some(host) = names.get_mut(name) {
+                host.record_use(now);
+            }
+            let reserve = if index < RESERVE_OF_SERVICE { RESERVE } else { 0 };
+            let (previous, used_since) = match names.get(name) {
                 Some(host) if is_busy || host.is_newer(REFRESH_AGE, now) => continue,
-                Some(host) => host.result.borrow().clone(),
-                None if names.len() >= NAMES_MAX => continue,
-                None => None,
+                Some(host) => (host.result.borrow().clone(), host.used_since),
+                None if names.len() >= NAMES_MAX + reserve => continue,
+                None => (None, now),
             };
             let (sender, result) = watch::channel(previous);
-            names.insert(name.clone(), Host { result, requested: now });
+            let host = Host {
+                result,
+                requested: now,
+                used: now,
+                used_since,
+            };
+            names.insert(name.clone(), host);
             lookups.push((name.clone(), sender));
         }
         if !lookups.is_empty() {
@@ -152,6 +249,22 @@ impl Host {
         self.result.has_changed().is_ok()
     }
 
+    fn is_used(&self, now: Instant) -> bool {
+        now < self.used + OUTDATED_AGE
+    }
+
+    fn record_use(&mut self, now: Instant) {
+        if !self.is_used(now) {
+            self.used_since = now;
+        }
+        self.used = now;
+    }
+
+    /// The start of the pending lookup, unless it only refreshes a result that is in use.
+    fn awaited_since(&self) -> Option<Instant> {
+        (self.is_pending() && !self.is_newer(OUTDATED_AGE, self.used_since)).then_some(self.requested)
+    }
+
     /// Whether it has a result of less than this age.
     fn is_newer(&self, age: Duration, now: Instant) -> bool {
         let result = self.result.borrow();
@@ -162,27 +275,50 @@ impl Host {
 // === impl HostLookups ===
 
 impl HostLookups {
-    /// Looks up names with `resolve`, as long as the front end exists.
+    /// Looks up names with `resolve`, as long as the cache exists.
     pub async fn run<F>(mut self, resolve: impl Fn(String) -> F)
     where
         F: Future<Output = io::Result<Vec<IpAddr>>>,
     {
         let (threads, resolve) = (&Semaphore::new(LOOKUPS_MAX), &resolve);
+        let domains = &Domains::default();
         let look_up = move |(name, result): Lookup| async move {
+            let domain = domains.limit_of(&name);
+            let _of_domain = domain.acquire().await;
             let _thread = threads.acquire().await;
-            let mut addresses = resolve(name.clone()).await.unwrap_or_else(|error| {
-                tracing::debug!(name, %error, "cannot resolve the host name of an instance");
-                Vec::new()
-            });
-            addresses.truncate(ADDRESSES_MAX);
-            let at = Instant::now();
-            result.send_replace(Some(Resolved { addresses, at }));
+            let outcome = resolve(name.clone()).await;
+            let (has_failed, at) = (outcome.is_err(), Instant::now());
+            let found = match outcome {
+                Ok(mut addresses) => {
+                    addresses.truncate(ADDRESSES_MAX);
+                    Some((addresses, at))
+                }
+                Err(error) => {
+                    tracing::debug!(name, %error, "cannot resolve the host name of an instance");
+                    result.borrow().clone().and_then(|previous| previous.found)
+                }
+            };
+            result.send_replace(Some(Resolved { found, has_failed, at }));
         };
         let services = stream::poll_fn(|context| self.0.poll_recv(context));
         let done = services.for_each_concurrent(None, move |lookups| {
             stream::iter(lookups).for_each_concurrent(LOOKUPS_OF_SERVICE_MAX, look_up)
         });
         done.await;
+    }
+}
+
+// === impl Domains ===
+
+impl Domains {
+    fn limit_of(&self, name: &str) -> Arc<Semaphore> {
+        let mut limits = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if limits.len() == limits.capacity() {
+            limits.retain(|_, limit| Arc::strong_count(limit) > 1);
+        }
+        let domain = name.split_once('.').map_or("", |(_, domain)| domain);
+        let limit = limits.entry(domain.to_owned());
+        Arc::clone(limit.or_insert_with(|| Arc::new(Semaphore::new(LOOKUPS_OF_DOMAIN_MAX))))
     }
 }
 
@@ -259,6 +395,18 @@ mod tests {
                 .collect();
             hosts.refresh(&silent);
             assert_eq!(query(hosts, "db").await, ("[10.0.0.1]".to_owned(), LOOKUP_TIME));
+        })
+        .await;
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn services_that_fill_the_cache_with_a_silent_domain_do_not_delay_others() {
+        with_resolver(async |hosts| {
+            let silent: Vec<String> = (0..NAMES_MAX).map(|number| format!("silent-{number}.a")).collect();
+            for service in silent.chunks(NAMES_OF_SERVICE_MAX) {
+                hosts.refresh(service);
+            }
+            assert_eq!(query(hosts, "db.b").await, ("[10.0.0.1]".to_owned(), LOOKUP_TIME));
         })
         .await;
     }

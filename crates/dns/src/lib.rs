@@ -17,10 +17,9 @@ use std::sync::Arc;
 use quorate_gateway::Gateway;
 use rand::rngs::StdRng;
 
-use hosts::Hosts;
 use resolver::Resolver;
 
-pub use hosts::HostLookups;
+pub use hosts::{HostLookups, Hosts, ServiceHosts};
 pub use resolver::{QUERY, REVERSE_QUERY};
 pub use server::{Datagram, answer_datagrams, serve_tcp};
 
@@ -56,9 +55,8 @@ pub struct Dns(Arc<Resolver>);
 // === impl Dns ===
 
 impl Dns {
-    /// Creates the front end. The node has to run the lookups of host names.
-    pub fn new(parts: Parts) -> (Self, HostLookups) {
-        let (hosts, lookups) = Hosts::new();
-        (Self(Arc::new(Resolver::new(parts, hosts))), lookups)
+    /// Creates the front end.
+    pub fn new(parts: Parts, hosts: Hosts) -> Self {
+        Self(Arc::new(Resolver::new(parts, hosts)))
     }
 }

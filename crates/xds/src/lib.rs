@@ -2,7 +2,7 @@
 //!
 //! `admission` identifies the client by its first request. Then `stream` reads requests from `transport`, records the
 //! requested names in `subscriptions`, and sends each resource whenever it differs from the one that the client has.
-//! `endpoints` builds the only resource that changes; `resources` has the constant ones.
+//! `endpoints` builds the only resource that changes, with `hosts` and `localities`; `resources` has the constant ones.
 //!
 //! # Invariants
 //!
@@ -13,6 +13,8 @@
 
 mod admission;
 mod endpoints;
+mod hosts;
+mod localities;
 mod name;
 mod node;
 mod request;
@@ -34,6 +36,7 @@ use endpoints::EndpointLists;
 use request::Variant;
 
 pub use endpoints::omission;
+pub use hosts::{HostResolver, ResolvedHosts};
 pub use node::{PREFER_ZONE_KEY, SERVICES_KEY, TOKEN_KEY};
 
 /// The memory of the names in all streams of a member: enough for a thousand proxies with 400 services each.
@@ -61,6 +64,8 @@ const IDENTIFY: Operation = operation("Xds.Identify", Requirement::Nothing);
 pub struct Parts {
     /// Admits the streams.
     pub gateway: Gateway,
+    /// Finds the addresses of instances with host names.
+    pub hosts: Box<dyn HostResolver>,
     /// Counts the callers that reach their share of a limit.
     pub limit_reports: Arc<LimitReports>,
     /// Ends the streams.
@@ -80,7 +85,7 @@ struct Shared {
 pub fn router(parts: Parts) -> Router {
     let shared = Arc::new(Shared {
         gateway: parts.gateway,
-        lists: EndpointLists::default(),
+        lists: EndpointLists::new(parts.hosts),
         names: Arc::new(Shares::new(CallerLimit::XdsNames, NAMES_LEN_MAX, parts.limit_reports)),
         stopping: parts.stopping,
     });

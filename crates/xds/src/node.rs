@@ -10,7 +10,10 @@ use quorate_gateway::{Call, Error, Reason};
 use quorate_model::{InvalidValue, Locality, Owner, ReadableServices, ServicePattern};
 use quorate_registry::{CallerKey, ProxyClient};
 
-use crate::request::{Variant, malformed, short_text};
+use crate::{
+    localities::{Layout, Program},
+    request::{Variant, malformed, short_text},
+};
 
 /// The key in `node.metadata` with the token of a client that cannot send the header `authorization`.
 pub const TOKEN_KEY: &str = "quorate.token";
@@ -36,7 +39,7 @@ pub(crate) struct Node {
     /// Whether that token is the one in use.
     pub(crate) uses_token: bool,
     pub(crate) wildcard: ReadableServices,
-    pub(crate) preferred: Option<Locality>,
+    pub(crate) layout: Layout,
 }
 
 #[derive(Message)]
@@ -67,7 +70,10 @@ impl Node {
             token: None,
             uses_token: false,
             wildcard: ReadableServices::All,
-            preferred: None,
+            layout: Layout {
+                program: Program::of_user_agent(&message.user_agent_name),
+                preferred: None,
+            },
         };
         let metadata = Struct::decode(message.metadata).map_err(|error| malformed(&error))?;
         for (key, value) in metadata
@@ -94,7 +100,7 @@ impl Node {
                 self.wildcard = ReadableServices::matching(patterns?);
             }
             (PREFER_ZONE_KEY, Some(Kind::BoolValue(prefers))) => {
-                self.preferred = prefers.then(|| preferred(locality)).transpose()?;
+                self.layout.preferred = prefers.then(|| preferred(locality)).transpose()?;
             }
             _ => {
                 return Err(format!(

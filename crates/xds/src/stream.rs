@@ -6,14 +6,16 @@ mod responses;
 use std::{collections::BTreeMap, mem, sync::Arc, time::Duration};
 
 use axum::body::Body;
+use futures::future::OptionFuture;
 use quorate_gateway::{Call, Error, Reason};
-use quorate_model::{Consistency, Epoch, Locality, MaxStaleness, Owner, ReadableServices, ServiceKey};
+use quorate_model::{Consistency, Epoch, MaxStaleness, Owner, ReadableServices, ServiceKey};
 use quorate_registry::{ProxySession, ReadableCatalog, Share, Watching, WithHeader};
-use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at};
+use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at, sleep_until};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
     Shared,
+    localities::Layout,
     node::{Node, TOKEN_KEY},
     request::{Request, Variant},
     resources::Kind,
@@ -55,7 +57,9 @@ pub(crate) struct Stream {
     epoch: Epoch,
     /// The services that the client could read at the last response.
     readable: ReadableServices,
-    preferred: Option<Locality>,
+    layout: Layout,
+    /// Whether the client has resources from an earlier stream.
+    is_resumed: bool,
     has_token_in_metadata: bool,
     /// By [`Kind`].
     types: [ResourceType; Kind::ALL.len()],
@@ -130,7 +134,8 @@ impl Stream {
             watching: BTreeMap::new(),
             epoch: header.epoch,
             readable: ReadableServices::matching([]),
-            preferred: node.preferred,
+            layout: node.layout,
+            is_resumed: false,
             has_token_in_metadata: node.uses_token,
             types: Default::default(),
             wildcard: Wildcard::new(node.wildcard),
@@ -159,6 +164,8 @@ impl Stream {
             }
             // Yields after a while, even if the client sends many requests.
             tokio::task::consume_budget().await;
+            let recheck_at = self.subscriptions(Kind::Endpoints).recheck_at();
+            let recheck = OptionFuture::from(recheck_at.map(|at| Box::pin(sleep_until(at))));
             tokio::select! {
                 biased;
                 () = self.stopping.cancelled() => {
@@ -174,6 +181,7 @@ impl Stream {
                     };
                     self.handle_message(message).await?;
                 }
+                Some(()) = recheck => self.subscriptions(Kind::Endpoints).recheck(),
             }
         }
     }

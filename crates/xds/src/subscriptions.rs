@@ -4,9 +4,11 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     mem,
     sync::Arc,
+    time::Duration,
 };
 
 use quorate_model::ServiceKey;
+use tokio::time::Instant;
 
 use crate::name::Name;
 
@@ -22,6 +24,11 @@ pub(crate) struct Subscriptions {
     resources: BTreeMap<Arc<Name>, Resource>,
     /// The resources that may differ from those of the client.
     due: BTreeSet<Arc<Name>>,
+    /// The resources that become due at `recheck_at`, because they have host names.
+    expiring: BTreeSet<Arc<Name>>,
+    recheck_at: Option<Instant>,
+    /// The resources that wait for a lookup, each with the start of its wait.
+    deferred: BTreeMap<Name, Instant>,
     /// The resources in the last response.
     sent: BTreeSet<Arc<Name>>,
     /// The nonce of that response, until the client has acknowledged or rejected it.
@@ -90,6 +97,8 @@ impl Subscriptions {
             self.rejected -= usize::from(resource.reply == Reply::Rejected);
             self.names_len -= name.text.len();
             self.due.remove(name);
+            self.expiring.remove(name);
+            self.deferred.remove(name);
             self.sent.remove(name);
         }
     }
@@ -144,10 +153,39 @@ impl Subscriptions {
         (self.due).extend(of_service(&self.resources, service).map(|(name, _)| Arc::clone(name)));
     }
 
+    /// Makes a resource due again after at most this time.
+    pub(crate) fn recheck_within(&mut self, name: &Arc<Name>, time: Duration) {
+        let at = Instant::now() + time;
+        self.recheck_at = Some(self.recheck_at.map_or(at, |other| other.min(at)));
+        self.expiring.insert(Arc::clone(name));
+    }
+
+    /// The time for the next call of [`Self::recheck`].
+    pub(crate) fn recheck_at(&self) -> Option<Instant> {
+        self.recheck_at
+    }
+
+    pub(crate) fn recheck(&mut self) {
+        self.recheck_at = None;
+        self.due.append(&mut self.expiring);
+    }
+
+    /// Keeps a resource unconfirmed until it is offered. Returns the start of its wait.
+    pub(crate) fn defer(&mut self, name: &Name) -> Instant {
+        *self.deferred.entry(name.clone()).or_insert_with(Instant::now)
+    }
+
+    /// The hash of the content that was sent last.
+    pub(crate) fn sent_hash(&self, name: &Name) -> Option<u64> {
+        self.resources.get(name)?.hash
+    }
+
     /// Whether the client has acknowledged the current resources of a service.
     pub(crate) fn is_confirmed(&self, service: &ServiceKey) -> bool {
         let mut resources = of_service(&self.resources, service);
-        resources.all(|(name, resource)| resource.reply == Reply::Acknowledged && !self.due.contains(name))
+        resources.all(|(name, resource)| {
+            resource.reply == Reply::Acknowledged && !self.due.contains(name) && !self.deferred.contains_key(&**name)
+        })
     }
 
     pub(crate) fn has_rejected(&self) -> bool {
@@ -174,6 +212,7 @@ impl Subscriptions {
     /// Records a resource for the next response, unless the same content was sent last. So a rejected response is never
     /// repeated.
     pub(crate) fn offer(&mut self, name: &Arc<Name>, hash: u64) -> bool {
+        self.deferred.remove(&**name);
         let Some(resource) = self
             .resources
             .get_mut(name)

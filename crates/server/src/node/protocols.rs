@@ -2,16 +2,20 @@
 //!
 //! Each protocol has a port, and may have a token for clients that send none. All share the gateway of the node.
 
-use std::{path::Path, sync::Arc};
+use std::{collections::BTreeSet, path::Path, sync::Arc};
 
-use quorate_dns::Dns;
+use quorate_dns::{Dns, Hosts};
 use quorate_frontend::{
     grpc,
     http::{self, Startup},
 };
 use quorate_gateway::Gateway;
+use quorate_model::Address;
 use quorate_net::Resolver;
-use quorate_registry::{InstanceClient, LimitReports, Registry, TaskPolicy};
+use quorate_registry::{
+    CallerRegistry, InstanceClient, LimitReports, ReadableCatalog, Registry, TaskPolicy, domain_name::Selection,
+};
+use quorate_xds::{HostResolver, ResolvedHosts};
 use rand::{Rng, SeedableRng as _, rngs::StdRng};
 
 use super::{
@@ -41,6 +45,33 @@ pub(super) struct Protocols<'a> {
     ports: &'a ClientPorts,
     tasks: &'a TaskGroups,
     gateway: Gateway,
+    hosts: Hosts,
+}
+
+/// Gives xDS the addresses that DNS has for host names.
+#[derive(Debug)]
+struct XdsHosts {
+    hosts: Hosts,
+    datacenter: String,
+}
+
+// === impl XdsHosts ===
+
+impl HostResolver for XdsHosts {
+    fn resolve(
+        &self,
+        registry: &CallerRegistry,
+        catalog: &ReadableCatalog,
+        selection: &Selection,
+        names: &BTreeSet<&Address>,
+    ) -> ResolvedHosts {
+        let found = (self.hosts).of_service((registry, catalog), &self.datacenter, selection, names);
+        ResolvedHosts {
+            addresses: found.addresses,
+            pending_since: found.pending_since,
+            uses_catalog: found.uses_catalog,
+        }
+    }
 }
 
 // === impl ClientPorts ===
@@ -73,10 +104,17 @@ impl ClientPorts {
 // === impl Protocols ===
 
 impl<'a> Protocols<'a> {
-    /// Starts the gateway. No protocol is served yet.
+    /// Starts the gateway and the lookups of host names. No protocol is served yet.
     pub(super) fn new(config: &'a Config, registry: &'a Registry, ports: &'a ClientPorts) -> Self {
         let threads = config.limits().client_threads().get();
+        let (hosts, lookups) = Hosts::new();
+        (ports.tasks.clients).spawn("dns-lookups", TaskPolicy::Expendable, async {
+            // A resolver of its own, so that slow lookups delay neither health checks nor connections to members.
+            let resolver = &Resolver::default();
+            lookups.run(|name| async move { resolver.resolve(&name).await }).await;
+        });
         Self {
+            hosts,
             gateway: Gateway::start(registry.clone(), config.gateway().clone(), threads),
             config,
             registry,
@@ -92,6 +130,10 @@ impl<'a> Protocols<'a> {
         let router = http::router(self.gateway.clone(), services, serving, instances);
         let xds = quorate_xds::router(quorate_xds::Parts {
             gateway: self.gateway.clone(),
+            hosts: Box::new(XdsHosts {
+                hosts: self.hosts.clone(),
+                datacenter: self.config.datacenter().to_owned(),
+            }),
             limit_reports: Arc::clone(&self.ports.limit_reports),
             stopping: self.tasks.clients.stopping(),
         });
@@ -151,12 +193,13 @@ impl<'a> Protocols<'a> {
         let (Some(settings), Some(sockets)) = (self.config.dns(), sockets) else {
             return Ok(());
         };
-        let (dns, lookups) = Dns::new(quorate_dns::Parts {
+        let parts = quorate_dns::Parts {
             gateway: self.gateway_with_token("dns_token_file", settings.token_file())?,
             ttl: settings.ttl(),
             datacenter: self.config.datacenter().to_owned(),
             random: StdRng::from_rng(random),
-        });
+        };
+        let dns = Dns::new(parts, self.hosts.clone());
         let tasks = &self.tasks.clients;
         let (udp, connections) = sockets.split(tasks.stopping(), Arc::clone(self.registry.limit_reports()));
         // The node serves other clients without them.
@@ -165,11 +208,6 @@ impl<'a> Protocols<'a> {
             TaskPolicy::Expendable,
             listener::serve_dns_over_udp(dns.clone(), udp),
         );
-        tasks.spawn("dns-lookups", TaskPolicy::Expendable, async {
-            // A resolver of its own, so that slow lookups delay neither health checks nor connections to members.
-            let resolver = &Resolver::default();
-            lookups.run(|name| async move { resolver.resolve(&name).await }).await;
-        });
         tasks.spawn(
             "dns-tcp",
             TaskPolicy::Expendable,

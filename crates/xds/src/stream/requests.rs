@@ -41,6 +41,7 @@ impl Stream {
         };
         let is_first = !mem::replace(&mut self.types[kind as usize].is_requested, true);
         if is_first {
+            self.is_resumed |= !request.versions.is_empty();
             // Boxed, so that idle streams do not have the memory of this future.
             Box::pin(self.reach(&request.versions)).await?;
         }

@@ -1,13 +1,17 @@
 //! Builds the responses of a stream.
 
-use std::{mem, time::Duration};
+use std::{mem, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use quorate_gateway::Error;
 use quorate_registry::ReadableCatalog;
+use tokio::time::Instant;
 
 use super::Stream;
 use crate::{
+    endpoints::EndpointList,
+    localities::Program,
+    name::Name,
     request::Variant,
     resources::{self, Kind},
     response::{Response, Version},
@@ -21,6 +25,13 @@ const TIME_PER_BYTE: Duration = Duration::from_nanos(1);
 
 /// The hash of clusters and listeners, which depend only on their names.
 const CONSTANT: u64 = 0;
+
+/// How long a list waits for the first lookup of a host name. It delays the drains of its service, and Envoy's start.
+const LOOKUP_WAIT: Duration = Duration::from_secs(1);
+
+/// The same for the first list of a name, if the client may lose endpoints by it, or needs it only for this service.
+/// Resolvers try their second server after 5 s, and clients give up on a resource after 15 s.
+const FIRST_LOOKUP_WAIT: Duration = Duration::from_secs(12);
 
 impl Stream {
     /// The next response of a type, if one is due and the client has replied to the last one.
@@ -102,8 +113,17 @@ impl Stream {
         while !response.is_full()
             && let Some(name) = self.subscriptions(Kind::Endpoints).next_due()
         {
-            let (list, examined) = self.shared.lists.get(catalog, &name, self.preferred.as_ref());
-            if self.subscriptions(Kind::Endpoints).offer(&name, list.hash) {
+            let (list, examined) = self
+                .shared
+                .lists
+                .get(self.call.registry(), catalog, &name, &self.layout);
+            let list = self.without_needless_spares(&name, list);
+            if let Some(lifetime) = list.lifetime {
+                self.subscriptions(Kind::Endpoints).recheck_within(&name, lifetime);
+            }
+            if list.pending_since.is_some_and(|since| self.defer(&name, since)) {
+                tracing::trace!(name = &*name.text, "the endpoints wait for the lookup of a host name");
+            } else if self.subscriptions(Kind::Endpoints).offer(&name, list.hash) {
                 response.push(&name.text, list.hash, list.revision, list.resource(&name.text));
             } else {
                 unchanged.push(name);
@@ -115,6 +135,31 @@ impl Stream {
             self.spend(1, TIME_PER_RESOURCE).await;
         }
         self.confirm(unchanged.iter().map(AsRef::as_ref), false);
+    }
+
+    /// A client that has never had endpoints of a name needs no spare localities, which would obscure its error.
+    fn without_needless_spares(&mut self, name: &Name, list: Arc<EndpointList>) -> Arc<EndpointList> {
+        if list.has_instances || self.is_resumed {
+            return list;
+        }
+        let empty = EndpointList::new(Vec::new(), list.revision);
+        match self.subscriptions(Kind::Endpoints).sent_hash(name) {
+            Some(hash) if hash != empty.hash => list,
+            _ => Arc::new(empty),
+        }
+    }
+
+    /// Defers the list of a name for a pending lookup. Returns false if it has waited long enough.
+    fn defer(&mut self, name: &Name, lookup_start: Instant) -> bool {
+        let can_wait = self.is_resumed || self.layout.program != Program::Proxy;
+        let endpoints = self.subscriptions(Kind::Endpoints);
+        let wait = if can_wait && endpoints.sent_hash(name).is_none() {
+            FIRST_LOOKUP_WAIT
+        } else {
+            LOOKUP_WAIT
+        };
+        // The second limit applies to a service that keeps getting new names.
+        lookup_start.elapsed() < wait && endpoints.defer(name).elapsed() < wait
     }
 
     async fn add_constant(
