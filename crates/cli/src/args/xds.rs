@@ -2,7 +2,7 @@
 
 use std::{net::SocketAddr, path::PathBuf};
 
-use clap::{ArgGroup, Args, Subcommand, builder::NonEmptyStringValueParser};
+use clap::{ArgGroup, Args, Subcommand, ValueEnum, builder::NonEmptyStringValueParser};
 use quorate_model::{NamespaceName, RegionName, ServicePattern, ZoneName, limits::RULES_PER_ROLE_MAX};
 
 use crate::failure::Failure;
@@ -34,7 +34,7 @@ pub(crate) enum BootstrapVerb {
     /// For `envoy -c FILE`: a proxy that sends each request to the service in its Host header.
     Envoy(EnvoyArgs),
     /// For the variable `GRPC_XDS_BOOTSTRAP` of a gRPC client, which then calls targets such as `xds:///payments`.
-    Grpc(BootstrapArgs),
+    Grpc(GrpcArgs),
 }
 
 /// Options of all bootstrap files.
@@ -80,6 +80,31 @@ pub(crate) struct EnvoyArgs {
     on_demand_only: bool,
     #[command(flatten)]
     pub(crate) bootstrap: BootstrapArgs,
+}
+
+/// See [`BootstrapVerb::Grpc`].
+#[derive(Debug, Args)]
+pub(crate) struct GrpcArgs {
+    /// The language of the client, for the best failover between members. The default file works in all of them.
+    #[arg(long)]
+    pub(crate) language: Option<Language>,
+    #[command(flatten)]
+    pub(crate) bootstrap: BootstrapArgs,
+}
+
+/// A gRPC library.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub(crate) enum Language {
+    /// The C core; also as `cpp`, `ruby` or `php`.
+    #[value(aliases = ["cpp", "ruby", "php"])]
+    Python,
+    /// grpc-js.
+    #[value(aliases = ["nodejs", "javascript"])]
+    Node,
+    /// grpc-go.
+    Go,
+    /// grpc-java.
+    Java,
 }
 
 // === impl EnvoyArgs ===

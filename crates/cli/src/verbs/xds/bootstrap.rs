@@ -3,10 +3,12 @@
 use std::{
     io::{self, Write as _},
     path::{self, Path},
+    time::Duration,
 };
 
+use quorate_client::{AccessStatus, Builder};
 use quorate_files::{display_path, expand_home, read_text};
-use quorate_model::MemberAddress;
+use quorate_model::{ClusterAction, MemberAddress, Rule, RuleAction};
 use quorate_xds::PREFER_ZONE_KEY;
 use serde_json::{Value, json};
 use tempfile::NamedTempFile;
@@ -15,7 +17,11 @@ use crate::{
     args::{BootstrapArgs, GlobalArgs},
     failure::Failure,
     output,
+    verbs::run_on_this_thread,
 };
+
+/// How long the command waits for the permissions of its token. It has to work without a cluster.
+const TOKEN_CHECK_TIME: Duration = Duration::from_secs(2);
 
 /// How a client connects to the members. It does not implement `Debug`, because of its token.
 pub(super) struct Connection {
@@ -23,6 +29,7 @@ pub(super) struct Connection {
     pub(super) endpoints: Vec<MemberAddress>,
     pub(super) tls: Option<TlsFiles>,
     pub(super) token: Option<String>,
+    builder: Builder,
 }
 
 /// Absolute paths of PEM files: the client runs in another directory.
@@ -49,6 +56,7 @@ impl Connection {
             builder = builder.token(token);
         }
         builder
+            .clone()
             .build()
             .map_err(|error| Failure::from_request_error(&error, &[]))?;
         let mut endpoints = Vec::new();
@@ -65,13 +73,24 @@ impl Connection {
             identity: certificate?.zip(key?),
         };
         let tls = options.tls_options(&global.urls())?.map(|_| files);
-        Ok(Self { endpoints, tls, token })
+        Ok(Self {
+            endpoints,
+            tls,
+            token,
+            builder,
+        })
     }
 
     /// Prints the bootstrap file, or writes it to `out`.
     pub(super) fn emit(&self, bootstrap: &Value, out: Option<&Path>) -> Result<(), Failure> {
         let text = output::json(bootstrap) + "\n";
         if let Some(path) = out {
+            if let Some(problem) = self.token.as_ref().and_then(|_| self.token_problem()) {
+                output::print_message(format_args!(
+                    "warning: {} gets {problem}; give --token-file a token whose roles have only `read` rules",
+                    path.display()
+                ));
+            }
             let written = replace(path, &text);
             return written.map_err(|error| Failure::Failed(format!("cannot write {}: {error}", path.display())));
         }
@@ -79,6 +98,32 @@ impl Connection {
             output::print_message("the output contains the token; --out writes a file that only its owner can read");
         }
         output::write(&mut io::stdout(), text.as_bytes())
+    }
+
+    /// Describes the token if it should not be copied. It often comes from the context of an administrator.
+    fn token_problem(&self) -> Option<&'static str> {
+        let builder = self.builder.clone().discover(false).deadline(TOKEN_CHECK_TIME);
+        let check = async { builder.build().ok()?.check_access().await.ok() };
+        match run_on_this_thread(async { Ok(check.await) }) {
+            Ok(Some(response)) => permission_problem(&response.value),
+            Ok(None) | Err(_) => Some("a token that may be an administrator's: no member has reported its permissions"),
+        }
+    }
+}
+
+fn permission_problem(status: &AccessStatus) -> Option<&'static str> {
+    let only_reads = |rule: &Rule| {
+        matches!(
+            rule,
+            Rule::Service(RuleAction::Read, _) | Rule::Cluster(ClusterAction::Read)
+        )
+    };
+    if status.token_problem.is_some() {
+        Some("a token that the cluster does not accept")
+    } else if status.rules.contains(&Rule::Cluster(ClusterAction::ManageAccess)) {
+        Some("an administrator's token")
+    } else {
+        (!status.rules.iter().all(only_reads)).then_some("a token that allows more than reading")
     }
 }
 

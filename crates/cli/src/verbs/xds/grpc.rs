@@ -1,20 +1,33 @@
 //! The bootstrap file of a gRPC client without a proxy.
 
-use std::net::IpAddr;
+use std::{
+    net::{IpAddr, Ipv4Addr, TcpStream},
+    time::Duration,
+};
 
+use quorate_model::MemberAddress;
 use quorate_xds::TOKEN_KEY;
 use serde_json::{Value, json};
 
 use super::bootstrap::{Connection, TlsFiles, node};
 use crate::{
-    args::{BootstrapArgs, GlobalArgs},
+    args::{GlobalArgs, GrpcArgs, Language},
     failure::Failure,
     output,
 };
 
-pub(super) fn run(global: &GlobalArgs, args: &BootstrapArgs) -> Result<(), Failure> {
-    let connection = Connection::new(global)?;
-    let mut node = node(args, "grpc");
+/// A connection on this machine succeeds or fails at once, unless a firewall drops it.
+const CONNECT_TIMEOUT: Duration = Duration::from_millis(200);
+
+const FAILOVER_ADVICE: &str = "give --endpoints one host name that has the addresses of all members";
+
+pub(super) fn run(global: &GlobalArgs, args: &GrpcArgs) -> Result<(), Failure> {
+    let mut connection = Connection::new(global)?;
+    if let Some(files) = &connection.tls {
+        check_tls(files, args.language)?;
+    }
+    start_with_listening(&mut connection.endpoints);
+    let mut node = node(&args.bootstrap, "grpc");
     if let Some(token) = &connection.token {
         node["metadata"][TOKEN_KEY] = token.as_str().into();
         output::print_message(
@@ -26,34 +39,76 @@ pub(super) fn run(global: &GlobalArgs, args: &BootstrapArgs) -> Result<(), Failu
     // The features that change how errors and deletions are handled have no use: members never delete a resource, and
     // a client should keep its endpoints while it cannot reach one.
     let server = |target| json!({"server_uri": target, "channel_creds": [credentials], "server_features": ["xds_v3"]});
-    let servers: Value = targets(&connection).into_iter().map(server).collect();
-    connection.emit(&json!({"node": node, "xds_servers": servers}), args.out.as_deref())
+    let servers: Value = targets(&connection, args.language).into_iter().map(server).collect();
+    let bootstrap = json!({"node": node, "xds_servers": servers});
+    connection.emit(&bootstrap, args.bootstrap.out.as_deref())
 }
 
-/// The targets of the members. Only the first one has failover: gRPC uses a further one only for resources that it lacks.
-fn targets(connection: &Connection) -> Vec<String> {
-    let mut targets: Vec<String> = connection.endpoints.iter().map(ToString::to_string).collect();
-    if targets.len() == 1 {
-        return targets;
+/// Reports the TLS options that a library cannot use.
+fn check_tls(files: &TlsFiles, language: Option<Language>) -> Result<(), Failure> {
+    let node = "gRPC for Node.js cannot use TLS to the members: call through Envoy (`quorate xds bootstrap envoy`)";
+    match language {
+        Some(Language::Node) => return Err(Failure::Usage(node.to_owned())),
+        Some(Language::Python | Language::Go) => return Ok(()),
+        Some(Language::Java) => {}
+        None => output::print_message(node),
     }
-    let advice = "give --endpoints one host name that has the addresses of all members";
-    let mut addresses = connection.endpoints.iter().map(|endpoint| endpoint.host().ip());
-    // gRPC uses a whole list as the name in the certificate, and as `:authority`. Members reject an authority with
-    // several ports or IPv6 addresses.
-    if connection.tls.is_none() && addresses.all(|ip| matches!(ip, Some(IpAddr::V4(_)))) {
-        // `@` turns all but the last address into user information, and the C core ignores it after a port. The single
-        // addresses remain for libraries that cannot read the list.
-        targets.insert(0, format!("ipv4:{}", targets.join("@,")));
-        output::print_message(format_args!(
-            "the list of addresses in this file is for gRPC's C core, as in Python; for Go, Java and Node.js, {advice}"
-        ));
-    } else {
-        output::print_message(format_args!(
-            "a gRPC client starts with the first of these endpoints that responds, and gets no updates while that \
-             member is down; for failover, {advice}"
-        ));
+    if files.ca.is_some() || files.identity.is_some() {
+        output::print_message(
+            "gRPC for Java ignores the TLS files, and sends no client certificate: add the CA to the trust store of \
+             the JVM",
+        );
     }
-    targets
+    Ok(())
+}
+
+/// Some libraries use only the first target, and `quorate dev` does not listen at the first default endpoint.
+fn start_with_listening(endpoints: &mut [MemberAddress]) {
+    let local = IpAddr::from(Ipv4Addr::LOCALHOST);
+    let is_listening = |endpoint: &MemberAddress| {
+        TcpStream::connect_timeout(&(local, endpoint.port().get()).into(), CONNECT_TIMEOUT).is_ok()
+    };
+    if endpoints.len() > 1 && endpoints.iter().all(|endpoint| endpoint.host().ip() == Some(local)) {
+        let first = endpoints.iter().position(is_listening);
+        endpoints.rotate_left(first.unwrap_or(0));
+    }
+}
+
+/// The targets of the members. gRPC fails over only within a target: it uses a further one for resources that it lacks.
+fn targets(connection: &Connection, language: Option<Language>) -> Vec<String> {
+    let singles: Vec<String> = connection.endpoints.iter().map(ToString::to_string).collect();
+    let [first, _, ..] = singles.as_slice() else {
+        return singles;
+    };
+    // The C core would use a whole list as the name in the certificate.
+    let can_list = |is_family: fn(&IpAddr) -> bool| {
+        let mut addresses = connection.endpoints.iter().map(|endpoint| endpoint.host().ip());
+        connection.tls.is_none() && addresses.all(|ip| ip.as_ref().is_some_and(is_family))
+    };
+    // It also sends the list as `:authority`, and members reject one with several ports or IPv6 addresses. `@` turns all
+    // but the last address into user information, and only the C core ignores it after a port.
+    let core_list = format!("ipv4:{}", singles.join("@,"));
+    match language {
+        Some(Language::Python) if can_list(IpAddr::is_ipv4) => vec![core_list],
+        Some(Language::Node) if can_list(IpAddr::is_ipv4) => vec![format!("ipv4:{}", singles.join(","))],
+        Some(Language::Node) if can_list(IpAddr::is_ipv6) => vec![format!("ipv6:{}", singles.join(","))],
+        None if can_list(IpAddr::is_ipv4) => {
+            output::print_message(format_args!(
+                "with this file, only recent versions of gRPC for Python change to another member; for failover, add \
+                 `--language python` or `--language node`, or for Go and Java, {FAILOVER_ADVICE}"
+            ));
+            // The first target has to work in libraries without fallback. They need no DNS server for an IP address,
+            // and ignore this one. A recent C core rejects it for its missing port, and falls back to its list.
+            [&[format!("dns://0.0.0.0/{first}"), core_list][..], &singles[1..]].concat()
+        }
+        _ => {
+            output::print_message(format_args!(
+                "a gRPC client stays with one of these endpoints, and gets no updates while that member is down; for \
+                 failover, {FAILOVER_ADVICE}"
+            ));
+            singles
+        }
+    }
 }
 
 fn tls(files: &TlsFiles) -> Value {
