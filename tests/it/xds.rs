@@ -3,11 +3,17 @@
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 pub(crate) mod client;
+mod host_names;
+mod outage;
 
 use envoy_types::pb::{
-    envoy::config::core::v3::{Locality, Node},
+    envoy::config::{
+        cluster::v3::Cluster as WireCluster,
+        core::v3::{Locality, Node},
+    },
     google::protobuf::{ListValue, Value, value::Kind},
 };
+use prost::Message as _;
 use quorate_tests::{Cluster, Member, SETTLED_WITHIN, ensure, eventually};
 use serde_json::json;
 use tonic::Code;
@@ -74,7 +80,10 @@ async fn localities_have_equal_weights_and_priorities_without_gaps() {
         (3, at("eu", "a", 30)),
         (4, at("us", "a", 10)),
         (5, at("eu", "b", 0)),
-        (6, json!({"endpoints": [{"address": "db.example", "port": 6}]})),
+        (
+            6,
+            json!({"endpoints": [{"address": "missing.service.quorate", "port": 6}]}),
+        ),
         (
             7,
             json!({"endpoints": [{"address": "::ffff:10.0.0.1", "port": 4}], "weight": 5}),
@@ -98,6 +107,51 @@ async fn localities_have_equal_weights_and_priorities_without_gaps() {
         });
         let expected = [(0, 20, vec![1, 2]), (0, 30, vec![3]), (far, 15, vec![4])];
         assert_eq!(localities.collect::<Vec<_>>(), expected);
+    }
+}
+
+#[tokio::test]
+async fn cluster_has_no_limit_of_requests_and_no_ejection_by_success_rate() {
+    let cluster = Cluster::start(1).await;
+    let mut ads = open(cluster.member(1), false, node("a", &[])).await;
+    ads.subscribe(CLUSTERS, &["web"]);
+    let web = WireCluster::decode(&*ads.accept().await.resources[0].value).unwrap();
+    assert_eq!(web.outlier_detection.unwrap().enforcing_success_rate.unwrap().value, 0);
+    let thresholds = web.circuit_breakers.unwrap().thresholds.into_iter();
+    let limits = thresholds.flat_map(|it| {
+        [
+            it.max_connections,
+            it.max_pending_requests,
+            it.max_requests,
+            it.max_retries,
+        ]
+    });
+    assert_eq!(limits.filter(|limit| limit.unwrap().value > 1 << 30).count(), 8);
+}
+
+#[tokio::test]
+async fn localities_of_grpc_stay_in_the_list_when_their_instances_leave() {
+    let cluster = Cluster::start(1).await;
+    let api = HttpApi::of(cluster.member(1));
+    for (program, placeholders) in [("gRPC Go", 0), ("gRPC C-core linux", 1), ("gRPC Node Pure JS", 1)] {
+        register(&api, "web", 80, json!({"zone": "a"})).await;
+        register(&api, "web", 81, json!({"zone": "b", "weight": 5})).await;
+        let mut client = node("a", &[]);
+        program.clone_into(&mut client.user_agent_name);
+        let mut ads = open(cluster.member(1), false, client).await;
+        ads.subscribe(ENDPOINTS, &["web"]);
+        let first = ads.try_next().await.unwrap();
+        for id in ["--id=80", "--id=81"] {
+            cluster.run_ok(&["deregister", "web", id]).await;
+        }
+        ads.reply(&first, None);
+        let [before, after] = [first, ads.accept().await].map(|update| update.assignments().remove(0).endpoints);
+        for (index, old_port) in [(0, 80), (1, 81)] {
+            assert_eq!(port(&before[index].lb_endpoints[0]), old_port);
+            assert_eq!(before[index].locality, after[index].locality);
+            let ports: Vec<u32> = after[index].lb_endpoints.iter().map(port).collect();
+            assert_eq!(ports, vec![0; placeholders], "{program}");
+        }
     }
 }
 

@@ -1,4 +1,4 @@
-//! xDS with real clients: Envoy and grpcio, configured by the files that `quorate xds bootstrap` writes.
+//! xDS with real clients: Envoy and gRPC libraries, configured by the files that `quorate xds bootstrap` writes.
 
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
@@ -8,6 +8,7 @@ mod drains;
 mod failures;
 pub(crate) mod host;
 mod odd_input;
+mod restarts;
 
 use quorate_tests::{Cluster, Member};
 use serde_json::Value;

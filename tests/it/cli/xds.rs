@@ -2,6 +2,7 @@
 
 use std::{
     fs::{self, Permissions},
+    net::TcpListener,
     os::unix::fs::PermissionsExt as _,
     path::Path,
 };
@@ -58,6 +59,13 @@ async fn bootstrap(line: &str, variables: &[(&str, &str)]) -> (Value, String) {
     (file, finished.stderr)
 }
 
+/// A local port that accepts connections and never responds, with its address.
+fn listen() -> (TcpListener, String) {
+    let listener = TcpListener::bind("127.0.0.1:0").expect("a port is free");
+    let address = listener.local_addr().expect("it is bound").to_string();
+    (listener, address)
+}
+
 fn targets(file: &Value) -> Value {
     let servers = file["xds_servers"].as_array().expect("a list of servers");
     servers.iter().map(|server| server["server_uri"].clone()).collect()
@@ -90,15 +98,31 @@ async fn envoy_file_has_the_options_of_the_command() {
 }
 
 #[tokio::test]
-async fn grpc_file_begins_with_a_target_for_all_members_or_warns() {
+async fn grpc_file_has_a_target_for_all_members_in_the_form_of_its_language_or_warns() {
     for (options, expected, message) in [
         ("one.example", json!(["one.example:7300"]), ""),
         ("10.0.0.1,10.0.0.1", json!(["10.0.0.1:7300"]), ""),
         (
             "10.0.0.1:1,10.0.0.2:1",
-            json!(["ipv4:10.0.0.1:1@,10.0.0.2:1", "10.0.0.1:1", "10.0.0.2:1"]),
-            "Java",
+            json!(["dns://0.0.0.0/10.0.0.1:1", "ipv4:10.0.0.1:1@,10.0.0.2:1", "10.0.0.2:1"]),
+            "--language",
         ),
+        (
+            "10.0.0.1:1,10.0.0.2:1 --language=python",
+            json!(["ipv4:10.0.0.1:1@,10.0.0.2:1"]),
+            "",
+        ),
+        (
+            "10.0.0.1:1,10.0.0.2:1 --language=node",
+            json!(["ipv4:10.0.0.1:1,10.0.0.2:1"]),
+            "",
+        ),
+        (
+            "10.0.0.1:1,10.0.0.2:1 --language=java",
+            json!(["10.0.0.1:1", "10.0.0.2:1"]),
+            "no updates",
+        ),
+        ("[::1]:1,[::1]:2 --language=node", json!(["ipv6:[::1]:1,[::1]:2"]), ""),
         ("[::1]:1,[::1]:2", json!(["[::1]:1", "[::1]:2"]), "no updates"),
         ("a:1,b:1", json!(["a:1", "b:1"]), "no updates"),
         ("10.0.0.1:1,[::1]:1", json!(["10.0.0.1:1", "[::1]:1"]), "no updates"),
@@ -154,7 +178,11 @@ async fn file_from_a_context_replaces_a_readable_one_and_is_private() {
     let directory = tempfile::tempdir().unwrap();
     let [contexts, token, out] = ["contexts.toml", "token", "out"].map(|name| directory.path().join(name));
     let text = |path: &Path| path.to_str().unwrap().to_owned();
-    let context = format!("[contexts.a]\nendpoints = \"a:1\"\ntoken_file = \"{}\"\n", text(&token));
+    let (_silent, endpoint) = listen();
+    let context = format!(
+        "[contexts.a]\nendpoints = \"{endpoint}\"\ntoken_file = \"{}\"\n",
+        text(&token)
+    );
     fs::write(&contexts, context).unwrap();
     fs::write(&token, format!("{TOKEN}\n")).unwrap();
     fs::write(&out, "old").unwrap();
@@ -163,16 +191,41 @@ async fn file_from_a_context_replaces_a_readable_one_and_is_private() {
     let line = ["xds", "bootstrap", "grpc", "--context=a", "--out", &text(&out)];
     let finished = run_with(line, &[("QUORATE_CONTEXTS_FILE", &text(&contexts))]).await;
     let finished = finished.exited_with(0);
-    finished.assert_stderr_line(&["`read` rules"]);
+    finished.assert_stderr_line(&["may be an administrator's", "`read` rules"]);
     assert_eq!(finished.stdout, "");
     assert_eq!(fs::metadata(&out).unwrap().permissions().mode() & 0o777, 0o600);
     let file: Value = serde_json::from_slice(&fs::read(&out).unwrap()).unwrap();
     assert_eq!(file["node"]["metadata"], json!({"quorate.token": TOKEN}));
     assert_eq!(file["node"]["locality"], json!({}));
-    assert_eq!(targets(&file), json!(["a:1"]));
+    assert_eq!(targets(&file), json!([endpoint]));
 
     let refused = run(["xds", "bootstrap", "envoy", "--out", &text(directory.path())]).await;
     refused.exited_with(1).assert_stderr_line(&["not a regular file"]);
+}
+
+#[tokio::test]
+async fn grpc_file_for_local_endpoints_begins_with_one_that_listens() {
+    let ((_listener, open), (stopped, closed)) = (listen(), listen());
+    drop(stopped);
+    let (file, _) = bootstrap(&format!("grpc --language=go --endpoints={closed},{open}"), &[]).await;
+    assert_eq!(targets(&file), json!([open, closed]));
+}
+
+#[tokio::test]
+async fn out_warns_of_the_token_of_an_administrator_and_not_of_a_reader() {
+    let cluster = Cluster::start(1).await;
+    let file = |name| cluster.files().join(name).to_str().unwrap().to_owned();
+    cluster.run_ok(&["role", "set", "reader", "read default/web"]).await;
+    for role in ["reader", "admin"] {
+        let (token, out) = (file(role), file("envoy.json"));
+        cluster
+            .run_ok(&["token", "create", "--role", role, "--out", &token])
+            .await;
+        let line = ["xds", "bootstrap", "envoy", "--token-file", &token, "--out", &out];
+        let messages = cluster.run(&line).await.exited_with(0).stderr;
+        assert_eq!(messages.contains("gets an administrator's token"), role == "admin");
+        assert_eq!(messages.is_empty(), role == "reader", "{messages}");
+    }
 }
 
 #[tokio::test]
@@ -180,6 +233,7 @@ async fn invalid_options_yield_no_file() {
     let too_many = format!("envoy --services={}", ["a"; 1_000].join(","));
     for (options, message) in [
         ("grpc --prefer-zone", "--zone"),
+        ("grpc --language=node --endpoints=https://a:1", "cannot use TLS"),
         ("grpc --node-id=", "--node-id"),
         ("grpc --token-file=missing", "missing"),
         ("grpc --tls-ca-file=missing", "missing"),
@@ -223,9 +277,9 @@ async fn clients_of_all_members_and_pages_are_listed() {
 async fn explain_names_returned_instances_that_xds_omits() {
     let cluster = Cluster::start(1).await;
     for line in [
-        "register web --id=a --address=10.0.0.1 --port=80",
-        "register web --id=b --address=web.example --port=80",
-        "register web --id=c --address=web.example --port=81",
+        "register web --id=a --address=web.example --port=80",
+        "register web --id=b --address=10.0.0.1 --port=80 --weight=0",
+        "register web --id=c --address=10.0.0.1 --port=81 --weight=0",
         "disable web --id=c",
     ] {
         cluster.run_ok(&line.split(' ').collect::<Vec<_>>()).await;
@@ -233,8 +287,8 @@ async fn explain_names_returned_instances_that_xds_omits() {
     let explain = ["resolve", "web", "--explain"];
     let explained = super::json(&cluster, &explain).await;
     let omissions = [0, 1, 2].map(|index| explained["instances"][index]["xdsOmission"].clone());
-    assert_eq!(omissions, ["", "its address is a host name", ""]);
+    assert_eq!(omissions, ["", "its weight is 0", ""]);
     let table = cluster.run_ok(&explain).await;
-    let sentence = "xDS clients do not get it: its address is a host name";
+    let sentence = "xDS clients do not get it: its weight is 0";
     assert_eq!(table.matches(sentence).count(), 1, "{table}");
 }

@@ -52,7 +52,7 @@ pub(crate) struct Update {
     pub(crate) version: String,
     pub(crate) removed: Vec<String>,
     nonce: String,
-    resources: Vec<Any>,
+    pub(crate) resources: Vec<Any>,
 }
 
 /// A node with these entries in its metadata.
@@ -204,6 +204,17 @@ impl Update {
             .iter()
             .map(|any| ClusterLoadAssignment::decode(&*any.value).unwrap()))
         .collect()
+    }
+
+    /// The port and the weight of each endpoint of the first name, in ascending order.
+    pub(crate) fn weights(&self) -> Vec<(u32, u32)> {
+        let localities = self.assignments().remove(0).endpoints;
+        let endpoints = localities.iter().flat_map(|locality| &locality.lb_endpoints);
+        let mut weights: Vec<_> = endpoints
+            .map(|it| (port(it), it.load_balancing_weight.unwrap().value))
+            .collect();
+        weights.sort_unstable();
+        weights
     }
 
     /// Each name with the ports of its endpoints, such as `web 80 81`.

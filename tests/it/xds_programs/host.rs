@@ -20,6 +20,8 @@ use crate::json_api::client::HttpApi;
 /// The programs that `.ci/long xds` installs.
 const INSTALLED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../target/xds-programs/bin");
 
+const GO_CALLER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../target/xds-go/caller");
+
 const SCRIPTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/it/xds_programs");
 
 /// The first port of Envoy and of callers. Tests choose those of backends, from 9000.
@@ -44,7 +46,7 @@ pub(crate) struct Envoy {
     admin: HttpApi,
 }
 
-/// A process of `caller.py`.
+/// A process of `caller.py`, `caller.js` or `caller.go`.
 pub(crate) struct Caller {
     program: Program,
     control: HttpApi,
@@ -143,6 +145,23 @@ impl Host {
 
     pub(super) async fn grpc_with(&self, name: &str, bootstrap: &Path) -> Caller {
         self.caller(name, &["xds"], Some(bootstrap)).await
+    }
+
+    /// Like [`Self::grpc`], with the library of `python`, `node` or `go`. The last two only run continuous calls.
+    pub(super) async fn library(&self, language: &str, node: &str, flags: &[&str]) -> Caller {
+        let (binary, mut arguments) = match language {
+            "go" => (GO_CALLER, Vec::new()),
+            "node" => ("/usr/bin/env", vec!["node".to_owned(), format!("{SCRIPTS}/caller.js")]),
+            _ => return self.grpc(node, flags).await,
+        };
+        let (file, control) = (self.bootstrap("grpc", node, flags).await, self.free_address());
+        arguments.extend([self.ip.to_string(), control.port().to_string()]);
+        let caller = Caller {
+            program: self.start(node, binary, &arguments, Some(&file)),
+            control: HttpApi::at(control),
+        };
+        caller.control.wait_listening(READY_WITHIN).await;
+        caller
     }
 
     /// Writes the bootstrap file of a client.
@@ -278,6 +297,10 @@ impl Caller {
     /// The results of the load so far. Panics if a call has failed.
     pub(super) async fn load(&self) -> Counts {
         self.without_failures("/counts").await
+    }
+
+    pub(super) async fn load_with_failures(&self) -> Counts {
+        self.command("/counts", json!({})).await
     }
 
     /// Waits until the load has reached a backend.

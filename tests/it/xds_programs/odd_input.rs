@@ -155,7 +155,11 @@ async fn expected_clusters(member: &Member) -> Clusters {
         };
         let (endpoints, main) = (clusters.entry(name).or_default(), &instance["endpoints"][0]);
         let (port, weight) = (number(&main["port"]), number(&instance["weight"]));
-        if let Ok(ip) = main["address"].as_str().unwrap().parse::<IpAddr>()
+        if let Ok(ip) = main["address"]
+            .as_str()
+            .unwrap()
+            .replace("localhost", "127.0.0.1")
+            .parse::<IpAddr>()
             && port != NO_PORT
             && weight != 0
         {

@@ -1,0 +1,41 @@
+//! Barriers after an outage of the members, while xDS clients may be backing off.
+
+use std::time::Duration;
+
+use tokio::time::sleep;
+
+use super::*;
+
+/// Long enough for the longest backoff of Envoy, which is twice the 15 s for which any restarted member is listed.
+const OUTAGE: Duration = Duration::from_secs(11);
+
+#[tokio::test]
+#[ignore = "long: xds"]
+async fn barrier_after_an_outage_names_only_the_member_that_had_xds_clients() {
+    let cluster = Cluster::start(3).await;
+    register(&HttpApi::of(cluster.member(2)), "web", 80, json!({})).await;
+    let mut ads = open(cluster.member(2), false, node("edge-1", &[])).await;
+    ads.subscribe(ENDPOINTS, &["web"]);
+    ads.accept().await;
+    cluster.converge(SETTLED_WITHIN).await;
+    let record = cluster.member(2).data().join("snapshots/xds-clients");
+    eventually(SETTLED_WITHIN, "the client is recorded", async || {
+        ensure(record.metadata().is_ok_and(|file| file.len() > 0), "it is not")
+    })
+    .await;
+    cluster.kill_all();
+    drop(ads);
+    sleep(OUTAGE).await;
+    cluster.members().iter().for_each(Member::start);
+    for member in cluster.members() {
+        member.wait_ready().await;
+    }
+
+    let drain = |timeout| ["drain", "web", "--id=80", "--wait", "--wait-timeout", timeout];
+    let output = cluster.run(&drain("18s")).await.exited_with(4).stdout;
+    let member = format!("\nmember {}", cluster.member(2).id());
+    for expected in ["1 laggard,", &member, "xDS clients back off"] {
+        assert!(output.contains(expected), "{output}");
+    }
+    cluster.run_ok(&drain("60s")).await;
+}
