@@ -36,6 +36,8 @@ pub(crate) struct Host {
     wrapper: Vec<String>,
     files: PathBuf,
     next_port: Cell<u16>,
+    /// The number of backends that were started.
+    backends: Cell<u32>,
     /// The global options of all commands.
     pub(super) options: Vec<String>,
 }
@@ -80,6 +82,7 @@ impl Host {
             wrapper: cluster.member(1).environment().wrapper,
             files: cluster.files().to_owned(),
             next_port: Cell::new(FIRST_PORT),
+            backends: Cell::new(0),
             options: vec![format!("--endpoints={}", members.collect::<Vec<_>>().join(","))],
         }
     }
@@ -99,7 +102,12 @@ impl Host {
     /// Starts one process that serves all these ports.
     pub(crate) async fn backend(&self, ports: impl IntoIterator<Item = u16>) -> Program {
         let ports: Vec<String> = ports.into_iter().map(|port| port.to_string()).collect();
-        let name = format!("backend-{}", ports[0]);
+        // The output of an earlier process with the same name would count as its own.
+        let name = format!(
+            "backend-{}-{}",
+            ports[0],
+            self.backends.replace(self.backends.get() + 1)
+        );
         self.script(&name, "backend.py", &ports, None).await
     }
 
