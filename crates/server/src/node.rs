@@ -29,6 +29,7 @@ mod shared_listener;
 mod startup_peer_server;
 mod waiting;
 mod watchdogs;
+mod xds_outage;
 
 use std::{fmt, sync::Arc};
 

@@ -6,6 +6,7 @@
 //!
 //! Names in xDS ignore case, so the keys of services are in lower case here.
 
+mod presence;
 mod session;
 mod status;
 #[cfg(test)]
@@ -22,6 +23,7 @@ use tokio::sync::Notify;
 
 use crate::{AckStatus, LaggingSession, Limits, Watcher, disconnected::DisconnectedSessions, ring::EntryChanges};
 
+pub use presence::ProxyPresence;
 pub use session::{ProxyAccess, ProxyClient, ProxySession};
 pub use status::{ProxyCounts, ProxyStatus};
 
@@ -44,6 +46,8 @@ const REJECTIONS_MAX: usize = 100;
 pub(crate) struct Proxies {
     /// Never locked across an await.
     table: Mutex<Table>,
+    /// Notified when a stream opens.
+    opened: Notify,
     responses: AtomicU64,
     rejections: AtomicU64,
     encodes: AtomicU64,
@@ -57,6 +61,8 @@ struct Table {
     by_service: BTreeMap<ServiceKey, BTreeSet<u64>>,
     wildcards: BTreeSet<u64>,
     disconnected: DisconnectedSessions<ServiceKey>,
+    /// Whether clients of an earlier process of this member may still be waiting to reconnect.
+    awaits_reconnects: bool,
 }
 
 /// An open stream.
@@ -114,7 +120,9 @@ impl Proxies {
                 by_service: BTreeMap::new(),
                 wildcards: BTreeSet::new(),
                 disconnected: DisconnectedSessions::new(RECONNECT_TIME, limits.sessions_max),
+                awaits_reconnects: false,
             }),
+            opened: Notify::new(),
             responses: AtomicU64::default(),
             rejections: AtomicU64::default(),
             encodes: AtomicU64::default(),
@@ -163,6 +171,7 @@ impl Proxies {
         let (mut table, nothing) = (self.table(), ReadableServices::matching([]));
         let absent = table.disconnected.lagging(|key| scope.covers(key), revision, now);
         let mut status = AckStatus::new([].into_iter(), absent, revision, &[]);
+        status.may_be_incomplete |= table.awaits_reconnects;
         for proxy in table.open.values() {
             match proxy.confirmed_in(&scope, revision) {
                 Some(confirmed) if confirmed >= revision => {

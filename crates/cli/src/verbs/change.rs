@@ -224,7 +224,8 @@ pub(super) fn require_propagated(propagation: Option<&Propagation>) -> Result<()
             };
             let has_restarted = propagation.laggards.iter().any(|it| it.problem.contains("restarted"));
             let advice = if has_restarted {
-                "; a member lags for 15s after its restart: repeat the command with --wait-timeout 20s"
+                "; a member lags for 15s after its restart: repeat the command with --wait-timeout 20s, or 160s if \
+                 it had xDS clients"
             } else {
                 ""
             };

@@ -12,8 +12,9 @@ use super::{Laggard, Propagation};
 const LISTED_MAX: usize = 10_000;
 
 /// The problem of a member that has applied the write, but does not know all of its watchers.
-const SESSIONS_UNKNOWN: &str = "the member may not know all of its recent watchers: it has just restarted, or too many \
-                                streams disconnected at once";
+const SESSIONS_UNKNOWN: &str = "the member may not know all of its recent watchers: it has restarted, and clients \
+                                may not have reconnected yet (xDS clients back off for up to 150 s after an outage), or \
+                                too many streams disconnected at once";
 
 /// The progress of the propagation of a write.
 #[derive(Debug)]

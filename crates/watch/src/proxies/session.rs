@@ -82,6 +82,7 @@ impl ProxySession {
         table.last_number += 1;
         let number = table.last_number;
         table.open.insert(number, proxy);
+        hub.proxies().opened.notify_one();
         Some(Self {
             hub: hub.clone(),
             number,

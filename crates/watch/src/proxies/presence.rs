@@ -1,0 +1,27 @@
+//! Whether a member has xDS clients, which it has to remember across a restart.
+
+use crate::Hub;
+
+/// The presence of xDS clients at a hub. Only one task may wait for it.
+#[derive(Debug)]
+pub struct ProxyPresence(Hub);
+
+impl ProxyPresence {
+    /// The presence of clients at this hub.
+    pub fn of(hub: &Hub) -> Self {
+        Self(hub.clone())
+    }
+
+    /// Waits until at least one stream is open. Cancel-safe.
+    pub async fn wait_for_stream(&self) {
+        let proxies = self.0.proxies();
+        while proxies.table().open.is_empty() {
+            proxies.opened.notified().await;
+        }
+    }
+
+    /// Sets whether unknown clients may be waiting to reconnect. Meanwhile, no barrier of a service completes.
+    pub fn set_awaits_reconnects(&self, awaits_reconnects: bool) {
+        self.0.proxies().table().awaits_reconnects = awaits_reconnects;
+    }
+}
