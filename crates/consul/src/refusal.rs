@@ -129,17 +129,18 @@ impl Refusal {
 
 impl From<Error> for Refusal {
     fn from(error: Error) -> Self {
-        let reason = error.reason();
+        let (reason, message) = (error.reason(), error.foreign_message());
         // Clients recognize these words.
         let refusal = if matches!(reason, Reason::NoLeader | Reason::NoQuorum) {
             Self::internal("No cluster leader")
         } else if reason == Reason::Unauthenticated {
-            Self::new(StatusCode::FORBIDDEN, format!("ACL not found: {error}"))
+            let advice = "send the token as X-Consul-Token; most programs read it from CONSUL_HTTP_TOKEN";
+            Self::new(StatusCode::FORBIDDEN, format!("ACL not found: {message} ({advice})"))
         } else if reason == Reason::PermissionDenied {
-            Self::new(StatusCode::FORBIDDEN, format!("Permission denied: {error}"))
+            Self::new(StatusCode::FORBIDDEN, format!("Permission denied: {message}"))
         } else {
             let code = StatusCode::from_u16(reason.row().http).expect("a test checks the codes of the table");
-            Self::new(code, error.to_string())
+            Self::new(code, message)
         };
         Self { reason, ..refusal }
     }

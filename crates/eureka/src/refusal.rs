@@ -48,11 +48,12 @@ impl Refusal {
 
 impl From<Error> for Refusal {
     fn from(error: Error) -> Self {
+        let message = error.foreign_message();
         if error.reason() == Reason::Unauthenticated {
-            let text = format!("{error} (the token is the password in the URL: http://user:TOKEN@HOST/eureka/)");
+            let text = format!("{message} (the token is the password in the URL: http://user:TOKEN@HOST/eureka/)");
             return Self::new(error.reason(), text);
         }
-        Self::new(error.reason(), error.to_string())
+        Self::new(error.reason(), message)
     }
 }
 

@@ -9,6 +9,23 @@ use tonic::Status;
 
 use crate::Reason;
 
+/// Advice that needs the native API or `quorate`, each with its replacement for clients of Consul and Eureka.
+const FOREIGN_ADVICE: [(&str, &str); 7] = [
+    (": send one as `authorization: Bearer …`, or set QUORATE_TOKEN_FILE", ""),
+    ("choose another id or take it over", "choose another id"),
+    (
+        "wait for more instances, or force the change",
+        "wait for more instances",
+    ),
+    (
+        "wait, or break the lock; its holder gives the token",
+        "wait until it is released",
+    ),
+    ("retry, or use a stale read", "retry, or use another member"),
+    ("retry with a longer timeout", "retry, or use another member"),
+    ("run `quorate ", "ask an operator of the cluster to run `quorate "),
+];
+
 /// The reason why a request failed, and a message that contains what is wrong and what to do.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
@@ -54,6 +71,13 @@ impl Error {
     /// The reason from the error table.
     pub fn reason(&self) -> Reason {
         self.reason
+    }
+
+    /// The message for a client of Consul or Eureka, without advice that it cannot follow. The front end adds how to
+    /// send a token.
+    pub fn foreign_message(&self) -> String {
+        let replace = |message: String, (native, foreign): (&str, &str)| message.replace(native, foreign);
+        FOREIGN_ADVICE.into_iter().fold(self.message.clone(), replace)
     }
 
     /// The word for the error in the API.
