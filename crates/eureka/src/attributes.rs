@@ -25,9 +25,13 @@ pub(crate) struct Attributes {
     pub(crate) host_name: String,
     /// The status in the registration.
     pub(crate) status: Status,
-    /// Whether the instance drains because of that status, and not because of an operator.
+    /// Whether the instance drains because of that status, and not because of an operator. Only members of 0.3.0 begin
+    /// such a drain.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) drains_itself: bool,
+    /// Whether `PUT status?value=UP` overrides a registered `OUT_OF_SERVICE`.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) has_up_override: bool,
     /// The time of the last change according to the client.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) dirty_at_ms: Option<i64>,

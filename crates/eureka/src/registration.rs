@@ -102,10 +102,11 @@ impl Registration {
         })
     }
 
-    /// The instance to store.
-    pub(crate) fn spec(&self, drains_itself: bool) -> Result<InstanceSpec, InvalidValue> {
+    /// The instance to store. `kept` has the attributes that outlast a registration.
+    pub(crate) fn spec(&self, kept: &Attributes) -> Result<InstanceSpec, InvalidValue> {
         let attributes = Attributes {
-            drains_itself,
+            drains_itself: kept.drains_itself,
+            has_up_override: kept.has_up_override,
             ..self.attributes.clone()
         };
         let mut parts = self.parts.clone();

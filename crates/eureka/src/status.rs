@@ -29,15 +29,25 @@ impl Status {
             Health::Passing | Health::Warning => Self::Up,
             Health::Unknown => Self::Starting,
             Health::Critical => {
-                let registered = Attributes::of(&instance.instance).map(|attributes| attributes.status);
+                let attributes = Attributes::of(&instance.instance);
+                let registered = attributes.map(|it| it.status.overridden(it.has_up_override));
                 registered.filter(|status| status.is_critical()).unwrap_or(Self::Down)
             }
         }
     }
 
-    /// Whether a registration with this status fails its check.
+    /// The effect of a registration with this status. As in Eureka, no override hides `STARTING`, `DOWN` or `UNKNOWN`.
+    pub(crate) const fn overridden(self, has_up_override: bool) -> Self {
+        match self {
+            Self::OutOfService if has_up_override => Self::Up,
+            status => status,
+        }
+    }
+
+    /// Whether a registration with this status fails its check. `OUT_OF_SERVICE` does, because the availability belongs
+    /// to operators: their drain would leave no trace on an instance that drains already.
     pub(crate) const fn is_critical(self) -> bool {
-        matches!(self, Self::Down | Self::Starting | Self::Unknown)
+        !matches!(self, Self::Up)
     }
 
     pub(crate) const fn as_str(self) -> &'static str {

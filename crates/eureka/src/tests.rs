@@ -55,7 +55,11 @@ fn registered(changes: &Value) -> Result<Instance, InvalidValue> {
     } else {
         Verdict::Passing
     };
-    let mut parts = instance(registration.key.clone(), registration.spec(false)?).into_parts();
+    let mut parts = instance(
+        registration.key.clone(),
+        registration.spec(&crate::attributes::Attributes::default())?,
+    )
+    .into_parts();
     parts.checks = [CheckState::unknown().after_report(verdict, CheckOutput::default())].into();
     Ok(Instance::new(parts))
 }

@@ -47,7 +47,7 @@ pub(crate) fn plan_registration(
             status, dirty_at_ms, ..
         },
     ) = (&registration.key, &registration.attributes);
-    let stored = before.and_then(Attributes::of).unwrap_or_default();
+    let mut stored = before.and_then(Attributes::of).unwrap_or_default();
     if let Some(live) = before.filter(|before| before.lapse().is_none() || before.origin().is_some()) {
         require_own(Some(live))?;
         if live.lease().is_some() && dirty_at_ms.is_some() && *dirty_at_ms < stored.dirty_at_ms {
@@ -57,19 +57,18 @@ pub(crate) fn plan_registration(
     // A client ends only the drain that its own status has begun.
     let availability = before.map_or(Availability::Enabled, Instance::availability);
     let was_own_drain = stored.drains_itself && availability == Availability::Draining;
-    let drains_itself = *status == Status::OutOfService && (was_own_drain || availability == Availability::Enabled);
+    let status = status.overridden(stored.has_up_override);
+    stored.drains_itself = was_own_drain && status == Status::OutOfService;
     let register = Mutation::Register {
         key: key.clone(),
-        spec: registration.spec(drains_itself)?,
+        spec: registration.spec(&stored)?,
         takeover: Takeover::Forbidden,
         lifetime: Lifetime::Ttl(registration.ttl),
         registered_at_ms: now_ms,
     };
-    let mut mutations = vec![register, report(key, *status)];
-    match (was_own_drain, drains_itself) {
-        (false, true) => mutations.push(set_availability(key, Availability::Draining)),
-        (true, false) => mutations.push(set_availability(key, Availability::Enabled)),
-        _ => {}
+    let mut mutations = vec![register, report(key, status)];
+    if was_own_drain && !stored.drains_itself {
+        mutations.push(set_availability(key, Availability::Enabled));
     }
     Ok(mutations)
 }
@@ -128,34 +127,84 @@ pub(crate) async fn set_status(request: &Request<'_>) -> Result<Response, Refusa
     authorize(request, ServiceAction::SetAvailability).await?;
     let missing = || InvalidValue::new("status", "add the parameter value, such as ?value=OUT_OF_SERVICE");
     let is_up = request.parameter("value").ok_or_else(missing)?.parse::<Status>()? == Status::Up;
-    let availability = if is_up {
-        Availability::Enabled
-    } else {
-        Availability::Disabled
+    let plan = |before: Option<&Instance>, catalog: &ReadableCatalog| {
+        let before = require_own(before)?;
+        if !is_up {
+            return Ok(vec![set_availability(before.key(), Availability::Disabled)]);
+        }
+        // As in Eureka, an instance that is up gets no override.
+        if before.availability() == Availability::Enabled && passes_own_check(before) {
+            return Ok(Vec::new());
+        }
+        // The check passes as well: some clients register as `STARTING`, and then only set their status.
+        plan_enabling(before, catalog, Status::Up, true)
     };
-    change_availability(request, availability, is_up).await
+    change(request, &request.instance()?, plan).await?;
+    Ok(StatusCode::OK.into_response())
 }
 
-/// `DELETE apps/APP/ID/status`
+/// `DELETE apps/APP/ID/status`. The registered status applies again, or `?value=UP` until the next registration.
 pub(crate) async fn clear_status(request: &Request<'_>) -> Result<Response, Refusal> {
     authorize(request, ServiceAction::SetAvailability).await?;
-    change_availability(request, Availability::Enabled, false).await
+    // Other values would last for longer than in Eureka, where `UNKNOWN` makes the client register again.
+    let is_up = request
+        .parameter("value")
+        .is_some_and(|value| value.eq_ignore_ascii_case(Status::Up.as_str()));
+    let plan = |before: Option<&Instance>, catalog: &ReadableCatalog| {
+        let before = require_own(before)?;
+        let stored = Attributes::of(before).unwrap_or_default();
+        let has_override = stored.has_up_override || before.availability() != Availability::Enabled;
+        if !has_override && is_up {
+            return Ok(Vec::new());
+        }
+        plan_enabling(before, catalog, if is_up { Status::Up } else { stored.status }, false)
+    };
+    change(request, &request.instance()?, plan).await?;
+    Ok(StatusCode::OK.into_response())
 }
 
-/// With `is_up`, the check passes as well: some clients register as `STARTING`, and then only set their status.
-async fn change_availability(request: &Request<'_>, wanted: Availability, is_up: bool) -> Result<Response, Refusal> {
-    let key = request.instance()?;
-    let plan = |before: Option<&Instance>, catalog: &ReadableCatalog| {
-        let fails = require_own(before)?.health() != Health::Passing;
-        let mut mutations = vec![set_availability(&key, wanted)];
-        // An operator may enable an instance, but does not report on its health.
-        if is_up && fails && catalog.may_register(key.service_key()) {
-            mutations.push(report(&key, Status::Up));
-        }
-        Ok(mutations)
+/// The mutations that enable an instance, report a status, and store or remove the override `UP`.
+fn plan_enabling(
+    before: &Instance,
+    catalog: &ReadableCatalog,
+    status: Status,
+    has_up_override: bool,
+) -> Result<Vec<Mutation>, Refusal> {
+    let key = before.key();
+    let mut mutations = vec![set_availability(key, Availability::Enabled)];
+    let Some(stored) = Attributes::of(before) else {
+        return Ok(mutations);
     };
-    change(request, &key, plan).await?;
-    Ok(StatusCode::OK.into_response())
+    let changes_check = passes_own_check(before) == status.is_critical();
+    // An operator may enable an instance, but does not report on its health. If the request is about an override of the
+    // registered status, the registry refuses it instead: success would be a false response.
+    let needs_report = changes_check && (status.is_critical() || stored.status == Status::OutOfService);
+    if !needs_report && !catalog.may_register(key.service_key()) {
+        return Ok(mutations);
+    }
+    if stored.has_up_override != has_up_override || stored.drains_itself {
+        let attributes = Attributes {
+            has_up_override,
+            drains_itself: false,
+            ..stored
+        };
+        let mut parts = before.spec().clone().into_parts();
+        metadata::store(&mut parts, attributes, [])?;
+        let patch = InstancePatch {
+            metadata: Some(parts.metadata),
+            ..InstancePatch::default()
+        };
+        let (key, generation) = (key.clone(), None);
+        mutations.push(Mutation::Update { key, generation, patch });
+    }
+    mutations.extend(changes_check.then(|| report(key, status)));
+    Ok(mutations)
+}
+
+/// The health of the instance also depends on other checks, such as those of its node.
+fn passes_own_check(instance: &Instance) -> bool {
+    let mut checks = instance.checks();
+    checks.any(|(check, state)| check.name == *CHECK && state.health == Health::Passing)
 }
 
 /// `PUT apps/APP/ID/metadata?KEY=VALUE`
@@ -259,7 +308,7 @@ fn report(key: &InstanceKey, status: Status) -> Mutation {
         // The output changes only together with the health, so it cannot name the status.
         (
             Verdict::Critical,
-            "the client has registered as STARTING, DOWN or UNKNOWN",
+            "the client has registered as STARTING, DOWN, OUT_OF_SERVICE or UNKNOWN",
         )
     } else {
         (Verdict::Passing, "")

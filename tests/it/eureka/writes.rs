@@ -108,6 +108,45 @@ async fn status_of_an_operator_outlasts_registrations_and_ends_with_the_instance
 }
 
 #[tokio::test]
+async fn override_up_outlasts_registrations_and_ends_with_its_deletion() {
+    let cluster = start(1).await;
+    let eureka = Eureka::of(&cluster, 1);
+    let steps = [
+        ("POST", "OUT_OF_SERVICE", "OUT_OF_SERVICE OUT_OF_SERVICE"),
+        ("PUT", "?value=UP", "UP UP"),
+        ("POST", "OUT_OF_SERVICE", "UP UP"),
+        ("POST", "DOWN", "DOWN UP"),
+        ("POST", "OUT_OF_SERVICE", "UP UP"),
+        ("DELETE", "", "OUT_OF_SERVICE OUT_OF_SERVICE"),
+        ("POST", "DOWN", "DOWN UNKNOWN"),
+        ("PUT", "?value=UP", "UP UP"),
+        ("DELETE", "", "DOWN UNKNOWN"),
+        ("PUT", "?value=UP", "UP UP"),
+        ("DELETE", "?value=UP", "UP UNKNOWN"),
+        ("PUT", "?value=UP", "UP UNKNOWN"),
+    ];
+    for (step, (method, value, expected)) in steps.into_iter().enumerate() {
+        if method == "POST" {
+            eureka.register("a", json!({"status": value})).await;
+        } else {
+            assert_eq!(eureka.status(method, &format!("apps/SHOP/a/status{value}")).await, 200);
+        }
+        let found = shown(&eureka, &["/status", "/overriddenStatus"]).await;
+        assert_eq!(found, expected, "step {step}");
+    }
+}
+
+#[tokio::test]
+async fn drain_after_a_registration_as_out_of_service_outlasts_the_next_status() {
+    let cluster = start(1).await;
+    let eureka = Eureka::of(&cluster, 1);
+    eureka.register("a", json!({"status": "OUT_OF_SERVICE"})).await;
+    cluster.run_ok(&["drain", "shop", "--id=a"]).await;
+    eureka.register("a", json!({"status": "UP"})).await;
+    assert_eq!(shown(&eureka, &["/status"]).await, "OUT_OF_SERVICE");
+}
+
+#[tokio::test]
 async fn change_of_metadata_keeps_the_other_entries_and_the_lease() {
     let cluster = start(1).await;
     let eureka = Eureka::of(&cluster, 1);

@@ -144,3 +144,26 @@ async fn default_token_applies_only_to_clients_without_a_token_and_not_to_foreig
     let body = instance("b", &json!({})).to_string();
     assert_eq!(form.send("POST", "/eureka/apps/SHOP", body).await.status, 403);
 }
+
+#[tokio::test]
+async fn missing_token_gets_advice_for_the_clients_of_each_api() {
+    let fixture = Fixture::with_default_token("eureka_token_file").await;
+    let eureka = fixture.eureka().send("GET", "apps", String::new()).await;
+    let consul = fixture.consul().get("/v1/catalog/services").await;
+    for (reply, advice) in [(eureka, "password in the URL"), (consul, "CONSUL_HTTP_TOKEN")] {
+        let text = text(&reply);
+        assert!(text.contains(advice) && !text.contains("QUORATE_"), "{text}");
+    }
+}
+
+#[tokio::test]
+async fn override_of_a_registered_out_of_service_needs_the_right_to_register() {
+    let fixture = Fixture::with_default_token("eureka_token_file").await;
+    let token = fixture.token("operator", &["operate default/shop"]).await;
+    let [admin, operator] = [ADMIN_TOKEN, &token].map(|token| fixture.eureka().with_password(token));
+    admin.register("a", json!({"status": "OUT_OF_SERVICE"})).await;
+    for (method, path) in [("PUT", "apps/SHOP/a/status?value=UP"), ("DELETE", "apps/SHOP/a/status")] {
+        assert_eq!(operator.status(method, path).await, 403, "{method}");
+        assert_eq!(admin.status(method, path).await, 200, "{method}");
+    }
+}
