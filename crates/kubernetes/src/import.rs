@@ -6,7 +6,7 @@ mod plan;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use futures::FutureExt as _;
 use quorate_client::{
@@ -26,8 +26,8 @@ use crate::{
     cache::{Cache, Change},
     feed::{Feed, Start},
     identity::{Identity, NameKey},
-    objects::{Object as _, Pod, SLICE_MANAGER, Slice},
-    problem::Problem,
+    objects::{ImportedService, Object as _, Pod, SLICE_MANAGER, Slice},
+    problem::{Problem, Reason},
     queue::backoff,
     worker::{Direction, Next, Work},
 };
@@ -39,6 +39,10 @@ pub(crate) struct Import<'a> {
     cluster_uid: String,
     slices: Cache<Slice>,
     pods: Cache<Pod>,
+    /// Kubernetes does not copy the annotations of a Service to its slices.
+    services: Cache<ImportedService>,
+    /// The services with several ports and no main port, for which a warning was logged.
+    warned: BTreeSet<ServiceName>,
     /// The instances that this cluster owns.
     feed: Feed,
     /// For each pod, the names of the slices that contain it.
@@ -70,12 +74,13 @@ impl<'a> Import<'a> {
         let collection = |kind| api.collection(kind, namespace.as_str());
         // Kubernetes copies the labels of a Service to its slices.
         let selector = format!("quorate.io/sync=true,endpointslice.kubernetes.io/managed-by!={SLICE_MANAGER}");
-        let (slices, pods) = if args.purge {
-            (Cache::unused(), Cache::unused())
+        let (slices, pods, services) = if args.purge {
+            (Cache::unused(), Cache::unused(), Cache::unused())
         } else {
             (
                 Cache::new(collection(Kind::Slice), Some(selector)),
                 Cache::new(collection(Kind::Pod), None),
+                Cache::new(collection(Kind::Service), Some("quorate.io/sync=true".to_owned())),
             )
         };
         Self {
@@ -93,6 +98,8 @@ impl<'a> Import<'a> {
             cluster_uid: identity.kubernetes.clone(),
             slices,
             pods,
+            services,
+            warned: BTreeSet::new(),
             slices_of_pod: BTreeMap::new(),
             renew_at: BTreeMap::new(),
             hidden: BTreeMap::new(),
@@ -106,6 +113,31 @@ impl<'a> Import<'a> {
         if is_first_list && self.slices.iter().next().is_none() {
             tracing::warn!(
                 "import {}: no Service with the label quorate.io/sync=true yet; check the namespace and the label",
+                self.namespace
+            );
+        }
+    }
+
+    /// The permission for Services is optional, because the roles for earlier versions lack it.
+    fn are_services_denied(&self) -> bool {
+        self.services.problem().is_some_and(|it| it.reason == Reason::Denied)
+    }
+
+    /// Warns once while the main port of a service is `guessed` from the order of the names.
+    fn warn_if_guessed(&mut self, service: &ServiceName, guessed: Option<&str>) {
+        let Some(port) = guessed else {
+            self.warned.remove(service);
+            return;
+        };
+        if self.warned.insert(service.clone()) {
+            let permission = if self.are_services_denied() {
+                ", and let the sync list and watch services"
+            } else {
+                ""
+            };
+            tracing::warn!(
+                "import {}/{service}: the Service has several ports, and {port:?} gets the traffic; choose one with the \
+                 annotation quorate.io/main-port{permission}",
                 self.namespace
             );
         }
@@ -164,23 +196,34 @@ impl Direction for Import<'_> {
                 }
                 changes.iter().flat_map(Change::services).collect()
             }
+            changes = self.services.next() => changes.iter().flat_map(Change::services).collect(),
             changes = self.pods.next() => changes.iter().flat_map(|change| self.services_of_pod(change)).collect(),
         }
     }
 
     fn is_current(&self) -> bool {
-        self.feed.is_current() && self.slices.is_current() && self.pods.is_current()
+        let knows_services = self.services.is_current() || self.are_services_denied();
+        knows_services && self.feed.is_current() && self.slices.is_current() && self.pods.is_current()
     }
 
     fn problems(&self) -> Vec<Problem> {
-        let problems = [self.slices.problem(), self.pods.problem(), self.feed.problem()];
+        let services = self.services.problem().filter(|_| !self.are_services_denied());
+        let problems = [
+            self.slices.problem(),
+            self.pods.problem(),
+            services,
+            self.feed.problem(),
+        ];
         problems.into_iter().flatten().cloned().collect()
     }
 
     fn plan(&mut self, service: &ServiceName) -> Work<Self::Effect> {
         let slices = self.slices.of_service(service);
         let pod = |name: &str| self.pods.get(name).map(|pod| &**pod);
-        let (desired, skipped) = instances::of_slices(&self.args.cluster_name, &slices, pod);
+        let main_port = self.services.get(service.as_str()).and_then(|it| it.main_port());
+        let (desired, skipped) = instances::of_slices(&self.args.cluster_name, &slices, main_port, pod);
+        let guessed = instances::first_of_several_ports(&slices).filter(|_| main_port.is_none());
+        self.warn_if_guessed(service, guessed);
         let instances = desired.len();
         let family = LeaseFamily::new(&self.cluster_uid, &self.namespace, service);
         let mut plan = plan::plan(desired, self.feed.instances(service), family);

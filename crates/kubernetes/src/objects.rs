@@ -90,6 +90,26 @@ struct PodLabels {
     version: Option<String>,
 }
 
+/// A Service with the label of the import.
+#[derive(Debug, Clone, Deserialize)]
+pub(crate) struct ImportedService {
+    metadata: ImportedMetadata,
+}
+
+#[derive(Debug, Clone, Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct ImportedMetadata {
+    name: String,
+    resource_version: String,
+    annotations: ImportedAnnotations,
+}
+
+#[derive(Debug, Clone, Default, Deserialize)]
+struct ImportedAnnotations {
+    #[serde(rename = "quorate.io/main-port")]
+    main_port: Option<String>,
+}
+
 /// An `EndpointSlice`.
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
@@ -219,6 +239,14 @@ impl Pod {
     }
 }
 
+impl ImportedService {
+    /// The name of the port that becomes the first endpoint.
+    pub(crate) fn main_port(&self) -> Option<&str> {
+        let name = self.metadata.annotations.main_port.as_deref();
+        name.filter(|name| !name.is_empty())
+    }
+}
+
 impl SliceEndpoint {
     pub(crate) fn pod(&self) -> Option<&Reference> {
         let target = self.target_ref.as_deref();
@@ -237,6 +265,20 @@ impl Object for Pod {
 
     fn service(&self) -> Option<ServiceName> {
         None
+    }
+}
+
+impl Object for ImportedService {
+    fn name(&self) -> &str {
+        &self.metadata.name
+    }
+
+    fn resource_version(&self) -> &str {
+        &self.metadata.resource_version
+    }
+
+    fn service(&self) -> Option<ServiceName> {
+        self.metadata.name.parse().ok()
     }
 }
 

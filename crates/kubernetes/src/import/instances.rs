@@ -30,6 +30,7 @@ type Entry<'a> = (&'a SliceEndpoint, &'a [SlicePort]);
 pub(super) fn of_slices<'a>(
     cluster: &ClusterName,
     slices: &[Rc<Slice>],
+    main_port: Option<&str>,
     find_pod: impl Fn(&str) -> Option<&'a Pod>,
 ) -> (BTreeMap<InstanceId, Desired>, Vec<Problem>) {
     // A pod is in one slice for each address family, and in two while it moves between slices.
@@ -56,7 +57,7 @@ pub(super) fn of_slices<'a>(
         return (instances, vec![Problem::new(Reason::NoPorts, message)]);
     }
     for (name, entries) in targets {
-        let endpoints = endpoints(name, &entries, &mut skipped);
+        let endpoints = endpoints(name, &entries, main_port, &mut skipped);
         if endpoints.is_empty() {
             continue;
         }
@@ -77,6 +78,14 @@ pub(super) fn of_slices<'a>(
         }
     }
     (instances, skipped)
+}
+
+/// The name of the port that is the main one only by the order of the names. None unless there are several.
+pub(super) fn first_of_several_ports(slices: &[Rc<Slice>]) -> Option<&str> {
+    let ports = slices.iter().flat_map(|slice| &slice.ports);
+    let names = ports.map(|port| port.name.as_str());
+    let (first, last) = (names.clone().min()?, names.max()?);
+    (first != last).then_some(first)
 }
 
 /// Whether the pod of an endpoint is gone, or was replaced by a pod of the same name. Slices lag behind their pods, and
@@ -106,9 +115,10 @@ fn availability(entries: &[Entry<'_>]) -> Availability {
     }
 }
 
-/// Sorts the endpoints, because the order of slices and of their ports is arbitrary.
-fn endpoints(name: &str, entries: &[Entry<'_>], skipped: &mut Vec<Problem>) -> Vec<Endpoint> {
-    let mut endpoints = Vec::new();
+/// Sorts the endpoints, because the order of slices and of their ports is arbitrary. The main port is the first one of
+/// each address.
+fn endpoints(name: &str, entries: &[Entry<'_>], main_port: Option<&str>, skipped: &mut Vec<Problem>) -> Vec<Endpoint> {
+    let mut endpoints: Vec<(bool, Endpoint)> = Vec::new();
     let mut problem = Problem::new(
         Reason::NoPorts,
         format!("skipped {name:.128?}, which has no port of the Service"),
@@ -119,16 +129,25 @@ fn endpoints(name: &str, entries: &[Entry<'_>], skipped: &mut Vec<Problem>) -> V
             Ok(address) => endpoints.extend(ports.iter().filter_map(|port| {
                 let udp = (port.protocol == "UDP").then_some("udp");
                 let names = [Some(port.name.as_str()), udp, port.app_protocol.as_deref()];
-                Some(Endpoint {
+                let endpoint = Endpoint {
                     address: address.clone(),
                     port: number(port)?,
                     protocol: names.into_iter().flatten().find_map(|name| name.parse().ok()),
-                })
+                };
+                Some((main_port != Some(port.name.as_str()), endpoint))
             })),
             Err(error) => problem = Problem::new(Reason::InvalidAddress, format!("skipped {name:.128?}: {error}")),
         }
     }
-    endpoints.sort_by(|a, b| (&a.address, &a.protocol, a.port).cmp(&(&b.address, &b.protocol, b.port)));
+    if let Some(main_port) = main_port
+        && !endpoints.is_empty()
+        && endpoints.iter().all(|(is_secondary, _)| *is_secondary)
+    {
+        let message = format!("ignored quorate.io/main-port for pods without a port named {main_port:.128?}");
+        push_once(skipped, Problem::new(Reason::InvalidValue, message));
+    }
+    endpoints.sort_by_key(|(is_secondary, it)| (it.address.clone(), *is_secondary, it.protocol.clone(), it.port));
+    let mut endpoints: Vec<Endpoint> = endpoints.into_iter().map(|(_, endpoint)| endpoint).collect();
     endpoints.dedup();
     if endpoints.is_empty() {
         skipped.push(problem);

@@ -134,6 +134,8 @@ impl Plan {
     fn update(&mut self, instance: &ResolvedInstance, wanted: &Desired, lease: Incarnation) -> bool {
         let (mut old, new) = (instance.spec().clone().into_parts(), wanted.spec.clone().into_parts());
         old.holder = Holder::default();
+        // The import registers no checks, but Quorate shows the health of a Consul node as one.
+        old.checks.clone_from(&new.checks);
         let overrides = instance.overrides();
         if overrides.contains(OverrideKind::Weight) {
             old.weight = new.weight;

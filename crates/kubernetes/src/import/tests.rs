@@ -2,15 +2,14 @@
 
 use std::{future::ready, rc::Rc};
 
-use quorate_client::model::{Availability, Holder, InstanceId, InstanceSpec, LeaseId, Liveness, OverrideKind, limits};
+use quorate_client::model::{
+    Availability, Check, Holder, InstanceId, InstanceSpec, LeaseId, Liveness, OverrideKind, Probe, limits,
+};
 use quorate_client::{Error, Reason as Code};
 use serde_json::{Value, json};
 
 use super::{instances::Desired, plan::Plan, *};
-use crate::{
-    problem::Reason,
-    testing::{args, instance, name, parse, reasons},
-};
+use crate::testing::{args, instance, name, parse, reasons};
 
 type Wanted = BTreeMap<InstanceId, Desired>;
 
@@ -31,7 +30,7 @@ fn slice(endpoints: &[Value]) -> Value {
 fn translate(slices: &[Value], labels: Option<&Value>) -> (Wanted, Vec<Problem>) {
     let slices: Vec<Rc<Slice>> = slices.iter().map(|slice| Rc::new(parse(slice.clone()))).collect();
     let pod: Pod = parse(json!({ "metadata": { "uid": "uid", "labels": labels.unwrap_or(&json!({})) } }));
-    instances::of_slices(&args("").cluster_name, &slices, |name| {
+    instances::of_slices(&args("").cluster_name, &slices, None, |name| {
         (name != "deleted").then_some(&pod)
     })
 }
@@ -111,6 +110,39 @@ fn pod_in_several_slices_is_one_instance_with_zone_version_and_sorted_endpoints(
         metadata.collect::<Vec<_>>(),
         ["k8s-cluster=east", "k8s-node=n1", "k8s-pod=a"]
     );
+}
+
+#[test]
+fn annotation_chooses_the_first_endpoint_and_an_unknown_name_is_reported() {
+    let ports = json!([{ "name": "http", "port": 80 }, { "name": "admin", "port": 90 }]);
+    let single = slice(&[json!({ "addresses": ["10.0.0.1"] })]);
+    let slices: [Rc<Slice>; 1] = [Rc::new(parse(with(single.clone(), "ports", ports)))];
+    assert_eq!(instances::first_of_several_ports(&slices), Some("admin"));
+    assert_eq!(instances::first_of_several_ports(&[Rc::new(parse(single))]), None);
+    for (value, first, problems) in [
+        ("http", "http 10.0.0.1:80", 0),
+        ("", "admin 10.0.0.1:90", 0),
+        ("web", "admin 10.0.0.1:90", 1),
+    ] {
+        let annotations = json!({ "quorate.io/main-port": value });
+        let service: ImportedService = parse(json!({ "metadata": { "annotations": annotations } }));
+        let (wanted, skipped) = instances::of_slices(&args("").cluster_name, &slices, service.main_port(), |_| None);
+        let found = endpoints(&only(wanted));
+        assert_eq!((found[0].as_str(), found.len(), skipped.len()), (first, 2, problems));
+    }
+}
+
+#[test]
+fn check_that_quorate_adds_for_a_node_is_no_change() {
+    let pods = [pod("a", "10.0.0.1")];
+    let mut shown = wanted(&pods);
+    for desired in shown.values_mut() {
+        let mut parts = desired.spec.clone().into_parts();
+        let check = Check::new("node".parse().unwrap(), Probe::Reported);
+        parts.checks = vec![check].try_into().unwrap();
+        desired.spec = InstanceSpec::new(parts).unwrap();
+    }
+    assert!(changes(wanted(&pods), &registered(shown, None)).is_empty());
 }
 
 #[test]
