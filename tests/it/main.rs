@@ -83,6 +83,7 @@ mod staleness;
 mod tidy;
 mod tls;
 mod traces;
+mod traffic;
 mod tree;
 mod typed_input;
 mod upgrade;

@@ -14,17 +14,12 @@ use std::{
 
 use quorate_model::{
     Address, Endpoint, InstanceKey, InvalidValue, Locality, Metadata, NamespaceName, Port, ServiceName, SpecParts,
-    Tags, Weight, limits,
+    Tags, limits,
+    traffic::{ExactWeights, NO_PORT, NO_PORT_PROTOCOL, WEIGHTS_KEY},
 };
 
 use self::tree::Fields;
 use crate::service::{FILE_KEY, HostCheck, Service, to_name};
-
-/// The port of services without one, as in the Consul API: each endpoint needs a port.
-const NO_PORT: u16 = 9;
-
-/// The weight that corresponds to the weight 1 in Consul: both are the default.
-const WEIGHT_UNIT: u16 = 100;
 
 const TOKEN_NOTE: &str = "is ignored: the agent uses its own token for all services";
 
@@ -193,22 +188,27 @@ fn attributes(fields: &mut Fields, file: &str, notes: &mut Vec<Problem>) -> Resu
         let address = Address::from_input(text)?;
         address.check_destination().map(|()| address)
     })?;
-    let port = fields.number("port")?.filter(|port| *port > 0).unwrap_or_else(|| {
+    let (port, mut protocol) = (
+        fields.number("port")?.filter(|port| *port > 0),
+        fields.parse("protocol")?,
+    );
+    if port.is_none() {
         notes.push(Problem::at(
             line,
-            format!("the service has no port, and gets the port {NO_PORT}"),
+            "the service has no port, so clients get only its address",
         ));
-        NO_PORT
-    });
+        protocol = NO_PORT_PROTOCOL.parse().ok();
+    }
     let uses_host_address = address.is_none();
     let endpoint = Endpoint {
         address: address.unwrap_or_else(placeholder),
-        port: Port::try_from(port).map_err(invalid)?,
-        protocol: fields.parse("protocol")?,
+        port: Port::try_from(port.unwrap_or(NO_PORT)).map_err(invalid)?,
+        protocol,
     };
     let mut parts = SpecParts::new(endpoint.into());
     parts.version = fields.parse("version")?;
-    parts.weight = weight(fields, notes)?;
+    let weights = weights(fields)?;
+    parts.weight = weights.registered();
     let mut locality = fields.merged("locality")?;
     parts.locality = Locality {
         region: fields.parse("region")?.or(locality.parse("region")?),
@@ -224,25 +224,30 @@ fn attributes(fields: &mut Fields, file: &str, notes: &mut Vec<Problem>) -> Resu
     for (key, node) in fields.merged("meta")?.into_entries() {
         pairs.push((key, node.into_text("meta")?));
     }
+    if let Some((_, version)) = pairs
+        .iter()
+        .find(|(key, _)| key == "version" && parts.version.is_none())
+    {
+        parts.version = version.parse().ok();
+    }
+    if weights != ExactWeights::constant(parts.weight.get().into()) {
+        pairs.push((WEIGHTS_KEY.to_owned(), weights.to_string()));
+    }
     parts.metadata =
         Metadata::parse(pairs.iter().map(|(key, value)| (key.as_str(), value.as_str()))).map_err(invalid)?;
     Ok((parts, uses_host_address))
 }
 
-fn weight(fields: &mut Fields, notes: &mut Vec<Problem>) -> Result<Weight, Problem> {
+/// The field `weight`, or else the weights of Consul, which are 1 by default.
+fn weights(fields: &mut Fields) -> Result<ExactWeights, Problem> {
     let mut weights = fields.merged("weights")?;
-    let passing = weights.number("passing")?;
-    if passing.is_some_and(|passing| passing.checked_mul(WEIGHT_UNIT).is_none()) {
-        notes.push(Problem::at(weights.line, "weights above 655 are all equal"));
-    }
-    if weights.number("warning")?.is_some_and(|warning| warning != 1) {
-        notes.push(Problem::at(weights.line, "the weight for warnings is ignored"));
-    }
+    let (passing, warning) = (weights.number("passing")?, weights.number("warning")?);
     weights.finish("weights")?;
-    let weight = fields
+    let passing = passing.unwrap_or(1);
+    let of_consul = ExactWeights::of_consul(passing, warning.unwrap_or(passing.min(1)));
+    Ok(fields
         .number("weight")?
-        .or(passing.map(|it| it.saturating_mul(WEIGHT_UNIT)));
-    Ok(weight.map(Weight::new).unwrap_or_default())
+        .map_or(of_consul, |weight| ExactWeights::constant(weight.into())))
 }
 
 // === impl Format ===

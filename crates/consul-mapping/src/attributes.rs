@@ -5,13 +5,14 @@
 
 use std::{collections::BTreeMap, sync::LazyLock, time::Duration};
 
+pub use quorate_model::traffic::{CHECK_PROTOCOL, NO_PORT, WEIGHT_UNIT};
 use quorate_model::{
     Address, CheckName, Health, InstanceKey, MetadataKey, NamespaceName, ResolvedInstance, ServiceKey, limits,
 };
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_128;
 
-use crate::names;
+use crate::{discovery, names};
 
 /// The metadata key of the attributes. Consul allows no dots in keys, so that it never collides with one of a client.
 pub const KEY: &str = "consul.attributes";
@@ -21,15 +22,6 @@ const NODES_NAMESPACE: &str = "consul";
 
 /// The service that contains the record of each node.
 const NODES_SERVICE: &str = "nodes";
-
-/// The port of services without one, because each endpoint needs a port. Nothing listens on the discard port.
-pub const NO_PORT: u16 = 9;
-
-/// The protocol of endpoints that only serve health checks. Clients do not connect to them.
-pub const CHECK_PROTOCOL: &str = "health-check";
-
-/// The weight of an instance that corresponds to the weight 1 in Consul: both are the default.
-pub const WEIGHT_UNIT: u16 = 100;
 
 /// The beginning of the hash of an id. No encoded id begins so.
 const HASHED: &str = "x--long-";
@@ -189,16 +181,13 @@ impl Attributes {
         if instance.origin().is_some() {
             // The record of its node is not copied, and a local node with that name may be another host.
             attributes.uses_node_address = false;
-            // The weight of a copy includes the overrides at its source.
-            let weight = instance.spec().weight().get();
-            (attributes.weights).take_if(|weights| weights.passing.saturating_mul(WEIGHT_UNIT) != weight);
         }
         Some(attributes)
     }
 
     /// The address of the instance as its client has written it, unless another API has changed it since.
     pub fn address_of(&self, instance: &ResolvedInstance) -> String {
-        let address = &instance.spec().endpoints().as_slice()[0].address;
+        let address = discovery::address_and_port(&instance.instance).0;
         let written = self
             .address
             .clone()

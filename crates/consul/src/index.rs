@@ -154,9 +154,9 @@ impl Entries {
         if before.or(after).is_some_and(|instance| instance.origin().is_some()) {
             return self.apply_to_copy(before, after, revision);
         }
-        let is_registration = before
-            .zip(after)
-            .is_none_or(|(before, after)| before.spec() != after.spec() || before.weight() != after.weight());
+        let is_registration = before.zip(after).is_none_or(|(before, after)| {
+            before.spec() != after.spec() || before.exact_weights() != after.exact_weights()
+        });
         // An instance of another API moves to another node if its address changes.
         let instances = before.into_iter().chain(after);
         let nodes = instances.map(|instance| {

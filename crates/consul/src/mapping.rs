@@ -6,3 +6,4 @@ pub(crate) mod members;
 pub(crate) mod shapes;
 pub(crate) mod ttl;
 pub(crate) mod view;
+pub(crate) mod weights;

@@ -7,13 +7,13 @@ use std::{
 };
 
 use quorate_consul_mapping::{
-    attributes::{self, Attributes, CHECK_PROTOCOL, ServiceId, WEIGHT_UNIT},
+    attributes::{self, Attributes, ServiceId, WEIGHT_UNIT},
     copies,
     discovery::{self, MEMBERS_SERVICE},
 };
 use quorate_model::{
     Address, Health, NamespaceName, OriginName, ReadableServices, ResolvedInstance, Revision, ServiceKey, ServiceName,
-    WatchScope,
+    WatchScope, traffic::Impairment, worst_of,
 };
 use quorate_registry::{CallerRegistry, InstancesVersion, ReadableCatalog, domain_name::Selection};
 
@@ -267,9 +267,9 @@ impl<'a> Reader<'a> {
         });
         for instance in instances {
             match domain {
-                _ if discovery::health(&instance) == Health::Critical => {}
+                _ if !instance.is_available() => {}
                 Domain::Quorate => endpoints.extend(quorate_endpoints(&instance, selection)),
-                Domain::Consul => endpoints.extend(self.consul_endpoints(&instance, selection)),
+                Domain::Consul => endpoints.extend(self.consul_endpoint(&instance, selection)),
             }
         }
         if has_members(domain, selection) && selection.tags.is_empty() && origin.is_none() {
@@ -278,8 +278,10 @@ impl<'a> Reader<'a> {
         Some(endpoints)
     }
 
-    /// The endpoints of an available instance with the tags, the node and the weights that the Consul API shows.
-    fn consul_endpoints(&mut self, instance: &ResolvedInstance, selection: &Selection) -> Vec<Endpoint> {
+    /// The main endpoint of an available instance, by the tags and the node that the Consul API shows.
+    ///
+    /// The health of the instance includes that of its node only from feature level 4 on.
+    fn consul_endpoint(&mut self, instance: &ResolvedInstance, selection: &Selection) -> Option<Endpoint> {
         let attributes = Attributes::of(instance);
         let is_selected = match attributes.as_ref().and_then(|attributes| attributes.tags.as_ref()) {
             Some(tags) => selection.has_tags(|| tags.iter()),
@@ -291,17 +293,12 @@ impl<'a> Reader<'a> {
             None => self.node(&ServiceId::of(instance).node),
         };
         if !is_selected || node_health == Health::Critical {
-            return Vec::new();
+            return None;
         }
-        let warns = [instance.health(), node_health].contains(&Health::Warning);
-        let weight = discovery::weight(instance, attributes.as_ref(), warns);
-        let attributes = attributes.unwrap_or_default();
-        let node_address = node_address.filter(|_| attributes.uses_node_address);
-        let endpoints = serving_endpoints(instance, selection).map(|endpoint| {
-            let port = if attributes.has_no_port { 0 } else { endpoint.port.get() };
-            Endpoint::new(node_address.as_ref().unwrap_or(&endpoint.address), port, weight)
-        });
-        endpoints.collect()
+        let weight = instance.exact_weights().at(worst_of([instance.health(), node_health]));
+        let node_address = node_address.filter(|_| attributes.is_some_and(|it| it.uses_node_address));
+        let (address, port) = discovery::address_and_port(&instance.instance);
+        Some(Endpoint::new(node_address.as_ref().unwrap_or(address), port, weight))
     }
 
     fn member_endpoints(&mut self) -> Vec<Endpoint> {
@@ -323,16 +320,26 @@ impl<'a> Reader<'a> {
         (self.sources.nodes).get_or_insert_with(|| catalog.version(&attributes::records()));
         let key = attributes::node_key(name).ok();
         match key.and_then(|key| catalog.referenced_instance(&key)) {
-            Some(record) => (discovery::node_address(&record).cloned(), discovery::health(&record)),
+            Some(record) => {
+                let health = Impairment::of_node(&record.instance, &record.standing).map(Impairment::health);
+                (
+                    discovery::node_address(&record).cloned(),
+                    health.unwrap_or(Health::Passing),
+                )
+            }
             None => (None, Health::Passing),
         }
     }
 }
 
 fn quorate_endpoints(instance: &ResolvedInstance, selection: &Selection) -> impl Iterator<Item = Endpoint> {
-    let is_selected = selection.matches(instance.spec());
+    let is_selected = selection.matches(&instance.instance);
     let endpoints = serving_endpoints(instance, selection).filter(move |_| is_selected);
-    endpoints.map(|endpoint| Endpoint::new(&endpoint.address, endpoint.port.get(), instance.weight().get().into()))
+    endpoints.map(|endpoint| {
+        let has_port = endpoint.is_for_checks() || instance.instance.traffic_endpoints().any(|it| it == endpoint);
+        let port = if has_port { endpoint.port.get() } else { 0 };
+        Endpoint::new(&endpoint.address, port, instance.weight().get().into())
+    })
 }
 
 /// The endpoints with a protocol, or else all that do not only serve health checks.
@@ -343,7 +350,7 @@ fn serving_endpoints<'a>(
     let endpoints = instance.spec().endpoints().iter();
     endpoints.filter(move |endpoint| match selection.protocol {
         Some(_) => selection.matches_endpoint(endpoint),
-        None => (endpoint.protocol.as_ref()).is_none_or(|own| own.as_str() != CHECK_PROTOCOL),
+        None => !endpoint.is_for_checks(),
     })
 }
 

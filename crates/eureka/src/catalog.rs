@@ -3,7 +3,6 @@
 use std::{sync::Arc, time::Duration};
 
 use imbl::OrdMap;
-use quorate_consul_mapping::attributes::Attributes as ConsulAttributes;
 use quorate_model::{Instance, InstanceKey, Liveness, ReadableServices, ResolvedInstance, Revision};
 
 use crate::{
@@ -85,9 +84,7 @@ impl Catalog {
     /// Adds or replaces an instance. With the time of the change, deltas contain it.
     pub(crate) fn put(&mut self, instance: ResolvedInstance, changed_at: Option<Duration>) {
         let name = Name::of(&instance.instance);
-        // The endpoint of a Consul service without a port is a placeholder, which clients would call.
-        let has_no_port = ConsulAttributes::of(&instance).is_some_and(|attributes| attributes.has_no_port);
-        if has_no_port || instance.is_idle() || instance.liveness() == Liveness::Lapsed {
+        if instance.main_endpoint().is_none() || instance.is_idle() || instance.liveness() == Liveness::Lapsed {
             return self.remove(&name, instance.key(), changed_at);
         }
         let status = Status::of(&instance);

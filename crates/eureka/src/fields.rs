@@ -1,6 +1,5 @@
 //! The fields of an instance in responses. Spring's decoder accepts no other fields and values.
 
-use quorate_consul_mapping::attributes::CHECK_PROTOCOL;
 use quorate_model::{Endpoint, Instance};
 use quorate_registry::aliases;
 
@@ -71,7 +70,7 @@ pub(crate) fn write(writer: &mut Writer, entry: &Entry, action: Action) {
 
 /// Writes the host, the ports and the URLs.
 fn write_location(writer: &mut Writer, instance: &Instance, attributes: Option<&Attributes>) {
-    let (main, plain, secure) = endpoints(instance.spec().endpoints().as_slice());
+    let (main, plain, secure) = endpoints(instance);
     // Spring Cloud Consul marks a port with TLS in this way.
     let mut entries = instance.spec().metadata().iter();
     let is_marked =
@@ -100,17 +99,21 @@ fn write_location(writer: &mut Writer, instance: &Instance, attributes: Option<&
 }
 
 /// The endpoint that Spring connects to, and those for `port` and `securePort`, which have its address.
-fn endpoints(all: &[Endpoint]) -> (&Endpoint, Option<&Endpoint>, Option<&Endpoint>) {
+fn endpoints(instance: &Instance) -> (&Endpoint, Option<&Endpoint>, Option<&Endpoint>) {
     let speaks = |endpoint: &Endpoint, name: &str| {
         (endpoint.protocol.as_ref()).is_some_and(|protocol| protocol.as_str().eq_ignore_ascii_case(name))
     };
-    let secure = all.iter().find(|endpoint| speaks(endpoint, "https"));
-    let plain = all.iter().filter(|endpoint| {
+    let secure = instance.traffic_endpoints().find(|endpoint| speaks(endpoint, "https"));
+    let plain = instance.traffic_endpoints().filter(|endpoint| {
         let is_at_host = secure.is_none_or(|secure| secure.address == endpoint.address);
-        is_at_host && !speaks(endpoint, "https") && !speaks(endpoint, CHECK_PROTOCOL)
+        is_at_host && !speaks(endpoint, "https")
     });
     let plain = plain.min_by_key(|endpoint| !speaks(endpoint, "http"));
-    (secure.or(plain).unwrap_or(&all[0]), plain, secure)
+    (
+        secure.or(plain).unwrap_or(&instance.spec().endpoints().as_slice()[0]),
+        plain,
+        secure,
+    )
 }
 
 /// The VIPs of an instance, separated by commas. Spring looks up services by them, so the default is the service.

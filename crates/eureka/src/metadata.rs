@@ -4,7 +4,10 @@
 
 use std::{borrow::Cow, collections::BTreeMap};
 
-use quorate_model::{InvalidValue, Metadata, MetadataKey, MetadataValue, ResolvedInstance, SpecParts, Weight};
+use quorate_model::{
+    InvalidValue, Metadata, MetadataKey, MetadataValue, ResolvedInstance, SpecParts, Weight,
+    traffic::{HEALTH_KEY, WEIGHTS_KEY},
+};
 use quorate_registry::ALIASES_KEY;
 
 use crate::attributes::{self, Attributes};
@@ -86,7 +89,7 @@ pub(crate) fn shown<'a>(
     }
     shown.remove(CLASS);
     // Also the default: Spring counts a missing weight as 1, which would make a lowered weight the highest one.
-    if instance.weight() != Weight::default() || !shown.contains_key("weight") {
+    if instance.weight() != Weight::default() || shown.get("weight").is_none_or(|text| text.parse::<Weight>().is_ok()) {
         shown.insert("weight", instance.weight().to_string().into());
     }
     shown
@@ -94,5 +97,6 @@ pub(crate) fn shown<'a>(
 
 /// Whether a front end stores its own data under a key.
 fn is_reserved(key: &str) -> bool {
-    key == attributes::KEY.as_str() || key == ALIASES_KEY || key == quorate_consul_mapping::attributes::KEY
+    let consul = quorate_consul_mapping::attributes::KEY;
+    [attributes::KEY.as_str(), ALIASES_KEY, consul, WEIGHTS_KEY, HEALTH_KEY].contains(&key)
 }

@@ -7,7 +7,10 @@ use std::{
 };
 
 use quorate_consul_mapping::{discovery::MEMBERS_SERVICE, names};
-use quorate_model::{InstanceId, InstanceSpec, Origin, ServiceName, Weight};
+use quorate_model::{
+    Health, InstanceId, InstanceSpec, InvalidValue, Metadata, Origin, ServiceName,
+    traffic::{ExactWeights, HEALTH_KEY, WEIGHTS_KEY},
+};
 
 use crate::{Registry, Side, consul};
 
@@ -43,13 +46,20 @@ impl Format {
         (service.clone(), self.origin.copy_id(id))
     }
 
-    pub(crate) fn item(&self, key: &Key, source: &InstanceSpec, weight: Weight) -> Item {
-        let spec = self.origin.copy_spec(source, weight).map_err(|it| it.to_string())?;
+    /// The copy of an instance with this exact weight and this health.
+    pub(crate) fn item(&self, key: &Key, source: &InstanceSpec, weight: u32, health: Health) -> Item {
+        let weights = ExactWeights::constant(weight);
+        let spec = self
+            .origin
+            .copy_spec(source, weights.registered())
+            .map_err(|it| it.to_string())?;
+        // A copy without room for more metadata still has the right weight, up to the limit of weights.
+        let spec = with_traffic(&spec, weights, health).map_or(spec, |spec| spec.into_copy(&self.origin));
         let hash = if self.is_consul {
             if names::decode(key.0.as_str()).eq_ignore_ascii_case(MEMBERS_SERVICE) {
                 return Err("Consul uses this service name for its servers".to_owned());
             }
-            if weight.get() == 0 {
+            if weight == 0 {
                 return Err("its weight is 0, which Consul cannot store".to_owned());
             }
             consul::Service::of_copy(&self.origin.name, key, &spec).hash()
@@ -58,6 +68,24 @@ impl Format {
         };
         Ok(Rc::new(Desired { spec, hash }))
     }
+}
+
+/// States a warning and a large weight in the metadata, and drops the endpoints of the checks at the source.
+fn with_traffic(copy: &InstanceSpec, weights: ExactWeights, health: Health) -> Result<InstanceSpec, InvalidValue> {
+    let (mut parts, large) = (copy.clone().into_parts(), weights.to_string());
+    let stated = [
+        (weights.passing >= u16::MAX.into()).then_some((WEIGHTS_KEY, large.as_str())),
+        (health == Health::Warning).then_some((HEALTH_KEY, health.as_str())),
+    ];
+    let entries = copy
+        .metadata()
+        .iter()
+        .map(|(key, value)| (key.as_str(), value.as_str()));
+    let entries = entries.filter(|(key, _)| ![WEIGHTS_KEY, HEALTH_KEY].contains(key));
+    parts.metadata = Metadata::parse(entries.chain(stated.into_iter().flatten()))?;
+    let endpoints = copy.endpoints().iter().filter(|endpoint| !endpoint.is_for_checks());
+    parts.endpoints = endpoints.cloned().collect::<Vec<_>>().try_into()?;
+    InstanceSpec::new(parts)
 }
 
 /// The hash of a copy in Quorate.
@@ -96,7 +124,7 @@ mod tests {
             let key = (consul::service_name(name), "a".parse().unwrap());
             for is_consul in [false, true] {
                 let origin = Origin::new("new".parse().unwrap(), false);
-                let item = Format { origin, is_consul }.item(&key, &spec, Weight::new(weight));
+                let item = Format { origin, is_consul }.item(&key, &spec, weight, Health::Passing);
                 assert_eq!(
                     item.is_ok(),
                     fits_consul || !is_consul,

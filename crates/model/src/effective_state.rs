@@ -251,7 +251,7 @@ impl EffectiveState {
     pub fn of(instance: &Instance) -> Self {
         Self {
             availability: instance.availability(),
-            weight: instance.spec().weight(),
+            weight: instance.own_weight(),
             overrides: OverrideKinds::NONE,
             liveness: instance.liveness(),
             drain_remaining_ms: None,

@@ -31,6 +31,7 @@ impl FeatureLevel {
     /// | 3 | a minimum of available instances, and overrides of versions |
     /// | 3 | unguarded leases |
     /// | 3 | copies of instances, and rules for mirrors |
+    /// | 4 | nodes, weights for warnings and `Meta.version` affect all APIs; the minimum judges cleared overrides |
     pub const NEWEST: Self = Self(4);
 
     /// The level from which access can be controlled.
@@ -56,6 +57,9 @@ impl FeatureLevel {
 
     /// The level from which there are copies of instances, and rules for mirrors.
     pub const MIRRORS: Self = Self(3);
+
+    /// The level from which the state machine decides about all traffic.
+    pub const TRAFFIC: Self = Self(4);
 
     /// The level with this number, which may be higher than this version supports.
     pub const fn new(level: u8) -> Self {

@@ -2,7 +2,10 @@
 
 use crate::{
     Availability, Check, CheckState, Generation, Health, InstanceKey, InstanceSpec, Lapse, LeaseId, Liveness, LogTime,
-    Origin, Revision, names::share, worst_of,
+    Origin, Revision,
+    names::share,
+    traffic::{Impairment, Traffic},
+    worst_of,
 };
 
 /// The fields of an [`Instance`].
@@ -57,6 +60,7 @@ struct RareParts {
     lapse: Option<Lapse>,
     drains_until: Option<LogTime>,
     checks: Box<[CheckState]>,
+    traffic: Option<Box<Traffic>>,
 }
 
 // === impl Instance ===
@@ -74,6 +78,7 @@ impl Instance {
             lapse: parts.lapse,
             drains_until: parts.drains_until,
             checks: parts.checks,
+            traffic: None,
         };
         Self {
             key: parts.key,
@@ -95,6 +100,7 @@ impl Instance {
             lapse,
             drains_until,
             checks,
+            ..
         } = self.rare.map(|rare| *rare).unwrap_or_default();
         InstanceParts {
             key: self.key,
@@ -126,6 +132,26 @@ impl Instance {
     pub fn with_origin(mut self, origin: Option<Origin>) -> Self {
         self.spec = self.spec.with_origin(origin);
         self
+    }
+
+    /// Sets the properties that the state machine derives. [`Instance::into_parts`] drops them.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_traffic(mut self, traffic: Traffic) -> Self {
+        if traffic != *self.traffic() {
+            self.rare.get_or_insert_default().traffic = (traffic != *Traffic::PLAIN).then(|| Box::new(traffic));
+            self.rare.take_if(|rare| **rare == RareParts::default());
+        }
+        self
+    }
+
+    /// The properties that the state machine has derived.
+    #[doc(hidden)]
+    pub fn traffic(&self) -> &Traffic {
+        self.rare
+            .as_ref()
+            .and_then(|rare| rare.traffic.as_deref())
+            .unwrap_or(Traffic::PLAIN)
     }
 
     /// The origin, if the instance is a copy.
@@ -208,9 +234,10 @@ impl Instance {
         self.rare.as_ref().map_or(&[], |rare| &rare.checks)
     }
 
-    /// The health of its worst check. Passing, if it has no checks.
+    /// The health of its worst check, including the checks of its node. Passing, if there are no checks.
     pub fn health(&self) -> Health {
-        worst_of(self.check_states().iter().map(|state| state.health))
+        let impaired = self.traffic().impairment.map(Impairment::health);
+        worst_of(self.check_states().iter().map(|state| state.health).chain(impaired))
     }
 }
 

@@ -41,6 +41,7 @@ mod selector;
 mod settings;
 mod spec;
 mod time;
+pub mod traffic;
 mod version_overrides;
 mod watch;
 

@@ -172,7 +172,8 @@ impl<'a> From<&'a ResolvedInstance> for Candidate<'a> {
         let locality = instance.spec().locality();
         Self {
             id: &instance.key().id,
-            weight: instance.weight(),
+            // The caller of a pick connects to the instance.
+            weight: instance.main_endpoint().map_or(Weight::new(0), |_| instance.weight()),
             zone: locality.zone.as_ref(),
             region: locality.region.as_ref(),
             load: instance.standing.load,

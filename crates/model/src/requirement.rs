@@ -9,8 +9,8 @@ const RANGE_STARTS: [char; 6] = ['=', '<', '>', '~', '^', '*'];
 
 /// An exact version, or a range of semantic versions.
 ///
-/// A range starts with one of `= < > ~ ^ *`. Any other text is an exact version. A version that is not semantic never
-/// matches a range.
+/// A range starts with one of `= < > ~ ^ *`. Any other text is an exact version. For a range, `1.0` and `v1.0` are
+/// `1.0.0`, and other versions that are not semantic never match.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct VersionRequirement(Repr);
 
@@ -27,8 +27,20 @@ impl VersionRequirement {
     pub fn matches(&self, version: &Version) -> bool {
         match &self.0 {
             Repr::Exact(required) => required == version,
-            Repr::Range(range) => semver::Version::parse(version.as_str()).is_ok_and(|version| range.matches(&version)),
+            Repr::Range(range) => semantic(version.as_str()).is_some_and(|version| range.matches(&version)),
         }
+    }
+}
+
+/// Parses a semantic version, which may begin with `v` and may lack its minor and patch numbers.
+fn semantic(whole: &str) -> Option<semver::Version> {
+    let text = whole.strip_prefix(['v', 'V']).unwrap_or(whole);
+    let (numbers, suffix) = text.split_at(text.find(['-', '+']).unwrap_or(text.len()));
+    match numbers.matches('.').count() {
+        // A plain number may be that of a build or a commit.
+        0 if text != whole => format!("{numbers}.0.0{suffix}").parse().ok(),
+        1 => format!("{numbers}.0{suffix}").parse().ok(),
+        _ => text.parse().ok(),
     }
 }
 
@@ -104,6 +116,10 @@ mod tests {
         for (range, version, expected) in [
             ("=1.2.3", "1.2.3", true),
             ("<2.0.0", "1.9.9", true),
+            ("=1.0.0", "1.0", true),
+            ("=1.0.0", "v1.0", true),
+            (">=2", "v2", true),
+            (">=2", "2.0-rc1", false),
             ("<2.0.0", "2.0.0", false),
             (">=1.2, <1.5", "1.4.9", true),
             (">=1.2, <1.5", "1.5.0", false),
@@ -121,8 +137,8 @@ mod tests {
     #[test]
     fn non_semantic_versions_match_no_range() {
         for range in ["*", ">=0.0.0", "<99", "=1.2"] {
-            assert!(!meets(range, "1.2"), "{range}");
-            assert!(!meets(range, "v1.2.3"), "{range}");
+            assert!(!meets(range, "1234567"), "{range}");
+            assert!(!meets(range, "1.2.3.4"), "{range}");
             assert!(!meets(range, "nightly"), "{range}");
         }
     }

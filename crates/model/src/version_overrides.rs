@@ -56,6 +56,17 @@ pub struct VersionOverride {
     pub expires_at: Option<LogTime>,
 }
 
+// === impl AnyOverrideTarget ===
+
+impl fmt::Display for AnyOverrideTarget {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::InstanceOrZone(target) => target.fmt(f),
+            Self::Version(target) => target.fmt(f),
+        }
+    }
+}
+
 // === impl VersionEffect ===
 
 impl VersionEffect {

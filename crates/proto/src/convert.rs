@@ -27,6 +27,7 @@ mod operator;
 pub(crate) mod strategies;
 #[cfg(test)]
 pub(crate) mod tests;
+mod traffic;
 
 pub use access::{rules, rules_to_wire, token_to_wire};
 pub use check::{checks, checks_to_wire};

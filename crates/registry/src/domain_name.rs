@@ -1,6 +1,6 @@
 //! The domain names of services, such as `web.service.blue.tag.prod.ns.quorate`. DNS and xDS have the same ones.
 
-use quorate_model::{Endpoint, InstanceSpec, NamespaceName, ServiceKey, ServiceName};
+use quorate_model::{Endpoint, Instance, NamespaceName, ServiceKey, ServiceName};
 
 /// The labels that follow the values of attributes.
 pub const ATTRIBUTES: [&str; 4] = ["version", "tag", "zone", "ns"];
@@ -59,8 +59,9 @@ impl Selection {
     }
 
     /// Whether an instance has the version, the zone and the tags.
-    pub fn matches(&self, spec: &InstanceSpec) -> bool {
-        is_equal(spec.version(), self.version.as_ref())
+    pub fn matches(&self, instance: &Instance) -> bool {
+        let spec = instance.spec();
+        is_equal(instance.version(), self.version.as_ref())
             && is_equal(spec.locality().zone.as_ref(), self.zone.as_ref())
             && self.has_tags(|| spec.tags().iter())
     }

@@ -41,7 +41,9 @@ mod write_copies;
 
 use std::sync::Arc;
 
-use quorate_model::{FeatureLevel, Generation, Instance, InstanceKey, InstanceParts, Leadership, LeaseId, Revision};
+use quorate_model::{
+    AnyOverrideTarget, FeatureLevel, Generation, Instance, InstanceKey, InstanceParts, Leadership, LeaseId, Revision,
+};
 
 use crate::{Command, Event, LeaseGrant, Mutation, MutationOutcome, Outcome, Rejection, Sender, State};
 
@@ -98,7 +100,9 @@ pub(crate) fn dispatch(
             expires_after,
             set_at_ms,
         } => set_override::apply(state, spec, *expires_after, *set_at_ms),
-        Command::ClearOverride { target } => Ok(clear_override::apply(state, target)),
+        Command::ClearOverride { target } => {
+            clear_override::apply(state, &AnyOverrideTarget::InstanceOrZone(target.clone()))
+        }
         Command::ExpireOverrides => Ok(expire_overrides::apply(state)),
         Command::SetServiceSettings { service, patch, reset } => {
             set_service_settings::apply(state, service, (patch, None), *reset)

@@ -7,7 +7,7 @@ use std::{ops::Bound, sync::Arc};
 
 use imbl::{OrdMap, ordmap::DiffItem};
 use quorate_model::{
-    EffectiveState, Filter, Instance, InstanceId, InstanceKey, NamespaceName, ServiceKey, ServiceName, limits,
+    EffectiveState, Instance, InstanceId, InstanceKey, NamespaceName, ServiceKey, ServiceName, limits,
 };
 
 use crate::{Limit, Rejection, spelling};
@@ -19,10 +19,12 @@ pub struct Service {
     instances: OrdMap<InstanceId, Arc<Instance>>,
     /// The instances that are available if no override, guard or standby copy affects the service.
     available: usize,
-    /// The local instances that are available, live and have a weight if no override affects the service.
+    /// The local instances that are live and get traffic at a port if no override affects the service.
     serving: usize,
     /// The standby copies.
     standby: usize,
+    /// The standby copies that have a port.
+    standby_with_port: usize,
 }
 
 /// All services that have instances.
@@ -55,6 +57,7 @@ impl Service {
             available: 0,
             serving: 0,
             standby: 0,
+            standby_with_port: 0,
         }
     }
 
@@ -106,17 +109,22 @@ impl Service {
         self.standby > 0
     }
 
+    pub(crate) fn has_standby_with_port(&self) -> bool {
+        self.standby_with_port > 0
+    }
+
     /// Adds an instance to the counts, or subtracts it.
     fn count(&mut self, instance: &Instance, sign: isize) {
         let add = |count: &mut usize, applies: bool| *count = count.saturating_add_signed(sign * isize::from(applies));
-        let is_available = Filter::default().matches(instance, &EffectiveState::of(instance));
+        let (state, has_port) = (EffectiveState::of(instance), instance.main_endpoint().is_some());
         let is_local_and_live = !instance.is_standby() && instance.lapse().is_none();
-        add(&mut self.available, is_available);
+        add(&mut self.available, state.is_available(instance));
         add(
             &mut self.serving,
-            is_available && is_local_and_live && instance.spec().weight().get() > 0,
+            is_local_and_live && has_port && state.gets_traffic(instance),
         );
         add(&mut self.standby, instance.is_standby());
+        add(&mut self.standby_with_port, instance.is_standby() && has_port);
     }
 }
 

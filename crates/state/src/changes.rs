@@ -95,12 +95,23 @@ impl State {
 /// are standby copies.
 fn changes(before: Option<&State>, after: &State, events: &[Event]) -> Changes {
     let is_of_instance = |event: &Event| event.instance_key().is_some();
-    match before {
+    let mut changes = match before {
         Some(before) if before.has_standby() || after.has_standby() || !events.iter().all(is_of_instance) => {
             indirect_changes(before, after, events)
         }
         Some(_) | None => instance_changes(after, events),
+    };
+    // Only nodes, the scales of weights and a new feature level cause so many events.
+    if events.len() > INSTANCE_CHANGES_MAX {
+        let instances = std::mem::take(&mut changes.instances);
+        let namespaces: BTreeSet<_> = instances.iter().map(|it| it.key().namespace.clone()).collect();
+        changes.anew.extend(
+            namespaces
+                .into_iter()
+                .map(|it| Resync::Scope(WatchScope::Namespace(it))),
+        );
     }
+    changes
 }
 
 /// Changes of an entry with events about instances only: overrides and guards are the same as before.
@@ -238,7 +249,7 @@ impl<'a> AffectedInstances<'a> {
             Event::OverrideSet { current, .. } => self.add_target(current.spec.target()),
             Event::OverrideCleared { previous } => self.add_target(previous.spec.target()),
             Event::VersionOverride(target) => self.scan(WatchScope::Service(target.service.clone()), |instance| {
-                instance.spec().version() == Some(&target.version)
+                instance.version() == Some(&target.version)
             }),
             Event::GuardRaised { scope, .. } | Event::GuardDropped { scope } => self.add_guarded(scope),
             Event::Key(_) => {}

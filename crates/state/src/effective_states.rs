@@ -1,6 +1,6 @@
 //! Effective states of instances, which result from their leases, overrides, guards and the failover to standby copies.
 
-use quorate_model::{EffectiveState, Filter, Instance, Liveness, LogTime, Override, VersionOverride};
+use quorate_model::{EffectiveState, Instance, Liveness, LogTime, Override, VersionOverride};
 
 use crate::{Guard, Service, guards::ServiceGuards, overrides::ServiceOverrides};
 
@@ -44,19 +44,20 @@ impl EffectiveStates {
     }
 
     fn best_tier(&self, service: &Service) -> Tier {
+        // An instance without a port is of no use to the clients that the standby copies would serve.
+        let needs_port = service.has_standby_with_port();
         let possible = match (self.overrides.is_empty(), service.serving()) {
-            (true, 0) => Tier::LiveStandby,
-            (true, _) => return Tier::LiveLocal,
-            (false, _) => Tier::LiveLocal,
+            (true, 0) if needs_port => Tier::LiveStandby,
+            (true, 1..) => return Tier::LiveLocal,
+            (true, 0) | (false, _) => Tier::LiveLocal,
         };
-        let (mut best, filter) = (Tier::SuspectStandby, Filter::default());
+        let mut best = Tier::SuspectStandby;
         for instance in service.instances() {
             let tier = Tier::of(instance);
-            if tier >= best {
+            if tier >= best || needs_port && instance.main_endpoint().is_none() {
                 continue;
             }
-            let state = self.without_failover(instance);
-            if state.weight.get() > 0 && filter.matches(instance, &state) {
+            if self.without_failover(instance).gets_traffic(instance) {
                 best = tier;
             }
             if best == possible {

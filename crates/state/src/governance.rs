@@ -3,7 +3,7 @@
 use std::fmt;
 
 use quorate_model::{
-    ExpiresAfter, MinAvailable, OverrideSpec, Permission, ServiceAction, ServiceKey, SettingsPatch,
+    AnyOverrideTarget, ExpiresAfter, MinAvailable, OverrideSpec, Permission, ServiceAction, ServiceKey, SettingsPatch,
     VersionOverrideSpec, VersionTarget,
 };
 
@@ -43,6 +43,8 @@ pub enum GovernanceCommand {
     },
     /// Removes an override of a version.
     ClearVersionOverride(VersionTarget),
+    /// Removes an override, and ignores minimums. Needs feature level 4.
+    ForceClearOverride(AnyOverrideTarget),
 }
 
 /// Why the minimum does not apply to a change of an availability.
@@ -74,7 +76,12 @@ impl GovernanceCommand {
             Self::ForceOverride { spec, .. } => return Permission::to_override(spec.target()),
             Self::SetMinimum { service, .. } => service,
             Self::SetVersionOverride { spec, .. } => &spec.target().service,
-            Self::ClearVersionOverride(target) => &target.service,
+            Self::ForceClearOverride(AnyOverrideTarget::InstanceOrZone(target)) => {
+                return Permission::to_override(target);
+            }
+            Self::ClearVersionOverride(target) | Self::ForceClearOverride(AnyOverrideTarget::Version(target)) => {
+                &target.service
+            }
         };
         Permission::Service(ServiceAction::Operate, service.clone())
     }

@@ -48,6 +48,7 @@ mod probers;
 mod rejection;
 mod spelling;
 mod state;
+mod traffic;
 
 pub mod snapshot;
 

@@ -4,7 +4,7 @@ use std::{ops::Bound, sync::Arc};
 
 use imbl::{OrdMap, OrdSet};
 use quorate_model::{
-    AnyOverrideTarget, EffectiveState, Filter, Instance, InstanceId, LogTime, NamespaceName, Override, OverrideKind,
+    AnyOverrideTarget, EffectiveState, Instance, InstanceId, LogTime, NamespaceName, Override, OverrideKind,
     OverrideTarget, ServiceKey, ServiceName, Version, VersionEffect, VersionOverride, VersionTarget, ZoneName, limits,
 };
 
@@ -315,7 +315,7 @@ impl ServiceOverrides {
         let weight = of_service.and_then(|overrides| overrides.weights.get(id)?.spec.weight());
         let weight = weight.or_else(|| self.of_version(instance, VersionEffect::Weight)?.spec.weight());
         if let Some(weight) = weight {
-            state = state.with_weight(weight);
+            state = state.with_weight(instance.traffic().scale.apply(weight.get().into()));
         }
         let is_disabled = of_service.is_some_and(|overrides| overrides.disabled.contains_key(id));
         if is_disabled || self.disabling_version(instance).is_some() {
@@ -343,13 +343,12 @@ impl ServiceOverrides {
     /// Whether an instance of the service counts towards its minimum. Suspect instances and standby copies do not
     /// count. Neither does an instance with the weight 0, which gets no calls.
     pub(crate) fn counts_as_available(&self, instance: &Instance) -> bool {
-        let state = self.effective_state(instance);
         let is_local_and_live = !instance.is_standby() && instance.lapse().is_none();
-        is_local_and_live && state.weight.get() > 0 && Filter::default().matches(instance, &state)
+        is_local_and_live && self.effective_state(instance).gets_traffic(instance)
     }
 
     fn of_version(&self, instance: &Instance, effect: VersionEffect) -> Option<&Arc<VersionOverride>> {
-        self.of_service.as_ref()?.of_version(instance.spec().version()?, effect)
+        self.of_service.as_ref()?.of_version(instance.version()?, effect)
     }
 
     /// The override that disables a zone, for the service or for its whole namespace.

@@ -4,6 +4,7 @@ mod governance;
 mod keys;
 mod objects;
 mod restore;
+mod traffic;
 mod views;
 
 use std::ops::Range;
@@ -24,6 +25,7 @@ use crate::{
     origins::Origins,
     overrides::Overrides,
     probers::Probers,
+    traffic::TrafficIndex,
 };
 
 /// The wall-clock times in microseconds that a restore accepts as its revision: the years 2005 to 2112. As many revisions
@@ -72,6 +74,7 @@ pub struct State {
     /// The instances with ids of the form `NODE:ID`, by the revision of their creation, for conditions on sets.
     created: OrdSet<(Revision, InstanceKey)>,
     origins: Origins,
+    traffic: TrafficIndex,
     overrides: Overrides,
     /// Settings that differ from the defaults.
     settings: OrdMap<ServiceKey, ServiceSettings>,
@@ -131,6 +134,7 @@ impl State {
         match apply::dispatch(self, at.leadership, command, sender) {
             Ok((outcome, mut events)) => {
                 apply::end_failed_sessions(self, command, &mut events);
+                self.settle_traffic(&mut events);
                 (outcome, events)
             }
             Err(rejection) => (Outcome::Rejected(rejection), Vec::new()),

@@ -8,9 +8,8 @@ use std::{
 
 use envoy_types::pb::envoy::config::endpoint::v3::{ClusterLoadAssignment, LocalityLbEndpoints};
 use prost::Message as _;
-use quorate_consul_mapping::attributes::Attributes;
 use quorate_gateway::ResponseCache;
-use quorate_model::{Address, Filter, Locality, ReadableServices, ResolvedInstance, Revision, ServiceKey};
+use quorate_model::{Address, Locality, ReadableServices, ResolvedInstance, Revision, ServiceKey};
 use quorate_registry::{CallerRegistry, InstancesVersion, ReadableCatalog, domain_name::Selection};
 use tokio::time::Instant;
 use xxhash_rust::xxh3::xxh3_64;
@@ -177,20 +176,20 @@ pub fn omission(instance: &ResolvedInstance) -> Option<&'static str> {
     if instance.weight().get() == 0 {
         return Some("its weight is 0");
     }
-    let has_no_port = Attributes::of(instance).is_some_and(|attributes| attributes.has_no_port);
-    has_no_port.then_some("it has no port")
+    instance.main_endpoint().is_none().then_some("it has no port")
 }
 
 /// The endpoint, the weight and the version of an instance; none if it gets no traffic for this selection.
 fn target<'a>(instance: &'a ResolvedInstance, selection: &Selection) -> Option<Target<'a>> {
-    let spec = instance.spec();
-    let is_selected = Filter::default().matches(&instance.instance, &instance.standing) && selection.matches(spec);
-    let endpoint = spec.endpoints().iter().find(|it| selection.matches_endpoint(it))?;
-    (is_selected && omission(instance).is_none()).then(|| Target {
+    let endpoint = instance
+        .instance
+        .traffic_endpoints()
+        .find(|it| selection.matches_endpoint(it))?;
+    (instance.gets_traffic() && selection.matches(&instance.instance)).then(|| Target {
         host: &endpoint.address,
         port: endpoint.port.get(),
         weight: instance.weight().get().into(),
-        version: spec.version().map(ToString::to_string).unwrap_or_default(),
-        locality: spec.locality(),
+        version: instance.instance.version().map(ToString::to_string).unwrap_or_default(),
+        locality: instance.spec().locality(),
     })
 }

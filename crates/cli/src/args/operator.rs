@@ -93,6 +93,9 @@ pub(crate) struct OverrideClearArgs {
     /// Clear the override that disables this zone.
     #[arg(long, value_name = "ZONE", group = "kind")]
     zone_out: Option<ZoneName>,
+    /// Clear the override even if the service then has fewer available instances than its minimum.
+    #[arg(long)]
+    pub(crate) force: bool,
     #[command(flatten)]
     pub(crate) wait: PropagateArgs,
 }

@@ -91,6 +91,8 @@ struct EndpointView {
     /// Host and port in one text, as in a URL.
     #[serde(skip)]
     authority: String,
+    #[serde(skip)]
+    takes_traffic: bool,
 }
 
 // === impl InstanceView ===
@@ -137,10 +139,12 @@ impl InstanceView {
         &self.id
     }
 
-    /// The first endpoint, which is the main one, and an ellipsis if there are more.
+    /// The main endpoint, and an ellipsis if further endpoints take traffic. Only the address, if there is no port.
     pub(super) fn main_address(&self) -> String {
-        let more = (self.endpoints.len() > 1).then(|| "…".to_owned());
-        let main = self.endpoints.first().map(|endpoint| endpoint.authority.clone());
+        let mut usable = self.endpoints.iter().filter(|endpoint| endpoint.takes_traffic);
+        let main = usable.next().map(|endpoint| endpoint.authority.clone());
+        let main = main.or_else(|| Some(self.endpoints.first()?.address.clone()));
+        let more = usable.next().map(|_| "…".to_owned());
         comma_separated(main.into_iter().chain(more))
     }
 
@@ -234,6 +238,7 @@ impl From<&Endpoint> for EndpointView {
             address: endpoint.address.to_string(),
             port: endpoint.port.get(),
             protocol: text_or_empty(endpoint.protocol.as_ref()),
+            takes_traffic: endpoint.takes_traffic(),
             authority: endpoint.to_string(),
         }
     }

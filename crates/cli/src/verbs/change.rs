@@ -206,7 +206,22 @@ async fn report_if_out_of_traffic(context: &Context, InstanceArgs { service, id 
         output::print_message(format_args!(
             "the instance is still {availability}, and gets no traffic: run `{enable}`"
         ));
+    } else if instance.weight().get() == 0 {
+        output::print_message("the instance has the weight 0, and gets no traffic");
     }
+    if !instance.gets_traffic()
+        && let Some(shortfall) = find_shortfall(context, service).await
+    {
+        output::print_message(shortfall);
+    }
+}
+
+/// Describes a service that is below its minimum, which never refuses a registration.
+async fn find_shortfall(context: &Context, service: &ServiceName) -> Option<String> {
+    let metrics = context.client.service_metrics(Some(service)).await.ok()?.value.pop()?;
+    let (available, minimum) = (metrics.available, metrics.min_available);
+    (available < minimum)
+        .then(|| format!("{service} is below its minimum: {available} of {minimum} instances are available"))
 }
 
 pub(super) fn is_disabled_by_override(instance: &ResolvedInstance) -> bool {

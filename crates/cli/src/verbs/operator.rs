@@ -17,7 +17,7 @@ use crate::{
 pub(super) async fn overrides(context: &Context, args: &OverrideArgs) -> Result<(), Failure> {
     match &args.verb {
         OverrideVerb::Set(args) => set(&context.forced(args.force), args).await,
-        OverrideVerb::Clear(args) => clear(context, args).await,
+        OverrideVerb::Clear(args) => clear(&context.forced(args.force), args).await,
         OverrideVerb::List(args) => list(context, args).await,
     }
 }

@@ -107,8 +107,9 @@ impl Client {
 
     async fn send_clearing(
         &self,
-        request: pb::ClearOverrideRequest,
+        mut request: pb::ClearOverrideRequest,
     ) -> Result<ClusterResponse<OverrideCleared>, Error> {
+        request.force = self.force;
         let send = |channel, request| async move { operator_client(channel).clear_override(request).await };
         let deadline = self.propagation_deadline();
         self.rpc.call_until(deadline, RequestKind::Write, &request, &send).await

@@ -1,7 +1,9 @@
 //! The checks of an instance as checks of Consul: their ids and their states.
 
 use quorate_consul_mapping::attributes::Attributes;
-use quorate_model::{Availability, CheckName, CheckOutput, Health, Liveness, Probe, ResolvedInstance};
+use quorate_model::{
+    Availability, CheckName, CheckOutput, Health, Liveness, Probe, ResolvedInstance, traffic::Impairment,
+};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::entities::{Check, Indexes, MAINTENANCE, Status};
@@ -63,11 +65,7 @@ pub(crate) fn of(
                 None => format!("{}:{name}", default_id(service_id, None)),
             },
             name: stored.name.unwrap_or_else(default_name),
-            status: match state.health {
-                Health::Passing => Status::Passing,
-                Health::Warning => Status::Warning,
-                Health::Critical | Health::Unknown => Status::Critical,
-            },
+            status: status(state.health),
             notes: stored.notes,
             output: state.output.to_string(),
             kind: match check.probe {
@@ -95,9 +93,28 @@ pub(crate) fn of(
             (check.status, check.output) = (Status::Critical, CheckOutput::expired(&check.output).into());
         }
     }
+    // A node shows its checks itself.
+    if let Some(cause @ (Impairment::SourceWarns | Impairment::NoEndpoint)) = instance.instance.traffic().impairment {
+        checks.push(Check {
+            id: format!("_{}:{service_id}", cause.check_name()),
+            name: default_name(),
+            status: status(cause.health()),
+            output: cause.description().to_owned(),
+            indexes,
+            ..Check::default()
+        });
+    }
     checks.extend(maintenance(instance, attributes, service_id));
     checks.sort_by(|one, other| one.id.cmp(&other.id));
     checks
+}
+
+fn status(health: Health) -> Status {
+    match health {
+        Health::Passing => Status::Passing,
+        Health::Warning => Status::Warning,
+        Health::Critical | Health::Unknown => Status::Critical,
+    }
 }
 
 /// The check that shows that an instance gets no traffic.

@@ -3,17 +3,21 @@
 use std::{collections::BTreeMap, net::IpAddr, sync::Arc};
 
 use quorate_consul_mapping::{
-    attributes::{self, Attributes, KEY, SERVICES, ServiceId, TaggedAddress, WEIGHT_UNIT, Weights},
+    attributes::{self, Attributes, KEY, SERVICES, ServiceId, TaggedAddress},
     copies::{self, ORIGIN_KEY},
-    names,
+    discovery, names,
 };
-use quorate_model::{Availability, Instance, InstanceKey, ReadableServices, ResolvedInstance, ServiceKey, WatchScope};
+use quorate_model::{
+    Availability, Instance, InstanceKey, ReadableServices, ResolvedInstance, ServiceKey, WatchScope,
+    traffic::{HEALTH_KEY, WEIGHTS_KEY},
+};
 use quorate_registry::ReadableCatalog;
 use xxhash_rust::xxh3::xxh3_128;
 
 use super::{
     checks::{self, AGENT_HEALTH},
     entities::{Check, Indexes, MAINTENANCE, Node, Service, Status},
+    weights::WeightUnit,
 };
 
 /// The metadata of nodes with an agent.
@@ -242,19 +246,16 @@ pub(crate) fn node_id(address: &str) -> String {
     .join("-")
 }
 
-/// An instance as a service on its node. A copy does not depend on the local node with that name, which may be another
-/// host.
+/// An instance as a service on its node, with its registered weights. A copy does not depend on the local node with
+/// that name, which may be another host.
 pub(crate) fn registration(instance: &ResolvedInstance, node: &Arc<Node>) -> Service {
     let origin = instance.origin();
     let node = origin.map_or_else(|| Arc::clone(node), |_| node_of_copy(instance, &node.datacenter).into());
     let stored = Attributes::of(instance);
-    let spec = instance.spec();
-    let endpoint = &spec.endpoints().as_slice()[0];
     let ServiceId { id, .. } = ServiceId::of(instance);
     let name = names::decode(instance.key().service.as_str());
     // The lease of a copy appears as its check, because some clients ignore a service without one.
     let mut checks = checks::of(instance, stored.as_ref().filter(|_| origin.is_none()), &id, &name);
-    let is_own_weight = stored.is_some() && instance.weight() == spec.weight();
     let attributes = stored.unwrap_or_default();
     if node.is_in_maintenance() && attributes.is_in_node_maintenance && attributes.maintenance.is_none() {
         checks.retain(|check| check.kind != MAINTENANCE);
@@ -264,7 +265,7 @@ pub(crate) fn registration(instance: &ResolvedInstance, node: &Arc<Node>) -> Ser
     } else {
         attributes.address_of(instance)
     };
-    let port = if attributes.has_no_port { 0 } else { endpoint.port.get() };
+    let (_, port) = discovery::address_and_port(&instance.instance);
     let mut tagged_addresses = attributes.tagged_addresses.clone();
     if let Some(family) = family(&address).filter(|_| !attributes.is_external) {
         for tag in ["lan", "wan"] {
@@ -275,10 +276,7 @@ pub(crate) fn registration(instance: &ResolvedInstance, node: &Arc<Node>) -> Ser
             tagged_addresses.entry(format!("{tag}_{family}")).or_insert_with(tagged);
         }
     }
-    let weights = attributes.weights.filter(|_| is_own_weight).unwrap_or(Weights {
-        passing: instance.weight().get().div_ceil(WEIGHT_UNIT),
-        warning: 1,
-    });
+    let weights = WeightUnit::default().convert(instance.instance.exact_weights());
     let mut meta = meta(&instance.instance);
     meta.extend(origin.map(|origin| (ORIGIN_KEY.to_owned(), origin.name.to_string())));
     Service {
@@ -305,7 +303,7 @@ fn family(address: &str) -> Option<&'static str> {
 
 fn meta(instance: &Instance) -> BTreeMap<String, String> {
     let entries = instance.spec().metadata().iter();
-    let entries = entries.filter(|(key, _)| key.as_str() != KEY);
+    let entries = entries.filter(|(key, _)| ![KEY, WEIGHTS_KEY, HEALTH_KEY].contains(&key.as_str()));
     entries
         .map(|(key, value)| (key.to_string(), value.to_string()))
         .collect()

@@ -15,6 +15,7 @@ use crate::{
         entities::{Node, Service},
         members, shapes,
         view::{View, node_of_copy, registration},
+        weights::WeightUnit,
     },
     refusal::Refusal,
     reply::Reply,
@@ -184,10 +185,13 @@ pub(super) fn node_services(call: &Call, view: &View, name: &str) -> Option<(Nod
     let mut members = members::services(&call.members(), view);
     members.retain(|service| service.node.name == name);
     let node = listed_node(call, view, name)?;
-    let (shared, copies) = (Arc::new(node.clone()), lookup::copies_on(call, view, name));
-    let copies = copies.into_iter().map(move |copy| registration(&copy, &shared));
-    Some((
-        node,
-        members.into_iter().chain(services_on(call, view, name)).chain(copies),
-    ))
+    let (shared, visible) = (Arc::new(node.clone()), Arc::new(visible_node(call, view, name)));
+    let instances = lookup::services_on(call, view, name, None)
+        .into_iter()
+        .chain(lookup::copies_on(call, view, name));
+    let services = instances.map(move |instance| Service {
+        weights: WeightUnit::default().convert(instance.exact_weights()),
+        ..registration(&instance, instance.origin().map_or(&visible, |_| &shared))
+    });
+    Some((node, members.into_iter().chain(services)))
 }

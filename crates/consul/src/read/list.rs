@@ -21,6 +21,7 @@ use crate::{
         entities::{Check, Node, Service},
         members, shapes,
         view::{self, View, registration},
+        weights::WeightUnit,
     },
     refusal::Refusal,
     request::filter::Filter,
@@ -49,6 +50,7 @@ struct Renderer<'a> {
     call: &'a Call,
     view: &'a View,
     filter: &'a Filter,
+    unit: WeightUnit,
     rows: Vec<Row>,
     /// The length of the elements in `rows`.
     len: usize,
@@ -77,11 +79,17 @@ impl List {
         filter: &Filter,
         previous: Previous<'_>,
     ) -> Result<Rendered, Refusal> {
+        let unit = match self {
+            Self::Registrations | Self::Health { .. } => WeightUnit::of(&view.service(&call.argument)),
+            Self::Nodes | Self::Names | Self::State | Self::Checks => WeightUnit::default(),
+        };
+        let previous = previous.filter(|(rows, _)| rows.unit == unit);
         let mut renderer = Renderer {
             list: self,
             call,
             view,
             filter,
+            unit,
             rows: Vec::new(),
             len: 0,
             last_node: None,
@@ -97,7 +105,7 @@ impl List {
             rows
         } else {
             renderer.add_all()?;
-            Rows::new(renderer.rows)
+            Rows::new(renderer.rows, unit)
         };
         let json = if self == Self::Names {
             call.encode(&rows.tags())?
@@ -319,11 +327,14 @@ impl Renderer<'_> {
         self.rows.push(Row { order, part, content });
     }
 
-    /// An instance as a service on its node.
+    /// An instance as a service on its node, with its effective weights.
     fn service(&mut self, instance: &ResolvedInstance) -> Service {
         let (name, may_change) = (ServiceId::of(instance).node, self.view.may_change(instance.key()));
         (self.last_node).take_if(|(node, last_may_change)| node.name != name || *last_may_change != may_change);
         let visible = || (Arc::new(self.view.visible_node(&name, [instance.key()])), may_change);
-        registration(instance, &self.last_node.get_or_insert_with(visible).0)
+        Service {
+            weights: self.unit.convert(instance.exact_weights()),
+            ..registration(instance, &self.last_node.get_or_insert_with(visible).0)
+        }
     }
 }

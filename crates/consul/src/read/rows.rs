@@ -7,7 +7,7 @@ use std::{
 
 use quorate_model::{InstanceKey, ServiceKey};
 
-use crate::{json, refusal::Refusal};
+use crate::{json, mapping::weights::WeightUnit, refusal::Refusal};
 
 /// The approximate memory of a row beside its texts, with the headers of its allocations.
 const ROW_OVERHEAD_LEN: usize = size_of::<Row>() + 96;
@@ -59,6 +59,8 @@ pub(super) enum Content {
 pub(super) struct Rows {
     sorted: Arc<[Arc<Row>]>,
     memory: usize,
+    /// Another unit changes all rows.
+    pub(super) unit: WeightUnit,
 }
 
 // === impl Row ===
@@ -84,16 +86,17 @@ impl Row {
 // === impl Rows ===
 
 impl Rows {
-    pub(super) fn new(rows: Vec<Row>) -> Self {
-        Self::sort(rows.into_iter().map(Arc::new).collect())
+    pub(super) fn new(rows: Vec<Row>, unit: WeightUnit) -> Self {
+        Self::sort(rows.into_iter().map(Arc::new).collect(), unit)
     }
 
-    fn sort(mut rows: Vec<Arc<Row>>) -> Self {
+    fn sort(mut rows: Vec<Arc<Row>>, unit: WeightUnit) -> Self {
         // The stable sort merges sorted runs in linear time.
         rows.sort_by(|one, other| one.position().cmp(&other.position()));
         Self {
             memory: rows.iter().map(|row| row.memory()).sum(),
             sorted: rows.into(),
+            unit,
         }
     }
 
@@ -105,7 +108,10 @@ impl Rows {
             return None;
         }
         let retained = self.sorted.iter().filter(|row| !parts.contains(&row.part)).cloned();
-        Some(Self::sort(retained.chain(rows.into_iter().map(Arc::new)).collect()))
+        Some(Self::sort(
+            retained.chain(rows.into_iter().map(Arc::new)).collect(),
+            self.unit,
+        ))
     }
 
     /// The approximate memory in bytes.

@@ -1,6 +1,6 @@
 //! The operator service.
 
-use quorate_model::WatchScope;
+use quorate_model::{AnyOverrideTarget, WatchScope};
 use quorate_proto::{
     cluster::{self as pb, operator_server},
     convert,
@@ -77,16 +77,24 @@ impl operator_server::Operator for OperatorService {
     ) -> Result<Response<pb::ClearOverrideResponse>, Status> {
         let (admitted, message) = accept_call(request);
         let (registry, time_left) = (admitted.registry(), admitted.time_left());
-        let (wait, scope, result) = if convert::is_version_target(message.target.as_ref()) {
+        let force = message.force;
+        let (propagate, scope, target) = if convert::is_version_target(message.target.as_ref()) {
             let ClearVersionOverride { target, propagate } = message.try_into()?;
-            let wait = PropagationWait::new(&admitted, propagate);
-            let scope = WatchScope::Service(target.service.clone());
-            (wait, scope, registry.clear_version_override(target, time_left).await)
+            (
+                propagate,
+                WatchScope::Service(target.service.clone()),
+                AnyOverrideTarget::Version(target),
+            )
         } else {
             let ClearOverride { target, propagate } = message.try_into()?;
-            let (wait, scope) = (PropagationWait::new(&admitted, propagate), WatchScope::from(&target));
-            (wait, scope, registry.clear_override(target, time_left).await)
+            (
+                propagate,
+                WatchScope::from(&target),
+                AnyOverrideTarget::InstanceOrZone(target),
+            )
         };
+        let wait = PropagationWait::new(&admitted, propagate);
+        let result = registry.clear_override(target, force, time_left).await;
         let result = result.map_err(|error| status(&error))?;
         let propagation = wait.finish(scope, &result.header).await;
         Ok(Response::new(pb::ClearOverrideResponse {

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use axum::response::Response;
 use http::Method;
 use quorate_gateway::{Class, Effect, Operation, Protocol, Requirement};
+use quorate_model::traffic::{CHECK_PROTOCOL, NO_PORT_PROTOCOL};
 use quorate_proto::registry::{Availability, Health, Include, Instance, Liveness, ResolveRequest};
 use serde::Serialize;
 
@@ -48,11 +49,16 @@ async fn targets(mut request: HttpRequest) -> Result<Response, Failure> {
     json_response(&request.rpc.call, groups.finish("", ""))
 }
 
-/// The first endpoint of an instance with this port and protocol, if they are given.
+/// The first endpoint of an instance with this port and protocol, or else its main endpoint.
 fn group(instance: &Instance, port: u32, protocol: &str) -> Option<TargetGroup> {
     let mut endpoints = instance.endpoints.iter();
     let endpoint = endpoints.find(|endpoint| {
-        (port == 0 || endpoint.port == port)
+        let is_requested = port != 0 || !protocol.is_empty();
+        let is_internal = [CHECK_PROTOCOL, NO_PORT_PROTOCOL]
+            .iter()
+            .any(|it| it.eq_ignore_ascii_case(&endpoint.protocol));
+        (is_requested || !is_internal)
+            && (port == 0 || endpoint.port == port)
             && (protocol.is_empty() || endpoint.protocol.eq_ignore_ascii_case(protocol))
     })?;
     let host = if endpoint.address.contains(':') {

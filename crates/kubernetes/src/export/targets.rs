@@ -33,7 +33,7 @@ pub(super) fn of_instances<'a>(
     let mut targets = Vec::new();
     for instance in instances.iter().filter(|instance| instance.weight().get() > 0) {
         let mut addresses: BTreeMap<IpAddr, BTreeMap<String, u16>> = BTreeMap::new();
-        for endpoint in instance.spec().endpoints() {
+        for endpoint in instance.instance.traffic_endpoints() {
             let name = port_name(endpoint.protocol.as_ref());
             let problem = match routable(&endpoint.address) {
                 Ok(_) if kind == ExportKind::ServiceEntry && is_udp(&name) => Problem::new(

@@ -8,8 +8,9 @@ use quorate_consul_mapping::{
     names,
 };
 use quorate_model::{
-    Address, Endpoint, InstanceSpec, InvalidValue, Metadata, OriginName, ServiceName, SpecParts, Tag, Tags, Weight,
+    Address, Endpoint, Health, InstanceSpec, InvalidValue, Metadata, OriginName, ServiceName, SpecParts, Tag, Tags,
     limits,
+    traffic::{ExactWeights, HEALTH_KEY, WEIGHTS_KEY},
 };
 use serde::{Deserialize, Deserializer, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
@@ -20,6 +21,9 @@ use crate::copy::{Format, Item, Key};
 /// The limits of Consul for the metadata of a service. Keys have the same length as in Quorate.
 const META_PAIRS_MAX: usize = 64;
 const META_VALUE_LEN_MAX: usize = 512;
+
+/// The metadata key that repeats the status of a copy that warns, because the list of the copies has no checks.
+const STATUS_KEY: &str = "quorate-status";
 
 const DEFAULT_WEIGHTS: Weights = Weights { passing: 1, warning: 1 };
 
@@ -126,14 +130,20 @@ impl Entry {
                 return Some(skipped(&service.name, &id, reason));
             }
         };
-        let spec = self.spec().map_err(|problem| problem.to_string());
-        let item = spec.and_then(|spec| format.item(&key, &spec, spec.weight()));
+        let warns = checks.iter().any(|check| check.status == "warning");
+        let health = if warns { Health::Warning } else { Health::Passing };
+        let weights = Some(service.weights)
+            .filter(|it| it.passing > 0)
+            .unwrap_or(DEFAULT_WEIGHTS);
+        let weight = ExactWeights::of_consul(weights.passing, weights.warning).at(health);
+        let spec = self.spec(weights).map_err(|problem| problem.to_string());
+        let item = spec.and_then(|spec| format.item(&key, &spec, weight, health));
         Some((key, item))
     }
 
     /// The instance as the Consul API of Quorate stores it.
-    fn spec(&self) -> Result<InstanceSpec, InvalidValue> {
-        let Self { node, service, checks } = self;
+    fn spec(&self, weights: Weights) -> Result<InstanceSpec, InvalidValue> {
+        let Self { node, service, .. } = self;
         let address = Some(&service.address).filter(|it| !it.is_empty());
         let address = Address::from_input(address.unwrap_or(&node.address))?;
         address.check_destination()?;
@@ -142,13 +152,6 @@ impl Entry {
         } else {
             service.port
         };
-        let mut weights = Some(service.weights)
-            .filter(|it| it.passing > 0)
-            .unwrap_or(DEFAULT_WEIGHTS);
-        // A copy has no checks, so it always passes.
-        if checks.iter().any(|check| check.status == "warning") {
-            weights.passing = weights.warning;
-        }
         let valid: BTreeSet<&str> = service.tags.iter().map(String::as_str).collect();
         let valid = valid.into_iter().filter(|tag| tag.parse::<Tag>().is_ok());
         let tags: Vec<&str> = valid.take(limits::TAGS_MAX).collect();
@@ -168,7 +171,6 @@ impl Entry {
             protocol: None,
         };
         InstanceSpec::new(SpecParts {
-            weight: Weight::new(weights.passing.saturating_mul(WEIGHT_UNIT)),
             metadata: Metadata::parse(metadata)?,
             tags: Tags::parse(tags)?,
             ..SpecParts::new(endpoint.into())
@@ -186,24 +188,30 @@ impl Service {
                 .iter()
                 .map(|(key, value)| (key.as_str(), value.as_str()))
         };
-        let attributes = metadata().find(|(key, _)| *key == KEY);
-        let attributes = attributes.and_then(|(_, text)| serde_json::from_str(text).ok());
+        let stated = |wanted: &str| metadata().find_map(|(key, value)| (key == wanted).then_some(value));
+        let attributes = stated(KEY).and_then(|text| serde_json::from_str(text).ok());
         let attributes: Attributes = attributes.unwrap_or_default();
         let meta = metadata().filter(|(key, value)| {
             let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_');
             key.bytes().all(is_allowed) && !key.starts_with("consul-") && value.len() <= META_VALUE_LEN_MAX
         });
-        let meta = meta.take(META_PAIRS_MAX - 1).chain([(ORIGIN_KEY, origin.as_str())]);
-        // An override replaces the weights of the client. Consul has no weight 0.
-        let weight = spec.weight().get();
+        let warning = stated(HEALTH_KEY).map(|_| (STATUS_KEY, "warning"));
+        let meta = meta
+            .filter(|(key, _)| *key != STATUS_KEY)
+            .take(META_PAIRS_MAX - 1 - warning.iter().len());
+        let meta = meta.chain([(ORIGIN_KEY, origin.as_str())]).chain(warning);
+        // The copy shares its service with instances of Consul, so its weight keeps their unit. Consul has no weight 0.
+        let exact = stated(WEIGHTS_KEY).and_then(|text| text.parse::<ExactWeights>().ok());
+        let exact = exact.map_or(spec.weight().get().into(), |it| it.passing);
+        let passing = u16::try_from(exact.div_ceil(WEIGHT_UNIT.into()).max(1)).unwrap_or(u16::MAX);
         let own = attributes
             .weights
-            .filter(|it| it.passing.saturating_mul(WEIGHT_UNIT) == weight);
-        let mut weights = own.unwrap_or(Weights {
-            passing: weight.div_ceil(WEIGHT_UNIT),
-            warning: 1,
-        });
-        weights.passing = weights.passing.max(1);
+            .filter(|it| it.passing == passing)
+            .unwrap_or(DEFAULT_WEIGHTS);
+        let weights = Weights {
+            passing,
+            warning: warning.map_or(own.warning, |_| passing),
+        };
         let endpoint = &spec.endpoints().as_slice()[0];
         let own_tags = || spec.tags().iter().map(ToString::to_string).collect();
         Self {
@@ -213,7 +221,7 @@ impl Service {
             tags: attributes.tags.unwrap_or_else(own_tags),
             meta: meta.map(|(key, value)| (key.to_owned(), value.to_owned())).collect(),
             address: endpoint.address.to_string(),
-            port: if attributes.has_no_port {
+            port: if attributes.has_no_port && endpoint.port.get() == NO_PORT || !endpoint.takes_traffic() {
                 0
             } else {
                 endpoint.port.get().into()
@@ -222,6 +230,12 @@ impl Service {
             weights,
             enable_tag_override: attributes.enable_tag_override,
         }
+    }
+
+    /// The check with the health of a copy.
+    pub(crate) fn check(&self) -> serde_json::Value {
+        let status = self.meta.get(STATUS_KEY).map_or("passing", String::as_str);
+        serde_json::json!({ "CheckID": self.id, "ServiceID": self.id, "Name": "Health at the origin", "Status": status })
     }
 
     /// The id of a copy. In Consul, it has to be unique among all services of the node, regardless of letter case.

@@ -113,7 +113,9 @@ impl ConsulTarget {
             };
         };
         let mut body = self.registration();
-        body["Service"] = json!(Service::of_copy(&self.origin, &change.key, &desired.spec));
+        let service = Service::of_copy(&self.origin, &change.key, &desired.spec);
+        body["Check"] = service.check();
+        body["Service"] = json!(service);
         match self.put(REGISTER_PATH, &body).await {
             Ok(()) => Ok(Outcome::Done),
             Err(Failure { error, refusal }) => refusal.map(Outcome::Refused).ok_or(error),

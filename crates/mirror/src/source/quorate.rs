@@ -340,7 +340,8 @@ fn convert(format: &Format, instance: &ResolvedInstance) -> (Key, Option<Item>) 
     let is_copy = instance.origin().is_some() || spec.metadata().iter().any(|(key, _)| key.as_str() == ORIGIN_KEY);
     // Otherwise, two clusters that both lose a service would fail over to each other's dead instances.
     let is_doubtful = format.origin.standby && instance.liveness() == Liveness::Suspect;
-    let item = (!is_copy && !is_doubtful).then(|| format.item(&key, spec, instance.weight()));
+    let (weight, health) = (instance.exact_weights().at(instance.health()), instance.health());
+    let item = (!is_copy && !is_doubtful).then(|| format.item(&key, spec, weight, health));
     (key, item)
 }
 

@@ -42,7 +42,8 @@ pub struct ExplainedInstance {
     pub instance: ResolvedInstance,
     /// Whether the query returns it.
     pub included: bool,
-    /// The first rule that excludes it. Of included instances, only suspect ones and standby copies have a cause.
+    /// The first rule that excludes it. Of included instances, only suspect instances, standby copies and instances
+    /// whose check has moved to another member have a cause.
     pub cause: Option<Cause>,
 }
 

@@ -146,12 +146,9 @@ impl Filter {
     }
 
     fn matches_version(&self, instance: &Instance) -> bool {
-        self.version.as_ref().is_none_or(|required| {
-            instance
-                .spec()
-                .version()
-                .is_some_and(|version| required.matches(version))
-        })
+        self.version
+            .as_ref()
+            .is_none_or(|required| instance.version().is_some_and(|version| required.matches(version)))
     }
 
     /// Whether an endpoint matches the address, port and protocol of the filter.

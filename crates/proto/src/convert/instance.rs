@@ -9,6 +9,7 @@ use crate::{
     convert::{
         self, InvalidField,
         field::{self, FieldContext as _, optional, optional_to_wire, text},
+        traffic,
     },
     registry as pb,
 };
@@ -23,7 +24,7 @@ impl From<&ResolvedInstance> for pb::Instance {
         } else {
             standing.overrides
         };
-        Self {
+        let mut message = Self {
             namespace: key.namespace.to_string(),
             service: key.service.to_string(),
             id: key.id.to_string(),
@@ -56,7 +57,10 @@ impl From<&ResolvedInstance> for pb::Instance {
                 standby: origin.standby,
                 idle: standing.is_idle(),
             }),
-        }
+            traffic: None,
+        };
+        traffic::show(instance, &mut message);
+        message
     }
 }
 
@@ -76,7 +80,8 @@ impl TryFrom<pb::Instance> for ResolvedInstance {
         let liveness = convert::liveness(message.liveness)?;
         let drain_remaining_ms = message.drain_remaining_ms;
         let load = message.load.map(Load::try_from).transpose().field("load")?;
-        let mut found = Self::without_overrides(instance(message)?);
+        let traffic = traffic::parse(&message);
+        let mut found = Self::without_overrides(instance(message)?.with_traffic(traffic));
         found.standing.overrides = overrides;
         found.standing.liveness = liveness;
         found.standing.drain_remaining_ms = drain_remaining_ms;

@@ -1902,6 +1902,9 @@ pub struct ClearOverrideRequest {
     /// Wait until the write has propagated.
     #[prost(message, optional, tag = "2")]
     pub propagate: ::core::option::Option<super::super::registry::v1::Propagate>,
+    /// Clear the override even if a service then has fewer available instances than its minimum.
+    #[prost(bool, tag = "3")]
+    pub force: bool,
 }
 /// See `Operator.ClearOverride`.
 #[derive(Clone, PartialEq, ::prost::Message)]

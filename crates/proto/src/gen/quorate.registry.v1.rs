@@ -65,11 +65,12 @@ pub struct Instance {
     /// The version of its software; empty if not specified.
     #[prost(string, tag = "4")]
     pub version: ::prost::alloc::string::String,
-    /// Its endpoints, 1 to 16. The first one is the main endpoint.
+    /// Its endpoints, 1 to 16, the main endpoint first. Do not connect to an endpoint with the protocol `health-check` or
+    /// `no-port`: if the first endpoint has such a protocol, the instance has no port for traffic.
     #[prost(message, repeated, tag = "5")]
     pub endpoints: ::prost::alloc::vec::Vec<Endpoint>,
     /// Its share of the traffic relative to the other instances, 0–65535: the weight of an override if there is one,
-    /// otherwise the registered weight.
+    /// otherwise the registered weight for its health.
     #[prost(uint32, tag = "6")]
     pub weight: u32,
     /// The region that it runs in; empty if not specified.
@@ -122,7 +123,8 @@ pub struct Instance {
     /// Whether its process is known to be alive.
     #[prost(enumeration = "Liveness", tag = "21")]
     pub liveness: i32,
-    /// Its health checks with their results; empty if it has none.
+    /// Its health checks with their results. The cluster adds the check `node`, `source` or `endpoints` while something
+    /// besides these checks lowers its health.
     #[prost(message, repeated, tag = "22")]
     pub checks: ::prost::alloc::vec::Vec<CheckState>,
     /// Milliseconds of log time until its drain ends and it becomes DISABLED, counted from the state that was read. Absent
@@ -136,6 +138,20 @@ pub struct Instance {
     /// Its origin, if it is a copy that a mirror has written; see `quorate.cluster.v1.Mirrors`.
     #[prost(message, optional, tag = "25")]
     pub origin: ::core::option::Option<Origin>,
+    /// Details about its traffic for which the other fields have no room; usually absent.
+    #[prost(message, optional, tag = "26")]
+    pub traffic: ::core::option::Option<TrafficDetails>,
+}
+/// See `Instance.traffic`.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct TrafficDetails {
+    /// Whether all weights of the service are divided by 100, because a weight would exceed 65535.
+    #[prost(bool, tag = "1")]
+    pub has_coarse_weight: bool,
+    /// All checks, if `Instance.checks` has no room for the check that the cluster adds. The last check there may then
+    /// show the result of the added check.
+    #[prost(message, repeated, tag = "2")]
+    pub checks: ::prost::alloc::vec::Vec<CheckState>,
 }
 /// The origin of a copy.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -187,6 +187,7 @@ impl From<ClearVersionOverride> for pb::ClearOverrideRequest {
         Self {
             target: Some(convert::version_target_to_wire(&request.target)),
             propagate: propagation::to_wire(request.propagate),
+            force: false,
         }
     }
 }
@@ -209,6 +210,7 @@ impl From<ClearOverride> for pb::ClearOverrideRequest {
         Self {
             target: Some(convert::override_target_to_wire(&request.target)),
             propagate: propagation::to_wire(request.propagate),
+            force: false,
         }
     }
 }

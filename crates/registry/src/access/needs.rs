@@ -205,6 +205,7 @@ pub(crate) fn target_of(command: &Command) -> String {
             GovernanceCommand::SetVersionOverride { spec, force: true, .. } => format!("force {}", spec.target()),
             GovernanceCommand::SetVersionOverride { spec, .. } => spec.target().to_string(),
             GovernanceCommand::ClearVersionOverride(target) => target.to_string(),
+            GovernanceCommand::ForceClearOverride(target) => format!("force {target}"),
         },
         Command::WriteCopies(write) => {
             let target = |change| format!("{}/{}", write.service_of(change), change.id);

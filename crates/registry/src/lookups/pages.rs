@@ -159,7 +159,7 @@ impl Withdrawal {
         let mut others = BTreeSet::new();
         if let Some(service) = state.service(key) {
             let available = Filter::default();
-            others.extend(select_instances(state, &service, &available).map(|it| it.spec().version().cloned()));
+            others.extend(select_instances(state, &service, &available).map(|it| it.instance.version().cloned()));
         }
         others.remove(&Some(version.clone()));
         Self { version, others }

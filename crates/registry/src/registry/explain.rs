@@ -198,7 +198,7 @@ fn kept(effective_states: &EffectiveStates, instance: &Instance) -> Option<Cause
 
 fn wrong_version(filter: &Filter, instance: &Instance) -> String {
     let requested = filter.version.as_ref().map(ToString::to_string).unwrap_or_default();
-    match instance.spec().version() {
+    match instance.version() {
         Some(version) => format!("version {version} does not match {requested}"),
         None => format!("it has no version, and {requested} is requested"),
     }
@@ -236,7 +236,8 @@ fn wrong_zone(filter: &Filter, instance: &Instance) -> String {
 fn wrong_health(instance: &Instance) -> String {
     let health = instance.health();
     let Some((check, state)) = instance.checks().find(|(_, state)| state.health == health) else {
-        return format!("its health is {health}");
+        let impairment = instance.traffic().impairment;
+        return impairment.map_or_else(|| format!("its health is {health}"), |it| it.description().to_owned());
     };
     let output = state.output.as_str();
     match (health, output.is_empty()) {

@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use quorate_model::{
-    ClusterAction, Consistency, CopyChange, Epoch, FeatureLevel, InstanceId, InstanceKey, MirrorPermission,
+    ClusterAction, Consistency, CopyChange, Epoch, FeatureLevel, Instance, InstanceId, InstanceKey, MirrorPermission,
     NamespaceName, Origin, OriginName, Permission, ResolvedInstance, Revision, ServiceKey, ServiceName, limits,
+    traffic::Traffic,
 };
 use quorate_state::{Command, CopyWrite, OriginCopies, Outcome, State};
 
@@ -220,7 +221,8 @@ fn copies_after(
         let instances = service.instances_after(after.map(|key| &key.id).or(prefix.as_ref()));
         let with_prefix = instances.take_while(|instance| origin.is_prefix_of(&instance.key().id));
         for copy in with_prefix.filter(|instance| instance.origin().is_some()) {
-            found.instances.push(ResolvedInstance::without_overrides(copy.clone()));
+            let as_written = Instance::clone(copy).with_traffic(Traffic::default());
+            found.instances.push(ResolvedInstance::without_overrides(as_written));
             if found.instances.len() == limits::PAGE_SIZE_MAX {
                 found.next = Some(copy.key().clone());
                 return found;

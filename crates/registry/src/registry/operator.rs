@@ -3,9 +3,8 @@
 use std::{sync::Arc, time::Duration};
 
 use quorate_model::{
-    AnyOverrideTarget, Consistency, ExpiresAfter, MinAvailable, NamespaceName, OverrideSpec, OverrideTarget,
-    PageRequest, Permission, ServiceKey, ServiceName, ServiceSettings, SettingsPatch, VersionOverrideSpec,
-    VersionTarget, WatchScope,
+    AnyOverrideTarget, Consistency, ExpiresAfter, FeatureLevel, MinAvailable, NamespaceName, OverrideSpec, PageRequest,
+    Permission, ServiceKey, ServiceName, ServiceSettings, SettingsPatch, VersionOverrideSpec, WatchScope,
 };
 use quorate_state::{Command, Effect, GovernanceCommand, Outcome};
 
@@ -63,24 +62,21 @@ impl CallerRegistry {
         .await
     }
 
-    /// Clears an override. Returns whether it existed.
-    pub async fn clear_override(&self, target: OverrideTarget, time_left: Duration) -> Result<WithHeader<bool>, Error> {
-        self.write_clear(&Command::ClearOverride { target }, time_left).await
-    }
-
-    /// The same for an override of a version.
-    pub async fn clear_version_override(
+    /// Clears an override. With `force`, minimums do not apply. Returns whether the override existed.
+    pub async fn clear_override(
         &self,
-        target: VersionTarget,
+        target: AnyOverrideTarget,
+        force: bool,
         time_left: Duration,
     ) -> Result<WithHeader<bool>, Error> {
-        self.write_clear(&governance(GovernanceCommand::ClearVersionOverride(target)), time_left)
-            .await
-    }
-
-    async fn write_clear(&self, command: &Command, time_left: Duration) -> Result<WithHeader<bool>, Error> {
         let deadline = self.shared.deadline(time_left);
-        self.write(command, Retry::NotIdempotent, &deadline, |outcome| {
+        let is_forced = force && self.has_level(FeatureLevel::TRAFFIC, &deadline).await?;
+        let command = match target {
+            target if is_forced => governance(GovernanceCommand::ForceClearOverride(target)),
+            AnyOverrideTarget::InstanceOrZone(target) => Command::ClearOverride { target },
+            AnyOverrideTarget::Version(target) => governance(GovernanceCommand::ClearVersionOverride(target)),
+        };
+        self.write(&command, Retry::NotIdempotent, &deadline, |outcome| {
             let Outcome::OverrideCleared { existed } = outcome else {
                 return None;
             };

@@ -307,7 +307,11 @@ impl CallerRegistry {
 
     /// Whether the feature level has minimums of available instances. Below it, a forced write is an ordinary one.
     pub(super) async fn has_minimums(&self, deadline: &Deadline) -> Result<bool, Error> {
-        match self.check_level(FeatureLevel::GOVERNANCE, deadline).await {
+        self.has_level(FeatureLevel::GOVERNANCE, deadline).await
+    }
+
+    pub(super) async fn has_level(&self, level: FeatureLevel, deadline: &Deadline) -> Result<bool, Error> {
+        match self.check_level(level, deadline).await {
             Err(Error::UpgradePending { .. }) => Ok(false),
             checked => checked.map(|()| true),
         }

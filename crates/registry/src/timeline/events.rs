@@ -56,6 +56,8 @@ pub enum EventKind {
 enum Status {
     /// With the weight of an override.
     Available(Option<Weight>),
+    /// Available with another weight, because it warns.
+    Warning(Weight),
     Suspect,
     Unhealthy(Health),
     Lapsed,
@@ -92,6 +94,10 @@ pub(super) fn of_instance(at: At, change: &InstanceChange, state: &State) -> Opt
         }
         None => (None, "it was removed".into()),
         Some((_, Status::Available(weight))) => became_available(before, weight),
+        Some((_, Status::Warning(weight))) => (
+            Some(ResolveRule::Health),
+            format!("it warns, so its weight is {weight}").into(),
+        ),
         Some((instance, status)) => {
             let (rule, cause) = cause(at.0, (before, status), instance, state);
             let registered = if before.is_none() { "it was registered; " } else { "" };
@@ -114,13 +120,13 @@ pub(super) fn of_instance(at: At, change: &InstanceChange, state: &State) -> Opt
 fn became_available(before: Option<Status>, weight: Option<Weight>) -> Description {
     let (rule, explanation) = match (before, weight) {
         (None, _) => return (None, "it was registered".into()),
-        (Some(Status::Available(_)), Some(weight)) => {
+        (Some(Status::Available(_) | Status::Warning(_)), Some(weight)) => {
             let explanation = format!("an override sets its weight to {weight}");
             return (Some(ResolveRule::Override), explanation.into());
         }
         (Some(Status::Available(_)), None) => (ResolveRule::Override, "no override sets its weight any more"),
         (Some(Status::Suspect | Status::Lapsed), _) => (ResolveRule::Lease, "it has a live lease again"),
-        (Some(Status::Unhealthy(_)), _) => (ResolveRule::Health, "its checks pass"),
+        (Some(Status::Unhealthy(_) | Status::Warning(_)), _) => (ResolveRule::Health, "its checks pass"),
         (Some(Status::Unavailable(_)), _) => (ResolveRule::Availability, "it is enabled"),
         (Some(Status::Idle), _) => (
             ResolveRule::Override,
@@ -163,7 +169,7 @@ fn cause(
         }
         Status::Unhealthy(_) => Mismatch::Health,
         Status::Lapsed => Mismatch::Liveness,
-        Status::Available(_) | Status::Unavailable(_) => Mismatch::Availability,
+        Status::Available(_) | Status::Warning(_) | Status::Unavailable(_) => Mismatch::Availability,
     };
     let cause = excluded(mismatch, &filter, instance);
     (cause.rule, cause.explanation)
@@ -208,11 +214,21 @@ impl Status {
             Some(_) if own == Availability::Enabled => Self::Overridden,
             Some(_) => Self::Unavailable(own),
             None if instance.liveness() == Liveness::Suspect => Self::Suspect,
-            None => Self::Available((instance.overrides().contains(OverrideKind::Weight)).then(|| instance.weight())),
+            None if instance.overrides().contains(OverrideKind::Weight) => Self::Available(Some(instance.weight())),
+            None if instance.weight()
+                != instance
+                    .instance
+                    .traffic()
+                    .scale
+                    .apply(instance.exact_weights().passing) =>
+            {
+                Self::Warning(instance.weight())
+            }
+            None => Self::Available(None),
         }
     }
 
     const fn is_returned(self) -> bool {
-        matches!(self, Self::Available(_) | Self::Suspect)
+        matches!(self, Self::Available(_) | Self::Warning(_) | Self::Suspect)
     }
 }

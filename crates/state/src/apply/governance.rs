@@ -1,8 +1,8 @@
 //! `Governance`: sets a minimum, forces an override, or changes an override of a version.
 
-use quorate_model::{ExpiresAfter, VersionOverride, VersionOverrideSpec};
+use quorate_model::{AnyOverrideTarget, ExpiresAfter, VersionOverride, VersionOverrideSpec};
 
-use super::{Applied, minimum_rules, set_override, set_service_settings};
+use super::{Applied, clear_override, minimum_rules, set_override, set_service_settings};
 use crate::{Effect, GovernanceCommand, Outcome, State};
 
 pub(super) fn apply(state: &mut State, command: &GovernanceCommand) -> Applied {
@@ -30,10 +30,9 @@ pub(super) fn apply(state: &mut State, command: &GovernanceCommand) -> Applied {
             set_version_override(state, spec, *expires_after, *set_at_ms)
         }
         GovernanceCommand::ClearVersionOverride(target) => {
-            let event = state.remove_version_override(target);
-            let existed = event.is_some();
-            Ok((Outcome::OverrideCleared { existed }, event.into_iter().collect()))
+            clear_override::apply(state, &AnyOverrideTarget::Version(target.clone()))
         }
+        GovernanceCommand::ForceClearOverride(target) => Ok(clear_override::force(state, target)),
     }
 }
 

@@ -2,14 +2,14 @@
 //!
 //! Only a change that lowers the number is rejected. An unavailable instance can therefore always be taken out.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::Arc};
 
 use quorate_model::{
-    Availability, Instance, InstanceKey, NamespaceName, OverrideSpec, OverrideTarget, ServiceKey, VersionOverrideSpec,
-    ZoneName, limits,
+    AnyOverrideTarget, Availability, FeatureLevel, Instance, InstanceKey, NamespaceName, Override, OverrideSpec,
+    ServiceKey, VersionOverride, VersionOverrideSpec, limits,
 };
 
-use crate::{Event, Mutation, Rejection, Shortfall, State};
+use crate::{Event, Mutation, Rejection, Shortfall, State, overrides::Overrides};
 
 /// The services that a rejection names. Further ones would not fit into the message of an error.
 const NAMED_MAX: usize = 8;
@@ -82,48 +82,48 @@ impl AvailableCounts {
 
 /// Rejects an override of an instance or a zone that would leave a service fewer instances than its minimum.
 pub(super) fn check_override(state: &State, spec: &OverrideSpec) -> Result<(), Rejection> {
-    match spec.target() {
-        OverrideTarget::Weight { .. } if spec.weight().is_some_and(|weight| weight.get() > 0) => Ok(()),
-        OverrideTarget::Disable { key } | OverrideTarget::Weight { key } => {
-            AvailableCounts::default().check_instance(state, key, &[])
-        }
-        OverrideTarget::ZoneOut {
-            namespace,
-            service: None,
-            zone,
-        } => check_namespace(state, namespace, zone),
-        OverrideTarget::ZoneOut {
-            namespace,
-            service: Some(service),
-            zone,
-        } => {
-            let (namespace, service) = (namespace.clone(), service.clone());
-            let key = ServiceKey { namespace, service };
-            let required = state.min_available(&key).get();
-            reject(find_shortfall(state, &key, required, |instance| is_in(instance, zone)))
-        }
+    let mut after = state.overrides().clone();
+    after.put(&Arc::new(Override {
+        spec: spec.clone(),
+        revision: state.revision(),
+        set_at_ms: 0,
+        expires_at: None,
+    }));
+    let namespace = spec.target().namespace().clone();
+    match spec.target().service().cloned() {
+        Some(service) => check_service(state, &after, &ServiceKey { namespace, service }, 0),
+        None => check_namespace(state, &after, &namespace),
     }
 }
 
 /// Rejects an override of a version that would leave fewer instances than the minimum, or none.
 pub(super) fn check_version(state: &State, spec: &VersionOverrideSpec) -> Result<(), Rejection> {
-    let (target, weight) = (spec.target(), spec.weight());
-    if weight.is_some_and(|weight| weight.get() > 0) {
-        return Ok(());
-    }
-    let has_own_weight = |instance: &Instance| {
-        let key = instance.key().clone();
-        state.override_at(&OverrideTarget::Weight { key }).is_some()
+    let mut after = state.overrides().clone();
+    after.put_version(VersionOverride::new(spec.clone(), state.revision(), 0, None));
+    check_service(state, &after, &spec.target().service, 1)
+}
+
+/// Rejects the removal of an override that would uncover the weight 0, and leave fewer instances than the minimum.
+pub(super) fn check_clearing(state: &State, target: &AnyOverrideTarget) -> Result<(), Rejection> {
+    let mut after = state.overrides().clone();
+    let service = match target {
+        _ if state.feature_level() < FeatureLevel::TRAFFIC => None,
+        AnyOverrideTarget::InstanceOrZone(target) => after
+            .remove(target)
+            .and(target.instance())
+            .map(InstanceKey::service_key),
+        AnyOverrideTarget::Version(target) => after.remove_version(target).map(|_| target.service.clone()),
     };
-    let is_removed = |instance: &Instance| {
-        instance.spec().version() == Some(&target.version) && (weight.is_none() || !has_own_weight(instance))
-    };
-    let required = state.min_available(&target.service).get().max(1);
-    reject(find_shortfall(state, &target.service, required, is_removed))
+    service.map_or(Ok(()), |service| check_service(state, &after, &service, 0))
+}
+
+fn check_service(state: &State, after: &Overrides, key: &ServiceKey, at_least: u16) -> Result<(), Rejection> {
+    let required = state.min_available(key).get().max(at_least);
+    reject(compare(state, after, key, required, &mut 0))
 }
 
 /// The sender may operate the whole namespace, so the rejection may name each service.
-fn check_namespace(state: &State, namespace: &NamespaceName, zone: &ZoneName) -> Result<(), Rejection> {
+fn check_namespace(state: &State, after: &Overrides, namespace: &NamespaceName) -> Result<(), Rejection> {
     let (mut shortfalls, mut examined) = (Vec::new(), 0);
     for (key, minimum) in state.minimums_in(namespace) {
         if examined > EXAMINED_MAX {
@@ -134,39 +134,30 @@ fn check_namespace(state: &State, namespace: &NamespaceName, zone: &ZoneName) ->
                 reason: reason.to_owned(),
             });
         }
-        shortfalls.extend(find_shortfall(state, key, minimum.get(), |instance| {
-            examined += 1;
-            is_in(instance, zone)
-        }));
+        shortfalls.extend(compare(state, after, key, minimum.get(), &mut examined));
     }
     reject(shortfalls)
 }
 
-/// The shortfall of a service without the instances that `is_removed` selects. Stops at the required number, and calls
-/// `is_removed` for each instance that it examines.
-fn find_shortfall(
+/// The shortfall of a service if the overrides `after` replace the current overrides. Stops at the required number.
+fn compare(
     state: &State,
+    after: &Overrides,
     key: &ServiceKey,
     required: u16,
-    mut is_removed: impl FnMut(&Instance) -> bool,
+    examined: &mut usize,
 ) -> Option<Shortfall> {
-    let (overrides, required) = (state.overrides().of_service(key), usize::from(required));
-    let (mut remaining, mut lowers) = (0, false);
+    let (before, after) = (state.overrides().of_service(key), after.of_service(key));
+    let (mut current, mut remaining, required) = (0, 0, usize::from(required));
     for instance in state.catalog().service(key)?.instances() {
         if remaining >= required {
             break;
         }
-        match (is_removed(instance), overrides.counts_as_available(instance)) {
-            (true, true) => lowers = true,
-            (false, true) => remaining += 1,
-            (_, false) => {}
-        }
+        *examined += 1;
+        current += usize::from(before.counts_as_available(instance));
+        remaining += usize::from(after.counts_as_available(instance));
     }
-    (lowers && remaining < required).then(|| shortfall(key, remaining, required))
-}
-
-fn is_in(instance: &Instance, zone: &ZoneName) -> bool {
-    instance.spec().locality().zone.as_ref() == Some(zone)
+    (remaining < current.min(required)).then(|| shortfall(key, remaining, required))
 }
 
 fn shortfall(service: &ServiceKey, remaining: usize, required: usize) -> Shortfall {

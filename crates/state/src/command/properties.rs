@@ -157,6 +157,7 @@ impl<'a> CommandProperties<'a> {
                 properties.growing().affecting_others()
             }
             GovernanceCommand::ClearVersionOverride(_) => properties.affecting_others(),
+            GovernanceCommand::ForceClearOverride(_) => properties.affecting_others().at(FeatureLevel::TRAFFIC),
         }
     }
 

@@ -1,15 +1,15 @@
 //! Stored format of minimums of available instances and of overrides of versions.
 
 use quorate_model::{
-    ExpiresAfter, InvalidValue, LogTime, MinAvailable, Revision, ServiceKey, VersionEffect, VersionOverride,
-    VersionOverrideSpec, VersionTarget, Weight,
+    AnyOverrideTarget, ExpiresAfter, InvalidValue, LogTime, MinAvailable, Revision, ServiceKey, VersionEffect,
+    VersionOverride, VersionOverrideSpec, VersionTarget, Weight,
 };
 use serde::{Deserialize, Serialize};
 
 use super::{
     ObjectV1,
     mirror::mirror,
-    overrides::OverrideSpecV1,
+    overrides::{OverrideSpecV1, OverrideTargetV1},
     settings::SettingsPatchV1,
     value::{ServiceKeyV1, Text, text},
 };
@@ -35,6 +35,8 @@ pub(crate) enum GovernanceCommandV1 {
         force: bool,
     },
     ClearVersionOverride(VersionTargetV1),
+    ForceClearOverride(OverrideTargetV1),
+    ForceClearVersionOverride(VersionTargetV1),
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -128,6 +130,10 @@ impl From<&GovernanceCommand> for GovernanceCommandV1 {
                 force: *force,
             },
             GovernanceCommand::ClearVersionOverride(target) => Self::ClearVersionOverride(target.into()),
+            GovernanceCommand::ForceClearOverride(target) => match target {
+                AnyOverrideTarget::InstanceOrZone(target) => Self::ForceClearOverride(target.into()),
+                AnyOverrideTarget::Version(target) => Self::ForceClearVersionOverride(target.into()),
+            },
         }
     }
 }
@@ -169,6 +175,12 @@ impl TryFrom<GovernanceCommandV1> for GovernanceCommand {
                 force,
             },
             GovernanceCommandV1::ClearVersionOverride(target) => Self::ClearVersionOverride(target.parse()?),
+            GovernanceCommandV1::ForceClearOverride(target) => {
+                Self::ForceClearOverride(AnyOverrideTarget::InstanceOrZone(target.try_into()?))
+            }
+            GovernanceCommandV1::ForceClearVersionOverride(target) => {
+                Self::ForceClearOverride(AnyOverrideTarget::Version(target.parse()?))
+            }
         })
     }
 }

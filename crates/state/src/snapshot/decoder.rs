@@ -109,7 +109,11 @@ impl Decoder {
     /// Returns the state, if the snapshot is complete.
     pub fn finish(self) -> Result<(Header, State), Error> {
         match self.stage {
-            Stage::Done(done) => Ok(*done),
+            Stage::Done(done) => {
+                let (header, mut state) = *done;
+                state.settle_restored_traffic();
+                Ok((header, state))
+            }
             Stage::Start | Stage::Objects(_) | Stage::Failed => Err(Error::Unfinished),
         }
     }

@@ -111,11 +111,17 @@ impl State {
     /// Removes at most `max` overrides of any kind that have expired at `now`, the oldest first.
     pub(crate) fn remove_expired_overrides(&mut self, now: LogTime, max: usize) -> Vec<Event> {
         let targets: Vec<AnyOverrideTarget> = self.overrides.expired(now).take(max).cloned().collect();
-        let events = targets.iter().filter_map(|target| match target {
+        targets
+            .iter()
+            .filter_map(|target| self.remove_any_override(target))
+            .collect()
+    }
+
+    pub(crate) fn remove_any_override(&mut self, target: &AnyOverrideTarget) -> Option<Event> {
+        match target {
             AnyOverrideTarget::InstanceOrZone(target) => self.remove_override(target),
             AnyOverrideTarget::Version(target) => self.remove_version_override(target),
-        });
-        events.collect()
+        }
     }
 
     pub(super) fn governance_objects(&self) -> impl Iterator<Item = ObjectV1> + Send + use<> {

@@ -148,7 +148,8 @@ impl State {
     // --- instances ---
 
     pub(crate) fn put(&mut self, instance: Instance) -> Event {
-        let (instance, previous) = self.catalog.put(instance);
+        let traffic = self.traffic.derive(&instance, self.feature_level);
+        let (instance, previous) = self.catalog.put(instance.with_traffic(traffic));
         self.add_to_hash(&ObjectV1::from(&*instance));
         if let Some(previous) = &previous {
             self.remove_from_hash(&ObjectV1::from(&**previous));
@@ -177,9 +178,10 @@ impl State {
     }
 
     /// Updates everything that is derived from instances: the instances of leases, the tallies of guards, the ends of
-    /// drains, and the copies of origins.
-    fn update_indexes(&mut self, before: Option<&Instance>, after: Option<&Instance>) {
+    /// drains, the copies of origins, and the instances of nodes.
+    pub(super) fn update_indexes(&mut self, before: Option<&Instance>, after: Option<&Instance>) {
         self.origins.update(before, after);
+        self.traffic.update(before, after);
         let cursor = self.aging_cursor();
         if let Some(before) = before {
             if !self.is_unguarded(before) {

@@ -28,4 +28,5 @@ mod properties;
 mod restored;
 mod samples;
 mod snapshots;
+mod traffic;
 mod views;

@@ -28,6 +28,7 @@ pub(super) fn operator_rows() -> Vec<Row> {
             cl::ClearOverrideRequest {
                 target: Some(override_target("one")),
                 propagate: None,
+                force: false,
             },
         ),
         row(

@@ -1,0 +1,294 @@
+//! Whether an instance gets traffic, at which endpoint, and how much. See docs/adr/0047-one-decision-about-traffic.md.
+//!
+//! The state machine derives a [`Traffic`] for each instance. All protocols read the result through the methods in this
+//! file, and through the health and the effective weight, which include it.
+
+use std::{fmt, str::FromStr};
+
+use crate::{
+    EffectiveState, Endpoint, Filter, Health, Instance, InvalidValue, OverrideKind, ResolvedInstance, Version, Weight,
+};
+
+/// The protocol of endpoints that only serve health checks.
+pub const CHECK_PROTOCOL: &str = "health-check";
+
+/// The protocol of an endpoint that has only an address. Its port is a placeholder.
+pub const NO_PORT_PROTOCOL: &str = "no-port";
+
+/// That placeholder, because each endpoint needs a port. Nothing listens on the discard port.
+pub const NO_PORT: u16 = 9;
+
+/// The weight that corresponds to the weight 1 in Consul: both are the default.
+pub const WEIGHT_UNIT: u16 = 100;
+
+/// The metadata key with which an instance states its [`ExactWeights`].
+pub const WEIGHTS_KEY: &str = "quorate.weights";
+
+/// The metadata key with which a copy states that its source has the health `warning`.
+pub const HEALTH_KEY: &str = "quorate.health";
+
+/// The properties that affect the traffic of an instance, beyond the fields of its spec.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
+pub struct Traffic {
+    /// The weights, if they depend on the health or exceed a [`Weight`].
+    pub weights: Option<ExactWeights>,
+    /// How the effective weight follows from these weights.
+    pub scale: Scale,
+    /// Whether the port of the first endpoint is a placeholder.
+    pub has_no_port: bool,
+    /// The version, if the spec has none.
+    pub version: Option<Version>,
+    /// A cause of bad health besides the checks of the instance.
+    pub impairment: Option<Impairment>,
+}
+
+/// Weights in the unit of [`Weight`], without its limit. Written `PASSING/WARNING`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub struct ExactWeights {
+    /// While the instance passes.
+    pub passing: u32,
+    /// While the instance warns.
+    pub warning: u32,
+}
+
+/// How effective weights follow from [`ExactWeights`].
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
+pub enum Scale {
+    /// They are equal.
+    #[default]
+    Fine,
+    /// They are divided by [`WEIGHT_UNIT`], because a weight in the service exceeds a [`Weight`].
+    Coarse,
+    /// Below feature level 4, only the weight of the spec counts.
+    Registered,
+}
+
+/// A cause of bad health besides the checks of an instance.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub enum Impairment {
+    /// A check of its node warns.
+    NodeWarns,
+    /// A check of its node fails, or the node is in maintenance.
+    NodeFails,
+    /// The instance is a copy, and its source warns.
+    SourceWarns,
+    /// All its endpoints only serve health checks.
+    NoEndpoint,
+}
+
+// === impl Traffic ===
+
+impl Traffic {
+    /// The properties of most instances.
+    pub(crate) const PLAIN: &Self = &Self {
+        weights: None,
+        scale: Scale::Fine,
+        has_no_port: false,
+        version: None,
+        impairment: None,
+    };
+}
+
+// === impl ExactWeights ===
+
+impl ExactWeights {
+    /// Weights that do not depend on the health.
+    pub const fn constant(weight: u32) -> Self {
+        Self {
+            passing: weight,
+            warning: weight,
+        }
+    }
+
+    /// Converts the weights of Consul.
+    pub fn of_consul(passing: u16, warning: u16) -> Self {
+        let [passing, warning] = [passing, warning].map(|weight| u32::from(weight) * u32::from(WEIGHT_UNIT));
+        Self { passing, warning }
+    }
+
+    /// The weight of an instance with this health.
+    pub fn at(self, health: Health) -> u32 {
+        if health == Health::Warning {
+            self.warning
+        } else {
+            self.passing
+        }
+    }
+
+    /// The weight in the spec of an instance with these weights. Another weight there replaces these weights.
+    pub fn registered(self) -> Weight {
+        Scale::Fine.apply(self.passing)
+    }
+}
+
+impl FromStr for ExactWeights {
+    type Err = InvalidValue;
+
+    fn from_str(text: &str) -> Result<Self, InvalidValue> {
+        let max = Self::of_consul(u16::MAX, 0).passing;
+        let number = |text: &str| text.parse().ok().filter(|weight| *weight <= max);
+        let weights = text
+            .split_once('/')
+            .and_then(|(passing, warning)| number(passing).zip(number(warning)));
+        let invalid = || InvalidValue::new("weights", format!("write PASSING/WARNING, each of 0–{max}"));
+        weights
+            .map(|(passing, warning)| Self { passing, warning })
+            .ok_or_else(invalid)
+    }
+}
+
+impl fmt::Display for ExactWeights {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}/{}", self.passing, self.warning)
+    }
+}
+
+// === impl Scale ===
+
+impl Scale {
+    /// The exact weight that the effective weight 1 stands for.
+    pub fn unit(self) -> u32 {
+        if self == Self::Coarse { WEIGHT_UNIT.into() } else { 1 }
+    }
+
+    /// The effective weight for an exact weight. Only 0 becomes 0.
+    pub fn apply(self, exact: u32) -> Weight {
+        Weight::new(u16::try_from(exact.div_ceil(self.unit())).unwrap_or(u16::MAX))
+    }
+}
+
+// === impl Impairment ===
+
+impl Impairment {
+    /// The effect of the record of a node on the instances on that node.
+    pub fn of_node(record: &Instance, state: &EffectiveState) -> Option<Self> {
+        if state.is_available(record) {
+            (record.health() == Health::Warning).then_some(Self::NodeWarns)
+        } else {
+            Some(Self::NodeFails)
+        }
+    }
+
+    /// The best health that the instance can have.
+    pub const fn health(self) -> Health {
+        match self {
+            Self::NodeWarns | Self::SourceWarns => Health::Warning,
+            Self::NodeFails | Self::NoEndpoint => Health::Critical,
+        }
+    }
+
+    /// The name of the check as which clients see it.
+    pub const fn check_name(self) -> &'static str {
+        match self {
+            Self::NodeWarns | Self::NodeFails => "node",
+            Self::SourceWarns => "source",
+            Self::NoEndpoint => "endpoints",
+        }
+    }
+
+    /// The output of that check. The readers of a service may lack the permission for the outputs of its nodes.
+    pub const fn description(self) -> &'static str {
+        match self {
+            Self::NodeWarns => "a check of its node in the Consul API warns",
+            Self::NodeFails => "its node in the Consul API fails a check, or is in maintenance",
+            Self::SourceWarns => "the instance warns at its origin",
+            Self::NoEndpoint => "all its endpoints have the protocol health-check",
+        }
+    }
+}
+
+// === impl Endpoint ===
+
+impl Endpoint {
+    /// Whether the endpoint only serves health checks.
+    pub fn is_for_checks(&self) -> bool {
+        self.has_protocol(CHECK_PROTOCOL)
+    }
+
+    /// Whether clients may connect to the port: it is no placeholder, and not only for health checks.
+    pub fn takes_traffic(&self) -> bool {
+        !self.is_for_checks() && !self.has_protocol(NO_PORT_PROTOCOL)
+    }
+
+    fn has_protocol(&self, name: &str) -> bool {
+        (self.protocol.as_ref()).is_some_and(|protocol| protocol.as_str().eq_ignore_ascii_case(name))
+    }
+}
+
+// === impl Instance ===
+
+impl Instance {
+    /// The version: that of the spec, or else `Meta.version` of a service of the Consul API.
+    pub fn version(&self) -> Option<&Version> {
+        self.spec().version().or(self.traffic().version.as_ref())
+    }
+
+    /// The endpoints to which clients may connect, the main endpoint first.
+    pub fn traffic_endpoints(&self) -> impl Iterator<Item = &Endpoint> + Clone {
+        let endpoints = self.spec().endpoints().iter().skip(self.traffic().has_no_port.into());
+        endpoints.filter(|endpoint| endpoint.takes_traffic())
+    }
+
+    /// The endpoint for clients that request no protocol. Absent if the instance has no port for traffic.
+    pub fn main_endpoint(&self) -> Option<&Endpoint> {
+        self.traffic_endpoints().next()
+    }
+
+    /// The weights without overrides.
+    #[doc(hidden)]
+    pub fn exact_weights(&self) -> ExactWeights {
+        let registered = ExactWeights::constant(self.spec().weight().get().into());
+        self.traffic().weights.unwrap_or(registered)
+    }
+
+    /// The effective weight without overrides.
+    pub(crate) fn own_weight(&self) -> Weight {
+        match (self.traffic().scale, self.traffic().weights) {
+            (Scale::Registered, _) | (Scale::Fine, None) => self.spec().weight(),
+            (scale, _) => scale.apply(self.exact_weights().at(self.health())),
+        }
+    }
+}
+
+// === impl EffectiveState ===
+
+impl EffectiveState {
+    /// Whether a query without a filter returns `instance` in this state. [`Filter::mismatch`] has the reason if not.
+    pub fn is_available(&self, instance: &Instance) -> bool {
+        Filter::default().matches(instance, self)
+    }
+
+    /// Whether `instance` is available in this state, and has a weight.
+    pub fn gets_traffic(&self, instance: &Instance) -> bool {
+        self.weight.get() > 0 && self.is_available(instance)
+    }
+}
+
+// === impl ResolvedInstance ===
+
+impl ResolvedInstance {
+    /// See [`EffectiveState::is_available`].
+    pub fn is_available(&self) -> bool {
+        self.standing.is_available(&self.instance)
+    }
+
+    /// See [`EffectiveState::gets_traffic`].
+    pub fn gets_traffic(&self) -> bool {
+        self.standing.gets_traffic(&self.instance)
+    }
+
+    /// See [`Instance::main_endpoint`].
+    pub fn main_endpoint(&self) -> Option<&Endpoint> {
+        self.instance.main_endpoint()
+    }
+
+    /// The weights, which are comparable between services and clusters. An override replaces both.
+    #[doc(hidden)]
+    pub fn exact_weights(&self) -> ExactWeights {
+        if self.overrides().contains(OverrideKind::Weight) {
+            ExactWeights::constant(u32::from(self.weight().get()) * self.instance.traffic().scale.unit())
+        } else {
+            self.instance.exact_weights()
+        }
+    }
+}

@@ -1,0 +1,106 @@
+//! Shows the derived properties of an instance in fields that released clients know.
+//!
+//! These clients connect to the first endpoint, derive the health from the checks, and reject an instance that exceeds
+//! a limit of registrations.
+
+use std::iter;
+
+use quorate_model::{
+    Check, CheckName, Instance, Probe, limits,
+    traffic::{ExactWeights, Impairment, NO_PORT_PROTOCOL, Scale, Traffic},
+    worst_of,
+};
+
+use crate::{convert, registry as pb};
+
+/// The bytes that a text adds to a spec besides its characters.
+const TEXT_OVERHEAD: usize = 4;
+
+/// Completes the message of an instance.
+pub(super) fn show(instance: &Instance, message: &mut pb::Instance) {
+    let traffic = instance.traffic();
+    if *traffic == Traffic::default() {
+        return put_main_endpoint_first(instance, message);
+    }
+    let mut room = limits::INSTANCE_LEN_MAX.saturating_sub(instance.spec().encoded_len());
+    if traffic.has_no_port && reserve(&mut room, TEXT_OVERHEAD + NO_PORT_PROTOCOL.len()) {
+        NO_PORT_PROTOCOL.clone_into(&mut message.endpoints[0].protocol);
+    }
+    if let Some(version) = &traffic.version
+        && reserve(&mut room, TEXT_OVERHEAD + version.as_str().len())
+    {
+        message.version = version.to_string();
+    }
+    put_main_endpoint_first(instance, message);
+    if let Some(impairment) = traffic.impairment {
+        show_as_check(impairment, instance, message, room);
+    }
+    if traffic.scale == Scale::Coarse {
+        message.traffic.get_or_insert_default().has_coarse_weight = true;
+    }
+}
+
+/// The properties that a client needs beyond the fields of the message.
+pub(super) fn parse(message: &pb::Instance) -> Traffic {
+    if !message.traffic.as_ref().is_some_and(|it| it.has_coarse_weight) {
+        return Traffic::default();
+    }
+    Traffic {
+        weights: Some(ExactWeights::constant(
+            message.weight.saturating_mul(Scale::Coarse.unit()),
+        )),
+        scale: Scale::Coarse,
+        ..Traffic::default()
+    }
+}
+
+fn reserve(room: &mut usize, len: usize) -> bool {
+    room.checked_sub(len).inspect(|rest| *room = *rest).is_some()
+}
+
+fn put_main_endpoint_first(instance: &Instance, message: &mut pb::Instance) {
+    let main = instance.main_endpoint();
+    let mut indexed = (0_u32..).zip(instance.spec().endpoints());
+    let Some((index @ 1.., _)) = indexed.find(|(_, endpoint)| main.is_some_and(|main| std::ptr::eq(*endpoint, main)))
+    else {
+        return;
+    };
+    message.endpoints[..=index as usize].rotate_right(1);
+    let checks = message.checks.iter_mut().filter_map(|state| state.check.as_mut());
+    for check in checks.filter(|check| check.endpoint <= index) {
+        check.endpoint = (check.endpoint + 1) % (index + 1);
+    }
+}
+
+fn show_as_check(impairment: Impairment, instance: &Instance, message: &mut pb::Instance, mut room: usize) {
+    let check = Check::new(unused_name(impairment.check_name(), instance), Probe::Reported);
+    let added = pb::CheckState {
+        check: Some((&check).into()),
+        health: convert::health_to_wire(impairment.health()).into(),
+        output: impairment.description().to_owned(),
+    };
+    // Without checks, only tags can make an instance so large.
+    while message.checks.is_empty()
+        && room < check.encoded_len()
+        && let Some(tag) = message.tags.pop()
+    {
+        room += TEXT_OVERHEAD + tag.len();
+    }
+    if message.checks.len() < limits::CHECKS_MAX && room >= check.encoded_len() {
+        return message.checks.push(added);
+    }
+    message.traffic.get_or_insert_default().checks = message.checks.iter().chain([&added]).cloned().collect();
+    let own_health = worst_of(instance.check_states().iter().map(|state| state.health));
+    if let Some(last) = message.checks.last_mut().filter(|_| own_health != instance.health()) {
+        (last.health, last.output) = (added.health, added.output);
+    }
+}
+
+fn unused_name(wanted: &str, instance: &Instance) -> CheckName {
+    let numbered = (2..=limits::CHECKS_MAX + 1).map(|number| format!("{wanted}-{number}"));
+    let mut names = iter::once(wanted.to_owned())
+        .chain(numbered)
+        .filter_map(|name| name.parse().ok());
+    let unused = names.find(|name| instance.spec().checks().get(name).is_none());
+    unused.expect("there are more names than checks")
+}

@@ -1,0 +1,202 @@
+//! The decision about traffic: nodes, weights, and the feature level that enables both.
+
+#![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+use proptest::prelude::*;
+use quorate_model::{
+    AnyOverrideTarget, Check, CheckOptions, Checks, FeatureLevel, GuardScope, Health, InstanceKey, Lifetime, LogTime,
+    Metadata, OverrideTarget, Probe, SpecParts, Takeover, Verdict, VersionEffect, Weight,
+};
+use quorate_state::{Command, EntryPosition, GovernanceCommand, Mutation, Outcome, Rejection, State};
+
+use crate::{
+    changes::{all_instances, apply_changes},
+    governance::{set_minimum, set_version},
+    samples::{
+        LEADERSHIP, Node, clear_override, deregister, drain, drop_guard, lapse, parts, position, raise_guard, register,
+        revive, set_override, snapshot_round_trip, spec, ttl, weight_target,
+    },
+};
+
+const RAISE: Command = Command::RaiseFeatureLevel {
+    by: LEADERSHIP,
+    level: FeatureLevel::TRAFFIC,
+};
+
+fn node_key(name: &str) -> InstanceKey {
+    InstanceKey {
+        namespace: "consul".parse().unwrap(),
+        service: "nodes".parse().unwrap(),
+        id: name.parse().unwrap(),
+    }
+}
+
+/// Registers the record of a node, with one check.
+fn set_node(name: &str, verdict: Verdict) -> Command {
+    let (mut parts, mut options) = (parts(9), CheckOptions::default());
+    options.initial = Some(verdict);
+    let check = Check::new(Health::from(verdict).as_str().parse().unwrap(), Probe::Reported);
+    parts.checks = Checks::with_options(vec![(check, options)]).unwrap();
+    Command::Mutate(Mutation::Register {
+        key: node_key(name),
+        spec: spec(parts),
+        takeover: Takeover::Forbidden,
+        lifetime: Lifetime::Ttl(ttl(2_000)),
+        registered_at_ms: 1_000,
+    })
+}
+
+/// Registers a service of the version 2 as the Consul API does.
+fn register_in_consul(id: &str, passing: u16) -> Command {
+    let attributes = format!(r#"{{"weights": {{"Passing": {passing}, "Warning": 1}}}}"#);
+    let metadata = Metadata::parse([("consul.attributes", attributes.as_str()), ("version", "2")]).unwrap();
+    let weight = Weight::new(passing.saturating_mul(100));
+    register(
+        id,
+        spec(SpecParts {
+            weight,
+            metadata,
+            ..parts(80)
+        }),
+    )
+}
+
+fn weights(node: &Node) -> Vec<u16> {
+    let instances = all_instances(&node.state)
+        .into_values()
+        .filter(|it| it.key().service.as_str() == "web");
+    instances
+        .map(|it| if it.gets_traffic() { it.weight().get() } else { 0 })
+        .collect()
+}
+
+fn is_below_minimum(outcome: &Outcome) -> bool {
+    matches!(outcome, Outcome::Rejected(Rejection::BelowMinimum { .. }))
+}
+
+fn force_clearing() -> Command {
+    let target = AnyOverrideTarget::InstanceOrZone(weight_target("a"));
+    Command::Governance(Box::new(GovernanceCommand::ForceClearOverride(target)))
+}
+
+#[test]
+fn node_changes_its_500_services_in_one_entry() {
+    let mut node = Node::at_level(FeatureLevel::TRAFFIC);
+    for number in 0..500 {
+        node.apply(&register_in_consul(&format!("a:{number}"), 3));
+    }
+    node.apply(&register_in_consul("ab:0", 3));
+    for (verdict, weight) in [(Verdict::Warning, 100), (Verdict::Critical, 0), (Verdict::Passing, 300)] {
+        assert_eq!(node.apply(&set_node("a", verdict)).1.len(), 501);
+        assert_eq!(weights(&node), [vec![weight; 500], vec![300]].concat());
+    }
+}
+
+#[test]
+fn instance_of_another_api_is_on_the_node_with_its_address() {
+    for (address, name) in [
+        ("10.0.0.7", "10.0.0.7"),
+        ("fd00::7", "x--fd00_3A_3A7"),
+        ("db.test", "db.test"),
+    ] {
+        let (mut node, mut endpoint) = (
+            Node::at_level(FeatureLevel::TRAFFIC),
+            parts(80).endpoints.as_slice()[0].clone(),
+        );
+        endpoint.address = address.parse().unwrap();
+        node.apply(&register("a", spec(SpecParts::new(endpoint.into()))));
+        node.apply(&set_node(name, Verdict::Critical));
+        assert_eq!(weights(&node), [0], "{address}");
+    }
+}
+
+#[test]
+fn stored_instances_get_their_properties_when_the_level_is_raised() {
+    let mut node = Node::at_level(FeatureLevel::MIRRORS);
+    for (id, passing) in [("a:1", 3), ("b:1", 3), ("c:1", 1_000), ("c:2", 10_000)] {
+        node.apply(&register_in_consul(id, passing));
+    }
+    node.apply(&set_node("a", Verdict::Critical));
+    node.apply(&set_node("b", Verdict::Warning));
+    node.apply(&set_minimum("web", 3));
+    let mut unraised = Node {
+        state: node.state.clone(),
+    };
+    unraised.apply(&set_version("2", VersionEffect::Weight, 0, false));
+    assert_eq!(weights(&unraised), [300, 300, 65_535, 65_535]);
+    assert!(!is_below_minimum(&unraised.apply(&drain("c:1", 100)).0));
+
+    node.apply(&RAISE);
+    assert_eq!(weights(&node), [0, 1, 1_000, 10_000]);
+    assert!(is_below_minimum(&node.apply_unchanged(&drain("c:1", 100))));
+    node.apply(&set_version("2", VersionEffect::Weight, 0, false));
+    assert_eq!(weights(&node), [0, 5, 5, 5]);
+}
+
+#[test]
+fn minimum_judges_the_removal_of_an_override_from_level_4_on() {
+    let mut node = Node::at_level(FeatureLevel::MIRRORS);
+    let (set, clear) = (set_override(weight_target("a"), 0), clear_override(weight_target("a")));
+    node.apply(&register(
+        "a",
+        spec(SpecParts {
+            weight: Weight::new(0),
+            ..parts(80)
+        }),
+    ));
+    node.apply(&set_minimum("web", 1));
+    node.apply(&set);
+    node.apply_unchanged(&force_clearing());
+    assert_eq!(node.apply(&clear).0, Outcome::OverrideCleared { existed: true });
+    node.apply(&set);
+    node.apply(&RAISE);
+    assert!(is_below_minimum(&node.apply_unchanged(&clear)));
+    let forced = node
+        .state
+        .apply_encoded(position(99), &force_clearing().encode().unwrap());
+    assert_eq!(forced.unwrap().0, Outcome::OverrideCleared { existed: true });
+}
+
+fn step(state: &State, (kind, node, choice): (u8, usize, usize)) -> Command {
+    let node = ["a", "b", "10.0.0.1"][node];
+    let (id, key) = (&format!("{node}:{}", choice % 2), node_key(node));
+    let lease = state.instance(&key).and_then(|record| state.lease(record.lease()?));
+    let lease = Vec::from_iter(lease.map(|record| (record.lease().id.get(), record.changed_at().get())));
+    match kind {
+        0..=2 => set_node(node, [Verdict::Passing, Verdict::Warning, Verdict::Critical][choice]),
+        3..=5 => register_in_consul(id, [1, 7, 1_000][choice]),
+        6 => register(id, spec(parts(80))),
+        7 => deregister(id, None),
+        8 => Command::Mutate(Mutation::Deregister { key, generation: None }),
+        9 | 10 => lapse(&lease),
+        11 => revive(&lease),
+        12 => raise_guard(
+            [GuardScope::Cluster, GuardScope::Service(key.service_key())][choice % 2].clone(),
+            20_000,
+        ),
+        13 => drop_guard(GuardScope::Cluster),
+        14 => set_override(OverrideTarget::Disable { key }, 5_000),
+        15 => set_override(weight_target(id), 5_000),
+        16 => RAISE,
+        _ => Command::PassTime,
+    }
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(24))]
+
+    #[test]
+    fn watchers_and_restored_members_have_the_same_traffic(
+        steps in prop::collection::vec((0..19_u8, 0..3_usize, 0..3_usize), 120),
+    ) {
+        let mut state = Node::at_level(FeatureLevel::MIRRORS).state;
+        let mut watched = all_instances(&state);
+        for (index, kind) in (2..).zip(steps) {
+            let at = EntryPosition { time: LogTime::from_ms(index * 1_500), ..position(index) };
+            let bytes = step(&state, kind).encode().unwrap();
+            apply_changes(&mut watched, &state.apply_with_changes(at, &bytes).unwrap().1);
+            prop_assert_eq!(&watched, &all_instances(&state));
+            prop_assert_eq!(&snapshot_round_trip(&state), &state);
+        }
+    }
+}
