@@ -25,8 +25,8 @@ pub(crate) struct Attributes {
     pub(crate) host_name: String,
     /// The status in the registration.
     pub(crate) status: Status,
-    /// Whether the instance drains because of that status, and not because of an operator. Only members of 0.3.0 begin
-    /// such a drain.
+    /// Whether the instance drains because of that status, and not because of an operator. The state machine removes
+    /// this field when a command changes or repeats the drain.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) drains_itself: bool,
     /// Whether `PUT status?value=UP` overrides a registered `OUT_OF_SERVICE`.

@@ -29,8 +29,7 @@ impl Status {
             Health::Passing | Health::Warning => Self::Up,
             Health::Unknown => Self::Starting,
             Health::Critical => {
-                let attributes = Attributes::of(&instance.instance);
-                let registered = attributes.map(|it| it.status.overridden(it.has_up_override));
+                let registered = Attributes::of(&instance.instance).map(|attributes| attributes.status);
                 registered.filter(|status| status.is_critical()).unwrap_or(Self::Down)
             }
         }
@@ -44,10 +43,9 @@ impl Status {
         }
     }
 
-    /// Whether a registration with this status fails its check. `OUT_OF_SERVICE` does, because the availability belongs
-    /// to operators: their drain would leave no trace on an instance that drains already.
+    /// Whether a registration with this status fails its check.
     pub(crate) const fn is_critical(self) -> bool {
-        !matches!(self, Self::Up)
+        matches!(self, Self::Down | Self::Starting | Self::Unknown)
     }
 
     pub(crate) const fn as_str(self) -> &'static str {

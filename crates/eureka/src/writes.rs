@@ -58,7 +58,7 @@ pub(crate) fn plan_registration(
     let availability = before.map_or(Availability::Enabled, Instance::availability);
     let was_own_drain = stored.drains_itself && availability == Availability::Draining;
     let status = status.overridden(stored.has_up_override);
-    stored.drains_itself = was_own_drain && status == Status::OutOfService;
+    stored.drains_itself = status == Status::OutOfService && (was_own_drain || availability == Availability::Enabled);
     let register = Mutation::Register {
         key: key.clone(),
         spec: registration.spec(&stored)?,
@@ -67,8 +67,10 @@ pub(crate) fn plan_registration(
         registered_at_ms: now_ms,
     };
     let mut mutations = vec![register, report(key, status)];
-    if was_own_drain && !stored.drains_itself {
-        mutations.push(set_availability(key, Availability::Enabled));
+    match (was_own_drain, stored.drains_itself) {
+        (false, true) => mutations.push(set_availability(key, Availability::Draining)),
+        (true, false) => mutations.push(set_availability(key, Availability::Enabled)),
+        _ => {}
     }
     Ok(mutations)
 }
@@ -163,7 +165,7 @@ pub(crate) async fn clear_status(request: &Request<'_>) -> Result<Response, Refu
     Ok(StatusCode::OK.into_response())
 }
 
-/// The mutations that enable an instance, report a status, and store or remove the override `UP`.
+/// The mutations that give an instance a status, and store or remove the override `UP`.
 fn plan_enabling(
     before: &Instance,
     catalog: &ReadableCatalog,
@@ -176,16 +178,20 @@ fn plan_enabling(
         return Ok(mutations);
     };
     let changes_check = passes_own_check(before) == status.is_critical();
-    // An operator may enable an instance, but does not report on its health. If the request is about an override of the
-    // registered status, the registry refuses it instead: success would be a false response.
-    let needs_report = changes_check && (status.is_critical() || stored.status == Status::OutOfService);
-    if !needs_report && !catalog.may_register(key.service_key()) {
+    // An operator may enable an instance, but does not report on its health. The registry refuses the removal of an
+    // override that is in effect, because success would be a false response.
+    let removes_override = stored.has_up_override && status != Status::Up;
+    if !removes_override && !catalog.may_register(key.service_key()) {
         return Ok(mutations);
     }
-    if stored.has_up_override != has_up_override || stored.drains_itself {
+    let drains_itself = status == Status::OutOfService;
+    if drains_itself {
+        mutations = vec![set_availability(key, Availability::Draining)];
+    }
+    if stored.has_up_override != has_up_override || stored.drains_itself || drains_itself {
         let attributes = Attributes {
             has_up_override,
-            drains_itself: false,
+            drains_itself,
             ..stored
         };
         let mut parts = before.spec().clone().into_parts();
@@ -308,7 +314,7 @@ fn report(key: &InstanceKey, status: Status) -> Mutation {
         // The output changes only together with the health, so it cannot name the status.
         (
             Verdict::Critical,
-            "the client has registered as STARTING, DOWN, OUT_OF_SERVICE or UNKNOWN",
+            "the client has registered as STARTING, DOWN or UNKNOWN",
         )
     } else {
         (Verdict::Passing, "")

@@ -157,13 +157,13 @@ async fn missing_token_gets_advice_for_the_clients_of_each_api() {
 }
 
 #[tokio::test]
-async fn override_of_a_registered_out_of_service_needs_the_right_to_register() {
+async fn removal_of_the_override_up_needs_the_right_to_register() {
     let fixture = Fixture::with_default_token("eureka_token_file").await;
     let token = fixture.token("operator", &["operate default/shop"]).await;
     let [admin, operator] = [ADMIN_TOKEN, &token].map(|token| fixture.eureka().with_password(token));
     admin.register("a", json!({"status": "OUT_OF_SERVICE"})).await;
-    for (method, path) in [("PUT", "apps/SHOP/a/status?value=UP"), ("DELETE", "apps/SHOP/a/status")] {
-        assert_eq!(operator.status(method, path).await, 403, "{method}");
-        assert_eq!(admin.status(method, path).await, 200, "{method}");
-    }
+    assert_eq!(admin.status("PUT", "apps/SHOP/a/status?value=UP").await, 200);
+    assert_eq!(operator.status("DELETE", "apps/SHOP/a/status").await, 403);
+    assert_eq!(admin.status("DELETE", "apps/SHOP/a/status").await, 200);
+    assert_eq!(operator.status("PUT", "apps/SHOP/a/status?value=UP").await, 200);
 }

@@ -194,28 +194,15 @@ fn register(before: &Instance, status: &str) -> Instance {
 }
 
 #[test]
-fn registration_keeps_the_availability_that_an_operator_has_set() {
+fn registration_ends_only_the_drain_that_its_own_status_has_begun() {
     let up = registered(&json!({})).unwrap();
-    for before in [register(&up, "OUT_OF_SERVICE"), up] {
-        for operator in [Availability::Draining, Availability::Disabled] {
-            let repeated = register(&with_availability(before.clone(), operator), "OUT_OF_SERVICE");
-            assert_eq!(register(&repeated, "UP").availability(), operator);
-        }
-    }
-}
-
-#[test]
-fn registration_ends_the_drain_that_an_earlier_version_has_begun_for_its_status() {
-    let mut parts = registered(&json!({})).unwrap().into_parts();
-    let kept = serde_json::from_value(json!({"drains_itself": true})).unwrap();
-    parts.spec = parse(&json!({"status": "OUT_OF_SERVICE"}))
-        .unwrap()
-        .spec(&kept)
-        .unwrap();
-    parts.availability = Availability::Draining;
-    let out = register(&Instance::new(parts), "OUT_OF_SERVICE");
+    let out = register(&register(&up, "OUT_OF_SERVICE"), "OUT_OF_SERVICE");
     assert_eq!(out.availability(), Availability::Draining);
     assert_eq!(register(&out, "UP").availability(), Availability::Enabled);
+    for (before, operator) in [(up, Availability::Draining), (out, Availability::Disabled)] {
+        let repeated = register(&with_availability(before, operator), "OUT_OF_SERVICE");
+        assert_eq!(register(&repeated, "UP").availability(), operator);
+    }
 }
 
 #[test]
