@@ -4,7 +4,7 @@
 {{- $read := dict "verbs" (list "list" "watch") }}
 {{- $patch := dict "verbs" (list "list" "watch" "create" "patch" "delete") }}
 {{- $update := dict "verbs" (list "list" "watch" "create" "update" "delete") }}
-{{- $import := list (merge (dict) $slices $read) (merge (dict "apiGroups" (list "") "resources" (list "pods")) $read) }}
+{{- $import := list (merge (dict) $slices $read) (merge (dict "apiGroups" (list "") "resources" (list "pods" "services")) $read) }}
 {{- $export := list (merge (dict) $slices $update) (merge (dict "apiGroups" (list "") "resources" (list "services")) $patch) }}
 {{- if eq $sync.exportAs "service-entry" }}
 {{- $export = list (merge (dict "apiGroups" (list "networking.istio.io") "resources" (list "serviceentries")) $patch) }}
