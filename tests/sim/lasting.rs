@@ -23,7 +23,7 @@ pub(crate) enum LastingKind {
     HangingDisk,
     /// One member loses a fifth of its packets.
     PacketLoss,
-    /// All links between members lose a fifth of their packets.
+    /// All links between members lose a third of their packets.
     SharedLoss,
     /// The probes of one member reach no instance.
     LostProbes,

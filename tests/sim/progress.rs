@@ -23,7 +23,7 @@ use tokio::time::sleep;
 /// Interval between two writes, and between two steps of the other clients.
 const INTERVAL: Duration = Duration::from_millis(250);
 
-/// One write in this many has 2 KB, beginning with the first. A prime, so that each member receives some.
+/// One write in this many is large, beginning with the first. A prime, so that each member receives some.
 const LARGE_ONE_IN: usize = 11;
 
 /// Time after which an isolated member is too stale for clients: 5 s, and a margin for its clock.
@@ -229,8 +229,9 @@ impl Progress {
     }
 }
 
+/// HTTP/2 writes the first KiB of a frame separately, so the rest alone has to exceed a packet.
 fn large_metadata() -> Metadata {
-    Metadata::parse([("padding", "x".repeat(2_000).as_str())]).expect("within the limits")
+    Metadata::parse([("padding", "x".repeat(3_000).as_str())]).expect("within the limits")
 }
 
 async fn register_probed(client: &Client, port: u16) -> Result<(), Error> {

@@ -24,9 +24,6 @@ use turmoil::net::TcpStream;
 /// Largest write that passes [`Rule::LargePackets`].
 const PACKET_LEN_MAX: usize = 1_400;
 
-/// Share of the packets that [`Rule::Loss`] drops.
-const LOSS: f64 = 0.2;
-
 /// First retransmission timeouts of Linux, for data and for the handshake. They double with each loss.
 const DATA_TIMEOUT: Duration = Duration::from_millis(200);
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -51,8 +48,8 @@ pub(crate) enum Rule {
     /// Packets of connections to the host. Those that it opens itself work.
     Inbound,
     LargePackets,
-    /// Random packets.
-    Loss(SmallRng),
+    /// This share of the packets, at random.
+    Loss(f64, SmallRng),
 }
 
 /// The ends of a connection.
@@ -97,7 +94,7 @@ impl Route {
                     Rule::All => true,
                     Rule::Inbound => is_inbound,
                     Rule::LargePackets => len > PACKET_LEN_MAX,
-                    Rule::Loss(rng) => rng.random_bool(LOSS),
+                    Rule::Loss(share, rng) => rng.random_bool(*share),
                 }
         })
     }

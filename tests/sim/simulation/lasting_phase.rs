@@ -182,11 +182,11 @@ impl Simulation<'_> {
             LastingKind::LargePackets => self.filter(&[sick], others, &["holders"], Rule::LargePackets),
             LastingKind::PacketLoss => {
                 let rng = SmallRng::seed_from_u64(self.rng.random());
-                self.filter(&[sick], others, &clients, Rule::Loss(rng));
+                self.filter(&[sick], others, &clients, Rule::Loss(0.2, rng));
             }
             LastingKind::SharedLoss => {
                 let rng = SmallRng::seed_from_u64(self.rng.random());
-                self.filter(&phase.hosts, &phase.hosts, &[], Rule::Loss(rng));
+                self.filter(&phase.hosts, &phase.hosts, &[], Rule::Loss(0.33, rng));
             }
             LastingKind::CutLink => self.filter(&[sick], &others[..1], &[], Rule::All),
             LastingKind::Isolation => self.filter(&[sick], others, &[], Rule::All),
