@@ -3,10 +3,11 @@
 //! The state machine derives a [`Traffic`] for each instance. All protocols read the result through the methods in this
 //! file, and through the health and the effective weight, which include it.
 
-use std::{fmt, str::FromStr};
+use std::{fmt, num::NonZeroU8, str::FromStr};
 
 use crate::{
-    EffectiveState, Endpoint, Filter, Health, Instance, InvalidValue, OverrideKind, ResolvedInstance, Version, Weight,
+    Availability, CheckState, EffectiveState, Endpoint, Filter, Health, Instance, InvalidValue, OverrideKind,
+    ResolvedInstance, Version, Weight,
 };
 
 /// The protocol of endpoints that only serve health checks.
@@ -36,6 +37,8 @@ pub struct Traffic {
     pub scale: Scale,
     /// Whether the port of the first endpoint is a placeholder.
     pub has_no_port: bool,
+    /// Whether the Consul API has begun a maintenance, which lasts while the instance is not enabled.
+    pub has_maintenance: bool,
     /// The version, if the spec has none.
     pub version: Option<Version>,
     /// A cause of bad health besides the checks of the instance.
@@ -52,13 +55,13 @@ pub struct ExactWeights {
 }
 
 /// How effective weights follow from [`ExactWeights`].
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Scale {
     /// They are equal.
     #[default]
     Fine,
-    /// They are divided by [`WEIGHT_UNIT`], because a weight in the service exceeds a [`Weight`].
-    Coarse,
+    /// They are divided by this number, because a weight in the service exceeds a [`Weight`].
+    Coarse(NonZeroU8),
     /// Below feature level 4, only the weight of the spec counts.
     Registered,
 }
@@ -84,6 +87,7 @@ impl Traffic {
         weights: None,
         scale: Scale::Fine,
         has_no_port: false,
+        has_maintenance: false,
         version: None,
         impairment: None,
     };
@@ -146,9 +150,25 @@ impl fmt::Display for ExactWeights {
 // === impl Scale ===
 
 impl Scale {
+    /// The finest scale in which an exact weight fits, and in which all weights of Consul are whole numbers.
+    pub fn fitting(exact: u32) -> Self {
+        let divisors = [1_u8, 2, 4, 5, 10, 20, 25, 50, 100];
+        let divisor = divisors
+            .into_iter()
+            .find(|divisor| exact <= u32::from(*divisor) * u32::from(u16::MAX));
+        divisor
+            .filter(|divisor| *divisor > 1)
+            .and_then(NonZeroU8::new)
+            .map_or(Self::Fine, Self::Coarse)
+    }
+
     /// The exact weight that the effective weight 1 stands for.
     pub fn unit(self) -> u32 {
-        if self == Self::Coarse { WEIGHT_UNIT.into() } else { 1 }
+        if let Self::Coarse(divisor) = self {
+            divisor.get().into()
+        } else {
+            1
+        }
     }
 
     /// The effective weight for an exact weight. Only 0 becomes 0.
@@ -161,12 +181,24 @@ impl Scale {
 
 impl Impairment {
     /// The effect of the record of a node on the instances on that node.
+    ///
+    /// A drain or an override of the record has none, because it would bypass the minimums of the services.
     pub fn of_node(record: &Instance, state: &EffectiveState) -> Option<Self> {
-        if state.is_available(record) {
+        let if_enabled = EffectiveState {
+            availability: Availability::Enabled,
+            ..*state
+        };
+        if if_enabled.is_available(record) && !record.is_in_maintenance() {
             (record.health() == Health::Warning).then_some(Self::NodeWarns)
         } else {
             Some(Self::NodeFails)
         }
+    }
+
+    /// The impairment that a check in a response stands for, if the cluster has added the check.
+    pub fn shown_by(check: &CheckState) -> Option<Self> {
+        let all = [Self::NodeWarns, Self::NodeFails, Self::SourceWarns, Self::NoEndpoint];
+        all.into_iter().find(|it| it.description() == check.output.as_str())
     }
 
     /// The best health that the instance can have.
@@ -232,6 +264,12 @@ impl Instance {
     /// The endpoint for clients that request no protocol. Absent if the instance has no port for traffic.
     pub fn main_endpoint(&self) -> Option<&Endpoint> {
         self.traffic_endpoints().next()
+    }
+
+    /// Whether a maintenance of the Consul API has disabled the instance.
+    #[doc(hidden)]
+    pub fn is_in_maintenance(&self) -> bool {
+        self.traffic().has_maintenance && self.availability() != Availability::Enabled
     }
 
     /// The weights without overrides.

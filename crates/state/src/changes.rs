@@ -24,6 +24,9 @@ const INSTANCE_CHANGES_MAX: usize = 16_384;
 /// after it together. That takes some ten milliseconds, in which the member applies nothing else.
 const SCANNED_MAX: usize = 8 * INSTANCE_CHANGES_MAX;
 
+/// Maximum number of services whose watchers resync one by one: the hub compares each service with each topic.
+const RESYNCED_SERVICES_MAX: usize = 1_024;
+
 /// The instances that an entry may have changed.
 #[derive(Debug)]
 struct AffectedInstances<'a> {
@@ -104,12 +107,14 @@ fn changes(before: Option<&State>, after: &State, events: &[Event]) -> Changes {
     // Only nodes, the scales of weights and a new feature level cause so many events.
     if events.len() > INSTANCE_CHANGES_MAX {
         let instances = std::mem::take(&mut changes.instances);
-        let namespaces: BTreeSet<_> = instances.iter().map(|it| it.key().namespace.clone()).collect();
-        changes.anew.extend(
-            namespaces
-                .into_iter()
-                .map(|it| Resync::Scope(WatchScope::Namespace(it))),
-        );
+        let services: BTreeSet<_> = instances.iter().map(|it| it.key().service_key()).collect();
+        if services.len() > RESYNCED_SERVICES_MAX {
+            changes.anew = vec![Resync::All];
+        } else {
+            changes
+                .anew
+                .extend(services.into_iter().map(|it| Resync::Scope(WatchScope::Service(it))));
+        }
     }
     changes
 }

@@ -18,10 +18,10 @@ use crate::catalog::Catalog;
 pub(crate) struct TrafficIndex {
     /// The nodes that warn or fail, by the ids of their records.
     pub(crate) impaired: OrdMap<InstanceId, Impairment>,
-    /// The number of [oversized](is_oversized) instances of each service that has any.
-    pub(crate) oversized: OrdMap<ServiceKey, usize>,
-    /// The services in which an oversized weight is in effect.
-    pub(crate) coarse: OrdSet<ServiceKey>,
+    /// The number of instances of a service that need a coarse scale.
+    pub(crate) oversized: OrdMap<(ServiceKey, Scale), usize>,
+    /// The services that have a coarse scale.
+    pub(crate) scales: OrdMap<ServiceKey, Scale>,
     placements: Placements,
 }
 
@@ -29,35 +29,55 @@ pub(crate) struct TrafficIndex {
 #[derive(Debug, Clone, Default, Eq)]
 struct Placements(Option<OrdSet<(InstanceId, Option<InstanceKey>)>>);
 
-/// Whether the current weight of an instance exceeds the limit of effective weights.
-pub(crate) fn is_oversized(instance: &Instance) -> bool {
-    let Traffic { weights, scale, .. } = instance.traffic();
-    *scale != Scale::Registered && weights.is_some_and(|weights| weights.at(instance.health()) > u16::MAX.into())
+/// The scale that the current weight of an instance needs.
+pub(crate) fn needed_scale(instance: &Instance) -> Scale {
+    let weights = instance
+        .traffic()
+        .weights
+        .filter(|_| instance.traffic().scale != Scale::Registered);
+    weights.map_or(Scale::Fine, |weights| Scale::fitting(weights.at(instance.health())))
 }
 
 // === impl TrafficIndex ===
 
 impl TrafficIndex {
     pub(crate) fn derive(&self, instance: &Instance, level: FeatureLevel) -> Traffic {
-        let mut traffic = stated::traffic(instance, level);
-        if traffic.impairment.is_none() && !self.impaired.is_empty() {
+        let stated = stated::traffic(instance, level);
+        if self.impaired.is_empty() && self.scales.is_empty() {
+            return stated;
+        }
+        self.complete(instance, stated)
+    }
+
+    /// Replaces the properties that follow from the node and from the service.
+    pub(crate) fn complete(&self, instance: &Instance, mut traffic: Traffic) -> Traffic {
+        if matches!(
+            traffic.impairment,
+            None | Some(Impairment::NodeWarns | Impairment::NodeFails)
+        ) {
             traffic.impairment = stated::node(instance).and_then(|node| self.impaired.get(&node).copied());
         }
-        if !self.coarse.is_empty() && self.coarse.contains(&instance.key().service_key()) {
-            traffic.scale = Scale::Coarse;
-        }
+        traffic.scale = self.scale_of(&instance.key().service_key());
         traffic
+    }
+
+    pub(crate) fn scale_of(&self, service: &ServiceKey) -> Scale {
+        self.scales.get(service).copied().unwrap_or_default()
     }
 
     /// Follows the change of an instance.
     pub(crate) fn update(&mut self, before: Option<&Instance>, after: Option<&Instance>) {
-        if let Some(after) = after.filter(|after| is_oversized(after)) {
-            *self.oversized.entry(after.key().service_key()).or_default() += 1;
+        let oversized = |instance: &Instance| {
+            let scale = needed_scale(instance);
+            (scale != Scale::Fine).then(|| (instance.key().service_key(), scale))
+        };
+        if let Some(entry) = after.and_then(oversized) {
+            *self.oversized.entry(entry).or_default() += 1;
         }
-        if let Some(service) = before.filter(|it| is_oversized(it)).map(|it| it.key().service_key())
-            && let Some(count @ 2..) = self.oversized.remove(&service)
+        if let Some(entry) = before.and_then(oversized)
+            && let Some(count @ 2..) = self.oversized.remove(&entry)
         {
-            self.oversized.insert(service, count - 1);
+            self.oversized.insert(entry, count - 1);
         }
         if let Some(placements) = &mut self.placements.0 {
             let [old, new] = [before, after].map(|instance| placement(instance?));

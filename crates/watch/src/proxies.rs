@@ -46,8 +46,8 @@ const REJECTIONS_MAX: usize = 100;
 pub(crate) struct Proxies {
     /// Never locked across an await.
     table: Mutex<Table>,
-    /// Notified when a stream opens.
-    opened: Notify,
+    /// Notified when a stream may have got a readable service.
+    subscribed: Notify,
     responses: AtomicU64,
     rejections: AtomicU64,
     encodes: AtomicU64,
@@ -122,7 +122,7 @@ impl Proxies {
                 disconnected: DisconnectedSessions::new(RECONNECT_TIME, limits.sessions_max),
                 awaits_reconnects: false,
             }),
-            opened: Notify::new(),
+            subscribed: Notify::new(),
             responses: AtomicU64::default(),
             rejections: AtomicU64::default(),
             encodes: AtomicU64::default(),

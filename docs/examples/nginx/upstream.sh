@@ -9,7 +9,7 @@ servers=$1 pid_file=$2
 shift 2
 
 # nginx refuses an upstream without servers, and a weight of 0.
-jq -r '[.instances[] | select(.weight > 0) | .weight as $weight | .endpoints[0]
+jq -r '[.instances[] | select(.weight > 0) | .weight as $weight | .endpoints[0] | select(.protocol != "no-port")
         | (if .address | contains(":") then "[\(.address)]" else .address end) as $host
         | "server \($host):\(.port) weight=\($weight);"]
        | if . == [] then "server 127.0.0.1:9 down;" else .[] end' >"$servers.new"

@@ -14,7 +14,7 @@ name = "web"
 id = "web 1"
 port = 8080
 tags = ["b", "a"]
-weight = 300
+weights = { passing = 3 }
 meta = { build = "7" }
 
 [[service.checks]]
@@ -76,6 +76,10 @@ fn all_formats_and_line_endings_give_the_same_service() {
     assert_eq!(expected.key.to_string(), "default/web/host-web_1");
     let Service { parts, checks, .. } = &*expected.service;
     assert_eq!((parts.weight.get(), parts.tags.len()), (300, 2));
+    assert_eq!(
+        parts.metadata.get(&WEIGHTS_KEY.parse().unwrap()).unwrap().as_str(),
+        "300/100"
+    );
     assert_eq!(checks[0].pace.interval(), Duration::from_secs(90));
     let arguments = vec!["-c".to_owned(), "test ${A:-\"x\"} = é\n".to_owned()];
     assert_eq!(checks[1].kind, CheckKind::Script("sh".to_owned(), arguments));

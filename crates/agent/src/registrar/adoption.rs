@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use quorate_client::{Error, LeaseState, Reason, Write};
-use quorate_model::{CheckName, CheckOutput, InstanceKey, LeaseId, Verdict};
+use quorate_model::{Check, CheckName, CheckOutput, CheckState, InstanceKey, LeaseId, Verdict, traffic::Impairment};
 
 use super::{Origin, Record, Registrar, Role};
 use crate::service::Service;
@@ -71,9 +71,15 @@ impl Registrar {
             return Ok(origin == Some(Origin::AdoptedWithUnreadCheck) && !self.catalog.unread_files.is_empty());
         }
         let is_defined = |name: &CheckName| service.checks.iter().any(|check| check.name == *name);
+        let is_added = |check: &Check, state: &CheckState| {
+            Impairment::shown_by(state).is_some_and(|it| check.name.as_str().starts_with(it.check_name()))
+        };
         let instance = self.own_instance(key).await?;
-        let lacks_check =
-            instance.is_some_and(|it| it.spec().checks().as_slice().iter().any(|it| !is_defined(&it.name)));
+        let lacks_check = instance.is_some_and(|it| {
+            it.instance
+                .checks()
+                .any(|(check, state)| !is_defined(&check.name) && !is_added(check, state))
+        });
         if let Some(record) = self.records.get_mut(key).filter(|_| lacks_check) {
             record.origin = Origin::AdoptedWithUnreadCheck;
             (self.log)(&format!("{key} keeps its earlier checks until all files are valid"));

@@ -3,7 +3,9 @@
 use quorate_client::{
     Client, ClusterResponse, Error, InstanceUpdated, Propagation, Reason, Registration, RegistrationState,
 };
-use quorate_model::{Availability, DrainTime, FeatureLevel, InstanceId, OverrideKind, ResolvedInstance, ServiceName};
+use quorate_model::{
+    Availability, DrainTime, FeatureLevel, InstanceId, OverrideKind, ResolvedInstance, ServiceName, traffic::Impairment,
+};
 
 use super::{Context, host};
 use crate::{
@@ -205,6 +207,12 @@ async fn report_if_out_of_traffic(context: &Context, InstanceArgs { service, id 
         let enable = format!("quorate enable {service} --id {id} -n {namespace}");
         output::print_message(format_args!(
             "the instance is still {availability}, and gets no traffic: run `{enable}`"
+        ));
+    } else if let Some(cause) = instance.instance.check_states().iter().find_map(Impairment::shown_by) {
+        output::print_message(format_args!(
+            "the health of the instance is {}: {}",
+            instance.health(),
+            cause.description()
         ));
     } else if instance.weight().get() == 0 {
         output::print_message("the instance has the weight 0, and gets no traffic");

@@ -39,7 +39,7 @@ pub(super) async fn pick(context: &Context, args: &PickArgs) -> Result<(), Failu
         Picked {
             service_known: true, ..
         } => Err(Failure::NotFound(format!(
-            "no instance of service {} can be selected: none matches and has a weight above 0",
+            "no instance of service {} can be selected: none matches and has a weight above 0 and a port",
             args.service
         ))),
     }

@@ -119,7 +119,8 @@ fn status(health: Health) -> Status {
 
 /// The check that shows that an instance gets no traffic.
 fn maintenance(instance: &ResolvedInstance, attributes: Option<&Attributes>, service_id: &str) -> Option<Check> {
-    if instance.availability() == Availability::Enabled {
+    let is_only_drained_node = service_id.is_empty() && !instance.instance.is_in_maintenance();
+    if instance.availability() == Availability::Enabled || is_only_drained_node {
         return None;
     }
     let (id, name, object) = if service_id.is_empty() {

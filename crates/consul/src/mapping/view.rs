@@ -276,7 +276,10 @@ pub(crate) fn registration(instance: &ResolvedInstance, node: &Arc<Node>) -> Ser
             tagged_addresses.entry(format!("{tag}_{family}")).or_insert_with(tagged);
         }
     }
-    let weights = WeightUnit::default().convert(instance.instance.exact_weights());
+    let mut weights = WeightUnit::default().convert(instance.instance.exact_weights());
+    if instance.instance.traffic().weights.is_none() {
+        weights.warning = attributes.weights.map_or(1, |registered| registered.warning);
+    }
     let mut meta = meta(&instance.instance);
     meta.extend(origin.map(|origin| (ORIGIN_KEY.to_owned(), origin.name.to_string())));
     Service {

@@ -236,11 +236,12 @@ fn port_that_spring_cloud_consul_marks_as_secure_is_the_secure_port() {
 
 #[test]
 fn consul_service_leaves_the_catalog_when_it_has_no_port() {
-    let with = |attributes: &str| {
-        let metadata = Metadata::parse([("consul.attributes", attributes)]).unwrap();
-        native("shop", "1", |parts| parts.metadata = metadata)
+    let with = |protocol| {
+        native("shop", "1", |parts| {
+            parts.endpoints = endpoint("10.0.0.1", 9, protocol).into()
+        })
     };
-    let catalog = catalog([with("{}"), with(r#"{"has_no_port":true}"#)]);
+    let catalog = catalog([with("http"), with("no-port")]);
     let delta = fetch(&catalog, DELTA, &ReadableServices::All);
     let actions: Vec<_> = instances(&delta).map(|it| &it["actionType"]).collect();
     assert_eq!(actions, ["DELETED"]);

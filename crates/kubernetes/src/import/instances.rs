@@ -146,7 +146,15 @@ fn endpoints(name: &str, entries: &[Entry<'_>], main_port: Option<&str>, skipped
         let message = format!("ignored quorate.io/main-port for pods without a port named {main_port:.128?}");
         push_once(skipped, Problem::new(Reason::InvalidValue, message));
     }
-    endpoints.sort_by_key(|(is_secondary, it)| (it.address.clone(), *is_secondary, it.protocol.clone(), it.port));
+    endpoints.sort_by_key(|(is_secondary, it)| {
+        (
+            it.address.clone(),
+            !it.takes_traffic(),
+            *is_secondary,
+            it.protocol.clone(),
+            it.port,
+        )
+    });
     let mut endpoints: Vec<Endpoint> = endpoints.into_iter().map(|(_, endpoint)| endpoint).collect();
     endpoints.dedup();
     if endpoints.is_empty() {

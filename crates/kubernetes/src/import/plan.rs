@@ -137,7 +137,7 @@ impl Plan {
         // The import registers no checks, but Quorate shows the health of a Consul node as one.
         old.checks.clone_from(&new.checks);
         let overrides = instance.overrides();
-        if overrides.contains(OverrideKind::Weight) {
+        if overrides.contains(OverrideKind::Weight) || instance.exact_weights().registered() == new.weight {
             old.weight = new.weight;
         }
         let is_hidden = overrides.contains(OverrideKind::Disable) || overrides.contains(OverrideKind::ZoneOut);

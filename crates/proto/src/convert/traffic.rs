@@ -3,7 +3,7 @@
 //! These clients connect to the first endpoint, derive the health from the checks, and reject an instance that exceeds
 //! a limit of registrations.
 
-use std::iter;
+use std::{iter, num::NonZeroU8};
 
 use quorate_model::{
     Check, CheckName, Instance, Probe, limits,
@@ -35,21 +35,23 @@ pub(super) fn show(instance: &Instance, message: &mut pb::Instance) {
     if let Some(impairment) = traffic.impairment {
         show_as_check(impairment, instance, message, room);
     }
-    if traffic.scale == Scale::Coarse {
-        message.traffic.get_or_insert_default().has_coarse_weight = true;
+    if let Scale::Coarse(divisor) = traffic.scale {
+        message.traffic.get_or_insert_default().weight_divisor = divisor.get().into();
     }
 }
 
 /// The properties that a client needs beyond the fields of the message.
 pub(super) fn parse(message: &pb::Instance) -> Traffic {
-    if !message.traffic.as_ref().is_some_and(|it| it.has_coarse_weight) {
+    let divisor = message
+        .traffic
+        .as_ref()
+        .and_then(|it| u8::try_from(it.weight_divisor).ok());
+    let Some(scale) = divisor.and_then(NonZeroU8::new).map(Scale::Coarse) else {
         return Traffic::default();
-    }
+    };
     Traffic {
-        weights: Some(ExactWeights::constant(
-            message.weight.saturating_mul(Scale::Coarse.unit()),
-        )),
-        scale: Scale::Coarse,
+        weights: Some(ExactWeights::constant(message.weight.saturating_mul(scale.unit()))),
+        scale,
         ..Traffic::default()
     }
 }

@@ -145,9 +145,9 @@ pub struct Instance {
 /// See `Instance.traffic`.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct TrafficDetails {
-    /// Whether all weights of the service are divided by 100, because a weight would exceed 65535.
-    #[prost(bool, tag = "1")]
-    pub has_coarse_weight: bool,
+    /// The number by which all weights of the service are divided, because a weight would exceed 65535: 2 to 100, or 0.
+    #[prost(uint32, tag = "1")]
+    pub weight_divisor: u32,
     /// All checks, if `Instance.checks` has no room for the check that the cluster adds. The last check there may then
     /// show the result of the added check.
     #[prost(message, repeated, tag = "2")]

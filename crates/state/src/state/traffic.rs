@@ -1,13 +1,16 @@
 //! Passes changes of nodes and of large weights on to the instances that depend on them, within the same entry.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::collections::BTreeSet;
 
-use quorate_model::{FeatureLevel, Instance, InstanceId, OverrideKind, ServiceKey, traffic::Impairment};
+use quorate_model::{
+    EffectiveState, FeatureLevel, GuardScope, Instance, InstanceId, InstanceKey, OverrideKind, ServiceKey,
+    traffic::{Impairment, Scale, Traffic},
+};
 
 use super::State;
 use crate::{
     Event,
-    traffic::{NODES, is_oversized},
+    traffic::{NODES, needed_scale},
 };
 
 impl State {
@@ -16,19 +19,29 @@ impl State {
         if self.feature_level < FeatureLevel::TRAFFIC {
             return;
         }
-        // Overrides and guards have no events for the instances that they affect.
-        let is_wide = events
-            .iter()
-            .any(|event| event.instance_key().is_none() && !matches!(event, Event::Key(_)));
-        self.settle_nodes(is_wide, events);
-        self.settle_scales(is_wide, events);
+        let affects_nodes = events.iter().any(|event| match event {
+            Event::GuardRaised { scope, .. } | Event::GuardDropped { scope } => {
+                !matches!(scope, GuardScope::Service(key) if *key != *NODES)
+            }
+            Event::Put { .. }
+            | Event::Delete { .. }
+            | Event::OverrideSet { .. }
+            | Event::OverrideCleared { .. }
+            | Event::VersionOverride(_)
+            | Event::Key(_) => false,
+        });
+        self.settle_nodes(affects_nodes, events);
+        if !self.traffic.oversized.is_empty() || !self.traffic.scales.is_empty() {
+            self.settle_scales(self.services_of(events), events);
+        }
     }
 
     /// Completes the traffic of the instances from a snapshot, which may precede their nodes.
     pub(crate) fn settle_restored_traffic(&mut self) {
         if self.feature_level >= FeatureLevel::TRAFFIC {
             self.settle_nodes(true, &mut Vec::new());
-            self.settle_scales(true, &mut Vec::new());
+            let oversized = self.traffic.oversized.keys().map(|(key, _)| key.clone());
+            self.settle_scales(oversized.collect(), &mut Vec::new());
         }
     }
 
@@ -36,7 +49,9 @@ impl State {
     pub(crate) fn derive_all_traffic(&mut self) -> Vec<Event> {
         let catalog = self.catalog.clone();
         let instances = catalog.services().flat_map(|service| service.instances());
-        let mut events = instances.filter_map(|instance| self.derive_again(instance)).collect();
+        let mut events = instances
+            .filter_map(|it| self.replace_traffic(it, self.traffic.derive(it, self.feature_level)))
+            .collect();
         self.settle_nodes(true, &mut events);
         events
     }
@@ -69,45 +84,81 @@ impl State {
         }
     }
 
-    fn settle_scales(&mut self, settles_all: bool, events: &mut Vec<Event>) {
-        if self.traffic.oversized.is_empty() && self.traffic.coarse.is_empty() {
-            return;
+    /// The services whose scale the events may change. Overrides and guards have no events for their instances.
+    fn services_of(&self, events: &[Event]) -> BTreeSet<ServiceKey> {
+        let (mut services, mut namespaces, mut affects_all) = (BTreeSet::new(), BTreeSet::new(), false);
+        for event in events {
+            services.extend(event.instance_key().map(InstanceKey::service_key));
+            if let Some(target) = event.override_target() {
+                let namespace = target.namespace().clone();
+                match target.service().cloned() {
+                    Some(service) => services.insert(ServiceKey { namespace, service }),
+                    None => namespaces.insert(namespace),
+                };
+            } else if let Event::VersionOverride(target) = event {
+                services.insert(target.service.clone());
+            } else if let Event::GuardRaised { scope, .. } | Event::GuardDropped { scope } = event {
+                match scope {
+                    GuardScope::Service(key) => services.extend([key.clone()]),
+                    GuardScope::Namespace(namespace) => namespaces.extend([namespace.clone()]),
+                    GuardScope::Zone(_) | GuardScope::Cluster => affects_all = true,
+                }
+            }
         }
-        let changed = events
-            .iter()
-            .filter_map(|event| Some(event.instance_key()?.service_key()));
-        let oversized = self.traffic.oversized.keys().take_while(|_| settles_all).cloned();
-        for key in changed.chain(oversized).collect::<BTreeSet<ServiceKey>>() {
-            let is_coarse = self.uses_oversized_weight(&key);
-            if is_coarse == self.traffic.coarse.contains(&key) {
+        if affects_all || !namespaces.is_empty() {
+            let oversized = self.traffic.oversized.keys().map(|(key, _)| key);
+            services.extend(
+                oversized
+                    .filter(|key| affects_all || namespaces.contains(&key.namespace))
+                    .cloned(),
+            );
+        }
+        services
+    }
+
+    fn settle_scales(&mut self, services: BTreeSet<ServiceKey>, events: &mut Vec<Event>) {
+        for key in services {
+            let scale = self.coarse_scale(&key);
+            if scale.unwrap_or_default() == self.traffic.scale_of(&key) {
                 continue;
             }
-            self.traffic.coarse.remove(&key);
-            self.traffic.coarse.extend(is_coarse.then(|| key.clone()));
+            self.traffic.scales.remove(&key);
+            self.traffic.scales.extend(scale.map(|scale| (key.clone(), scale)));
             let service = self.service(&key);
             let instances = service.iter().flat_map(|service| service.instances());
             events.extend(instances.filter_map(|instance| self.derive_again(instance)));
         }
     }
 
-    /// A weight that gets no traffic must not make the other weights coarse.
-    fn uses_oversized_weight(&self, key: &ServiceKey) -> bool {
-        let Some(service) = self.traffic.oversized.get(key).and_then(|_| self.catalog.service(key)) else {
-            return false;
-        };
-        let states = self.effective_states(key);
-        service
-            .instances()
-            .filter(|instance| is_oversized(instance))
-            .any(|instance| {
-                let state = states.effective_state(instance);
-                state.is_available(instance) && !state.overrides.contains(OverrideKind::Weight)
-            })
+    /// The scale that the largest weight in effect needs, unless that is the fine scale.
+    fn coarse_scale(&self, key: &ServiceKey) -> Option<Scale> {
+        let present = self
+            .traffic
+            .oversized
+            .range((key.clone(), Scale::Fine)..)
+            .map(|(entry, _)| entry);
+        let (_, coarsest) = present.take_while(|(service, _)| service == key).last()?;
+        let (states, mut scale) = (self.effective_states(key), Scale::Fine);
+        for instance in self.catalog.service(key)?.instances() {
+            if scale == *coarsest {
+                break;
+            }
+            let is_in_effect =
+                |state: EffectiveState| state.is_available(instance) && !state.overrides.contains(OverrideKind::Weight);
+            if needed_scale(instance) > scale && is_in_effect(states.effective_state(instance)) {
+                scale = needed_scale(instance);
+            }
+        }
+        (scale != Scale::Fine).then_some(scale)
+    }
+
+    /// Parses no metadata, because one entry may affect thousands of instances.
+    fn derive_again(&mut self, current: &Instance) -> Option<Event> {
+        self.replace_traffic(current, self.traffic.complete(current, current.traffic().clone()))
     }
 
     /// The stored instance stays the same, including its revision, so conditional writes of its owner still succeed.
-    fn derive_again(&mut self, current: &Arc<Instance>) -> Option<Event> {
-        let traffic = self.traffic.derive(current, self.feature_level);
+    fn replace_traffic(&mut self, current: &Instance, traffic: Traffic) -> Option<Event> {
         (traffic != *current.traffic()).then(|| {
             let (instance, previous) = self.catalog.put(Instance::clone(current).with_traffic(traffic));
             self.update_indexes(previous.as_deref(), Some(&instance));

@@ -9,7 +9,7 @@ use quorate_model::{
     Endpoint, FeatureLevel, Health, Instance, InstanceId, MetadataKey, NamespaceName, ServiceKey,
     traffic::{ExactWeights, HEALTH_KEY, Impairment, NO_PORT, Scale, Traffic, WEIGHTS_KEY},
 };
-use serde::Deserialize;
+use serde::{Deserialize, de::IgnoredAny};
 
 /// The service that has the record of each node as an instance.
 pub(crate) static NODES: LazyLock<ServiceKey> = LazyLock::new(|| ServiceKey {
@@ -32,6 +32,7 @@ const ESCAPED: &str = "x--";
 #[serde(default)]
 struct ConsulAttributes {
     has_no_port: bool,
+    maintenance: Option<IgnoredAny>,
     weights: Option<ConsulWeights>,
 }
 
@@ -48,7 +49,11 @@ pub(super) fn traffic(instance: &Instance, level: FeatureLevel) -> Traffic {
     let text = |key: &MetadataKey| Some(spec.metadata().get(key)?.as_str());
     let consul: Option<ConsulAttributes> = text(&ATTRIBUTES).and_then(|text| serde_json::from_str(text).ok());
     let version = text(&VERSION).filter(|_| consul.is_some() && spec.version().is_none());
-    let ConsulAttributes { has_no_port, weights } = consul.unwrap_or_default();
+    let ConsulAttributes {
+        has_no_port,
+        maintenance,
+        weights,
+    } = consul.unwrap_or_default();
     let weights = weights.map(|it| ExactWeights::of_consul(it.passing, it.warning));
     let weights = text(&WEIGHTS).and_then(|text| text.parse().ok()).or(weights);
     let registered = ExactWeights::constant(spec.weight().get().into());
@@ -56,6 +61,7 @@ pub(super) fn traffic(instance: &Instance, level: FeatureLevel) -> Traffic {
         // Another API may have changed the weight or the port since.
         weights: weights.filter(|weights| weights.registered() == spec.weight() && *weights != registered),
         has_no_port: has_no_port && spec.endpoints().as_slice()[0].port.get() == NO_PORT,
+        has_maintenance: maintenance.is_some(),
         ..Traffic::default()
     };
     if level < FeatureLevel::TRAFFIC {

@@ -43,7 +43,7 @@ fn as_watched(resolved: &ResolvedInstance) -> ResolvedInstance {
         check.votes.clear();
     }
     ResolvedInstance {
-        instance: Arc::new(Instance::new(parts)),
+        instance: Arc::new(Instance::new(parts).with_traffic(resolved.instance.traffic().clone())),
         standing: EffectiveState {
             drain_remaining_ms: None,
             ..resolved.standing

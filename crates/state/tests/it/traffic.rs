@@ -4,8 +4,8 @@
 
 use proptest::prelude::*;
 use quorate_model::{
-    AnyOverrideTarget, Check, CheckOptions, Checks, FeatureLevel, GuardScope, Health, InstanceKey, Lifetime, LogTime,
-    Metadata, OverrideTarget, Probe, SpecParts, Takeover, Verdict, VersionEffect, Weight,
+    AnyOverrideTarget, Availability, Check, CheckOptions, Checks, FeatureLevel, GuardScope, Health, InstanceKey,
+    Lifetime, LogTime, Metadata, OverrideTarget, Probe, SpecParts, Takeover, Verdict, VersionEffect, Weight,
 };
 use quorate_state::{Command, EntryPosition, GovernanceCommand, Mutation, Outcome, Rejection, State};
 
@@ -111,6 +111,22 @@ fn instance_of_another_api_is_on_the_node_with_its_address() {
 }
 
 #[test]
+fn drain_or_override_of_the_record_of_a_node_takes_no_instance_out() {
+    let mut node = Node::at_level(FeatureLevel::TRAFFIC);
+    node.apply(&register_in_consul("a:1", 1));
+    node.apply(&set_node("a", Verdict::Passing));
+    node.apply(&set_override(OverrideTarget::Disable { key: node_key("a") }, 0));
+    let (key, availability) = (node_key("a"), Availability::Draining);
+    node.apply(&Command::Mutate(Mutation::SetAvailability {
+        key,
+        availability,
+        drain: None,
+        generation: None,
+    }));
+    assert_eq!(weights(&node), [100]);
+}
+
+#[test]
 fn stored_instances_get_their_properties_when_the_level_is_raised() {
     let mut node = Node::at_level(FeatureLevel::MIRRORS);
     for (id, passing) in [("a:1", 3), ("b:1", 3), ("c:1", 1_000), ("c:2", 10_000)] {
@@ -127,7 +143,7 @@ fn stored_instances_get_their_properties_when_the_level_is_raised() {
     assert!(!is_below_minimum(&unraised.apply(&drain("c:1", 100)).0));
 
     node.apply(&RAISE);
-    assert_eq!(weights(&node), [0, 1, 1_000, 10_000]);
+    assert_eq!(weights(&node), [0, 5, 5_000, 50_000]);
     assert!(is_below_minimum(&node.apply_unchanged(&drain("c:1", 100))));
     node.apply(&set_version("2", VersionEffect::Weight, 0, false));
     assert_eq!(weights(&node), [0, 5, 5, 5]);
@@ -164,7 +180,7 @@ fn step(state: &State, (kind, node, choice): (u8, usize, usize)) -> Command {
     let lease = Vec::from_iter(lease.map(|record| (record.lease().id.get(), record.changed_at().get())));
     match kind {
         0..=2 => set_node(node, [Verdict::Passing, Verdict::Warning, Verdict::Critical][choice]),
-        3..=5 => register_in_consul(id, [1, 7, 1_000][choice]),
+        3..=5 => register_in_consul(id, [7, 1_000, 9_000][choice]),
         6 => register(id, spec(parts(80))),
         7 => deregister(id, None),
         8 => Command::Mutate(Mutation::Deregister { key, generation: None }),
@@ -175,7 +191,7 @@ fn step(state: &State, (kind, node, choice): (u8, usize, usize)) -> Command {
             20_000,
         ),
         13 => drop_guard(GuardScope::Cluster),
-        14 => set_override(OverrideTarget::Disable { key }, 5_000),
+        14 => set_version("2", VersionEffect::Disable, 5_000, true),
         15 => set_override(weight_target(id), 5_000),
         16 => RAISE,
         _ => Command::PassTime,

@@ -1,5 +1,6 @@
 //! Whether a member has xDS clients, which it has to remember across a restart.
 
+use super::Proxy;
 use crate::Hub;
 
 /// The presence of xDS clients at a hub. Only one task may wait for it.
@@ -12,11 +13,13 @@ impl ProxyPresence {
         Self(hub.clone())
     }
 
-    /// Waits until at least one stream is open. Cancel-safe.
+    /// Waits until a stream has a service that its client may read. Other streams must not delay barriers.
+    /// Cancel-safe.
     pub async fn wait_for_stream(&self) {
         let proxies = self.0.proxies();
-        while proxies.table().open.is_empty() {
-            proxies.opened.notified().await;
+        let has_service = |proxy: &Proxy| proxy.services.values().any(|marks| marks.is_readable);
+        while !proxies.table().open.values().any(has_service) {
+            proxies.subscribed.notified().await;
         }
     }
 

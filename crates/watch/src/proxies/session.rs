@@ -82,7 +82,6 @@ impl ProxySession {
         table.last_number += 1;
         let number = table.last_number;
         table.open.insert(number, proxy);
-        hub.proxies().opened.notify_one();
         Some(Self {
             hub: hub.clone(),
             number,
@@ -104,6 +103,7 @@ impl ProxySession {
             proxy.readable = readable;
             proxy.change_all(revision);
         });
+        self.hub.proxies().subscribed.notify_one();
     }
 
     /// Adds a service. The client may have any older state of it, until [`ProxySession::confirm`].
@@ -116,6 +116,7 @@ impl ProxySession {
                 is_readable: proxy.readable.contains(key),
             });
             table.by_service.entry(key.clone()).or_default().insert(self.number);
+            self.hub.proxies().subscribed.notify_one();
         }
     }
 

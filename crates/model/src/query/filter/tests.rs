@@ -242,10 +242,10 @@ mod naive {
         }
     }
 
-    /// Evaluates the ranges that the strategy generates: `^1`, `<2.0.0` and `*`, for versions of three numbers.
+    /// Evaluates the ranges that the strategy generates: `^1`, `<2.0.0` and `*`, for versions of two or three numbers.
     fn version_matches(required: &str, version: &str) -> bool {
         let numbers: Vec<u32> = version.split('.').filter_map(|number| number.parse().ok()).collect();
-        let is_semantic = numbers.len() == 3 && version.split('.').count() == 3;
+        let is_semantic = numbers.len() >= 2;
         match required {
             "^1" => is_semantic && numbers[0] == 1,
             "<2.0.0" => is_semantic && numbers[0] < 2,
