@@ -49,7 +49,7 @@ const LOOKUPS_OF_DOMAIN_MAX: usize = LOOKUPS_MAX / 2;
 
 /// How long xDS keeps the addresses of a name whose lookups fail. Its clients cannot try another resolver, and an
 /// outage looks like a deleted name.
-const KEPT_AGE_MAX: Duration = Duration::from_mins(5);
+const KEPT_AGE_MAX: Duration = Duration::from_secs(300);
 
 /// The age at which a result is looked up again. The operating system does not report its TTL.
 const REFRESH_AGE: Duration = Duration::from_secs(5);

@@ -37,9 +37,10 @@ impl Status {
 
     /// The effect of a registration with this status. As in Eureka, no override hides `STARTING`, `DOWN` or `UNKNOWN`.
     pub(crate) const fn overridden(self, has_up_override: bool) -> Self {
-        match self {
-            Self::OutOfService if has_up_override => Self::Up,
-            status => status,
+        if has_up_override && matches!(self, Self::OutOfService) {
+            Self::Up
+        } else {
+            self
         }
     }
 

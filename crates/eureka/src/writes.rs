@@ -190,8 +190,8 @@ fn plan_enabling(
     }
     if stored.has_up_override != has_up_override || stored.drains_itself || drains_itself {
         let attributes = Attributes {
-            has_up_override,
             drains_itself,
+            has_up_override,
             ..stored
         };
         let mut parts = before.spec().clone().into_parts();

@@ -238,7 +238,7 @@ fn port_that_spring_cloud_consul_marks_as_secure_is_the_secure_port() {
 fn consul_service_leaves_the_catalog_when_it_has_no_port() {
     let with = |protocol| {
         native("shop", "1", |parts| {
-            parts.endpoints = endpoint("10.0.0.1", 9, protocol).into()
+            parts.endpoints = endpoint("10.0.0.1", 9, protocol).into();
         })
     };
     let catalog = catalog([with("http"), with("no-port")]);
