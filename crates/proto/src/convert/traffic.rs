@@ -19,7 +19,8 @@ const TEXT_OVERHEAD: usize = 4;
 /// Completes the message of an instance.
 pub(super) fn show(instance: &Instance, message: &mut pb::Instance) {
     let traffic = instance.traffic();
-    if *traffic == Traffic::default() {
+    // Below feature level 4, members of all versions show the same fields.
+    if *traffic == Traffic::default() || traffic.scale == Scale::Registered {
         return put_main_endpoint_first(instance, message);
     }
     let mut room = limits::INSTANCE_LEN_MAX.saturating_sub(instance.spec().encoded_len());

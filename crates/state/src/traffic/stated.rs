@@ -65,7 +65,9 @@ pub(super) fn traffic(instance: &Instance, level: FeatureLevel) -> Traffic {
         ..Traffic::default()
     };
     if level < FeatureLevel::TRAFFIC {
-        traffic.scale = traffic.weights.map_or(Scale::Fine, |_| Scale::Registered);
+        if traffic.weights.is_some() || traffic.has_no_port {
+            traffic.scale = Scale::Registered;
+        }
         return traffic;
     }
     traffic.version = version.and_then(|version| version.parse().ok());
