@@ -18,7 +18,7 @@ use rand::{SeedableRng as _, rngs::SmallRng, seq::SliceRandom as _};
 use serde_json::{Value, json};
 
 use self::{
-    case::{Case, Reader, Shares},
+    case::{Case, Reader, Shares, Writer},
     export::Export,
 };
 use crate::{consul, eureka, json_api::client::HttpApi};
@@ -114,9 +114,14 @@ async fn all_apis_and_the_export_agree_on_all_cases() {
 #[tokio::test]
 #[ignore = "long: upgrades"]
 async fn released_clients_get_the_same_instances() {
-    let sites = Sites::start(&shuffled_cases()[..CASES_PER_CLUSTER]).await;
-    let endpoints = sites.main.addresses(1).client.to_string();
-    for release in Release::all() {
+    let releases = [(Release::zero(), false), (Release::one(), true), (Release::two(), true)];
+    for (release, reads_colons) in releases {
+        let Some(release) = release else { continue };
+        // The first release rejects each id with a colon, which all services of the Consul API have.
+        let mut cases = shuffled_cases();
+        cases.retain(|case| reads_colons || matches!(case.writer, Writer::Native | Writer::Eureka));
+        let sites = Sites::start(&cases[..100]).await;
+        let endpoints = sites.main.addresses(1).client.to_string();
         let run = async |arguments: &[&str]| {
             let arguments = [arguments, &["--endpoints", &endpoints, "--output", "json"]].concat();
             let output = run_program(release.binary.to_str().unwrap(), &arguments).await;

@@ -162,8 +162,11 @@ impl LastingFault {
     /// Most changes of leader. A leader that no other voter surpasses has to stay.
     pub(crate) fn leader_changes_max(self) -> usize {
         let is_harmless = matches!(self.kind, LastingKind::SlowDisks | LastingKind::LostProbes);
-        let may_change =
-            self.is_at_leader() && !is_harmless || matches!(self.kind, LastingKind::PowerCut | LastingKind::SharedLoss);
+        let may_change = self.is_at_leader() && !is_harmless || self.kind == LastingKind::PowerCut;
+        // Three changes are allowed in ten minutes, and this fault lasts for one minute.
+        if self.kind == LastingKind::SharedLoss {
+            return 1;
+        }
         if may_change { 3 } else { 0 }
     }
 }
