@@ -51,6 +51,26 @@ pub(crate) enum ReachedBy {
     NoMember,
 }
 
+/// Which of the last 32 probes of a target began an outage, in which no member got a response.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Outages(u32);
+
+impl Outages {
+    /// Records a probe, and returns the result that counts.
+    ///
+    /// Repeated outages show that the instance itself loses connections. A confirmation would only give it further
+    /// attempts, so the first attempt counts. The check still moves: a member with a fault causes one failed probe.
+    pub(crate) fn judge(&mut self, result: ProbeResult, last: ReachedBy, now: ReachedBy) -> ProbeResult {
+        let has_lost_contact = last != ReachedBy::NoMember && now != last;
+        self.0 = self.0 << 1 | u32::from(has_lost_contact && now == ReachedBy::NoMember);
+        if has_lost_contact && self.0.count_ones() >= 2 && result.verdict != Verdict::Critical {
+            let output = CheckOutput::from_lossy("the instance responds to only some connections");
+            return ProbeResult::responded(Verdict::Critical, output);
+        }
+        result
+    }
+}
+
 /// Probes a target from the member that reached it `last`, and from `peers` if that member gets no response.
 pub(crate) async fn probe(
     client: &ProbeClient,

@@ -1,12 +1,15 @@
 //! The networks that a member refuses to probe.
 
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::{
+    net::{IpAddr, Ipv4Addr, Ipv6Addr},
+    sync::LazyLock,
+};
 
 use ipnet::IpNet;
 use quorate_model::InvalidValue;
 
-/// The networks that are refused by default.
-const REFUSED_BY_DEFAULT: &[&str] = &[
+/// The networks whose addresses lead to a different host on each machine. They are refused by default.
+const LOCAL: &[&str] = &[
     // "This" network and the unspecified address, which is this machine on many systems.
     "0.0.0.0/8",
     "::/128",
@@ -16,7 +19,18 @@ const REFUSED_BY_DEFAULT: &[&str] = &[
     // Link-local: includes the addresses at which clouds serve the credentials of a machine.
     "169.254.0.0/16",
     "fe80::/10",
-    // Other metadata addresses: Azure, Alibaba, Oracle, AWS and Google.
+];
+
+static LOCAL_NETWORKS: LazyLock<Vec<IpNet>> = LazyLock::new(|| {
+    LOCAL
+        .iter()
+        .map(|text| parse_network(text).expect("the network is valid"))
+        .collect()
+});
+
+/// The other networks that are refused by default.
+const REFUSED_BY_DEFAULT: &[&str] = &[
+    // Further metadata addresses: Azure, Alibaba, Oracle, AWS and Google.
     "168.63.129.16/32",
     "100.100.100.200/32",
     "192.0.0.192/32",
@@ -40,6 +54,8 @@ const NETWORKS_MAX: usize = 256;
 pub struct ProbePolicy {
     refused: Box<[IpNet]>,
     allowed: Box<[IpNet]>,
+    /// Refused even if an allowed network contains them.
+    local: &'static [IpNet],
 }
 
 /// Parses networks in CIDR notation, such as `10.0.0.0/8`. Host bits may be set.
@@ -69,6 +85,7 @@ impl ProbePolicy {
         Ok(Self {
             refused: checked_count("refused networks", refused)?,
             allowed: Box::default(),
+            local: &[],
         })
     }
 
@@ -76,6 +93,14 @@ impl ProbePolicy {
     pub fn allow(self, allowed: Vec<IpNet>) -> Result<Self, InvalidValue> {
         let allowed = checked_count("allowed networks", allowed)?;
         Ok(Self { allowed, ..self })
+    }
+
+    /// The same policy without the addresses that lead to a different host on each member.
+    pub(crate) fn without_local_networks(&self) -> Self {
+        Self {
+            local: &LOCAL_NETWORKS,
+            ..self.clone()
+        }
     }
 
     /// The refused networks.
@@ -95,6 +120,9 @@ impl ProbePolicy {
 
     fn refused_form_by(&self, ip: IpAddr) -> Option<IpNet> {
         let contains_ip = |network: &&IpNet| network.contains(&ip);
+        if let Some(local) = self.local.iter().find(contains_ip) {
+            return Some(*local);
+        }
         let refusing = self.refused.iter().find(contains_ip)?;
         self.allowed.iter().find(contains_ip).is_none().then_some(*refusing)
     }
@@ -102,7 +130,10 @@ impl ProbePolicy {
 
 impl Default for ProbePolicy {
     fn default() -> Self {
-        let refused = REFUSED_BY_DEFAULT.iter().map(|network| parse_network(network));
+        let refused = LOCAL
+            .iter()
+            .chain(REFUSED_BY_DEFAULT)
+            .map(|network| parse_network(network));
         let refused: Result<Vec<IpNet>, InvalidValue> = refused.collect();
         Self::new(refused.expect("the default networks are valid")).expect("the default list is short")
     }

@@ -149,9 +149,11 @@ impl ProbeClient {
             .await
     }
 
-    /// Probes the target once on behalf of another member.
+    /// Probes the target once on behalf of another member. At a local address, another program could respond here.
     pub async fn confirm(&self, target: &CheckTarget) -> Confirmation {
-        let result = self.probe(target).await;
+        let mut client = self.clone();
+        client.config.policy = self.config.policy.without_local_networks();
+        let result = client.probe(target).await;
         match result.contact {
             Contact::Responded => Confirmation::Responded(result.verdict, result.output),
             Contact::NoResponse => Confirmation::NoResponse,

@@ -11,7 +11,7 @@ use quorate_model::{CheckName, InstanceId, ServiceKey, Verdict};
 
 use crate::{
     CheckTarget, TargetList,
-    confirm::ReachedBy,
+    confirm::{Outages, ReachedBy},
     schedule::{Due, TargetId},
     slots::LastProbe,
     streak::Streak,
@@ -35,6 +35,7 @@ pub(crate) struct TargetState {
     pub(crate) streak: Streak,
     pub(crate) last: Option<LastProbe>,
     pub(crate) reached_by: ReachedBy,
+    pub(crate) outages: Outages,
     /// From when other members are asked again, while the check is critical and no member gets a response.
     pub(crate) confirm_from: Duration,
     /// Whether a retry from this member waits or runs.
@@ -93,6 +94,7 @@ impl TargetState {
             streak: Streak::default(),
             last: None,
             reached_by: ReachedBy::Own,
+            outages: Outages::default(),
             confirm_from: Duration::ZERO,
             is_retrying: false,
             is_spread: false,

@@ -238,3 +238,40 @@ async fn dead_instance_is_confirmed_at_most_every_five_seconds() {
     assert!(rig.probe_count(1) >= 59);
     assert!((10..=12).contains(&rig.peers.requests()), "{}", rig.peers.requests());
 }
+
+#[tokio::test(start_paused = true)]
+async fn member_confirms_no_probe_of_an_address_that_is_local_to_each_host() {
+    assert!(matches!(
+        passing(Accept).confirm().await,
+        Confirmation::Responded(Verdict::Passing, _)
+    ));
+    for address in ["127.0.0.1", "169.254.0.1"] {
+        assert_eq!(
+            passing(Accept).address(address).confirm().await,
+            Confirmation::Unavailable
+        );
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn confirmation_does_not_hide_the_lost_connections_of_an_instance_with_repeated_outages() {
+    // `+`: this member gets a response. `c`: only another member does. `-`: no member does.
+    let forgotten = format!("-+-{}c-", "+".repeat(32));
+    for (probes, fails) in [
+        ("-+c-", false),
+        ("-+-+c-", true),
+        ("-+-+cccc", false),
+        (&forgotten, false),
+    ] {
+        let mut rig = start(passing(Accept).fall(2), &[]);
+        rig.wait_for_probes(1, 1).await;
+        for probe in probes.chars() {
+            sleep(seconds(5)).await;
+            rig.set_behavior(1, if probe == '+' { Accept } else { Refuse });
+            rig.peers.set(&[if probe == 'c' { REACHES } else { TimesOut }]);
+            rig.wait_for_probes(1, 1).await;
+        }
+        let report = tokio::time::timeout(seconds(4), rig.next_report()).await;
+        assert_eq!(report.is_ok(), fails, "{probes}");
+    }
+}

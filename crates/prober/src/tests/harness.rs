@@ -27,8 +27,8 @@ use tokio::{
 
 use super::confirmations::ScriptedPeers;
 use crate::{
-    BoxIo, CheckTarget, CheckTransition, Dial, ProbeConfig, ProbePolicy, ProberHost, RandomDelay, TargetList, Trust,
-    run,
+    BoxIo, CheckTarget, CheckTransition, Confirmation, Dial, ProbeClient, ProbeConfig, ProbePolicy, ProberHost,
+    RandomDelay, TargetList, Trust, run,
 };
 
 /// How a target reacts to a connection attempt.
@@ -211,6 +211,27 @@ impl Target {
             ..self.inner.check().clone()
         };
         self.check(check)
+    }
+
+    /// The result of a confirmation by a member that may probe all addresses.
+    pub(super) async fn confirm(&self) -> Confirmation {
+        let script = Arc::new(Script::default());
+        script
+            .state
+            .lock()
+            .unwrap()
+            .behaviors
+            .insert(self.number, self.behavior);
+        let config = ProbeConfig {
+            dial: Arc::new(ScriptedDial(script)),
+            policy: ProbePolicy::default()
+                .allow(vec!["0.0.0.0/0".parse().unwrap()])
+                .unwrap(),
+            trust: Trust::none(),
+        };
+        ProbeClient::new(config, Arc::new(TokioClock(Instant::now())))
+            .confirm(&self.inner)
+            .await
     }
 
     pub(super) fn address(self, address: &str) -> Self {
