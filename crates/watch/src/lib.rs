@@ -45,7 +45,9 @@ pub use hub::{Hub, SubscribeError};
 pub use keys::{Awaited, KeyPart, KeySession, KeyTarget, KeyUpdate, Waiter};
 pub use limits::Limits;
 pub use observer::Observer;
-pub use proxies::{ProxyAccess, ProxyClient, ProxyCounts, ProxyPresence, ProxySession, ProxyStatus, lower_case};
+pub use proxies::{
+    ProxyAccess, ProxyClient, ProxyCounts, ProxyPresence, ProxySession, ProxyStatus, UsedServices, lower_case,
+};
 pub use session::{AckBeyondSent, SessionUpdate, WatchSession, Watcher};
 pub use state_snapshot::{SnapshotPart, SnapshotRequest, StateSnapshot};
 pub use written::WrittenScope;

@@ -23,7 +23,7 @@ use tokio::sync::Notify;
 
 use crate::{AckStatus, LaggingSession, Limits, Watcher, disconnected::DisconnectedSessions, ring::EntryChanges};
 
-pub use presence::ProxyPresence;
+pub use presence::{ProxyPresence, UsedServices};
 pub use session::{ProxyAccess, ProxyClient, ProxySession};
 pub use status::{ProxyCounts, ProxyStatus};
 
@@ -58,11 +58,12 @@ struct Table {
     /// By their numbers, which are in the order of opening.
     open: BTreeMap<u64, Proxy>,
     last_number: u64,
+    /// The streams that have a service, and may read it.
     by_service: BTreeMap<ServiceKey, BTreeSet<u64>>,
     wildcards: BTreeSet<u64>,
     disconnected: DisconnectedSessions<ServiceKey>,
-    /// Whether clients of an earlier process of this member may still be waiting to reconnect.
-    awaits_reconnects: bool,
+    /// The services whose clients of an earlier process of this member may still be waiting to reconnect.
+    awaited: UsedServices,
 }
 
 /// An open stream.
@@ -120,7 +121,7 @@ impl Proxies {
                 by_service: BTreeMap::new(),
                 wildcards: BTreeSet::new(),
                 disconnected: DisconnectedSessions::new(RECONNECT_TIME, limits.sessions_max),
-                awaits_reconnects: false,
+                awaited: UsedServices::NONE,
             }),
             subscribed: Notify::new(),
             responses: AtomicU64::default(),
@@ -171,7 +172,7 @@ impl Proxies {
         let (mut table, nothing) = (self.table(), ReadableServices::matching([]));
         let absent = table.disconnected.lagging(|key| scope.covers(key), revision, now);
         let mut status = AckStatus::new([].into_iter(), absent, revision, &[]);
-        status.may_be_incomplete |= table.awaits_reconnects;
+        status.may_be_incomplete |= table.awaited.overlaps(&scope);
         for proxy in table.open.values() {
             match proxy.confirmed_in(&scope, revision) {
                 Some(confirmed) if confirmed >= revision => {
@@ -208,7 +209,6 @@ impl Table {
         for number in self.by_service.get(&key).into_iter().flatten() {
             if let Some(proxy) = self.open.get_mut(number)
                 && let Some(marks) = proxy.services.get_mut(&key)
-                && marks.is_readable
                 && marks.due.is_none()
             {
                 marks.due = Some(revision);
@@ -226,6 +226,14 @@ impl Table {
                 proxy.listed.take_if(|listed| listed.len() > LISTED_MAX);
                 woken.push(Arc::clone(&proxy.woken));
             }
+        }
+    }
+
+    fn index(&mut self, number: u64, key: &ServiceKey, is_readable: bool) {
+        if is_readable {
+            self.by_service.entry(key.clone()).or_default().insert(number);
+        } else {
+            self.unindex(number, key);
         }
     }
 

@@ -14,13 +14,17 @@ const OUTAGE: Duration = Duration::from_secs(11);
 async fn barrier_after_an_outage_names_only_the_member_that_had_xds_clients() {
     let cluster = Cluster::start(3).await;
     register(&HttpApi::of(cluster.member(2)), "web", 80, json!({})).await;
+    register(&HttpApi::of(cluster.member(2)), "db", 80, json!({})).await;
     let mut ads = open(cluster.member(2), false, node("edge-1", &[])).await;
     ads.subscribe(ENDPOINTS, &["web"]);
     ads.accept().await;
     cluster.converge(SETTLED_WITHIN).await;
     let record = cluster.member(2).data().join("snapshots/xds-clients");
     eventually(SETTLED_WITHIN, "the client is recorded", async || {
-        ensure(record.metadata().is_ok_and(|file| file.len() > 0), "it is not")
+        ensure(
+            std::fs::read_to_string(&record).is_ok_and(|text| text.contains("default/web")),
+            "it is not",
+        )
     })
     .await;
     cluster.kill_all();
@@ -37,5 +41,8 @@ async fn barrier_after_an_outage_names_only_the_member_that_had_xds_clients() {
     for expected in ["1 laggard,", &member, "xDS clients back off"] {
         assert!(output.contains(expected), "{output}");
     }
+    cluster
+        .run_ok(&["drain", "db", "--id=80", "--wait", "--wait-timeout=5s"])
+        .await;
     cluster.run_ok(&drain("60s")).await;
 }

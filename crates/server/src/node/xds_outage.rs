@@ -1,22 +1,24 @@
 //! Keeps barriers incomplete after a restart, while xDS clients may still be backing off.
 //!
-//! The backoff grows with the length of the outage. A member therefore records in a file when it last had xDS clients.
+//! The backoff grows with the length of the outage. A member therefore records in a file when it last had xDS clients,
+//! and for which services.
+//!
 //! Returning clients do not end the wait: several processes may share the id of a node, so they cannot be identified.
 
 use std::{
     fs::{self, File},
     io::{self, Write as _},
-    path::{Path, PathBuf},
+    path::Path,
     sync::Arc,
     time::Duration,
 };
 
-use quorate_model::Clock;
+use quorate_model::{Clock, ServiceKey};
 use quorate_registry::{Registry, TaskPolicy, Tasks};
-use quorate_watch::{Hub, ProxyPresence};
+use quorate_watch::{Hub, ProxyPresence, UsedServices};
 use tokio::{
     task::spawn_blocking,
-    time::{sleep, timeout},
+    time::{Instant, sleep},
 };
 
 use super::disk::DiskHandle;
@@ -28,7 +30,13 @@ const FILE: &str = "snapshots/xds-clients";
 /// How often the time is recorded. An outage appears longer by up to this time.
 const RECORD_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The file is removed after this time without a stream. Clients of a running member reconnect sooner.
+/// The shortest time between two writes, so that changing subscriptions leave the disk to the log.
+const RECORD_PAUSE: Duration = Duration::from_millis(250);
+
+/// Follows the last service. Without it, the list is incomplete.
+const END: &str = "\nend\n";
+
+/// A service stays in the file for at least this time without a stream. Clients of a running member reconnect sooner.
 const IDLE_TIME: Duration = Duration::from_secs(10);
 
 /// The longest backoff of gRPC, 120 s with 20 % of jitter, and time to connect.
@@ -40,6 +48,13 @@ const ENVOY_BACKOFF_MAX: Duration = Duration::from_secs(32);
 /// The first backoff of gRPC, 1 s with jitter, and time to connect.
 const BACKOFF_MIN: Duration = Duration::from_secs(2);
 
+/// The content of the file: a line with the time, and a line for each service.
+#[derive(Debug, PartialEq, Eq)]
+struct Record {
+    seen_at_ms: u64,
+    services: UsedServices,
+}
+
 /// Starts the task. Call it before the member answers the queries of barriers. `tasks` must stop together with the
 /// streams, so that a slow shutdown does not remove the file.
 pub(super) fn start(disk: &DiskHandle, hub: &Hub, registry: &Registry, clock: &Arc<dyn Clock>, tasks: &Tasks) {
@@ -48,24 +63,29 @@ pub(super) fn start(disk: &DiskHandle, hub: &Hub, registry: &Registry, clock: &A
     };
     let path = directory.path().join(FILE);
     let (presence, mut ready, clock) = (ProxyPresence::of(hub), registry.readiness(), Arc::clone(clock));
-    let seen_at_ms = read(&path);
-    presence.set_awaits_reconnects(seen_at_ms.is_some());
+    let earlier = read(&path);
+    if let Some(earlier) = &earlier {
+        presence.set_awaited(earlier.services.clone());
+    }
     tasks.spawn("xds-outage", TaskPolicy::Expendable, async move {
-        if let Some(seen_at_ms) = seen_at_ms {
-            // Until then, the member may refuse streams, and the backoff keeps growing.
-            if ready.wait_for(|ready| *ready).await.is_err() {
-                return;
+        if let Some(earlier) = earlier {
+            let reconnects = async {
+                // Until then, the member may refuse streams, and the backoff keeps growing.
+                drop(ready.wait_for(|ready| *ready).await);
+                let wait = reconnect_time(earlier.seen_at_ms, clock.wall_ms());
+                tracing::info!(
+                    wait_ms = wait.as_millis(),
+                    "xDS clients may be backing off: writes that wait for them list this member for this time"
+                );
+                sleep(wait).await;
+            };
+            tokio::select! {
+                () = reconnects => presence.set_awaited(UsedServices::NONE),
+                // The file keeps its time and its services: another restart would continue the outage for these clients.
+                () = record_presence(&path, &presence, &earlier.services, || earlier.seen_at_ms) => {}
             }
-            let wait = reconnect_time(seen_at_ms, clock.wall_ms());
-            tracing::info!(
-                wait_ms = wait.as_millis(),
-                "xDS clients may be backing off: writes that wait for propagation list this member for this time"
-            );
-            // The file keeps its time, because another restart would continue the outage for these clients.
-            sleep(wait).await;
-            presence.set_awaits_reconnects(false);
         }
-        record_presence(path, &presence, &*clock).await;
+        record_presence(&path, &presence, &UsedServices::NONE, || clock.wall_ms()).await;
     });
 }
 
@@ -80,49 +100,78 @@ fn reconnect_time(began_at_ms: u64, ended_at_ms: u64) -> Duration {
     grpc.max((outage * 3).min(ENVOY_BACKOFF_MAX))
 }
 
-/// Keeps the time in the file current while there are streams, and removes the file otherwise. Never returns.
-async fn record_presence(path: PathBuf, presence: &ProxyPresence, clock: &dyn Clock) {
-    let mut has_failed = false;
+/// Keeps the file current, and removes it while no service is used. Never returns.
+async fn record_presence(path: &Path, presence: &ProxyPresence, kept: &UsedServices, now_ms: impl Fn() -> u64) {
+    // The services of the previous and of the current period of `IDLE_TIME`.
+    let (mut previous, mut current, mut began) = (kept.clone(), kept.clone(), Instant::now());
+    let (mut stored, mut has_failed) = (None, false);
     loop {
-        let has_stream = timeout(IDLE_TIME, presence.wait_for_stream()).await.is_ok();
-        let (file, now_ms) = (path.clone(), clock.wall_ms());
-        let stored = spawn_blocking(move || {
-            if has_stream {
-                write(&file, now_ms)
-            } else {
+        if began.elapsed() >= IDLE_TIME {
+            (previous, current, began) = (current, kept.clone(), Instant::now());
+        }
+        current = current.union(&presence.services());
+        let (file, services, seen_at_ms) = (path.to_owned(), current.union(&previous), now_ms());
+        let (is_idle, has_changed) = (services == UsedServices::NONE, stored.as_ref() != Some(&services));
+        let result = spawn_blocking(move || {
+            let result = if is_idle {
                 remove(&file)
-            }
+            } else {
+                write(&file, seen_at_ms, has_changed.then_some(&services))
+            };
+            result.map(|()| services)
         });
-        let error = stored.await.ok().and_then(Result::err);
-        if let Some(error) = error.as_ref().filter(|_| !has_failed) {
+        let result = result.await.unwrap_or_else(|error| Err(error.into()));
+        if let Some(error) = result.as_ref().err().filter(|_| !has_failed) {
             tracing::warn!(
                 %error,
                 path = %path.display(),
                 "cannot record whether this member has xDS clients: after a restart, --wait may not wait for them"
             );
         }
-        has_failed = error.is_some();
-        if has_stream {
-            sleep(RECORD_INTERVAL).await;
-        } else {
-            presence.wait_for_stream().await;
+        (has_failed, stored) = (result.is_err(), result.ok());
+        sleep(RECORD_PAUSE).await;
+        tokio::select! {
+            () = presence.wait_for_subscription() => {}
+            () = sleep(RECORD_INTERVAL.saturating_sub(RECORD_PAUSE)), if !is_idle => {}
         }
     }
 }
 
-/// The recorded time. A damaged file counts as the longest outage.
-fn read(path: &Path) -> Option<u64> {
-    match fs::read_to_string(path) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => None,
-        text => Some(text.unwrap_or_default().trim().parse().unwrap_or(0)),
-    }
+/// A damaged file counts as the longest outage, and for all services.
+fn read(path: &Path) -> Option<Record> {
+    let text = match fs::read_to_string(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return None,
+        text => text.unwrap_or_default(),
+    };
+    let (time, list) = text.split_once('\n').unwrap_or_default();
+    let key = |line: &str| {
+        let (namespace, service) = line.split_once('/')?;
+        Some(ServiceKey {
+            namespace: namespace.parse().ok()?,
+            service: service.parse().ok()?,
+        })
+    };
+    let keys = list.strip_suffix(END).and_then(|list| list.lines().map(key).collect());
+    Some(Record {
+        seen_at_ms: time.parse().unwrap_or(0),
+        services: keys.map_or(UsedServices::Unknown, UsedServices::Listed),
+    })
 }
 
-/// Overwrites the time in place. Only the existence of the file is durable: a lost update lengthens the wait.
-fn write(path: &Path, now_ms: u64) -> io::Result<()> {
-    let is_new = !path.exists();
+/// Overwrites the time in place, and the services if they are given. Only these are durable: an older time lengthens
+/// the wait.
+fn write(path: &Path, now_ms: u64, services: Option<&UsedServices>) -> io::Result<()> {
+    let (is_new, time) = (!path.exists(), format!("{now_ms:020}\n"));
     let mut file = File::options().write(true).create(true).truncate(false).open(path)?;
-    file.write_all(format!("{now_ms:020}\n").as_bytes())?;
+    file.write_all(time.as_bytes())?;
+    if let Some(services) = services {
+        file.set_len(time.len() as u64)?;
+        if let UsedServices::Listed(keys) = services {
+            let lines: Vec<String> = keys.iter().map(ToString::to_string).collect();
+            file.write_all((lines.join("\n") + END).as_bytes())?;
+        }
+        file.sync_data()?;
+    }
     match path.parent() {
         Some(directory) if is_new => File::open(directory)?.sync_all(),
         Some(_) | None => Ok(()),
@@ -152,10 +201,17 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("file");
         fs::write(&path, "").unwrap();
-        assert_eq!(read(&path), Some(0));
-        for now_ms in [1_000, 7] {
-            write(&path, now_ms).unwrap();
-            assert_eq!(read(&path), Some(now_ms));
+        let record = |seen_at_ms, services| Some(Record { seen_at_ms, services });
+        assert_eq!(read(&path), record(0, UsedServices::Unknown));
+        let key = |name: &str| ServiceKey {
+            namespace: "shop".parse().unwrap(),
+            service: name.parse().unwrap(),
+        };
+        let [two, one] = [[key("a"), key("b")].into(), [key("c")].into()].map(UsedServices::Listed);
+        for services in [two, one, UsedServices::Unknown] {
+            write(&path, 1_000, Some(&services)).unwrap();
+            write(&path, 7, None).unwrap();
+            assert_eq!(read(&path), record(7, services));
         }
         remove(&path).unwrap();
         assert_eq!(read(&path), None);

@@ -1,11 +1,28 @@
-//! Whether a member has xDS clients, which it has to remember across a restart.
+//! The services of the xDS clients of a member, which it has to remember across a restart.
 
-use super::Proxy;
+use std::collections::BTreeSet;
+
+use quorate_model::{ServiceKey, WatchScope};
+
 use crate::Hub;
+
+/// The services that are listed by name: twice the names of a stream. Copying them locks the hub for a millisecond.
+const LISTED_MAX: usize = 20_000;
 
 /// The presence of xDS clients at a hub. Only one task may wait for it.
 #[derive(Debug)]
 pub struct ProxyPresence(Hub);
+
+/// Services that xDS clients use, and may read.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum UsedServices {
+    /// These services, in lower case.
+    Listed(BTreeSet<ServiceKey>),
+    /// Any service may be used.
+    Unknown,
+}
+
+// === impl ProxyPresence ===
 
 impl ProxyPresence {
     /// The presence of clients at this hub.
@@ -13,18 +30,51 @@ impl ProxyPresence {
         Self(hub.clone())
     }
 
-    /// Waits until a stream has a service that its client may read. Other streams must not delay barriers.
-    /// Cancel-safe.
-    pub async fn wait_for_stream(&self) {
-        let proxies = self.0.proxies();
-        let has_service = |proxy: &Proxy| proxy.services.values().any(|marks| marks.is_readable);
-        while !proxies.table().open.values().any(has_service) {
-            proxies.subscribed.notified().await;
+    /// The services of the open streams.
+    pub fn services(&self) -> UsedServices {
+        UsedServices::of(self.0.proxies().table().by_service.keys())
+    }
+
+    /// Waits until the streams may have a further service. Cancel-safe.
+    pub async fn wait_for_subscription(&self) {
+        self.0.proxies().subscribed.notified().await;
+    }
+
+    /// Sets the services whose clients may be waiting to reconnect. Meanwhile, their barriers do not complete.
+    pub fn set_awaited(&self, services: UsedServices) {
+        self.0.proxies().table().awaited = services;
+    }
+}
+
+// === impl UsedServices ===
+
+impl UsedServices {
+    /// No service.
+    pub const NONE: Self = Self::Listed(BTreeSet::new());
+
+    fn of<'a>(keys: impl Iterator<Item = &'a ServiceKey>) -> Self {
+        let keys: BTreeSet<_> = keys.take(LISTED_MAX + 1).cloned().collect();
+        if keys.len() > LISTED_MAX {
+            Self::Unknown
+        } else {
+            Self::Listed(keys)
         }
     }
 
-    /// Sets whether unknown clients may be waiting to reconnect. Meanwhile, no barrier of a service completes.
-    pub fn set_awaits_reconnects(&self, awaits_reconnects: bool) {
-        self.0.proxies().table().awaits_reconnects = awaits_reconnects;
+    /// The services of both sets.
+    #[must_use]
+    pub fn union(&self, other: &Self) -> Self {
+        match (self, other) {
+            (Self::Listed(own), Self::Listed(others)) => Self::of(own.union(others)),
+            (Self::Unknown, _) | (_, Self::Unknown) => Self::Unknown,
+        }
+    }
+
+    pub(super) fn overlaps(&self, scope: &WatchScope) -> bool {
+        match (self, scope) {
+            (Self::Unknown, _) => true,
+            (Self::Listed(keys), WatchScope::Service(key)) => keys.contains(key),
+            (Self::Listed(keys), _) => keys.iter().any(|key| scope.covers(key)),
+        }
     }
 }

@@ -96,13 +96,19 @@ impl ProxySession {
             ReadableServices::All => ReadableServices::All,
             ReadableServices::Matching(patterns) => ReadableServices::matching(patterns.iter().map(lowered)),
         };
-        self.with(|proxy| {
+        let (mut table, mut changed) = (self.hub.proxies().table(), Vec::new());
+        if let Some(proxy) = table.open.get_mut(&self.number) {
             for (key, marks) in &mut proxy.services {
-                marks.is_readable = readable.contains(key);
+                if mem::replace(&mut marks.is_readable, readable.contains(key)) != marks.is_readable {
+                    changed.push((key.clone(), marks.is_readable));
+                }
             }
             proxy.readable = readable;
             proxy.change_all(revision);
-        });
+        }
+        for (key, is_readable) in changed {
+            table.index(self.number, &key, is_readable);
+        }
         self.hub.proxies().subscribed.notify_one();
     }
 
@@ -110,12 +116,13 @@ impl ProxySession {
     pub fn watch(&self, key: &ServiceKey) {
         let table = &mut *self.hub.proxies().table();
         if let Some(proxy) = table.open.get_mut(&self.number) {
+            let is_readable = proxy.readable.contains(key);
             proxy.services.entry(key.clone()).or_insert(Marks {
                 due: None,
                 taken: Some(Revision::ZERO),
-                is_readable: proxy.readable.contains(key),
+                is_readable,
             });
-            table.by_service.entry(key.clone()).or_default().insert(self.number);
+            table.index(self.number, key, is_readable);
             self.hub.proxies().subscribed.notify_one();
         }
     }

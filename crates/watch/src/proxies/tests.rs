@@ -117,3 +117,17 @@ fn disconnected_stream_lags_until_its_time_is_over_although_its_node_has_another
     drop(sibling);
     assert_eq!(hub.status(5).lagging, []);
 }
+
+#[test]
+fn barrier_after_a_restart_waits_only_for_the_services_that_clients_could_read() {
+    let (before, after) = (TestHub::new(), TestHub::new());
+    let session = before.open("shop/db");
+    session.watch(&service("db"));
+    let is_awaited = || {
+        ProxyPresence::of(&after.hub).set_awaited(ProxyPresence::of(&before.hub).services());
+        after.status(5).may_be_incomplete
+    };
+    assert!(!is_awaited());
+    session.set_readable(&ReadableServices::All, Revision::ZERO);
+    assert!(is_awaited());
+}
