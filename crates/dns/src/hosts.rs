@@ -7,7 +7,10 @@ use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
     io,
     net::IpAddr,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{
+        Arc, Mutex, MutexGuard, PoisonError,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
     time::Duration,
 };
 
@@ -38,14 +41,20 @@ const NAMES_MAX: usize = 16_384;
 const RESERVE: usize = NAMES_MAX / 4;
 const RESERVE_OF_SERVICE: usize = 16;
 
-/// Concurrent lookups. Each needs a thread.
-const LOOKUPS_MAX: usize = 32;
+/// Concurrent lookups. Each needs a thread, which mostly waits.
+const LOOKUPS_MAX: usize = 192;
 
 /// Those of one service, so that names whose server does not respond leave threads to other services.
-const LOOKUPS_OF_SERVICE_MAX: usize = LOOKUPS_MAX / 4;
+const LOOKUPS_OF_SERVICE_MAX: usize = 8;
 
 /// Those in one domain, for the same reason: many services may have names at the same server.
-const LOOKUPS_OF_DOMAIN_MAX: usize = LOOKUPS_MAX / 2;
+const LOOKUPS_OF_DOMAIN_MAX: usize = 2 * LOOKUPS_OF_SERVICE_MAX;
+
+/// Further threads for the lookups that will probably be slow, so that no number of them delays the other lookups.
+const SLOW_LOOKUPS_MAX: usize = 64;
+
+/// A slower lookup has waited for a server that did not respond: the shortest timeout of the C library.
+const SLOW_TIME: Duration = Duration::from_secs(1);
 
 /// How long xDS keeps the addresses of a name whose lookups fail. Its clients cannot try another resolver, and an
 /// outage looks like a deleted name.
@@ -102,6 +111,7 @@ struct Resolved {
     /// Those of the latest successful lookup, with its time.
     found: Option<(Vec<IpAddr>, Instant)>,
     has_failed: bool,
+    was_slow: bool,
     at: Instant,
 }
 
@@ -184,21 +194,23 @@ impl Hosts {
     }
 
     /// Starts the lookups of those names of a service that have no recent result. Known names wait until its earlier
-    /// lookups have ended, so that repeated queries do not enlarge its share.
+    /// lookups have ended, so that repeated queries do not enlarge its share. Slow names form a batch of their own.
     pub(crate) fn refresh(&self, wanted: &[String]) {
         let (mut names, now) = (self.names(), Instant::now());
         if names.len() + wanted.len() > NAMES_MAX {
             names.retain(|_, host| host.is_pending() || (host.result.borrow().is_some() && host.is_used(now)));
         }
-        let is_busy = wanted.iter().any(|name| names.get(name).is_some_and(Host::is_pending));
-        let mut lookups = Vec::new();
+        let (mut is_busy, mut batches) = ([false; 2], [Vec::new(), Vec::new()]);
+        for host in wanted.iter().filter_map(|name| names.get(name)) {
+            is_busy[host.batch()] |= host.is_pending();
+        }
         for (index, name) in wanted.iter().enumerate() {
             if let Some(host) = names.get_mut(name) {
                 host.record_use(now);
             }
             let reserve = if index < RESERVE_OF_SERVICE { RESERVE } else { 0 };
             let (previous, used_since) = match names.get(name) {
-                Some(host) if is_busy || host.is_newer(REFRESH_AGE, now) => continue,
+                Some(host) if is_busy[host.batch()] || host.is_newer(REFRESH_AGE, now) => continue,
                 Some(host) => (host.result.borrow().clone(), host.used_since),
                 None if names.len() >= NAMES_MAX + reserve => continue,
                 None => (None, now),
@@ -210,10 +222,10 @@ impl Hosts {
                 used: now,
                 used_since,
             };
+            batches[host.batch()].push((name.clone(), sender));
             names.insert(name.clone(), host);
-            lookups.push((name.clone(), sender));
         }
-        if !lookups.is_empty() {
+        for lookups in batches.into_iter().filter(|lookups| !lookups.is_empty()) {
             // Lookups that are dropped count as ended, and a later query starts them again.
             let _is_full = self.queue.try_send(lookups);
         }
@@ -245,6 +257,10 @@ impl Hosts {
 // === impl Host ===
 
 impl Host {
+    fn batch(&self) -> usize {
+        was_slow(self.result.borrow().as_ref()).into()
+    }
+
     fn is_pending(&self) -> bool {
         self.result.has_changed().is_ok()
     }
@@ -275,36 +291,73 @@ impl Host {
 // === impl HostLookups ===
 
 impl HostLookups {
+    /// The most lookups that run at the same time.
+    pub const THREADS: usize = LOOKUPS_MAX + SLOW_LOOKUPS_MAX;
+
     /// Looks up names with `resolve`, as long as the cache exists.
     pub async fn run<F>(mut self, resolve: impl Fn(String) -> F)
     where
         F: Future<Output = io::Result<Vec<IpAddr>>>,
     {
-        let (threads, resolve) = (&Semaphore::new(LOOKUPS_MAX), &resolve);
-        let domains = &Domains::default();
-        let look_up = move |(name, result): Lookup| async move {
-            let domain = domains.limit_of(&name);
-            let _of_domain = domain.acquire().await;
-            let _thread = threads.acquire().await;
-            let outcome = resolve(name.clone()).await;
-            let (has_failed, at) = (outcome.is_err(), Instant::now());
-            let found = match outcome {
-                Ok(mut addresses) => {
-                    addresses.truncate(ADDRESSES_MAX);
-                    Some((addresses, at))
-                }
-                Err(error) => {
-                    tracing::debug!(name, %error, "cannot resolve the host name of an instance");
-                    result.borrow().clone().and_then(|previous| previous.found)
-                }
-            };
-            result.send_replace(Some(Resolved { found, has_failed, at }));
-        };
+        let [threads, slow_threads] = &[LOOKUPS_MAX, SLOW_LOOKUPS_MAX].map(Semaphore::new);
+        let (domains, resolve) = (&Domains::default(), &resolve);
         let services = stream::poll_fn(|context| self.0.poll_recv(context));
-        let done = services.for_each_concurrent(None, move |lookups| {
-            stream::iter(lookups).for_each_concurrent(LOOKUPS_OF_SERVICE_MAX, look_up)
+        let done = services.for_each_concurrent(None, move |lookups| async move {
+            // After a slow lookup, the other names of a service are probably slow too.
+            let is_slow = &AtomicBool::new(lookups.iter().any(|(_, result)| was_slow(result.borrow().as_ref())));
+            let look_up = move |(name, result): Lookup| async move {
+                let domain = domains.limit_of(&name);
+                let permits = if is_slow.load(Relaxed) {
+                    None
+                } else {
+                    Some((domain.acquire().await, threads.acquire().await))
+                };
+                let permits = permits.filter(|_| !is_slow.load(Relaxed));
+                let _slow_thread = if permits.is_some() {
+                    None
+                } else {
+                    Some(slow_threads.acquire().await)
+                };
+                let previous = result.borrow().clone();
+                let resolved = Resolved::after(&name, resolve(name.clone()), previous).await;
+                is_slow.fetch_or(resolved.was_slow, Relaxed);
+                result.send_replace(Some(resolved));
+            };
+            stream::iter(lookups)
+                .for_each_concurrent(LOOKUPS_OF_SERVICE_MAX, look_up)
+                .await;
         });
         done.await;
+    }
+}
+
+fn was_slow(result: Option<&Resolved>) -> bool {
+    result.is_some_and(|resolved| resolved.was_slow)
+}
+
+// === impl Resolved ===
+
+impl Resolved {
+    async fn after(name: &str, lookup: impl Future<Output = io::Result<Vec<IpAddr>>>, previous: Option<Self>) -> Self {
+        let started = Instant::now();
+        let outcome = lookup.await;
+        let (has_failed, at) = (outcome.is_err(), Instant::now());
+        let found = match outcome {
+            Ok(mut addresses) => {
+                addresses.truncate(ADDRESSES_MAX);
+                Some((addresses, at))
+            }
+            Err(error) => {
+                tracing::debug!(name, %error, "cannot resolve the host name of an instance");
+                previous.and_then(|previous| previous.found)
+            }
+        };
+        Self {
+            found,
+            has_failed,
+            was_slow: at >= started + SLOW_TIME,
+            at,
+        }
     }
 }
 
@@ -339,6 +392,10 @@ mod tests {
         let resolving = lookups.run(|name| async move {
             if name.starts_with("silent") {
                 pending::<()>().await;
+            }
+            if name.starts_with("dead") {
+                sleep(OUTDATED_AGE).await;
+                return Err(io::ErrorKind::TimedOut.into());
             }
             sleep(LOOKUP_TIME).await;
             count.set(count.get() + 1);
@@ -407,6 +464,24 @@ mod tests {
                 hosts.refresh(service);
             }
             assert_eq!(query(hosts, "db.b").await, ("[10.0.0.1]".to_owned(), LOOKUP_TIME));
+        })
+        .await;
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn many_dead_domains_delay_other_names_only_until_their_first_lookups_end() {
+        with_resolver(async |hosts| {
+            for _ in 0..5 {
+                for service in 0..60 {
+                    hosts.refresh(
+                        &(0..100)
+                            .map(|number| format!("dead-{number}.s{service}"))
+                            .collect::<Vec<_>>(),
+                    );
+                }
+                sleep(OUTDATED_AGE + SLOW_TIME).await;
+            }
+            assert_eq!(query(hosts, "db.s1").await, ("[10.0.0.1]".to_owned(), LOOKUP_TIME));
         })
         .await;
     }

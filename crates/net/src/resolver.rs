@@ -41,6 +41,14 @@ impl Resolver {
         }
     }
 
+    /// A resolver with another limit of concurrent lookups.
+    pub fn with_threads(threads: usize) -> Self {
+        Self {
+            slots: Arc::new(Semaphore::new(threads)),
+            ..Self::default()
+        }
+    }
+
     /// Returns the IP addresses of `host`, the preferred ones first. May take minutes: callers set a timeout.
     pub async fn resolve(&self, host: &str) -> io::Result<Vec<IpAddr>> {
         let mut pending = if let Some(pending) = find(&mut self.pending(), host) {

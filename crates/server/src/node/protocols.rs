@@ -110,7 +110,7 @@ impl<'a> Protocols<'a> {
         let (hosts, lookups) = Hosts::new();
         (ports.tasks.clients).spawn("dns-lookups", TaskPolicy::Expendable, async {
             // A resolver of its own, so that slow lookups delay neither health checks nor connections to members.
-            let resolver = &Resolver::default();
+            let resolver = &Resolver::with_threads(quorate_dns::HostLookups::THREADS);
             lookups.run(|name| async move { resolver.resolve(&name).await }).await;
         });
         Self {
