@@ -7,6 +7,7 @@
 
 mod case;
 mod export;
+mod nodes;
 mod readers;
 mod writers;
 

@@ -15,7 +15,7 @@ use xxhash_rust::xxh3::xxh3_128;
 use crate::{discovery, names};
 
 /// The metadata key of the attributes. Consul allows no dots in keys, so that it never collides with one of a client.
-pub const KEY: &str = "consul.attributes";
+pub const KEY: &str = quorate_model::traffic::CONSUL_KEY;
 
 /// The namespace of the records of nodes. Those of services are in the default namespace.
 const NODES_NAMESPACE: &str = "consul";

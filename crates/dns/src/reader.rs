@@ -13,7 +13,9 @@ use quorate_consul_mapping::{
 };
 use quorate_model::{
     Address, Health, NamespaceName, OriginName, ReadableServices, ResolvedInstance, Revision, ServiceKey, ServiceName,
-    WatchScope, traffic::Impairment, worst_of,
+    WatchScope,
+    traffic::{Impairment, NodeHealth},
+    worst_of,
 };
 use quorate_registry::{CallerRegistry, InstancesVersion, ReadableCatalog, domain_name::Selection};
 
@@ -268,7 +270,15 @@ impl<'a> Reader<'a> {
         for instance in instances {
             match domain {
                 _ if !instance.is_available() => {}
-                Domain::Quorate => endpoints.extend(quorate_endpoints(&instance, selection)),
+                Domain::Quorate => {
+                    // Several protocols at one port do not multiply the weight of their instance.
+                    let first = endpoints.len();
+                    for endpoint in quorate_endpoints(&instance, selection) {
+                        if !endpoints[first..].contains(&endpoint) {
+                            endpoints.push(endpoint);
+                        }
+                    }
+                }
                 Domain::Consul => endpoints.extend(self.consul_endpoint(&instance, selection)),
             }
         }
@@ -287,11 +297,14 @@ impl<'a> Reader<'a> {
             Some(tags) => selection.has_tags(|| tags.iter()),
             None => selection.has_tags(|| instance.spec().tags().iter()),
         };
-        let (node_address, node_health) = match instance.origin() {
+        let (node_address, node) = match instance.origin() {
             // A local node with the same name may be another host.
-            Some(_) => (None, Health::Passing),
+            Some(_) => (None, NodeHealth::default()),
             None => self.node(&ServiceId::of(instance).node),
         };
+        let node_health = node
+            .effect_on(&instance.instance)
+            .map_or(Health::Passing, Impairment::health);
         if !is_selected || node_health == Health::Critical {
             return None;
         }
@@ -306,7 +319,7 @@ impl<'a> Reader<'a> {
         let endpoints = members.iter().filter_map(|member| {
             let (address, health) = self.node(&member.host.to_string());
             let host = address.as_ref().unwrap_or(&member.host);
-            (member.is_alive && health != Health::Critical)
+            (member.is_alive && health.effect() != Some(Impairment::NodeFails))
                 .then(|| Endpoint::new(host, member.peer_port, WEIGHT_UNIT.into()))
         });
         let endpoints = endpoints.collect();
@@ -315,19 +328,16 @@ impl<'a> Reader<'a> {
     }
 
     /// The address with which a node was registered, and the health of its own checks.
-    fn node(&mut self, name: &str) -> (Option<Address>, Health) {
+    fn node(&mut self, name: &str) -> (Option<Address>, NodeHealth) {
         let catalog = self.catalog;
         (self.sources.nodes).get_or_insert_with(|| catalog.version(&attributes::records()));
         let key = attributes::node_key(name).ok();
         match key.and_then(|key| catalog.referenced_instance(&key)) {
-            Some(record) => {
-                let health = Impairment::of_node(&record.instance, &record.standing).map(Impairment::health);
-                (
-                    discovery::node_address(&record).cloned(),
-                    health.unwrap_or(Health::Passing),
-                )
-            }
-            None => (None, Health::Passing),
+            Some(record) => (
+                discovery::node_address(&record).cloned(),
+                NodeHealth::of(&record.instance, &record.standing),
+            ),
+            None => (None, NodeHealth::default()),
         }
     }
 }

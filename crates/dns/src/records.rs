@@ -121,8 +121,7 @@ impl Records {
     ) {
         let mut weights: BTreeMap<(&Address, u16), u64> = BTreeMap::new();
         for Endpoint { host, port, weight } in endpoints {
-            let highest = weights.entry((host, *port)).or_default();
-            *highest = u64::from(*weight).max(*highest);
+            *weights.entry((host, *port)).or_default() += u64::from(*weight);
         }
         let weight_max = weights.values().copied().max().unwrap_or(0);
         let mut services: Vec<_> = weights.into_iter().collect();
@@ -372,7 +371,7 @@ mod tests {
     fn endpoints_with_the_same_host_and_port_have_one_record() {
         let endpoints = [(80, 1), (80, 2), (80, 2), (81, 1)].map(|(port, weight)| endpoint("10.0.0.1", port, weight));
         let response = services(Transport::Udp, &endpoints);
-        let expected = ["1 256 81 0a000001.addr.quorate.", "1 512 80 0a000001.addr.quorate."];
+        let expected = ["1 1280 80 0a000001.addr.quorate.", "1 256 81 0a000001.addr.quorate."];
         assert_eq!(answers(&response), expected);
         assert_eq!(response.additionals.len(), 1);
     }

@@ -26,6 +26,8 @@ impl Status {
             return Self::OutOfService;
         }
         match instance.health() {
+            // Eureka has no weights, and Spring treats the weight 0 in the metadata as 1.
+            Health::Passing | Health::Warning if instance.weight().get() == 0 => Self::OutOfService,
             Health::Passing | Health::Warning => Self::Up,
             Health::Unknown => Self::Starting,
             Health::Critical => {

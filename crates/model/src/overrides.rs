@@ -4,6 +4,7 @@ use std::{cmp::Ordering, fmt};
 
 use crate::{
     InstanceKey, InvalidValue, LogTime, NamespaceName, OverrideReason, Revision, ServiceName, Weight, ZoneName, limits,
+    traffic::Scale,
 };
 
 /// The kinds of overrides.
@@ -19,7 +20,7 @@ pub enum OverrideKind {
 
 /// The kinds of overrides that affect an instance.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Hash)]
-pub struct OverrideKinds(u8);
+pub struct OverrideKinds(u8, Scale);
 
 /// Target of an override. It identifies the override: there is at most one for each target.
 ///
@@ -106,28 +107,40 @@ impl fmt::Display for OverrideKind {
 
 impl OverrideKinds {
     /// The empty set.
-    pub const NONE: Self = Self(0);
+    pub const NONE: Self = Self(0, Scale::Fine);
 
     /// Marks an idle standby copy. It is stored here because a new field of `EffectiveState` or a new kind would break
     /// programs. It is not an element of the set.
     const IDLE: u8 = 0x80;
 
     pub(crate) const fn with_idle(self, is_idle: bool) -> Self {
-        Self(if is_idle {
-            self.0 | Self::IDLE
-        } else {
-            self.0 & !Self::IDLE
-        })
+        Self(
+            if is_idle {
+                self.0 | Self::IDLE
+            } else {
+                self.0 & !Self::IDLE
+            },
+            self.1,
+        )
     }
 
     pub(crate) const fn is_idle(self) -> bool {
         self.0 & Self::IDLE != 0
     }
 
+    /// The scale of the effective weight is stored here for the same reason as [`Self::IDLE`].
+    pub(crate) const fn with_scale(self, scale: Scale) -> Self {
+        Self(self.0, scale)
+    }
+
+    pub(crate) const fn scale(self) -> Scale {
+        self.1
+    }
+
     /// Adds `kind` to the set.
     #[must_use]
     pub const fn with(self, kind: OverrideKind) -> Self {
-        Self(self.0 | kind.bit())
+        Self(self.0 | kind.bit(), self.1)
     }
 
     /// Whether `kind` is in the set.

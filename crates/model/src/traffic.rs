@@ -6,8 +6,8 @@
 use std::{fmt, num::NonZeroU8, str::FromStr};
 
 use crate::{
-    Availability, CheckState, EffectiveState, Endpoint, Filter, Health, Instance, InvalidValue, OverrideKind,
-    ResolvedInstance, Version, Weight,
+    Availability, CheckState, EffectiveState, Endpoint, Filter, Health, Instance, InvalidValue, Liveness, OverrideKind,
+    ResolvedInstance, Revision, Version, Weight, worst_of,
 };
 
 /// The protocol of endpoints that only serve health checks.
@@ -28,12 +28,16 @@ pub const WEIGHTS_KEY: &str = "quorate.weights";
 /// The metadata key with which a copy states that its source has the health `warning`.
 pub const HEALTH_KEY: &str = "quorate.health";
 
+/// The metadata key that each service of the Consul API has.
+pub const CONSUL_KEY: &str = "consul.attributes";
+
 /// The properties that affect the traffic of an instance, beyond the fields of its spec.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
 pub struct Traffic {
     /// The weights, if they depend on the health or exceed a [`Weight`].
     pub weights: Option<ExactWeights>,
-    /// How the effective weight follows from these weights.
+    /// How the effective weight follows from these weights. Members keep a coarse scale in the [`EffectiveState`], so
+    /// that its change rewrites no instance.
     pub scale: Scale,
     /// Whether the port of the first endpoint is a placeholder.
     pub has_no_port: bool,
@@ -77,6 +81,15 @@ pub enum Impairment {
     SourceWarns,
     /// All its endpoints only serve health checks.
     NoEndpoint,
+}
+
+/// The health of a node of the Consul API. The default affects no instance.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct NodeHealth {
+    /// The result of its checks and its maintenance, apart from the expiry.
+    impairment: Option<Impairment>,
+    /// The revision since which all its TTLs have expired.
+    expired_at: Option<Revision>,
 }
 
 // === impl Traffic ===
@@ -180,21 +193,6 @@ impl Scale {
 // === impl Impairment ===
 
 impl Impairment {
-    /// The effect of the record of a node on the instances on that node.
-    ///
-    /// A drain or an override of the record has none, because it would bypass the minimums of the services.
-    pub fn of_node(record: &Instance, state: &EffectiveState) -> Option<Self> {
-        let if_enabled = EffectiveState {
-            availability: Availability::Enabled,
-            ..*state
-        };
-        if if_enabled.is_available(record) && !record.is_in_maintenance() {
-            (record.health() == Health::Warning).then_some(Self::NodeWarns)
-        } else {
-            Some(Self::NodeFails)
-        }
-    }
-
     /// The impairment that a check in a response stands for, if the cluster has added the check.
     pub fn shown_by(check: &CheckState) -> Option<Self> {
         let all = [Self::NodeWarns, Self::NodeFails, Self::SourceWarns, Self::NoEndpoint];
@@ -226,6 +224,58 @@ impl Impairment {
             Self::SourceWarns => "the instance warns at its origin",
             Self::NoEndpoint => "all its endpoints have the protocol health-check",
         }
+    }
+}
+
+// === impl NodeHealth ===
+
+impl NodeHealth {
+    /// A drain or an override of the record has no effect, because it would bypass the minimums of the services.
+    pub fn of(record: &Instance, state: &EffectiveState) -> Self {
+        let lapse = record.lapse().filter(|_| state.liveness == Liveness::Lapsed);
+        // The longest TTL is the lease of the record, and each shorter TTL fails its check.
+        let has_expired = |index| lapse.is_some() && record.spec().checks().options(index).ttl.is_some();
+        let checks = record
+            .check_states()
+            .iter()
+            .enumerate()
+            .filter(|(index, _)| !has_expired(*index));
+        let impairment = match worst_of(checks.map(|(_, check)| check.health)) {
+            _ if record.is_in_maintenance() => Some(Impairment::NodeFails),
+            Health::Passing => None,
+            Health::Warning => Some(Impairment::NodeWarns),
+            Health::Critical | Health::Unknown => Some(Impairment::NodeFails),
+        };
+        Self {
+            impairment,
+            expired_at: lapse.map(|lapse| lapse.revision),
+        }
+    }
+
+    /// The effect on the services that the Consul API has registered on the node.
+    pub fn effect(self) -> Option<Impairment> {
+        self.expired_at.map_or(self.impairment, |_| Some(Impairment::NodeFails))
+    }
+
+    /// The effect on any instance on the node.
+    pub fn effect_on(self, instance: &Instance) -> Option<Impairment> {
+        if self.is_outlived_by(instance) {
+            self.impairment
+        } else {
+            self.effect()
+        }
+    }
+
+    /// Whether an instance of another API has shown that it runs after the TTLs of the node have expired. The program
+    /// that reported them may be an earlier owner of the address.
+    pub fn is_outlived_by(self, instance: &Instance) -> bool {
+        let is_alive = |expired_at| instance.liveness() == Liveness::Live || instance.create_revision() > expired_at;
+        self.expired_at.is_some_and(is_alive)
+            && instance
+                .spec()
+                .metadata()
+                .iter()
+                .all(|(key, _)| key.as_str() != CONSUL_KEY)
     }
 }
 
@@ -291,6 +341,22 @@ impl Instance {
 // === impl EffectiveState ===
 
 impl EffectiveState {
+    /// Converts the weight of `instance` from the fine scale to the scale of its service.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn scaled(self, scale: Scale, instance: &Instance) -> Self {
+        let exact = match scale {
+            Scale::Fine | Scale::Registered => return self,
+            Scale::Coarse(_) if self.overrides.contains(OverrideKind::Weight) => self.weight.get().into(),
+            Scale::Coarse(_) => instance.exact_weights().at(instance.health()),
+        };
+        Self {
+            weight: scale.apply(exact),
+            overrides: self.overrides.with_scale(scale),
+            ..self
+        }
+    }
+
     /// Whether a query without a filter returns `instance` in this state. [`Filter::mismatch`] has the reason if not.
     pub fn is_available(&self, instance: &Instance) -> bool {
         Filter::default().matches(instance, self)
@@ -320,11 +386,17 @@ impl ResolvedInstance {
         self.instance.main_endpoint()
     }
 
+    /// The scale of the effective weight.
+    #[doc(hidden)]
+    pub fn scale(&self) -> Scale {
+        self.overrides().scale().max(self.instance.traffic().scale)
+    }
+
     /// The weights, which are comparable between services and clusters. An override replaces both.
     #[doc(hidden)]
     pub fn exact_weights(&self) -> ExactWeights {
         if self.overrides().contains(OverrideKind::Weight) {
-            ExactWeights::constant(u32::from(self.weight().get()) * self.instance.traffic().scale.unit())
+            ExactWeights::constant(u32::from(self.weight().get()) * self.scale().unit())
         } else {
             self.instance.exact_weights()
         }

@@ -21,6 +21,8 @@ pub struct Service {
     available: usize,
     /// The local instances that are live and get traffic at a port if no override affects the service.
     serving: usize,
+    /// The instances that have a port, apart from standby copies.
+    local_with_port: usize,
     /// The standby copies.
     standby: usize,
     /// The standby copies that have a port.
@@ -56,6 +58,7 @@ impl Service {
             instances: OrdMap::new(),
             available: 0,
             serving: 0,
+            local_with_port: 0,
             standby: 0,
             standby_with_port: 0,
         }
@@ -109,6 +112,10 @@ impl Service {
         self.standby > 0
     }
 
+    pub(crate) fn has_local_with_port(&self) -> bool {
+        self.local_with_port > 0
+    }
+
     pub(crate) fn has_standby_with_port(&self) -> bool {
         self.standby_with_port > 0
     }
@@ -123,6 +130,7 @@ impl Service {
             &mut self.serving,
             is_local_and_live && has_port && state.gets_traffic(instance),
         );
+        add(&mut self.local_with_port, !instance.is_standby() && has_port);
         add(&mut self.standby, instance.is_standby());
         add(&mut self.standby_with_port, instance.is_standby() && has_port);
     }

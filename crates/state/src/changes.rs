@@ -7,6 +7,7 @@ use std::{
     sync::Arc,
 };
 
+use imbl::ordmap::DiffItem;
 use quorate_model::{
     Changes, GuardChange, GuardNotice, GuardScope, Instance, InstanceChange, InstanceKey, OverrideTarget,
     ResolvedInstance, Resync, ServiceKey, WatchScope,
@@ -75,7 +76,9 @@ impl State {
         let needs_clone =
             self.raised_guard_count() > 0 || self.has_standby() || command.properties().affects_other_instances;
         let before = needs_clone.then(|| self.clone());
+        let scales = self.scales().clone();
         let (outcome, mut events) = self.apply_from(at, &command, sender);
+        let before = before.or_else(|| (scales != *self.scales()).then(|| self.instances_before(&events, scales)));
         let mut keys = Vec::new();
         events.retain(|event| {
             let Event::Key(version) = event else { return true };
@@ -94,17 +97,22 @@ impl State {
     }
 }
 
-/// Computes what changed between two states. Needs `before` only if overrides or guards have changed, or if there
-/// are standby copies.
+/// Computes what changed between two states. Needs `before` only if overrides, guards or scales have changed, or if
+/// there are standby copies.
 fn changes(before: Option<&State>, after: &State, events: &[Event]) -> Changes {
     let is_of_instance = |event: &Event| event.instance_key().is_some();
     let mut changes = match before {
-        Some(before) if before.has_standby() || after.has_standby() || !events.iter().all(is_of_instance) => {
+        Some(before)
+            if before.has_standby()
+                || after.has_standby()
+                || before.scales() != after.scales()
+                || !events.iter().all(is_of_instance) =>
+        {
             indirect_changes(before, after, events)
         }
         Some(_) | None => instance_changes(after, events),
     };
-    // Only nodes, the scales of weights and a new feature level cause so many events.
+    // Only nodes and a new feature level cause so many events.
     if events.len() > INSTANCE_CHANGES_MAX {
         let instances = std::mem::take(&mut changes.instances);
         let services: BTreeSet<_> = instances.iter().map(|it| it.key().service_key()).collect();
@@ -152,6 +160,10 @@ fn indirect_changes(before: &State, after: &State, events: &[Event]) -> Changes 
         guards.extend(guard_change(&affected, event));
     }
     affected.add_failovers();
+    for change in before.scales().diff(after.scales()) {
+        let (DiffItem::Add(key, _) | DiffItem::Remove(key, _) | DiffItem::Update { new: (key, _), .. }) = change;
+        affected.scan(WatchScope::Service(key.clone()), |_| true);
+    }
     let (mut resolver_before, mut resolver_after) = (InstanceResolver::new(before), InstanceResolver::new(after));
     let instances = affected.keys.iter().map(|key| InstanceChange {
         before: before.instance(key).map(|instance| resolver_before.resolve(&instance)),

@@ -1,6 +1,6 @@
 //! Effective states of instances, which result from their leases, overrides, guards and the failover to standby copies.
 
-use quorate_model::{EffectiveState, Instance, Liveness, LogTime, Override, VersionOverride};
+use quorate_model::{EffectiveState, Instance, Liveness, LogTime, Override, VersionOverride, traffic::Scale};
 
 use crate::{Guard, Service, guards::ServiceGuards, overrides::ServiceOverrides};
 
@@ -12,6 +12,7 @@ pub struct EffectiveStates {
     guards: ServiceGuards,
     /// Absent if the service has no standby copies.
     tier: Option<Tier>,
+    scale: Scale,
     now: LogTime,
 }
 
@@ -28,11 +29,12 @@ pub(crate) enum Tier {
 
 impl EffectiveStates {
     /// Creates it for the log time `now`.
-    pub(crate) fn new(overrides: ServiceOverrides, guards: ServiceGuards, now: LogTime) -> Self {
+    pub(crate) fn new(overrides: ServiceOverrides, guards: ServiceGuards, scale: Scale, now: LogTime) -> Self {
         Self {
             overrides,
             guards,
             tier: None,
+            scale,
             now,
         }
     }
@@ -74,7 +76,9 @@ impl EffectiveStates {
 
     /// Whether both give every instance the same effective state, apart from the remaining time of drains.
     pub fn is_equivalent(&self, other: &Self) -> bool {
-        self.overrides == other.overrides && self.guards == other.guards && self.tier == other.tier
+        self.overrides == other.overrides
+            && self.guards == other.guards
+            && (self.tier, self.scale) == (other.tier, other.scale)
     }
 
     /// Whether no override affects the service, no guard is raised, and the service has no standby copies.
@@ -98,7 +102,7 @@ impl EffectiveStates {
 
     fn without_failover(&self, instance: &Instance) -> EffectiveState {
         let zone = instance.spec().locality().zone.as_ref();
-        let mut state = self.overrides.effective_state(instance);
+        let mut state = self.overrides.effective_state(instance).scaled(self.scale, instance);
         state.drain_remaining_ms = instance.drains_until().map(|at| at.ms_since(self.now));
         match instance.lapse() {
             Some(lapse) if self.guards.covers(zone, lapse) => EffectiveState {

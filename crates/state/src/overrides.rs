@@ -315,7 +315,7 @@ impl ServiceOverrides {
         let weight = of_service.and_then(|overrides| overrides.weights.get(id)?.spec.weight());
         let weight = weight.or_else(|| self.of_version(instance, VersionEffect::Weight)?.spec.weight());
         if let Some(weight) = weight {
-            state = state.with_weight(instance.traffic().scale.apply(weight.get().into()));
+            state = state.with_weight(weight);
         }
         let is_disabled = of_service.is_some_and(|overrides| overrides.disabled.contains_key(id));
         if is_disabled || self.disabling_version(instance).is_some() {
@@ -341,10 +341,11 @@ impl ServiceOverrides {
     }
 
     /// Whether an instance of the service counts towards its minimum. Suspect instances and standby copies do not
-    /// count. Neither does an instance with the weight 0, which gets no calls.
-    pub(crate) fn counts_as_available(&self, instance: &Instance) -> bool {
+    /// count. Neither does an instance with the weight 0, which gets no calls, or without a port if it `needs_port`.
+    pub(crate) fn counts_as_available(&self, instance: &Instance, needs_port: bool) -> bool {
         let is_local_and_live = !instance.is_standby() && instance.lapse().is_none();
-        is_local_and_live && self.effective_state(instance).gets_traffic(instance)
+        let is_reachable = !needs_port || instance.main_endpoint().is_some();
+        is_local_and_live && is_reachable && self.effective_state(instance).gets_traffic(instance)
     }
 
     fn of_version(&self, instance: &Instance, effect: VersionEffect) -> Option<&Arc<VersionOverride>> {

@@ -1,4 +1,4 @@
-//! Derives the [`Traffic`] of an instance: from its registration, its node, and the weights in its service.
+//! Derives the [`Traffic`] of an instance from its registration and its node, and the [`Scale`] of a service.
 //!
 //! Nothing here is stored or hashed. After each entry, all of it is a function of the stored objects.
 
@@ -7,23 +7,25 @@ mod stated;
 use imbl::{OrdMap, OrdSet};
 use quorate_model::{
     FeatureLevel, Instance, InstanceId, InstanceKey, ServiceKey,
-    traffic::{Impairment, Scale, Traffic},
+    traffic::{Impairment, NodeHealth, Scale, Traffic},
 };
 
-pub(crate) use self::stated::NODES;
+pub(crate) use self::stated::{NODES, node};
 use crate::catalog::Catalog;
 
 /// The nodes and services that affect the traffic of their instances.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct TrafficIndex {
     /// The nodes that warn or fail, by the ids of their records.
-    pub(crate) impaired: OrdMap<InstanceId, Impairment>,
+    pub(crate) impaired: OrdMap<InstanceId, NodeHealth>,
     /// The number of instances of a service that need a coarse scale.
     pub(crate) oversized: OrdMap<(ServiceKey, Scale), usize>,
-    /// The services that have a coarse scale.
-    pub(crate) scales: OrdMap<ServiceKey, Scale>,
+    pub(crate) scales: Scales,
     placements: Placements,
 }
+
+/// The services that have a coarse scale.
+pub(crate) type Scales = OrdMap<ServiceKey, Scale>;
 
 /// The instances by their nodes. Built for the first impaired node, so that clusters without nodes do not pay for it.
 #[derive(Debug, Clone, Default, Eq)]
@@ -43,21 +45,20 @@ pub(crate) fn needed_scale(instance: &Instance) -> Scale {
 impl TrafficIndex {
     pub(crate) fn derive(&self, instance: &Instance, level: FeatureLevel) -> Traffic {
         let stated = stated::traffic(instance, level);
-        if self.impaired.is_empty() && self.scales.is_empty() {
+        if self.impaired.is_empty() {
             return stated;
         }
         self.complete(instance, stated)
     }
 
-    /// Replaces the properties that follow from the node and from the service.
+    /// Replaces the effect of the node.
     pub(crate) fn complete(&self, instance: &Instance, mut traffic: Traffic) -> Traffic {
         if matches!(
             traffic.impairment,
             None | Some(Impairment::NodeWarns | Impairment::NodeFails)
         ) {
-            traffic.impairment = stated::node(instance).and_then(|node| self.impaired.get(&node).copied());
+            traffic.impairment = node(instance).and_then(|node| self.impaired.get(&node)?.effect_on(instance));
         }
-        traffic.scale = self.scale_of(&instance.key().service_key());
         traffic
     }
 
@@ -105,7 +106,7 @@ impl TrafficIndex {
 
 /// An entry of [`Placements`]. Its key is optional, so that a range can begin below all keys.
 fn placement(instance: &Instance) -> Option<(InstanceId, Option<InstanceKey>)> {
-    Some((stated::node(instance)?, Some(instance.key().clone())))
+    Some((node(instance)?, Some(instance.key().clone())))
 }
 
 // === impl Placements ===

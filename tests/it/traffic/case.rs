@@ -219,6 +219,10 @@ impl Reader {
 }
 
 impl Shares {
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
     /// Whether the same ports get traffic, and no share differs by more than 2 % of its size: SRV records are rounded.
     pub(super) fn is_like(&self, other: &Self) -> bool {
         let total = |shares: &Self| f64::from(shares.0.values().map(|(weight, _)| weight).sum::<u32>());

@@ -21,33 +21,30 @@ use crate::{
 
 /// The shares of all cases.
 pub(super) async fn read(sites: &Sites, reader: Reader) -> Vec<Shares> {
-    let reads = sites.cases.iter().map(async |(number, _)| {
-        let (main, name) = (&sites.main, &name(*number));
-        match reader {
-            Reader::Grpc => resolve(main, name, Filter::default()).await,
-            Reader::Mirror => {
-                resolve(
-                    &sites.remote,
-                    name,
-                    Filter::default().with_origin("main".parse().unwrap()),
-                )
-                .await
-            }
-            Reader::Http => of_json(
-                &HttpApi::of(main.member(1))
-                    .get(&format!("/v1/services/{name}/instances"))
-                    .await
-                    .ok(),
-            ),
-            Reader::Xds => read_xds(main, name).await,
-            Reader::Srv(domain) => read_dns(main, name, domain, RecordType::SRV).await,
-            Reader::A(domain) => read_dns(main, name, domain, RecordType::A).await,
-            Reader::Consul => read_consul(main, name).await,
-            Reader::Eureka => read_eureka(main, name).await,
-            Reader::Export => unreachable!("no member serves the export"),
-        }
-    });
+    let cluster = if reader == Reader::Mirror {
+        &sites.remote
+    } else {
+        &sites.main
+    };
+    let reads = (sites.cases.iter()).map(async |(number, _)| read_service(cluster, &name(*number), reader).await);
     stream::iter(reads).buffered(4).collect().await
+}
+
+pub(super) async fn read_service(cluster: &Cluster, name: &str, reader: Reader) -> Shares {
+    match reader {
+        Reader::Grpc => resolve(cluster, name, Filter::default()).await,
+        Reader::Mirror => resolve(cluster, name, Filter::default().with_origin("main".parse().unwrap())).await,
+        Reader::Http => {
+            let path = format!("/v1/services/{name}/instances");
+            of_json(&HttpApi::of(cluster.member(1)).get(&path).await.ok())
+        }
+        Reader::Xds => read_xds(cluster, name).await,
+        Reader::Srv(domain) => read_dns(cluster, name, domain, RecordType::SRV).await,
+        Reader::A(domain) => read_dns(cluster, name, domain, RecordType::A).await,
+        Reader::Consul => read_consul(cluster, name).await,
+        Reader::Eureka => read_eureka(cluster, name).await,
+        Reader::Export => unreachable!("no member serves the export"),
+    }
 }
 
 /// The elements of an array, which may be absent.
@@ -143,7 +140,8 @@ async fn read_eureka(cluster: &Cluster, name: &str) -> Shares {
     up.map(|instance| {
         (
             number(&instance["port"]["$"]),
-            number(&instance["metadata"]["weight"]),
+            // As in Spring.
+            number::<u32>(&instance["metadata"]["weight"]).max(1),
             false,
         )
     })

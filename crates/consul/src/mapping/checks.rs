@@ -12,7 +12,10 @@ use super::entities::{Check, Indexes, MAINTENANCE, Status};
 pub(crate) const AGENT_HEALTH: &str = "serfHealth";
 
 /// The id of the check of a node in maintenance.
-const NODE_MAINTENANCE: &str = "_node_maintenance";
+pub(crate) const NODE_MAINTENANCE: &str = "_node_maintenance";
+
+/// The id of the check of a service in maintenance, before the id of the service.
+pub(crate) const SERVICE_MAINTENANCE: &str = "_service_maintenance:";
 
 /// The name of the check with the default id.
 const DEFAULT: &str = "service";
@@ -109,6 +112,21 @@ pub(crate) fn of(
     checks
 }
 
+/// The checks of a node whose TTLs have expired, apart from those that fail only for that reason.
+pub(crate) fn without_expired(record: &ResolvedInstance, attributes: &Attributes, all: &[Check]) -> Vec<Check> {
+    let mut remaining = all.to_vec();
+    for (index, (check, state)) in record.instance.checks().enumerate() {
+        let (name, has_timer) = (check.name.as_str(), record.spec().checks().options(index).ttl.is_some());
+        let id = id("", name, attributes);
+        if has_timer || attributes.has_ttl(name) && state.health == Health::Passing {
+            remaining.retain(|check| check.id != id);
+        } else if let Some(check) = remaining.iter_mut().find(|check| check.id == id) {
+            check.status = status(state.health);
+        }
+    }
+    remaining
+}
+
 fn status(health: Health) -> Status {
     match health {
         Health::Passing => Status::Passing,
@@ -127,7 +145,7 @@ fn maintenance(instance: &ResolvedInstance, attributes: Option<&Attributes>, ser
         (NODE_MAINTENANCE.to_owned(), "Node Maintenance Mode", "node")
     } else {
         (
-            format!("_service_maintenance:{service_id}"),
+            format!("{SERVICE_MAINTENANCE}{service_id}"),
             "Service Maintenance Mode",
             "service",
         )

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use quorate_consul_mapping::attributes::{TaggedAddress, Weights};
-use quorate_model::Instance;
+use quorate_model::{Instance, traffic::NodeHealth};
 use serde_json::{Value as Json, json};
 
 /// The type of checks that show that a service or a node gets no traffic.
@@ -36,6 +36,9 @@ pub(crate) struct Node {
     pub(crate) tagged_addresses: Option<BTreeMap<String, String>>,
     pub(crate) meta: Option<BTreeMap<String, String>>,
     pub(crate) checks: Vec<Check>,
+    pub(crate) health: NodeHealth,
+    /// After its TTLs have expired, the checks that still apply to the instances that outlive them.
+    pub(crate) remaining_checks: Vec<Check>,
     pub(crate) indexes: Indexes,
 }
 

@@ -8,8 +8,8 @@ use quorate_consul_mapping::{
     discovery, names,
 };
 use quorate_model::{
-    Availability, Instance, InstanceKey, ReadableServices, ResolvedInstance, ServiceKey, WatchScope,
-    traffic::{HEALTH_KEY, WEIGHTS_KEY},
+    Availability, Instance, InstanceKey, Liveness, ReadableServices, ResolvedInstance, ServiceKey, WatchScope,
+    traffic::{HEALTH_KEY, NodeHealth, WEIGHTS_KEY},
 };
 use quorate_registry::ReadableCatalog;
 use xxhash_rust::xxh3::xxh3_128;
@@ -130,7 +130,7 @@ impl View {
         {
             return node;
         }
-        for check in &mut node.checks {
+        for check in node.checks.iter_mut().chain(&mut node.remaining_checks) {
             check.notes.clear();
             check.output.clear();
         }
@@ -185,6 +185,8 @@ fn node(name: &str, record: Option<&ResolvedInstance>, datacenter: &Arc<str>) ->
         });
     }
     checks.sort_by(|one, other| one.id.cmp(&other.id));
+    let expired = record.filter(|record| record.liveness() == Liveness::Lapsed);
+    let remaining_checks = expired.map(|record| checks::without_expired(record, &attributes, &checks));
     let non_empty = |map: BTreeMap<String, String>| Some(map).filter(|map| !map.is_empty());
     let meta = record.map(|record| meta(&record.instance)).unwrap_or_default();
     let tagged_addresses = attributes.tagged_addresses.into_iter();
@@ -215,6 +217,10 @@ fn node(name: &str, record: Option<&ResolvedInstance>, datacenter: &Arc<str>) ->
         tagged_addresses,
         meta,
         checks,
+        health: record
+            .map(|it| NodeHealth::of(&it.instance, &it.standing))
+            .unwrap_or_default(),
+        remaining_checks: remaining_checks.unwrap_or_default(),
         indexes,
     }
 }
@@ -250,7 +256,14 @@ pub(crate) fn node_id(address: &str) -> String {
 /// that name, which may be another host.
 pub(crate) fn registration(instance: &ResolvedInstance, node: &Arc<Node>) -> Service {
     let origin = instance.origin();
-    let node = origin.map_or_else(|| Arc::clone(node), |_| node_of_copy(instance, &node.datacenter).into());
+    let node = match origin {
+        Some(_) => node_of_copy(instance, &node.datacenter).into(),
+        None if node.health.is_outlived_by(&instance.instance) => Arc::new(Node {
+            checks: node.remaining_checks.clone(),
+            ..Node::clone(node)
+        }),
+        None => Arc::clone(node),
+    };
     let stored = Attributes::of(instance);
     let ServiceId { id, .. } = ServiceId::of(instance);
     let name = names::decode(instance.key().service.as_str());

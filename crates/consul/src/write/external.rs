@@ -13,6 +13,7 @@ use quorate_model::{Address, InstanceKey, ResolvedInstance};
 use super::{
     checks,
     edit::Edit,
+    maintenance,
     plan::{Plan, execute},
     services,
 };
@@ -164,6 +165,9 @@ async fn plan_deregistration<'a>(mut plan: Plan<'a>, deregistration: &Deregistra
     }
     if let (None, Some(id)) = (service_id, check_id) {
         let found = lookup::to_change(call, &plan.view, &lookup::check_on(call, &plan.view, node, id)).await?;
+        if found.is_empty() {
+            return maintenance::remove_check(plan, node, id).await;
+        }
         checks::remove(&mut plan, &found, id).await?;
         return Ok(plan);
     }

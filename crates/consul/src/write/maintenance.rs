@@ -12,7 +12,12 @@ use super::{
     edit::Edit,
     plan::{Plan, execute},
 };
-use crate::{call::Call, lookup, refusal::Refusal};
+use crate::{
+    call::Call,
+    lookup,
+    mapping::checks::{NODE_MAINTENANCE, SERVICE_MAINTENANCE},
+    refusal::Refusal,
+};
 
 /// Begins or ends the maintenance of a service.
 pub(crate) async fn service(call: Arc<Call>) -> Result<(), Refusal> {
@@ -40,12 +45,12 @@ async fn plan_service(mut plan: Plan<'_>, maintenance: Option<String>) -> Result
 /// Begins or ends the maintenance of the client's node.
 pub(crate) async fn node(call: Arc<Call>) -> Result<(), Refusal> {
     let reason = call.parameters.maintenance()?;
-    execute(&call, |plan| plan_node(plan, reason.clone())).await
+    execute(&call, |plan| plan_node(plan, &call.agent, reason.clone())).await
 }
 
 /// The record comes last, so that it shows the maintenance when all services do.
-async fn plan_node(mut plan: Plan<'_>, reason: Option<String>) -> Result<Plan<'_>, Refusal> {
-    let (node, is_in_node_maintenance) = (&plan.call.agent, reason.is_some());
+async fn plan_node<'a>(mut plan: Plan<'a>, node: &str, reason: Option<String>) -> Result<Plan<'a>, Refusal> {
+    let is_in_node_maintenance = reason.is_some();
     let key = attributes::node_key(node)?;
     let mut record = plan.edit_or_create(&key, &ServiceId::new(node, "")).await?;
     plan.require_none_added(|set| set.node = Some(names::encode(node, false)));
@@ -67,6 +72,27 @@ async fn plan_node(mut plan: Plan<'_>, reason: Option<String>) -> Result<Plan<'_
     record.attributes.maintenance = reason;
     record.availability = Some(availability(&record.attributes));
     plan.store(&key, &record)?;
+    Ok(plan)
+}
+
+/// Ends the maintenance that a check on a node stands for. Other ids have no effect.
+pub(super) async fn remove_check<'a>(mut plan: Plan<'a>, node: &str, check_id: &str) -> Result<Plan<'a>, Refusal> {
+    if check_id == NODE_MAINTENANCE && plan.view.node(node).is_in_maintenance() {
+        return plan_node(plan, node, None).await;
+    }
+    if let Some(id) = check_id.strip_prefix(SERVICE_MAINTENANCE) {
+        let found = lookup::to_change(plan.call, &plan.view, &lookup::keys_on(plan.call, node, Some(id))).await?;
+        if let Some(instance) = lookup::single(found)? {
+            apply(
+                &mut plan,
+                &instance,
+                &Attributes {
+                    maintenance: None,
+                    ..current(&instance)
+                },
+            )?;
+        }
+    }
     Ok(plan)
 }
 

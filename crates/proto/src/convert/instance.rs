@@ -59,7 +59,7 @@ impl From<&ResolvedInstance> for pb::Instance {
             }),
             traffic: None,
         };
-        traffic::show(instance, &mut message);
+        traffic::show(instance, found.scale(), &mut message);
         message
     }
 }

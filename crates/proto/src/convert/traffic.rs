@@ -17,10 +17,13 @@ use crate::{convert, registry as pb};
 const TEXT_OVERHEAD: usize = 4;
 
 /// Completes the message of an instance.
-pub(super) fn show(instance: &Instance, message: &mut pb::Instance) {
+pub(super) fn show(instance: &Instance, scale: Scale, message: &mut pb::Instance) {
+    if let Scale::Coarse(divisor) = scale {
+        message.traffic.get_or_insert_default().weight_divisor = divisor.get().into();
+    }
     let traffic = instance.traffic();
     // Below feature level 4, members of all versions show the same fields.
-    if *traffic == Traffic::default() || traffic.scale == Scale::Registered {
+    if *traffic == Traffic::default() || scale == Scale::Registered {
         return put_main_endpoint_first(instance, message);
     }
     let mut room = limits::INSTANCE_LEN_MAX.saturating_sub(instance.spec().encoded_len());
@@ -35,9 +38,6 @@ pub(super) fn show(instance: &Instance, message: &mut pb::Instance) {
     put_main_endpoint_first(instance, message);
     if let Some(impairment) = traffic.impairment {
         show_as_check(impairment, instance, message, room);
-    }
-    if let Scale::Coarse(divisor) = traffic.scale {
-        message.traffic.get_or_insert_default().weight_divisor = divisor.get().into();
     }
 }
 

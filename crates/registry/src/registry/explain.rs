@@ -5,8 +5,9 @@ use std::{sync::Arc, time::Duration};
 use quorate_model::{
     Availability, Cause, Consistency, ExplainedInstance, Filter, Health, Instance, InstanceId, LeaseId, Liveness,
     Mismatch, OverrideKind, PageRequest, ResolveRule, ResolvedInstance, Selector, ServiceKey, Tag, limits,
+    traffic::Impairment,
 };
-use quorate_state::EffectiveStates;
+use quorate_state::{EffectiveStates, State};
 
 use super::{CallerRegistry, reads::read_service};
 use crate::{Error, ExplainedPage, WithHeader};
@@ -36,7 +37,7 @@ impl CallerRegistry {
             ExplainedPage {
                 service_known: true,
                 instances: instances
-                    .map(|instance| explain(&effective_states, filter, instance))
+                    .map(|instance| name_node(state, explain(&effective_states, filter, instance)))
                     .collect(),
                 next,
             }
@@ -108,6 +109,19 @@ pub(crate) fn explain(
         included: mismatch.is_none(),
         cause,
     }
+}
+
+/// If the cause is the node of the instance, adds the name of that node, and the revision of its change.
+fn name_node(state: &State, mut explained: ExplainedInstance) -> ExplainedInstance {
+    let of_node = [Impairment::NodeWarns, Impairment::NodeFails].map(Impairment::description);
+    if let Some(cause) = &mut explained.cause
+        && of_node.contains(&cause.explanation.as_str())
+        && let Some(record) = state.node_record(&explained.instance.instance)
+    {
+        cause.explanation = format!("{} (node {})", cause.explanation, record.key().id);
+        cause.since = record.lapse().map_or(record.modify_revision(), |lapse| lapse.revision);
+    }
+    explained
 }
 
 /// The cause of a mismatch that does not depend on overrides.

@@ -215,13 +215,7 @@ impl Status {
             Some(_) => Self::Unavailable(own),
             None if instance.liveness() == Liveness::Suspect => Self::Suspect,
             None if instance.overrides().contains(OverrideKind::Weight) => Self::Available(Some(instance.weight())),
-            None if instance.weight()
-                != instance
-                    .instance
-                    .traffic()
-                    .scale
-                    .apply(instance.exact_weights().passing) =>
-            {
+            None if instance.weight() != instance.scale().apply(instance.exact_weights().passing) => {
                 Self::Warning(instance.weight())
             }
             None => Self::Available(None),

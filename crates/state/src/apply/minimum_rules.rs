@@ -22,7 +22,8 @@ const EXAMINED_MAX: usize = 131_072;
 /// once, and the events of the entry keep its number current. Overrides do not change within such an entry.
 #[derive(Debug, Default)]
 pub(super) struct AvailableCounts {
-    counts: BTreeMap<ServiceKey, usize>,
+    /// By the service, and by whether only instances with a port count, which may change within the entry.
+    counts: BTreeMap<(ServiceKey, bool), usize>,
     /// The number of events that `counts` includes.
     seen: usize,
 }
@@ -50,12 +51,18 @@ impl AvailableCounts {
     fn check_instance(&mut self, state: &State, key: &InstanceKey, events: &[Event]) -> Result<(), Rejection> {
         let service = key.service_key();
         let required = usize::from(state.min_available(&service).get());
-        let counts = |instance: &Instance| state.overrides().of_service(&service).counts_as_available(instance);
+        let needs_port = state.minimum_needs_port(&service);
+        let counts = |instance: &Instance| {
+            state
+                .overrides()
+                .of_service(&service)
+                .counts_as_available(instance, needs_port)
+        };
         if required == 0 || !state.catalog().instance(key).is_some_and(|instance| counts(instance)) {
             return Ok(());
         }
         self.follow(state, events);
-        let count = self.counts.entry(service.clone());
+        let count = self.counts.entry((service.clone(), needs_port));
         // The mutations of one entry cannot take a larger number below the minimum.
         let remaining = count
             .or_insert_with(|| state.counted_available_up_to(&service, required + limits::BATCH_ITEMS_MAX))
@@ -68,13 +75,13 @@ impl AvailableCounts {
             let Some(service) = event.instance_key().map(InstanceKey::service_key) else {
                 continue;
             };
-            let Some(count) = self.counts.get_mut(&service) else {
-                continue;
-            };
             let overrides = state.overrides().of_service(&service);
-            let [before, after] = [event.instance_before(), event.instance_after()]
-                .map(|instance| usize::from(instance.is_some_and(|instance| overrides.counts_as_available(instance))));
-            *count = (*count + after).saturating_sub(before);
+            for ((_, needs_port), count) in self.counts.range_mut((service.clone(), false)..=(service, true)) {
+                let counts = |instance: &Arc<Instance>| overrides.counts_as_available(instance, *needs_port);
+                let [before, after] = [event.instance_before(), event.instance_after()]
+                    .map(|instance| usize::from(instance.is_some_and(counts)));
+                *count = (*count + after).saturating_sub(before);
+            }
         }
         self.seen = events.len();
     }
@@ -148,14 +155,15 @@ fn compare(
     examined: &mut usize,
 ) -> Option<Shortfall> {
     let (before, after) = (state.overrides().of_service(key), after.of_service(key));
+    let needs_port = state.minimum_needs_port(key);
     let (mut current, mut remaining, required) = (0, 0, usize::from(required));
     for instance in state.catalog().service(key)?.instances() {
         if remaining >= required {
             break;
         }
         *examined += 1;
-        current += usize::from(before.counts_as_available(instance));
-        remaining += usize::from(after.counts_as_available(instance));
+        current += usize::from(before.counts_as_available(instance, needs_port));
+        remaining += usize::from(after.counts_as_available(instance, needs_port));
     }
     (remaining < current.min(required)).then(|| shortfall(key, remaining, required))
 }

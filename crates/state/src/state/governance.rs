@@ -25,15 +25,24 @@ impl State {
         self.counted_available_up_to(key, usize::MAX)
     }
 
+    /// Whether only instances with a port count, because the other instances cannot take over their clients.
+    pub(crate) fn minimum_needs_port(&self, key: &ServiceKey) -> bool {
+        self.feature_level >= FeatureLevel::TRAFFIC
+            && self
+                .catalog
+                .service(key)
+                .is_some_and(|service| service.has_local_with_port())
+    }
+
     pub(crate) fn counted_available_up_to(&self, key: &ServiceKey, max: usize) -> usize {
-        let overrides = self.overrides.of_service(key);
+        let (overrides, needs_port) = (self.overrides.of_service(key), self.minimum_needs_port(key));
         let instances = self
             .catalog
             .service(key)
             .into_iter()
             .flat_map(|service| service.instances());
         instances
-            .filter(|instance| overrides.counts_as_available(instance))
+            .filter(|instance| overrides.counts_as_available(instance, needs_port))
             .take(max)
             .count()
     }

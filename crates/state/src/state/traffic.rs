@@ -1,20 +1,43 @@
 //! Passes changes of nodes and of large weights on to the instances that depend on them, within the same entry.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, sync::Arc};
 
 use quorate_model::{
     EffectiveState, FeatureLevel, GuardScope, Instance, InstanceId, InstanceKey, OverrideKind, ServiceKey,
-    traffic::{Impairment, Scale, Traffic},
+    traffic::{NodeHealth, Scale, Traffic},
 };
 
 use super::State;
 use crate::{
     Event,
-    traffic::{NODES, needed_scale},
+    traffic::{self, NODES, Scales, needed_scale},
 };
 
 impl State {
-    /// Ends an entry: adds an event for each instance whose traffic the `events` change.
+    /// The record of the node of an instance, if the Consul API has stored a record.
+    pub fn node_record(&self, instance: &Instance) -> Option<&Arc<Instance>> {
+        self.catalog.service(&NODES)?.get(&traffic::node(instance)?)
+    }
+
+    pub(crate) fn scales(&self) -> &Scales {
+        &self.traffic.scales
+    }
+
+    /// A view with the instances and the scales from before the `events`. Its indexes and its hash are not valid.
+    pub(crate) fn instances_before(&self, events: &[Event], scales: Scales) -> Self {
+        let mut before = self.clone();
+        before.traffic.scales = scales;
+        for event in events.iter().rev() {
+            if let Some(previous) = event.instance_before() {
+                before.catalog.put(Instance::clone(previous));
+            } else if let Some(key) = event.instance_key() {
+                before.catalog.remove(key);
+            }
+        }
+        before
+    }
+
+    /// Ends an entry: adds an event for each instance whose node the `events` change, and updates the scales.
     pub(super) fn settle_traffic(&mut self, events: &mut Vec<Event>) {
         if self.feature_level < FeatureLevel::TRAFFIC {
             return;
@@ -32,7 +55,7 @@ impl State {
         });
         self.settle_nodes(affects_nodes, events);
         if !self.traffic.oversized.is_empty() || !self.traffic.scales.is_empty() {
-            self.settle_scales(self.services_of(events), events);
+            self.settle_scales(self.services_of(events));
         }
     }
 
@@ -41,7 +64,7 @@ impl State {
         if self.feature_level >= FeatureLevel::TRAFFIC {
             self.settle_nodes(true, &mut Vec::new());
             let oversized = self.traffic.oversized.keys().map(|(key, _)| key.clone());
-            self.settle_scales(oversized.collect(), &mut Vec::new());
+            self.settle_scales(oversized.collect());
         }
     }
 
@@ -70,14 +93,15 @@ impl State {
         for node in nodes {
             let record = records.as_ref().and_then(|records| records.get(&node));
             let record = record.filter(|record| record.origin().is_none());
-            let impairment = record.and_then(|record| Impairment::of_node(record, &states.effective_state(record)));
-            if self.traffic.impaired.get(&node) == impairment.as_ref() {
+            let health = record.map(|record| NodeHealth::of(record, &states.effective_state(record)));
+            let health = health.filter(|health| health.effect().is_some());
+            if self.traffic.impaired.get(&node) == health.as_ref() {
                 continue;
             }
             self.traffic.impaired.remove(&node);
             self.traffic
                 .impaired
-                .extend(impairment.map(|impairment| (node.clone(), impairment)));
+                .extend(health.map(|health| (node.clone(), health)));
             for key in self.traffic.instances_on(&node, &self.catalog) {
                 events.extend(self.instance(&key).and_then(|instance| self.derive_again(&instance)));
             }
@@ -116,7 +140,7 @@ impl State {
         services
     }
 
-    fn settle_scales(&mut self, services: BTreeSet<ServiceKey>, events: &mut Vec<Event>) {
+    fn settle_scales(&mut self, services: BTreeSet<ServiceKey>) {
         for key in services {
             let scale = self.coarse_scale(&key);
             if scale.unwrap_or_default() == self.traffic.scale_of(&key) {
@@ -124,9 +148,6 @@ impl State {
             }
             self.traffic.scales.remove(&key);
             self.traffic.scales.extend(scale.map(|scale| (key.clone(), scale)));
-            let service = self.service(&key);
-            let instances = service.iter().flat_map(|service| service.instances());
-            events.extend(instances.filter_map(|instance| self.derive_again(instance)));
         }
     }
 

@@ -335,7 +335,12 @@ impl State {
     /// The same as if all standby copies were needed, and replaced no other instance. Scans nothing.
     pub fn effective_states_without_failover(&self, service: &ServiceKey) -> EffectiveStates {
         let overrides = self.overrides.of_service(service);
-        EffectiveStates::new(overrides, self.guards.of_service(service), self.log_time)
+        EffectiveStates::new(
+            overrides,
+            self.guards.of_service(service),
+            self.traffic.scale_of(service),
+            self.log_time,
+        )
     }
 
     /// Whether any service has standby copies.

@@ -7,7 +7,7 @@ use std::sync::LazyLock;
 
 use quorate_model::{
     Endpoint, FeatureLevel, Health, Instance, InstanceId, MetadataKey, NamespaceName, ServiceKey,
-    traffic::{ExactWeights, HEALTH_KEY, Impairment, NO_PORT, Scale, Traffic, WEIGHTS_KEY},
+    traffic::{CONSUL_KEY, ExactWeights, HEALTH_KEY, Impairment, NO_PORT, Scale, Traffic, WEIGHTS_KEY},
 };
 use serde::{Deserialize, de::IgnoredAny};
 
@@ -20,7 +20,7 @@ pub(crate) static NODES: LazyLock<ServiceKey> = LazyLock::new(|| ServiceKey {
 /// The namespace whose instances are on nodes.
 pub(crate) static ON_NODES: LazyLock<NamespaceName> = LazyLock::new(NamespaceName::default);
 
-static ATTRIBUTES: LazyLock<MetadataKey> = LazyLock::new(|| key("consul.attributes"));
+static ATTRIBUTES: LazyLock<MetadataKey> = LazyLock::new(|| key(CONSUL_KEY));
 static VERSION: LazyLock<MetadataKey> = LazyLock::new(|| key("version"));
 static WEIGHTS: LazyLock<MetadataKey> = LazyLock::new(|| key(WEIGHTS_KEY));
 static HEALTH: LazyLock<MetadataKey> = LazyLock::new(|| key(HEALTH_KEY));
@@ -82,7 +82,7 @@ pub(super) fn traffic(instance: &Instance, level: FeatureLevel) -> Traffic {
 }
 
 /// The id of the record of the node on which the Consul API shows an instance. The node of a copy is in another cluster.
-pub(super) fn node(instance: &Instance) -> Option<InstanceId> {
+pub(crate) fn node(instance: &Instance) -> Option<InstanceId> {
     if instance.key().namespace != *ON_NODES || instance.origin().is_some() {
         return None;
     }

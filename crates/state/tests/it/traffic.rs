@@ -14,7 +14,7 @@ use crate::{
     governance::{set_minimum, set_version},
     samples::{
         LEADERSHIP, Node, clear_override, deregister, drain, drop_guard, lapse, parts, position, raise_guard, register,
-        revive, set_override, snapshot_round_trip, spec, ttl, weight_target,
+        register_with_ttl, revive, set_override, snapshot_round_trip, spec, ttl, weight_target,
     },
 };
 
@@ -173,11 +173,59 @@ fn minimum_judges_the_removal_of_an_override_from_level_4_on() {
     assert_eq!(forced.unwrap().0, Outcome::OverrideCleared { existed: true });
 }
 
+#[test]
+fn change_of_the_scale_rewrites_no_other_instance() {
+    let mut node = Node::at_level(FeatureLevel::TRAFFIC);
+    node.apply(&register_in_consul("a:1", 1));
+    assert_eq!(node.apply(&register_in_consul("a:2", 1_000)).1.len(), 1);
+    assert_eq!(weights(&node), [50, 50_000]);
+}
+
+#[test]
+fn expired_node_spares_the_instances_of_other_apis_that_have_a_later_sign_of_life() {
+    for (verdict, spared) in [(Verdict::Passing, 100), (Verdict::Critical, 0)] {
+        let mut node = Node::at_level(FeatureLevel::TRAFFIC);
+        let address = parts(80).endpoints.as_slice()[0].address.to_string();
+        node.apply(&set_node(&address, verdict));
+        node.apply(&register("earlier", spec(parts(80))));
+        node.apply(&register_with_ttl("leased", 60_000));
+        node.apply(&lapse(&lease_of(&node.state, &address)));
+        node.apply(&drop_guard(GuardScope::Service(node_key("a").service_key())));
+        node.apply(&register_in_consul(&format!("{address}:1"), 1));
+        node.apply(&register("later", spec(parts(80))));
+        assert_eq!(weights(&node), [0, 0, spared, spared]);
+        assert_eq!(snapshot_round_trip(&node.state), node.state);
+    }
+}
+
+#[test]
+fn instance_without_a_port_counts_for_the_minimum_only_among_its_like() {
+    for level in [FeatureLevel::MIRRORS, FeatureLevel::TRAFFIC] {
+        let (mut node, mut endpoint) = (Node::at_level(level), parts(9).endpoints.as_slice()[0].clone());
+        endpoint.protocol = Some("no-port".parse().unwrap());
+        node.apply(&register("a", spec(SpecParts::new(endpoint.into()))));
+        node.apply(&set_minimum("web", 1));
+        assert!(is_below_minimum(&node.apply_unchanged(&drain("a", 100))));
+        node.apply(&register("b", spec(parts(80))));
+        assert_eq!(
+            is_below_minimum(&node.apply(&drain("b", 100)).0),
+            level == FeatureLevel::TRAFFIC
+        );
+    }
+}
+
+/// The lease of a node with its revision, if it has a lease.
+fn lease_of(state: &State, node: &str) -> Vec<(u64, u64)> {
+    let lease = state
+        .instance(&node_key(node))
+        .and_then(|record| state.lease(record.lease()?));
+    Vec::from_iter(lease.map(|record| (record.lease().id.get(), record.changed_at().get())))
+}
+
 fn step(state: &State, (kind, node, choice): (u8, usize, usize)) -> Command {
     let node = ["a", "b", "10.0.0.1"][node];
     let (id, key) = (&format!("{node}:{}", choice % 2), node_key(node));
-    let lease = state.instance(&key).and_then(|record| state.lease(record.lease()?));
-    let lease = Vec::from_iter(lease.map(|record| (record.lease().id.get(), record.changed_at().get())));
+    let lease = lease_of(state, node);
     match kind {
         0..=2 => set_node(node, [Verdict::Passing, Verdict::Warning, Verdict::Critical][choice]),
         3..=5 => register_in_consul(id, [7, 1_000, 9_000][choice]),

@@ -1,0 +1,71 @@
+//! Checks and maintenances that a host has left behind on its node.
+
+use quorate_tests::{Cluster, SETTLED_WITHIN, ensure, eventually};
+use serde_json::json;
+
+use super::{case::Reader, readers};
+use crate::{consul, eureka};
+
+const NODE: &str = "127.1.0.80";
+
+/// Waits until all APIs have an instance of the service, or until no API has.
+async fn expect(cluster: &Cluster, service: &str, gets_traffic: bool) {
+    for reader in Reader::OF_MEMBERS
+        .into_iter()
+        .filter(|reader| *reader != Reader::Mirror)
+    {
+        eventually(SETTLED_WITHIN, &format!("{reader:?} agrees on {service}"), async || {
+            let found = readers::read_service(cluster, service, reader).await;
+            ensure(found.is_empty() != gets_traffic, format!("{found:?}"))
+        })
+        .await;
+    }
+}
+
+async fn register(cluster: &Cluster, service: &str) {
+    cluster
+        .run_ok(&["register", service, "--id=1", "--port=80", "--address", NODE])
+        .await;
+}
+
+#[tokio::test]
+#[ignore = "long: consul"]
+async fn expired_checks_of_a_node_do_not_affect_the_next_owner_of_its_address() {
+    let cluster = eureka::start(1).await;
+    let host = consul::api(&cluster, 1).with_source([127, 1, 0, 80]);
+    register(&cluster, "earlier").await;
+    for ttl in ["2s", "3s"] {
+        consul::put_ok(
+            &host,
+            "/v1/agent/check/register",
+            json!({"Name": ttl, "TTL": ttl, "Status": "passing"}),
+        )
+        .await;
+    }
+    eventually(SETTLED_WITHIN, "both checks expire", async || {
+        let critical = host.get("/v1/health/state/critical").await.ok();
+        ensure(readers::elements(&critical).count() == 2, critical.to_string())
+    })
+    .await;
+    register(&cluster, "later").await;
+    expect(&cluster, "later", true).await;
+    expect(&cluster, "earlier", false).await;
+}
+
+#[tokio::test]
+async fn removal_of_its_check_ends_a_maintenance_from_another_host() {
+    let cluster = eureka::start(1).await;
+    let host = consul::api(&cluster, 1).with_source([127, 1, 0, 80]);
+    register(&cluster, "native").await;
+    consul::put_ok(&host, "/v1/agent/service/register", json!({"Name": "web", "Port": 80})).await;
+    consul::put_ok(&host, "/v1/agent/service/maintenance/web?enable=true", "").await;
+    consul::put_ok(&host, "/v1/agent/maintenance?enable=true", "").await;
+    let explained = cluster.run(&["resolve", "native", "--explain"]).await.stdout;
+    assert!(explained.contains(&format!("node {NODE}")), "{explained}");
+    for (check, service) in [("_node_maintenance", "native"), ("_service_maintenance:web", "web")] {
+        expect(&cluster, service, false).await;
+        let body = json!({"Node": NODE, "CheckID": check});
+        consul::put_ok(&consul::api(&cluster, 1), "/v1/catalog/deregister", body).await;
+        expect(&cluster, service, true).await;
+    }
+}
