@@ -194,24 +194,24 @@ const CONFINED: &[(&str, &[&str])] = &[
 /// Paths in which generated protobuf types may be used.
 const GENERATED_TYPES_IN: &[&str] = &[
     "crates/proto/",
-    "crates/consensus/src/network.rs",
-    "crates/consensus/src/network/",
+    "crates/core/consensus/src/network.rs",
+    "crates/core/consensus/src/network/",
     "crates/client/",
-    "crates/bench/",
-    "crates/frontend/",
+    "crates/programs/bench/",
+    "crates/protocols/frontend/",
     // The table of errors, which all protocols share.
-    "crates/gateway/src/error",
-    "crates/gateway/src/lib.rs",
+    "crates/protocols/gateway/src/error",
+    "crates/protocols/gateway/src/lib.rs",
     "tests/",
     // This test acts as a peer.
-    "crates/consensus/tests/it/network.rs",
+    "crates/core/consensus/tests/it/network.rs",
 ];
 
 /// Fields that every package inherits from the root manifest.
 const INHERITED: &[&str] = &["version", "edition", "rust-version", "license"];
 
 /// This crate has the version of the crate that it replaces.
-const REPLACEMENT_CRATE: &str = "crates/base2histogram/Cargo.toml";
+const REPLACEMENT_CRATE: &str = "crates/support/base2histogram/Cargo.toml";
 
 #[test]
 fn crates_use_only_crates_that_their_layer_allows() {
@@ -258,11 +258,11 @@ fn allowed_dependencies_are_in_lower_layers() {
 fn checks_report_planted_offences() {
     let mut offences = Offences::default();
     check_generated_types(
-        &SourceFile::planted("crates/registry/src/a.rs", "use quorate_proto::x;"),
+        &SourceFile::planted("crates/core/registry/src/a.rs", "use quorate_proto::x;"),
         &mut offences,
     );
     check_generated_types(
-        &SourceFile::planted("crates/registry/src/b.rs", "// quorate_proto"),
+        &SourceFile::planted("crates/core/registry/src/b.rs", "// quorate_proto"),
         &mut offences,
     );
     check_generated_types(
@@ -277,7 +277,7 @@ fn checks_report_planted_offences() {
 }
 
 /// The packages of this workspace. Dependencies are not resolved, so this needs no network.
-fn packages() -> Vec<Package> {
+pub(crate) fn packages() -> Vec<Package> {
     let metadata = MetadataCommand::new()
         .manifest_path(tree::root().join("Cargo.toml"))
         .no_deps()
@@ -293,7 +293,7 @@ fn packages() -> Vec<Package> {
 
 fn check_edges(package: &Package, offences: &mut Offences) {
     let name = short_name(package.name.as_str());
-    let manifest = manifest_path(name);
+    let manifest = manifest_path(package);
     let layer = layer_of(name);
     if layer.is_none() && name != TESTS {
         return offences.add(&manifest, 1, format!("{name} has no row in LAYERS"));
@@ -366,7 +366,7 @@ fn check_generated_types(file: &SourceFile, offences: &mut Offences) {
 fn manifests() -> Vec<SourceFile> {
     packages()
         .iter()
-        .map(|package| tree::file(&manifest_path(short_name(package.name.as_str()))))
+        .map(|package| tree::file(&manifest_path(package)))
         .collect()
 }
 
@@ -374,12 +374,14 @@ fn short_name(package: &str) -> &str {
     package.strip_prefix("quorate-").unwrap_or(package)
 }
 
-fn manifest_path(name: &str) -> String {
-    if name == TESTS {
-        format!("{TESTS}/Cargo.toml")
-    } else {
-        format!("crates/{name}/Cargo.toml")
-    }
+/// The path of a manifest from the root of the repository.
+pub(crate) fn manifest_path(package: &Package) -> String {
+    let root = tree::root().canonicalize().expect("the root exists");
+    let path = package.manifest_path.canonicalize().expect("the manifest exists");
+    path.strip_prefix(root)
+        .expect("the package is in the repository")
+        .display()
+        .to_string()
 }
 
 fn layer_of(name: &str) -> Option<&'static Layer> {

@@ -316,8 +316,11 @@ fn published_crates_contain_all_files_that_they_compile() {
     assert!(packaged.status.success(), "{report}");
     // Cargo only warns about these.
     assert!(!report.contains("manifest has no"), "{report}");
-    for name in names {
-        let directory = format!("crates/{}/", name.trim_start_matches("quorate-"));
+    for package in crate::architecture::packages()
+        .iter()
+        .filter(|package| package.publish.is_none())
+    {
+        let directory = crate::architecture::manifest_path(package).replace("Cargo.toml", "");
         for file in tree::files("rs")
             .into_iter()
             .filter(|file| file.path.starts_with(&directory))

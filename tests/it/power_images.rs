@@ -27,10 +27,10 @@ use tokio::time::Instant;
 use self::replay::{Disk, Operation, Syncs};
 
 #[expect(dead_code, reason = "the output of a node acknowledges no writes")]
-#[path = "../../crates/storage/tests/it/power_loss/replay.rs"]
+#[path = "../../crates/core/storage/tests/it/power_loss/replay.rs"]
 mod replay;
 
-const RECORDER: &str = "crates/storage/tests/it/power_loss/recorder.c";
+const RECORDER: &str = "crates/core/storage/tests/it/power_loss/recorder.c";
 
 /// The number of images of each member. `QUORATE_TEST_POWER_IMAGES` overrides it.
 const IMAGES: usize = 6;

@@ -117,6 +117,6 @@ fn all_integers_of_the_description_have_64_bits() {
         let inner = values.chain(schema.as_array().into_iter().flatten());
         usize::from(is_integer) + inner.map(count).sum::<usize>()
     }
-    let text = include_str!("../../../crates/frontend/src/gen/openapi.json");
+    let text = include_str!("../../../crates/protocols/frontend/src/gen/openapi.json");
     assert!(count(&serde_json::from_str(text).expect("the description is JSON")) > 100);
 }

@@ -19,7 +19,7 @@ static CONTRACT: LazyLock<DescriptorPool> =
 
 /// The description of the HTTP API that members serve.
 static ROUTES: LazyLock<Value> = LazyLock::new(|| {
-    let description = include_str!("../../../../crates/frontend/src/gen/openapi.json");
+    let description = include_str!("../../../../crates/protocols/frontend/src/gen/openapi.json");
     serde_json::from_str(description).expect("the description is JSON")
 });
 

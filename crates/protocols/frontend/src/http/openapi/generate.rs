@@ -46,7 +46,7 @@ fn committed_document_matches_the_routes_and_the_contract() {
 
 /// The contract with its comments.
 fn contract() -> DescriptorPool {
-    let protos = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../proto");
+    let protos = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../proto");
     let mut compiler = protox::Compiler::new([protos]).unwrap();
     compiler.include_imports(true).include_source_info(true);
     let files = [
