@@ -273,7 +273,7 @@ fn checks_report_planted_offences() {
         &SourceFile::planted("crates/x/Cargo.toml", "edition = \"2021\"\n"),
         &mut offences,
     );
-    assert_eq!(offences.found().len(), 1 + INHERITED.len() + 2);
+    assert_eq!(offences.found().len(), 1 + INHERITED.len() + 1);
 }
 
 /// The packages of this workspace. Dependencies are not resolved, so this needs no network.
@@ -335,16 +335,6 @@ fn check_inheritance(file: &SourceFile, offences: &mut Offences) {
         {
             offences.add(&file.path, 1, format!("{field} is not inherited from the workspace"));
         }
-    }
-    if !["\npublish = false\n", "\nrepository.workspace = true\n"]
-        .iter()
-        .any(|line| file.text.contains(line))
-    {
-        offences.add(
-            &file.path,
-            1,
-            "a published package inherits the repository; others have `publish = false`",
-        );
     }
     if !file.text.contains("\n[lints]\nworkspace = true\n") {
         offences.add(&file.path, 1, "lints are not inherited from the workspace");

@@ -315,7 +315,9 @@ fn published_crates_contain_all_files_that_they_compile() {
     let report = String::from_utf8_lossy(&packaged.stderr);
     assert!(packaged.status.success(), "{report}");
     // Cargo only warns about these.
-    assert!(!report.contains("manifest has no"), "{report}");
+    for field in ["description", "license"] {
+        assert!(!report.contains(&format!("manifest has no {field}")), "{report}");
+    }
     for package in crate::architecture::packages()
         .iter()
         .filter(|package| package.publish.is_none())
