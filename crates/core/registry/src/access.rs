@@ -15,6 +15,7 @@
 
 mod aliases;
 mod audit;
+pub(crate) mod authorization;
 mod caller;
 mod caller_key;
 mod grants;
@@ -22,6 +23,7 @@ mod judge;
 mod load_reporter;
 mod needs;
 mod refused_callers;
+pub(crate) mod requests;
 
 pub use aliases::{ALIASES_KEY, ALIASES_MAX, aliases};
 pub use audit::{AuditEvent, AuditLog, AuditRecord, AuditStatus};

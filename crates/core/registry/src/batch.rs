@@ -1,7 +1,9 @@
 //! Batches: several writes in one request, each with its own outcome.
 
+mod atomic;
 mod capacity;
 mod packing;
+mod requests;
 mod run;
 #[cfg(test)]
 mod tests;

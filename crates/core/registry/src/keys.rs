@@ -1,5 +1,8 @@
 //! Reads and writes of keys.
 
+pub(crate) mod consul;
+mod locks;
+
 use std::{sync::Arc, time::Duration};
 
 use async_recursion::async_recursion as boxed;
@@ -15,9 +18,8 @@ use quorate_state::{
     TransactionOutcome,
 };
 
-use super::CallerRegistry;
 use crate::{
-    Error, WithHeader,
+    CallerRegistry, Error, WithHeader,
     access::{Grants, Needs},
     deadline::Deadline,
     route::Retry,

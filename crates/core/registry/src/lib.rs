@@ -14,32 +14,31 @@
 //! - All queues are bounded, and no request waits beyond its deadline.
 
 mod access;
-mod address_index;
 mod admission;
 mod ascending;
 mod backoff;
 mod batch;
+mod catalog;
 mod consensus_api;
 mod deadline;
 pub mod domain_name;
 mod error;
 mod expiry;
-mod follower;
 mod gather;
 mod isolation;
+mod keys;
 mod limits;
 mod liveness;
 mod lookups;
 mod membership;
-mod pick_state;
 mod propagation;
 mod read;
 mod readiness;
 mod registry;
 mod route;
-mod security;
-mod selection;
 mod shares;
+mod snapshot;
+mod status;
 mod tasks;
 #[cfg(test)]
 mod testing;
@@ -50,33 +49,48 @@ mod watches;
 pub use access::{
     ALIASES_KEY, ALIASES_MAX, AdminToken, AuditEvent, AuditLog, AuditRecord, AuditStatus, Caller, CallerKey,
     CallerLabel, Credential, InvalidAdminToken, RefusedCaller, RefusedCallerList, RequestSource, aliases,
+    authorization::CallerRegistry, requests::AccessStatus,
 };
 pub use batch::{BatchOutcomes, Done};
+pub use catalog::{
+    available::{AvailableInstances, ServiceState, ServiceVersion},
+    follower::{CatalogChange, CatalogFollower},
+    mirrors::OriginStatus,
+    names::InstancesVersion,
+    readable::ReadableCatalog,
+    search::{FoundInstances, NamespacePage},
+    service_metrics::{ServiceMetrics, ServiceMetricsPage},
+};
 pub use error::Error;
-pub use follower::{CatalogChange, CatalogFollower};
+pub use keys::{
+    KeyPage, KeyStoreStatus,
+    consul::{Evaluation, ReadableKeys},
+};
 pub use limits::Limits;
 pub use liveness::{
     BoxIo, Dial, InstanceClient, InvalidCertificates, LeaseStatus, LeaseTiming, ProbeConfig, ProbePolicy, Trust,
-    parse_networks,
+    leases::CHECK_TIMER_OWNER, parse_networks,
 };
-pub use lookups::Watching;
-pub use membership::MemberVersion;
+pub use lookups::{
+    Watching,
+    caller_list::{CallerPage, NameSource, ServiceCaller},
+};
+pub use membership::{MemberVersion, requests::UpgradeStatus};
 pub use propagation::{Laggard, LaggingSession, Propagation};
-pub use quorate_consensus::{CallerQuery, MissingRecords, Observation, Problem, ProblemKind};
 pub use quorate_consensus::{
-    Measurements, Member, MemberInfo, MemberList, MemberOutcome, MemberRequest, MemberRole, Role, SilentMember,
-    TargetRole,
+    CallerQuery, Measurements, Member, MemberInfo, MemberList, MemberOutcome, MemberRequest, MemberRole,
+    MissingRecords, Observation, Problem, ProblemKind, Role, SilentMember, TargetRole,
 };
 pub use quorate_tls::TlsMode;
 pub use quorate_watch::{Awaited, ProxyClient, ProxySession, ProxyStatus, Waiter, WrittenScope, lower_case};
-pub use registry::{
-    AccessStatus, AvailableInstances, CHECK_TIMER_OWNER, CallerRegistry, DiskSpace, Evaluation, FoundInstances,
-    InstancesVersion, KeyPage, KeyStoreStatus, NamespacePage, Parts, ReadableCatalog, ReadableKeys, Registry,
-    ServiceState, ServiceVersion, SnapshotStream, UpgradeStatus, Verdict,
-};
-pub use registry::{CallerPage, NameSource, OriginStatus, ServiceCaller, ServiceMetrics, ServiceMetricsPage};
-pub use security::{ConnectionSecurity, ListenerSecurity, SecurityStatus, Traffic};
+pub use registry::{Parts, Registry};
 pub use shares::{Admission, CallerLimit, FairQueue, LimitReached, LimitReports, Share, Shares};
+pub use snapshot::SnapshotStream;
+pub use status::{
+    disk::DiskSpace,
+    problems::Verdict,
+    security::{ConnectionSecurity, ListenerSecurity, SecurityStatus, Traffic},
+};
 pub use tasks::{StillRunning, TaskFailure, TaskPolicy, Tasks};
 pub use timeline::{EventKind, EventList, ServiceEvent};
 pub use types::{

@@ -1,5 +1,7 @@
 //! Liveness of instances: leases, which lapse unless they are renewed, and the health checks that members run.
 
+mod guards;
+pub(crate) mod leases;
 mod lessor;
 pub(crate) mod prober;
 

@@ -1,6 +1,9 @@
 //! Counts which callers look up which services, in the memory of this member.
 
+pub(crate) mod caller_list;
+mod counting;
 mod pages;
+mod permits;
 #[cfg(test)]
 mod tests;
 
@@ -20,6 +23,7 @@ use quorate_model::{Clock, Owner, ServiceKey, TokenId, VersionRequirement, Watch
 use crate::CallerKey;
 
 pub(crate) use pages::Page;
+pub(crate) use permits::CallerListPermits;
 
 /// Records for existing services, and for readers of many services. With those for missing ones, they take some 25 MiB.
 const EXISTING_MAX: usize = 45_000;

@@ -17,6 +17,7 @@ mod names;
 mod promoter;
 mod rejoin;
 mod removal_check;
+pub(crate) mod requests;
 mod reservation;
 mod rules;
 mod upgrade;

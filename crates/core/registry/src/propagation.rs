@@ -9,6 +9,7 @@ mod barrier;
 mod local_progress;
 mod progress;
 mod recent_members;
+mod requests;
 mod service;
 #[cfg(test)]
 mod tests;

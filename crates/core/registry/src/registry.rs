@@ -1,86 +1,40 @@
 //! The facade, with all operations of the registry. They work on any member.
 
-mod access;
-mod atomic;
-mod authorization;
-mod available;
-mod batch;
-mod caller_list;
-mod callers;
-mod catalog;
-mod consul;
-mod disk;
-mod events;
-mod explain;
-mod guards;
-mod keys;
-mod known_origins;
-mod leases;
-mod locks;
-mod members;
-mod mirrors;
-mod names;
-mod operator;
-mod problems;
-mod propagation;
-mod reads;
-mod search;
-mod service_metrics;
-mod snapshot;
-mod watches;
-mod writes;
-
 use std::{
     sync::{Arc, Mutex},
     time::Duration,
 };
 
-use quorate_consensus::{ClusterView, Connector, Consensus, ProbeHandler};
-use quorate_model::{Clock, Epoch};
-use quorate_watch::Hub;
+use quorate_consensus::{Connector, Consensus, ProbeHandler};
+use quorate_model::Clock;
+use quorate_watch::{Hub, Observer};
 use rand::rngs::StdRng;
 use tokio::sync::{Semaphore, watch};
 
 use crate::{
-    AdminToken, AuditLog, CallerLimit, ConnectionSecurity, Error, Header, Leader, LimitReports, Limits, ProbeConfig,
-    ProcessUsage, Shares, TaskPolicy, Tasks,
+    AdminToken, AuditLog, CallerLimit, ConnectionSecurity, Error, LimitReports, Limits, ProbeConfig, ProcessUsage,
+    Shares, TaskPolicy, Tasks,
     access::{Audit, RefusedCallers},
-    address_index::AddressIndex,
     admission::Gate,
+    catalog::{address_index::AddressIndex, pick_state::PickState},
     deadline::Deadline,
     expiry,
     liveness::{Lessor, prober},
-    lookups::Lookups,
+    lookups::{CallerListPermits, Lookups},
     membership::Membership,
-    pick_state::PickState,
     propagation::{LocalProgress, PropagationBarrier},
-    read::{ReadView, Reader},
+    read::Reader,
     readiness::Readiness,
     route::Route,
     timeline::Timeline,
     watches::LoadTopics,
 };
 
-pub use access::AccessStatus;
-pub use authorization::CallerRegistry;
-pub use available::{AvailableInstances, ServiceState, ServiceVersion};
-pub use caller_list::{CallerPage, NameSource, ServiceCaller};
-pub use catalog::ReadableCatalog;
-pub use consul::{Evaluation, ReadableKeys};
-pub use disk::DiskSpace;
-pub(crate) use explain::{excluded, explain, lapsed_lease};
-pub use keys::{KeyPage, KeyStoreStatus};
-pub use leases::CHECK_TIMER_OWNER;
-pub use members::UpgradeStatus;
-pub use mirrors::OriginStatus;
-pub use names::InstancesVersion;
-pub use problems::Verdict;
-pub use search::{FoundInstances, NamespacePage};
-pub use service_metrics::{ServiceMetrics, ServiceMetricsPage};
-pub use snapshot::SnapshotStream;
-
 /// The maximum time that is reserved for the response: enough for any distance on earth.
 const RESPONSE_TIME_MAX: Duration = Duration::from_millis(200);
+
+/// Renewals in progress, which callers share: as many as the lessor queues.
+const RENEWALS_MAX: usize = 1 << 20;
 
 /// The dependencies of a registry.
 #[derive(Debug)]
@@ -123,47 +77,47 @@ pub struct Parts {
 /// [`Registry::authenticate`], and gets them from [`Registry::on_behalf_of`].
 #[derive(Debug, Clone)]
 pub struct Registry {
-    shared: Arc<Shared>,
+    pub(crate) shared: Arc<Shared>,
 }
 
 #[derive(Debug)]
-struct Shared {
-    consensus: Consensus,
-    clock: Arc<dyn Clock>,
-    limits: Limits,
-    tasks: Tasks,
-    gate: Gate,
-    route: Route<Consensus>,
-    reader: Reader<Consensus>,
-    pick_state: PickState,
-    readiness: Readiness,
-    membership: Membership,
-    lessor: Lessor,
-    confirmations: Arc<prober::Confirmations>,
+pub(crate) struct Shared {
+    pub(crate) consensus: Consensus,
+    pub(crate) clock: Arc<dyn Clock>,
+    pub(crate) limits: Limits,
+    pub(crate) tasks: Tasks,
+    pub(crate) gate: Gate,
+    pub(crate) route: Route<Consensus>,
+    pub(crate) reader: Reader<Consensus>,
+    pub(crate) pick_state: PickState,
+    pub(crate) readiness: Readiness,
+    pub(crate) membership: Membership,
+    pub(crate) lessor: Lessor,
+    pub(crate) confirmations: Arc<prober::Confirmations>,
     /// The loads that watchers receive.
-    loads: Arc<LoadTopics>,
-    propagation: PropagationBarrier<Consensus, Consensus, Hub>,
+    pub(crate) loads: Arc<LoadTopics>,
+    pub(crate) propagation: PropagationBarrier<Consensus, Consensus, Hub>,
     /// Limits concurrent snapshot streams.
-    snapshot_permits: Arc<Semaphore>,
+    pub(crate) snapshot_permits: Arc<Semaphore>,
     /// The free disk space at the last check; absent if the member has no disk.
-    free_disk_bytes: watch::Sender<Option<u64>>,
-    usage: fn() -> Option<ProcessUsage>,
-    admin_token: watch::Receiver<Option<AdminToken>>,
-    audit: Audit,
-    refused_callers: RefusedCallers,
+    pub(crate) free_disk_bytes: watch::Sender<Option<u64>>,
+    pub(crate) usage: fn() -> Option<ProcessUsage>,
+    pub(crate) admin_token: watch::Receiver<Option<AdminToken>>,
+    pub(crate) audit: Audit,
+    pub(crate) refused_callers: RefusedCallers,
     /// The callers that have reached their share of a limit.
-    limit_reports: Arc<LimitReports>,
-    watch_streams: Arc<Shares>,
-    renewals: Arc<Shares>,
-    secrets: Mutex<StdRng>,
+    pub(crate) limit_reports: Arc<LimitReports>,
+    pub(crate) watch_streams: Arc<Shares>,
+    pub(crate) renewals: Arc<Shares>,
+    pub(crate) secrets: Mutex<StdRng>,
     /// Whether this member had any state when it started. A new member first has to catch up.
-    had_state_at_start: bool,
-    security: Arc<dyn ConnectionSecurity>,
+    pub(crate) had_state_at_start: bool,
+    pub(crate) security: Arc<dyn ConnectionSecurity>,
     /// For reverse lookups.
-    addresses: AddressIndex,
-    lookups: Lookups,
-    caller_lists: caller_list::CallerListPermits,
-    timeline: Arc<Timeline>,
+    pub(crate) addresses: AddressIndex,
+    pub(crate) lookups: Lookups,
+    pub(crate) caller_lists: CallerListPermits,
+    pub(crate) timeline: Arc<Timeline>,
 }
 
 // === impl Registry ===
@@ -212,10 +166,10 @@ impl Registry {
         let shared = Shared {
             confirmations: prober::start(prober_parts, &tasks),
             lookups: Lookups::new(Arc::clone(&clock)),
-            caller_lists: caller_list::CallerListPermits::default(),
-            timeline: events::start(&consensus, &clock, &readiness, &tasks),
+            caller_lists: CallerListPermits::default(),
+            timeline: start_timeline(&consensus, &clock, &readiness, &tasks),
             watch_streams: new_limit(CallerLimit::WatchStreams, consensus.hub().sessions_max()),
-            renewals: new_limit(CallerLimit::Renewals, leases::RENEWALS_MAX),
+            renewals: new_limit(CallerLimit::Renewals, RENEWALS_MAX),
             limit_reports,
             propagation,
             gate: Gate::new(limits),
@@ -271,6 +225,25 @@ impl Registry {
     }
 }
 
+/// Starts a timeline, whose history begins when the member is ready for the first time.
+fn start_timeline(
+    consensus: &Consensus,
+    clock: &Arc<dyn Clock>,
+    readiness: &Readiness,
+    tasks: &Tasks,
+) -> Arc<Timeline> {
+    let timeline = Arc::new(Timeline::new(consensus.clone(), Arc::clone(clock)));
+    let observer: Arc<dyn Observer> = timeline.clone();
+    consensus.hub().observe(&observer);
+    let (waiting, mut readiness) = (Arc::clone(&timeline), readiness.subscribe());
+    tasks.spawn("timeline", TaskPolicy::Expendable, async move {
+        if readiness.wait_for(|is_ready| *is_ready).await.is_ok() {
+            waiting.begin();
+        }
+    });
+    timeline
+}
+
 fn start_propagation(
     consensus: &Consensus,
     clock: &Arc<dyn Clock>,
@@ -292,44 +265,17 @@ fn start_leader_failover(consensus: Consensus, tasks: &Tasks) {
     });
 }
 
-// === impl CallerRegistry ===
-
-impl CallerRegistry {
-    /// The response header for a view.
-    fn header(&self, view: &ReadView) -> Header {
-        let consensus = &self.shared.consensus;
-        let identity = consensus.identity();
-        let ClusterView {
-            term,
-            leader,
-            members_index,
-        } = consensus.cluster_view();
-        let leader = leader.map(|(id, client_address)| Leader { id, client_address });
-        Header {
-            cluster_id: identity.cluster_id,
-            epoch: view.state.cluster().map_or(Epoch::ZERO, |cluster| cluster.epoch),
-            member_id: identity.member_id,
-            term,
-            revision: view.state.revision(),
-            leader,
-            staleness: view.staleness,
-            guards_raised: self.visible_guard_count(&view.state),
-            members_index,
-        }
-    }
-}
-
 // === impl Shared ===
 
 impl Shared {
     /// Adds the members that do not respond to the error of a write, if they may be its cause.
-    fn with_silent_members(&self, error: Error) -> Error {
+    pub(crate) fn with_silent_members(&self, error: Error) -> Error {
         error.with_silent_members(&self.consensus.silent_members())
     }
 
     /// The deadline of a request that has `time_left`. It is a little earlier, so that an error still arrives while the
     /// client waits.
-    fn deadline(&self, time_left: Duration) -> Deadline {
+    pub(crate) fn deadline(&self, time_left: Duration) -> Deadline {
         let for_response = (time_left / 10).min(RESPONSE_TIME_MAX);
         Deadline::after(Arc::clone(&self.clock), time_left.saturating_sub(for_response))
     }

@@ -14,8 +14,7 @@ use tokio::{
     time::timeout,
 };
 
-use super::CallerRegistry;
-use crate::{Error, Header, TaskPolicy, WithHeader, deadline::Deadline};
+use crate::{CallerRegistry, Error, Header, TaskPolicy, WithHeader, deadline::Deadline};
 
 /// Pieces that are created in advance: enough to keep a connection busy.
 const PIECES_AHEAD: usize = 4;

@@ -1,6 +1,7 @@
 //! The recent events of services, in the memory of this member.
 
 mod events;
+mod requests;
 #[cfg(test)]
 mod tests;
 

@@ -5,6 +5,7 @@ mod catch_up;
 mod keys;
 mod loads;
 mod pending;
+mod requests;
 #[cfg(test)]
 mod tests;
 
@@ -22,7 +23,7 @@ use quorate_watch::{
 };
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at};
 
-use crate::{CallerRegistry, Error, Share, Watching, read::Reader, selection::watched_instances};
+use crate::{CallerRegistry, Error, Share, Watching, catalog::selection::watched_instances, read::Reader};
 use access::WatchAccess;
 use catch_up::{CatchUp, FreshnessMark};
 use loads::LoadSubscriptions;

@@ -3,15 +3,16 @@
 use std::{future, slice, sync::Arc, time::Duration};
 
 use async_recursion::async_recursion as boxed;
-use quorate_model::{Clock, Consistency, FeatureLevel, LeaseId, Revision};
+use quorate_consensus::ClusterView;
+use quorate_model::{Clock, Consistency, Epoch, FeatureLevel, LeaseId, Revision};
 use quorate_state::{Authorization, State};
 
-use super::{Registry, Shared};
 use crate::{
-    CallerKey, Error,
+    CallerKey, Error, Header, Leader, Registry,
     access::{Caller, Grants, Judge, Needs, Refusal, TokenProblem},
     deadline::Deadline,
     read::ReadView,
+    registry::Shared,
 };
 
 /// How long a refusal may wait for its confirmation. Without a quorum, the current view has to be sufficient.
@@ -27,8 +28,8 @@ const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(1);
 /// Each operation has a time limit, `time_left`.
 #[derive(Debug, Clone)]
 pub struct CallerRegistry {
-    pub(super) shared: Arc<Shared>,
-    pub(super) caller: Caller,
+    pub(crate) shared: Arc<Shared>,
+    pub(crate) caller: Caller,
 }
 
 /// The result of judging a caller by one view.
@@ -61,6 +62,29 @@ impl Registry {
 // === impl CallerRegistry ===
 
 impl CallerRegistry {
+    /// The response header for a view.
+    pub(crate) fn header(&self, view: &ReadView) -> Header {
+        let consensus = &self.shared.consensus;
+        let identity = consensus.identity();
+        let ClusterView {
+            term,
+            leader,
+            members_index,
+        } = consensus.cluster_view();
+        let leader = leader.map(|(id, client_address)| Leader { id, client_address });
+        Header {
+            cluster_id: identity.cluster_id,
+            epoch: view.state.cluster().map_or(Epoch::ZERO, |cluster| cluster.epoch),
+            member_id: identity.member_id,
+            term,
+            revision: view.state.revision(),
+            leader,
+            staleness: view.staleness,
+            guards_raised: self.visible_guard_count(&view.state),
+            members_index,
+        }
+    }
+
     /// Returns a view with the requested consistency by which the caller has `permission`, and all its permissions.
     pub(crate) async fn authorize_read(
         &self,
@@ -93,7 +117,7 @@ impl CallerRegistry {
     }
 
     /// Returns the authorization for the log entry of a write.
-    pub(super) async fn authorize_write(&self, needs: &Needs, deadline: &Deadline) -> Result<Authorization, Error> {
+    pub(crate) async fn authorize_write(&self, needs: &Needs, deadline: &Deadline) -> Result<Authorization, Error> {
         let (mut verdicts, access) = self.authorize_each(slice::from_ref(needs), deadline).await?;
         verdicts.pop().transpose()?;
         Ok(access)
@@ -101,7 +125,7 @@ impl CallerRegistry {
 
     /// The same for several writes, each with its own verdict.
     #[boxed]
-    pub(super) async fn authorize_each(
+    pub(crate) async fn authorize_each(
         &self,
         needs: &[Needs],
         deadline: &Deadline,
@@ -134,7 +158,7 @@ impl CallerRegistry {
     }
 
     /// Catches up with the cluster. Returns false if no quorum confirms that in time.
-    pub(super) async fn confirm(&self, deadline: &Deadline) -> bool {
+    pub(crate) async fn confirm(&self, deadline: &Deadline) -> bool {
         let deadline = deadline.at_most(CONFIRMATION_TIMEOUT);
         self.shared.reader.barrier(&deadline).await.is_ok()
     }
@@ -156,7 +180,7 @@ impl CallerRegistry {
 
     /// The permissions of the caller in a state, for the parts of responses that are omitted without a permission.
     /// Records no refusal.
-    pub(super) fn grants(&self, state: &State) -> Grants {
+    pub(crate) fn grants(&self, state: &State) -> Grants {
         if !state.access().is_enforced() {
             return Grants::Everything;
         }
@@ -243,7 +267,7 @@ impl CallerRegistry {
         Ok(())
     }
 
-    pub(super) fn note_refusal(&self, needs: &Needs, refusal: &Refusal) {
+    pub(crate) fn note_refusal(&self, needs: &Needs, refusal: &Refusal) {
         let now = self.shared.clock.now();
         self.shared.refused_callers.note(&self.caller, needs, refusal, now);
     }

@@ -9,10 +9,10 @@ use quorate_model::{
 use quorate_state::{Command, Effect, Outcome, Rejection};
 use rand::RngExt as _;
 
-use super::{CallerRegistry, Registry, Shared};
 use crate::{
-    Error, RefusedCallerList, WithHeader,
+    CallerRegistry, Error, RefusedCallerList, Registry, WithHeader,
     access::{Caller, Credential, Grants, RequestSource, hash_secret},
+    registry::Shared,
     route::Retry,
 };
 

@@ -6,8 +6,7 @@ use async_recursion::async_recursion as boxed;
 use quorate_model::Lifetime;
 use quorate_state::{AtomicBatch, Command, Condition, Effect, Mutation, MutationOutcome, Outcome, Rejection};
 
-use super::CallerRegistry;
-use crate::{Done, Error, WithHeader, admission::check_certificates, route::Retry};
+use crate::{CallerRegistry, Done, Error, WithHeader, admission::check_certificates, route::Retry};
 
 impl CallerRegistry {
     /// Applies all operations in one log entry, or none. Returns the result of each mutation.

@@ -6,9 +6,8 @@ use async_recursion::async_recursion as boxed;
 use quorate_model::RequestKey;
 use quorate_state::Mutation;
 
-use super::{CallerRegistry, Shared};
 use crate::{
-    BatchOutcomes, Error, WithHeader,
+    BatchOutcomes, CallerRegistry, Error, WithHeader,
     access::{Needs, target_of_mutation},
     admission::check_certificates,
     batch::{
@@ -16,6 +15,7 @@ use crate::{
         reject_without_capacity,
     },
     deadline::Deadline,
+    registry::Shared,
 };
 
 /// Authorizes the items of a batch for its caller.

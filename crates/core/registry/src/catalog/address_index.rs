@@ -9,7 +9,7 @@ use quorate_model::{Clock, Filter, ServiceKey};
 use quorate_state::State;
 use tokio::{sync::Mutex, task::spawn_blocking};
 
-use crate::selection::select_instances;
+use crate::catalog::selection::select_instances;
 
 /// How long an index is used: as long as DNS clients cache a response by default.
 const AGE_MAX: Duration = Duration::from_secs(5);

@@ -8,8 +8,8 @@ use std::{
 use quorate_model::{Consistency, Filter, PageRequest, ResolvedInstance, ServiceKey, limits};
 use quorate_state::{EffectiveStates, Service};
 
-use super::{CallerRegistry, reads::read_service};
-use crate::{Error, InstancePage, WithHeader, selection::select_with};
+use super::reads::read_service;
+use crate::{CallerRegistry, Error, InstancePage, WithHeader, catalog::selection::select_with};
 
 /// The available instances of a service at the time of a read.
 #[derive(Debug, Clone)]

@@ -1,16 +1,15 @@
 //! Explains why a resolve returns an instance or not.
 
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
 use quorate_model::{
-    Availability, Cause, Consistency, ExplainedInstance, Filter, Health, Instance, InstanceId, LeaseId, Liveness,
-    Mismatch, OverrideKind, PageRequest, ResolveRule, ResolvedInstance, Selector, ServiceKey, Tag, limits,
+    Cause, Consistency, ExplainedInstance, Filter, Instance, InstanceId, PageRequest, ResolveRule, ServiceKey, limits,
     traffic::Impairment,
 };
-use quorate_state::{EffectiveStates, State};
+use quorate_state::State;
 
-use super::{CallerRegistry, reads::read_service};
-use crate::{Error, ExplainedPage, WithHeader};
+use super::{causes::explain, reads::read_service};
+use crate::{CallerRegistry, Error, ExplainedPage, WithHeader};
 
 impl CallerRegistry {
     /// Returns a page of all instances of a service, each with the reason why [`CallerRegistry::resolve`] returns it for
@@ -76,41 +75,6 @@ impl CallerRegistry {
     }
 }
 
-pub(crate) fn explain(
-    effective_states: &EffectiveStates,
-    filter: &Filter,
-    instance: &Arc<Instance>,
-) -> ExplainedInstance {
-    let standing = effective_states.effective_state(instance);
-    let resolved = ResolvedInstance {
-        instance: Arc::clone(instance),
-        standing,
-    };
-    let mismatch = filter.mismatch(instance, &standing);
-    let cause = match mismatch {
-        Some(Mismatch::Availability) if standing.is_idle() => standby(instance, "other instances serve the service"),
-        Some(Mismatch::Liveness) if effective_states.covering_guard(instance).is_some() => {
-            let mut cause = excluded(Mismatch::Liveness, filter, instance);
-            cause
-                .explanation
-                .push_str(", and standby copies replace the instances that a guard would keep");
-            Some(cause)
-        }
-        Some(Mismatch::Availability) => Some(unavailable(effective_states, filter, &resolved)),
-        Some(mismatch) => Some(excluded(mismatch, filter, instance)),
-        None if standing.is_idle() => standby(instance, "the query requests it, although it is idle"),
-        None if instance.is_standby() && standing.availability == Availability::Enabled => {
-            standby(instance, "the service has no live local instance")
-        }
-        None => kept(effective_states, instance),
-    };
-    ExplainedInstance {
-        instance: resolved,
-        included: mismatch.is_none(),
-        cause,
-    }
-}
-
 /// If the cause is the node of the instance, adds the name of that node, and the revision of its change.
 fn name_node(state: &State, mut explained: ExplainedInstance) -> ExplainedInstance {
     let of_node = [Impairment::NodeWarns, Impairment::NodeFails].map(Impairment::description);
@@ -122,152 +86,4 @@ fn name_node(state: &State, mut explained: ExplainedInstance) -> ExplainedInstan
         cause.since = record.lapse().map_or(record.modify_revision(), |lapse| lapse.revision);
     }
     explained
-}
-
-/// The cause of a mismatch that does not depend on overrides.
-pub(crate) fn excluded(mismatch: Mismatch, filter: &Filter, instance: &Instance) -> Cause {
-    let changed = instance.modify_revision();
-    let (rule, explanation, since) = match mismatch {
-        Mismatch::Version => (ResolveRule::Filter, wrong_version(filter, instance), changed),
-        Mismatch::Endpoint => {
-            let explanation = "no endpoint has the requested address, port and protocol".to_owned();
-            (ResolveRule::Filter, explanation, changed)
-        }
-        Mismatch::Tags => (ResolveRule::Filter, missing_tag(filter, instance), changed),
-        Mismatch::Metadata => (ResolveRule::Filter, wrong_metadata(filter, instance), changed),
-        Mismatch::Zone => (ResolveRule::Zone, wrong_zone(filter, instance), changed),
-        Mismatch::Health => (ResolveRule::Health, wrong_health(instance), changed),
-        Mismatch::Liveness => {
-            let lapsed = instance.lapse().map_or(changed, |lapse| lapse.revision);
-            (ResolveRule::Lease, lapsed_lease(instance), lapsed)
-        }
-        Mismatch::Availability => {
-            let explanation = format!("it is {}", instance.availability());
-            (ResolveRule::Availability, explanation, changed)
-        }
-    };
-    Cause {
-        rule,
-        explanation,
-        since,
-    }
-}
-
-/// The cause of an availability that the filter does not accept.
-fn unavailable(effective_states: &EffectiveStates, filter: &Filter, resolved: &ResolvedInstance) -> Cause {
-    let instance = &resolved.instance;
-    let is_own = !filter.matches_availability(instance.availability());
-    let disabling = effective_states.disabling_override(instance).filter(|_| !is_own);
-    let Some(disabling) = disabling else {
-        let withdrawn = withdrawn(effective_states, instance).filter(|_| !is_own);
-        return withdrawn.unwrap_or_else(|| excluded(Mismatch::Availability, filter, instance));
-    };
-    let (target, reason) = (disabling.spec.target(), disabling.spec.reason());
-    let explanation = match target.kind() {
-        OverrideKind::ZoneOut => format!("an override disables zone {}: {reason}", target.subject()),
-        OverrideKind::Disable | OverrideKind::Weight => format!("an override disables it: {reason}"),
-    };
-    Cause {
-        rule: ResolveRule::Override,
-        explanation,
-        since: disabling.revision,
-    }
-}
-
-/// The cause for an instance whose version is disabled.
-fn withdrawn(effective_states: &EffectiveStates, instance: &Instance) -> Option<Cause> {
-    let disabling = effective_states.disabling_version_override(instance)?;
-    let (version, reason) = (&disabling.spec.target().version, disabling.spec.reason());
-    Some(Cause {
-        rule: ResolveRule::Override,
-        explanation: format!("an override disables version {version}: {reason}"),
-        since: disabling.revision,
-    })
-}
-
-fn standby(instance: &Instance, why: &str) -> Option<Cause> {
-    let suspect = if instance.lapse().is_some() { "suspect " } else { "" };
-    Some(Cause {
-        rule: ResolveRule::Override,
-        explanation: format!("it is a {suspect}standby copy from {}: {why}", instance.origin()?.name),
-        since: instance.modify_revision(),
-    })
-}
-
-/// The cause for a suspect instance.
-fn kept(effective_states: &EffectiveStates, instance: &Instance) -> Option<Cause> {
-    if effective_states.effective_state(instance).liveness != Liveness::Suspect {
-        return None;
-    }
-    let Some(guard) = effective_states.covering_guard(instance) else {
-        return Some(excluded(Mismatch::Liveness, &Filter::default(), instance));
-    };
-    let explanation = format!("{}, and a guard keeps it in responses", lapsed_lease(instance));
-    Some(Cause {
-        rule: ResolveRule::Guard,
-        explanation,
-        since: guard.revision,
-    })
-}
-
-fn wrong_version(filter: &Filter, instance: &Instance) -> String {
-    let requested = filter.version.as_ref().map(ToString::to_string).unwrap_or_default();
-    match instance.version() {
-        Some(version) => format!("version {version} does not match {requested}"),
-        None => format!("it has no version, and {requested} is requested"),
-    }
-}
-
-fn missing_tag(filter: &Filter, instance: &Instance) -> String {
-    let missing = filter.tags.iter().find(|tag| !instance.spec().tags().contains(tag));
-    format!("it lacks the tag {}", missing.map(Tag::as_str).unwrap_or_default())
-}
-
-fn wrong_metadata(filter: &Filter, instance: &Instance) -> String {
-    if let Some(requested) = filter.origin().filter(|_| !filter.matches_origin(instance)) {
-        let found = instance.origin().map_or("local", |origin| origin.name.as_str());
-        return format!("its origin is {found}, and {requested} is requested");
-    }
-    let metadata = instance.spec().metadata();
-    let wrong = filter
-        .metadata
-        .as_slice()
-        .iter()
-        .find(|selector| !selector.matches(metadata));
-    let wrong = wrong.map(Selector::to_string).unwrap_or_default();
-    format!("its metadata does not match {wrong}")
-}
-
-fn wrong_zone(filter: &Filter, instance: &Instance) -> String {
-    let requested = filter.zone.as_ref().map(ToString::to_string).unwrap_or_default();
-    match &instance.spec().locality().zone {
-        Some(zone) => format!("it is in zone {zone}, and {requested} is requested"),
-        None => format!("it has no zone, and {requested} is requested"),
-    }
-}
-
-/// The worst check, with its output.
-fn wrong_health(instance: &Instance) -> String {
-    let health = instance.health();
-    let Some((check, state)) = instance.checks().find(|(_, state)| state.health == health) else {
-        let impairment = instance.traffic().impairment;
-        return impairment.map_or_else(|| format!("its health is {health}"), |it| it.description().to_owned());
-    };
-    let output = state.output.as_str();
-    match (health, output.is_empty()) {
-        (Health::Unknown, _) => format!("check {} has no result yet", check.name),
-        (_, true) => format!("check {} is {health}", check.name),
-        (_, false) => format!("check {} is {health}: {output}", check.name),
-    }
-}
-
-pub(crate) fn lapsed_lease(instance: &Instance) -> String {
-    if let Some(origin) = instance.origin() {
-        return format!(
-            "the mirror {} has not confirmed the copy in time, so it may be outdated",
-            origin.name
-        );
-    }
-    let lease = instance.lease().map_or(0, LeaseId::get);
-    format!("its lease {lease} was not renewed in time")
 }

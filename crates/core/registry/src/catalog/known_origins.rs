@@ -2,7 +2,7 @@
 
 use quorate_model::{NamespaceName, OriginName};
 
-use super::ReadableCatalog;
+use crate::ReadableCatalog;
 
 impl ReadableCatalog {
     /// Whether an origin has copies in a namespace, regardless of permissions: a reader of one service must get an

@@ -9,10 +9,10 @@ use quorate_model::{
 };
 use quorate_state::{Command, CopyWrite, OriginCopies, Outcome, State};
 
-use super::{CallerRegistry, FoundInstances, Shared};
 use crate::{
-    Error, Header, WithHeader,
+    CallerRegistry, Error, FoundInstances, Header, WithHeader,
     access::{Grants, Needs, Refusal},
+    registry::Shared,
     route::Retry,
 };
 
@@ -164,7 +164,7 @@ impl CallerRegistry {
 }
 
 impl Shared {
-    pub(super) fn origins(&self, state: &State) -> Vec<OriginStatus> {
+    pub(crate) fn origins(&self, state: &State) -> Vec<OriginStatus> {
         let status = |(namespace, name, copies): (&NamespaceName, &OriginName, &OriginCopies)| {
             // The oldest lease: a new lease counts as renewed when it is created.
             let renewed_ago = copies.leases().next().and_then(|id| self.lessor.renewed_ago(id));

@@ -9,8 +9,7 @@ use std::{
 use quorate_model::{Consistency, Permission, Revision, ServiceKey};
 use quorate_state::{EffectiveStates, Service};
 
-use super::{CallerRegistry, ReadableCatalog};
-use crate::{Error, WithHeader};
+use crate::{CallerRegistry, Error, ReadableCatalog, WithHeader};
 
 /// Identifies the instances of a service and their effective states, without retaining them. Loads and the remaining
 /// time of drains are no part of it.

@@ -8,8 +8,8 @@ use quorate_model::{
 };
 use quorate_state::{Command, Effect, GovernanceCommand, Outcome};
 
-use super::{CallerRegistry, reads::read_service};
-use crate::{Error, OverridePage, SettingsSet, WithHeader, route::Retry};
+use super::reads::read_service;
+use crate::{CallerRegistry, Error, OverridePage, SettingsSet, WithHeader, route::Retry};
 
 impl CallerRegistry {
     /// Sets an override, and replaces the one with the same target. `force` overrules the minimums of services. Returns

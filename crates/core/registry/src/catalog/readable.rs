@@ -14,13 +14,14 @@ use quorate_model::{
 };
 use quorate_state::{EffectiveStates, LeaseRecord, State};
 
-use super::{CallerRegistry, Registry};
-use crate::{CatalogFollower, Error, WithHeader, access::Grants, selection::select_instances};
+use crate::{
+    CallerRegistry, CatalogFollower, Error, Registry, WithHeader, access::Grants, catalog::selection::select_instances,
+};
 
 /// The services that a caller may read, at one revision. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct ReadableCatalog {
-    pub(super) state: Arc<State>,
+    pub(crate) state: Arc<State>,
     grants: Grants,
     readable: ReadableServices,
     /// The effective states of the services with standby copies that were read, which may need a scan.

@@ -10,12 +10,12 @@ use quorate_model::{
 use quorate_state::{Rejection, State};
 use tokio::time::timeout;
 
-use super::{CallerRegistry, Registry, Shared};
 use crate::{
-    Error, GuardList, InstancePage, MemberMetrics, NamespaceCounts, NodeStatus, Picked, SecurityStatus, ServicePage,
-    ServiceSummary, WithHeader,
+    CallerRegistry, Error, GuardList, InstancePage, MemberMetrics, NamespaceCounts, NodeStatus, Picked, Registry,
+    SecurityStatus, ServicePage, ServiceSummary, WithHeader,
     access::Grants,
-    selection::{select_after, select_instances},
+    catalog::selection::{select_after, select_instances},
+    registry::Shared,
 };
 
 /// The services of a namespace that have instances or a minimum, in the order of their names. Those up to `after` may
@@ -274,7 +274,7 @@ impl CallerRegistry {
     }
 
     /// Reads a view by which the caller has `permission`. `query` also gets all its permissions, to filter lists.
-    pub(super) async fn read<T>(
+    pub(crate) async fn read<T>(
         &self,
         permission: Permission,
         consistency: Consistency,
@@ -289,7 +289,7 @@ impl CallerRegistry {
     }
 
     /// A page of the instances that match `filter`.
-    pub(super) fn instances(
+    pub(crate) fn instances(
         &self,
         state: &State,
         grants: &Grants,
@@ -320,7 +320,7 @@ impl CallerRegistry {
 
 impl Shared {
     /// Adds the loads that this member has received to the instances.
-    pub(super) fn fill_loads(&self, instances: &mut [ResolvedInstance]) {
+    pub(crate) fn fill_loads(&self, instances: &mut [ResolvedInstance]) {
         self.lessor.fill_loads(instances);
     }
 }
@@ -343,6 +343,6 @@ fn namespace_counts(state: &State) -> BTreeMap<NamespaceName, NamespaceCounts> {
 }
 
 /// The permission to read a service.
-pub(super) fn read_service(key: &ServiceKey) -> Permission {
+pub(crate) fn read_service(key: &ServiceKey) -> Permission {
     Permission::Service(ServiceAction::Read, key.clone())
 }

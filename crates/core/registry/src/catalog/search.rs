@@ -8,8 +8,7 @@ use quorate_model::{
 };
 use quorate_state::{Service, State};
 
-use super::CallerRegistry;
-use crate::{Error, NamespaceCounts, WithHeader};
+use crate::{CallerRegistry, Error, NamespaceCounts, WithHeader};
 
 /// The instances that a search examines for one page: about a millisecond of work.
 const EXAMINED_MAX: usize = 10_000;

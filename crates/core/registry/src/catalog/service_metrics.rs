@@ -8,8 +8,8 @@ use quorate_model::{
 };
 use quorate_state::State;
 
-use super::{CallerRegistry, reads::read_service};
-use crate::{Error, WithHeader, selection::select_instances};
+use super::reads::read_service;
+use crate::{CallerRegistry, Error, WithHeader, catalog::selection::select_instances};
 
 /// A page ends after this many instances: some milliseconds of work.
 const EXAMINED_MAX: usize = 10_000;

@@ -13,12 +13,12 @@ use quorate_state::{
     Command, CommandProperties, Effect, Mutation, MutationOutcome, Outcome, RegistrationChange, Rejection, VerbOutcome,
 };
 
-use super::{CallerRegistry, Shared};
 use crate::{
-    Error, Registered, Updated, WithHeader,
+    CallerRegistry, Error, Registered, Updated, WithHeader,
     access::{Needs, target_of},
     admission::check_certificates,
     deadline::Deadline,
+    registry::Shared,
     route::Retry,
 };
 
@@ -216,7 +216,7 @@ impl CallerRegistry {
     }
 
     /// Applies `command`, and extracts the expected part of its outcome.
-    pub(super) async fn write<T>(
+    pub(crate) async fn write<T>(
         &self,
         command: &Command,
         retry: Retry,
@@ -292,7 +292,7 @@ impl CallerRegistry {
 
     /// Rejects a request that needs a newer feature level than the cluster uses. Confirms that with a linearizable
     /// read, because this member may lag behind.
-    pub(super) async fn check_level(&self, required: FeatureLevel, deadline: &Deadline) -> Result<(), Error> {
+    pub(crate) async fn check_level(&self, required: FeatureLevel, deadline: &Deadline) -> Result<(), Error> {
         let reader = &self.shared.reader;
         if reader.current_view().state.feature_level() >= required {
             return Ok(());
@@ -306,11 +306,11 @@ impl CallerRegistry {
     }
 
     /// Whether the feature level has minimums of available instances. Below it, a forced write is an ordinary one.
-    pub(super) async fn has_minimums(&self, deadline: &Deadline) -> Result<bool, Error> {
+    pub(crate) async fn has_minimums(&self, deadline: &Deadline) -> Result<bool, Error> {
         self.has_level(FeatureLevel::GOVERNANCE, deadline).await
     }
 
-    pub(super) async fn has_level(&self, level: FeatureLevel, deadline: &Deadline) -> Result<bool, Error> {
+    pub(crate) async fn has_level(&self, level: FeatureLevel, deadline: &Deadline) -> Result<bool, Error> {
         match self.check_level(level, deadline).await {
             Err(Error::UpgradePending { .. }) => Ok(false),
             checked => checked.map(|()| true),
@@ -321,7 +321,7 @@ impl CallerRegistry {
     /// may lag behind.
     ///
     /// Not for writes with a request key: they may have been applied before, and then return their first outcome.
-    pub(super) async fn check_capacity(&self, key: &InstanceKey, deadline: &Deadline) -> Result<(), Error> {
+    pub(crate) async fn check_capacity(&self, key: &InstanceKey, deadline: &Deadline) -> Result<(), Error> {
         let reader = &self.shared.reader;
         if reader.current_view().state.check_capacity(key).is_ok() {
             return Ok(());

@@ -13,9 +13,8 @@ use quorate_state::{
 };
 use quorate_watch::{Awaited, Waiter};
 
-use super::CallerRegistry;
 use crate::{
-    Error, WithHeader,
+    CallerRegistry, Error, WithHeader,
     access::{Grants, Needs},
     route::Retry,
 };

@@ -10,8 +10,7 @@ use quorate_model::{
 use quorate_state::{Command, Effect, KeyRejection, LeaseGrant, Rejection, State};
 use tokio::time::sleep;
 
-use super::CallerRegistry;
-use crate::{Error, Granted, WithHeader, access::Needs, deadline::Deadline};
+use crate::{CallerRegistry, Error, Granted, WithHeader, access::Needs, deadline::Deadline};
 
 /// The shortest time between two checks of a waiting request. Each applied entry would wake all of them otherwise.
 const CHECK_INTERVAL_MIN: Duration = Duration::from_millis(10);
@@ -98,7 +97,7 @@ impl CallerRegistry {
 
     /// Returns the strict leases that the caller may not renew, in order: it would keep the locks of a dead process.
     /// Fails only if there is no other lease, so that the loss of a rule for keys lets no instance lapse.
-    pub(super) async fn refused_renewals(
+    pub(crate) async fn refused_renewals(
         &self,
         leases: &[(LeaseId, Option<Load>)],
         state: &State,

@@ -5,8 +5,7 @@ use std::time::Duration;
 use quorate_model::{Consistency, GuardScope, GuardTime, Permission, ReadableServices};
 use quorate_state::{Command, Effect, Outcome, State};
 
-use super::CallerRegistry;
-use crate::{Error, GuardList, WithHeader, route::Retry};
+use crate::{CallerRegistry, Error, GuardList, WithHeader, route::Retry};
 
 impl CallerRegistry {
     /// Lists the raised guards, without those that apply to no service that the caller may read.
@@ -27,7 +26,7 @@ impl CallerRegistry {
     }
 
     /// The number of guards that [`CallerRegistry::list_guards`] returns for a state.
-    pub(super) fn visible_guard_count(&self, state: &State) -> usize {
+    pub(crate) fn visible_guard_count(&self, state: &State) -> usize {
         let all = state.raised_guard_count();
         if all == 0 {
             return 0;

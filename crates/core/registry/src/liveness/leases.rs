@@ -9,9 +9,8 @@ use quorate_model::{
 use quorate_state::{Command, Effect, LeaseGrant, LeaseRecord, Outcome, Rejection, State, is_timer};
 use tokio::sync::watch;
 
-use super::CallerRegistry;
 use crate::{
-    Error, Granted, LeasePage, LeaseView, Renewed, Share, WithHeader,
+    CallerRegistry, Error, Granted, LeasePage, LeaseView, Renewed, Share, WithHeader,
     access::{Grants, Needs, Refusal},
     ascending::AscendingLookup,
     deadline::Deadline,
@@ -21,9 +20,6 @@ use crate::{
 
 /// Instances that a list of leases contains for each lease.
 const LISTED_INSTANCES: usize = 16;
-
-/// Renewals in progress, which callers share: as many as the lessor queues.
-pub(super) const RENEWALS_MAX: usize = 1 << 20;
 
 /// The least that a request counts towards them. The lessor queues 16,384 requests.
 const RENEWALS_PER_REQUEST_MIN: usize = 64;
@@ -87,7 +83,7 @@ impl CallerRegistry {
     }
 
     /// Refuses [`CHECK_TIMER_OWNER`] while access is enforced.
-    pub(super) async fn check_owner(&self, owner: Option<&Owner>, time_left: Duration) -> Result<(), Error> {
+    pub(crate) async fn check_owner(&self, owner: Option<&Owner>, time_left: Duration) -> Result<(), Error> {
         let is_reserved = owner.is_some_and(|owner| owner.as_str() == CHECK_TIMER_OWNER);
         if is_reserved && self.shared.reader.current_view().state.access().is_enforced() {
             let problem = format!("the owner {CHECK_TIMER_OWNER} is reserved for the Consul API: choose another one");
@@ -117,7 +113,7 @@ impl CallerRegistry {
         self.grant(&command, time_left).await
     }
 
-    pub(super) async fn grant(&self, command: &Command, time_left: Duration) -> Result<WithHeader<Granted>, Error> {
+    pub(crate) async fn grant(&self, command: &Command, time_left: Duration) -> Result<WithHeader<Granted>, Error> {
         self.write(
             command,
             Retry::Idempotent,
@@ -199,7 +195,7 @@ impl CallerRegistry {
     }
 
     /// Counts renewals towards the share of the caller.
-    pub(super) fn share_of_renewals(&self, count: usize) -> Result<Share, Error> {
+    pub(crate) fn share_of_renewals(&self, count: usize) -> Result<Share, Error> {
         let share = (self.shared.renewals).acquire(self.caller_key(), count.max(RENEWALS_PER_REQUEST_MIN));
         share.map_err(|reached| Error::Overloaded {
             what: reached.to_string(),
@@ -233,7 +229,7 @@ impl CallerRegistry {
     }
 
     /// Changes when this member receives new loads, a few times a second at most.
-    pub(super) fn load_changes(&self) -> watch::Receiver<u64> {
+    pub(crate) fn load_changes(&self) -> watch::Receiver<u64> {
         self.shared.lessor.load_changes()
     }
 

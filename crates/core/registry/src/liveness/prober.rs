@@ -16,7 +16,7 @@ use quorate_model::Clock;
 use quorate_prober::{ProbeClient, ProbeConfig};
 use tokio::sync::watch;
 
-use crate::{TaskPolicy, Tasks, pick_state::PickState, read::Reader};
+use crate::{TaskPolicy, Tasks, catalog::pick_state::PickState, read::Reader};
 
 pub(crate) use confirmation::Confirmations;
 use moved_checks::MovedChecks;

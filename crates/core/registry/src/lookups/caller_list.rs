@@ -7,26 +7,13 @@ use futures::future::{BoxFuture, join_all};
 use quorate_consensus::{CallerHandler, CallerQuery, CallerRecord, CallerRecords, MissingRecords, Observation};
 use quorate_model::{Consistency, MemberId, Permission, ReadableServices, ServiceAction, WatchScope};
 use quorate_state::State;
-use tokio::{sync::Semaphore, task::spawn_blocking};
+use tokio::task::spawn_blocking;
 
-use super::{CallerRegistry, Registry, Shared};
-use crate::{Error, WithHeader, deadline::Deadline, lookups::Page};
-
-/// Lists that are merged at a time. Each holds a page of every member, of less than 1 MiB.
-const MERGES_MAX: usize = 16;
-
-/// Scans of the records at a time. Together they take one processor at most, and rarely hold the lock of the lookups.
-const SCANS_MAX: usize = 1;
+use super::permits::MERGES_MAX;
+use crate::{CallerRegistry, Error, Registry, WithHeader, deadline::Deadline, lookups::Page, registry::Shared};
 
 /// How long a member may take for a page: enough for the scans of several full merges.
 const MEMBER_TIMEOUT: Duration = Duration::from_secs(3);
-
-/// Limits the work for lists of callers.
-#[derive(Debug)]
-pub(super) struct CallerListPermits {
-    merges: Semaphore,
-    scans: Arc<Semaphore>,
-}
 
 /// A page of the callers that the members have seen.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -63,15 +50,6 @@ pub enum NameSource {
     Service,
     /// Its address.
     Address,
-}
-
-impl Default for CallerListPermits {
-    fn default() -> Self {
-        Self {
-            merges: Semaphore::new(MERGES_MAX),
-            scans: Arc::new(Semaphore::new(SCANS_MAX)),
-        }
-    }
 }
 
 // === impl Registry ===

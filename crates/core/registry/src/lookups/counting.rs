@@ -2,9 +2,8 @@
 
 use quorate_model::{NamespaceName, Owner, ServiceKey, VersionRequirement, WatchScope};
 
-use super::CallerRegistry;
 use crate::{
-    CallerKey, Watching,
+    CallerKey, CallerRegistry, Watching,
     lookups::{Lookup, Versions},
 };
 

@@ -14,7 +14,7 @@ use quorate_state::State;
 use ring::digest::{SHA256, digest};
 
 use super::{Counted, Lookups, Versions};
-use crate::selection::select_instances;
+use crate::catalog::selection::select_instances;
 
 /// The records with the lowest positions. Records of the same caller are added up.
 #[derive(Debug)]

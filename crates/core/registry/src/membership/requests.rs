@@ -7,8 +7,7 @@ use quorate_consensus::{JoinHandler, MemberList, MemberOutcome, MemberRequest, M
 use quorate_model::{ClusterAction, Consistency, FeatureLevel, Permission, TokenId};
 use tokio::sync::watch;
 
-use super::{CallerRegistry, Registry};
-use crate::{Error, Leader, MemberVersion, WithHeader, deadline::Deadline};
+use crate::{CallerRegistry, Error, Leader, MemberVersion, Registry, WithHeader, deadline::Deadline};
 
 /// The progress of an upgrade of the cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -77,7 +76,7 @@ impl CallerRegistry {
 
     /// Whether the caller may see the details of the status. Does not record a refusal, because the rest needs no
     /// permission.
-    pub(super) fn may_read_cluster(&self) -> bool {
+    pub(crate) fn may_read_cluster(&self) -> bool {
         let grants = self.grants(&self.shared.consensus.view());
         grants.allows(&Permission::Cluster(ClusterAction::Read))
     }

@@ -6,8 +6,7 @@ use async_recursion::async_recursion as boxed;
 use quorate_consensus::{PropagationHandler, PropagationQuery};
 use quorate_watch::WrittenScope;
 
-use super::{CallerRegistry, Registry};
-use crate::{Header, Propagation, propagation::PropagationService};
+use crate::{CallerRegistry, Header, Propagation, Registry, propagation::PropagationService};
 
 // === impl Registry ===
 

@@ -1,6 +1,6 @@
 //! The disk space of this member.
 
-use super::Registry;
+use crate::Registry;
 
 /// The state of the disk that holds the data of this member.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -5,8 +5,7 @@ use std::time::Duration;
 use quorate_consensus::{Problem, ProblemKind};
 use quorate_model::MemberId;
 
-use super::Shared;
-use crate::{ListenerSecurity, NodeStatus};
+use crate::{ListenerSecurity, NodeStatus, registry::Shared};
 
 /// A certificate that expires within this time is a problem. The alert rule has the same limit.
 const CERTIFICATE_TIME_MIN: Duration = Duration::from_secs(7 * 24 * 3_600);
@@ -50,7 +49,7 @@ impl Verdict {
 
 impl Shared {
     /// The problems of links and disks, and those in the `status` of this member. The most severe is first.
-    pub(super) fn problems(&self, status: &NodeStatus) -> Vec<Problem> {
+    pub(crate) fn problems(&self, status: &NodeStatus) -> Vec<Problem> {
         let mut problems = self.consensus.problems();
         let id = self.consensus.identity().member_id;
         let own = |kind, fault: &str, advice: &str| Problem {

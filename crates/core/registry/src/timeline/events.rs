@@ -8,7 +8,7 @@ use quorate_model::{
 };
 use quorate_state::State;
 
-use crate::registry::{excluded, explain, lapsed_lease};
+use crate::catalog::causes::{excluded, explain, lapsed_lease};
 
 /// The bytes of an explanation. The output of a check would otherwise determine the memory of the history.
 const EXPLANATION_LEN_MAX: usize = 384;

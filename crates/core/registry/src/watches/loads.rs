@@ -18,7 +18,7 @@ use tokio::{
     time::{Instant, sleep_until},
 };
 
-use crate::{liveness::Lessor, selection::watched_instances};
+use crate::{catalog::selection::watched_instances, liveness::Lessor};
 
 /// The loads that have changed since the last update of a subscription.
 #[derive(Debug, Default)]

@@ -8,9 +8,9 @@ use quorate_model::{
 };
 use quorate_watch::ProxyAccess;
 
-use super::{CallerRegistry, Shared};
 use crate::{
-    Error, Header, ProxyClient, ProxySession, ProxyStatus, Share, WithHeader,
+    CallerRegistry, Error, Header, ProxyClient, ProxySession, ProxyStatus, Share, WithHeader,
+    registry::Shared,
     watches::{KeyWatch, Parts, WatchStream, Watcher},
 };
 

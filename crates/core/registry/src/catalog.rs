@@ -1,0 +1,18 @@
+//! Requests about services and their instances: writes, reads, overrides and copies.
+
+pub(crate) mod address_index;
+pub(crate) mod available;
+pub(crate) mod causes;
+mod explain;
+pub(crate) mod follower;
+mod known_origins;
+pub(crate) mod mirrors;
+pub(crate) mod names;
+mod operator;
+pub(crate) mod pick_state;
+pub(crate) mod readable;
+pub(crate) mod reads;
+pub(crate) mod search;
+pub(crate) mod selection;
+pub(crate) mod service_metrics;
+mod writes;
