@@ -1,65 +1,76 @@
-//! Programs that were written for Consul.
+//! Unmodified programs that keep their keys and locks in the Consul API, while the leader of three members is killed.
+//!
+//! These programs know one address. Each test runs them on two hosts: one uses a member directly, and the other through
+//! a balancer. All of them have a token with the fewest rules that they need.
 
-use std::{ffi::OsStr, process::Stdio};
+#![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-use quorate_tests::{Cluster, READY_WITHIN, skip};
-use tokio::{process::Command, time::timeout};
+mod balancer;
+mod export;
+mod host;
+mod lock;
+mod nomad;
+mod patroni;
+mod site;
+mod traefik;
+mod vault;
 
-use super::{address, find_consul, start};
-use crate::tree;
+use std::time::Duration;
 
-/// Debian's Python, which has the package for Consul.
-const PYTHON: &str = "/usr/bin/python3";
+use http::StatusCode;
+use quorate_tests::{SETTLED_WITHIN, ensure, eventually};
+use tokio::time::sleep;
 
-/// Runs a program with the first member as its agent, and returns its output.
-async fn run(cluster: &Cluster, program: impl AsRef<OsStr>, arguments: &str) -> String {
-    let mut command = Command::new(program);
-    command.args(arguments.split(' ')).current_dir(tree::root());
-    command
-        .env_clear()
-        .env("CONSUL_HTTP_ADDR", address(cluster, 1).to_string());
-    command.stdin(Stdio::null()).kill_on_drop(true);
-    let output = timeout(3 * READY_WITHIN, command.output()).await.unwrap().unwrap();
-    assert!(output.status.success(), "{arguments}: {output:?}");
-    String::from_utf8(output.stdout).unwrap()
+use crate::json_api::client::HttpApi;
+
+/// The time between two samples, which leaves the processors to the programs.
+const SAMPLE_INTERVAL: Duration = Duration::from_millis(100);
+
+/// How long a session lives with the default TTL of Consul's client for Go, which is 15 s.
+const DEFAULT_SESSION_LIFE: Duration = Duration::from_secs(30);
+
+/// How long a lock is observed beyond the life of its session. By then, a session without renewals has ended.
+const MARGIN: Duration = Duration::from_secs(8);
+
+/// How long the next holder of a lock may take: the life of a session, the lock delay, and the intervals of polls.
+const TAKEOVER_WITHIN: Duration = Duration::from_secs(90);
+
+/// The path of a configuration or a script.
+fn file(name: &str) -> String {
+    format!("{}/it/consul_programs/{name}", env!("CARGO_MANIFEST_DIR"))
 }
 
-#[tokio::test]
-#[ignore = "long: foreign"]
-async fn python_program_registers_and_finds_a_service() {
-    // Version 0.7 sends requests that Consul refuses as well.
-    let import = "import consul; assert not consul.__version__.startswith('0.7')";
-    let found = Command::new(PYTHON).args(["-c", import]).output().await;
-    if !found.is_ok_and(|output| output.status.success()) {
-        return skip("python3-consul2 is not installed");
+/// Runs `sample` again and again, and never returns.
+async fn repeat(mut sample: impl AsyncFnMut()) {
+    loop {
+        sample().await;
+        sleep(SAMPLE_INTERVAL).await;
     }
-    let output = run(&start(1, "").await, PYTHON, "docs/examples/consul/client.py").await;
-    assert_eq!(output, "web-1 10.0.0.5 8080\n".repeat(3));
 }
 
-#[tokio::test]
-#[ignore = "long: foreign"]
-async fn command_line_of_consul_manages_services() {
-    let Some(consul) = find_consul() else {
-        return skip("QUORATE_TEST_CONSUL is not the path of Consul 1.8.7");
-    };
-    let cluster = start(1, "").await;
-    for (arguments, expected) in [
-        (
-            "services register -name=web -address=10.0.0.5 -port=8080 -tag=blue",
-            "Registered service: web",
-        ),
-        ("catalog services -tags", "blue"),
-        ("catalog nodes -service=web", "dc1"),
-        ("watch -type=service -service=web -passingonly=true", "10.0.0.5"),
-        ("maint -enable -service=web -reason=upgrade", "enabled"),
-        ("maint", "upgrade"),
-        ("members", "alive"),
-        ("info", "leader = true"),
-        ("operator raft list-peers", "leader"),
-        ("services deregister -id=web", "Deregistered service: web"),
-    ] {
-        let output = run(&cluster, &consul, arguments).await;
-        assert!(output.contains(expected), "{arguments}: {output}");
+/// Runs `steps`, and `sample` again and again until they have ended.
+async fn sampling<T>(sample: impl AsyncFnMut(), steps: impl Future<Output = T>) -> T {
+    tokio::select! {
+        () = repeat(sample) => unreachable!("it never returns"),
+        result = steps => result,
     }
+}
+
+/// Asserts with `sample` that something stays as it is for a time.
+async fn throughout(time: Duration, sample: impl AsyncFnMut()) {
+    sampling(sample, sleep(time)).await;
+}
+
+/// Waits until a server listens, and responds to a path with this status.
+async fn wait_for_status(api: &HttpApi, path: &str, status: StatusCode) {
+    api.wait_listening(SETTLED_WITHIN).await;
+    eventually(TAKEOVER_WITHIN, &format!("{path} returns {status}"), async || {
+        let reply = api.get(path).await;
+        if reply.status != status {
+            // Each request costs the program a thread or a query.
+            sleep(SAMPLE_INTERVAL).await;
+        }
+        ensure(reply.status == status, format!("{reply:?}"))
+    })
+    .await;
 }
