@@ -10,7 +10,7 @@ mod catalog;
 mod consul;
 mod eureka;
 mod http_api;
-#[path = "../it/json_api/client.rs"]
+#[path = "../it/http/client.rs"]
 #[expect(dead_code, reason = "the tests use the rest")]
 mod http_client;
 mod leases;

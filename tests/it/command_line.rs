@@ -1,5 +1,10 @@
 //! Every command of the CLI against a real cluster: output and exit code.
 
+mod bench_load;
+mod bench_watch;
+mod dev;
+mod typed_input;
+
 use std::time::Duration;
 
 use quorate_tests::{Cluster, ensure, eventually, run};

@@ -5,6 +5,7 @@
 mod blocking;
 mod checks;
 pub(crate) mod comparison;
+mod discovery_programs;
 mod entries;
 mod hosts;
 mod keys;
@@ -23,7 +24,7 @@ use std::{env, fmt::Display, net::SocketAddr, path::PathBuf};
 use quorate_tests::{Cluster, READY_WITHIN, ensure, eventually};
 use serde_json::Value;
 
-use crate::json_api::client::HttpApi;
+use crate::http::client::HttpApi;
 
 /// The first port for the API.
 const PORT: u16 = 8_500;

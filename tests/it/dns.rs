@@ -20,7 +20,7 @@ use tokio::{
     time::timeout,
 };
 
-use crate::json_api::client::HttpApi;
+use crate::http::client::HttpApi;
 
 /// The first port for DNS.
 const PORT: u16 = 8_600;

@@ -5,6 +5,7 @@
 mod bad_input;
 mod members;
 mod other_apis;
+mod programs;
 mod reads;
 mod writes;
 
@@ -17,7 +18,7 @@ use serde_json::{Value, json};
 use crate::{
     consul,
     dns::DnsClient,
-    json_api::client::{HttpApi, Reply},
+    http::client::{HttpApi, Reply},
 };
 
 /// The port of member N is N above this.

@@ -8,5 +8,6 @@ mod failover;
 mod loops;
 mod migration;
 mod outages;
+mod protocols;
 mod releases;
 mod sites;

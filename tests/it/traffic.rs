@@ -7,8 +7,11 @@
 
 mod case;
 mod export;
+mod governance;
 mod nodes;
+mod operator;
 mod readers;
+mod rolling;
 mod writers;
 
 use futures::{StreamExt as _, stream};
@@ -22,7 +25,7 @@ use self::{
     case::{Case, Reader, Shares, Writer},
     export::Export,
 };
-use crate::{consul, eureka, json_api::client::HttpApi};
+use crate::{consul, eureka, http::client::HttpApi};
 
 /// The cases in one cluster. Each has its number in its addresses.
 const CASES_PER_CLUSTER: usize = 150;

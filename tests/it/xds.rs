@@ -1,10 +1,11 @@
-//! The xDS protocol, with a client that can stall and reject. `xds_programs` has the real clients.
+//! The xDS protocol, with a client that can stall and reject. `programs` has the real clients.
 
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 pub(crate) mod client;
 mod host_names;
 mod outage;
+pub(crate) mod programs;
 
 use envoy_types::pb::{
     envoy::config::{
@@ -19,8 +20,8 @@ use serde_json::json;
 use tonic::Code;
 
 use crate::{
-    json_api::client::HttpApi,
-    wire::{self, Api},
+    grpc_api::{wire, wire::Api},
+    http::client::HttpApi,
 };
 use client::{Ads, CLUSTERS, ENDPOINTS, node, port};
 

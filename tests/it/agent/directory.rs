@@ -8,7 +8,7 @@ use quorate_tests::{Cluster, Process, SETTLED_WITHIN, ensure, eventually, id, pa
 use rustix::process::Signal;
 
 use super::{instances, new_directory, set_mode, start, states, wait_for_log, wait_for_states, write};
-use crate::access::setup::{create_token, enforce, set_role};
+use crate::security::access::setup::{create_token, enforce, set_role};
 
 fn agent(cluster: &Cluster, name: &str, directory: &Path, flags: &str) -> Process {
     start(cluster, name, &format!("agent {flags}"), &[directory.to_str().unwrap()])

@@ -21,7 +21,7 @@ use tokio::{
 };
 
 use super::{new_directory, start, write};
-use crate::tree;
+use crate::architecture::tree;
 
 const PORTS: [u16; 3] = [8_081, 8_082, 8_083];
 const CLIENTS: usize = 4;

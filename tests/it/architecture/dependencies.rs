@@ -2,7 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use crate::tree::{self, Offences, SourceFile};
+use crate::architecture::{
+    tree,
+    tree::{Offences, SourceFile},
+};
 
 const REASONS: &str = "docs/dependencies.md";
 /// The manifests of the other workspaces, which have one package each.

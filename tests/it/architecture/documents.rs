@@ -10,9 +10,9 @@
 //! or states in a line that starts with `Not yet: ` which part is not checked, or not even built. A section may have
 //! both; one with neither fails.
 
-use crate::{
-    links,
-    tree::{self, Offences, SourceFile},
+use crate::architecture::{
+    links, tree,
+    tree::{Offences, SourceFile},
 };
 
 const GUARANTEES: &str = "docs/guarantees.md";
@@ -28,13 +28,13 @@ fn every_guarantee_names_a_test_or_says_not_yet() {
 fn checks_report_planted_offences() {
     let mut offences = Offences::default();
     let text = "# Guarantees\n## G1 One\nwords\n## G3 Three\nNot yet: all of it.\n\
-                ## G3 Again\n- [`no_such_test`](../tests/it/documents.rs)\n- [`root`](../tests/it/tree.rs)\n\
-                - [`checks_report_planted_offences`](../tests/it/documents.rs)\n";
+                ## G3 Again\n- [`no_such_test`](../tests/it/architecture/documents.rs)\n- [`root`](../tests/it/architecture/tree.rs)\n\
+                - [`checks_report_planted_offences`](../tests/it/architecture/documents.rs)\n";
     check_guarantees(&SourceFile::planted(GUARANTEES, text), &mut offences);
     let expected = [
         "docs/guarantees.md:4: expected the section of G2",
-        "docs/guarantees.md:7: no test function no_such_test in tests/it/documents.rs",
-        "docs/guarantees.md:8: no test function root in tests/it/tree.rs",
+        "docs/guarantees.md:7: no test function no_such_test in tests/it/architecture/documents.rs",
+        "docs/guarantees.md:8: no test function root in tests/it/architecture/tree.rs",
         "docs/guarantees.md:2: G1 names no test and does not say `Not yet: `",
     ];
     assert_eq!(offences.found(), expected);

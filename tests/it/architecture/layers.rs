@@ -5,7 +5,10 @@
 
 use cargo_metadata::{DependencyKind, MetadataCommand, Package};
 
-use crate::tree::{self, Offences, SourceFile};
+use crate::architecture::{
+    tree,
+    tree::{Offences, SourceFile},
+};
 
 /// A crate with its layer and its allowed dependencies.
 struct Layer {

@@ -8,7 +8,10 @@ use std::{
     path::{Component, Path, PathBuf},
 };
 
-use crate::tree::{self, Offences, SourceFile};
+use crate::architecture::{
+    tree,
+    tree::{Offences, SourceFile},
+};
 
 /// A code span that starts with one of these and has only the characters of a path is checked.
 const TOP_DIRECTORIES: &[&str] = &["crates/", "docs/", "tests/", "proto/", "deploy/", ".ci/"];

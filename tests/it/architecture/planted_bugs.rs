@@ -4,7 +4,7 @@ use std::{io::ErrorKind, process::Command};
 
 use quorate_tests::skip;
 
-use crate::tree;
+use crate::architecture::tree;
 
 #[test]
 fn patch_with_the_planted_bugs_applies_to_the_code() {

@@ -1,6 +1,9 @@
 //! The form of the sources: module docs, length of files, unfinished work and suppressed lints.
 
-use crate::tree::{self, Offences, SourceFile};
+use crate::architecture::{
+    tree,
+    tree::{Offences, SourceFile},
+};
 
 /// Longer files probably have more than one purpose.
 const FILE_LINES_MAX: usize = 700;

@@ -4,7 +4,7 @@ use std::process::Command;
 
 use quorate_tests::skip;
 
-use crate::tree;
+use crate::architecture::tree;
 
 #[test]
 #[ignore = "long: foreign"]

@@ -19,7 +19,7 @@ use tokio::{
     time::{Instant, sleep, timeout},
 };
 
-use crate::python_client::python;
+use crate::clients::python_client::python;
 
 /// Longer than the default TTL, so that a lease without renewals lapses.
 const OBSERVED_FOR: Duration = Duration::from_secs(20);

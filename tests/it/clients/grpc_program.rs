@@ -12,7 +12,7 @@ use tokio::{
     time::timeout,
 };
 
-use crate::tree;
+use crate::architecture::tree;
 
 /// Debian's Python, which has the package for gRPC.
 const PYTHON: &str = "/usr/bin/python3";

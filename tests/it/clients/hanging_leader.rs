@@ -13,7 +13,7 @@ use quorate_model::MemberAddress;
 use quorate_tests::{Cluster, Member, READY_WITHIN, id, parts, registration, service, skip};
 use tokio::{process::Command, time::timeout};
 
-use crate::tree;
+use crate::architecture::tree;
 
 /// Many times as long as an election, but shorter than the 4 s after which the client closes a silent connection.
 const DEADLINE: Duration = Duration::from_millis(3_500);

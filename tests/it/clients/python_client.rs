@@ -10,7 +10,7 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-use crate::tree;
+use crate::architecture::tree;
 
 const DIRECTORY: &str = "clients/python";
 

@@ -14,7 +14,7 @@ use quorate_tests::{Process, READY_WITHIN, ensure, eventually, id, parts, regist
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
-use crate::{json_api::client::HttpApi, tree};
+use crate::{architecture::tree, http::client::HttpApi};
 
 /// A `quorate dev` process with its own ports and its own directory for temporary files.
 struct Dev {

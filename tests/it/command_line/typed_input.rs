@@ -2,7 +2,7 @@
 
 use quorate_tests::{Cluster, run_with};
 
-use crate::{consul, json_api::client::HttpApi};
+use crate::{consul, http::client::HttpApi};
 
 #[tokio::test]
 async fn tilde_in_flags_is_the_home_directory() {

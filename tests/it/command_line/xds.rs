@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use tonic::{Request, Streaming, client::Grpc, codegen::http::uri::PathAndQuery};
 use tonic_prost::ProstCodec;
 
-use crate::wire;
+use crate::grpc_api::wire;
 
 const TOKEN: &str = "a-token-of-more-than-32-characters";
 

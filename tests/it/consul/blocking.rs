@@ -6,7 +6,7 @@ use serde_json::json;
 use tokio::{io::AsyncWriteExt as _, net::TcpStream, time::timeout};
 
 use super::{address, api, passing, put_ok, register, start};
-use crate::json_api::client::{HttpApi, Reply};
+use crate::http::client::{HttpApi, Reply};
 
 const WEB: &str = "/v1/health/service/web";
 

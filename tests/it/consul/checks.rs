@@ -12,7 +12,7 @@ use tokio::{
 };
 
 use super::{address, api, passing, put_ok, register, start, wait_passing};
-use crate::json_api::client::HttpApi;
+use crate::http::client::HttpApi;
 
 #[tokio::test]
 async fn expired_check_stays_critical_until_it_is_passed() {

@@ -22,7 +22,7 @@ use super::{
     script::requests,
     start,
 };
-use crate::json_api::client::HttpApi;
+use crate::http::client::HttpApi;
 
 /// How long Consul may take to add a change of an agent to its catalog.
 const SYNC_MAX: Duration = Duration::from_secs(10);

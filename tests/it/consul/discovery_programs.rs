@@ -6,7 +6,7 @@ use quorate_tests::{Cluster, READY_WITHIN, skip};
 use tokio::{process::Command, time::timeout};
 
 use super::{address, find_consul, start};
-use crate::tree;
+use crate::architecture::tree;
 
 /// Debian's Python, which has the package for Consul.
 const PYTHON: &str = "/usr/bin/python3";

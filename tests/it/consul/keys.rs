@@ -10,7 +10,7 @@ use super::{
     blocking::{index, statistic, wait_for_queries},
     put, put_ok, start,
 };
-use crate::json_api::client::{HttpApi, Reply};
+use crate::http::client::{HttpApi, Reply};
 
 /// Sends a write, and returns its `true` or `false`.
 pub(super) async fn write(api: &HttpApi, method: &str, target: &str, value: &str) -> bool {

@@ -4,7 +4,7 @@ use rand::{RngExt as _, SeedableRng as _, rngs::SmallRng};
 use serde_json::{Value, json};
 
 use super::{api, put, start};
-use crate::json_api::client::HttpApi;
+use crate::http::client::HttpApi;
 
 const LISTS: &[&str] = &[
     "health/state/any?",

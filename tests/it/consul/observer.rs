@@ -9,7 +9,7 @@ use http::StatusCode;
 use serde_json::{Value, json};
 
 use super::script::{Request, expand_repetitions, parts};
-use crate::json_api::client::{HttpApi, Reply};
+use crate::http::client::{HttpApi, Reply};
 
 const HEADERS: [&str; 5] = ["content-type", "allow", "location", "x-consul-reason", "x-cache"];
 

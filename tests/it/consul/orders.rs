@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 use tokio::time::sleep;
 
 use super::{api, put, start};
-use crate::json_api::client::HttpApi;
+use crate::http::client::HttpApi;
 
 const REQUESTS_PER_ROUND: usize = 8;
 

@@ -21,7 +21,7 @@ use http::StatusCode;
 use quorate_tests::{SETTLED_WITHIN, ensure, eventually};
 use tokio::time::sleep;
 
-use crate::json_api::client::HttpApi;
+use crate::http::client::HttpApi;
 
 /// The time between two samples, which leaves the processors to the programs.
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(100);
@@ -37,7 +37,7 @@ const TAKEOVER_WITHIN: Duration = Duration::from_secs(90);
 
 /// The path of a configuration or a script.
 fn file(name: &str) -> String {
-    format!("{}/it/consul_programs/{name}", env!("CARGO_MANIFEST_DIR"))
+    format!("{}/it/consul/programs/{name}", env!("CARGO_MANIFEST_DIR"))
 }
 
 /// Runs `sample` again and again, and never returns.

@@ -13,7 +13,7 @@ use super::{
     keys::{entry, next_change, write},
     put, put_ok, register, start,
 };
-use crate::json_api::client::HttpApi;
+use crate::http::client::HttpApi;
 
 pub(crate) async fn create(api: &HttpApi, session: Value) -> String {
     let created = api.send("PUT", "/v1/session/create", session.to_string()).await.ok();

@@ -9,7 +9,7 @@ use super::{
     sessions::create,
     start,
 };
-use crate::json_api::client::HttpApi;
+use crate::http::client::HttpApi;
 
 const TXN: &str = "/v1/txn";
 

@@ -8,7 +8,7 @@ use quorate_tests::{
 };
 use rustix::process::Signal;
 
-use crate::single_server::SingleServer;
+use crate::deployment::single_server::SingleServer;
 
 #[tokio::test]
 async fn invalid_command_line_exits_with_2_and_one_error_line() {

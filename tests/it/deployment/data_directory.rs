@@ -9,7 +9,7 @@ use quorate_model::Consistency;
 use quorate_tests::{Cluster, READY_WITHIN, ensure, eventually, id, parts, registration, run, service};
 use rustix::process::Signal;
 
-use crate::single_server::SingleServer;
+use crate::deployment::single_server::SingleServer;
 
 #[tokio::test]
 async fn data_directory_in_use_is_rejected_and_its_server_keeps_running() {

@@ -9,7 +9,7 @@ use quorate_tests::{Finished, Loopback, run, run_with};
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::tree;
+use crate::architecture::tree;
 
 const UNIT: &str = "deploy/quorate.service";
 const MIRROR_UNIT: &str = "deploy/quorate-mirror@.service";

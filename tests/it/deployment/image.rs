@@ -11,7 +11,7 @@ use quorate_tests::{
 };
 use tempfile::TempDir;
 
-use crate::{packages::assert_licences, tree};
+use crate::{architecture::tree, deployment::packages::assert_licences};
 
 /// The directory of the sources in the first stage.
 const SOURCES: &str = "/src";

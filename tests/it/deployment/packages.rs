@@ -21,7 +21,7 @@ use quorate_tests::{
 };
 use tempfile::TempDir;
 
-use crate::tree;
+use crate::architecture::tree;
 
 /// Acknowledged writes before each restart.
 const WRITES: usize = 30;
@@ -318,11 +318,11 @@ fn published_crates_contain_all_files_that_they_compile() {
     for field in ["description", "license"] {
         assert!(!report.contains(&format!("manifest has no {field}")), "{report}");
     }
-    for package in crate::architecture::packages()
+    for package in crate::architecture::layers::packages()
         .iter()
         .filter(|package| package.publish.is_none())
     {
-        let directory = crate::architecture::manifest_path(package).replace("Cargo.toml", "");
+        let directory = crate::architecture::layers::manifest_path(package).replace("Cargo.toml", "");
         for file in tree::files("rs")
             .into_iter()
             .filter(|file| file.path.starts_with(&directory))

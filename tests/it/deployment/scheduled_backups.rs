@@ -10,7 +10,7 @@ use quorate_tests::{
 };
 use rustix::process::Signal;
 
-use crate::tree;
+use crate::architecture::tree;
 
 /// The directory of the snapshots in the manual.
 const DOCUMENTED_DIRECTORY: &str = "/var/lib/quorate-backup";

@@ -14,7 +14,7 @@ use tokio::{
 };
 
 use super::{DnsClient, answers, query, register, register_all};
-use crate::tree;
+use crate::architecture::tree;
 
 /// Set in the namespaces.
 const ISOLATED: &str = "QUORATE_TEST_ISOLATED";

@@ -8,7 +8,7 @@ use tokio::{
 };
 
 use super::{Eureka, address, instance, start, text};
-use crate::json_api::client::Reply;
+use crate::http::client::Reply;
 
 /// A member with the instance `a`, which all requests name.
 struct Fixture {

@@ -6,10 +6,11 @@ use serde_json::json;
 
 use super::{Eureka, instance, line, register_natively, start, text};
 use crate::{
-    consul::{self, put_ok},
+    consul,
+    consul::put_ok,
     dns::DnsClient,
-    json_api::client::HttpApi,
-    wire,
+    grpc_api::wire,
+    http::client::HttpApi,
     xds::client::{Ads, ENDPOINTS, node},
 };
 

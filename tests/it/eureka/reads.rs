@@ -6,7 +6,7 @@ use flate2::read::GzDecoder;
 use serde_json::json;
 
 use super::{Eureka, address, line, lines, start, text};
-use crate::json_api::client::HttpApi;
+use crate::http::client::HttpApi;
 
 /// With one of 20, the probability of none or of more than a quarter is below 10^-13.
 const DELTAS: usize = 600;

@@ -11,7 +11,7 @@ use quorate_client::{
 use quorate_tests::{Cluster, ensure, eventually, id, parts, registration, service};
 use serde_json::{Value, json};
 
-use crate::json_api::client::HttpApi;
+use crate::http::client::HttpApi;
 
 const INSTANCE: &str = "/v1/services/web/instances/a";
 

@@ -6,7 +6,7 @@ use quorate_proto::registry::{self as pb, registry_client::RegistryClient};
 use quorate_tests::{Cluster, id, parts, registration, service};
 use tonic::{Code, Status, transport::Channel};
 
-use crate::wire;
+use crate::grpc_api::wire;
 
 #[tokio::test]
 async fn invalid_request_is_rejected_with_field_and_rule_and_changes_nothing() {

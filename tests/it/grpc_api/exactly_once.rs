@@ -14,7 +14,8 @@ use quorate_tests::{
 use tokio::time::Instant;
 use tonic::{Code, Request, Status, transport::Channel};
 
-use crate::{exactly_once::write::Write, wire};
+use self::write::Write;
+use crate::grpc_api::wire;
 
 mod random;
 mod write;

@@ -11,7 +11,7 @@ use quorate_proto::registry as pb;
 use quorate_tests::{Cluster, id, parts, registration, service};
 use tonic::Code;
 
-use crate::wire;
+use crate::grpc_api::wire;
 
 /// Registers instances of `web` with these weights, each in a zone of its own.
 async fn register(client: &Client, weights: &[u16]) {

@@ -9,7 +9,7 @@ use quorate_proto::registry as pb;
 use quorate_tests::{Cluster, READY_WITHIN, ensure, eventually, id, parts, registration, report_figure, service};
 use tokio::{task::JoinSet, time::Instant};
 
-use crate::wire;
+use crate::grpc_api::wire;
 
 /// Concurrent registrations: enough to keep the log writer busy.
 const IN_FLIGHT: u16 = 50;

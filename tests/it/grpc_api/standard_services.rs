@@ -6,7 +6,7 @@ use quorate_tests::{Cluster, Member, READY_WITHIN, ensure, eventually, run, skip
 use tonic::{Code, codegen::http::uri::PathAndQuery, transport::Channel};
 use tonic_health::pb::{HealthCheckRequest, health_check_response::ServingStatus, health_client::HealthClient};
 
-use crate::wire;
+use crate::grpc_api::wire;
 
 const REGISTRY: &str = "quorate.registry.v1.Registry";
 const LEASES: &str = "quorate.registry.v1.Leases";

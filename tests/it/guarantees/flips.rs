@@ -236,7 +236,7 @@ fn run_worker(pristine: &Path, seed: u64, from: u64, until: u64, tally: &mut Tal
 fn spawn_worker(pristine: &Path, home: &Path, seed: u64, from: u64) -> Child {
     Command::new(env::current_exe().unwrap())
         .args([
-            "flips::worker",
+            "guarantees::flips::worker",
             "--exact",
             "--ignored",
             "--nocapture",

@@ -27,7 +27,7 @@ use tokio::time::Instant;
 use self::replay::{Disk, Operation, Syncs};
 
 #[expect(dead_code, reason = "the output of a node acknowledges no writes")]
-#[path = "../../crates/core/storage/tests/it/power_loss/replay.rs"]
+#[path = "../../../crates/core/storage/tests/it/power_loss/replay.rs"]
 mod replay;
 
 const RECORDER: &str = "crates/core/storage/tests/it/power_loss/recorder.c";
@@ -249,7 +249,7 @@ fn build_recorder(into: &Path) -> Option<PathBuf> {
     let mut cc = Command::new("cc");
     cc.args(["-shared", "-fPIC", "-O1", "-o"])
         .arg(&library)
-        .arg(crate::tree::root().join(RECORDER))
+        .arg(crate::architecture::tree::root().join(RECORDER))
         .arg("-ldl");
     match cc.output() {
         Ok(output) if output.status.success() => Some(library),

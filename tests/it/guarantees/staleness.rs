@@ -21,7 +21,7 @@ use rand::{RngExt as _, SeedableRng as _, rngs::SmallRng};
 use tokio::{task::JoinSet, time::Instant};
 use tonic::{Code, Request, transport::Channel};
 
-use crate::wire;
+use crate::grpc_api::wire;
 
 /// The minimum number of stale reads, of all members together.
 const STALE_SAMPLES: usize = 10_000;

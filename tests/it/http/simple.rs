@@ -13,7 +13,7 @@ use tokio::{
 };
 
 use super::client::{HttpApi, Reply};
-use crate::single_server::SingleServer;
+use crate::deployment::single_server::SingleServer;
 
 /// An instance that responds with `status`, and records the requests.
 async fn instance(status: &'static str) -> (SocketAddr, Arc<Mutex<Vec<String>>>) {

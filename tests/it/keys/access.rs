@@ -16,8 +16,8 @@ use super::calls::{
     request_key, resume, rollback, start, texts, transaction,
 };
 use crate::{
-    access::setup::{caller, create_token, enforce, revoke, set_role},
-    json_api::client::HttpApi,
+    http::client::HttpApi,
+    security::access::setup::{caller, create_token, enforce, revoke, set_role},
 };
 
 const DENIED: &str = "PERMISSION_DENIED";

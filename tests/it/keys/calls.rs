@@ -17,7 +17,7 @@ use tokio::{sync::mpsc, time::timeout};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Response, Status, Streaming};
 
-use crate::wire::{Api, reason};
+use crate::grpc_api::wire::{Api, reason};
 
 /// The TTL of a lease that outlives the test.
 pub(super) const LONG_TTL_MS: u64 = 600_000;

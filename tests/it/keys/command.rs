@@ -8,7 +8,7 @@ use quorate_tests::{
 };
 use serde_json::{Value, json};
 
-use crate::access::setup::{create_token, enforce, set_role};
+use crate::security::access::setup::{create_token, enforce, set_role};
 
 /// Runs a command line whose words are separated by spaces.
 async fn quorate(cluster: &Cluster, line: &str) -> Finished {

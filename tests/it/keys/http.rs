@@ -4,7 +4,7 @@ use quorate_tests::Cluster;
 use serde_json::{Value, json};
 
 use super::calls::{LONG_TTL_MS, Store, VALUE_LEN_MAX, binary};
-use crate::json_api::client::HttpApi;
+use crate::http::client::HttpApi;
 
 async fn send(http: &HttpApi, method: &str, path: &str, body: Value) -> Value {
     http.send(method, path, body.to_string()).await.ok()

@@ -8,7 +8,7 @@ use quorate_tests::{
     Cluster, Member, READY_WITHIN, SETTLED_WITHIN, ensure, eventually, id, parts, registration, service,
 };
 
-use crate::json_api::client::HttpApi;
+use crate::http::client::HttpApi;
 
 mod one_name;
 

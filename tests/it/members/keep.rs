@@ -2,7 +2,7 @@
 
 use quorate_tests::{Cluster, Load, READY_WITHIN, run, seed};
 
-use crate::members_replace::wait_for_members;
+use crate::members::replace::wait_for_members;
 
 fn addresses(cluster: &Cluster, numbers: &[u64]) -> String {
     let addresses = numbers.iter().map(|number| cluster.addresses(*number).peer.to_string());

@@ -5,9 +5,11 @@ use std::fs;
 use quorate_tests::{Cluster, Load, Member, READY_WITHIN, ensure, eventually, seed};
 
 use crate::{
-    bootstrapping::{peers, wait_for_log},
-    json_api::client::HttpApi,
-    members_replace::wait_for_members,
+    http::client::HttpApi,
+    members::{
+        bootstrapping::{peers, wait_for_log},
+        replace::wait_for_members,
+    },
 };
 
 /// Concurrent writers: enough that some write is always in flight during a change.

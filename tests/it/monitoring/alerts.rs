@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, process::Command};
 use quorate_tests::skip;
 use serde_json::Value;
 
-use crate::{links, tree};
+use crate::architecture::{links, tree};
 
 const ALERTS: &str = "deploy/monitoring/alerts.yml";
 const DASHBOARD: &str = "deploy/monitoring/dashboard.json";

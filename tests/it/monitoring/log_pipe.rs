@@ -12,7 +12,7 @@ use rustix::{
     process::Signal,
 };
 
-use crate::single_server::SingleServer;
+use crate::deployment::single_server::SingleServer;
 
 #[tokio::test]
 async fn server_accepts_writes_and_shuts_down_while_its_log_pipe_is_full() {

@@ -20,7 +20,7 @@ use tokio::net::TcpListener;
 use tokio_stream::wrappers::TcpListenerStream;
 use tonic::{Request, Response, Status, transport::Server};
 
-use crate::{json_api::client::HttpApi, wire::registry};
+use crate::{grpc_api::wire::registry, http::client::HttpApi};
 
 /// The span of the client, in which all its requests are made.
 const CLIENT_SPAN: &str = "00f067aa0ba902b7";

@@ -22,7 +22,7 @@ use tempfile::TempDir;
 use tokio::task::JoinSet;
 use tonic::{Code, Request};
 
-use crate::wire;
+use crate::grpc_api::wire;
 
 const ADMIN_TOKEN: &str = "0123456789abcdef0123456789abcdef";
 

@@ -17,12 +17,7 @@ use quorate_tests::{Cluster, Member, peak_resident, resident};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::{
-    consul,
-    dns::DnsClient,
-    eureka::{self, Eureka},
-    json_api::client::HttpApi,
-};
+use crate::{consul, dns::DnsClient, eureka, eureka::Eureka, http::client::HttpApi};
 
 const ADMIN_TOKEN: &str = "0123456789abcdef0123456789abcdef";
 

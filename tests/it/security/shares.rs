@@ -13,7 +13,7 @@ use tokio::{sync::mpsc, task::JoinSet};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Status, Streaming, transport::Channel};
 
-use crate::wire;
+use crate::grpc_api::wire;
 
 /// Requests that the flooding caller always has in progress.
 const FLOOD: usize = 256;

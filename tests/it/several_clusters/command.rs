@@ -14,7 +14,7 @@ use quorate_tests::{
 use rustix::process::Signal;
 use serde_json::Value;
 
-use crate::{consul, json_api::client::HttpApi};
+use crate::{consul, http::client::HttpApi};
 
 /// A cluster with TLS that enforces access.
 struct Secured {

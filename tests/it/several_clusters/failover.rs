@@ -8,8 +8,8 @@ use quorate_tests::{Program, SETTLED_WITHIN, Site, Wan, ensure, eventually};
 use super::sites::{Ids, View, copy_id, ids, resolve, wait_for_response};
 use crate::{
     dns::{DnsClient, query},
-    json_api::client::HttpApi,
-    xds_programs::host::{Caller, Host, is_installed},
+    http::client::HttpApi,
+    xds::programs::host::{Caller, Host, is_installed},
 };
 
 /// The ports of the instances, which are also their ids.

@@ -24,11 +24,7 @@ use tokio::{
     time::{MissedTickBehavior, interval},
 };
 
-use crate::{
-    consul::{self, put_ok},
-    json_api::client::HttpApi,
-    tree,
-};
+use crate::{architecture::tree, consul, consul::put_ok, http::client::HttpApi};
 
 /// The address of Consul on the page.
 const DOCUMENTED_CONSUL: &str = "10.0.0.2:8500";

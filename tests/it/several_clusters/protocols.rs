@@ -9,11 +9,13 @@ use quorate_tests::{Cluster, READY_WITHIN, ensure, eventually};
 use serde_json::{Value, json};
 
 use crate::{
-    consul::{self, put, put_ok},
+    consul,
+    consul::{put, put_ok},
     dns::DnsClient,
-    eureka::{self, Eureka, line},
-    json_api::client::HttpApi,
-    wire,
+    eureka,
+    eureka::{Eureka, line},
+    grpc_api::wire,
+    http::client::HttpApi,
     xds::client::{Ads, ENDPOINTS, node},
 };
 

@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 use crate::{
     consul,
     dns::DnsClient,
-    json_api::client::{HttpApi, Reply},
+    http::client::{HttpApi, Reply},
 };
 
 /// Starts a cluster whose members serve all protocols.

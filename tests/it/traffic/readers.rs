@@ -14,8 +14,8 @@ use crate::{
     consul,
     dns::DnsClient,
     eureka::Eureka,
-    json_api::client::HttpApi,
-    wire,
+    grpc_api::wire,
+    http::client::HttpApi,
     xds::client::{Ads, ENDPOINTS, node, port},
 };
 

@@ -6,7 +6,7 @@ use super::{
     Sites,
     case::{COMPANION_PORT, Case, METRICS_PORT, Override, SUBJECT_PORT, Shape, State, Writer, name},
 };
-use crate::{consul, eureka::Eureka, json_api::client::HttpApi};
+use crate::{consul, eureka::Eureka, http::client::HttpApi};
 
 /// The instance that a case is about.
 struct Subject<'a> {

@@ -19,7 +19,7 @@ use quorate_tests::{
 use serde_json::{Map, Value};
 use tempfile::TempDir;
 
-use crate::json_api::client::HttpApi;
+use crate::http::client::HttpApi;
 
 const ENGINES: [&str; 2] = ["sled", "segments"];
 

@@ -6,7 +6,7 @@ use quorate_tests::{Cluster, ProcessEnvironment, run_program, skip};
 use serde_json::json;
 
 use super::{ENDPOINTS, node, open, register};
-use crate::json_api::client::HttpApi;
+use crate::http::client::HttpApi;
 
 /// Runs a command with its first argument as the hosts file.
 const WITH_HOSTS: &str = r#"mount --bind "$0" /etc/hosts && exec "$@""#;

@@ -13,7 +13,7 @@ mod restarts;
 use quorate_tests::{Cluster, Member};
 use serde_json::Value;
 
-use crate::json_api::client::HttpApi;
+use crate::http::client::HttpApi;
 
 /// Registers the backend at `port`, with the port as its id.
 async fn register(host: &host::Host, service: &str, port: u16, flags: &[&str]) {

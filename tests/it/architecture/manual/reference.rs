@@ -12,7 +12,7 @@ use tokio::{
     net::TcpStream,
 };
 
-use crate::tree;
+use crate::architecture::tree;
 
 const CONFIGURATION: &str = "docs/configuration.md";
 const COMMAND_LINE: &str = "docs/command-line.md";

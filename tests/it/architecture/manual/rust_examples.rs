@@ -9,13 +9,16 @@ use std::error::Error;
 
 use quorate_client::Client;
 
-use crate::tree::{self, Offences, SourceFile};
+use crate::architecture::{
+    tree,
+    tree::{Offences, SourceFile},
+};
 
 type Outcome = Result<(), Box<dyn Error>>;
 
 #[test]
 fn rust_examples_of_the_manual_are_compiled() {
-    let source = tree::file("tests/it/manual/rust_examples.rs").text;
+    let source = tree::file("tests/it/architecture/manual/rust_examples.rs").text;
     let functions: Vec<&str> = source.split("\n}\n").collect();
     let mut offences = Offences::default();
     let mut count = 0;
@@ -23,7 +26,7 @@ fn rust_examples_of_the_manual_are_compiled() {
         for (line, block) in blocks(&file) {
             count += 1;
             if !functions.iter().any(|function| contains(function, &block)) {
-                let problem = "no function in tests/it/manual/rust_examples.rs has these lines";
+                let problem = "no function in tests/it/architecture/manual/rust_examples.rs has these lines";
                 offences.add(&file.path, line, problem);
             }
         }

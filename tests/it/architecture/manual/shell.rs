@@ -1,6 +1,6 @@
 //! The `quorate` commands in a Markdown file.
 
-use crate::tree::SourceFile;
+use crate::architecture::tree::SourceFile;
 
 /// Where a command appears, which determines how it is tested.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

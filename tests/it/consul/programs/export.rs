@@ -11,7 +11,7 @@ use super::{
     site::{Site, consul_binary},
     wait_for_status,
 };
-use crate::json_api::client::HttpApi;
+use crate::http::client::HttpApi;
 
 /// Enough keys for an import that lasts until the leader is killed.
 const PLAIN_KEYS: usize = 500;

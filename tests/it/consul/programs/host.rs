@@ -11,7 +11,7 @@ use std::{
 
 use quorate_tests::{Network, ProcessEnvironment, Program, SETTLED_WITHIN};
 
-use crate::{json_api::client::HttpApi, tree};
+use crate::{architecture::tree, http::client::HttpApi};
 
 /// The directories of `target` in which `.ci/long consul` installs programs.
 const INSTALLED: [&str; 4] = ["consul-programs", "nomad", "traefik", "vault"];

@@ -13,8 +13,8 @@ use super::{
     throughout, wait_for_status,
 };
 use crate::{
-    access::setup::{create_token, enforce, set_role},
-    json_api::client::HttpApi,
+    http::client::HttpApi,
+    security::access::setup::{create_token, enforce, set_role},
 };
 
 /// The member that the balancer uses first.

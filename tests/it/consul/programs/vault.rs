@@ -14,7 +14,7 @@ use super::{
     site::{BALANCED_MEMBER, DIRECT_MEMBER, Site},
     wait_for_status,
 };
-use crate::json_api::client::HttpApi;
+use crate::http::client::HttpApi;
 
 const RULES: &[&str] = &["key-write default/vault/*", "register default/vault"];
 

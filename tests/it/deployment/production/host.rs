@@ -11,7 +11,7 @@ use std::{
 
 use quorate_tests::{Network, Root, eventually};
 
-use crate::tree;
+use crate::architecture::tree;
 
 /// The number of hosts.
 pub(super) const HOSTS: u64 = 4;
@@ -59,7 +59,7 @@ impl Host {
              echo 'ada ALL=(ALL) NOPASSWD: ALL' >/etc/sudoers.d/ada\n\
              ln -s \"$PWD\"/target/packages/quorate_*\"$(dpkg --print-architecture)\".deb /package\n\
              cp -L /package \"{home}/$(basename \"$(readlink /package)\")\"\n\
-             install tests/it/production/scp tests/it/production/systemctl /usr/local/bin/\n\
+             install tests/it/deployment/production/scp tests/it/deployment/production/systemctl /usr/local/bin/\n\
              # These would only slow down the installation.\n\
              rm -rf /var/lib/apt/lists/* /var/lib/man-db/auto-update\n\
              touch /journal"

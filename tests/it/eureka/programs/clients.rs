@@ -6,12 +6,12 @@ use quorate_tests::{Cluster, ProcessEnvironment, Program, READY_WITHIN, ensure, 
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
-use crate::{eureka::line, json_api::client::HttpApi};
+use crate::{eureka::line, http::client::HttpApi};
 
 /// The interpreter with the packages that `.ci/long eureka` installs.
 const PYTHON: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../target/eureka-programs/bin/python");
 
-const SCRIPTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/it/eureka_programs");
+const SCRIPTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/it/eureka/programs");
 
 const PROMETHEUS: &str = "/usr/bin/prometheus";
 

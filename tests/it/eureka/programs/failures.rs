@@ -12,10 +12,12 @@ use tokio::time::sleep;
 
 use super::clients::{Clients, DURATION_S, SAMPLE_INTERVAL, Settings, is_installed};
 use crate::{
-    access::setup::{create_token, enforce, set_role},
-    consul::{self, put_ok},
-    eureka::{self, Eureka, lines, register_natively},
-    json_api::client::HttpApi,
+    consul,
+    consul::put_ok,
+    eureka,
+    eureka::{Eureka, lines, register_natively},
+    http::client::HttpApi,
+    security::access::setup::{create_token, enforce, set_role},
 };
 
 /// Longer than deltas contain a change.

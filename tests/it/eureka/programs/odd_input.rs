@@ -6,9 +6,9 @@ use serde_json::{Value, json};
 
 use super::clients::{Clients, Settings, is_installed};
 use crate::{
-    consul,
-    eureka::{self, Eureka, instance, lines},
-    json_api::client::HttpApi,
+    consul, eureka,
+    eureka::{Eureka, instance, lines},
+    http::client::HttpApi,
 };
 
 /// The attempts to register in each API.

@@ -17,7 +17,7 @@ use tokio::{task::JoinSet, time::timeout};
 use tonic::Code;
 
 use super::raw_watch::{RawWatch, service_target, subscribe, watch_status};
-use crate::wire;
+use crate::grpc_api::wire;
 
 /// Instances that are written repeatedly, each with this amount of metadata.
 const INSTANCES: usize = 100;

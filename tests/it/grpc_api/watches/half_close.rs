@@ -11,7 +11,7 @@ use quorate_tests::{Cluster, READY_WITHIN, ensure, eventually, id, parts, regist
 use tokio::time::timeout;
 
 use super::raw_watch::watch_status;
-use crate::wire;
+use crate::grpc_api::wire;
 
 fn subscribe() -> pb::WatchRequest {
     let subscribe = wire_request::Subscribe {

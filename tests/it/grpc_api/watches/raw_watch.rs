@@ -16,7 +16,7 @@ use tokio::time::timeout;
 use tonic::Status;
 
 use super::watch_clients::client_address;
-use crate::wire;
+use crate::grpc_api::wire;
 
 /// A watch stream.
 pub(super) struct RawWatch {

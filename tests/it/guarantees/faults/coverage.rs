@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::kind::{FaultKind, NetworkSetup};
-use crate::tree;
+use crate::architecture::tree;
 
 /// The minimum number of faults of each kind in a storm, by name.
 const MINIMUM: &[(&str, usize)] = &[
@@ -44,12 +44,12 @@ const MINIMUM: &[(&str, usize)] = &[
 const ELSEWHERE: &[(&str, &str, &str)] = &[
     (
         "full-disk",
-        "tests/it/full_disk.rs",
+        "tests/it/guarantees/full_disk.rs",
         "full_disk_makes_the_cluster_read_only_and_loses_nothing",
     ),
     (
         "replace-member",
-        "tests/it/members_replace.rs",
+        "tests/it/members/replace.rs",
         "node_replaces_a_dead_member_at_another_address",
     ),
 ];

@@ -22,9 +22,9 @@ use super::{
     within,
 };
 use crate::{
+    architecture::tree,
     dns::{DnsClient, query},
-    json_api::client::HttpApi,
-    tree,
+    http::client::HttpApi,
 };
 
 /// Writes begin at this interval, and do not wait for each other.

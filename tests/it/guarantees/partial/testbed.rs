@@ -6,7 +6,7 @@ use quorate_model::{MemberId, Term};
 use quorate_tests::{Cluster, Injection, Member, Network, SETTLED_WITHIN, Tracer, missing};
 
 use super::expect;
-use crate::json_api::client::HttpApi;
+use crate::http::client::HttpApi;
 
 pub(super) const DNS_PORT: u16 = 7_600;
 

@@ -8,11 +8,11 @@ use quorate_proto::registry::{
 use quorate_tests::{Cluster, READY_WITHIN, ensure, eventually, run};
 
 use crate::{
-    access::setup::{register, registration},
     keys::calls::{
         LONG_TTL_MS, Store, condition, delete_prefix, get, grant, list, outcome, put, put_operation, rollback, texts,
         transaction,
     },
+    security::access::setup::{register, registration},
 };
 
 /// Long enough to acquire a lock on a busy machine.

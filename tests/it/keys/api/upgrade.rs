@@ -5,9 +5,9 @@ use quorate_tests::{Cluster, ProcessEnvironment, Release, run_program};
 use serde_json::json;
 
 use crate::{
-    access::setup::{create_token, enforce, set_role},
-    json_api::client::HttpApi,
+    http::client::HttpApi,
     keys::calls::{LONG_TTL_MS, Store, get, grant, list, outcome, put, start},
+    security::access::setup::{create_token, enforce, set_role},
 };
 
 #[tokio::test]

@@ -10,7 +10,7 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::UnboundedReceiverStream;
 
 use super::{TTL, grant};
-use crate::wire;
+use crate::grpc_api::wire;
 
 /// More than the member processes at once.
 const FRAMES: u64 = 600;

@@ -6,7 +6,7 @@ use quorate_tests::{Cluster, ProcessEnvironment, READY_WITHIN, Release, ensure, 
 use serde_json::json;
 
 use super::{TTL, available, renew, ttl, with_lease};
-use crate::json_api::client::HttpApi;
+use crate::http::client::HttpApi;
 
 async fn grant(client: &Client) -> Result<LeaseId, Error> {
     let options = LeaseOptions {

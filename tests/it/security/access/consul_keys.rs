@@ -4,8 +4,9 @@ use serde_json::{Value, json};
 
 use super::setup::{create_token, enforce, set_role};
 use crate::{
-    consul::{self, put, put_ok, sessions::create},
-    json_api::client::HttpApi,
+    consul,
+    consul::{put, put_ok, sessions::create},
+    http::client::HttpApi,
 };
 
 /// The callers after the one without a token: no rule for keys, a writer of other keys, a reader, and the owner.

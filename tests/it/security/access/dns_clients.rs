@@ -9,10 +9,7 @@ use quorate_tests::{READY_WITHIN, ensure, eventually};
 use tempfile::TempDir;
 
 use super::setup::{ADDRESS, SERVICE, create_token, enforce, registration, set_role};
-use crate::{
-    dns::{self, DnsClient},
-    json_api::client::HttpApi,
-};
+use crate::{dns, dns::DnsClient, http::client::HttpApi};
 
 #[tokio::test]
 async fn dns_clients_have_the_permissions_of_the_token_in_the_file() {

@@ -4,7 +4,7 @@ use std::{fs, path::Path};
 
 use quorate_tests::{Cluster, Finished, READY_WITHIN, ensure, eventually};
 
-use crate::{bootstrapping::peers, json_api::client::HttpApi};
+use crate::{http::client::HttpApi, members::bootstrapping::peers};
 
 const SECRET: &str = "9f86d081884c7d659a2feaa0c55ad015a3bf4f1b2b0b822cd15d6c15b0f00a08";
 
@@ -42,7 +42,7 @@ async fn new_cluster_never_serves_a_caller_without_a_token() {
     cluster.add(&flags);
     cluster.add(&flags);
     for member in cluster.members() {
-        crate::bootstrapping::wait_for_log(member, "started").await;
+        crate::members::bootstrapping::wait_for_log(member, "started").await;
         eventually(READY_WITHIN, "the member refuses the caller", async || {
             let status = HttpApi::of(member).get("/v1/services?consistency=stale").await.status;
             assert_ne!(status, 200);

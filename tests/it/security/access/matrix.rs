@@ -24,7 +24,7 @@ use self::{
     registry::{lease_rows, registry_rows},
 };
 use super::setup::{ADDRESS, SERVICE, create_token, enforce, revoke, set_role};
-use crate::wire::Api;
+use crate::grpc_api::wire::Api;
 
 /// The callers, in the order of the expected results.
 const CALLERS: [&str; 8] = [

@@ -5,7 +5,7 @@ use quorate_proto::{cluster as cl, registry as reg};
 use quorate_tests::Cluster;
 
 use super::setup::{caller, enforce};
-use crate::wire::reason;
+use crate::grpc_api::wire::reason;
 
 async fn write_copies(cluster: &Cluster, origin: &str, service: &str, count: usize) {
     let endpoint = Endpoint {

@@ -16,7 +16,10 @@ use super::{
     rights::{subscribe_to_all, with_token},
     setup::{SERVICE, create_token, enforce, register, registration, revoke, set_role},
 };
-use crate::wire::{self, Api, reason};
+use crate::grpc_api::{
+    wire,
+    wire::{Api, reason},
+};
 
 /// Pause between two attempts: short enough to reach a member as soon as it accepts requests.
 const PAUSE: Duration = Duration::from_millis(2);

@@ -9,7 +9,10 @@ use tokio::{sync::mpsc, time::timeout};
 use tokio_stream::wrappers::ReceiverStream;
 
 use super::setup::{SERVICE, caller, create_token, enforce, register, registration, set_role};
-use crate::wire::{self, Api, reason};
+use crate::grpc_api::{
+    wire,
+    wire::{Api, reason},
+};
 
 /// The service of another caller.
 const OTHER: &str = "orders";

@@ -3,7 +3,7 @@
 use quorate_proto::{cluster as pb, registry as reg};
 use quorate_tests::Cluster;
 
-use crate::wire::{Api, reason};
+use crate::grpc_api::wire::{Api, reason};
 
 /// A service that only some callers may use.
 pub(crate) const SERVICE: &str = "payments";

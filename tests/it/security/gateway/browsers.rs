@@ -4,7 +4,7 @@ use quorate_tests::{READY_WITHIN, ensure, eventually};
 use serde_json::json;
 
 use super::{ADMIN_TOKEN, Fixture, instance};
-use crate::json_api::client::HttpApi;
+use crate::http::client::HttpApi;
 
 const INSTANCE: &str = "/v1/services/web/instances/a";
 

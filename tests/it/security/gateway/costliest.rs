@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 use tokio::{task::JoinSet, time::sleep};
 
 use super::{Fixture, instance};
-use crate::{json_api::client::HttpApi, wire::Api};
+use crate::{grpc_api::wire::Api, http::client::HttpApi};
 
 const CONCURRENT: usize = 32;
 const GROWTH_MIB_MAX: u64 = 128;

@@ -12,7 +12,10 @@ use tonic_reflection::pb::v1::{
 };
 
 use super::Fixture;
-use crate::wire::{self, Api, reason};
+use crate::grpc_api::{
+    wire,
+    wire::{Api, reason},
+};
 
 #[tokio::test]
 async fn request_of_exactly_the_limit_is_accepted_and_one_with_too_many_elements_is_not() {

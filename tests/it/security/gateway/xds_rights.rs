@@ -6,7 +6,7 @@ use tonic::Code;
 
 use super::{ADMIN_TOKEN, Fixture, UNKNOWN_TOKEN};
 use crate::{
-    wire,
+    grpc_api::wire,
     xds::{
         client::{Ads, CLUSTERS, ENDPOINTS, node},
         register,

@@ -11,11 +11,11 @@ use tokio::{net::UdpSocket, time::timeout};
 
 use super::{line, list, register, run_ok, start, texts};
 use crate::{
-    access::setup::enforce,
-    consul,
-    dns::{self, DnsClient},
-    json_api::client::HttpApi,
-    wire,
+    consul, dns,
+    dns::DnsClient,
+    grpc_api::wire,
+    http::client::HttpApi,
+    security::access::setup::enforce,
     xds::client::{Ads, ENDPOINTS, node},
 };
 

@@ -8,7 +8,7 @@ use super::{
     callers::{CLIENT_ID, MISSING_MAX, ask_for_invented_names, callers, look_up},
     line, list, register, run_ok, start, texts,
 };
-use crate::{dns::DnsClient, json_api::client::HttpApi};
+use crate::{dns::DnsClient, http::client::HttpApi};
 
 async fn page(api: &HttpApi, service: &str) -> Value {
     api.get(&format!("/v1/callers?service={service}")).await.ok()

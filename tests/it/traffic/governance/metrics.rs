@@ -5,7 +5,7 @@ use quorate_tests::{Cluster, id, parts, registration, service};
 use serde_json::json;
 
 use super::{change, line, list, register, resolve, run_ok, set_minimum};
-use crate::json_api::client::HttpApi;
+use crate::http::client::HttpApi;
 
 #[tokio::test]
 async fn metrics_have_states_minimums_loads_and_lookups_and_omit_missing_values() {

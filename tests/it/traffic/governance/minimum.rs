@@ -7,7 +7,7 @@ use serde_json::json;
 use super::{change, register, resolve, run_ok, set_minimum};
 use crate::{
     consul,
-    json_api::client::{HttpApi, Reply},
+    http::client::{HttpApi, Reply},
 };
 
 const INSTANCES: u16 = 20;

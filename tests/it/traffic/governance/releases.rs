@@ -4,7 +4,7 @@ use quorate_tests::{Cluster, Finished, Process, READY_WITHIN, Release, ensure, e
 use serde_json::json;
 
 use super::{register, resolve, run_ok, set_minimum};
-use crate::json_api::client::HttpApi;
+use crate::http::client::HttpApi;
 
 async fn run(release: &Release, cluster: &Cluster, line: &str) -> Finished {
     let line = format!("{line} --endpoints={}", cluster.addresses(1).client);

@@ -4,7 +4,7 @@ use quorate_tests::{Cluster, Load, READY_WITHIN, SETTLED_WITHIN, ensure, eventua
 use serde_json::{Value, json};
 
 use super::{change, line, list, register, run_ok};
-use crate::json_api::client::HttpApi;
+use crate::http::client::HttpApi;
 
 /// Waits until all members have these events, each as `kind id rule`, and checks that their revisions and explanations
 /// agree. Returns the events.

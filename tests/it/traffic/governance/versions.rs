@@ -9,8 +9,8 @@ use super::{line, list, register, resolve, run_ok, start, texts};
 use crate::{
     consul,
     dns::DnsClient,
-    json_api::client::HttpApi,
-    wire,
+    grpc_api::wire,
+    http::client::HttpApi,
     xds::client::{Ads, ENDPOINTS, node},
 };
 

@@ -9,7 +9,7 @@ use super::{
     host::{Caller, Host, is_installed},
     register,
 };
-use crate::json_api::client::HttpApi;
+use crate::http::client::HttpApi;
 
 /// The largest deviation from the share of a backend, in percentage points.
 const TOLERANCE: f64 = 3.0;

@@ -11,7 +11,7 @@ use super::{
     host::{Caller, Envoy, Host, is_installed},
     number, register, serving_member, streams,
 };
-use crate::json_api::client::HttpApi;
+use crate::http::client::HttpApi;
 
 /// The pause of a caller's threads between two calls, which leaves the processors to the members.
 const PAUSE: Duration = Duration::from_millis(20);

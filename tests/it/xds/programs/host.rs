@@ -15,14 +15,14 @@ use quorate_tests::{
 use serde_json::{Value, json};
 
 use super::{list, number};
-use crate::json_api::client::HttpApi;
+use crate::http::client::HttpApi;
 
 /// The programs that `.ci/long xds` installs.
 const INSTALLED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../target/xds-programs/bin");
 
 const GO_CALLER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../target/xds-go/caller");
 
-const SCRIPTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/it/xds_programs");
+const SCRIPTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/it/xds/programs");
 
 /// The first port of Envoy and of callers. Tests choose those of backends, from 9000.
 const FIRST_PORT: u16 = 10_000;

@@ -15,7 +15,7 @@ use super::{
     host::{Envoy, Host, is_installed},
     list, number, pages, register, streams,
 };
-use crate::{consul, json_api::client::HttpApi, wire::Api};
+use crate::{consul, grpc_api::wire::Api, http::client::HttpApi};
 
 const ROUNDS: usize = 4;
 const REGISTRATIONS_PER_ROUND: usize = 150;

@@ -9,7 +9,7 @@ use quorate_tests::{
 use rand::rngs::SmallRng;
 
 use super::{EFFECT_TIMEOUT, WRITES_MIN, WRITES_TIMEOUT, any_member};
-use crate::faults::testbed::Testbed;
+use crate::guarantees::faults::testbed::Testbed;
 
 /// The service of the instance that shows a member's time.
 const SERVICE: &str = "clocks";

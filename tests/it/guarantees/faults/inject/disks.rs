@@ -4,7 +4,7 @@ use quorate_tests::{Injection, Load, Tracer, ensure, eventually};
 use rand::rngs::SmallRng;
 
 use super::{EFFECT_TIMEOUT, WRITES_MIN, WRITES_TIMEOUT, random_duration};
-use crate::faults::testbed::Testbed;
+use crate::guarantees::faults::testbed::Testbed;
 
 /// Syncs that must be delayed.
 const SLOW_SYNCS: usize = 2;

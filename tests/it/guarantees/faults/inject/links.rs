@@ -6,7 +6,7 @@ use quorate_tests::{Cut, Direction, Load, Proxy, ProxyStats, TrafficMode, ensure
 use rand::{RngExt as _, rngs::SmallRng};
 
 use super::{EFFECT_TIMEOUT, WRITES_MIN, WRITES_TIMEOUT, any_member, hold_fault, random_duration};
-use crate::faults::{
+use crate::guarantees::faults::{
     kind::{ConnectionFault, ConnectionKind},
     testbed::Testbed,
 };

@@ -4,7 +4,7 @@ use quorate_tests::{Load, SETTLED_WITHIN, ensure, eventually};
 use rand::rngs::SmallRng;
 
 use super::{WRITES_MIN, WRITES_TIMEOUT, any_member};
-use crate::faults::testbed::Testbed;
+use crate::guarantees::faults::testbed::Testbed;
 
 /// A member dies for good, and a new node replaces it.
 pub(super) async fn replace(testbed: &mut Testbed, load: &Load, rng: &mut SmallRng) -> String {

@@ -4,7 +4,7 @@ use quorate_tests::{Load, ensure, eventually};
 use rand::{RngExt as _, rngs::SmallRng};
 
 use super::{EFFECT_TIMEOUT, WRITES_MIN, WRITES_TIMEOUT, hold_fault, pick_member, random_duration};
-use crate::faults::{
+use crate::guarantees::faults::{
     kind::{MemberRole, PacketLoss},
     testbed::Testbed,
 };

@@ -6,7 +6,7 @@ use quorate_tests::{Load, Member, ensure, eventually};
 use rand::{RngExt as _, rngs::SmallRng};
 
 use super::{EFFECT_TIMEOUT, WRITES_MIN, WRITES_TIMEOUT, any_member, hold_fault, pick_member, random_duration};
-use crate::faults::{
+use crate::guarantees::faults::{
     kind::MemberRole,
     testbed::{Testbed, WRITERS},
 };

@@ -7,7 +7,7 @@ use rand::{SeedableRng as _, rngs::SmallRng, seq::SliceRandom as _};
 use serde_json::{Value, json};
 
 use super::EPISODE;
-use crate::faults::{
+use crate::guarantees::faults::{
     kind::{FaultKind, NetworkSetup},
     storm::inject_faults,
 };

@@ -6,7 +6,7 @@ use rand::{RngExt as _, SeedableRng as _, rngs::SmallRng};
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
-use crate::faults::{
+use crate::guarantees::faults::{
     inject::{WRITES_MIN, WRITES_TIMEOUT},
     kind::{FaultKind, MemberRole, NetworkSetup, PacketLoss},
     testbed::Testbed,

@@ -8,8 +8,8 @@ use quorate_tests::Member;
 use serde_json::{Value, json};
 
 use crate::{
-    json_api::client::HttpApi,
-    wire::{Answer, Api, reason},
+    grpc_api::wire::{Answer, Api, reason},
+    http::client::HttpApi,
 };
 
 const WATCH_KEYS: &str = "registry.v1.Keys/WatchKeys";
@@ -19,7 +19,7 @@ static CONTRACT: LazyLock<DescriptorPool> =
 
 /// The description of the HTTP API that members serve.
 static ROUTES: LazyLock<Value> = LazyLock::new(|| {
-    let description = include_str!("../../../../crates/protocols/frontend/src/gen/openapi.json");
+    let description = include_str!("../../../../../crates/protocols/frontend/src/gen/openapi.json");
     serde_json::from_str(description).expect("the description is JSON")
 });
 

@@ -3,7 +3,7 @@
 use quorate_proto::registry::{self as reg, transact_request as wire, watch_keys_request};
 
 use super::{Effect, Objects, Row, responds, row, shows};
-use crate::wire::Api;
+use crate::grpc_api::wire::Api;
 
 const KEY: &str = "payments/password";
 const LOCK: &str = "payments/leader";

@@ -6,7 +6,7 @@ use super::{
     super::setup::{self, create_token, set_role},
     SERVICE, keys,
 };
-use crate::wire::Api;
+use crate::grpc_api::wire::Api;
 
 /// Ids of objects that the cluster has assigned.
 pub(super) struct Objects {

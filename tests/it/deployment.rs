@@ -1,0 +1,11 @@
+//! Packages, images, the start of a server, and backups.
+
+mod backup;
+mod bad_start;
+mod data_directory;
+mod deploy;
+mod image;
+mod packages;
+mod production;
+mod scheduled_backups;
+pub(crate) mod single_server;

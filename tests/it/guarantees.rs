@@ -1,0 +1,13 @@
+//! The guarantees under faults of processes, disks and networks.
+
+mod client_histories;
+mod elections;
+mod failover;
+mod faults;
+mod flips;
+mod full_disk;
+mod partial;
+mod power_cut;
+mod power_images;
+mod snapshots;
+mod staleness;

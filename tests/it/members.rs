@@ -1,0 +1,12 @@
+//! How clusters form, and how their members change.
+
+mod addresses;
+pub(crate) mod bootstrapping;
+mod change;
+mod churn;
+mod join;
+mod keep;
+mod names;
+mod rejoin;
+mod removal;
+mod replace;

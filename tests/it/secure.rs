@@ -1,3 +1,0 @@
-//! Clusters with TLS and access control, under load.
-
-mod change;

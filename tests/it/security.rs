@@ -1,0 +1,8 @@
+//! Tokens, TLS, the audit, and the limits that protect callers from each other.
+
+pub(crate) mod access;
+mod audit;
+mod change;
+mod gateway;
+mod shares;
+mod tls;
