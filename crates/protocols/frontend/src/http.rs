@@ -11,6 +11,7 @@ mod endpoint;
 mod error;
 mod health;
 mod json;
+mod metrics;
 mod openapi;
 mod parameters;
 mod raw;
@@ -35,10 +36,7 @@ use quorate_proto::status::Reason;
 use quorate_registry::InstanceClient;
 use tokio::sync::watch::Receiver;
 
-use crate::{
-    grpc::{self, Services},
-    metrics,
-};
+use crate::{grpc, grpc::Services};
 use json::RecentJson;
 use simple::Calls;
 use watch::RecentEvents;

@@ -6,4 +6,3 @@
 mod contract;
 pub mod grpc;
 pub mod http;
-mod metrics;

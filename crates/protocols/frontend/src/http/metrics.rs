@@ -27,7 +27,10 @@ use quorate_registry::{
 use quorate_state::{KeyCounts, RaisedGuard, SessionCounts};
 use quorate_watch::{HubStatus, ProxyCounts};
 
-use crate::http::{Endpoint, Failure, HttpRequest, exempt};
+use crate::http::{
+    endpoint::{Endpoint, HttpRequest, exempt},
+    error::Failure,
+};
 
 /// The path of the metrics.
 const PATH: &str = "/metrics";

@@ -14,7 +14,10 @@ use quorate_registry::ServiceMetrics;
 use tokio::task::yield_now;
 
 use super::TEXT_FORMAT;
-use crate::http::{Endpoint, Failure, HttpRequest};
+use crate::http::{
+    endpoint::{Endpoint, HttpRequest},
+    error::Failure,
+};
 
 const PATH: &str = "/v1/metrics/services";
 
