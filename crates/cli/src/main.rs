@@ -5,6 +5,7 @@ mod contexts;
 mod dev;
 mod failure;
 mod output;
+mod runtime;
 mod signals;
 mod supervisor;
 mod tls;

@@ -33,7 +33,7 @@ pub(crate) use self::{
     channel::SupervisorChannel,
     exit::{exit_code, exit_like, signal_code},
 };
-use crate::{failure::Failure, signals, verbs::run_on_this_thread};
+use crate::{failure::Failure, runtime::run_on_this_thread, signals};
 
 /// The program names with which this binary acts as a supervisor. Without `quorate` in them, the supervisor survives a
 /// kill of all processes with that name.

@@ -36,6 +36,7 @@ use crate::{
     dev,
     failure::Failure,
     output::{self, View},
+    runtime::run_on_this_thread,
 };
 
 /// The longest delay of the output of a successful command, for the names of the members.
@@ -65,18 +66,6 @@ pub(crate) fn run(cli: Cli) -> Result<ExitCode, Failure> {
 fn run_client_verb(global: GlobalArgs, verb: ClientVerb) -> Result<ExitCode, Failure> {
     let context = Context::open(global)?;
     run_on_this_thread(context.run(verb))
-}
-
-pub(crate) fn run_on_this_thread<T>(work: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_io()
-        .enable_time()
-        .build()
-        .map_err(|error| Failure::Failed(format!("cannot start the async runtime: {error}")))?;
-    let result = runtime.block_on(work);
-    // A blocking write to a reader that no longer reads must not delay the exit.
-    runtime.shutdown_background();
-    result
 }
 
 /// Waits for a write. If it has `--wait` and is slow, prints the limit and the usual reasons, once for each command.

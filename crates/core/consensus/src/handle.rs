@@ -11,9 +11,7 @@ use openraft::{
     metrics::{RaftMetrics, RaftServerMetrics},
     raft::AppendEntriesRequest,
 };
-use quorate_model::{
-    Clock, Identity, LogIndex, MemberAddress, MemberId, MemberLabel, MemberName, Revision, RunId, Term,
-};
+use quorate_model::{Clock, Identity, LogIndex, MemberId, MemberLabel, Revision, Term};
 use quorate_state::State;
 use quorate_storage::{EntryCodec as _, Log, SnapshotStore};
 use quorate_watch::Hub;
@@ -31,14 +29,15 @@ use crate::{
     log_clock::LogClock,
     log_loss_check,
     meters::{Measurements, Meters},
-    network::{Addresses, Connector, Locator, NodeReport, PeerChannels, PeerNetwork, SenderAddresses, SenderInfo},
+    network::{Connector, Locator, NodeReport, PeerChannels, PeerNetwork, SenderAddresses, SenderInfo},
+    process::Process,
     rounds::{NextRound, Rounds},
     runtime::NodeRuntime,
     snapshot::SnapshotCache,
-    state_machine::{self, StateMachine},
+    state_machine::{self, QuorateRaft, StateMachine},
     status::{ClusterView, Member, MemberRole, Role, Status},
     timing::{Retention, Timing},
-    type_config::{TargetRole, TypeConfig, Vote},
+    type_config::{TargetRole, TypeConfig, Vote, member_id},
     view::{self, Stopping, ViewReader},
 };
 
@@ -57,33 +56,15 @@ mod read_index;
 mod read_only;
 mod shutdown;
 
-pub use leadership::VoterSets;
 pub use membership::MembershipChange;
-pub(crate) use read_index::{Follower, RaftPosition};
+pub(crate) use read_index::Follower;
 
-pub(crate) type QuorateRaft = Raft<TypeConfig, StateMachine>;
 type Metrics = RaftMetrics<TypeConfig>;
 type ServerMetrics = RaftServerMetrics<TypeConfig>;
 
 /// Maximum bytes of proposed commands in flight, from all callers: half of what the writer of the log queues. Raft
 /// itself waits while that queue is full, and sends no heartbeats meanwhile.
 const PROPOSED_BYTES_MAX: usize = 8 << 20;
-
-/// The process that a raft node runs in.
-#[derive(Debug, Clone)]
-pub struct Process {
-    /// Distinguishes this process from another one with the same data.
-    pub run_id: RunId,
-    /// The name in its configuration.
-    pub name: MemberName,
-    /// The addresses that the process advertises.
-    pub addresses: Addresses,
-    /// Whether its peer port accepts only members with a valid certificate.
-    pub is_peer_port_secure: bool,
-    /// The peer addresses of other nodes in the configuration. Members that do not respond at their recorded addresses
-    /// may be at one of these.
-    pub configured_peers: Vec<MemberAddress>,
-}
 
 /// The parts that a raft node is built from.
 #[derive(Debug)]
@@ -489,10 +470,6 @@ async fn wait_term_loaded(raft: &QuorateRaft) {
             return;
         }
     }
-}
-
-pub(crate) fn member_id(id: Option<u64>) -> Option<MemberId> {
-    id.and_then(|id| id.try_into().ok())
 }
 
 fn member_in(metrics: &Metrics, id: u64) -> Option<Member> {

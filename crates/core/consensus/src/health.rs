@@ -32,7 +32,7 @@ pub(crate) use self::{
     successor::{Reason, Successor, advantage, choose_successor, rank},
     topology::{FAST_SYNC, Fitness, Report, SLOW_SYNC, SYNCS_PER_WRITE_MAX, Topology},
 };
-use crate::{handle::VoterSets, timing::Timing};
+use crate::{timing::Timing, voter_sets::VoterSets};
 
 /// The interval at which this member observes itself and draws conclusions.
 pub(crate) const TICK: Duration = Duration::from_millis(100);

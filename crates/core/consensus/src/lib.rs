@@ -24,6 +24,7 @@ mod log_loss_check;
 mod meters;
 mod network;
 mod problem;
+mod process;
 mod rounds;
 pub mod runtime;
 mod snapshot;
@@ -34,12 +35,13 @@ mod testing;
 mod timing;
 mod type_config;
 mod view;
+mod voter_sets;
 
 pub use backup::{Capture, NewCluster, SavedError, SavedMember, SavedState, SnapshotPieces, SnapshotSummary};
 pub use codec::Codec;
 pub use contacts::SilentMember;
 pub use error::{ChangeError, MembershipError, ProposeError, ReadIndexError, StartError};
-pub use handle::{Consensus, ConsensusParts, MembershipChange, Process, VoterSets};
+pub use handle::{Consensus, ConsensusParts, MembershipChange};
 pub use meters::Measurements;
 pub use network::{
     Addresses, Applicant, BootstrapProgress, BoxIo, CallerHandler, CallerQuery, CallerRecord, CallerRecords,
@@ -51,10 +53,12 @@ pub use network::{
 };
 pub use network::{ProbeHandler, ProbeOutcome, ProbeRequest, Substitutes, with_probe_service};
 pub use problem::{Problem, ProblemKind};
+pub use process::Process;
 pub use status::{ClusterView, Member, MemberRole, Role, Status};
 pub use timing::{Retention, Timing};
 pub use type_config::{Applied, EncodedCommand, MemberInfo, TargetRole, TypeConfig};
 pub use view::Stopping;
+pub use voter_sets::VoterSets;
 
 /// The raft log with the types and codec of this crate.
 pub type RaftLog = quorate_storage::RaftLog<TypeConfig, Codec>;

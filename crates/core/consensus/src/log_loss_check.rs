@@ -18,8 +18,8 @@ use crate::{
     RaftLog,
     acked_positions::AckedPosition,
     error::StartError,
-    handle::Process,
     network::{Connector, PeerRequestError, RecallReport, identify, identify_all, recall, resolve_all},
+    process::Process,
     snapshot::SnapshotCache,
     type_config::{LogId, MemberInfo, Membership, SnapshotMeta, TypeConfig},
 };

@@ -8,7 +8,7 @@ use std::sync::{
 use openraft::{AsyncRuntime as _, async_runtime::WatchReceiver as _};
 use quorate_model::{DurationCounts, DurationHistogram};
 
-use crate::{error::ProposeError, handle::QuorateRaft, runtime::NodeRuntime, type_config::Applied};
+use crate::{error::ProposeError, runtime::NodeRuntime, state_machine::QuorateRaft, type_config::Applied};
 
 /// What a node counts since its start.
 #[derive(Debug, Default)]

@@ -23,9 +23,9 @@ use tokio::{
 
 use crate::{
     error::ProposeError,
-    handle::{QuorateRaft, member_id},
     runtime::NodeRuntime,
-    type_config::{Applied, EncodedCommand, TypeConfig},
+    state_machine::QuorateRaft,
+    type_config::{Applied, EncodedCommand, TypeConfig, member_id},
 };
 
 /// How long a round waits for the previous one. With a slow disk or network, rounds overlap and cost at most this much

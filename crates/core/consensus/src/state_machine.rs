@@ -25,6 +25,9 @@ use crate::{
     view::ViewWriter,
 };
 
+/// Raft with this state machine.
+pub(crate) type QuorateRaft = openraft::Raft<TypeConfig, StateMachine>;
+
 /// Maximum number of outcomes that wait until their batch is published: enough to make the cost of a view small, and
 /// few enough that the first one does not wait long.
 const RESPONSES_MAX: usize = 256;

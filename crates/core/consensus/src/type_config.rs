@@ -69,6 +69,20 @@ pub(crate) type Membership = openraft::Membership<u64, MemberInfo>;
 pub(crate) type StoredMembership = alias::StoredMembershipOf<TypeConfig>;
 pub(crate) type SnapshotMeta = alias::SnapshotMetaOf<TypeConfig>;
 
+/// The vote and the end of the log of a member.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct RaftPosition {
+    /// The vote, which contains the leader that the member follows.
+    pub(crate) vote: Vote,
+    /// Index of its last entry; 0 if the log is empty.
+    pub(crate) last_log: u64,
+}
+
+/// The member with an id of raft.
+pub(crate) fn member_id(id: Option<u64>) -> Option<MemberId> {
+    id.and_then(|id| id.try_into().ok())
+}
+
 // === impl EncodedCommand ===
 
 impl EncodedCommand {

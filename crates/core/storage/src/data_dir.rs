@@ -25,7 +25,7 @@ mod ballast;
 mod copy;
 mod draft;
 mod error;
-mod format;
+pub(crate) mod format;
 mod former;
 mod leftovers;
 mod open;

@@ -6,10 +6,10 @@
 //! * Records that are not durable are in the in-memory tail; all others are durable in the engine.
 //! * After the first error every call fails.
 
-mod queue;
+pub(crate) mod queue;
 mod scan;
 mod sizes;
-mod state;
+pub(crate) mod state;
 mod tail;
 
 use std::{io, ops::Range, sync::Arc};
@@ -19,14 +19,14 @@ use quorate_model::{DurationCounts, FeatureLevel};
 use tokio::sync::oneshot;
 
 pub use queue::Completion;
-pub(crate) use queue::{Completions, Job, Unit, Work};
+use queue::{Completions, Job, Work};
 pub use state::{OnFatal, Progress};
-pub(crate) use state::{Phase, Shared, State};
+use state::{Phase, Shared, State};
 
 use self::sizes::SizeIndex;
 use crate::{
     Clock, ENTRY_LEN_MAX,
-    data_dir::Format,
+    data_dir::format::Format,
     engine::LogStore,
     error::{FatalError, LogError, LogOpenError},
     format_slot::FormatSlot,

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use crate::{
-    Clock, Identity, Log, LogOpenError, LogParts, MemoryDisk, OnFatal, SnapshotStore, Writer, data_dir::Format,
+    Clock, Identity, Log, LogOpenError, LogParts, MemoryDisk, OnFatal, SnapshotStore, Writer, data_dir::format::Format,
     engine::Slot,
 };
 

@@ -13,11 +13,14 @@ use quorate_model::FeatureLevel;
 use self::watermark::Watermark;
 use crate::{
     Clock,
-    data_dir::Format,
+    data_dir::format::Format,
     engine::{Slot, UNIT_OPERATIONS_MAX},
     error::FatalError,
     format_slot::FormatSlot,
-    log::{Completions, Job, Phase, Shared, Unit, Work},
+    log::{
+        queue::{Completions, Job, Unit, Work},
+        state::{Phase, Shared, State},
+    },
     position::{LogPosition, seal_vote},
     watermark::{LogEnd, WatermarkSlot},
 };
@@ -353,8 +356,7 @@ impl Writer {
 
     fn wait(&self, timeout: Option<Duration>) {
         let state = self.shared.lock();
-        let nothing_to_do =
-            |state: &mut crate::log::State| state.queue.is_empty() && matches!(state.phase, Phase::Open);
+        let nothing_to_do = |state: &mut State| state.queue.is_empty() && matches!(state.phase, Phase::Open);
         // A poisoned lock is used anyway: the state is consistent even after a panic.
         match timeout {
             None => drop(self.shared.work.wait_while(state, nothing_to_do)),

@@ -5,6 +5,7 @@
 
 mod call;
 mod expiry;
+mod headers;
 mod index;
 mod json;
 mod keys;

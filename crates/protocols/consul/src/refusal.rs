@@ -11,7 +11,7 @@ use quorate_consul_mapping::attributes::TooLong;
 use quorate_gateway::{Error, Failure, Reason};
 use quorate_model::InvalidValue;
 
-use crate::reply::FAILED_QUERY_HEADERS;
+use crate::headers::FAILED_QUERY_HEADERS;
 
 /// The content type of errors.
 const TEXT: HeaderValue = HeaderValue::from_static("text/plain; charset=utf-8");

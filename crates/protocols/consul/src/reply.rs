@@ -17,16 +17,10 @@ use serde::Serialize;
 
 use super::{
     call::Call,
+    headers::{INDEX, KNOWN_LEADER, LAST_CONTACT},
     refusal::Refusal,
     request::parameters::{ReadMode, ReadOptions},
 };
-
-const INDEX: &str = "x-consul-index";
-const KNOWN_LEADER: &str = "x-consul-knownleader";
-const LAST_CONTACT: &str = "x-consul-lastcontact";
-
-/// Some clients parse these headers before they look at the status.
-pub(crate) const FAILED_QUERY_HEADERS: [(&str, &str); 3] = [(INDEX, "1"), (KNOWN_LEADER, "false"), (LAST_CONTACT, "0")];
 
 /// The response to a read without an index.
 #[derive(Debug)]

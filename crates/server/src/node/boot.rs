@@ -89,7 +89,7 @@ pub(super) async fn boot(
     .await?;
     start_log_retention(consensus.clone(), &tasks.main);
     // Reported before the member serves: a read-only cluster must stay read-only.
-    consensus.report_disk(watchdogs::shortage(&disk.handle, reserve).await);
+    consensus.report_disk(super::disk::space::shortage(&disk.handle, reserve).await);
     let instances = InstanceClient::new(probing.clone(), Arc::clone(&clock));
     let registry = start_registry(&consensus, &connector, &clock, &mut *random, probing, process, tasks);
     xds_outage::start(&disk.handle, consensus.hub(), &registry, &clock, &tasks.clients);

@@ -1,5 +1,7 @@
 //! The storage of a node and the writer of its log.
 
+pub(crate) mod space;
+
 use std::{sync::Arc, thread, time::Duration};
 
 use quorate_model::{Clock, Identity, JoinNonce};
@@ -8,7 +10,7 @@ use quorate_storage::{DataDir, DataDirError, Log, MemoryDisk, OnFatal, SnapshotS
 use rand::{Rng, RngExt as _};
 use tokio::{task::spawn_blocking, time::timeout};
 
-use super::{NodeError, watchdogs};
+use super::NodeError;
 use crate::{DataLocation, DiskReserve};
 
 /// How long the last writes may take.
@@ -94,7 +96,7 @@ impl Disk {
         match self {
             Self::Directory(mut directory) => {
                 let opening = spawn_blocking(move || {
-                    watchdogs::delete_ballast_if_full(&directory, reserve);
+                    space::delete_ballast_if_full(&directory, reserve);
                     let storage = directory.open(identity, &clock, &on_fatal)?;
                     Ok::<_, DataDirError>((storage, directory))
                 });

@@ -1,7 +1,5 @@
 //! Watchdogs for failures that no request would reveal.
 
-mod disk;
-
 use std::{sync::Arc, time::Duration};
 
 use quorate_model::Clock;
@@ -10,10 +8,7 @@ use quorate_storage::Watchdog;
 use tokio::time::{MissedTickBehavior, interval};
 
 use super::disk::OpenDisk;
-use crate::config::DiskReserve;
-use disk::DiskMonitor;
-
-pub(super) use disk::{delete_ballast_if_full, shortage};
+use crate::{config::DiskReserve, node::disk::space::DiskMonitor};
 
 /// The interval between two checks of the log writer.
 const WRITER_INTERVAL: Duration = Duration::from_secs(1);

@@ -17,7 +17,7 @@ use crate::{
     args::{BootstrapArgs, GlobalArgs},
     failure::Failure,
     output,
-    verbs::run_on_this_thread,
+    runtime::run_on_this_thread,
 };
 
 /// How long the command waits for the permissions of its token. It has to work without a cluster.

@@ -17,7 +17,7 @@ use tokio::time::timeout;
 use super::{Consensus, member_id};
 use crate::{
     error::ReadIndexError,
-    type_config::{TypeConfig, Vote},
+    type_config::{RaftPosition, TypeConfig},
 };
 
 /// The member that requests a read index, and its raft position.
@@ -25,15 +25,6 @@ use crate::{
 pub(crate) struct Follower {
     pub(crate) id: MemberId,
     pub(crate) position: RaftPosition,
-}
-
-/// The vote and the end of the log of a member.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct RaftPosition {
-    /// The vote, which contains the leader that the member follows.
-    pub(crate) vote: Vote,
-    /// Index of its last entry; 0 if the log is empty.
-    pub(crate) last_log: u64,
 }
 
 impl Consensus {

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, time::Duration};
 use quorate_model::MemberId;
 
 use super::LinkState;
-use crate::{handle::VoterSets, type_config::LeaderId};
+use crate::{type_config::LeaderId, voter_sets::VoterSets};
 
 /// A disk is slow from this time for a sync on. Writes then take about a second.
 pub(crate) const SLOW_SYNC: Duration = Duration::from_millis(500);

@@ -30,13 +30,12 @@ use super::{
 use crate::{
     acked_positions::{AckedPosition, AckedPositions},
     contacts::Contacts,
-    handle::member_id,
     health::{Health, LinkHistory, LinkState, SLOW_SYNC, SYNCS_PER_WRITE_MAX},
     rounds::NextRound,
     runtime::with_own_timeout,
     snapshot::{Snapshot, SnapshotData},
     timing::Timing,
-    type_config::{LeaderId, MemberInfo, TypeConfig, Vote},
+    type_config::{LeaderId, MemberInfo, TypeConfig, Vote, member_id},
 };
 
 /// Timeout of a request on a replication stream, beyond the time that the follower reports for its syncs. The leader

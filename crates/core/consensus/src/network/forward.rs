@@ -24,9 +24,8 @@ use super::{
 use crate::{
     disk_reports::DiskReports,
     error::{ProposeError, ReadIndexError},
-    handle::RaftPosition,
     network::proposed_command::{ForwardedCommands, ProposedCommand},
-    type_config::{Applied, MemberInfo},
+    type_config::{Applied, MemberInfo, RaftPosition},
 };
 
 type CallersClient = pb::callers_client::CallersClient<IdentifiedChannel>;

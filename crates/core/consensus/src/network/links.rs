@@ -12,10 +12,10 @@ use tonic::{Code, Request, Response, Status};
 
 use super::{forward::ChannelPurpose, identify, identity};
 use crate::{
-    handle::{Consensus, member_id},
+    handle::Consensus,
     health::{Gossip, HandOver, LinkState, RareTest, Report},
     status::{Member, MemberRole},
-    type_config::LeaderId,
+    type_config::{LeaderId, member_id},
 };
 
 /// The content of a long test and of its response: it fills even a jumbo frame of 9,000 bytes.

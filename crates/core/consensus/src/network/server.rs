@@ -30,9 +30,9 @@ use super::{
 };
 use crate::{
     error::{ProposeError, ReadIndexError},
-    handle::{Consensus, Follower, RaftPosition},
+    handle::{Consensus, Follower},
     network::proposed_command,
-    type_config::Applied,
+    type_config::{Applied, RaftPosition},
 };
 
 /// Timeout of a leader for confirming the read index of a follower. The follower itself gives up earlier.

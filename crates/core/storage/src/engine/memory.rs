@@ -16,7 +16,7 @@ use bytes::Bytes;
 use quorate_model::{FeatureLevel, Identity, JoinNonce};
 
 use super::{LogStore, Slot, UnitMeter, VALUE_LEN_MAX, take_bytes, take_range};
-use crate::{data_dir::Format, format_slot::FormatSlot, position::LogPosition, watermark::WatermarkSlot};
+use crate::{data_dir::format::Format, format_slot::FormatSlot, position::LogPosition, watermark::WatermarkSlot};
 
 /// The disk of one node, in memory: log, watermark and snapshots.
 #[derive(Debug, Clone, Default)]

@@ -13,7 +13,7 @@ use super::{
     tail::Tail,
 };
 use crate::{
-    data_dir::Format,
+    data_dir::format::Format,
     engine::{LogStore, Slot},
     error::{Damage, LogOpenError},
     position::{LogPosition, open_vote},

@@ -9,7 +9,8 @@ use tokio::{
     time::{MissedTickBehavior, interval},
 };
 
-use crate::{config::DiskReserve, node::disk::DiskHandle};
+use super::DiskHandle;
+use crate::config::DiskReserve;
 
 /// The interval between two samples. At a write rate of 1 GB/s, part of the reserve is left when a shortage is
 /// detected.
@@ -20,7 +21,7 @@ const INTERVAL: Duration = Duration::from_millis(250);
 const CRITICAL_FREE_BYTES: u64 = 32 << 20;
 
 /// Monitors the free space of a disk.
-pub(super) struct DiskMonitor {
+pub(in crate::node) struct DiskMonitor {
     disk: Arc<MonitoredDisk>,
     reserve: DiskReserve,
     registry: Registry,
@@ -58,7 +59,7 @@ enum BallastAction {
 
 impl DiskMonitor {
     /// Returns `None` if the disk has no known limit.
-    pub(super) fn new(disk: &DiskHandle, reserve: DiskReserve, registry: Registry) -> Option<Self> {
+    pub(in crate::node) fn new(disk: &DiskHandle, reserve: DiskReserve, registry: Registry) -> Option<Self> {
         Some(Self {
             disk: Arc::new(MonitoredDisk::new(disk, reserve)?),
             reserve,
@@ -68,7 +69,7 @@ impl DiskMonitor {
         })
     }
 
-    pub(super) async fn run(mut self) {
+    pub(in crate::node) async fn run(mut self) {
         let mut tick = interval(INTERVAL);
         tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
