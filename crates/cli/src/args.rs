@@ -159,7 +159,7 @@ pub(crate) enum Verb {
     Dev(DevArgs),
     #[command(flatten)]
     Client(ClientVerb),
-    /// Store the options of several clusters under names, and switch between them.
+    /// Store the options of clusters, and switch between them.
     ///
     /// The contexts are in `~/.config/quorate/contexts.toml`, or in the file that `QUORATE_CONTEXTS_FILE` names.
     Context(ContextArgs),
@@ -169,7 +169,7 @@ pub(crate) enum Verb {
     ///
     /// Does not need a cluster.
     Tls(TlsArgs),
-    /// Configure Envoy and gRPC clients to find services through xDS, and list these clients.
+    /// Configure or list the xDS clients: Envoy and gRPC.
     Xds(XdsArgs),
     /// Run benchmarks.
     Bench(BenchArgs),
@@ -191,7 +191,9 @@ pub(crate) enum ClientVerb {
     /// Registers the instance when its port accepts connections, or its checks pass. At SIGTERM, SIGINT or SIGQUIT it
     /// drains the instance, waits, and then passes the signal on. Exits with the code of the command.
     Run(Box<RunArgs>),
-    /// Keep the services in a directory of definition files registered, and run their checks on this host.
+    /// Keep the services in a directory of files registered.
+    ///
+    /// Runs their checks on this host.
     ///
     /// Reads TOML files, and the JSON and HCL files of Consul, again after each change. When the agent is stopped, the
     /// instances stay registered until their TTL has passed.
@@ -204,7 +206,9 @@ pub(crate) enum ClientVerb {
     ///
     /// Exits with 3 if the instance or the check does not exist.
     Report(ReportArgs),
-    /// Apply several writes atomically: all of them take effect, or none.
+    /// Apply several writes atomically.
+    ///
+    /// All writes take effect, or none.
     Batch(BatchArgs),
     /// List the available instances of a service.
     ///
@@ -230,7 +234,9 @@ pub(crate) enum ClientVerb {
     ///
     /// Exits with 3 if the service does not exist.
     Instances(InstancesArgs),
-    /// Drain an instance or a host, so that it completes its current requests and gets no new ones.
+    /// Send no new requests to an instance or a host.
+    ///
+    /// The instance completes its current requests.
     ///
     /// Exits with 3 if the instance does not exist, and with 7 if its service would fall below its minimum.
     Drain(DrainArgs),
@@ -238,34 +244,40 @@ pub(crate) enum ClientVerb {
     ///
     /// Exits with 3 if the instance does not exist.
     Enable(AvailabilityArgs),
-    /// Disable an instance or a host: it stays registered and receives no traffic.
+    /// Take an instance or a host out of traffic.
+    ///
+    /// The instance stays registered.
     ///
     /// Exits with 3 if the instance does not exist, and with 7 if its service would fall below its minimum.
     Disable(DisableArgs),
-    /// Set, clear or list operator overrides for an instance, a version or a zone.
+    /// Override the traffic of an instance, a version or a zone.
     Override(OverrideArgs),
-    /// Show or change the settings of a service, or show the metrics of services.
+    /// Manage the settings of a service, or show its metrics.
     Service(ServiceArgs),
-    /// List the clients that resolve or watch a service, or all services.
+    /// List the clients that resolve or watch services.
     ///
     /// Each member counts lookups in its memory, so the output states the time that it covers. A client can keep
     /// calling an address without another lookup. Exits with 4 if a member does not respond.
     Callers(CallersArgs),
-    /// List when the instances of a service entered or left default responses, and why.
+    /// List when instances entered or left responses, and why.
     ///
     /// Each member keeps its own history in memory. The output is that of the first member that responds.
     Events(EventsArgs),
     /// Show the leases of clients.
     Lease(LeaseArgs),
-    /// List, raise or drop guards, which keep instances available when many leases lapse at once.
+    /// List, raise or drop guards (self-preservation).
+    ///
+    /// A guard keeps instances available when many leases lapse at once.
     Guard(GuardArgs),
-    /// Read and write the keys of the configuration store, and their history.
+    /// Read and write configuration keys, and their history.
     Key(Box<KeyArgs>),
     /// Run a command under a lock, or list or break locks.
     Lock(Box<LockArgs>),
-    /// Copy services between clusters, or from and to Consul, and list the origins of copies.
+    /// Copy services between clusters, or from and to Consul.
     Mirror(MirrorArgs),
-    /// Show the status of all members, and details of the first one that responds.
+    /// Show the health and the problems of all members.
+    ///
+    /// The details are those of the first member that responds.
     Status(StatusArgs),
     /// List, add, remove or change the members of the cluster.
     Member(MemberArgs),
@@ -275,9 +287,9 @@ pub(crate) enum ClientVerb {
     TransferLeader(TransferLeaderArgs),
     /// Show the progress of an upgrade, or finish it.
     Upgrade(UpgradeArgs),
-    /// Create, list or revoke tokens, by which callers authenticate.
+    /// Create, list or revoke the tokens of callers.
     Token(TokenArgs),
-    /// Set, list or delete roles, which contain the permissions of tokens.
+    /// Set, list or delete roles: the permissions of tokens.
     Role(RoleArgs),
     /// Check, enforce or open access to the cluster.
     Access(AccessArgs),

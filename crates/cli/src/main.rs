@@ -4,6 +4,7 @@ mod args;
 mod contexts;
 mod dev;
 mod failure;
+mod help;
 mod output;
 mod runtime;
 mod signals;
@@ -24,21 +25,21 @@ use failure::Failure;
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
-    run(std::env::args_os().collect()).unwrap_or_else(|failure| {
+    run(&std::env::args_os().collect::<Vec<_>>()).unwrap_or_else(|failure| {
         output::print_message(one_line(&failure.to_string()));
         failure.exit_code()
     })
 }
 
-fn run(arguments: Vec<OsString>) -> Result<ExitCode, Failure> {
+fn run(arguments: &[OsString]) -> Result<ExitCode, Failure> {
     if let Some((name, rest)) = arguments.split_first()
         && let Some(result) = supervisor::run_helper(name, rest)
     {
         return result;
     }
-    match contexts::parse_command_line(arguments) {
+    match contexts::parse_command_line(arguments.to_vec()) {
         Ok(cli) => verbs::run(cli?),
-        Err(error) => usage::handle_parse_error(&error),
+        Err(error) => usage::handle_parse_error(&error, arguments),
     }
 }
 

@@ -1,16 +1,18 @@
 //! Errors and help of the command-line parser.
 
-use std::process::ExitCode;
+use std::{ffi::OsString, process::ExitCode};
 
 use clap::error::ErrorKind;
 
-use crate::{failure::Failure, one_line, output};
+use crate::{failure::Failure, help, one_line, output};
 
 /// Prints help if it was requested, and converts all other results of the parser into usage errors.
-pub(crate) fn handle_parse_error(error: &clap::Error) -> Result<ExitCode, Failure> {
+pub(crate) fn handle_parse_error(error: &clap::Error, arguments: &[OsString]) -> Result<ExitCode, Failure> {
     let kind = error.kind();
     if matches!(kind, ErrorKind::DisplayHelp | ErrorKind::DisplayVersion) {
-        return output::ignore_closed_pipe(error.print()).map(|()| ExitCode::SUCCESS);
+        // Only a request for help pays for its layout.
+        let arranged = help::command().try_get_matches_from(arguments).err();
+        return output::ignore_closed_pipe(arranged.as_ref().unwrap_or(error).print()).map(|()| ExitCode::SUCCESS);
     }
     if kind == ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand {
         return Err(Failure::Usage("missing command; see 'quorate --help'".to_owned()));

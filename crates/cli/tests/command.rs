@@ -90,7 +90,7 @@ fn secret_in_place_of_a_path_is_never_printed() {
             );
         }
         for name in ["QUORATE_TOKEN_FILE", "QUORATE_CLIENT_KEY_FILE"] {
-            let help = String::from_utf8(with_variable("services --help", name).stdout).unwrap();
+            let help = String::from_utf8(with_variable("--help", name).stdout).unwrap();
             assert!(help.contains(name) && !help.contains("s3cret"), "{help}");
         }
     }
