@@ -165,3 +165,16 @@ async fn blocking_list_of_consul_changes_its_unit_while_the_agent_shows_the_regi
         "1 1"
     );
 }
+
+#[tokio::test]
+async fn picks_and_prometheus_leave_out_an_instance_without_a_port() {
+    let cluster = eureka::start(1).await;
+    for (name, port, pick_code) in [("bare", 0, 3), ("web", 80, 0)] {
+        let body = json!({"Name": name, "Address": "10.0.0.1", "Port": port});
+        consul::put_ok(&consul::api(&cluster, 1), "/v1/agent/service/register", body).await;
+        cluster.run(&["pick", name]).await.exited_with(pick_code);
+    }
+    let groups = HttpApi::of(cluster.member(1)).get("/v1/sd/prometheus").await.ok();
+    let targets = readers::elements(&groups).flat_map(|group| readers::elements(&group["targets"]));
+    assert_eq!(targets.collect::<Vec<_>>(), ["10.0.0.1:80"]);
+}

@@ -397,3 +397,30 @@ async fn deleted_service_on_a_later_lease_does_not_return() {
     wait_for_log(&second, "deregistered default/z/").await;
     wait_for_count(257).await;
 }
+
+#[tokio::test]
+#[ignore = "long: agent"]
+async fn restart_does_not_take_the_check_of_the_node_for_that_of_an_unread_file() {
+    let cluster = crate::consul::start(1, "").await;
+    let node = r#"{"Node": "127.0.0.7", "Address": "127.0.0.7", "Check": {"Name": "disk", "Status": "warning"}}"#;
+    crate::consul::put_ok(&crate::consul::api(&cluster, 1), "/v1/catalog/register", node).await;
+    let directory = new_directory(&cluster, "services");
+    for port in [80, 81] {
+        write(
+            &directory,
+            "web.hcl",
+            &format!(r#"service {{ name = "web", address = "127.0.0.7", port = {port} }}"#),
+        );
+        let agent = agent(&cluster, "agent", &directory, "--ttl=1h");
+        eventually(SETTLED_WITHIN, "the port is registered", async || {
+            let output = cluster.run(&["resolve", "web"]).await.stdout;
+            ensure(
+                output.contains(&format!("127.0.0.7:{port}")) && output.contains("warning"),
+                output,
+            )
+        })
+        .await;
+        stop(agent).await;
+        write(&directory, "broken.hcl", "{");
+    }
+}

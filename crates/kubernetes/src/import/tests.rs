@@ -382,3 +382,18 @@ fn each_change_of_a_pod_is_written_once_behind_an_override() {
     let expected = [Some(Availability::Enabled), None, Some(Availability::Disabled), None];
     assert_eq!([true, true, false, false].map(&mut writes), expected);
 }
+
+#[test]
+fn port_for_checks_comes_last_as_in_the_responses_of_members() {
+    let ports = json!([{ "name": "health-check", "port": 70 }, { "name": "http", "port": 80 }]);
+    let slices: [Rc<Slice>; 1] = [Rc::new(parse(with(
+        slice(&[json!({ "addresses": ["10.0.0.1"] })]),
+        "ports",
+        ports,
+    )))];
+    let (wanted, _) = instances::of_slices(&args("").cluster_name, &slices, None, |_| None);
+    assert_eq!(
+        endpoints(&only(wanted)),
+        ["http 10.0.0.1:80", "health-check 10.0.0.1:70"]
+    );
+}
