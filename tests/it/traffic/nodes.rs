@@ -34,17 +34,20 @@ async fn expired_checks_of_a_node_do_not_affect_the_next_owner_of_its_address() 
     let cluster = eureka::start(1).await;
     let host = consul::api(&cluster, 1).with_source([127, 1, 0, 80]);
     register(&cluster, "earlier").await;
-    for ttl in ["2s", "3s"] {
+    for (ttl, status) in [("2s", "passing"), ("3s", "critical")] {
         consul::put_ok(
             &host,
             "/v1/agent/check/register",
-            json!({"Name": ttl, "TTL": ttl, "Status": "passing"}),
+            json!({"Name": ttl, "TTL": ttl, "Status": status}),
         )
         .await;
     }
     eventually(SETTLED_WITHIN, "both checks expire", async || {
         let critical = host.get("/v1/health/state/critical").await.ok();
-        ensure(readers::elements(&critical).count() == 2, critical.to_string())
+        ensure(
+            critical.to_string().matches("TTL expired").count() == 2,
+            critical.to_string(),
+        )
     })
     .await;
     register(&cluster, "later").await;

@@ -41,8 +41,10 @@ pub struct Traffic {
     pub scale: Scale,
     /// Whether the port of the first endpoint is a placeholder.
     pub has_no_port: bool,
-    /// Whether the Consul API has begun a maintenance, which lasts while the instance is not enabled.
+    /// Whether the Consul API has begun a maintenance, which lasts while the instance is disabled.
     pub has_maintenance: bool,
+    /// For the record of a node, a bit for each check with a TTL, by the index of the check.
+    pub ttl_checks: u8,
     /// The version, if the spec has none.
     pub version: Option<Version>,
     /// A cause of bad health besides the checks of the instance.
@@ -86,7 +88,7 @@ pub enum Impairment {
 /// The health of a node of the Consul API. The default affects no instance.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct NodeHealth {
-    /// The result of its checks and its maintenance, apart from the expiry.
+    /// The result of its checks and its maintenance, apart from expired checks.
     impairment: Option<Impairment>,
     /// The revision since which all its TTLs have expired.
     expired_at: Option<Revision>,
@@ -101,6 +103,7 @@ impl Traffic {
         scale: Scale::Fine,
         has_no_port: false,
         has_maintenance: false,
+        ttl_checks: 0,
         version: None,
         impairment: None,
     };
@@ -233,8 +236,7 @@ impl NodeHealth {
     /// A drain or an override of the record has no effect, because it would bypass the minimums of the services.
     pub fn of(record: &Instance, state: &EffectiveState) -> Self {
         let lapse = record.lapse().filter(|_| state.liveness == Liveness::Lapsed);
-        // The longest TTL is the lease of the record, and each shorter TTL fails its check.
-        let has_expired = |index| lapse.is_some() && record.spec().checks().options(index).ttl.is_some();
+        let has_expired = |index: usize| lapse.is_some() && record.traffic().ttl_checks >> index & 1 == 1;
         let checks = record
             .check_states()
             .iter()
@@ -266,10 +268,10 @@ impl NodeHealth {
         }
     }
 
-    /// Whether an instance of another API has shown that it runs after the TTLs of the node have expired. The program
-    /// that reported them may be an earlier owner of the address.
+    /// Whether an instance of another API has a lease of its own, or is newer than the expiry of the node's TTLs. The
+    /// program that reported them may be an earlier owner of the address.
     pub fn is_outlived_by(self, instance: &Instance) -> bool {
-        let is_alive = |expired_at| instance.liveness() == Liveness::Live || instance.create_revision() > expired_at;
+        let is_alive = |expired_at| instance.lease().is_some() || instance.create_revision() > expired_at;
         self.expired_at.is_some_and(is_alive)
             && instance
                 .spec()
@@ -319,7 +321,7 @@ impl Instance {
     /// Whether a maintenance of the Consul API has disabled the instance.
     #[doc(hidden)]
     pub fn is_in_maintenance(&self) -> bool {
-        self.traffic().has_maintenance && self.availability() != Availability::Enabled
+        self.traffic().has_maintenance && self.availability() == Availability::Disabled
     }
 
     /// The weights without overrides.

@@ -3,7 +3,7 @@
 //! The minimum depends on these results, so a change of this file needs a new feature level. That is why the file has
 //! its own parser for the attributes of the Consul API.
 
-use std::sync::LazyLock;
+use std::{collections::BTreeMap, sync::LazyLock};
 
 use quorate_model::{
     Endpoint, FeatureLevel, Health, Instance, InstanceId, MetadataKey, NamespaceName, ServiceKey,
@@ -37,6 +37,16 @@ struct ConsulAttributes {
 }
 
 #[derive(Debug, Deserialize)]
+struct NodeAttributes {
+    checks: BTreeMap<String, NodeCheck>,
+}
+
+#[derive(Debug, Deserialize)]
+struct NodeCheck {
+    ttl_ms: Option<u64>,
+}
+
+#[derive(Debug, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct ConsulWeights {
     passing: u16,
@@ -62,6 +72,9 @@ pub(super) fn traffic(instance: &Instance, level: FeatureLevel) -> Traffic {
         weights: weights.filter(|weights| weights.registered() == spec.weight() && *weights != registered),
         has_no_port: has_no_port && spec.endpoints().as_slice()[0].port.get() == NO_PORT,
         has_maintenance: maintenance.is_some(),
+        ttl_checks: text(&ATTRIBUTES)
+            .and_then(|text| ttl_checks(instance, text))
+            .unwrap_or(0),
         ..Traffic::default()
     };
     if level < FeatureLevel::TRAFFIC {
@@ -79,6 +92,17 @@ pub(super) fn traffic(instance: &Instance, level: FeatureLevel) -> Traffic {
         traffic.weights = traffic.weights.map(|weights| ExactWeights::constant(weights.passing));
     }
     traffic
+}
+
+/// See [`Traffic::ttl_checks`].
+fn ttl_checks(instance: &Instance, attributes: &str) -> Option<u8> {
+    if instance.key().namespace != NODES.namespace {
+        return None;
+    }
+    let NodeAttributes { checks } = serde_json::from_str(attributes).ok()?;
+    let indexed = (0..u8::BITS).zip(instance.spec().checks().iter());
+    let with_ttl = indexed.filter(|(_, check)| checks.get(check.name.as_str()).is_some_and(|it| it.ttl_ms.is_some()));
+    Some(with_ttl.map(|(index, _)| 1_u8 << index).sum())
 }
 
 /// The id of the record of the node on which the Consul API shows an instance. The node of a copy is in another cluster.

@@ -13,8 +13,8 @@ use crate::{
     changes::{all_instances, apply_changes},
     governance::{set_minimum, set_version},
     samples::{
-        LEADERSHIP, Node, clear_override, deregister, drain, drop_guard, lapse, parts, position, raise_guard, register,
-        register_with_ttl, revive, set_override, snapshot_round_trip, spec, ttl, weight_target,
+        LEADERSHIP, Node, clear_override, deregister, drain, drop_guard, key, lapse, parts, position, raise_guard,
+        register, register_with_ttl, revive, set_override, snapshot_round_trip, spec, ttl, web, weight_target,
     },
 };
 
@@ -189,12 +189,16 @@ fn expired_node_spares_the_instances_of_other_apis_that_have_a_later_sign_of_lif
         node.apply(&set_node(&address, verdict));
         node.apply(&register("earlier", spec(parts(80))));
         node.apply(&register_with_ttl("leased", 60_000));
-        node.apply(&lapse(&lease_of(&node.state, &address)));
+        node.apply(&lapse(&lease_of(&node.state, &node_key(&address))));
         node.apply(&drop_guard(GuardScope::Service(node_key("a").service_key())));
         node.apply(&register_in_consul(&format!("{address}:1"), 1));
         node.apply(&register("later", spec(parts(80))));
         assert_eq!(weights(&node), [0, 0, spared, spared]);
         assert_eq!(snapshot_round_trip(&node.state), node.state);
+
+        node.apply(&raise_guard(GuardScope::Service(web()), 60_000));
+        node.apply(&lapse(&lease_of(&node.state, &key("leased"))));
+        assert_eq!(weights(&node), [0, 0, spared, spared], "a guard keeps its effect");
     }
 }
 
@@ -214,18 +218,16 @@ fn instance_without_a_port_counts_for_the_minimum_only_among_its_like() {
     }
 }
 
-/// The lease of a node with its revision, if it has a lease.
-fn lease_of(state: &State, node: &str) -> Vec<(u64, u64)> {
-    let lease = state
-        .instance(&node_key(node))
-        .and_then(|record| state.lease(record.lease()?));
+/// The lease of an instance with its revision, if it has a lease.
+fn lease_of(state: &State, key: &InstanceKey) -> Vec<(u64, u64)> {
+    let lease = state.instance(key).and_then(|record| state.lease(record.lease()?));
     Vec::from_iter(lease.map(|record| (record.lease().id.get(), record.changed_at().get())))
 }
 
 fn step(state: &State, (kind, node, choice): (u8, usize, usize)) -> Command {
     let node = ["a", "b", "10.0.0.1"][node];
     let (id, key) = (&format!("{node}:{}", choice % 2), node_key(node));
-    let lease = lease_of(state, node);
+    let lease = lease_of(state, &key);
     match kind {
         0..=2 => set_node(node, [Verdict::Passing, Verdict::Warning, Verdict::Critical][choice]),
         3..=5 => register_in_consul(id, [7, 1_000, 9_000][choice]),

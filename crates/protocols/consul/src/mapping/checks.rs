@@ -112,21 +112,6 @@ pub(crate) fn of(
     checks
 }
 
-/// The checks of a node whose TTLs have expired, apart from those that fail only for that reason.
-pub(crate) fn without_expired(record: &ResolvedInstance, attributes: &Attributes, all: &[Check]) -> Vec<Check> {
-    let mut remaining = all.to_vec();
-    for (index, (check, state)) in record.instance.checks().enumerate() {
-        let (name, has_timer) = (check.name.as_str(), record.spec().checks().options(index).ttl.is_some());
-        let id = id("", name, attributes);
-        if has_timer || attributes.has_ttl(name) && state.health == Health::Passing {
-            remaining.retain(|check| check.id != id);
-        } else if let Some(check) = remaining.iter_mut().find(|check| check.id == id) {
-            check.status = status(state.health);
-        }
-    }
-    remaining
-}
-
 fn status(health: Health) -> Status {
     match health {
         Health::Passing => Status::Passing,

@@ -37,8 +37,6 @@ pub(crate) struct Node {
     pub(crate) meta: Option<BTreeMap<String, String>>,
     pub(crate) checks: Vec<Check>,
     pub(crate) health: NodeHealth,
-    /// After its TTLs have expired, the checks that still apply to the instances that outlive them.
-    pub(crate) remaining_checks: Vec<Check>,
     pub(crate) indexes: Indexes,
 }
 

@@ -8,7 +8,7 @@ use quorate_consul_mapping::{
     discovery, names,
 };
 use quorate_model::{
-    Availability, Instance, InstanceKey, Liveness, ReadableServices, ResolvedInstance, ServiceKey, WatchScope,
+    Availability, Instance, InstanceKey, ReadableServices, ResolvedInstance, ServiceKey, WatchScope,
     traffic::{HEALTH_KEY, NodeHealth, WEIGHTS_KEY},
 };
 use quorate_registry::ReadableCatalog;
@@ -130,7 +130,7 @@ impl View {
         {
             return node;
         }
-        for check in node.checks.iter_mut().chain(&mut node.remaining_checks) {
+        for check in &mut node.checks {
             check.notes.clear();
             check.output.clear();
         }
@@ -185,8 +185,6 @@ fn node(name: &str, record: Option<&ResolvedInstance>, datacenter: &Arc<str>) ->
         });
     }
     checks.sort_by(|one, other| one.id.cmp(&other.id));
-    let expired = record.filter(|record| record.liveness() == Liveness::Lapsed);
-    let remaining_checks = expired.map(|record| checks::without_expired(record, &attributes, &checks));
     let non_empty = |map: BTreeMap<String, String>| Some(map).filter(|map| !map.is_empty());
     let meta = record.map(|record| meta(&record.instance)).unwrap_or_default();
     let tagged_addresses = attributes.tagged_addresses.into_iter();
@@ -220,7 +218,6 @@ fn node(name: &str, record: Option<&ResolvedInstance>, datacenter: &Arc<str>) ->
         health: record
             .map(|it| NodeHealth::of(&it.instance, &it.standing))
             .unwrap_or_default(),
-        remaining_checks: remaining_checks.unwrap_or_default(),
         indexes,
     }
 }
@@ -259,7 +256,12 @@ pub(crate) fn registration(instance: &ResolvedInstance, node: &Arc<Node>) -> Ser
     let node = match origin {
         Some(_) => node_of_copy(instance, &node.datacenter).into(),
         None if node.health.is_outlived_by(&instance.instance) => Arc::new(Node {
-            checks: node.remaining_checks.clone(),
+            checks: node
+                .checks
+                .iter()
+                .filter(|check| check.kind != "ttl")
+                .cloned()
+                .collect(),
             ..Node::clone(node)
         }),
         None => Arc::clone(node),
