@@ -4,7 +4,10 @@ use quorate_tests::{Cluster, SETTLED_WITHIN, ensure, eventually};
 use serde_json::json;
 
 use super::{case::Reader, readers};
-use crate::{consul, eureka};
+use crate::{
+    consul, eureka,
+    security::access::setup::{create_token, enforce, set_role},
+};
 
 const NODE: &str = "127.1.0.80";
 
@@ -61,8 +64,9 @@ async fn removal_of_its_check_ends_a_maintenance_from_another_host() {
     let host = consul::api(&cluster, 1).with_source([127, 1, 0, 80]);
     register(&cluster, "native").await;
     consul::put_ok(&host, "/v1/agent/service/register", json!({"Name": "web", "Port": 80})).await;
-    consul::put_ok(&host, "/v1/agent/service/maintenance/web?enable=true", "").await;
     consul::put_ok(&host, "/v1/agent/maintenance?enable=true", "").await;
+    cluster.run_ok(&["enable", "--address", NODE, "--all-namespaces"]).await;
+    consul::put_ok(&host, "/v1/agent/service/maintenance/web?enable=true", "").await;
     let explained = cluster.run(&["resolve", "native", "--explain"]).await.stdout;
     assert!(explained.contains(&format!("node {NODE}")), "{explained}");
     for (check, service) in [("_node_maintenance", "native"), ("_service_maintenance:web", "web")] {
@@ -70,5 +74,23 @@ async fn removal_of_its_check_ends_a_maintenance_from_another_host() {
         let body = json!({"Node": NODE, "CheckID": check});
         consul::put_ok(&consul::api(&cluster, 1), "/v1/catalog/deregister", body).await;
         expect(&cluster, service, true).await;
+    }
+}
+
+#[tokio::test]
+async fn token_that_cannot_enable_the_services_of_a_node_does_not_end_its_maintenance() {
+    let cluster = eureka::start(1).await;
+    let host = consul::api(&cluster, 1).with_source([127, 1, 0, 80]);
+    consul::put_ok(&host, "/v1/agent/service/register", json!({"Name": "web", "Port": 80})).await;
+    consul::put_ok(&host, "/v1/agent/maintenance?enable=true", "").await;
+    let admin = enforce(&cluster).await;
+    let body = json!({"Node": NODE, "CheckID": "_node_maintenance"});
+    for (rule, status) in [("read default/*", 403), ("register default/*", 200)] {
+        set_role(&admin, "nodes", &["register consul/nodes", rule]).await;
+        let path = format!(
+            "/v1/catalog/deregister?token={}",
+            create_token(&admin, &["nodes"], 0).await.secret
+        );
+        assert_eq!(consul::put(&host, &path, &body).await.0, status);
     }
 }

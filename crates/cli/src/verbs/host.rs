@@ -1,7 +1,7 @@
 //! Changes the availability of all instances of a host.
 
 use quorate_client::{ClusterResponse, Reason};
-use quorate_model::{Address, Availability, Consistency, DrainTime, InstanceSearch, ResolvedInstance};
+use quorate_model::{Address, Availability, Consistency, DrainTime, InstanceKey, InstanceSearch, ResolvedInstance};
 use tokio::task::JoinSet;
 
 use super::{
@@ -92,6 +92,11 @@ async fn find(
     let client = context.client.with_consistency(Consistency::Linearizable);
     let mut found = context.send(client.find_instances(&search)).await?;
     let namespace = &context.namespace;
+    // The record of a node gets no traffic, and enabling it would end a maintenance of the Consul API.
+    let is_node = |key: &InstanceKey| (key.namespace.as_str(), key.service.as_str()) == ("consul", "nodes");
+    found
+        .value
+        .retain(|instance| !is_node(instance.key()) || instance.key().namespace == *namespace);
     let is_selected =
         |instance: &ResolvedInstance| args.target.all_namespaces || instance.key().namespace == *namespace;
     let copies = found.value.iter().filter(|instance| instance.origin().is_some());

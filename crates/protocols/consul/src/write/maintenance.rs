@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use http::StatusCode;
 use quorate_consul_mapping::{
     attributes::{self, Attributes, ServiceId},
     names,
@@ -77,8 +78,21 @@ async fn plan_node<'a>(mut plan: Plan<'a>, node: &str, reason: Option<String>) -
 
 /// Ends the maintenance that a check on a node stands for. Other ids have no effect.
 pub(super) async fn remove_check<'a>(mut plan: Plan<'a>, node: &str, check_id: &str) -> Result<Plan<'a>, Refusal> {
-    if check_id == NODE_MAINTENANCE && plan.view.node(node).is_in_maintenance() {
-        return plan_node(plan, node, None).await;
+    if check_id == NODE_MAINTENANCE {
+        let mut disabled = lookup::keys_on(plan.call, node, None);
+        disabled.retain(|key| {
+            plan.view
+                .0
+                .referenced_instance(key)
+                .is_some_and(|it| current(&it).is_in_node_maintenance)
+        });
+        if !disabled.iter().all(|key| plan.view.may_change(key)) {
+            let text = "Permission denied: the token needs `register` for all services in the maintenance of the node";
+            return Err(Refusal::new(StatusCode::FORBIDDEN, text));
+        }
+        if !disabled.is_empty() || plan.view.node(node).is_in_maintenance() {
+            return plan_node(plan, node, None).await;
+        }
     }
     if let Some(id) = check_id.strip_prefix(SERVICE_MAINTENANCE) {
         let found = lookup::to_change(plan.call, &plan.view, &lookup::keys_on(plan.call, node, Some(id))).await?;
