@@ -3,7 +3,7 @@
 use std::{pin::pin, time::Duration};
 
 use futures::{StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
-use quorate_model::{CheckOutput, MemberId, Verdict};
+use quorate_model::{CheckOutput, MemberId, Pace, Verdict};
 use tokio::time::timeout;
 
 use crate::{
@@ -59,11 +59,12 @@ impl Outages {
     /// Records a probe, and returns the result that counts.
     ///
     /// Repeated outages show that the instance itself loses connections. A confirmation would only give it further
-    /// attempts, so the first attempt counts. The check still moves: a member with a fault causes one failed probe.
-    pub(crate) fn judge(&mut self, result: ProbeResult, last: ReachedBy, now: ReachedBy) -> ProbeResult {
+    /// attempts, so the first attempt counts. The check still moves: a member with a fault causes one failed probe,
+    /// which must not be enough to make the check critical.
+    pub(crate) fn judge(&mut self, pace: Pace, result: ProbeResult, last: ReachedBy, now: ReachedBy) -> ProbeResult {
         let has_lost_contact = last != ReachedBy::NoMember && now != last;
         self.0 = self.0 << 1 | u32::from(has_lost_contact && now == ReachedBy::NoMember);
-        if has_lost_contact && self.0.count_ones() >= 2 && result.verdict != Verdict::Critical {
+        if has_lost_contact && self.0.count_ones() >= 2 && pace.fall() > 1 && result.verdict != Verdict::Critical {
             let output = CheckOutput::from_lossy("the instance responds to only some connections");
             return ProbeResult::responded(Verdict::Critical, output);
         }

@@ -203,7 +203,8 @@ impl<H: ProberHost> Engine<H> {
         let Stage::Running(probe) = std::mem::replace(&mut target.stage, Stage::Idle) else {
             return;
         };
-        let result = target.outages.judge(result, probe.reached_by, reached_by);
+        let pace = target.target().check().pace;
+        let result = target.outages.judge(pace, result, probe.reached_by, reached_by);
         // A retry that has succeeded during the probe is more recent.
         if target.reached_by == probe.reached_by {
             set_reached_by(&*self.peers, target, reached_by);

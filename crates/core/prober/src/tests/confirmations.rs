@@ -10,14 +10,18 @@ use std::{
 };
 
 use futures::future::BoxFuture;
-use quorate_model::{CheckOutput, Health, InstanceId, MemberId, Verdict};
+use quorate_model::{CheckOutput, Health, InstanceId, MemberId, Pace, PaceParts, Verdict};
 use tokio::time::sleep;
 
 use super::harness::{
     Behavior::{self, Accept, Hang, Refuse},
     Rig, Target, seconds,
 };
-use crate::{CheckTarget, Confirmation, Peers};
+use crate::{
+    CheckTarget, Confirmation, Peers,
+    confirm::{Outages, ReachedBy},
+    probe::ProbeResult,
+};
 
 use Peer::{Frozen, Gets, Older, TimesOut};
 
@@ -274,4 +278,30 @@ async fn confirmation_does_not_hide_the_lost_connections_of_an_instance_with_rep
         let report = tokio::time::timeout(seconds(4), rig.next_report()).await;
         assert_eq!(report.is_ok(), fails, "{probes}");
     }
+}
+
+#[test]
+fn move_of_a_check_alone_never_makes_it_critical() {
+    let pace = Pace::new(PaceParts {
+        fall: 1,
+        ..PaceParts::default()
+    })
+    .unwrap();
+    let mut outages = Outages::default();
+    let mut judge = |verdict, now| {
+        outages
+            .judge(
+                pace,
+                ProbeResult::responded(verdict, CheckOutput::default()),
+                ReachedBy::Own,
+                now,
+            )
+            .verdict
+    };
+    judge(Verdict::Critical, ReachedBy::NoMember);
+    judge(Verdict::Critical, ReachedBy::NoMember);
+    assert_eq!(
+        judge(Verdict::Passing, ReachedBy::Substitute(2_u64.try_into().unwrap())),
+        Verdict::Passing
+    );
 }
