@@ -42,7 +42,7 @@ const RESERVE: usize = NAMES_MAX / 4;
 const RESERVE_OF_SERVICE: usize = 16;
 
 /// Concurrent lookups. Each needs a thread, which mostly waits.
-const LOOKUPS_MAX: usize = 192;
+const LOOKUPS_MAX: usize = 96;
 
 /// Those of one service, so that names whose server does not respond leave threads to other services.
 const LOOKUPS_OF_SERVICE_MAX: usize = 8;
@@ -51,7 +51,10 @@ const LOOKUPS_OF_SERVICE_MAX: usize = 8;
 const LOOKUPS_OF_DOMAIN_MAX: usize = 2 * LOOKUPS_OF_SERVICE_MAX;
 
 /// Further threads for the lookups that will probably be slow, so that no number of them delays the other lookups.
-const SLOW_LOOKUPS_MAX: usize = 64;
+const SLOW_LOOKUPS_MAX: usize = 32;
+
+/// Further threads of which each batch gets at most one, so that a service does not wait behind the queues of others.
+const RESERVED_LOOKUPS_MAX: usize = 128;
 
 /// A slower lookup has waited for a server that did not respond: the shortest timeout of the C library.
 const SLOW_TIME: Duration = Duration::from_secs(1);
@@ -292,31 +295,36 @@ impl Host {
 
 impl HostLookups {
     /// The most lookups that run at the same time.
-    pub const THREADS: usize = LOOKUPS_MAX + SLOW_LOOKUPS_MAX;
+    pub const THREADS: usize = LOOKUPS_MAX + SLOW_LOOKUPS_MAX + RESERVED_LOOKUPS_MAX;
 
     /// Looks up names with `resolve`, as long as the cache exists.
     pub async fn run<F>(mut self, resolve: impl Fn(String) -> F)
     where
         F: Future<Output = io::Result<Vec<IpAddr>>>,
     {
-        let [threads, slow_threads] = &[LOOKUPS_MAX, SLOW_LOOKUPS_MAX].map(Semaphore::new);
+        let [threads, slow_threads, reserved_threads] =
+            &[LOOKUPS_MAX, SLOW_LOOKUPS_MAX, RESERVED_LOOKUPS_MAX].map(Semaphore::new);
         let (domains, resolve) = (&Domains::default(), &resolve);
         let services = stream::poll_fn(|context| self.0.poll_recv(context));
         let done = services.for_each_concurrent(None, move |lookups| async move {
             // After a slow lookup, the other names of a service are probably slow too.
             let is_slow = &AtomicBool::new(lookups.iter().any(|(_, result)| was_slow(result.borrow().as_ref())));
+            let own_thread = &Semaphore::new(1);
             let look_up = move |(name, result): Lookup| async move {
                 let domain = domains.limit_of(&name);
-                let permits = if is_slow.load(Relaxed) {
-                    None
-                } else {
-                    Some((domain.acquire().await, threads.acquire().await))
+                let shared = async {
+                    if !is_slow.load(Relaxed) {
+                        let permits = (Some(domain.acquire().await), threads.acquire().await);
+                        if !is_slow.load(Relaxed) {
+                            return permits;
+                        }
+                    }
+                    (None, slow_threads.acquire().await)
                 };
-                let permits = permits.filter(|_| !is_slow.load(Relaxed));
-                let _slow_thread = if permits.is_some() {
-                    None
-                } else {
-                    Some(slow_threads.acquire().await)
+                let _permits = tokio::select! {
+                    biased;
+                    permits = shared => permits,
+                    permits = async { (Some(own_thread.acquire().await), reserved_threads.acquire().await) } => permits,
                 };
                 let previous = result.borrow().clone();
                 let resolved = Resolved::after(&name, resolve(name.clone()), previous).await;
@@ -469,9 +477,9 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn many_dead_domains_delay_other_names_only_until_their_first_lookups_end() {
+    async fn many_dead_domains_delay_neither_new_names_nor_another_slow_name() {
         with_resolver(async |hosts| {
-            for _ in 0..5 {
+            for round in 1..=3 {
                 for service in 0..60 {
                     hosts.refresh(
                         &(0..100)
@@ -479,9 +487,15 @@ mod tests {
                             .collect::<Vec<_>>(),
                     );
                 }
-                sleep(OUTDATED_AGE + SLOW_TIME).await;
+                hosts.refresh(&["dead.other".to_owned()]);
+                assert_eq!(
+                    query(hosts, &format!("db{round}.s1")).await,
+                    (format!("[10.0.0.{round}]"), LOOKUP_TIME)
+                );
+                sleep(OUTDATED_AGE).await;
+                assert!(hosts.names()["dead.other"].is_newer(SLOW_TIME, Instant::now()));
+                sleep(REFRESH_AGE).await;
             }
-            assert_eq!(query(hosts, "db.s1").await, ("[10.0.0.1]".to_owned(), LOOKUP_TIME));
         })
         .await;
     }
