@@ -60,6 +60,8 @@ struct Table {
     last_number: u64,
     /// The streams that have a service, and may read it.
     by_service: BTreeMap<ServiceKey, BTreeSet<u64>>,
+    /// Those of these services that have had endpoints. Clients can invent any number of other names.
+    served: BTreeSet<ServiceKey>,
     wildcards: BTreeSet<u64>,
     disconnected: DisconnectedSessions<ServiceKey>,
     /// The services whose clients of an earlier process of this member may still be waiting to reconnect.
@@ -119,6 +121,7 @@ impl Proxies {
                 open: BTreeMap::new(),
                 last_number: 0,
                 by_service: BTreeMap::new(),
+                served: BTreeSet::new(),
                 wildcards: BTreeSet::new(),
                 disconnected: DisconnectedSessions::new(RECONNECT_TIME, limits.sessions_max),
                 awaited: UsedServices::NONE,
@@ -242,6 +245,7 @@ impl Table {
             numbers.remove(&number);
             if numbers.is_empty() {
                 self.by_service.remove(key);
+                self.served.remove(key);
             }
         }
     }

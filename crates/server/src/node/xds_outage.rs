@@ -110,7 +110,11 @@ async fn record_presence(path: &Path, presence: &ProxyPresence, kept: &UsedServi
             (previous, current, began) = (current, kept.clone(), Instant::now());
         }
         current = current.union(&presence.services());
-        let (file, services, seen_at_ms) = (path.to_owned(), current.union(&previous), now_ms());
+        let (file, services, seen_at_ms) = (
+            path.to_owned(),
+            presence.with_empty_services(current.union(&previous)),
+            now_ms(),
+        );
         let (is_idle, has_changed) = (services == UsedServices::NONE, stored.as_ref() != Some(&services));
         let result = spawn_blocking(move || {
             let result = if is_idle {

@@ -9,6 +9,9 @@ use crate::Hub;
 /// The services that are listed by name: twice the names of a stream. Copying them locks the hub for a millisecond.
 const LISTED_MAX: usize = 20_000;
 
+/// The listed services that have had no endpoints. Further names are probably invented.
+const EMPTY_MAX: usize = 1_000;
+
 /// The presence of xDS clients at a hub. Only one task may wait for it.
 #[derive(Debug)]
 pub struct ProxyPresence(Hub);
@@ -30,9 +33,26 @@ impl ProxyPresence {
         Self(hub.clone())
     }
 
-    /// The services of the open streams.
+    /// The services of which open streams have got endpoints.
     pub fn services(&self) -> UsedServices {
-        UsedServices::of(self.0.proxies().table().by_service.keys())
+        UsedServices::of(self.0.proxies().table().served.iter())
+    }
+
+    /// Adds the other services of the open streams, as far as they fit.
+    pub fn with_empty_services(&self, mut services: UsedServices) -> UsedServices {
+        if let UsedServices::Listed(keys) = &mut services {
+            let room = LISTED_MAX.saturating_sub(keys.len()).min(EMPTY_MAX);
+            let table = self.0.proxies().table();
+            keys.extend(
+                table
+                    .by_service
+                    .keys()
+                    .filter(|key| !table.served.contains(key))
+                    .take(room)
+                    .cloned(),
+            );
+        }
+        services
     }
 
     /// Waits until the streams may have a further service. Cancel-safe.

@@ -127,6 +127,14 @@ impl ProxySession {
         }
     }
 
+    /// Records that the client gets endpoints of a service.
+    pub fn record_served(&self, key: &ServiceKey) {
+        let mut table = self.hub.proxies().table();
+        if table.by_service.contains_key(key) && table.served.insert(key.clone()) {
+            self.hub.proxies().subscribed.notify_one();
+        }
+    }
+
     /// Removes a service.
     pub fn unwatch(&self, key: &ServiceKey) {
         self.with(|proxy| (proxy.services.remove(key), proxy.due.remove(key)));

@@ -121,10 +121,12 @@ fn disconnected_stream_lags_until_its_time_is_over_although_its_node_has_another
 #[test]
 fn barrier_after_a_restart_waits_only_for_the_services_that_clients_could_read() {
     let (before, after) = (TestHub::new(), TestHub::new());
-    let session = before.open("shop/db");
-    session.watch(&service("db"));
+    let session = before.open("shop/db*");
+    (0..21_000).for_each(|number| session.watch(&service(&format!("db{number}"))));
+    let presence = ProxyPresence::of(&before.hub);
     let is_awaited = || {
-        ProxyPresence::of(&after.hub).set_awaited(ProxyPresence::of(&before.hub).services());
+        session.record_served(&service("web"));
+        ProxyPresence::of(&after.hub).set_awaited(presence.with_empty_services(presence.services()));
         after.status(5).may_be_incomplete
     };
     assert!(!is_awaited());

@@ -118,6 +118,9 @@ impl Stream {
                 .lists
                 .get(self.call.registry(), catalog, &name, &self.layout);
             let list = self.without_needless_spares(&name, list);
+            if let Some(service) = name.service.as_ref().filter(|_| list.has_instances) {
+                self.session.record_served(service);
+            }
             if let Some(lifetime) = list.lifetime {
                 self.subscriptions(Kind::Endpoints).recheck_within(&name, lifetime);
             }
