@@ -83,7 +83,9 @@ pub(super) fn of_slices<'a>(
 /// The name of the port that is the main one only by the order of the names. None unless there are several.
 pub(super) fn first_of_several_ports(slices: &[Rc<Slice>]) -> Option<&str> {
     let ports = slices.iter().flat_map(|slice| &slice.ports);
-    let names = ports.map(|port| port.name.as_str());
+    let names = ports
+        .map(|port| port.name.as_str())
+        .filter(|name| !["health-check", "no-port"].contains(name));
     let (first, last) = (names.clone().min()?, names.max()?);
     (first != last).then_some(first)
 }
@@ -141,7 +143,9 @@ fn endpoints(name: &str, entries: &[Entry<'_>], main_port: Option<&str>, skipped
     }
     if let Some(main_port) = main_port
         && !endpoints.is_empty()
-        && endpoints.iter().all(|(is_secondary, _)| *is_secondary)
+        && endpoints
+            .iter()
+            .all(|(is_secondary, it)| *is_secondary || !it.takes_traffic())
     {
         let message = format!("ignored quorate.io/main-port for pods without a port named {main_port:.128?}");
         push_once(skipped, Problem::new(Reason::InvalidValue, message));

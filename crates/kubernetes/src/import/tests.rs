@@ -391,6 +391,7 @@ fn port_for_checks_comes_last_as_in_the_responses_of_members() {
         "ports",
         ports,
     )))];
+    assert_eq!(instances::first_of_several_ports(&slices), None);
     let (wanted, _) = instances::of_slices(&args("").cluster_name, &slices, None, |_| None);
     assert_eq!(
         endpoints(&only(wanted)),
