@@ -157,6 +157,32 @@ async fn localities_of_grpc_stay_in_the_list_when_their_instances_leave() {
 }
 
 #[tokio::test]
+async fn instance_keeps_its_locality_in_grpc_when_a_heavier_instance_leaves_and_the_stream_changes() {
+    let cluster = Cluster::start(1).await;
+    let (api, mut client) = (HttpApi::of(cluster.member(1)), node("a", &[]));
+    register(&api, "web", 80, json!({})).await;
+    register(&api, "web", 81, json!({"weight": 5})).await;
+    "gRPC Go".clone_into(&mut client.user_agent_name);
+    let mut ads = open(cluster.member(1), false, client.clone()).await;
+    ads.subscribe(ENDPOINTS, &["web"]);
+    let first = ads.accept().await;
+    cluster.run_ok(&["drain", "web", "--id=80"]).await;
+    let drained = ads.accept().await;
+    let mut ads = open(cluster.member(1), false, client).await;
+    ads.resume(ENDPOINTS, &["web"], &[], &drained.version);
+    let names = [first, drained, ads.accept().await].map(|update| {
+        let mut localities = update.assignments().remove(0).endpoints.into_iter();
+        localities
+            .find(|it| it.lb_endpoints.iter().map(port).eq([81]))
+            .unwrap()
+            .locality
+            .unwrap()
+            .sub_zone
+    });
+    assert_eq!(names, ["0.1"; 3]);
+}
+
+#[tokio::test]
 async fn barrier_names_a_client_that_stalls_or_rejects() {
     let cluster = Cluster::start(2).await;
     let (writer, serving) = (cluster.member(1), cluster.member(2));

@@ -6,17 +6,14 @@ use std::{
     time::Duration,
 };
 
-use envoy_types::pb::envoy::config::endpoint::v3::{ClusterLoadAssignment, LocalityLbEndpoints};
-use prost::Message as _;
 use quorate_gateway::ResponseCache;
 use quorate_model::{Address, Locality, ReadableServices, ResolvedInstance, Revision, ServiceKey};
 use quorate_registry::{CallerRegistry, InstancesVersion, ReadableCatalog, domain_name::Selection};
 use tokio::time::Instant;
-use xxhash_rust::xxh3::xxh3_64;
 
 use crate::{
     hosts::{HostResolver, ResolvedHosts},
-    localities::{Layout, Weighted},
+    localities::{Layout, Localities, Weighted},
     name::{NAME_LEN_MAX, Name},
 };
 
@@ -44,8 +41,7 @@ pub(crate) struct EndpointLists {
 /// The endpoints of a name.
 #[derive(Debug)]
 pub(crate) struct EndpointList {
-    /// The encoded resource without its name.
-    localities: Vec<u8>,
+    pub(crate) localities: Localities,
     pub(crate) hash: u64,
     /// The revision at which it was built.
     pub(crate) revision: Revision,
@@ -135,7 +131,7 @@ impl EndpointLists {
             ..EndpointList::new(layout.localities(hosts.endpoints(&targets)), revision)
         });
         let key = if hosts.uses_catalog { private_key() } else { key };
-        let len = list.localities.len() + KEY_LEN_MAX;
+        let len = list.localities.memory() + KEY_LEN_MAX;
         self.cache.insert(key, (version, revision), Arc::clone(&list), len);
         (list, Some(instances.len() + names.len() * HOST_NAME_COST))
     }
@@ -144,14 +140,9 @@ impl EndpointLists {
 // === impl EndpointList ===
 
 impl EndpointList {
-    pub(crate) fn new(endpoints: Vec<LocalityLbEndpoints>, revision: Revision) -> Self {
-        let assignment = ClusterLoadAssignment {
-            endpoints,
-            ..ClusterLoadAssignment::default()
-        };
-        let localities = assignment.encode_to_vec();
+    pub(crate) fn new(localities: Localities, revision: Revision) -> Self {
         Self {
-            hash: xxh3_64(&localities),
+            hash: localities.hash(),
             localities,
             revision,
             built_at: Instant::now(),
@@ -159,15 +150,6 @@ impl EndpointList {
             lifetime: None,
             pending_since: None,
         }
-    }
-
-    /// The encoded resource. Protobuf merges messages that follow each other.
-    pub(crate) fn resource(&self, name: &str) -> Vec<u8> {
-        let named = ClusterLoadAssignment {
-            cluster_name: name.to_owned(),
-            ..ClusterLoadAssignment::default()
-        };
-        [&named.encode_to_vec()[..], &self.localities].concat()
     }
 }
 

@@ -20,6 +20,7 @@ mod node;
 mod request;
 mod resources;
 mod response;
+mod slots;
 mod stream;
 mod subscriptions;
 mod transport;

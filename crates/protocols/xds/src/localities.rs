@@ -7,7 +7,7 @@
 //! endpoints, with a growing backoff. An instance that returns at such an address is unusable until the backoff ends.
 //! So the localities for gRPC are only numbered, and spare ones replace those that are no longer needed.
 
-use std::{collections::BTreeMap, iter, net::SocketAddr};
+use std::{collections::BTreeMap, net::SocketAddr};
 
 use envoy_types::pb::{
     envoy::config::{
@@ -16,19 +16,38 @@ use envoy_types::pb::{
     },
     google::protobuf::UInt32Value,
 };
+use prost::Message;
 use quorate_model::Locality;
+use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use crate::endpoints::Target;
+use crate::{
+    endpoints::Target,
+    slots::{ClientSlots, DISTANCES, Group, Slots},
+};
 
-/// The spare localities of a priority, and thus the different weights that can leave it in one response. A rolling
-/// restart needs one, and each costs the client a balancer.
-const SPARES: u8 = 4;
-
-/// The zone, the region, and the rest.
-const DISTANCES: u8 = 3;
+/// The spare localities after the last used slot of a priority, and thus the slots that can leave it in one response. A
+/// rolling restart needs one, and each costs the client a balancer.
+const SPARES: usize = 4;
 
 /// The endpoints of a name, each with its first instance and its weight. gRPC rejects a list that has an address twice.
 pub(crate) type Weighted<'a> = BTreeMap<SocketAddr, (&'a Target<'a>, u32)>;
+
+/// The localities of a name, which all clients with one layout share.
+#[derive(Debug, Default)]
+pub(crate) struct Localities {
+    encoded: Vec<Vec<u8>>,
+    /// For gRPC, the group of each locality, from which each stream derives its name.
+    groups: Option<Vec<Group>>,
+}
+
+/// A `ClusterLoadAssignment` whose localities are encoded already.
+#[derive(Message)]
+struct Assignment {
+    #[prost(string, tag = "1")]
+    cluster_name: String,
+    #[prost(bytes = "vec", repeated, tag = "2")]
+    endpoints: Vec<Vec<u8>>,
+}
 
 /// The properties of a client that its localities depend on.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -61,10 +80,30 @@ impl Program {
     }
 }
 
+// === impl Localities ===
+
+impl Localities {
+    pub(crate) fn hash(&self) -> u64 {
+        let groups = self.groups.iter().flatten();
+        let distances = groups.fold(u64::from(self.groups.is_some()), |bits, group| {
+            bits | (2 << group.distance)
+        });
+        (self.encoded.iter()).fold(distances, |hash, locality| xxh3_64_with_seed(locality, hash))
+    }
+
+    /// The approximate memory in bytes.
+    pub(crate) fn memory(&self) -> usize {
+        self.encoded
+            .iter()
+            .map(|locality| locality.len() + size_of::<(Group, Vec<u8>)>())
+            .sum()
+    }
+}
+
 // === impl Layout ===
 
 impl Layout {
-    pub(crate) fn localities(&self, endpoints: Weighted<'_>) -> Vec<LocalityLbEndpoints> {
+    pub(crate) fn localities(&self, endpoints: Weighted<'_>) -> Localities {
         let mut by_distance: BTreeMap<u8, Weighted<'_>> = BTreeMap::new();
         for (address, (target, weight)) in endpoints {
             let distance = distance(target.locality, self.preferred.as_ref());
@@ -73,16 +112,88 @@ impl Layout {
                 .or_default()
                 .insert(address, (target, weight));
         }
-        // gRPC rejects a gap in the priorities, so the empty ones are last.
-        let endpoints = by_distance.into_values().chain(iter::repeat_with(Weighted::new));
-        let count = if self.preferred.is_some() { DISTANCES } else { 1 };
-        let localities = (0..count)
-            .zip(endpoints)
-            .flat_map(|(priority, endpoints)| match self.program {
-                Program::Proxy => named(priority, endpoints),
-                Program::Grpc | Program::RetainingGrpc => numbered(priority, endpoints, self.program),
+        if self.program != Program::Proxy {
+            let priorities = (0..DISTANCES).zip(self.distances(|distance| by_distance.contains_key(&distance)));
+            let groups = priorities.flat_map(|(priority, distance)| {
+                by_weight(priority, distance, by_distance.remove(&distance).unwrap_or_default())
             });
-        localities.collect()
+            let (groups, encoded) = groups.unzip();
+            return Localities {
+                groups: Some(groups),
+                encoded,
+            };
+        }
+        let priorities = (0..DISTANCES).zip(by_distance.into_values());
+        let named = priorities.flat_map(|(priority, endpoints)| named(priority, endpoints));
+        Localities {
+            groups: None,
+            encoded: named.map(|locality| locality.encode_to_vec()).collect(),
+        }
+    }
+
+    /// The encoded resource of a name. Protobuf merges messages that follow each other.
+    pub(crate) fn resource(&self, name: &str, localities: &Localities, slots: &mut ClientSlots) -> Vec<u8> {
+        let mut resource = Assignment {
+            cluster_name: name.to_owned(),
+            endpoints: Vec::new(),
+        };
+        let Some(groups) = &localities.groups else {
+            resource.endpoints.clone_from(&localities.encoded);
+            return resource.encode_to_vec();
+        };
+        let Slots { prefixes, groups } = slots.assign(name, groups);
+        let distances = self.distances(|distance| groups.iter().any(|(group, _)| group.distance == distance));
+        for (priority, distance) in (0..DISTANCES).zip(distances) {
+            let prefix = prefixes[usize::from(distance)];
+            let used = groups
+                .iter()
+                .zip(&localities.encoded)
+                .filter(|((group, _), _)| group.distance == distance);
+            let used: BTreeMap<_, _> = used.map(|((_, slot), encoded)| (*slot, encoded)).collect();
+            let mut spares = 0;
+            for slot in 0..used.last_key_value().map_or(0, |(last, _)| last + 1) + SPARES {
+                let name = core::Locality {
+                    sub_zone: format!("{prefix}.{slot}"),
+                    ..core::Locality::default()
+                };
+                let mut encoded = LocalityLbEndpoints {
+                    locality: Some(name),
+                    ..LocalityLbEndpoints::default()
+                }
+                .encode_to_vec();
+                if let Some(endpoints) = used.get(&slot) {
+                    encoded.extend_from_slice(endpoints);
+                } else {
+                    spares += 1;
+                    encoded.extend(self.spare(priority, spares).encode_to_vec());
+                }
+                resource.endpoints.push(encoded);
+            }
+        }
+        resource.encode_to_vec()
+    }
+
+    /// The distance of each priority of gRPC. grpc-go does not update a priority that it is not using, so spare
+    /// localities would not clear it. But it starts anew with a priority that has left the list.
+    fn distances(&self, has_endpoints: impl Fn(u8) -> bool) -> Vec<u8> {
+        let keeps_empty = self.program == Program::RetainingGrpc && self.preferred.is_some();
+        let distances: Vec<u8> = (0..DISTANCES)
+            .filter(|distance| keeps_empty || has_endpoints(*distance))
+            .collect();
+        if distances.is_empty() { vec![0] } else { distances }
+    }
+
+    fn spare(&self, priority: u8, number: u8) -> LocalityLbEndpoints {
+        // Nothing can listen on port 0, and gRPC calls only localities to which it is connected.
+        let placeholder = SocketAddr::from(([127, 0, priority, number], 0));
+        locality(
+            None,
+            priority,
+            1,
+            (self.program == Program::RetainingGrpc)
+                .then_some(placeholder)
+                .as_slice(),
+        )
     }
 }
 
@@ -99,40 +210,32 @@ fn named(priority: u8, endpoints: Weighted<'_>) -> Vec<LocalityLbEndpoints> {
             zone: text(zone.as_ref()),
             sub_zone: format!("{version}/{weight}"),
         };
-        locality(name, priority, weight, &addresses)
+        locality(Some(name), priority, weight, &addresses)
     });
     localities.collect()
 }
 
-/// One locality for each weight, and the spare ones. The highest weight is first, so that a canary moves no endpoint.
-fn numbered(priority: u8, endpoints: Weighted<'_>, program: Program) -> Vec<LocalityLbEndpoints> {
+/// One encoded locality without a name for each weight, the highest weight first.
+fn by_weight(priority: u8, distance: u8, endpoints: Weighted<'_>) -> Vec<(Group, Vec<u8>)> {
     let mut groups: BTreeMap<u32, Vec<SocketAddr>> = BTreeMap::new();
     for (address, (_, weight)) in endpoints {
         groups.entry(weight).or_default().push(address);
     }
-    let spares = (1..=SPARES).map(|number| {
-        // Nothing can listen on port 0, and gRPC calls only localities to which it is connected.
-        let placeholder = SocketAddr::from(([127, 0, priority, number], 0));
-        (
-            1,
-            Vec::from_iter((program == Program::RetainingGrpc).then_some(placeholder)),
-        )
-    });
-    let groups = groups.into_iter().rev().chain(spares).enumerate();
-    let localities = groups.map(|(number, (weight, addresses))| {
-        let name = core::Locality {
-            sub_zone: format!("{priority}.{number}"),
-            ..core::Locality::default()
+    let localities = groups.into_iter().rev().map(|(weight, addresses)| {
+        let group = Group {
+            distance,
+            weight,
+            first_address: addresses.first().copied(),
         };
-        locality(name, priority, weight, &addresses)
+        (group, locality(None, priority, weight, &addresses).encode_to_vec())
     });
     localities.collect()
 }
 
-fn locality(name: core::Locality, priority: u8, weight: u32, addresses: &[SocketAddr]) -> LocalityLbEndpoints {
+fn locality(name: Option<core::Locality>, priority: u8, weight: u32, addresses: &[SocketAddr]) -> LocalityLbEndpoints {
     let sum: u32 = addresses.iter().map(|_| weight).sum();
     LocalityLbEndpoints {
-        locality: Some(name),
+        locality: name,
         // gRPC ignores a locality with the weight 0.
         load_balancing_weight: Some(UInt32Value { value: sum.max(1) }),
         priority: priority.into(),

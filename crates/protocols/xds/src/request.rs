@@ -12,7 +12,7 @@ use prost::{
 };
 use quorate_gateway::{Error, Reason};
 
-use crate::{response::Version, subscriptions::NAMES_MAX};
+use crate::{response::Version, slots::ClientSlots, subscriptions::NAMES_MAX};
 
 /// The fields of a request, which limit its memory: the subscriptions and versions of more names than are served.
 const FIELDS_MAX: usize = 5 * NAMES_MAX;
@@ -46,6 +46,8 @@ pub(crate) struct Request {
     pub(crate) known_names: Vec<Bytes>,
     /// The versions that the client has.
     pub(crate) versions: Vec<Version>,
+    /// The localities that its version names.
+    pub(crate) slots: ClientSlots,
 }
 
 #[derive(Message)]
@@ -116,6 +118,7 @@ impl From<DiscoveryRequest> for Request {
             nonce: message.response_nonce,
             rejection: message.error_detail.map(|detail| short_text(&detail.message)),
             names: message.resource_names,
+            slots: ClientSlots::of_version(&message.version_info),
             versions: Version::parse(&message.version_info).into_iter().collect(),
             ..Self::default()
         }
@@ -132,6 +135,7 @@ impl From<DeltaDiscoveryRequest> for Request {
             rejection: message.error_detail.map(|detail| short_text(&detail.message)),
             names: message.resource_names_subscribe,
             removed_names: message.resource_names_unsubscribe,
+            slots: ClientSlots::default(),
             versions: known.values().filter_map(|text| Version::parse(text)).collect(),
             known_names: known.into_keys().map(Bytes::from).collect(),
         }

@@ -32,6 +32,8 @@ pub(crate) struct Response {
     resources: BTreeMap<String, (u64, Vec<u8>)>,
     len: usize,
     pub(crate) removed: Vec<String>,
+    /// Follows the version in state of the world, which gRPC uses.
+    pub(crate) version_suffix: String,
 }
 
 // === impl Version ===
@@ -62,6 +64,7 @@ impl Response {
             resources: BTreeMap::new(),
             len: 0,
             removed: Vec::new(),
+            version_suffix: String::new(),
         }
     }
 
@@ -93,7 +96,7 @@ impl Response {
         let resources = self.resources.into_iter();
         match variant {
             Variant::StateOfTheWorld => transport::encode(&DiscoveryResponse {
-                version_info: version.text(hash),
+                version_info: version.text(hash) + &self.version_suffix,
                 resources: resources.map(|(_, (_, value))| any(value)).collect(),
                 type_url: type_url.to_owned(),
                 nonce,

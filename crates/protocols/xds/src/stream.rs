@@ -19,6 +19,7 @@ use crate::{
     node::{Node, TOKEN_KEY},
     request::{Request, Variant},
     resources::Kind,
+    slots::ClientSlots,
     subscriptions::Subscriptions,
     transport::Messages,
     wildcard::Wildcard,
@@ -58,6 +59,7 @@ pub(crate) struct Stream {
     /// The services that the client could read at the last response.
     readable: ReadableServices,
     layout: Layout,
+    slots: ClientSlots,
     /// Whether the client has resources from an earlier stream.
     is_resumed: bool,
     has_token_in_metadata: bool,
@@ -135,6 +137,7 @@ impl Stream {
             epoch: header.epoch,
             readable: ReadableServices::matching([]),
             layout: node.layout,
+            slots: ClientSlots::default(),
             is_resumed: false,
             has_token_in_metadata: node.uses_token,
             types: Default::default(),

@@ -76,13 +76,16 @@ async fn no_call_of_any_client_fails_in_a_rolling_restart_during_which_a_member_
     restart_member(&cluster).await;
     wait_for_downtime(stopped_at).await;
     let mut first = host.backend([9_000]).await;
-    host.run_ok(&["enable", "web", "--id=9000"]).await;
+    host.run_ok(&["enable", "web", "--id=9000", "--wait", "--wait-timeout=60s"])
+        .await;
 
     drain_and_stop(&host, 9_001, &mut second).await;
     deregister(&host, "web", 9_001).await;
     wait_for_downtime(Instant::now()).await;
     let _second = host.backend([9_001]).await;
     register(&host, "web", 9_001, &["--zone=b", "--version=2", "--weight=5"]).await;
+    host.run_ok(&["enable", "web", "--id=9001", "--wait", "--wait-timeout=60s"])
+        .await;
     drain_and_stop(&host, 9_000, &mut first).await;
 
     for caller in &callers {

@@ -42,6 +42,9 @@ impl Stream {
         let is_first = !mem::replace(&mut self.types[kind as usize].is_requested, true);
         if is_first {
             self.is_resumed |= !request.versions.is_empty();
+            if kind == Kind::Endpoints {
+                self.slots = mem::take(&mut request.slots);
+            }
             // Boxed, so that idle streams do not have the memory of this future.
             Box::pin(self.reach(&request.versions)).await?;
         }
@@ -188,6 +191,9 @@ impl Stream {
 
     fn unsubscribe<'a>(&mut self, kind: Kind, names: impl Iterator<Item = &'a Name> + Clone) {
         for name in names.clone() {
+            if kind == Kind::Endpoints {
+                self.slots.remove(&name.text);
+            }
             let subscriptions = self.subscriptions(kind);
             subscriptions.remove(name, Source::Named);
             let unused = (name.service.as_ref()).filter(|service| !subscriptions.has_service(service));

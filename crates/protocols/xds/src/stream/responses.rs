@@ -10,7 +10,7 @@ use tokio::time::Instant;
 use super::Stream;
 use crate::{
     endpoints::EndpointList,
-    localities::Program,
+    localities::{Localities, Program},
     name::Name,
     request::Variant,
     resources::{self, Kind},
@@ -127,7 +127,8 @@ impl Stream {
             if list.pending_since.is_some_and(|since| self.defer(&name, since)) {
                 tracing::trace!(name = &*name.text, "the endpoints wait for the lookup of a host name");
             } else if self.subscriptions(Kind::Endpoints).offer(&name, list.hash) {
-                response.push(&name.text, list.hash, list.revision, list.resource(&name.text));
+                let resource = self.layout.resource(&name.text, &list.localities, &mut self.slots);
+                response.push(&name.text, list.hash, list.revision, resource);
             } else {
                 unchanged.push(name);
             }
@@ -137,6 +138,7 @@ impl Stream {
             }
             self.spend(1, TIME_PER_RESOURCE).await;
         }
+        response.version_suffix = self.slots.version_suffix();
         self.confirm(unchanged.iter().map(AsRef::as_ref), false);
     }
 
@@ -145,7 +147,7 @@ impl Stream {
         if list.has_instances || self.is_resumed {
             return list;
         }
-        let empty = EndpointList::new(Vec::new(), list.revision);
+        let empty = EndpointList::new(Localities::default(), list.revision);
         match self.subscriptions(Kind::Endpoints).sent_hash(name) {
             Some(hash) if hash != empty.hash => list,
             _ => Arc::new(empty),
