@@ -8,7 +8,7 @@ mod table;
 mod topics;
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, HashMap},
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
@@ -17,7 +17,7 @@ use quorate_consul_mapping::{
     attributes::{Attributes, NODES, SERVICES, ServiceId},
     names,
 };
-use quorate_model::{Clock, OriginName, ResolvedInstance, Revision, ServiceKey};
+use quorate_model::{Clock, InstanceKey, OriginName, ResolvedInstance, Revision, ServiceKey};
 use quorate_registry::{CatalogChange, CatalogFollower, Error, ReadableCatalog, Registry};
 
 use super::mapping::{checks, view::is_listed};
@@ -57,6 +57,8 @@ pub(crate) struct Entries {
     pub(crate) topics: Topics,
     pub(crate) changes: Changes,
     pub(crate) deadlines: Deadlines,
+    /// The instances as the tables contain them.
+    instances: HashMap<InstanceKey, ResolvedInstance>,
     /// The revision of the state from which the tables were built.
     built_at: Revision,
 }
@@ -129,18 +131,58 @@ impl Index {
 // === impl Entries ===
 
 impl Entries {
+    /// Continues with a state whose individual changes are not available. One small entry can cause that, such as the
+    /// override of a large service, so unchanged instances are not parsed again.
     fn rebuild(&mut self, catalog: &ReadableCatalog, now: Duration) {
-        *self = Self {
-            topics: std::mem::take(&mut self.topics),
-            changes: Changes::after(catalog.revision()),
-            built_at: catalog.revision(),
-            ..Self::default()
-        };
+        (self.changes, self.built_at) = (Changes::after(catalog.revision()), catalog.revision());
         self.topics.record_all(self.built_at);
-        let services = catalog.services(&SERVICES).chain(catalog.services(&NODES));
-        for instance in services.flat_map(|service| catalog.instances(service)) {
-            self.set_rows(&instance, true);
-            self.deadlines.update(&instance, now);
+        let mut count = 0;
+        for service in catalog.services(&SERVICES).chain(catalog.services(&NODES)) {
+            for instance in catalog.instances(service) {
+                self.put(&instance, now);
+                count += 1;
+            }
+        }
+        if self.instances.len() > count {
+            let removed = self.instances.keys().filter(|key| catalog.instance(key).is_none());
+            let removed: Vec<_> = removed.cloned().collect();
+            for key in &removed {
+                self.remove(key);
+            }
+        }
+    }
+
+    /// Updates the rows and the deadlines of an instance, as far as it has changed.
+    fn put(&mut self, instance: &ResolvedInstance, now: Duration) {
+        let known = self.instances.get(instance.key());
+        if known.is_some_and(|it| Arc::ptr_eq(&it.instance, &instance.instance) && it.liveness() == instance.liveness())
+        {
+            return;
+        }
+        let before = self.instances.insert(instance.key().clone(), instance.clone());
+        if before.as_ref().is_none_or(|before| before.spec() != instance.spec()) {
+            if let Some(before) = &before {
+                self.set_rows(before, false);
+            }
+            self.set_rows(instance, true);
+        }
+        if instance.origin().is_none() {
+            self.deadlines.update(instance, now);
+        }
+    }
+
+    fn remove(&mut self, key: &InstanceKey) {
+        if let Some(before) = self.instances.remove(key) {
+            self.set_rows(&before, false);
+            self.deadlines.remove(key);
+        }
+    }
+
+    fn replace(&mut self, before: Option<&ResolvedInstance>, after: Option<&ResolvedInstance>, now: Duration) {
+        match (before, after) {
+            (_, Some(after)) => self.put(after, now),
+            (Some(before), None) => self.remove(before.key()),
+            (None, None) => {}
         }
     }
 
@@ -152,6 +194,7 @@ impl Entries {
         now: Duration,
     ) {
         if before.or(after).is_some_and(|instance| instance.origin().is_some()) {
+            self.replace(before, after, now);
             return self.apply_to_copy(before, after, revision);
         }
         let is_registration = before.zip(after).is_none_or(|(before, after)| {
@@ -164,15 +207,7 @@ impl Entries {
             (instance.key(), self.has_services(&node), node)
         });
         let nodes: Vec<_> = nodes.collect();
-        if let Some(before) = before.filter(|_| is_registration) {
-            self.set_rows(before, false);
-        }
-        if let Some(after) = after {
-            self.set_rows(after, true);
-            self.deadlines.update(after, now);
-        } else if let Some(before) = before {
-            self.deadlines.remove(before.key());
-        }
+        self.replace(before, after, now);
         let mut changed = vec![Topic::All];
         changed.extend(is_registration.then_some(Topic::Registrations));
         for (key, had_services, node) in nodes {
@@ -204,11 +239,11 @@ impl Entries {
         after: Option<&ResolvedInstance>,
         revision: Revision,
     ) {
-        for (copy, is_present) in [(before, false), (after, true)] {
-            let Some(copy) = copy.filter(|copy| copy.key().namespace == *SERVICES) else {
-                continue;
-            };
-            self.set_rows(copy, is_present);
+        for copy in before
+            .into_iter()
+            .chain(after)
+            .filter(|copy| copy.key().namespace == *SERVICES)
+        {
             let (name, node) = (names::decode(copy.key().service.as_str()), ServiceId::of(copy).node);
             self.changes.record(revision, copy.key(), &node);
             let own = [Topic::service(&name), Topic::health(&name), Topic::Node(node)];
