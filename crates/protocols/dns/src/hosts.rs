@@ -59,8 +59,7 @@ const RESERVED_LOOKUPS_MAX: usize = 128;
 /// A slower lookup has waited for a server that did not respond: the shortest timeout of the C library.
 const SLOW_TIME: Duration = Duration::from_secs(1);
 
-/// How long xDS keeps the addresses of a name whose lookups fail. Its clients cannot try another resolver, and an
-/// outage looks like a deleted name.
+/// How long xDS keeps the addresses of a name whose lookups fail. Its clients cannot try another resolver.
 const KEPT_AGE_MAX: Duration = Duration::from_secs(300);
 
 /// The age at which a result is looked up again. The operating system does not report its TTL.
@@ -356,8 +355,13 @@ impl Resolved {
                 Some((addresses, at))
             }
             Err(error) => {
-                tracing::debug!(name, %error, "cannot resolve the host name of an instance");
-                previous.and_then(|previous| previous.found)
+                if previous.as_ref().is_none_or(|previous| !previous.has_failed) {
+                    tracing::warn!(name, %error, "cannot resolve the host name of an instance");
+                }
+                // The addresses of a deleted name may belong to another host by now.
+                previous
+                    .filter(|_| error.kind() != io::ErrorKind::NotFound)
+                    .and_then(|previous| previous.found)
             }
         };
         Self {
@@ -498,6 +502,15 @@ mod tests {
             }
         })
         .await;
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn addresses_outlast_a_failure_of_the_resolver_but_not_the_deletion_of_their_name() {
+        let found = Resolved::after("db", async { Ok(vec![[10, 0, 0, 1].into()]) }, None).await;
+        for (kind, is_kept) in [(io::ErrorKind::TimedOut, true), (io::ErrorKind::NotFound, false)] {
+            let failed = Resolved::after("db", async { Err(kind.into()) }, Some(found.clone())).await;
+            assert_eq!(failed.found.is_some(), is_kept);
+        }
     }
 
     #[tokio::test(start_paused = true)]

@@ -86,6 +86,22 @@ impl Resolver {
     }
 }
 
+/// Gives the kind `NotFound` to the response that a name does not exist. The standard library has only the texts of
+/// glibc and musl for it.
+fn classify(error: io::Error) -> io::Error {
+    let texts = [
+        "Name or service not known",
+        "No address associated",
+        "Name does not resolve",
+        "no usable address",
+    ];
+    if texts.iter().any(|text| error.to_string().contains(text)) {
+        io::Error::new(io::ErrorKind::NotFound, error)
+    } else {
+        error
+    }
+}
+
 /// Returns the pending lookup of `host`. Removes finished lookups first.
 fn find(all: &mut HashMap<String, Pending>, host: &str) -> Option<Pending> {
     all.retain(|_, pending| pending.has_changed().is_ok());
@@ -95,7 +111,7 @@ fn find(all: &mut HashMap<String, Pending>, host: &str) -> Option<Pending> {
 impl Default for Resolver {
     fn default() -> Self {
         Self::new(Arc::new(|host| {
-            let found = (host, 0).to_socket_addrs()?;
+            let found = (host, 0).to_socket_addrs().map_err(classify)?;
             Ok(found.map(|address| address.ip()).collect())
         }))
     }
