@@ -56,6 +56,8 @@ async fn expired_checks_of_a_node_do_not_affect_the_next_owner_of_its_address() 
     register(&cluster, "later").await;
     expect(&cluster, "later", true).await;
     expect(&cluster, "earlier", false).await;
+    cluster.run_ok(&["guard", "raise", "--cluster"]).await;
+    expect(&cluster, "later", true).await;
 }
 
 #[tokio::test]

@@ -88,8 +88,9 @@ pub enum Impairment {
 /// The health of a node of the Consul API. The default affects no instance.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct NodeHealth {
-    /// The result of its checks and its maintenance, apart from expired checks.
-    impairment: Option<Impairment>,
+    effect: Option<Impairment>,
+    /// The effect of its maintenance and of its checks without a TTL.
+    effect_without_ttls: Option<Impairment>,
     /// The revision since which all its TTLs have expired.
     expired_at: Option<Revision>,
 }
@@ -235,34 +236,34 @@ impl Impairment {
 impl NodeHealth {
     /// A drain or an override of the record has no effect, because it would bypass the minimums of the services.
     pub fn of(record: &Instance, state: &EffectiveState) -> Self {
-        let lapse = record.lapse().filter(|_| state.liveness == Liveness::Lapsed);
-        let has_expired = |index: usize| lapse.is_some() && record.traffic().ttl_checks >> index & 1 == 1;
-        let checks = record
-            .check_states()
-            .iter()
-            .enumerate()
-            .filter(|(index, _)| !has_expired(*index));
-        let impairment = match worst_of(checks.map(|(_, check)| check.health)) {
-            _ if record.is_in_maintenance() => Some(Impairment::NodeFails),
-            Health::Passing => None,
-            Health::Warning => Some(Impairment::NodeWarns),
-            Health::Critical | Health::Unknown => Some(Impairment::NodeFails),
+        let effect_without = |ignored: u8| {
+            let checks = (0..u8::BITS)
+                .zip(record.check_states())
+                .filter(|(index, _)| ignored & (1 << index) == 0);
+            match worst_of(checks.map(|(_, check)| check.health)) {
+                _ if record.is_in_maintenance() => Some(Impairment::NodeFails),
+                Health::Passing => None,
+                Health::Warning => Some(Impairment::NodeWarns),
+                Health::Critical | Health::Unknown => Some(Impairment::NodeFails),
+            }
         };
+        let expiry = (state.liveness == Liveness::Lapsed).then_some(Impairment::NodeFails);
         Self {
-            impairment,
-            expired_at: lapse.map(|lapse| lapse.revision),
+            effect: expiry.or_else(|| effect_without(0)),
+            effect_without_ttls: effect_without(record.traffic().ttl_checks),
+            expired_at: record.lapse().map(|lapse| lapse.revision),
         }
     }
 
     /// The effect on the services that the Consul API has registered on the node.
     pub fn effect(self) -> Option<Impairment> {
-        self.expired_at.map_or(self.impairment, |_| Some(Impairment::NodeFails))
+        self.effect
     }
 
     /// The effect on any instance on the node.
     pub fn effect_on(self, instance: &Instance) -> Option<Impairment> {
         if self.is_outlived_by(instance) {
-            self.impairment
+            self.effect_without_ttls
         } else {
             self.effect()
         }
