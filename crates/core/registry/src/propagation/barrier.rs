@@ -131,7 +131,10 @@ impl<P: PropagationPeers, Q: ConsensusApi, S: WatchSessions> PropagationBarrier<
             async move { (member, result.await) }
         });
         for (member, result) in join_all(queries).await {
-            progress.record(member, result);
+            // The last round may have only milliseconds: its failure must not replace the cause that a member has named.
+            if result.is_ok() || network_time == NETWORK_TIME_MAX || !progress.has_named_problem(member) {
+                progress.record(member, result);
+            }
         }
     }
 

@@ -77,6 +77,11 @@ impl PropagationProgress {
         }
     }
 
+    /// Whether a member has responded, and has a problem.
+    pub(super) fn has_named_problem(&self, member: MemberId) -> bool {
+        (self.members.get(&member)).is_some_and(|report| report.last_response.is_some() && report.problem.is_some())
+    }
+
     /// Sets the same problem for all members, if none was queried.
     pub(super) fn set_problem(&mut self, problem: &str) {
         for report in self.members.values_mut() {
