@@ -6,7 +6,7 @@ use tokio::time::sleep;
 
 use super::*;
 
-/// Long enough for the longest backoff of Envoy, which is twice the 15 s for which any restarted member is listed.
+/// Long enough for a backoff of more than twice the 15 s for which any restarted member is listed.
 const OUTAGE: Duration = Duration::from_secs(11);
 
 #[tokio::test]

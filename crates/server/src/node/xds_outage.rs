@@ -42,9 +42,6 @@ const IDLE_TIME: Duration = Duration::from_secs(10);
 /// The longest backoff of gRPC, 120 s with 20 % of jitter, and time to connect.
 const GRPC_BACKOFF_MAX: Duration = Duration::from_secs(150);
 
-/// The longest backoff of Envoy, 30 s, and time to connect.
-const ENVOY_BACKOFF_MAX: Duration = Duration::from_secs(32);
-
 /// The first backoff of gRPC, 1 s with jitter, and time to connect.
 const BACKOFF_MIN: Duration = Duration::from_secs(2);
 
@@ -95,9 +92,9 @@ fn reconnect_time(began_at_ms: u64, ended_at_ms: u64) -> Duration {
     let outage = ended_at_ms.checked_sub(began_at_ms);
     let outage = outage.map_or(GRPC_BACKOFF_MAX, Duration::from_millis);
     // With a factor of 1.6 and 20 % of jitter, a pause is at most the first one plus 0.9 times all earlier ones.
-    let grpc = (outage + BACKOFF_MIN).min(GRPC_BACKOFF_MAX);
-    // Envoy draws each pause between 0 and a limit that doubles, so this is an estimate below its maximum.
-    grpc.max((outage * 3).min(ENVOY_BACKOFF_MAX))
+    let pause_after = |time: Duration| (time + BACKOFF_MIN).min(GRPC_BACKOFF_MAX);
+    // grpc-go backs off twice: for its connection, and then for its stream. The sum also covers the pauses of Envoy.
+    pause_after(outage) + pause_after(outage + pause_after(outage))
 }
 
 /// Keeps the file current, and removes it while no service is used. Never returns.
@@ -196,8 +193,8 @@ mod tests {
     #[test]
     fn reconnect_time_grows_with_the_outage_up_to_the_longest_backoff() {
         let times = [0, 5, 20, 47, 3_600].map(|outage_s| reconnect_time(0, outage_s * 1_000).as_secs());
-        assert_eq!(times, [2, 15, 32, 49, 150]);
-        assert_eq!(reconnect_time(2, 1), GRPC_BACKOFF_MAX);
+        assert_eq!(times, [6, 21, 66, 147, 300]);
+        assert_eq!(reconnect_time(2, 1), 2 * GRPC_BACKOFF_MAX);
     }
 
     #[test]

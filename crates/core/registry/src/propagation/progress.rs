@@ -13,7 +13,7 @@ const LISTED_MAX: usize = 10_000;
 
 /// The problem of a member that has applied the write, but does not know all of its watchers.
 const SESSIONS_UNKNOWN: &str = "the member may not know all of its recent watchers: it has restarted, and clients \
-                                may not have reconnected yet (xDS clients back off for up to 150 s after an outage), or \
+                                may not have reconnected yet (xDS clients back off for up to 300 s after an outage), or \
                                 too many streams disconnected at once";
 
 /// The progress of the propagation of a write.
