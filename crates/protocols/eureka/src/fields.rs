@@ -1,6 +1,6 @@
 //! The fields of an instance in responses. Spring's decoder accepts no other fields and values.
 
-use quorate_model::{Endpoint, Instance};
+use quorate_model::{Availability, Endpoint, Instance};
 use quorate_registry::aliases;
 
 use crate::{attributes::Attributes, catalog::Entry, history::Action, metadata, names, status::Status, writer::Writer};
@@ -35,7 +35,7 @@ pub(crate) fn write(writer: &mut Writer, entry: &Entry, action: Action) {
     writer.text("vipAddress", &vips(instance, attributes, false));
     writer.text("secureVipAddress", &vips(instance, attributes, true));
     writer.text("status", entry.status.as_str());
-    let overridden = Some(entry.status).filter(|status| *status == Status::OutOfService);
+    let overridden = Some(entry.status).filter(|_| entry.instance.availability() != Availability::Enabled);
     let overridden = overridden.or(attributes.filter(|it| it.has_up_override).map(|_| Status::Up));
     let name = writer.either("overriddenStatus", "overriddenstatus");
     writer.text(name, overridden.unwrap_or(Status::Unknown).as_str());
