@@ -191,9 +191,9 @@ async fn command_has_the_terminal_and_gets_each_interrupt_once() {
         cluster.addresses(1).client,
     );
     let path = cluster.files().join("terminal");
-    // A shell starts background jobs, such as these tests, with SIGINT ignored.
+    // A shell starts background jobs, such as these tests, with SIGINT ignored, and nohup ignores SIGHUP.
     let mut terminal = tokio::process::Command::new("env");
-    terminal.args(["--default-signal=INT", "script"]);
+    terminal.args(["--default-signal=INT,HUP", "script"]);
     terminal.args(["-qfec", &command, "/dev/null"]).kill_on_drop(true);
     terminal
         .env("SHELL", "/bin/sh")
