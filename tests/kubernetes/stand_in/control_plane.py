@@ -86,6 +86,9 @@ class ControlPlane:
         self._wait_for("/api/v1/namespaces/default")
         kubeconfig = self.directory / "kubeconfig"
         self.write_kubeconfig(kubeconfig)
+        # The controller manager exits unless the API server is healthy within 10 s.
+        health = ["kubectl", f"--kubeconfig={kubeconfig}", "get", "--raw=/healthz"]
+        eventually("/healthz", lambda: subprocess.run(health, capture_output=True, check=False).returncode == 0)
         self._spawn(
             "kube-controller-manager",
             kubeconfig=kubeconfig,
