@@ -136,8 +136,8 @@ async fn names_have_the_documented_records() {
     let blue = "--version 1.4.0 --zone a --tag blue --protocol http";
     let blue: Vec<&str> = blue.split(' ').collect();
     register(&cluster, "Web", "w1", "10.0.0.1", 8080, &blue).await;
-    register(&cluster, "Web", "w2", "10.0.0.2", 8081, &["--weight", "50"]).await;
-    register(&cluster, "Web", "equal", "10.0.0.2", 8081, &["--weight", "50"]).await;
+    register(&cluster, "Web", "w2", "10.0.0.2", 8081, &["--weight", "30"]).await;
+    register(&cluster, "Web", "equal", "10.0.0.2", 8081, &["--weight", "20"]).await;
     register(&cluster, "Web", "w3", "2001:db8::1", 8080, &["--protocol", "grpc"]).await;
     register(
         &cluster,
