@@ -109,7 +109,7 @@ async fn nodes_behind_one_name_form_a_cluster_only_with_expect() {
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
+#[ignore = "long: starts"]
 async fn hundred_first_starts_behind_one_name_never_form_two_clusters() {
     first_starts(100).await;
 }
