@@ -96,3 +96,32 @@ async fn token_that_cannot_enable_the_services_of_a_node_does_not_end_its_mainte
         assert_eq!(consul::put(&host, &path, &body).await.0, status);
     }
 }
+
+#[tokio::test]
+async fn names_of_nodes_ignore_the_letter_case_also_in_concurrent_registrations() {
+    let cluster = eureka::start(1).await;
+    let api = consul::api(&cluster, 1);
+    let register = async |node: &str, field: &str, value| {
+        consul::put_ok(
+            &api,
+            "/v1/catalog/register",
+            json!({"Node": node, "Address": NODE, field: value}),
+        )
+        .await;
+    };
+    tokio::join!(
+        register("DB1", "Service", json!({"Service": "db", "Port": 80})),
+        register("Db1", "Service", json!({"Service": "web", "Port": 81})),
+    );
+    register("db1", "Check", json!({"Name": "disk", "Status": "critical"})).await;
+    expect(&cluster, "db", false).await;
+    expect(&cluster, "web", false).await;
+    assert_eq!(api.get("/v1/health/node/dB1").await.ok()[0]["CheckID"], "disk");
+    for (body, gets_traffic) in [
+        (json!({"Node": "dB1", "CheckID": "disk"}), true),
+        (json!({"Node": "db1"}), false),
+    ] {
+        consul::put_ok(&api, "/v1/catalog/deregister", body).await;
+        expect(&cluster, "db", gets_traffic).await;
+    }
+}

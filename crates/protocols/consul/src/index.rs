@@ -14,7 +14,7 @@ use std::{
 };
 
 use quorate_consul_mapping::{
-    attributes::{Attributes, NODES, SERVICES, ServiceId},
+    attributes::{self, Attributes, NODES, SERVICES, ServiceId},
     names,
 };
 use quorate_model::{Clock, InstanceKey, OriginName, ResolvedInstance, Revision, ServiceKey};
@@ -44,6 +44,8 @@ pub(crate) struct Index {
 pub(crate) struct Entries {
     /// Services by node and id.
     pub(crate) nodes: Table,
+    /// The records of nodes, by the name in lower case and by its spelling.
+    pub(crate) records: Table,
     /// Services by id and node, and by id and each further address of their program.
     pub(crate) services: Table,
     /// Services by the id of a check and node.
@@ -225,7 +227,7 @@ impl Entries {
             if (is_record && is_registration) || had_services != self.has_services(&node) {
                 changed.push(Topic::Nodes);
             }
-            changed.push(Topic::Node(node));
+            changed.push(Topic::node(&node));
         }
         for topic in changed {
             self.topics.record(topic, revision);
@@ -246,7 +248,7 @@ impl Entries {
         {
             let (name, node) = (names::decode(copy.key().service.as_str()), ServiceId::of(copy).node);
             self.changes.record(revision, copy.key(), &node);
-            let own = [Topic::service(&name), Topic::health(&name), Topic::Node(node)];
+            let own = [Topic::service(&name), Topic::health(&name), Topic::node(&node)];
             for topic in own.into_iter().chain([Topic::Nodes, Topic::Registrations, Topic::All]) {
                 if is_listed(copy) {
                     self.topics.record(topic.clone(), revision);
@@ -260,10 +262,14 @@ impl Entries {
         self.nodes.get(node, None).next().is_some()
     }
 
-    /// Inserts or removes the rows of a service.
+    /// Inserts or removes the rows of a service or a node.
     fn set_rows(&mut self, instance: &ResolvedInstance, is_present: bool) {
         let key = instance.key();
         if key.namespace != *SERVICES {
+            if instance.origin().is_none() && key.service_key() == attributes::records() {
+                let name = names::decode(key.id.as_str());
+                (self.records).set(&name.to_ascii_lowercase().into(), &name.into(), key, is_present);
+            }
             return;
         }
         let ServiceId { node, id } = ServiceId::of(instance);

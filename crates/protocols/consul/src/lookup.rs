@@ -4,7 +4,10 @@
 //! that its client may change: a service of others with the same id must not be in its way.
 
 use http::StatusCode;
-use quorate_consul_mapping::attributes::{self, Attributes, ServiceId};
+use quorate_consul_mapping::{
+    attributes::{self, Attributes, ServiceId},
+    names,
+};
 use quorate_model::{Address, InstanceKey, Port, ResolvedInstance};
 
 use crate::{
@@ -16,6 +19,22 @@ use crate::{
 
 /// The registrations of others for which a refusal is recorded. A node can have thousands.
 const REFUSALS_MAX: usize = 8;
+
+/// The name of a node as its record spells it. Version 0.3.0 may have stored several spellings: the given one comes first.
+pub(crate) fn recorded_name(call: &Call, view: &View, node: &str) -> String {
+    let records = keys(call, |entries| &entries.records, &node.to_ascii_lowercase(), None);
+    let other = records.first().filter(|_| view.record(node).is_none());
+    other.map_or_else(|| node.to_owned(), |key| names::decode(key.id.as_str()))
+}
+
+/// The same for a read. Copies and the instances of other APIs have nodes without records, which keep their spelling.
+pub(crate) fn listed_name(call: &Call, view: &View, node: &str) -> String {
+    let is_used = |entries: &Entries| entries.has_services(node) || entries.copies.get(node, None).next().is_some();
+    if is_used(&call.shared.index.entries()) {
+        return node.to_owned();
+    }
+    recorded_name(call, view, node)
+}
 
 /// The service with an id, for a read: on the node of the client, or the only one on any other node.
 pub(crate) fn service(call: &Call, view: &View, id: &str) -> Result<Option<ResolvedInstance>, Refusal> {

@@ -21,6 +21,7 @@ use tokio::time::{sleep, timeout};
 use crate::{
     call::{Call, Read},
     index::Topic,
+    lookup,
     mapping::view::{View, service_key},
     refusal::Refusal,
     reply::{self, Reply},
@@ -162,7 +163,11 @@ fn visible_topic(call: &Call, view: &View, topic: &Topic) -> Topic {
     let visible = match topic {
         _ if *view.0.readable() == ReadableServices::All => topic.clone(),
         Topic::Service(_) | Topic::Health(_) if !view.may_read_service(&call.argument) => Topic::Registrations,
-        Topic::Node(name) if catalog::listed_node(call, view, name).is_none() => Topic::Registrations,
+        Topic::Node(_)
+            if catalog::listed_node(call, view, &lookup::listed_name(call, view, &call.argument)).is_none() =>
+        {
+            Topic::Registrations
+        }
         // A node appears with the first service on it that the client may read.
         Topic::Nodes => Topic::Registrations,
         Topic::Service(_)

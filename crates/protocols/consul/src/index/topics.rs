@@ -16,7 +16,7 @@ pub(crate) enum Topic {
     Service(String),
     /// The same with their health.
     Health(String),
-    /// A node with its services and checks.
+    /// A node with its services and checks. The name is in lower case.
     Node(String),
     /// The list of nodes.
     Nodes,
@@ -46,6 +46,10 @@ pub(crate) struct Topics {
 impl Topic {
     pub(crate) fn service(name: &str) -> Self {
         Self::Service(name.to_ascii_lowercase())
+    }
+
+    pub(crate) fn node(name: &str) -> Self {
+        Self::Node(name.to_ascii_lowercase())
     }
 
     pub(crate) fn health(name: &str) -> Self {

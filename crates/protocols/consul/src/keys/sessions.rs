@@ -83,7 +83,8 @@ async fn dependencies(call: &Call, request: &SessionRequest) -> Result<Vec<(Depe
         return Ok(Vec::new());
     }
     let view = call.view_for_write().await?;
-    let node = if is_own_node { &call.agent } else { node };
+    let recorded = lookup::recorded_name(call, &view, node);
+    let node = if is_own_node { &call.agent } else { &recorded };
     if !is_own_node && !may_read_node(call, &view, node) {
         return Err(Refusal::internal(MISSING_NODE));
     }

@@ -68,7 +68,7 @@ pub(crate) async fn node(call: Arc<Call>) -> Result<Response, Refusal> {
     let name = call.required("Missing node name")?;
     let response = query(
         &call,
-        Topic::Node(name.to_owned()),
+        Topic::node(name),
         &shapes::NODE_SERVICE,
         move |call, view, filter| {
             call.encode(
@@ -91,7 +91,7 @@ pub(crate) async fn node_service_list(call: Arc<Call>) -> Result<Response, Refus
     let name = call.required("Missing node name")?;
     let response = query(
         &call,
-        Topic::Node(name.to_owned()),
+        Topic::node(name),
         &shapes::NODE_SERVICE,
         move |call, view, filter| {
             let Some((node, services)) = node_services(call, view, &call.argument) else {
@@ -182,8 +182,9 @@ pub(super) fn services_on(call: &Call, view: &View, name: &str) -> impl Iterator
 
 /// A node with its services and copies. None if it does not exist.
 pub(super) fn node_services(call: &Call, view: &View, name: &str) -> Option<(Node, impl Iterator<Item = Service>)> {
+    let name = &lookup::listed_name(call, view, name);
     let mut members = members::services(&call.members(), view);
-    members.retain(|service| service.node.name == name);
+    members.retain(|service| service.node.name == *name);
     let node = listed_node(call, view, name)?;
     let (shared, visible) = (Arc::new(node.clone()), Arc::new(visible_node(call, view, name)));
     let instances = lookup::services_on(call, view, name, None)

@@ -33,16 +33,11 @@ pub(crate) async fn checks(call: Arc<Call>) -> Result<Response, Refusal> {
 /// The checks of a node and its services.
 pub(crate) async fn node(call: Arc<Call>) -> Result<Response, Refusal> {
     let name = call.required("Missing node name")?;
-    let response = query(
-        &call,
-        Topic::Node(name.to_owned()),
-        &shapes::CHECK,
-        move |call, view, filter| {
-            let found = node_services(call, view, &call.argument).into_iter();
-            let checks = found.flat_map(|(node, services)| sorted_checks(Some(&node), services, |_| true));
-            call.encode(&json::list(filter.select(checks)))
-        },
-    );
+    let response = query(&call, Topic::node(name), &shapes::CHECK, move |call, view, filter| {
+        let found = node_services(call, view, &call.argument).into_iter();
+        let checks = found.flat_map(|(node, services)| sorted_checks(Some(&node), services, |_| true));
+        call.encode(&json::list(filter.select(checks)))
+    });
     response.await
 }
 

@@ -8,7 +8,7 @@ use quorate_consul_mapping::{
     attributes::{self, Attributes, ServiceId},
     names,
 };
-use quorate_model::{Address, InstanceKey, ResolvedInstance};
+use quorate_model::{Address, FeatureLevel, InstanceKey, ResolvedInstance};
 
 use super::{
     checks,
@@ -39,37 +39,38 @@ async fn plan_registration<'a>(mut plan: Plan<'a>, registration: &Registration) 
         service_checks,
         ..
     } = registration;
+    let name = &lookup::recorded_name(plan.call, &plan.view, &node.name);
     let mut others: BTreeMap<InstanceKey, Edit> = BTreeMap::new();
     for check in service_checks {
-        let instance = checked_service(&plan, &node.name, &check.service_id).await?;
+        let instance = checked_service(&plan, name, &check.service_id).await?;
         let edit = plan.edit(&instance).await?;
         others.entry(instance.key().clone()).or_insert(edit).put_check(check);
     }
     if let Some(service) = service {
         plan.call
-            .authorize(&ServiceId::new(&node.name, &service.id).key(&service.name)?)
+            .authorize(&ServiceId::new(name, &service.id).key(&service.name)?)
             .await?;
     }
-    let record = edit_record(&mut plan, registration).await?;
-    let before = plan.view.node(&node.name).address;
+    let record = edit_record(&mut plan, name, registration).await?;
+    let before = plan.view.node(name).address;
     let address = record.as_ref().map_or(&before, |record| &record.node_address).clone();
     if address != before {
         let is_replaced = |instance: &ResolvedInstance| {
             others.contains_key(instance.key())
                 || service.as_ref().is_some_and(|new| new.id == ServiceId::of(instance).id)
         };
-        move_services(&mut plan, &node.name, &address, is_replaced).await?;
+        move_services(&mut plan, name, &address, is_replaced).await?;
     }
     // After the services, so that a further entry still finds that the node has moved.
     if let Some(record) = &record {
-        plan.store(&attributes::node_key(&node.name)?, record)?;
+        plan.store(&attributes::node_key(name)?, record)?;
     }
     if let Some(service) = service {
         let define = |edit: &mut Edit| {
             edit.node_address.clone_from(&address);
             edit.define(service);
         };
-        services::put(&mut plan, &node.name, service, define).await?;
+        services::put(&mut plan, name, service, define).await?;
     }
     for (key, edit) in &mut others {
         edit.node_address.clone_from(&address);
@@ -90,7 +91,7 @@ async fn checked_service(plan: &Plan<'_>, node: &str, id: &str) -> Result<Resolv
 }
 
 /// The new record of the node, unless it stays as it is.
-async fn edit_record(plan: &mut Plan<'_>, registration: &Registration) -> Result<Option<Edit>, Refusal> {
+async fn edit_record(plan: &mut Plan<'_>, name: &str, registration: &Registration) -> Result<Option<Edit>, Refusal> {
     let Registration {
         node,
         node_checks,
@@ -99,19 +100,23 @@ async fn edit_record(plan: &mut Plan<'_>, registration: &Registration) -> Result
     } = registration;
     let call = plan.call;
     // A service shows its node to its readers. This comes first, so that the response does not reveal whether it exists.
-    if node.name != call.agent && !may_read_node(call, &plan.view, &node.name) {
-        call.authorize(&attributes::node_key(&node.name)?).await?;
+    if name != call.agent && !may_read_node(call, &plan.view, name) {
+        call.authorize(&attributes::node_key(name)?).await?;
     }
-    let has_services = || call.shared.index.entries().has_services(&node.name);
-    let keeps_node = *skips_node_update && (plan.view.record(&node.name).is_some() || has_services());
+    let has_services = || call.shared.index.entries().has_services(name);
+    let keeps_node = *skips_node_update && (plan.view.record(name).is_some() || has_services());
     if keeps_node && node_checks.is_empty() {
         return Ok(None);
     }
     if !keeps_node && node.address.is_empty() {
         return Err(Refusal::internal("Must provide address if SkipNodeUpdate is not set"));
     }
-    let key = attributes::node_key(&node.name)?;
-    let mut edit = plan.edit_or_create(&key, &ServiceId::new(&node.name, "")).await?;
+    let key = attributes::node_key(name)?;
+    if plan.view.record(name).is_none() && plan.view.0.feature_level() >= FeatureLevel::TRAFFIC {
+        // Another request may be creating the node in another letter case.
+        plan.require_none_added(|set| (set.namespace, set.node) = (key.namespace.clone(), Some(key.id.to_string())));
+    }
+    let mut edit = plan.edit_or_create(&key, &ServiceId::new(name, "")).await?;
     if !keeps_node {
         edit.define_node(node);
     }
@@ -159,6 +164,9 @@ async fn plan_deregistration<'a>(mut plan: Plan<'a>, deregistration: &Deregistra
             check_id,
         },
     ) = (plan.call, deregistration);
+    let recorded = lookup::recorded_name(call, &plan.view, node);
+    let has_service = service_id.is_some() && !lookup::keys_on(call, node, service_id.as_deref()).is_empty();
+    let node = if has_service { node } else { &recorded };
     // This comes first, so that the response does not reveal whether the node exists.
     if service_id.is_none() && *node != call.agent && !may_read_node(call, &plan.view, node) {
         call.authorize(&attributes::node_key(node)?).await?;
