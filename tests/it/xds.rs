@@ -147,10 +147,10 @@ async fn localities_of_grpc_stay_in_the_list_when_their_instances_leave() {
         }
         ads.reply(&first, None);
         let [before, after] = [first, ads.accept().await].map(|update| update.assignments().remove(0).endpoints);
-        for (index, old_port) in [(0, 80), (1, 81)] {
-            assert_eq!(port(&before[index].lb_endpoints[0]), old_port);
-            assert_eq!(before[index].locality, after[index].locality);
-            let ports: Vec<u32> = after[index].lb_endpoints.iter().map(port).collect();
+        for (old, old_port) in before.iter().zip([80, 81]) {
+            assert_eq!(port(&old.lb_endpoints[0]), old_port);
+            let spare = after.iter().find(|it| it.locality == old.locality).unwrap();
+            let ports: Vec<u32> = spare.lb_endpoints.iter().map(port).collect();
             assert_eq!(ports, vec![0; placeholders], "{program}");
         }
     }
@@ -179,7 +179,7 @@ async fn instance_keeps_its_locality_in_grpc_when_a_heavier_instance_leaves_and_
             .unwrap()
             .sub_zone
     });
-    assert_eq!(names, ["0.1"; 3]);
+    assert_eq!(names, ["0.5"; 3]);
 }
 
 #[tokio::test]

@@ -1,8 +1,10 @@
-//! Barriers after an outage of the members, while xDS clients may be backing off.
+//! Barriers after an outage of the members or the network, while xDS clients may be backing off.
 
 use std::time::Duration;
 
+use quorate_tests::{Proxy, TrafficMode};
 use tokio::time::sleep;
+use tonic::transport::Channel;
 
 use super::*;
 
@@ -45,4 +47,32 @@ async fn barrier_after_an_outage_names_only_the_member_that_had_xds_clients() {
         .run_ok(&["drain", "db", "--id=80", "--wait", "--wait-timeout=5s"])
         .await;
     cluster.run_ok(&drain("60s")).await;
+}
+
+#[tokio::test]
+#[ignore = "long: xds"]
+async fn barrier_names_each_client_that_is_cut_off_until_it_returns_to_any_member() {
+    let cluster = Cluster::start(2).await;
+    register(&HttpApi::of(cluster.member(1)), "web", 80, json!({})).await;
+    let (network, mut clients) = (Proxy::start(cluster.member(1).addresses().client), Vec::new());
+    for is_delta in [false, true] {
+        let channel = Channel::from_shared(format!("http://{}", network.address())).unwrap();
+        let mut ads = Ads::new(channel.connect().await.unwrap(), is_delta, node("edge", &[]), None);
+        ads.subscribe(ENDPOINTS, &["web"]);
+        clients.push((is_delta, ads.accept().await.version, ads));
+    }
+    network.set_both(TrafficMode::BlackHole);
+    // Longer than the keepalive of the member, and the time for which any disconnected client is named.
+    sleep(Duration::from_secs(40)).await;
+
+    let (drain, mut returned) = (["drain", "web", "--id=80", "--wait", "--wait-timeout=3s"], Vec::new());
+    for (member, (is_delta, version, _)) in (1..).zip(&clients) {
+        let output = cluster.run(&drain).await.exited_with(4).stdout;
+        assert!(output.contains(&format!("{} laggard", 3 - member)), "{output}");
+        let mut ads = open(cluster.member(member), *is_delta, node("edge", &[])).await;
+        ads.resume(ENDPOINTS, &["web"], &["web"], version);
+        ads.accept().await;
+        returned.push(ads);
+    }
+    cluster.run_ok(&drain).await;
 }

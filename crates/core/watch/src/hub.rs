@@ -299,7 +299,7 @@ impl Hub {
         let sessions = least_acknowledged(&subscribers)
             .filter(|(session, _)| session.has_client && !closing.contains(&session.number));
         let connected = sessions.map(|(session, acknowledged)| (&session.watcher, acknowledged));
-        let proxies = self.proxies().ack_status(&services, revision, now);
+        let proxies = self.proxies().ack_status(&services, revision, lagging_elsewhere, now);
         AckStatus::new(connected, absent, revision, lagging_elsewhere).merge(proxies)
     }
 

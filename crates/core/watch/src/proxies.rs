@@ -18,7 +18,7 @@ use std::{
     time::Duration,
 };
 
-use quorate_model::{ReadableServices, Resync, Revision, ServiceKey, WatchScope};
+use quorate_model::{ReadableServices, Resync, Revision, ServiceKey, SessionId, WatchScope};
 use tokio::sync::Notify;
 
 use crate::{AckStatus, LaggingSession, Limits, Watcher, disconnected::DisconnectedSessions, ring::EntryChanges};
@@ -31,8 +31,7 @@ pub use status::{ProxyCounts, ProxyStatus};
 const APPLY_TIME: Duration = Duration::from_millis(250);
 
 /// How long a disconnected stream delays barriers: enough for three attempts of both kinds of client to reconnect. It is
-/// shorter than for watches and than a barrier, because a client that exits looks the same. A new stream does not end the
-/// delay: the processes on a host often share the id of their node.
+/// shorter than for watches and than a barrier, because a client that exits looks the same.
 const RECONNECT_TIME: Duration = Duration::from_secs(5);
 
 /// The services that are recorded for a wildcard. Beyond that, its stream lists all services again.
@@ -58,6 +57,8 @@ struct Table {
     /// By their numbers, which are in the order of opening.
     open: BTreeMap<u64, Proxy>,
     last_number: u64,
+    /// The streams of each client that has a session id.
+    by_session: BTreeSet<(SessionId, u64)>,
     /// The streams that have a service, and may read it.
     by_service: BTreeMap<ServiceKey, BTreeSet<u64>>,
     /// Those of these services that have had endpoints. Clients can invent any number of other names.
@@ -75,6 +76,7 @@ struct Proxy {
     access: Box<dyn ProxyAccess>,
     watcher: Watcher,
     opened_at: Duration,
+    presence: Presence,
     /// In lower case.
     readable: ReadableServices,
     services: BTreeMap<ServiceKey, Marks>,
@@ -89,6 +91,16 @@ struct Proxy {
     last_rejection: Option<(String, Duration)>,
     problem: Option<String>,
     woken: Arc<Notify>,
+}
+
+/// Whether a client receives the responses of its stream.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Presence {
+    Connected,
+    /// The stream has ended, and the client may not know that.
+    Absent,
+    /// The client has ended the stream.
+    Closed,
 }
 
 /// The revisions of the earliest changes of a service that a client has not acknowledged.
@@ -120,6 +132,7 @@ impl Proxies {
             table: Mutex::new(Table {
                 open: BTreeMap::new(),
                 last_number: 0,
+                by_session: BTreeSet::new(),
                 by_service: BTreeMap::new(),
                 served: BTreeSet::new(),
                 wildcards: BTreeSet::new(),
@@ -166,7 +179,13 @@ impl Proxies {
     }
 
     /// See [`crate::Hub::ack_status`].
-    pub(crate) fn ack_status(&self, written: &WatchScope, revision: Revision, now: Duration) -> AckStatus {
+    pub(crate) fn ack_status(
+        &self,
+        written: &WatchScope,
+        revision: Revision,
+        lagging_elsewhere: &[SessionId],
+        now: Duration,
+    ) -> AckStatus {
         let scope = match written {
             WatchScope::Service(key) => WatchScope::Service(lower_case(key)),
             WatchScope::Prefix(namespace, prefix) => WatchScope::Prefix(lowered(namespace), lowered(prefix)),
@@ -176,12 +195,14 @@ impl Proxies {
         let absent = table.disconnected.lagging(|key| scope.covers(key), revision, now);
         let mut status = AckStatus::new([].into_iter(), absent, revision, &[]);
         status.may_be_incomplete |= table.awaited.overlaps(&scope);
+        let mut acknowledged = BTreeSet::new();
         for proxy in table.open.values() {
             match proxy.confirmed_in(&scope, revision) {
                 Some(confirmed) if confirmed >= revision => {
                     let applied_at = proxy.acknowledged_at.map_or(now, |at| at + APPLY_TIME);
                     status.applied_in = status.applied_in.max(applied_at.saturating_sub(now));
                     status.acknowledged += 1;
+                    acknowledged.extend(proxy.watcher.session);
                 }
                 // A stream whose client reads nothing is not polled, and does not notice the loss of its permissions.
                 Some(confirmed) if proxy.access.readable().within(written) != nothing => {
@@ -189,12 +210,15 @@ impl Proxies {
                     let rejection = proxy.last_rejection.as_ref().filter(|_| has_message);
                     status.lagging.push(LaggingSession {
                         rejection: rejection.map(|(message, _)| message.clone()),
-                        ..LaggingSession::of(&proxy.watcher, confirmed, true)
+                        ..LaggingSession::of(&proxy.watcher, confirmed, proxy.presence == Presence::Connected)
                     });
                 }
                 Some(_) | None => {}
             }
         }
+        // A client has one stream at a time, so its other streams are over.
+        (status.lagging).retain(|lagging| lagging.session.is_none_or(|id| !acknowledged.contains(&id)));
+        (status.resumed).extend(lagging_elsewhere.iter().filter(|id| acknowledged.contains(*id)));
         status
     }
 

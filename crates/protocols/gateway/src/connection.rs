@@ -3,10 +3,13 @@
 use std::{
     net::SocketAddr,
     sync::{
-        Arc,
+        Arc, Mutex, PoisonError,
         atomic::{AtomicUsize, Ordering},
     },
+    time::Duration,
 };
+
+use tokio::time::Instant;
 
 /// The connection over which a request arrived. The listener attaches it to all requests of the connection. Cheap to
 /// clone.
@@ -18,6 +21,7 @@ pub struct ClientConnection {
     certificate: Option<Arc<str>>,
     keep_alive_streams: Arc<AtomicUsize>,
     watch_streams: Arc<AtomicUsize>,
+    heard_at: Arc<Mutex<Option<Instant>>>,
 }
 
 /// Permission for a stream on a connection, until it is dropped.
@@ -47,6 +51,17 @@ impl ClientConnection {
 
     pub(crate) fn is_surplus(&self) -> bool {
         self.is_surplus
+    }
+
+    /// Records when data has arrived. `None` means that the client knows of the end of the connection.
+    pub fn set_heard_at(&self, time: Option<Instant>) {
+        *self.heard_at.lock().unwrap_or_else(PoisonError::into_inner) = time;
+    }
+
+    /// The time since data has arrived. It keeps growing after the connection has timed out.
+    pub fn silence(&self) -> Duration {
+        let heard_at = *self.heard_at.lock().unwrap_or_else(PoisonError::into_inner);
+        heard_at.map_or(Duration::ZERO, |time| time.elapsed())
     }
 
     /// The address of the client, if it is known.

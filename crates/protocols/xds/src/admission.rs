@@ -72,7 +72,8 @@ async fn open(
             None => first_request(&call, &mut messages, variant).await?,
         };
         node.uses_token = token.is_some();
-        Stream::open(shared, call.clone(), variant, (node, request), messages).await
+        let connection = head.extensions.get().cloned().unwrap_or_default();
+        Stream::open(shared, call.clone(), variant, (node, request), messages, connection).await
     });
     opening.await
 }

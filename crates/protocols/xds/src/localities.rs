@@ -5,9 +5,14 @@
 //!
 //! gRPC also retains a locality or a priority for 15 minutes after it has left the list, and keeps connecting to its old
 //! endpoints, with a growing backoff. An instance that returns at such an address is unusable until the backoff ends.
-//! So the localities for gRPC are only numbered, and spare ones replace those that are no longer needed.
+//! So the localities for gRPC are only numbered, and a locality that is no longer needed is first sent as a spare.
 
-use std::{collections::BTreeMap, net::SocketAddr};
+use std::{
+    collections::BTreeMap,
+    iter,
+    net::{Ipv4Addr, SocketAddr},
+    sync::Arc,
+};
 
 use envoy_types::pb::{
     envoy::config::{
@@ -22,12 +27,11 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::{
     endpoints::Target,
-    slots::{ClientSlots, DISTANCES, Group, Slots},
+    slots::{ClientSlots, DISTANCES, Group},
 };
 
-/// The spare localities after the last used slot of a priority, and thus the slots that can leave it in one response. A
-/// rolling restart needs one, and each costs the client a balancer.
-const SPARES: usize = 4;
+/// The number of a spare locality that each priority always has: gRPC identifies a priority by its localities.
+const ANCHOR: u32 = 0;
 
 /// The endpoints of a name, each with its first instance and its weight. gRPC rejects a list that has an address twice.
 pub(crate) type Weighted<'a> = BTreeMap<SocketAddr, (&'a Target<'a>, u32)>;
@@ -37,7 +41,7 @@ pub(crate) type Weighted<'a> = BTreeMap<SocketAddr, (&'a Target<'a>, u32)>;
 pub(crate) struct Localities {
     encoded: Vec<Vec<u8>>,
     /// For gRPC, the group of each locality, from which each stream derives its name.
-    groups: Option<Vec<Group>>,
+    groups: Option<Arc<[Group]>>,
 }
 
 /// A `ClusterLoadAssignment` whose localities are encoded already.
@@ -84,18 +88,18 @@ impl Program {
 
 impl Localities {
     pub(crate) fn hash(&self) -> u64 {
-        let groups = self.groups.iter().flatten();
+        let groups = self.groups.as_deref().unwrap_or_default().iter();
         let distances = groups.fold(u64::from(self.groups.is_some()), |bits, group| {
             bits | (2 << group.distance)
         });
         (self.encoded.iter()).fold(distances, |hash, locality| xxh3_64_with_seed(locality, hash))
     }
 
-    /// The approximate memory in bytes.
+    /// The approximate memory in bytes. The addresses of a group are about as long as its encoding.
     pub(crate) fn memory(&self) -> usize {
         self.encoded
             .iter()
-            .map(|locality| locality.len() + size_of::<(Group, Vec<u8>)>())
+            .map(|locality| 2 * locality.len() + size_of::<(Group, Vec<u8>)>())
             .sum()
     }
 }
@@ -117,9 +121,9 @@ impl Layout {
             let groups = priorities.flat_map(|(priority, distance)| {
                 by_weight(priority, distance, by_distance.remove(&distance).unwrap_or_default())
             });
-            let (groups, encoded) = groups.unzip();
+            let (groups, encoded): (Vec<_>, _) = groups.unzip();
             return Localities {
-                groups: Some(groups),
+                groups: Some(groups.into()),
                 encoded,
             };
         }
@@ -141,33 +145,17 @@ impl Layout {
             resource.endpoints.clone_from(&localities.encoded);
             return resource.encode_to_vec();
         };
-        let Slots { prefixes, groups } = slots.assign(name, groups);
-        let distances = self.distances(|distance| groups.iter().any(|(group, _)| group.distance == distance));
+        let slots = slots.assign(name, Arc::clone(groups));
+        let distances = self.distances(|distance| groups.iter().any(|group| group.distance == distance));
         for (priority, distance) in (0..DISTANCES).zip(distances) {
-            let prefix = prefixes[usize::from(distance)];
-            let used = groups
-                .iter()
-                .zip(&localities.encoded)
-                .filter(|((group, _), _)| group.distance == distance);
-            let used: BTreeMap<_, _> = used.map(|((_, slot), encoded)| (*slot, encoded)).collect();
-            let mut spares = 0;
-            for slot in 0..used.last_key_value().map_or(0, |(last, _)| last + 1) + SPARES {
-                let name = core::Locality {
-                    sub_zone: format!("{prefix}.{slot}"),
-                    ..core::Locality::default()
-                };
-                let mut encoded = LocalityLbEndpoints {
-                    locality: Some(name),
-                    ..LocalityLbEndpoints::default()
-                }
-                .encode_to_vec();
-                if let Some(endpoints) = used.get(&slot) {
-                    encoded.extend_from_slice(endpoints);
-                } else {
-                    spares += 1;
-                    encoded.extend(self.spare(priority, spares).encode_to_vec());
-                }
-                resource.endpoints.push(encoded);
+            let used = groups.iter().zip(&slots.numbers).zip(&localities.encoded);
+            for ((_, number), encoded) in used.filter(|((group, _), _)| group.distance == distance) {
+                resource.endpoints.push(with_name(distance, *number, encoded));
+            }
+            let retired = slots.retired.iter().filter(|(old, _)| *old == distance);
+            for (index, number) in (0..).zip(retired.map(|(_, number)| *number).chain(iter::once(ANCHOR))) {
+                let encoded = self.spare(priority, index).encode_to_vec();
+                resource.endpoints.push(with_name(distance, number, &encoded));
             }
         }
         resource.encode_to_vec()
@@ -183,9 +171,12 @@ impl Layout {
         if distances.is_empty() { vec![0] } else { distances }
     }
 
-    fn spare(&self, priority: u8, number: u8) -> LocalityLbEndpoints {
+    fn spare(&self, priority: u8, index: u32) -> LocalityLbEndpoints {
         // Nothing can listen on port 0, and gRPC calls only localities to which it is connected.
-        let placeholder = SocketAddr::from(([127, 0, priority, number], 0));
+        let placeholder = SocketAddr::from((
+            Ipv4Addr::from_bits(Ipv4Addr::new(127, priority, 0, 1).to_bits() + index),
+            0,
+        ));
         locality(
             None,
             priority,
@@ -195,6 +186,17 @@ impl Layout {
                 .as_slice(),
         )
     }
+}
+
+fn with_name(distance: u8, number: u32, encoded: &[u8]) -> Vec<u8> {
+    let name = LocalityLbEndpoints {
+        locality: Some(core::Locality {
+            sub_zone: format!("{distance}.{number}"),
+            ..core::Locality::default()
+        }),
+        ..LocalityLbEndpoints::default()
+    };
+    [&name.encode_to_vec(), encoded].concat()
 }
 
 /// One locality for each region, zone, version and weight.
@@ -222,12 +224,13 @@ fn by_weight(priority: u8, distance: u8, endpoints: Weighted<'_>) -> Vec<(Group,
         groups.entry(weight).or_default().push(address);
     }
     let localities = groups.into_iter().rev().map(|(weight, addresses)| {
+        let encoded = locality(None, priority, weight, &addresses).encode_to_vec();
         let group = Group {
             distance,
             weight,
-            first_address: addresses.first().copied(),
+            addresses,
         };
-        (group, locality(None, priority, weight, &addresses).encode_to_vec())
+        (group, encoded)
     });
     localities.collect()
 }

@@ -7,7 +7,7 @@ use envoy_types::pb::{
 };
 use prost::Message;
 use quorate_gateway::{Call, Error, Reason};
-use quorate_model::{InvalidValue, Locality, Owner, ReadableServices, ServicePattern};
+use quorate_model::{InvalidValue, Locality, Owner, ReadableServices, ServicePattern, SessionId};
 use quorate_registry::{CallerKey, ProxyClient};
 
 use crate::{
@@ -123,8 +123,9 @@ impl Node {
     }
 
     /// The client as operators and barriers see it.
-    pub(crate) fn client(&self, call: &Call, variant: Variant) -> ProxyClient {
+    pub(crate) fn client(&self, call: &Call, variant: Variant, session: Option<SessionId>) -> ProxyClient {
         ProxyClient {
+            session,
             node_id: self.id.clone(),
             node_cluster: self.cluster.clone(),
             user_agent: self.user_agent.clone(),

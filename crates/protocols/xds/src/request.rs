@@ -12,7 +12,7 @@ use prost::{
 };
 use quorate_gateway::{Error, Reason};
 
-use crate::{response::Version, slots::ClientSlots, subscriptions::NAMES_MAX};
+use crate::{response::Version, subscriptions::NAMES_MAX};
 
 /// The fields of a request, which limit its memory: the subscriptions and versions of more names than are served.
 const FIELDS_MAX: usize = 5 * NAMES_MAX;
@@ -46,8 +46,8 @@ pub(crate) struct Request {
     pub(crate) known_names: Vec<Bytes>,
     /// The versions that the client has.
     pub(crate) versions: Vec<Version>,
-    /// The localities that its version names.
-    pub(crate) slots: ClientSlots,
+    /// The whole version in state of the world, which also names localities.
+    pub(crate) version_text: String,
 }
 
 #[derive(Message)]
@@ -118,8 +118,8 @@ impl From<DiscoveryRequest> for Request {
             nonce: message.response_nonce,
             rejection: message.error_detail.map(|detail| short_text(&detail.message)),
             names: message.resource_names,
-            slots: ClientSlots::of_version(&message.version_info),
             versions: Version::parse(&message.version_info).into_iter().collect(),
+            version_text: message.version_info,
             ..Self::default()
         }
     }
@@ -135,7 +135,7 @@ impl From<DeltaDiscoveryRequest> for Request {
             rejection: message.error_detail.map(|detail| short_text(&detail.message)),
             names: message.resource_names_subscribe,
             removed_names: message.resource_names_unsubscribe,
-            slots: ClientSlots::default(),
+            version_text: String::new(),
             versions: known.values().filter_map(|text| Version::parse(text)).collect(),
             known_names: known.into_keys().map(Bytes::from).collect(),
         }
@@ -193,6 +193,7 @@ mod tests {
             rejection: Some("bad weight".to_owned()),
             names: vec!["web".into()],
             versions: vec![Version::parse("1-20-ab").unwrap()],
+            version_text: "1-20-ab".to_owned(),
             ..Request::default()
         };
         let whole = envoy::DiscoveryRequest {
@@ -216,6 +217,7 @@ mod tests {
         let expected = Request {
             removed_names: vec!["old".into()],
             known_names: vec!["db".into()],
+            version_text: String::new(),
             ..expected
         };
         assert_eq!(decode(Variant::Delta, &delta).unwrap(), expected);

@@ -7,7 +7,7 @@ use envoy_types::pb::{
     envoy::service::discovery::v3::{DeltaDiscoveryResponse, DiscoveryResponse, Resource},
     google::protobuf::Any,
 };
-use quorate_model::{Epoch, Revision};
+use quorate_model::{Epoch, Revision, SessionId};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::{request::Variant, resources::Kind, transport};
@@ -15,11 +15,13 @@ use crate::{request::Variant, resources::Kind, transport};
 /// The length after which a response takes no further resource, if it may be partial. gRPC clients accept 4 MiB.
 const FULL_LEN: usize = 1 << 20;
 
-/// A state of the cluster. The versions of the protocol are `EPOCH-REVISION-HASH`.
+/// A state of the cluster. The versions of the protocol are `EPOCH-REVISION-HASH-SESSION`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Version {
     pub(crate) epoch: Epoch,
     pub(crate) revision: Revision,
+    /// Identifies the client in its next stream. The versions of 0.3.0 have no session.
+    pub(crate) session: Option<SessionId>,
 }
 
 /// A response that is being built.
@@ -42,15 +44,18 @@ impl Version {
     /// None for the version of another control plane.
     pub(crate) fn parse(text: &str) -> Option<Self> {
         let (epoch, rest) = text.split_once('-')?;
-        let (revision, _hash) = rest.split_once('-')?;
+        let (revision, rest) = rest.split_once('-')?;
+        let session = rest.split(['-', ';']).nth(1);
         Some(Self {
             epoch: epoch.parse().ok()?,
             revision: revision.parse().ok()?,
+            session: session.and_then(|session| session.parse().ok()),
         })
     }
 
     fn text(self, hash: u64) -> String {
-        format!("{}-{}-{hash:016x}", self.epoch, self.revision)
+        let session = self.session.map_or(0, SessionId::get);
+        format!("{}-{}-{hash:016x}-{session}", self.epoch, self.revision)
     }
 }
 

@@ -1,191 +1,192 @@
-//! Keeps each group of endpoints in the same numbered locality of a gRPC client.
+//! Names the localities of a gRPC client. A group of endpoints keeps its name, and a new group gets an unused name.
 //!
-//! A client connects anew to an endpoint that moves to another locality. Meanwhile it calls the previous endpoints of
-//! that locality, which may be drained, or fails its calls if these are down.
+//! A client connects anew to an endpoint that moves to another locality. If that locality is not new, the client
+//! meanwhile calls its previous endpoints, which may be drained, or fails its calls if these are down.
 
-use std::{collections::BTreeMap, net::SocketAddr};
+use std::{
+    collections::{BTreeMap, HashMap},
+    net::SocketAddr,
+    sync::Arc,
+};
 
 use xxhash_rust::xxh3::xxh3_64;
 
 /// The zone, the region, and the rest.
 pub(crate) const DISTANCES: u8 = 3;
 
-/// The groups of a name that keep their slots. With more weights, the order decides, which needs no memory.
-const GROUPS_MAX: usize = 16;
+/// The length of the slots in a version, which each request repeats: enough for some 200 names, or 400 groups.
+const TEXT_LEN_MAX: usize = 8_192;
 
-/// The length of the slots in a version, which each request repeats: enough for some 50 names with several groups.
-const TEXT_LEN_MAX: usize = 2_048;
+/// Distinguishes the numbers of later localities from those in the first list of a name, which are their weights.
+const LATER: u32 = 1 << 31;
 
 /// The endpoints with one distance and one weight.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Group {
     pub(crate) distance: u8,
     pub(crate) weight: u32,
-    /// Identifies the group when its weight changes. Unknown for the groups of an earlier stream.
-    pub(crate) first_address: Option<SocketAddr>,
+    /// Sorted. Empty for the groups of an earlier stream.
+    pub(crate) addresses: Vec<SocketAddr>,
 }
 
 /// The localities of one name in a client.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Slots {
-    /// The number with which the localities of each distance begin. gRPC identifies a priority by its localities.
-    pub(crate) prefixes: [u8; DISTANCES as usize],
-    /// Each group with its number within its distance.
-    pub(crate) groups: Vec<(Group, usize)>,
+    groups: Arc<[Group]>,
+    /// The number of the locality of each group.
+    pub(crate) numbers: Vec<u32>,
+    /// The distances and numbers of the localities that have left most recently.
+    pub(crate) retired: Vec<(u8, u32)>,
+    /// Whether the client has had other localities than those of a first list.
+    has_history: bool,
 }
 
-/// The slots of a client, by the hashes of the names.
+/// The slots of a client.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(crate) struct ClientSlots(BTreeMap<u64, Slots>);
+pub(crate) struct ClientSlots {
+    /// By the hashes of the names.
+    names: BTreeMap<u64, Slots>,
+    /// Begins at a random value, so that no stream repeats the numbers of an earlier stream.
+    last_number: u32,
+    memory: usize,
+}
+
+// === impl Group ===
+
+impl Group {
+    fn may_overlap(&self, newer: &Self) -> bool {
+        self.addresses.is_empty() || (newer.addresses.iter()).any(|it| self.addresses.binary_search(it).is_ok())
+    }
+}
 
 // === impl Slots ===
 
 impl Slots {
-    const EMPTY: Self = Self {
-        prefixes: [0, 1, 2],
-        groups: Vec::new(),
-    };
-
-    /// The slots of the next `groups`, in their order.
-    fn next(mut self, groups: &[Group]) -> Self {
-        // If all endpoints are at other distances now, they take over the priority in use: calls then wait for their
-        // connections, while a priority that has failed before fails them.
-        let is_kept = |group: &Group| self.groups.iter().any(|(old, _)| old.distance == group.distance);
-        if let (Some(&(old, _)), Some(new)) = (self.groups.first(), groups.first())
-            && !groups.iter().any(is_kept)
-        {
-            self.prefixes.swap(old.distance.into(), new.distance.into());
-            self.groups.retain(|(group, _)| group.distance == old.distance);
-            self.groups
-                .iter_mut()
-                .for_each(|(group, _)| group.distance = new.distance);
-        }
-        let mut slots = vec![None; groups.len()];
-        let rules: [fn(&Group, &Group) -> bool; 3] = [
-            |old, new| old.weight == new.weight,
-            |old, new| old.first_address == new.first_address,
-            |_, _| true,
-        ];
-        for (number, is_successor) in (1..).zip(rules) {
-            // For the same reason, unrelated groups take over slots, but only if no other group can serve the calls.
-            if number == rules.len() && slots.iter().any(Option::is_some) {
-                break;
-            }
-            for (new, slot) in groups.iter().zip(&mut slots).filter(|(_, slot)| slot.is_none()) {
-                let found = self
-                    .groups
-                    .iter()
-                    .position(|(old, _)| old.distance == new.distance && is_successor(old, new));
-                *slot = found.map(|index| self.groups.remove(index).1);
-            }
-        }
-        let taken: Vec<_> = groups
-            .iter()
-            .zip(&slots)
-            .filter_map(|(group, slot)| Some((group.distance, (*slot)?)))
-            .collect();
-        let mut free = [0_usize; DISTANCES as usize].map(|first| first..);
-        let placed = groups.iter().zip(slots).filter_map(|(group, slot)| {
-            let unused = || free[usize::from(group.distance)].find(|slot| !taken.contains(&(group.distance, *slot)));
-            Some((*group, slot.or_else(unused)?))
-        });
+    fn first(groups: Arc<[Group]>) -> Self {
         Self {
-            prefixes: self.prefixes,
-            groups: placed.collect(),
+            numbers: groups.iter().map(|group| group.weight).collect(),
+            groups,
+            retired: Vec::new(),
+            has_history: false,
         }
     }
 
-    /// Parses the prefixes and the groups, such as `0.1.2,0.100.1`.
-    fn parse(text: &str) -> Option<Self> {
-        let mut triples = text.split(',').map(|triple| {
-            let numbers: Option<Vec<u32>> = triple.split('.').map(|number| number.parse().ok()).collect();
-            <[u32; 3]>::try_from(numbers?).ok()
+    /// A group inherits the locality of an old group with which it shares an endpoint, preferably of the same weight.
+    fn next(self, groups: Arc<[Group]>, mut unused: impl FnMut() -> u32) -> Self {
+        let key = |group: &Group| (group.distance, group.weight);
+        let old = self.groups.iter().zip(self.numbers);
+        let mut old: BTreeMap<_, _> = old.map(|(group, number)| (key(group), (group, number))).collect();
+        let kept = groups.iter().map(|new| {
+            old.get(&key(new)).filter(|(group, _)| group.may_overlap(new))?;
+            old.remove(&key(new))
         });
-        let small = |number| u8::try_from(number).unwrap_or(u8::MAX);
-        let mut slots = Self {
-            prefixes: triples.next()??.map(small),
-            groups: Vec::new(),
-        };
-        for triple in triples.take(GROUPS_MAX) {
-            let [distance, weight, slot] = triple?;
-            let (distance, slot) = (small(distance), usize::from(small(slot)));
-            let is_taken = slots
-                .groups
-                .iter()
-                .any(|(group, other)| (group.distance, *other) == (distance, slot));
-            if distance >= DISTANCES || slot >= GROUPS_MAX || is_taken {
-                return None;
-            }
-            slots.groups.push((
-                Group {
-                    distance,
-                    weight,
-                    first_address: None,
-                },
-                slot,
-            ));
+        let kept: Vec<_> = kept.collect();
+        let has_history = self.has_history || !old.is_empty() || kept.contains(&None);
+        let mut by_address = HashMap::new();
+        for (key, (group, _)) in &old {
+            by_address.extend(group.addresses.iter().map(|address| ((group.distance, address), *key)));
         }
-        (0..DISTANCES)
-            .all(|prefix| slots.prefixes.contains(&prefix))
-            .then_some(slots)
+        let numbers = groups.iter().zip(kept).map(|(new, kept)| {
+            let mut addresses = new.addresses.iter();
+            let kept = kept.or_else(|| addresses.find_map(|it| old.remove(by_address.get(&(new.distance, it))?)));
+            kept.map_or_else(&mut unused, |(_, number)| number)
+        });
+        let numbers = numbers.collect();
+        let retired: Vec<_> = old.values().map(|(group, number)| (group.distance, *number)).collect();
+        Self {
+            groups,
+            numbers,
+            retired: if retired.is_empty() { self.retired } else { retired },
+            has_history,
+        }
     }
 
-    /// None if a member without these slots would choose the same slots.
-    fn text(&self) -> Option<String> {
-        if self.prefixes == Self::EMPTY.prefixes && self.groups.iter().all(|(_, slot)| *slot == 0) {
-            return None;
-        }
-        let groups: Vec<_> = self
-            .groups
-            .iter()
-            .map(|(group, slot)| format!(",{}.{}.{slot}", group.distance, group.weight))
-            .collect();
-        Some(self.prefixes.map(|prefix| prefix.to_string()).join(".") + &groups.concat())
+    /// Without the groups, which the streams share.
+    fn memory(&self) -> usize {
+        size_of_val(self.numbers.as_slice()) + size_of_val(self.retired.as_slice())
+    }
+
+    /// Parses the distance, weight and number of each group, such as `0.64.64,2.5.80000001`.
+    fn parse(text: &str) -> Option<Self> {
+        let triples = text.split_terminator(',').map(|triple| {
+            let numbers: Option<Vec<_>> = triple.split('.').map(|it| u32::from_str_radix(it, 16).ok()).collect();
+            let [distance, weight, number] = numbers?.try_into().ok()?;
+            let group = Group {
+                distance: distance.try_into().ok().filter(|distance| *distance < DISTANCES)?,
+                weight,
+                addresses: Vec::new(),
+            };
+            Some((group, number))
+        });
+        let (groups, numbers): (Vec<_>, _) = triples.collect::<Option<_>>()?;
+        Some(Self {
+            groups: groups.into(),
+            numbers,
+            retired: Vec::new(),
+            has_history: true,
+        })
+    }
+
+    fn text(&self) -> String {
+        let groups = self.groups.iter().zip(&self.numbers);
+        let triples = groups.map(|(group, number)| format!("{}.{:x}.{number:x}", group.distance, group.weight));
+        triples.collect::<Vec<_>>().join(",")
     }
 }
 
 // === impl ClientSlots ===
 
 impl ClientSlots {
-    /// Assigns slots to the groups of a name, which are in the order of their distances.
-    pub(crate) fn assign(&mut self, name: &str, groups: &[Group]) -> Slots {
-        let key = xxh3_64(name.as_bytes());
-        let slots = self.0.remove(&key).unwrap_or(Slots::EMPTY).next(groups);
-        if (1..=GROUPS_MAX).contains(&groups.len()) {
-            self.0.insert(key, slots.clone());
-        }
-        slots
-    }
-
-    pub(crate) fn remove(&mut self, name: &str) {
-        self.0.remove(&xxh3_64(name.as_bytes()));
-    }
-
-    /// The end of a version. The client returns it to the next member, which then keeps the slots.
-    pub(crate) fn version_suffix(&self) -> String {
-        let mut len = 0;
-        let texts = self
-            .0
-            .iter()
-            .filter_map(|(key, slots)| Some(format!(";{key:x}={}", slots.text()?)));
-        let fitting = texts.take_while(|text| {
-            len += text.len();
-            len <= TEXT_LEN_MAX
-        });
-        fitting.collect()
-    }
-
     /// Reads the slots from a version, and ignores its invalid parts.
-    pub(crate) fn of_version(version: &str) -> Self {
-        let suffix = version
-            .split_once(';')
-            .map(|(_, suffix)| suffix)
-            .filter(|suffix| suffix.len() < TEXT_LEN_MAX);
+    pub(crate) fn of_version(version: &str, random: u64) -> Self {
+        let suffix = version.split_once(';').map(|(_, suffix)| suffix);
+        let suffix = suffix.filter(|suffix| suffix.len() < TEXT_LEN_MAX);
         let entries = suffix.unwrap_or_default().split(';').filter_map(|entry| {
             let (key, slots) = entry.split_once('=')?;
             Some((u64::from_str_radix(key, 16).ok()?, Slots::parse(slots)?))
         });
-        Self(entries.collect())
+        let names: BTreeMap<_, _> = entries.collect();
+        Self {
+            memory: names.values().map(Slots::memory).sum(),
+            last_number: (random >> u32::BITS) as u32,
+            names,
+        }
+    }
+
+    /// Assigns localities to the next groups of a name.
+    pub(crate) fn assign(&mut self, name: &str, groups: Arc<[Group]>) -> &Slots {
+        let slots = match self.remove(name) {
+            Some(slots) => slots.next(groups, || {
+                self.last_number = self.last_number.wrapping_add(1);
+                self.last_number | LATER
+            }),
+            None => Slots::first(groups),
+        };
+        self.memory += slots.memory();
+        self.names.entry(xxh3_64(name.as_bytes())).or_insert(slots)
+    }
+
+    pub(crate) fn remove(&mut self, name: &str) -> Option<Slots> {
+        let slots = self.names.remove(&xxh3_64(name.as_bytes()))?;
+        self.memory -= slots.memory();
+        Some(slots)
+    }
+
+    /// The memory in bytes that grows with the number of groups.
+    pub(crate) fn memory(&self) -> usize {
+        self.memory
+    }
+
+    /// The end of a version. The client returns it to the next member, which then keeps the slots.
+    pub(crate) fn version_suffix(&self) -> String {
+        let mut suffix = String::new();
+        for (key, slots) in self.names.iter().filter(|(_, slots)| slots.has_history) {
+            // Neither a key nor a group is longer than 20 characters.
+            if suffix.len() + 20 * (1 + slots.numbers.len()) <= TEXT_LEN_MAX {
+                suffix.extend([format!(";{key:x}="), slots.text()]);
+            }
+        }
+        suffix
     }
 }
 
@@ -193,52 +194,53 @@ impl ClientSlots {
 mod tests {
     use super::*;
 
-    /// The localities of groups, each given by its distance, its weight and the port of its first endpoint.
-    fn assign(client: &mut ClientSlots, groups: &[(u8, u32, u16)]) -> String {
+    const NEW: [u32; 4] = [LATER + 1, LATER + 2, LATER + 3, LATER + 4];
+
+    /// The localities of groups, each given by its distance, its weight and the port of its endpoint.
+    fn assign(client: &mut ClientSlots, groups: &[(u8, u32, u16)]) -> Vec<u32> {
         let groups = groups.iter().map(|&(distance, weight, port)| Group {
             distance,
             weight,
-            first_address: Some(([127, 0, 0, 1], port).into()),
+            addresses: vec![([127, 0, 0, 1], port).into()],
         });
-        let Slots { prefixes, groups } = client.assign("web", &groups.collect::<Vec<_>>());
-        let names = groups
-            .iter()
-            .map(|(group, slot)| format!("{}.{slot}", prefixes[usize::from(group.distance)]));
-        names.collect::<Vec<_>>().join(" ")
+        client.assign("web", groups.collect()).numbers.clone()
     }
 
     #[test]
-    fn group_keeps_its_locality_through_changes_of_other_groups_its_weight_and_the_member() {
+    fn group_keeps_its_locality_as_long_as_it_keeps_an_endpoint_also_at_another_member() {
         let mut client = ClientSlots::default();
         for (groups, expected) in [
-            (&[(0, 200, 1), (0, 5, 2), (2, 100, 3)][..], "0.0 0.1 2.0"),
-            (&[(0, 10, 2), (2, 100, 3)], "0.1 2.0"),
-            (&[(0, 100, 4), (0, 10, 2), (2, 100, 3)], "0.0 0.1 2.0"),
-            (&[(2, 100, 3)], "2.0"),
-            (&[(0, 100, 1)], "2.0"),
-            (&[(0, 100, 1), (2, 100, 3)], "2.0 0.0"),
+            (&[(0, 200, 1), (0, 5, 2), (2, 100, 3)][..], &[200, 5, 100][..]),
+            (&[(0, 10, 2), (2, 100, 3)], &[5, 100]),
+            (&[(0, 200, 1), (0, 10, 2)], &[NEW[0], 5]),
+            (&[(0, 200, 2), (0, 10, 1)], &[5, NEW[0]]),
+            (&[(0, 200, 4)], &[NEW[1]]),
+            (&[(2, 200, 4)], &[NEW[2]]),
+            (&[], &[]),
+            (&[(2, 200, 4)], &[NEW[3]]),
         ] {
             assert_eq!(assign(&mut client, groups), expected);
-            let mut resumed = ClientSlots::of_version(&format!("1-2-3{}", client.version_suffix()));
+            let mut resumed = ClientSlots::of_version(&format!("1-2-3{}", client.version_suffix()), 0);
             assert_eq!(assign(&mut resumed, groups), expected);
         }
+        client.remove("web");
+        assert_eq!(client.memory(), 0);
+    }
+
+    #[test]
+    fn thousand_groups_keep_their_localities_when_the_first_group_leaves() {
+        let mut client = ClientSlots::default();
+        let groups: Vec<_> = (1..=1_000).map(|port| (0, u32::from(port), port)).collect();
+        let before = assign(&mut client, &groups);
+        assert_eq!(assign(&mut client, &groups[1..]), before[1..]);
+        assert!(client.version_suffix().len() <= TEXT_LEN_MAX);
     }
 
     #[test]
     fn invalid_slots_in_a_version_are_ignored() {
-        for text in [
-            "",
-            "0.0.1",
-            "0.1.2,3.1.0",
-            "0.1.2,0.1.16",
-            "0.1.2,0.1.0,0.2.0",
-            "0.1.2,0.1",
-        ] {
-            assert_eq!(
-                ClientSlots::of_version(&format!("1;a={text}")),
-                ClientSlots::default(),
-                "{text}"
-            );
+        for text in ["3.1.0", "0.1", "0.1.2,x", "0.1.100000000"] {
+            let slots = ClientSlots::of_version(&format!("1;a={text}"), 0);
+            assert_eq!(slots, ClientSlots::default(), "{text}");
         }
     }
 }

@@ -1,14 +1,21 @@
 //! One stream: waits for requests and changes, and keeps the resources of its client current.
 
+mod absence;
 mod requests;
 mod responses;
 
-use std::{collections::BTreeMap, mem, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeMap,
+    hash::{BuildHasher as _, RandomState},
+    mem,
+    sync::Arc,
+    time::Duration,
+};
 
 use axum::body::Body;
 use futures::future::OptionFuture;
-use quorate_gateway::{Call, Error, Reason};
-use quorate_model::{Consistency, Epoch, MaxStaleness, Owner, ReadableServices, ServiceKey};
+use quorate_gateway::{Call, ClientConnection, Error, Reason};
+use quorate_model::{Consistency, Epoch, MaxStaleness, Owner, ReadableServices, ServiceKey, SessionId};
 use quorate_registry::{ProxySession, ReadableCatalog, Share, Watching, WithHeader};
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at, sleep_until};
 use tokio_util::sync::CancellationToken;
@@ -50,7 +57,9 @@ pub(crate) struct Stream {
     messages: Messages,
     /// The first request, until it is handled.
     first: Option<Box<Request>>,
-    session: ProxySession,
+    connection: ClientConnection,
+    session: Arc<ProxySession>,
+    session_id: Option<SessionId>,
     /// The name of the client among the callers of services: its cluster, or else its node.
     client_id: Option<Owner>,
     /// Keeps it among the present callers of the services whose endpoints it receives.
@@ -76,7 +85,7 @@ pub(crate) struct Stream {
     /// Its part of the member's memory for names, with its size.
     names: Option<(usize, Share)>,
     /// Its part of the limit of watch streams.
-    _share: Share,
+    share: Option<Share>,
 }
 
 /// The state of the protocol for one type of resource.
@@ -96,6 +105,10 @@ struct ResourceType {
     names_hash: Option<u64>,
 }
 
+fn random() -> u64 {
+    RandomState::new().hash_one(0)
+}
+
 impl Stream {
     pub(crate) async fn open(
         shared: Arc<Shared>,
@@ -103,6 +116,7 @@ impl Stream {
         variant: Variant,
         (node, first): (Node, Request),
         messages: Messages,
+        connection: ClientConnection,
     ) -> Result<Box<Self>, Error> {
         let registry = call.registry();
         let max_staleness = MaxStaleness::from_ms(STALENESS_MAX_MS).expect("it is not 0");
@@ -120,7 +134,9 @@ impl Stream {
                 "this member has no state yet: use another member",
             ));
         }
-        let (session, share) = registry.open_proxy(node.client(&call, variant))?;
+        let resumed = first.versions.iter().find_map(|version| version.session);
+        let session_id = resumed.or_else(|| random().try_into().ok());
+        let (session, share) = registry.open_proxy(node.client(&call, variant, session_id))?;
         let mut checks = interval_at(Instant::now() + CHECK_INTERVAL, CHECK_INTERVAL);
         checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut stream = Box::new(Self {
@@ -131,7 +147,9 @@ impl Stream {
             variant,
             messages,
             first: Some(Box::new(first)),
-            session,
+            connection,
+            session: Arc::new(session),
+            session_id,
             client_id: node.client_id(),
             watching: BTreeMap::new(),
             epoch: header.epoch,
@@ -147,7 +165,7 @@ impl Stream {
             checks,
             stale_since,
             names: None,
-            _share: share,
+            share: Some(share),
         });
         stream.check_token().await?;
         stream.catalog()?;
@@ -242,7 +260,7 @@ impl Stream {
 
     /// Takes the part of the member's memory for names that the stream needs now.
     fn count_names(&mut self) -> Result<(), Error> {
-        let count = self.types.iter().map(|it| it.subscriptions.memory()).sum();
+        let count = self.types.iter().map(|it| it.subscriptions.memory()).sum::<usize>() + self.slots.memory();
         self.names
             .take_if(|(counted, _)| !(count..=2 * count).contains(counted));
         if self.names.is_none() {

@@ -14,7 +14,7 @@ use quorate_registry::Share;
 use tokio::{
     io::{AsyncRead, ReadBuf},
     sync::OwnedSemaphorePermit,
-    time::{Sleep, sleep},
+    time::{Instant, Sleep, sleep},
 };
 use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 use tonic::transport::server::Connected;
@@ -133,6 +133,9 @@ impl AsyncRead for Connection {
         let Some(expected) = preface else {
             let read = Pin::new(io).poll_read(cx, buf);
             meter.received(buf.filled().len() - before);
+            if is_from_client(&read) {
+                client.set_heard_at(Some(Instant::now()));
+            }
             return read;
         };
         let read = expected.poll_read(io, client, cx, buf);
@@ -142,10 +145,20 @@ impl AsyncRead for Connection {
                 io.set_http2();
             }
             *preface = None;
+            client.set_heard_at(Some(Instant::now()));
         } else if expected.deadline.as_mut().poll(cx).is_ready() {
             return Poll::Ready(Err(io::ErrorKind::TimedOut.into()));
         }
         read
+    }
+}
+
+/// Whether a read has ended with data, or because the client has closed the connection.
+fn is_from_client(read: &Poll<io::Result<()>>) -> bool {
+    use io::ErrorKind::{HostUnreachable, NetworkUnreachable, TimedOut};
+    match read {
+        Poll::Ready(Err(error)) => !matches!(error.kind(), TimedOut | HostUnreachable | NetworkUnreachable),
+        read => read.is_ready(),
     }
 }
 

@@ -69,7 +69,7 @@ pub(super) fn start(disk: &DiskHandle, hub: &Hub, registry: &Registry, clock: &A
             let reconnects = async {
                 // Until then, the member may refuse streams, and the backoff keeps growing.
                 drop(ready.wait_for(|ready| *ready).await);
-                let wait = reconnect_time(earlier.seen_at_ms, clock.wall_ms());
+                let wait = reconnect_time(earlier.seen_at_ms, clock.wall_ms(), uptime());
                 tracing::info!(
                     wait_ms = wait.as_millis(),
                     "xDS clients may be backing off: writes that wait for them list this member for this time"
@@ -87,14 +87,23 @@ pub(super) fn start(disk: &DiskHandle, hub: &Hub, registry: &Registry, clock: &A
 }
 
 /// The time that clients need to reconnect after an outage between these times.
-fn reconnect_time(began_at_ms: u64, ended_at_ms: u64) -> Duration {
+fn reconnect_time(began_at_ms: u64, ended_at_ms: u64, uptime: Duration) -> Duration {
     // If the clock was set back, the length is unknown.
     let outage = ended_at_ms.checked_sub(began_at_ms);
-    let outage = outage.map_or(GRPC_BACKOFF_MAX, Duration::from_millis);
+    // A host that has lost power has closed no connections. gRPC notices that only with its next ping, after 5 minutes.
+    let outage = outage.map(Duration::from_millis).filter(|outage| *outage < uptime);
+    let outage = outage.unwrap_or(GRPC_BACKOFF_MAX);
     // With a factor of 1.6 and 20 % of jitter, a pause is at most the first one plus 0.9 times all earlier ones.
     let pause_after = |time: Duration| (time + BACKOFF_MIN).min(GRPC_BACKOFF_MAX);
     // grpc-go backs off twice: for its connection, and then for its stream. The sum also covers the pauses of Envoy.
     pause_after(outage) + pause_after(outage + pause_after(outage))
+}
+
+/// The time since the start of the host, or the longest time if the system does not report it.
+fn uptime() -> Duration {
+    let text = fs::read_to_string("/proc/uptime").unwrap_or_default();
+    let seconds = text.split_once('.').and_then(|(seconds, _)| seconds.parse().ok());
+    seconds.map_or(Duration::MAX, Duration::from_secs)
 }
 
 /// Keeps the file current, and removes it while no service is used. Never returns.
@@ -192,9 +201,11 @@ mod tests {
 
     #[test]
     fn reconnect_time_grows_with_the_outage_up_to_the_longest_backoff() {
-        let times = [0, 5, 20, 47, 3_600].map(|outage_s| reconnect_time(0, outage_s * 1_000).as_secs());
+        let times = [0, 5, 20, 47, 3_600].map(|outage_s| reconnect_time(0, outage_s * 1_000, Duration::MAX).as_secs());
         assert_eq!(times, [6, 21, 66, 147, 300]);
-        assert_eq!(reconnect_time(2, 1), 2 * GRPC_BACKOFF_MAX);
+        assert_eq!(reconnect_time(2, 1, Duration::MAX), 2 * GRPC_BACKOFF_MAX);
+        let after_reboot = reconnect_time(0, 20_000, Duration::from_secs(10));
+        assert_eq!(after_reboot, 2 * GRPC_BACKOFF_MAX);
     }
 
     #[test]

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use quorate_tests::{Cluster, Program, READY_WITHIN, SETTLED_WITHIN, ensure, eventually, report_figure};
 use rustix::process::Signal;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 
 use super::{
     deregister,
@@ -76,16 +76,14 @@ async fn no_call_of_any_client_fails_in_a_rolling_restart_during_which_a_member_
     restart_member(&cluster).await;
     wait_for_downtime(stopped_at).await;
     let mut first = host.backend([9_000]).await;
-    host.run_ok(&["enable", "web", "--id=9000", "--wait", "--wait-timeout=60s"])
-        .await;
+    host.run_ok(&["enable", "web", "--id=9000"]).await;
 
     drain_and_stop(&host, 9_001, &mut second).await;
     deregister(&host, "web", 9_001).await;
     wait_for_downtime(Instant::now()).await;
     let _second = host.backend([9_001]).await;
     register(&host, "web", 9_001, &["--zone=b", "--version=2", "--weight=5"]).await;
-    host.run_ok(&["enable", "web", "--id=9001", "--wait", "--wait-timeout=60s"])
-        .await;
+    host.run_ok(&["enable", "web", "--id=9001"]).await;
     drain_and_stop(&host, 9_000, &mut first).await;
 
     for caller in &callers {
@@ -132,6 +130,32 @@ async fn only_instance_gets_calls_as_soon_as_it_is_back() {
         let time = registered_at.elapsed();
         assert!(time <= RECOVERY_MAX, "{} needed {time:?}", caller.name());
     }
+}
+
+#[tokio::test]
+#[ignore = "long: xds"]
+async fn calls_wait_for_a_slow_successor_when_all_instances_are_replaced_at_once() {
+    if !is_installed() {
+        return;
+    }
+    let cluster = Cluster::start(1).await;
+    let host = Host::of(&cluster);
+    let (_old, mut new) = (host.backend([9_000]).await, host.backend([9_001]).await);
+    register(&host, "web", 9_000, &[]).await;
+    let caller = host.library("python", "python", &[]).await;
+    caller.wait_for_backends("web", [9_000]).await;
+
+    new.process.signal(Signal::STOP);
+    let address = format!("--address={}", host.ip());
+    host.run_ok(&["register", "web", "--id=9000", &address, "--port=9001"])
+        .await;
+    host.run_ok(&["enable", "web", "--id=9000", "--wait", "--wait-timeout=60s"])
+        .await;
+    let (counts, ()) = tokio::join!(caller.send("web", 3), async {
+        sleep(Duration::from_millis(500)).await;
+        new.process.signal(Signal::CONT);
+    });
+    assert_eq!(counts.served, [(9_001, 3)].into(), "{counts:?}");
 }
 
 async fn start_loads(callers: &[Caller]) {

@@ -7,15 +7,17 @@ use std::{
     sync::Arc,
 };
 
-use quorate_model::{ReadableServices, Revision, ServiceKey, TokenId};
+use quorate_model::{ReadableServices, Revision, ServiceKey, SessionId, TokenId};
 use tokio::sync::Notify;
 
-use super::{Marks, Proxy, earliest, lowered};
+use super::{Marks, Presence, Proxy, earliest, lowered};
 use crate::{Hub, Watcher, counters::Counters, disconnected::DisconnectedSession};
 
 /// The client of an xDS stream. Its texts are short, and have no control characters.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ProxyClient {
+    /// Identifies the client across its streams.
+    pub session: Option<SessionId>,
     /// The id of its node.
     pub node_id: String,
     /// The group to which its node belongs.
@@ -46,7 +48,6 @@ pub struct ProxySession {
     hub: Hub,
     number: u64,
     woken: Arc<Notify>,
-    is_closed: bool,
 }
 
 impl ProxySession {
@@ -61,12 +62,13 @@ impl ProxySession {
                 client: name
                     .filter_map(|len| client.node_id.get(..len))
                     .find_map(|id| id.parse().ok()),
-                session: None,
+                session: client.session,
                 address: client.address.clone(),
             },
             client,
             access,
             opened_at: hub.now(),
+            presence: Presence::Connected,
             readable: ReadableServices::matching([]),
             services: BTreeMap::new(),
             due: BTreeSet::new(),
@@ -81,12 +83,12 @@ impl ProxySession {
         let mut table = hub.proxies().table();
         table.last_number += 1;
         let number = table.last_number;
+        table.by_session.extend(proxy.watcher.session.map(|id| (id, number)));
         table.open.insert(number, proxy);
         Some(Self {
             hub: hub.clone(),
             number,
             woken,
-            is_closed: false,
         })
     }
 
@@ -222,8 +224,22 @@ impl ProxySession {
     }
 
     /// Dropping the session no longer counts as a disconnect: the client has ended the stream.
-    pub fn close(&mut self) {
-        self.is_closed = true;
+    pub fn close(&self) {
+        self.with(|proxy| proxy.presence = Presence::Closed);
+    }
+
+    /// Records that the stream has ended while the client was silent. Only barriers still list the client.
+    pub fn mark_absent(&self) {
+        self.with(|proxy| proxy.presence = Presence::Absent);
+        self.hub.notify_ack_waiters();
+    }
+
+    /// Whether the client has a newer stream at this member.
+    pub fn has_successor(&self) -> bool {
+        self.with(|proxy| proxy.watcher.session).is_some_and(|id| {
+            let newer = (id, self.number + 1)..=(id, u64::MAX);
+            self.hub.proxies().table().by_session.range(newer).next().is_some()
+        })
     }
 
     fn with<T>(&self, change: impl FnOnce(&mut Proxy) -> T) -> T {
@@ -243,12 +259,15 @@ impl Drop for ProxySession {
         let mut table = self.hub.proxies().table();
         table.wildcards.remove(&self.number);
         if let Some(proxy) = table.open.remove(&self.number) {
+            if let Some(id) = proxy.watcher.session {
+                table.by_session.remove(&(id, self.number));
+            }
             let mut services = Vec::new();
             for (key, marks) in &proxy.services {
                 table.unindex(self.number, key);
                 services.extend(proxy.confirmed(marks, reached).map(|revision| (key.clone(), revision)));
             }
-            if !self.is_closed && !services.is_empty() {
+            if proxy.presence != Presence::Closed && !services.is_empty() {
                 table.disconnected.add(DisconnectedSession {
                     watcher: proxy.watcher,
                     watched: services,

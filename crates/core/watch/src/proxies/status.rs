@@ -4,7 +4,7 @@ use std::{ops::Bound, time::Duration};
 
 use quorate_model::{PageRequest, Revision, ServiceKey};
 
-use super::{Proxies, ProxyClient};
+use super::{Presence, Proxies, ProxyClient};
 use crate::{Hub, counters::Counters};
 
 /// The streams in a page, and the services that each lists: a page stays below the 4 MiB that gRPC clients accept.
@@ -54,9 +54,13 @@ pub struct ProxyStatus {
 impl Proxies {
     pub(crate) fn counts(&self) -> ProxyCounts {
         let table = self.table();
+        let connected = table
+            .open
+            .values()
+            .filter(|proxy| proxy.presence == Presence::Connected);
         ProxyCounts {
-            streams: table.open.len(),
-            rejecting: table.open.values().filter(|proxy| proxy.is_rejecting).count(),
+            streams: connected.clone().count(),
+            rejecting: connected.filter(|proxy| proxy.is_rejecting).count(),
             responses: Counters::get(&self.responses),
             rejections: Counters::get(&self.rejections),
             encodes: Counters::get(&self.encodes),
@@ -83,7 +87,8 @@ impl ProxyStatus {
 
     fn first_after(hub: &Hub, after: u64) -> Option<(u64, Self)> {
         let (now, (_, reached), table) = (hub.now(), hub.position(), hub.proxies().table());
-        let (number, proxy) = table.open.range((Bound::Excluded(after), Bound::Unbounded)).next()?;
+        let mut later = table.open.range((Bound::Excluded(after), Bound::Unbounded));
+        let (number, proxy) = later.find(|(_, proxy)| proxy.presence == Presence::Connected)?;
         let services = |is_readable: bool| {
             let all = proxy.services.iter();
             let keys = all.filter_map(move |(key, marks)| (marks.is_readable == is_readable).then_some(key));

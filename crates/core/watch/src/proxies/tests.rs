@@ -35,6 +35,7 @@ impl TestHub {
     /// A stream that has acknowledged its first endpoints of `web`. All have the same node.
     fn open(&self, readable: &str) -> ProxySession {
         let client = ProxyClient {
+            session: None,
             node_id: "e".repeat(100),
             node_cluster: String::new(),
             user_agent: String::new(),
@@ -110,7 +111,7 @@ fn stream_lags_only_by_its_current_permission_for_the_written_spelling() {
 fn disconnected_stream_lags_until_its_time_is_over_although_its_node_has_another_one() {
     let hub = TestHub::new();
     drop(hub.open("*/*"));
-    let mut sibling = hub.open("*/*");
+    let sibling = hub.open("*/*");
     assert_eq!((hub.status(5).lagging.len(), hub.status(5).acknowledged), (1, 1));
     hub.pass(2 * RECONNECT_TIME);
     sibling.close();

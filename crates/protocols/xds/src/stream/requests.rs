@@ -7,12 +7,13 @@ use quorate_gateway::Error;
 use quorate_model::{Consistency, Permission, ServiceAction};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use super::Stream;
+use super::{Stream, random};
 use crate::{
     name::{NAME_LEN_MAX, Name},
     request::{Request, Variant, short_text},
     resources::Kind,
     response::Version,
+    slots::ClientSlots,
     subscriptions::{NAMES_MAX, Source},
 };
 
@@ -43,7 +44,7 @@ impl Stream {
         if is_first {
             self.is_resumed |= !request.versions.is_empty();
             if kind == Kind::Endpoints {
-                self.slots = mem::take(&mut request.slots);
+                self.slots = ClientSlots::of_version(&request.version_text, random());
             }
             // Boxed, so that idle streams do not have the memory of this future.
             Box::pin(self.reach(&request.versions)).await?;

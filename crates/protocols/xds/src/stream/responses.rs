@@ -52,6 +52,7 @@ impl Stream {
                 break response;
             }
         };
+        self.count_names()?;
         self.last_nonce += 1;
         let nonce = self.last_nonce.to_string();
         self.subscriptions(kind).await_reply(nonce.clone());
@@ -65,8 +66,15 @@ impl Stream {
     async fn build(&mut self, kind: Kind) -> Result<Response, Error> {
         // Loaded after the changes were taken, so that it contains them.
         let catalog = self.catalog()?;
-        let (epoch, revision) = (self.epoch, catalog.revision());
-        let mut response = Response::new(kind, Version { epoch, revision });
+        let (epoch, revision, session) = (self.epoch, catalog.revision(), self.session_id);
+        let mut response = Response::new(
+            kind,
+            Version {
+                epoch,
+                revision,
+                session,
+            },
+        );
         response.removed = self.subscriptions(kind).take_removed();
         match kind {
             Kind::Clusters => {

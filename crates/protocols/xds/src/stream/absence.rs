@@ -1,0 +1,40 @@
+//! Keeps the session of a stream that has ended while its client was silent.
+//!
+//! Such a client may be cut off and still call its last endpoints, so barriers have to name it until it returns.
+
+use std::{sync::Arc, time::Duration};
+
+use tokio::{
+    runtime::Handle,
+    time::{Instant, sleep},
+};
+
+use super::Stream;
+
+/// How long a silent client is expected back. gRPC needs up to 5 minutes after the network has returned. A host that is
+/// gone for good looks the same, and delays barriers for this time.
+const ABSENCE_MAX: Duration = Duration::from_secs(600);
+
+/// A client that has sent data this shortly before the end of its stream knows of the end.
+const HEARD_WITHIN: Duration = Duration::from_secs(1);
+
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+impl Drop for Stream {
+    fn drop(&mut self) {
+        let (connection, ended_at) = (self.connection.clone(), Instant::now());
+        let is_silent = move || connection.silence() > ended_at.elapsed() + HEARD_WITHIN;
+        let Some(runtime) = Handle::try_current().ok().filter(|_| is_silent()) else {
+            return;
+        };
+        self.session.mark_absent();
+        // The session still counts towards the limits of its caller.
+        let (session, shares) = (Arc::clone(&self.session), (self.share.take(), self.names.take()));
+        runtime.spawn(self.stopping.clone().run_until_cancelled_owned(async move {
+            while is_silent() && !session.has_successor() && ended_at.elapsed() < ABSENCE_MAX {
+                sleep(CHECK_INTERVAL).await;
+            }
+            drop(shares);
+        }));
+    }
+}
