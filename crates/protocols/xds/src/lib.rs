@@ -26,11 +26,12 @@ mod subscriptions;
 mod transport;
 mod wildcard;
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 
 use axum::{Router, routing::post};
 use quorate_gateway::{Class, Effect, Gateway, Operation, Protocol, Requirement};
 use quorate_registry::{CallerLimit, LimitReports, Shares};
+use rand::{Rng as _, rngs::StdRng};
 use tokio_util::sync::CancellationToken;
 
 use endpoints::EndpointLists;
@@ -69,6 +70,8 @@ pub struct Parts {
     pub hosts: Box<dyn HostResolver>,
     /// Counts the callers that reach their share of a limit.
     pub limit_reports: Arc<LimitReports>,
+    /// The source of session ids, and of the numbers of localities.
+    pub random: StdRng,
     /// Ends the streams.
     pub stopping: CancellationToken,
 }
@@ -79,7 +82,14 @@ struct Shared {
     gateway: Gateway,
     lists: EndpointLists,
     names: Arc<Shares>,
+    random: Mutex<StdRng>,
     stopping: CancellationToken,
+}
+
+impl Shared {
+    fn random(&self) -> u64 {
+        self.random.lock().unwrap_or_else(PoisonError::into_inner).next_u64()
+    }
 }
 
 /// The routes of the service, for the client port.
@@ -88,6 +98,7 @@ pub fn router(parts: Parts) -> Router {
         gateway: parts.gateway,
         lists: EndpointLists::new(parts.hosts),
         names: Arc::new(Shares::new(CallerLimit::XdsNames, NAMES_LEN_MAX, parts.limit_reports)),
+        random: Mutex::new(parts.random),
         stopping: parts.stopping,
     });
     (METHODS.into_iter()).fold(Router::new(), |router, (path, variant, operation)| {

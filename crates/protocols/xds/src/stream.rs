@@ -4,13 +4,7 @@ mod absence;
 mod requests;
 mod responses;
 
-use std::{
-    collections::BTreeMap,
-    hash::{BuildHasher as _, RandomState},
-    mem,
-    sync::Arc,
-    time::Duration,
-};
+use std::{collections::BTreeMap, mem, sync::Arc, time::Duration};
 
 use axum::body::Body;
 use futures::future::OptionFuture;
@@ -105,10 +99,6 @@ struct ResourceType {
     names_hash: Option<u64>,
 }
 
-fn random() -> u64 {
-    RandomState::new().hash_one(0)
-}
-
 impl Stream {
     pub(crate) async fn open(
         shared: Arc<Shared>,
@@ -135,7 +125,7 @@ impl Stream {
             ));
         }
         let resumed = first.versions.iter().find_map(|version| version.session);
-        let session_id = resumed.or_else(|| random().try_into().ok());
+        let session_id = resumed.or_else(|| shared.random().try_into().ok());
         let (session, share) = registry.open_proxy(node.client(&call, variant, session_id))?;
         let mut checks = interval_at(Instant::now() + CHECK_INTERVAL, CHECK_INTERVAL);
         checks.set_missed_tick_behavior(MissedTickBehavior::Delay);

@@ -97,7 +97,7 @@ pub(super) async fn boot(
     serve_peers(peer_listener, tls, &consensus, &registry, &tasks.peers);
     enter_cluster(&config, &consensus, (&disk, had_data), &mut *random, &connector, tasks).await?;
     let protocols = Protocols::new(&config, &registry, &client_ports);
-    let serving_status = protocols.serve_native(instances);
+    let serving_status = protocols.serve_native(instances, &mut *random);
     protocols.serve_dns(dns_sockets, &mut *random)?;
     protocols.serve_consul(consul_listener, &mut *random)?;
     protocols.serve_eureka(eureka_listener, &mut *random)?;

@@ -124,7 +124,7 @@ impl<'a> Protocols<'a> {
     }
 
     /// Serves the gRPC API, the HTTP API and xDS.
-    pub(super) fn serve_native(&self, instances: InstanceClient) -> ServingStatus {
+    pub(super) fn serve_native(&self, instances: InstanceClient, random: &mut (dyn Rng + Send)) -> ServingStatus {
         let (status, serving) = ServingStatus::start(self.registry.readiness(), &self.tasks.main);
         let services = grpc::services(self.registry, serving.clone(), &self.tasks.clients.stopping());
         let router = http::router(self.gateway.clone(), services, serving, instances);
@@ -135,6 +135,7 @@ impl<'a> Protocols<'a> {
                 datacenter: self.config.datacenter().to_owned(),
             }),
             limit_reports: Arc::clone(&self.ports.limit_reports),
+            random: StdRng::from_rng(random),
             stopping: self.tasks.clients.stopping(),
         });
         self.ports.native.finish(router.merge(xds));

@@ -7,7 +7,7 @@ use quorate_gateway::Error;
 use quorate_model::{Consistency, Permission, ServiceAction};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use super::{Stream, random};
+use super::Stream;
 use crate::{
     name::{NAME_LEN_MAX, Name},
     request::{Request, Variant, short_text},
@@ -44,7 +44,7 @@ impl Stream {
         if is_first {
             self.is_resumed |= !request.versions.is_empty();
             if kind == Kind::Endpoints {
-                self.slots = ClientSlots::of_version(&request.version_text, random());
+                self.slots = ClientSlots::of_version(&request.version_text, self.shared.random());
             }
             // Boxed, so that idle streams do not have the memory of this future.
             Box::pin(self.reach(&request.versions)).await?;
