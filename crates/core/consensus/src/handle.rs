@@ -22,6 +22,7 @@ use crate::{
     acked_positions::AckedPositions,
     codec::Codec,
     contacts::{Contacts, SilentMember},
+    counters::Counters,
     disk_reports::DiskReports,
     error::StartError,
     health::Health,
@@ -198,11 +199,15 @@ impl Consensus {
             syncs: self.log.syncs(),
             commits: self.meters.commits.counts(),
             snapshots: self.snapshots.durations(),
-            proposals_failed: self.meters.proposals_failed(),
-            leader_changes: self.meters.leader_changes(),
+            counters: self.meters.counters.values(),
             log_queue: self.log.queued_entries(),
             proposed_bytes: PROPOSED_BYTES_MAX.saturating_sub(self.proposed_bytes.available_permits()),
         }
+    }
+
+    /// Returns the counters of this member, to which any component may add.
+    pub fn counters(&self) -> &Counters {
+        &self.meters.counters
     }
 
     /// Returns the identity of this member.

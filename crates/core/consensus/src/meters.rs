@@ -1,22 +1,25 @@
 //! Counters and durations of a raft node, for the metrics of its member.
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicU64, Ordering},
-};
+use std::sync::Arc;
 
 use openraft::{AsyncRuntime as _, async_runtime::WatchReceiver as _};
 use quorate_model::{DurationCounts, DurationHistogram};
 
-use crate::{error::ProposeError, runtime::NodeRuntime, state_machine::QuorateRaft, type_config::Applied};
+use crate::{
+    counters::{Counter, CounterValue, Counters},
+    error::ProposeError,
+    runtime::NodeRuntime,
+    state_machine::QuorateRaft,
+    type_config::Applied,
+};
 
 /// What a node counts since its start.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct Meters {
     /// From the proposal of a command at the leader to its outcome.
     pub(crate) commits: DurationHistogram,
-    proposals_failed: AtomicU64,
-    leader_changes: AtomicU64,
+    pub(crate) counters: Counters,
+    proposals_failed: Counter,
 }
 
 /// The counters and durations of a raft node since its start.
@@ -28,10 +31,8 @@ pub struct Measurements {
     pub commits: DurationCounts,
     /// Snapshots that were written.
     pub snapshots: DurationCounts,
-    /// Commands that were proposed at this member and failed.
-    pub proposals_failed: u64,
-    /// How often the member followed another leader than before.
-    pub leader_changes: u64,
+    /// The declared counters of all components.
+    pub counters: Vec<CounterValue>,
     /// Entries that wait to be written to the disk.
     pub log_queue: usize,
     /// Bytes of proposed commands without an outcome.
@@ -43,39 +44,39 @@ pub struct Measurements {
 impl Meters {
     /// Starts to count. The task for it ends with raft.
     pub(crate) fn start(raft: &QuorateRaft) -> Arc<Self> {
-        let meters = Arc::<Self>::default();
-        let (counting, raft) = (Arc::clone(&meters), raft.clone());
-        drop(NodeRuntime::spawn(async move {
-            counting.count_leader_changes(raft).await;
-        }));
-        meters
+        let counters = Counters::default();
+        let changes = counters.declare(
+            "quorate_leader_changes_total",
+            "Times that the member followed another leader than before",
+        );
+        drop(NodeRuntime::spawn(Self::count_leader_changes(raft.clone(), changes)));
+        Arc::new(Self {
+            commits: DurationHistogram::default(),
+            proposals_failed: counters.declare(
+                "quorate_proposals_failed_total",
+                "Commands that were proposed at the member and failed",
+            ),
+            counters,
+        })
     }
 
     /// Counts the failed commands of a proposal.
     pub(crate) fn count_failures(&self, outcomes: &[Result<Applied, ProposeError>]) {
         let failed = outcomes.iter().filter(|outcome| outcome.is_err()).count();
         if failed > 0 {
-            self.proposals_failed.fetch_add(failed as u64, Ordering::Relaxed);
+            self.proposals_failed.add(failed);
         }
     }
 
-    pub(crate) fn proposals_failed(&self) -> u64 {
-        self.proposals_failed.load(Ordering::Relaxed)
-    }
-
-    pub(crate) fn leader_changes(&self) -> u64 {
-        self.leader_changes.load(Ordering::Relaxed)
-    }
-
     /// Counts changes of the leader. Returns when raft has stopped.
-    async fn count_leader_changes(&self, raft: QuorateRaft) {
+    async fn count_leader_changes(raft: QuorateRaft, changes: Counter) {
         let mut metrics = raft.server_metrics();
         let mut last = None;
         loop {
             let now = metrics.borrow_watched().current_leader;
             if now.is_some() && now != last {
                 last = now;
-                self.leader_changes.fetch_add(1, Ordering::Relaxed);
+                changes.add(1);
             }
             if metrics.changed().await.is_err() {
                 return;

@@ -78,8 +78,8 @@ pub use lookups::{
 pub use membership::{MemberVersion, requests::UpgradeStatus};
 pub use propagation::{Laggard, LaggingSession, Propagation};
 pub use quorate_consensus::{
-    CallerQuery, Measurements, Member, MemberInfo, MemberList, MemberOutcome, MemberRequest, MemberRole,
-    MissingRecords, Observation, Problem, ProblemKind, Role, SilentMember, TargetRole,
+    CallerQuery, Counter, CounterValue, Counters, Measurements, Member, MemberInfo, MemberList, MemberOutcome,
+    MemberRequest, MemberRole, MissingRecords, Observation, Problem, ProblemKind, Role, SilentMember, TargetRole,
 };
 pub use quorate_tls::TlsMode;
 pub use quorate_watch::{Awaited, ProxyClient, ProxySession, ProxyStatus, Waiter, WrittenScope, lower_case};

@@ -5,7 +5,7 @@ use std::{
     time::Duration,
 };
 
-use quorate_consensus::{Connector, Consensus, ProbeHandler};
+use quorate_consensus::{Connector, Consensus, Counters, ProbeHandler};
 use quorate_model::Clock;
 use quorate_watch::{Hub, Observer};
 use rand::rngs::StdRng;
@@ -217,6 +217,11 @@ impl Registry {
     /// The callers that have reached their share of a limit. Front ends and listeners add those of their limits.
     pub fn limit_reports(&self) -> &Arc<LimitReports> {
         &self.shared.limit_reports
+    }
+
+    /// The counters in the metrics of this member.
+    pub fn counters(&self) -> &Counters {
+        self.shared.consensus.counters()
     }
 
     /// The clock of the node.

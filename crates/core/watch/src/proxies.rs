@@ -14,7 +14,7 @@ mod tests;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Arc, Mutex, MutexGuard, PoisonError, atomic::AtomicU64},
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
 
@@ -47,9 +47,6 @@ pub(crate) struct Proxies {
     table: Mutex<Table>,
     /// Notified when a stream may have got a readable service.
     subscribed: Notify,
-    responses: AtomicU64,
-    rejections: AtomicU64,
-    encodes: AtomicU64,
 }
 
 #[derive(Debug)]
@@ -140,9 +137,6 @@ impl Proxies {
                 awaited: UsedServices::NONE,
             }),
             subscribed: Notify::new(),
-            responses: AtomicU64::default(),
-            rejections: AtomicU64::default(),
-            encodes: AtomicU64::default(),
         }
     }
 

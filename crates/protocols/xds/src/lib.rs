@@ -30,7 +30,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use axum::{Router, routing::post};
 use quorate_gateway::{Class, Effect, Gateway, Operation, Protocol, Requirement};
-use quorate_registry::{CallerLimit, LimitReports, Shares};
+use quorate_registry::{CallerLimit, Counter, Counters, LimitReports, Shares};
 use rand::{Rng as _, rngs::StdRng};
 use tokio_util::sync::CancellationToken;
 
@@ -70,6 +70,8 @@ pub struct Parts {
     pub hosts: Box<dyn HostResolver>,
     /// Counts the callers that reach their share of a limit.
     pub limit_reports: Arc<LimitReports>,
+    /// The counters of the member.
+    pub counters: Counters,
     /// The source of session ids, and of the numbers of localities.
     pub random: StdRng,
     /// Ends the streams.
@@ -82,6 +84,9 @@ struct Shared {
     gateway: Gateway,
     lists: EndpointLists,
     names: Arc<Shares>,
+    responses: Counter,
+    rejections: Counter,
+    encodes: Counter,
     random: Mutex<StdRng>,
     stopping: CancellationToken,
 }
@@ -94,10 +99,20 @@ impl Shared {
 
 /// The routes of the service, for the client port.
 pub fn router(parts: Parts) -> Router {
+    let counters = parts.counters;
     let shared = Arc::new(Shared {
         gateway: parts.gateway,
         lists: EndpointLists::new(parts.hosts),
         names: Arc::new(Shares::new(CallerLimit::XdsNames, NAMES_LEN_MAX, parts.limit_reports)),
+        responses: counters.declare("quorate_xds_responses_total", "Responses to xDS clients"),
+        rejections: counters.declare(
+            "quorate_xds_rejections_total",
+            "Responses that xDS clients have rejected",
+        ),
+        encodes: counters.declare(
+            "quorate_xds_encodes_total",
+            "Times that a list of endpoints was encoded for xDS",
+        ),
         random: Mutex::new(parts.random),
         stopping: parts.stopping,
     });

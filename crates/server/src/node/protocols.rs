@@ -135,6 +135,7 @@ impl<'a> Protocols<'a> {
                 datacenter: self.config.datacenter().to_owned(),
             }),
             limit_reports: Arc::clone(&self.ports.limit_reports),
+            counters: self.registry.counters().clone(),
             random: StdRng::from_rng(random),
             stopping: self.tasks.clients.stopping(),
         });

@@ -11,7 +11,7 @@ use quorate_model::{ReadableServices, Revision, ServiceKey, SessionId, TokenId};
 use tokio::sync::Notify;
 
 use super::{Marks, Presence, Proxy, earliest, lowered};
-use crate::{Hub, Watcher, counters::Counters, disconnected::DisconnectedSession};
+use crate::{Hub, Watcher, disconnected::DisconnectedSession};
 
 /// The client of an xDS stream. Its texts are short, and have no control characters.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -198,7 +198,6 @@ impl ProxySession {
 
     /// Records that the client has rejected a response.
     pub fn reject(&self, message: String) {
-        Counters::add(&self.hub.proxies().rejections, 1);
         let now = self.hub.now();
         self.with(|proxy| proxy.last_rejection = Some((message, now)));
     }
@@ -211,16 +210,6 @@ impl ProxySession {
     /// Records a part of a request that is not served, for operators.
     pub fn report_problem(&self, problem: String) {
         self.with(|proxy| proxy.problem = Some(problem));
-    }
-
-    /// Counts a response.
-    pub fn count_response(&self) {
-        Counters::add(&self.hub.proxies().responses, 1);
-    }
-
-    /// Counts a list of endpoints that was encoded.
-    pub fn count_encode(&self) {
-        Counters::add(&self.hub.proxies().encodes, 1);
     }
 
     /// Dropping the session no longer counts as a disconnect: the client has ended the stream.

@@ -5,7 +5,7 @@ use std::{ops::Bound, time::Duration};
 use quorate_model::{PageRequest, Revision, ServiceKey};
 
 use super::{Presence, Proxies, ProxyClient};
-use crate::{Hub, counters::Counters};
+use crate::Hub;
 
 /// The streams in a page, and the services that each lists: a page stays below the 4 MiB that gRPC clients accept.
 const PAGE_SIZE_MAX: usize = 100;
@@ -18,12 +18,6 @@ pub struct ProxyCounts {
     pub streams: usize,
     /// Those whose client lacks a resource because it has rejected the response.
     pub rejecting: usize,
-    /// Responses since the start.
-    pub responses: u64,
-    /// Those that were rejected.
-    pub rejections: u64,
-    /// How often a list of endpoints was encoded.
-    pub encodes: u64,
 }
 
 /// An open xDS stream.
@@ -61,9 +55,6 @@ impl Proxies {
         ProxyCounts {
             streams: connected.clone().count(),
             rejecting: connected.filter(|proxy| proxy.is_rejecting).count(),
-            responses: Counters::get(&self.responses),
-            rejections: Counters::get(&self.rejections),
-            encodes: Counters::get(&self.encodes),
         }
     }
 }

@@ -128,16 +128,10 @@ fn record_problems(problems: &[Problem]) {
 }
 
 fn record_consensus(measured: &Measurements) {
-    describe_counter!(
-        "quorate_leader_changes_total",
-        "Times that the member followed another leader than before"
-    );
-    counter!("quorate_leader_changes_total").absolute(measured.leader_changes);
-    describe_counter!(
-        "quorate_proposals_failed_total",
-        "Commands that were proposed at the member and failed"
-    );
-    counter!("quorate_proposals_failed_total").absolute(measured.proposals_failed);
+    for declared in &measured.counters {
+        describe_counter!(declared.name, declared.description);
+        counter!(declared.name).absolute(declared.value);
+    }
     set_gauge(
         "quorate_log_queue_entries",
         "Log entries that wait to be written to the disk",
@@ -386,18 +380,6 @@ fn record_xds(counts: &ProxyCounts) {
         "xDS streams whose client lacks a resource because it has rejected the response",
         float(counts.rejecting),
     );
-    describe_counter!("quorate_xds_responses_total", "Responses to xDS clients");
-    counter!("quorate_xds_responses_total").absolute(counts.responses);
-    describe_counter!(
-        "quorate_xds_rejections_total",
-        "Responses that xDS clients have rejected"
-    );
-    counter!("quorate_xds_rejections_total").absolute(counts.rejections);
-    describe_counter!(
-        "quorate_xds_encodes_total",
-        "Times that a list of endpoints was encoded for xDS"
-    );
-    counter!("quorate_xds_encodes_total").absolute(counts.encodes);
 }
 
 fn record_token_file(setting: &'static str, status: TokenFileStatus) {

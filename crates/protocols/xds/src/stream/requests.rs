@@ -83,6 +83,7 @@ impl Stream {
         };
         if let Some(message) = rejection {
             tracing::debug!(address = ?self.call.address(), reason = message, "an xDS client has rejected a response");
+            self.shared.rejections.add(1);
             self.session.reject(message);
         } else if kind == Kind::Endpoints {
             self.confirm(names.iter().map(AsRef::as_ref), true);

@@ -56,7 +56,7 @@ impl Stream {
         self.last_nonce += 1;
         let nonce = self.last_nonce.to_string();
         self.subscriptions(kind).await_reply(nonce.clone());
-        self.session.count_response();
+        self.shared.responses.add(1);
         let message = response.encode(self.variant, nonce);
         self.spend(message.len(), TIME_PER_BYTE).await;
         Ok(Some(message))
@@ -141,7 +141,7 @@ impl Stream {
                 unchanged.push(name);
             }
             if let Some(count) = examined {
-                self.session.count_encode();
+                self.shared.encodes.add(1);
                 self.spend(count, TIME_PER_INSTANCE).await;
             }
             self.spend(1, TIME_PER_RESOURCE).await;

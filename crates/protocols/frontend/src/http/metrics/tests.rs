@@ -3,7 +3,7 @@
 use quorate_model::{
     ClusterId, DurationCounts, Epoch, GuardCause, LogIndex, LogTime, MemberId, Revision, StateHash, Term,
 };
-use quorate_registry::{GuardList, ListenerSecurity, TlsMode, WithHeader};
+use quorate_registry::{CounterValue, GuardList, ListenerSecurity, TlsMode, WithHeader};
 use quorate_state::Guard;
 
 use super::*;
@@ -34,9 +34,6 @@ fn status() -> WithHeader<NodeStatus> {
         proxies: ProxyCounts {
             streams: 9,
             rejecting: 1,
-            responses: 300,
-            rejections: 2,
-            encodes: 40,
         },
         sessions: 50,
         subscriptions: 60,
@@ -150,8 +147,11 @@ fn metrics(scopes: impl IntoIterator<Item = GuardScope>) -> MemberMetrics {
         guards: guards(scopes),
         namespaces: [("default".parse().unwrap(), counts)].into(),
         consensus: Measurements {
-            leader_changes: 2,
-            proposals_failed: 5,
+            counters: vec![CounterValue {
+                name: "quorate_leader_changes_total",
+                description: "Changes of the leader",
+                value: 2,
+            }],
             log_queue: 6,
             proposed_bytes: 700,
             ..Measurements::default()
@@ -224,7 +224,6 @@ const LINES: &[&str] = &[
     "quorate_sent_bytes_total{listener=\"client\"} 3000",
     "quorate_sent_bytes_total{listener=\"peer\"} 0",
     "quorate_leader_changes_total 2",
-    "quorate_proposals_failed_total 5",
     "quorate_log_queue_entries 6",
     "quorate_proposed_bytes 700",
     "quorate_mirror_copies{origin=\"east\",namespace=\"default\"} 9",
@@ -253,9 +252,6 @@ const LINES: &[&str] = &[
     "quorate_key_history_bytes 9000",
     "quorate_xds_streams 9",
     "quorate_xds_streams_rejecting 1",
-    "quorate_xds_responses_total 300",
-    "quorate_xds_rejections_total 2",
-    "quorate_xds_encodes_total 40",
 ];
 
 #[test]
