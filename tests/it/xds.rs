@@ -225,6 +225,10 @@ async fn barrier_names_a_client_that_stalls_or_rejects() {
     let (drained, update) = tokio::join!(draining, ads.accept());
     assert_eq!(update.ports(), ["web"]);
     assert!(drained.contains("propagated, acknowledged by 1 watcher"), "{drained}");
+    let metrics = String::from_utf8(HttpApi::of(serving).get("/metrics").await.body.to_vec()).unwrap();
+    for line in ["responses_total 3", "rejections_total 1", "encodes_total 3"] {
+        assert!(metrics.contains(&format!("\nquorate_xds_{line}\n")), "{metrics}");
+    }
 }
 
 #[tokio::test]

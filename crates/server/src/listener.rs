@@ -3,6 +3,7 @@
 mod acceptor;
 mod client_hello;
 mod connection;
+mod contact;
 mod dns;
 mod half_close;
 mod handshakes;

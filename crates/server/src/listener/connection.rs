@@ -14,12 +14,12 @@ use quorate_registry::Share;
 use tokio::{
     io::{AsyncRead, ReadBuf},
     sync::OwnedSemaphorePermit,
-    time::{Instant, Sleep, sleep},
+    time::{Sleep, sleep},
 };
 use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 use tonic::transport::server::Connected;
 
-use super::{client_hello, handshakes::Accepted};
+use super::{client_hello, contact::Contact, handshakes::Accepted};
 use crate::{tls::ListenerTls, traffic::ConnectionMeter, write_through::write_through};
 
 /// How long a client may take to send the HTTP/2 preface. HTTP/2 keepalive only starts after it. HTTP/1.1 connections
@@ -43,6 +43,7 @@ pub(crate) struct Connection {
     /// Whether concurrent responses share writes. Members need their responses at once.
     batches_writes: bool,
     client: ClientConnection,
+    contact: Contact,
     meter: ConnectionMeter,
     _slot: OwnedSemaphorePermit,
     /// Its part of the limit of connections.
@@ -81,6 +82,7 @@ impl Connection {
                 is_refused: false,
             }),
             batches_writes: false,
+            contact: Contact::new(accepted.client.clone()),
             client: accepted.client,
             meter: tls.meter(),
             _slot: slot,
@@ -126,6 +128,7 @@ impl AsyncRead for Connection {
             preface,
             batches_writes,
             client,
+            contact,
             meter,
             ..
         } = &mut *self;
@@ -133,9 +136,7 @@ impl AsyncRead for Connection {
         let Some(expected) = preface else {
             let read = Pin::new(io).poll_read(cx, buf);
             meter.received(buf.filled().len() - before);
-            if is_from_client(&read) {
-                client.set_heard_at(Some(Instant::now()));
-            }
+            contact.note_read(&read);
             return read;
         };
         let read = expected.poll_read(io, client, cx, buf);
@@ -145,7 +146,6 @@ impl AsyncRead for Connection {
                 io.set_http2();
             }
             *preface = None;
-            client.set_heard_at(Some(Instant::now()));
         } else if expected.deadline.as_mut().poll(cx).is_ready() {
             return Poll::Ready(Err(io::ErrorKind::TimedOut.into()));
         }
@@ -153,16 +153,10 @@ impl AsyncRead for Connection {
     }
 }
 
-/// Whether a read has ended with data, or because the client has closed the connection.
-fn is_from_client(read: &Poll<io::Result<()>>) -> bool {
-    use io::ErrorKind::{HostUnreachable, NetworkUnreachable, TimedOut};
-    match read {
-        Poll::Ready(Err(error)) => !matches!(error.kind(), TimedOut | HostUnreachable | NetworkUnreachable),
-        read => read.is_ready(),
-    }
-}
-
-write_through!(Connection, |connection: &Connection, len| connection.meter.sent(len));
+write_through!(Connection, |connection: &Connection, len| {
+    connection.contact.note_write();
+    connection.meter.sent(len);
+});
 
 // === impl Preface ===
 

@@ -151,10 +151,9 @@ impl Server {
         let (client, router) = (connection.connect_info(), (self.routers)());
         let (last_request, pauses) = (LastRequest::default(), self.pauses.clone());
         let connection = HalfClose::new(connection, last_request.clone());
-        let attached = client.clone();
         let service = service_fn(move |mut request: Request<body::Incoming>| {
             let begun = last_request.begin(&request, &pauses);
-            request.extensions_mut().insert(attached.clone());
+            request.extensions_mut().insert(client.clone());
             let response = router.clone().oneshot(request);
             begun.then(|()| response)
         });
@@ -168,9 +167,6 @@ impl Server {
         });
         if let Ok(Err(error)) = served.await {
             tracing::debug!(%error, "a connection has failed");
-        }
-        if client.silence() < KEEPALIVE_INTERVAL + KEEPALIVE_TIMEOUT / 2 {
-            client.set_heard_at(None);
         }
     }
 }

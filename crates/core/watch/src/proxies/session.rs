@@ -217,7 +217,7 @@ impl ProxySession {
         self.with(|proxy| proxy.presence = Presence::Closed);
     }
 
-    /// Records that the stream has ended while the client was silent. Only barriers still list the client.
+    /// Records that the stream has ended while the client was silent. The metrics no longer count the stream.
     pub fn mark_absent(&self) {
         self.with(|proxy| proxy.presence = Presence::Absent);
         self.hub.notify_ack_waiters();

@@ -78,8 +78,7 @@ impl ProxyStatus {
 
     fn first_after(hub: &Hub, after: u64) -> Option<(u64, Self)> {
         let (now, (_, reached), table) = (hub.now(), hub.position(), hub.proxies().table());
-        let mut later = table.open.range((Bound::Excluded(after), Bound::Unbounded));
-        let (number, proxy) = later.find(|(_, proxy)| proxy.presence == Presence::Connected)?;
+        let (number, proxy) = table.open.range((Bound::Excluded(after), Bound::Unbounded)).next()?;
         let services = |is_readable: bool| {
             let all = proxy.services.iter();
             let keys = all.filter_map(move |(key, marks)| (marks.is_readable == is_readable).then_some(key));

@@ -28,6 +28,10 @@ impl Drop for Stream {
             return;
         };
         self.session.mark_absent();
+        let minutes = ABSENCE_MAX.as_secs() / 60;
+        self.session.report_problem(format!(
+            "the client has fallen silent: --wait names the client for up to {minutes} minutes"
+        ));
         // The session still counts towards the limits of its caller.
         let (session, shares) = (Arc::clone(&self.session), (self.share.take(), self.names.take()));
         runtime.spawn(self.stopping.clone().run_until_cancelled_owned(async move {
