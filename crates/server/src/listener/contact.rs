@@ -5,8 +5,9 @@ use std::{cell::Cell, io, task::Poll, time::Duration};
 use quorate_gateway::ClientConnection;
 use tokio::time::Instant;
 
-/// A connection that ends after this silence has an unanswered ping of the HTTP/2 keepalive.
-const TIMED_OUT_AFTER: Duration = Duration::from_secs(25);
+/// A connection that ends after this silence has timed out: an orderly end follows data of the client at once. The
+/// silence may be as short as the timeout of the keepalive, whose interval ignores the pings of the client.
+const TIMED_OUT_AFTER: Duration = Duration::from_secs(5);
 
 /// A reset this soon after an unanswered write is its response, which a firewall may have sent in place of the client.
 const ROUND_TRIP_MAX: Duration = Duration::from_millis(500);
@@ -68,8 +69,8 @@ mod tests {
             (0, Poll::Ready(Ok(())), false),
             (0, reset(), true),
             (5, reset(), false),
-            (5, Poll::Pending, false),
-            (30, Poll::Pending, true),
+            (1, Poll::Pending, false),
+            (10, Poll::Pending, true),
         ] {
             let client = ClientConnection::default();
             let mut contact = Contact::new(client.clone());
