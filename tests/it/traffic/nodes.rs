@@ -113,9 +113,13 @@ async fn names_of_nodes_ignore_the_letter_case_also_in_concurrent_registrations(
         register("DB1", "Service", json!({"Service": "db", "Port": 80})),
         register("Db1", "Service", json!({"Service": "web", "Port": 81})),
     );
+    cluster
+        .run_ok(&["register", "native", "--id=1", "--port=80", "--address=db1"])
+        .await;
     register("db1", "Check", json!({"Name": "disk", "Status": "critical"})).await;
     expect(&cluster, "db", false).await;
     expect(&cluster, "web", false).await;
+    expect(&cluster, "native", false).await;
     assert_eq!(api.get("/v1/health/node/dB1").await.ok()[0]["CheckID"], "disk");
     for (body, gets_traffic) in [
         (json!({"Node": "dB1", "CheckID": "disk"}), true),

@@ -5,7 +5,7 @@ use quorate_model::{
     RemoveAfter, RequestKey, Revision, ServiceName,
 };
 
-use crate::{Mutation, traffic::NODES};
+use crate::Mutation;
 
 /// Operations of which all take effect, in their order, or none.
 ///
@@ -34,7 +34,7 @@ pub enum Condition {
 
 /// A set of instances with ids of the form `NODE:ID`: those that match all given parts.
 ///
-/// In the namespace of nodes, the set has the records of `node` in any letter case. Entries have such sets from level 4 on.
+/// In the namespace of nodes, a condition means the records of `node` in any letter case. That needs level 4.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct InstanceSet {
     /// The namespace.
@@ -109,10 +109,7 @@ impl InstanceSet {
     pub fn contains(&self, instance: &Instance) -> bool {
         let key = instance.key();
         let Some((node, id)) = key.id.as_str().split_once(':') else {
-            let is_named = |node: &String| node.eq_ignore_ascii_case(key.id.as_str());
-            return self.namespace == NODES.namespace
-                && key.service_key() == *NODES
-                && self.node.as_ref().is_some_and(is_named);
+            return false;
         };
         let first = instance.spec().endpoints().iter().next();
         let is_at =

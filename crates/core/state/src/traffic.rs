@@ -22,6 +22,8 @@ pub(crate) struct TrafficIndex {
     pub(crate) oversized: OrdMap<(ServiceKey, Scale), usize>,
     pub(crate) scales: Scales,
     placements: Placements,
+    /// The ids of the records of nodes, by their lower case.
+    spellings: OrdMap<String, OrdSet<InstanceId>>,
 }
 
 /// The services that have a coarse scale.
@@ -57,9 +59,27 @@ impl TrafficIndex {
             traffic.impairment,
             None | Some(Impairment::NodeWarns | Impairment::NodeFails)
         ) {
-            traffic.impairment = node(instance).and_then(|node| self.impaired.get(&node)?.effect_on(instance));
+            traffic.impairment = node(instance).and_then(|node| {
+                self.impaired
+                    .get(self.worst_spelling(&node, instance)?)?
+                    .effect_on(instance)
+            });
         }
         traffic
+    }
+
+    /// The ids of the records with a name in any letter case.
+    pub(crate) fn spellings<'a>(&'a self, node: &str) -> impl Iterator<Item = &'a InstanceId> + use<'a> {
+        self.spellings.get(&node.to_ascii_lowercase()).into_iter().flatten()
+    }
+
+    /// The record that decides about an instance on a node. A host name has lost its letter case, so all spellings count.
+    pub(crate) fn worst_spelling<'a>(&'a self, node: &'a InstanceId, instance: &Instance) -> Option<&'a InstanceId> {
+        if stated::is_of_consul(instance) || node.as_str().bytes().any(|byte| byte.is_ascii_uppercase()) {
+            return Some(node);
+        }
+        let effect = |id: &InstanceId| self.impaired.get(id)?.effect_on(instance);
+        (self.spellings(node.as_str())).max_by_key(|id| effect(id).map(|effect| effect == Impairment::NodeFails))
     }
 
     pub(crate) fn scale_of(&self, service: &ServiceKey) -> Scale {
@@ -68,6 +88,21 @@ impl TrafficIndex {
 
     /// Follows the change of an instance.
     pub(crate) fn update(&mut self, before: Option<&Instance>, after: Option<&Instance>) {
+        if let Some(key) = before.xor(after).map(Instance::key)
+            && key.namespace == NODES.namespace
+            && key.service == NODES.service
+        {
+            let name = key.id.as_str().to_ascii_lowercase();
+            let ids = self.spellings.remove(&name).unwrap_or_default();
+            let ids = if after.is_some() {
+                ids.update(key.id.clone())
+            } else {
+                ids.without(&key.id)
+            };
+            if !ids.is_empty() {
+                self.spellings.insert(name, ids);
+            }
+        }
         let oversized = |instance: &Instance| {
             let scale = needed_scale(instance);
             (scale != Scale::Fine).then(|| (instance.key().service_key(), scale))

@@ -8,6 +8,7 @@ use crate::{
     State,
     format::batch_digest,
     leases::{OutcomeKey, RetainedOutcome, may_register},
+    traffic::NODES,
 };
 
 /// The instances that the conditions of a batch examine: those that a busy cluster creates in a second. A sender with
@@ -160,6 +161,9 @@ fn is_none_added(
     roles: Option<&[Role]>,
     budget: &mut usize,
 ) -> bool {
+    if let Some(node) = set.node.as_ref().filter(|_| set.namespace == NODES.namespace) {
+        return state.node_records(node).all(|record| record.create_revision() <= since);
+    }
     state.created_after(since).all(|key| {
         let Some(left) = budget.checked_sub(1) else {
             return false;

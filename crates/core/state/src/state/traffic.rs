@@ -16,7 +16,15 @@ use crate::{
 impl State {
     /// The record of the node of an instance, if the Consul API has stored a record.
     pub fn node_record(&self, instance: &Instance) -> Option<&Arc<Instance>> {
-        self.catalog.service(&NODES)?.get(&traffic::node(instance)?)
+        let node = traffic::node(instance)?;
+        self.catalog
+            .service(&NODES)?
+            .get(self.traffic.worst_spelling(&node, instance)?)
+    }
+
+    /// The records with this id in any letter case.
+    pub(crate) fn node_records(&self, node: &str) -> impl Iterator<Item = &Arc<Instance>> {
+        (self.traffic.spellings(node)).filter_map(|id| self.catalog.service(&NODES)?.get(id))
     }
 
     pub(crate) fn scales(&self) -> &Scales {
@@ -102,7 +110,12 @@ impl State {
             self.traffic
                 .impaired
                 .extend(health.map(|health| (node.clone(), health)));
-            for key in self.traffic.instances_on(&node, &self.catalog) {
+            let mut keys = self.traffic.instances_on(&node, &self.catalog);
+            let host: Option<InstanceId> = node.as_str().to_ascii_lowercase().parse().ok();
+            if let Some(host) = host.filter(|host| *host != node) {
+                keys.extend(self.traffic.instances_on(&host, &self.catalog));
+            }
+            for key in keys {
                 events.extend(self.instance(&key).and_then(|instance| self.derive_again(&instance)));
             }
         }

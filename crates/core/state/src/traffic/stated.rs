@@ -110,7 +110,7 @@ pub(crate) fn node(instance: &Instance) -> Option<InstanceId> {
     if instance.key().namespace != *ON_NODES || instance.origin().is_some() {
         return None;
     }
-    if instance.spec().metadata().get(&ATTRIBUTES).is_some()
+    if is_of_consul(instance)
         && let Some((node, _)) = instance.key().id.as_str().split_once(':')
     {
         return node.parse().ok();
@@ -120,6 +120,10 @@ pub(crate) fn node(instance: &Instance) -> Option<InstanceId> {
         address = format!("{ESCAPED}{}", address.replace('_', "_5F").replace(':', "_3A"));
     }
     address.try_into().ok()
+}
+
+pub(super) fn is_of_consul(instance: &Instance) -> bool {
+    instance.spec().metadata().get(&ATTRIBUTES).is_some()
 }
 
 fn key(text: &str) -> MetadataKey {

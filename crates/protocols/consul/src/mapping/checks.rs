@@ -98,18 +98,23 @@ pub(crate) fn of(
     }
     // A node shows its checks itself.
     if let Some(cause @ (Impairment::SourceWarns | Impairment::NoEndpoint)) = instance.instance.traffic().impairment {
-        checks.push(Check {
-            id: format!("_{}:{service_id}", cause.check_name()),
-            name: default_name(),
-            status: status(cause.health()),
-            output: cause.description().to_owned(),
-            indexes,
-            ..Check::default()
-        });
+        checks.push(of_cause(instance, cause, service_id, service_name));
     }
     checks.extend(maintenance(instance, attributes, service_id));
     checks.sort_by(|one, other| one.id.cmp(&other.id));
     checks
+}
+
+/// The check that shows an impairment.
+pub(super) fn of_cause(instance: &ResolvedInstance, cause: Impairment, service_id: &str, service_name: &str) -> Check {
+    Check {
+        id: format!("_{}:{service_id}", cause.check_name()),
+        name: format!("Service '{service_name}' check"),
+        status: status(cause.health()),
+        output: cause.description().to_owned(),
+        indexes: Indexes::of(&instance.instance),
+        ..Check::default()
+    }
 }
 
 fn status(health: Health) -> Status {

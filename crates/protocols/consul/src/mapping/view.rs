@@ -9,7 +9,7 @@ use quorate_consul_mapping::{
 };
 use quorate_model::{
     Availability, Instance, InstanceKey, ReadableServices, ResolvedInstance, ServiceKey, WatchScope,
-    traffic::{HEALTH_KEY, NodeHealth, WEIGHTS_KEY},
+    traffic::{HEALTH_KEY, Impairment, NodeHealth, WEIGHTS_KEY},
 };
 use quorate_registry::ReadableCatalog;
 use xxhash_rust::xxh3::xxh3_128;
@@ -271,6 +271,7 @@ pub(crate) fn registration(instance: &ResolvedInstance, node: &Arc<Node>) -> Ser
     let name = names::decode(instance.key().service.as_str());
     // The lease of a copy appears as its check, because some clients ignore a service without one.
     let mut checks = checks::of(instance, stored.as_ref().filter(|_| origin.is_none()), &id, &name);
+    checks.extend(hidden_cause(instance, &node).map(|cause| checks::of_cause(instance, cause, &id, &name)));
     let attributes = stored.unwrap_or_default();
     if node.is_in_maintenance() && attributes.is_in_node_maintenance && attributes.maintenance.is_none() {
         checks.retain(|check| check.kind != MAINTENANCE);
@@ -311,6 +312,14 @@ pub(crate) fn registration(instance: &ResolvedInstance, node: &Arc<Node>) -> Ser
         id,
         name,
     }
+}
+
+/// The effect of a node whose record spells the host name of the instance in another letter case.
+fn hidden_cause(instance: &ResolvedInstance, node: &Node) -> Option<Impairment> {
+    instance.instance.traffic().impairment.filter(|cause| {
+        matches!(cause, Impairment::NodeWarns | Impairment::NodeFails)
+            && node.health.effect_on(&instance.instance) != Some(*cause)
+    })
 }
 
 /// The family of an IP address, as in the tags of addresses.

@@ -42,7 +42,7 @@ async fn plan_registration<'a>(mut plan: Plan<'a>, registration: &Registration) 
     let name = &lookup::recorded_name(plan.call, &plan.view, &node.name);
     let mut others: BTreeMap<InstanceKey, Edit> = BTreeMap::new();
     for check in service_checks {
-        let instance = checked_service(&plan, name, &check.service_id).await?;
+        let instance = checked_service(&plan, &node.name, &check.service_id).await?;
         let edit = plan.edit(&instance).await?;
         others.entry(instance.key().clone()).or_insert(edit).put_check(check);
     }
@@ -81,7 +81,8 @@ async fn plan_registration<'a>(mut plan: Plan<'a>, registration: &Registration) 
 
 /// The service to which a check is added.
 async fn checked_service(plan: &Plan<'_>, node: &str, id: &str) -> Result<ResolvedInstance, Refusal> {
-    let found = lookup::to_change(plan.call, &plan.view, &lookup::keys_on(plan.call, node, Some(id))).await?;
+    let recorded = lookup::recorded_name(plan.call, &plan.view, node);
+    let found = lookup::to_change(plan.call, &plan.view, &lookup::keys_on(plan.call, &recorded, Some(id))).await?;
     let found = found.into_iter().find(|instance| Attributes::of(instance).is_some());
     found.ok_or_else(|| {
         Refusal::internal(format!(
