@@ -84,6 +84,8 @@ struct Shared {
     gateway: Gateway,
     lists: EndpointLists,
     names: Arc<Shares>,
+    /// The same for silent clients, which must leave room for their own return.
+    absent_names: Arc<Shares>,
     responses: Counter,
     rejections: Counter,
     encodes: Counter,
@@ -103,6 +105,11 @@ pub fn router(parts: Parts) -> Router {
     let shared = Arc::new(Shared {
         gateway: parts.gateway,
         lists: EndpointLists::new(parts.hosts),
+        absent_names: Arc::new(Shares::new(
+            CallerLimit::XdsNames,
+            NAMES_LEN_MAX,
+            Arc::clone(&parts.limit_reports),
+        )),
         names: Arc::new(Shares::new(CallerLimit::XdsNames, NAMES_LEN_MAX, parts.limit_reports)),
         responses: counters.declare("quorate_xds_responses_total", "Responses to xDS clients"),
         rejections: counters.declare(

@@ -11,7 +11,6 @@ use std::{
     collections::BTreeMap,
     iter,
     net::{Ipv4Addr, SocketAddr},
-    sync::Arc,
 };
 
 use envoy_types::pb::{
@@ -41,7 +40,7 @@ pub(crate) type Weighted<'a> = BTreeMap<SocketAddr, (&'a Target<'a>, u32)>;
 pub(crate) struct Localities {
     encoded: Vec<Vec<u8>>,
     /// For gRPC, the group of each locality, from which each stream derives its name.
-    groups: Option<Arc<[Group]>>,
+    groups: Option<Vec<Group>>,
 }
 
 /// A `ClusterLoadAssignment` whose localities are encoded already.
@@ -88,7 +87,7 @@ impl Program {
 
 impl Localities {
     pub(crate) fn hash(&self) -> u64 {
-        let groups = self.groups.as_deref().unwrap_or_default().iter();
+        let groups = self.groups.iter().flatten();
         let distances = groups.fold(u64::from(self.groups.is_some()), |bits, group| {
             bits | (2 << group.distance)
         });
@@ -121,9 +120,9 @@ impl Layout {
             let groups = priorities.flat_map(|(priority, distance)| {
                 by_weight(priority, distance, by_distance.remove(&distance).unwrap_or_default())
             });
-            let (groups, encoded): (Vec<_>, _) = groups.unzip();
+            let (groups, encoded) = groups.unzip();
             return Localities {
-                groups: Some(groups.into()),
+                groups: Some(groups),
                 encoded,
             };
         }
@@ -145,7 +144,7 @@ impl Layout {
             resource.endpoints.clone_from(&localities.encoded);
             return resource.encode_to_vec();
         };
-        let slots = slots.assign(name, Arc::clone(groups));
+        let slots = slots.assign(name, groups);
         let distances = self.distances(|distance| groups.iter().any(|group| group.distance == distance));
         for (priority, distance) in (0..DISTANCES).zip(distances) {
             let used = groups.iter().zip(&slots.numbers).zip(&localities.encoded);

@@ -6,7 +6,6 @@
 use std::{
     collections::{BTreeMap, HashMap},
     net::SocketAddr,
-    sync::Arc,
 };
 
 use xxhash_rust::xxh3::xxh3_64;
@@ -20,6 +19,9 @@ const TEXT_LEN_MAX: usize = 8_192;
 /// Distinguishes the numbers of later localities from those in the first list of a name, which are their weights.
 const LATER: u32 = 1 << 31;
 
+/// The addresses by which a stream recognizes a group. If all leave at once, the client connects anew to the rest.
+const SAMPLE_LEN: usize = 4;
+
 /// The endpoints with one distance and one weight.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Group {
@@ -32,7 +34,8 @@ pub(crate) struct Group {
 /// The localities of one name in a client.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Slots {
-    groups: Arc<[Group]>,
+    /// Each with a sample of its addresses.
+    groups: Vec<Group>,
     /// The number of the locality of each group.
     pub(crate) numbers: Vec<u32>,
     /// The distances and numbers of the localities that have left most recently.
@@ -54,25 +57,33 @@ pub(crate) struct ClientSlots {
 // === impl Group ===
 
 impl Group {
+    fn sample(&self) -> Self {
+        let step = self.addresses.len().div_ceil(SAMPLE_LEN).max(1);
+        Self {
+            addresses: self.addresses.iter().step_by(step).copied().collect(),
+            ..*self
+        }
+    }
+
     fn may_overlap(&self, newer: &Self) -> bool {
-        self.addresses.is_empty() || (newer.addresses.iter()).any(|it| self.addresses.binary_search(it).is_ok())
+        self.addresses.is_empty() || (self.addresses.iter()).any(|it| newer.addresses.binary_search(it).is_ok())
     }
 }
 
 // === impl Slots ===
 
 impl Slots {
-    fn first(groups: Arc<[Group]>) -> Self {
+    fn first(groups: &[Group]) -> Self {
         Self {
             numbers: groups.iter().map(|group| group.weight).collect(),
-            groups,
+            groups: groups.iter().map(Group::sample).collect(),
             retired: Vec::new(),
             has_history: false,
         }
     }
 
     /// A group inherits the locality of an old group with which it shares an endpoint, preferably of the same weight.
-    fn next(self, groups: Arc<[Group]>, mut unused: impl FnMut() -> u32) -> Self {
+    fn next(self, groups: &[Group], mut unused: impl FnMut() -> u32) -> Self {
         let key = |group: &Group| (group.distance, group.weight);
         let old = self.groups.iter().zip(self.numbers);
         let mut old: BTreeMap<_, _> = old.map(|(group, number)| (key(group), (group, number))).collect();
@@ -94,16 +105,15 @@ impl Slots {
         let numbers = numbers.collect();
         let retired: Vec<_> = old.values().map(|(group, number)| (group.distance, *number)).collect();
         Self {
-            groups,
+            groups: groups.iter().map(Group::sample).collect(),
             numbers,
             retired: if retired.is_empty() { self.retired } else { retired },
             has_history,
         }
     }
 
-    /// Without the groups, which the streams share.
     fn memory(&self) -> usize {
-        size_of_val(self.numbers.as_slice()) + size_of_val(self.retired.as_slice())
+        self.groups.len() * size_of::<(Group, [SocketAddr; SAMPLE_LEN], u32)>() + size_of_val(self.retired.as_slice())
     }
 
     /// Parses the distance, weight and number of each group, such as `0.64.64,2.5.80000001`.
@@ -120,7 +130,7 @@ impl Slots {
         });
         let (groups, numbers): (Vec<_>, _) = triples.collect::<Option<_>>()?;
         Some(Self {
-            groups: groups.into(),
+            groups,
             numbers,
             retired: Vec::new(),
             has_history: true,
@@ -154,7 +164,7 @@ impl ClientSlots {
     }
 
     /// Assigns localities to the next groups of a name.
-    pub(crate) fn assign(&mut self, name: &str, groups: Arc<[Group]>) -> &Slots {
+    pub(crate) fn assign(&mut self, name: &str, groups: &[Group]) -> &Slots {
         let slots = match self.remove(name) {
             Some(slots) => slots.next(groups, || {
                 self.last_number = self.last_number.wrapping_add(1);
@@ -203,7 +213,7 @@ mod tests {
             weight,
             addresses: vec![([127, 0, 0, 1], port).into()],
         });
-        client.assign("web", groups.collect()).numbers.clone()
+        client.assign("web", &groups.collect::<Vec<_>>()).numbers.clone()
     }
 
     #[test]
@@ -234,6 +244,24 @@ mod tests {
         let before = assign(&mut client, &groups);
         assert_eq!(assign(&mut client, &groups[1..]), before[1..]);
         assert!(client.version_suffix().len() <= TEXT_LEN_MAX);
+    }
+
+    #[test]
+    fn stream_keeps_only_a_sample_of_a_large_group() {
+        let addresses = (1..=1_000).map(|port| ([127, 0, 0, 1], port).into()).collect();
+        let (mut client, mut groups) = (
+            ClientSlots::default(),
+            [Group {
+                distance: 0,
+                weight: 7,
+                addresses,
+            }],
+        );
+        for _ in 0..10 {
+            let slots = client.assign("web", &groups);
+            assert_eq!((slots.numbers[0], slots.groups[0].addresses.len()), (7, SAMPLE_LEN));
+            groups[0].addresses.remove(0);
+        }
     }
 
     #[test]

@@ -11,6 +11,7 @@ use futures::future::OptionFuture;
 use quorate_gateway::{Call, ClientConnection, Error, Reason};
 use quorate_model::{Consistency, Epoch, MaxStaleness, Owner, ReadableServices, ServiceKey, SessionId};
 use quorate_registry::{ProxySession, ReadableCatalog, Share, Watching, WithHeader};
+use ring::digest::{SHA256, digest};
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at, sleep_until};
 use tokio_util::sync::CancellationToken;
 
@@ -79,7 +80,7 @@ pub(crate) struct Stream {
     /// Its part of the member's memory for names, with its size.
     names: Option<(usize, Share)>,
     /// Its part of the limit of watch streams.
-    share: Option<Share>,
+    _share: Share,
 }
 
 /// The state of the protocol for one type of resource.
@@ -97,6 +98,12 @@ struct ResourceType {
     was_full: bool,
     /// The hash of the names in the last request. In state of the world, each acknowledgement repeats them.
     names_hash: Option<u64>,
+}
+
+/// The id that barriers show. Another client cannot derive the id in the versions from it, and acknowledge with that id.
+fn public_id(secret: SessionId) -> Option<SessionId> {
+    let hash = digest(&SHA256, &secret.get().to_le_bytes());
+    u64::from_le_bytes(*hash.as_ref().first_chunk()?).try_into().ok()
 }
 
 impl Stream {
@@ -126,7 +133,7 @@ impl Stream {
         }
         let resumed = first.versions.iter().find_map(|version| version.session);
         let session_id = resumed.or_else(|| shared.random().try_into().ok());
-        let (session, share) = registry.open_proxy(node.client(&call, variant, session_id))?;
+        let (session, share) = registry.open_proxy(node.client(&call, variant, session_id.and_then(public_id)))?;
         let mut checks = interval_at(Instant::now() + CHECK_INTERVAL, CHECK_INTERVAL);
         checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut stream = Box::new(Self {
@@ -155,7 +162,7 @@ impl Stream {
             checks,
             stale_since,
             names: None,
-            share: Some(share),
+            _share: share,
         });
         stream.check_token().await?;
         stream.catalog()?;

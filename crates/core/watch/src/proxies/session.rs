@@ -217,9 +217,11 @@ impl ProxySession {
         self.with(|proxy| proxy.presence = Presence::Closed);
     }
 
-    /// Records that the stream has ended while the client was silent. The metrics no longer count the stream.
+    /// Records that the stream has ended while the client was silent. The session no longer counts as open.
     pub fn mark_absent(&self) {
-        self.with(|proxy| proxy.presence = Presence::Absent);
+        if self.with(|proxy| mem::replace(&mut proxy.presence, Presence::Absent)) != Presence::Absent {
+            self.hub.uncount_session();
+        }
         self.hub.notify_ack_waiters();
     }
 
@@ -244,6 +246,7 @@ impl ProxySession {
 
 impl Drop for ProxySession {
     fn drop(&mut self) {
+        let is_counted = self.with(|proxy| proxy.presence != Presence::Absent);
         let (at, (_, reached)) = (self.hub.now(), self.hub.position());
         let mut table = self.hub.proxies().table();
         table.wildcards.remove(&self.number);
@@ -265,6 +268,8 @@ impl Drop for ProxySession {
             }
         }
         drop(table);
-        self.hub.uncount_session();
+        if is_counted {
+            self.hub.uncount_session();
+        }
     }
 }

@@ -18,6 +18,9 @@ const ABSENCE_MAX: Duration = Duration::from_secs(600);
 /// A client that has sent data this shortly before the end of its stream knows of the end.
 const HEARD_WITHIN: Duration = Duration::from_secs(1);
 
+/// The approximate memory of a session without its names.
+const SESSION_LEN: usize = 4 << 10;
+
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 impl Drop for Stream {
@@ -27,18 +30,21 @@ impl Drop for Stream {
         let Some(runtime) = Handle::try_current().ok().filter(|_| is_silent()) else {
             return;
         };
+        let memory = SESSION_LEN + self.names.as_ref().map_or(0, |(len, _)| *len);
+        let Ok(share) = self.shared.absent_names.acquire(self.call.caller(), memory) else {
+            return;
+        };
         self.session.mark_absent();
         let minutes = ABSENCE_MAX.as_secs() / 60;
         self.session.report_problem(format!(
             "the client has fallen silent: --wait names the client for up to {minutes} minutes"
         ));
-        // The session still counts towards the limits of its caller.
-        let (session, shares) = (Arc::clone(&self.session), (self.share.take(), self.names.take()));
+        let session = Arc::clone(&self.session);
         runtime.spawn(self.stopping.clone().run_until_cancelled_owned(async move {
             while is_silent() && !session.has_successor() && ended_at.elapsed() < ABSENCE_MAX {
                 sleep(CHECK_INTERVAL).await;
             }
-            drop(shares);
+            drop(share);
         }));
     }
 }
