@@ -121,7 +121,10 @@ pub(crate) fn response(stream: Box<Stream>) -> Response {
         Some(match stream.next().await {
             Ok(Some(message)) => (message, Some(stream)),
             Ok(None) => (trailers(&Status::ok("")), None),
-            Err(error) => (trailers(&error.into()), None),
+            Err(error) => {
+                stream.note_end(&error);
+                (trailers(&error.into()), None)
+            }
         })
     });
     let mut response = Response::new(Body::new(StreamBody::new(bodies.flat_map(BodyStream::new))));

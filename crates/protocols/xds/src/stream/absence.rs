@@ -4,6 +4,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use quorate_gateway::{ClientConnection, Error, Reason};
 use tokio::{
     runtime::Handle,
     time::{Instant, sleep},
@@ -22,6 +23,15 @@ const HEARD_WITHIN: Duration = Duration::from_secs(1);
 const SESSION_LEN: usize = 4 << 10;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+impl Stream {
+    /// A client without a valid token is not expected back.
+    pub(crate) fn note_end(&mut self, error: &Error) {
+        if error.reason() == Reason::Unauthenticated {
+            self.connection = ClientConnection::default();
+        }
+    }
+}
 
 impl Drop for Stream {
     fn drop(&mut self) {
