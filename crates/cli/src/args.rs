@@ -67,8 +67,8 @@ pub(crate) use member::{
 };
 pub(crate) use mirror::{MirrorArgs, MirrorRunArgs, MirrorVerb, RemoteAddress};
 pub(crate) use operator::{
-    AnyOverride, AnyTarget, OverrideArgs, OverrideClearArgs, OverrideListArgs, OverrideSetArgs, OverrideVerb,
-    ServiceArgs, ServiceMetricsArgs, ServiceSetArgs, ServiceShowArgs, ServiceVerb,
+    AnyOverride, OverrideArgs, OverrideClearArgs, OverrideListArgs, OverrideSetArgs, OverrideVerb, ServiceArgs,
+    ServiceMetricsArgs, ServiceSetArgs, ServiceShowArgs, ServiceVerb,
 };
 pub(crate) use paths::with_home_in_paths;
 pub(crate) use pick::PickArgs;

@@ -1,5 +1,7 @@
 //! Names and values of the registry. Their types validate when they are created, so that every value is valid.
 
+mod role;
+
 // The lists are explicit, so that a new type of the server does not become part of this API by accident.
 pub use quorate_model::{
     Address, AddressKind, AnyOverrideTarget, Availability, AvailabilitySet, BodyText, CaPem, Candidate, Cause, Changes,
@@ -12,19 +14,28 @@ pub use quorate_model::{
     Lapse, Leadership, Lease, LeaseId, LeaseKind, LeaseTtl, Lifetime, Liveness, Load, Locality, LogIndex, LogTime,
     MaxStaleness, MemberAddress, MemberId, MemberLabel, MemberName, MemberNames, MemberRef, MemberUrl, Metadata,
     MetadataIter, MetadataKey, MetadataValue, MinAvailable, MirrorPermission, MirrorRule, Mismatch, NamePrefix,
-    NamespaceName, Origin, OriginFilter, OriginName, Override, OverrideKind, OverrideKinds, OverrideReason,
-    OverrideSpec, OverrideTarget, Owner, Pace, PaceParts, PageRequest, Patch, Permission, Policy, Port, Precondition,
-    Probe, ProbeHeaders, ProbePath, Propagate, ProtectMinimum, ProtocolName, ReadableServices, RegionName, RemoveAfter,
-    Renewal, RequestBody, RequestKey, RequestMethod, ResetReason, ResolveRule, ResolvedInstance, ResumePoint, Resync,
-    Revision, Role, RoleName, Rule, RuleAction, RunId, Selector, Selectors, Sequence, ServiceAction, ServiceKey,
-    ServiceName, ServicePattern, ServiceSettings, SessionId, SettingsPatch, SpecParts, StateHash, StatusRange,
-    SubscriptionId, TOKEN_PREFIX, Tag, Tags, Takeover, Term, Tls, Token, TokenDescription, TokenHash, TokenId,
-    TokenText, UrlScheme, Vantage, Verdict, Version, VersionEffect, VersionOverride, VersionOverrideSpec,
-    VersionRequirement, VersionTarget, VisibleTarget, WatchScope, WatchTarget, Weight, ZoneName, assigned_probers,
-    pick, split_list, worst_of,
+    NamespaceName, Origin, OriginFilter, OriginName, OverrideKind, OverrideKinds, OverrideReason, OverrideTarget,
+    Owner, Pace, PaceParts, PageRequest, Patch, Permission, Policy, Port, Precondition, Probe, ProbeHeaders, ProbePath,
+    Propagate, ProtectMinimum, ProtocolName, ReadableServices, RegionName, RemoveAfter, Renewal, RequestBody,
+    RequestKey, RequestMethod, ResetReason, ResolveRule, ResolvedInstance, ResumePoint, Resync, Revision, RoleName,
+    Rule, RuleAction, RunId, Selector, Selectors, Sequence, ServiceAction, ServiceKey, ServiceName, ServicePattern,
+    ServiceSettings, SessionId, SettingsPatch, SpecParts, StateHash, StatusRange, SubscriptionId, TOKEN_PREFIX, Tag,
+    Tags, Takeover, Term, Tls, Token, TokenDescription, TokenHash, TokenId, TokenText, UrlScheme, Vantage, Verdict,
+    Version, VersionEffect, VersionRequirement, VersionTarget, VisibleTarget, WatchScope, WatchTarget, Weight,
+    ZoneName, assigned_probers, pick, split_list, worst_of,
 };
 #[expect(deprecated, reason = "they are re-exported for users of the first release")]
 pub use quorate_model::{Anew, DoorAddress, EndpointPlace, Found, Standing, Watched, assigned};
+pub use role::Role;
+
+/// An override of an instance or a zone as the operator requests it.
+pub type OverrideSpec = quorate_model::OverrideSpec<OverrideTarget>;
+/// A stored override of an instance or a zone.
+pub type Override = quorate_model::Override<OverrideTarget>;
+/// An override of a version as the operator requests it.
+pub type VersionOverrideSpec = quorate_model::OverrideSpec<VersionTarget>;
+/// A stored override of a version.
+pub type VersionOverride = quorate_model::Override<VersionTarget>;
 
 /// The source of time.
 pub mod clock {

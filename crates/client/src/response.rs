@@ -28,30 +28,24 @@ mod timeline;
 mod upgrade;
 mod xds;
 
-pub use access::{
-    AccessReport, AccessStatus, EnforcementSet, PeerSecurity, RefusedCaller, RefusedCallers, RoleDeleted, RoleSet,
-    TokenCreated, TokenRevoked, TokenState, TokenStored,
-};
+pub use access::*;
 pub(crate) use batch::ItemOutcomes;
-pub use callers::{Caller, CallerEdge, Callers, MemberObservation, NameSource, Observation};
-pub use explain::Explained;
-pub use guard::{GuardDropped, GuardRaised, GuardState};
-pub use lease::{LeaseGranted, LeaseReport, LeaseRevoked, LeaseState, Renewed};
-pub use members::{LeaderTransferred, MemberAdded, MemberList, MemberRemoved, TargetRole};
-pub use metrics::ServiceMetrics;
-pub use mirrors::{OriginStatus, RefusedCopy};
-pub use operator::{
-    OverrideCleared, OverrideSet, OverrideState, Overrides, ServiceConfig, ServiceConfigured, SettingsSet,
-    SettingsState, VersionOverrideState,
-};
+pub use callers::*;
+pub use explain::*;
+pub use guard::*;
+pub use lease::*;
+pub use members::*;
+pub use metrics::*;
+pub use mirrors::*;
+pub use operator::*;
 pub(crate) use parse::{ResponsePage, parse_list, parse_optional};
-pub use pick::Picked;
-pub use problems::{Problem, Verdict};
-pub use propagation::{Laggard, LaggingSession, Propagation};
-pub use security::{ListenerSecurity, SecurityStatus};
-pub use timeline::{EventKind, ServiceEvent, Timeline};
-pub use upgrade::{MemberVersion, UpgradeFinished, UpgradeReport, UpgradeStatus};
-pub use xds::{XdsClient, XdsRejection};
+pub use pick::*;
+pub use problems::*;
+pub use propagation::*;
+pub use security::*;
+pub use timeline::*;
+pub use upgrade::*;
+pub use xds::*;
 
 /// A response of the cluster: the requested value, with a header that identifies the member and the state.
 #[derive(Debug, Clone, PartialEq, Eq)]

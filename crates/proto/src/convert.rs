@@ -29,16 +29,13 @@ pub(crate) mod strategies;
 pub(crate) mod tests;
 mod traffic;
 
-pub use access::{rules, rules_to_wire, token_to_wire};
-pub use check::{checks, checks_to_wire};
-pub use explanation::rule_to_wire;
+pub use access::*;
+pub use check::*;
+pub use explanation::*;
 pub use field::FieldContext;
-pub use guard::{guard_cause, guard_cause_to_wire, guard_scope, guard_scope_to_wire};
-pub use keys::{key_range_to_wire, key_version};
-pub use operator::{
-    is_version_target, override_target, override_target_to_token, override_target_to_wire, override_to_wire,
-    settings_to_wire, version_override_to_wire, version_target, version_target_to_wire,
-};
+pub use guard::*;
+pub use keys::*;
+pub use operator::*;
 pub(crate) use {
     check::{check_states, check_states_to_wire, verdict},
     filter::{filter, filter_to_wire},

@@ -26,21 +26,18 @@ pub(crate) mod tests;
 pub mod watch;
 mod write;
 
-pub use access::{CreateToken, DeleteRole, ListTokens, RevokeToken, SetEnforcement, SetRole};
-pub use batch::{AtomicWrites, BATCH_ITEMS_MAX, Write, WriteBatch};
-pub use check::ReportCheck;
-pub use condition::Conditional;
-pub use governance::{ListCallers, ListEvents, ListServiceMetrics};
-pub use guard::{DropGuard, ListGuards, RaiseGuard};
-pub use key::Keyed;
-pub use keys::{AcquireLock, GetKey, GrantStrictLease, ListKeys, ListVersions, WatchKeys, WriteKeys};
-pub use lease::{GetLease, GrantLease, KeepAlive, ListLeases, Renew, Renewals, RevokeLease};
-pub use mirrors::{AwaitCopies, ListCopies, RenewCopies, WriteCopies};
-pub use operator::{
-    ClearOverride, ClearVersionOverride, GetServiceSettings, ListOverrides, SetOverride, SetServiceSettings,
-    SetVersionOverride,
-};
-pub use propagation::WithPropagation;
+pub use access::*;
+pub use batch::*;
+pub use check::*;
+pub use condition::*;
+pub use governance::*;
+pub use guard::*;
+pub use key::*;
+pub use keys::*;
+pub use lease::*;
+pub use mirrors::*;
+pub use operator::*;
+pub use propagation::*;
 pub use quorate_model::Lifetime;
 
 /// See `Registry.Register`.

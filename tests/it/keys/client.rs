@@ -11,9 +11,10 @@ use std::{
 use quorate_client::{
     Client, Error, LeaseReport, Propagation, Reason, ResetReason, SetEnforcement,
     keys::{KeyEvent, KeyWatcher, Keys, Lock, LockOptions},
+    model::Role,
 };
 use quorate_model::{
-    Clock, LeaseTtl, NamespaceName, PageRequest, Propagate, Revision, Role, RoleName, TokenDescription,
+    Clock, LeaseTtl, NamespaceName, PageRequest, Propagate, Revision, RoleName, TokenDescription,
     keys::{
         HistoryDepth, KeyName, KeyPrefix, KeyRule, KeySelection, Requires, StoreSize, Value, limits::VALUE_LEN_MAX,
     },

@@ -5,10 +5,10 @@
 use std::time::Duration;
 
 use futures::StreamExt as _;
-use quorate_client::{Client, OverrideState};
+use quorate_client::{Client, OverrideState, model::OverrideSpec};
 use quorate_model::{
-    Availability, Consistency, ExpiresAfter, Filter, Include, Locality, OverrideKind, OverrideSpec, OverrideTarget,
-    SettingsPatch, Weight,
+    Availability, Consistency, ExpiresAfter, Filter, Include, Locality, OverrideKind, OverrideTarget, SettingsPatch,
+    Weight,
 };
 use quorate_tests::{
     Cluster, Load, Member, READY_WITHIN, SETTLED_WITHIN, ensure, eventually, id, key, parts, registration,

@@ -3,7 +3,7 @@
 use std::{path::PathBuf, time::Duration};
 
 use clap::{Args, Subcommand};
-use quorate_model::{InvalidValue, MirrorRule, Role, RoleName, Rule, TokenDescription, TokenId, keys::KeyRule};
+use quorate_model::{AnyRule, Role, RoleName, RuleKind, TokenDescription, TokenId};
 
 use super::duration;
 use crate::failure::Failure;
@@ -104,7 +104,7 @@ pub(crate) struct RoleSetArgs {
     /// The name of the role.
     name: RoleName,
     /// The rules, each as one argument, such as "read default/*".
-    #[arg(required = true, value_name = "RULE", value_parser = any_rule)]
+    #[arg(required = true, value_name = "RULE")]
     rules: Vec<AnyRule>,
     /// Remove the rules for keys that the role has.
     #[arg(long)]
@@ -112,14 +112,6 @@ pub(crate) struct RoleSetArgs {
     /// Remove the rules for mirrors that the role has.
     #[arg(long)]
     no_mirror_rules: bool,
-}
-
-/// A rule of any kind.
-#[derive(Debug, Clone)]
-enum AnyRule {
-    Keys(KeyRule),
-    Mirror(MirrorRule),
-    Other(Rule),
 }
 
 /// See [`RoleVerb::Delete`].
@@ -188,41 +180,27 @@ impl TokenRevokeArgs {
 impl RoleSetArgs {
     /// The role. It sets rules for keys and for mirrors only if the command has some, or removes them.
     pub(crate) fn role(&self) -> Result<Role, Failure> {
-        let (mut key_rules, mut mirror_rules, mut rules) = (Vec::new(), Vec::new(), Vec::new());
-        for rule in self.rules.iter().cloned() {
-            match rule {
-                AnyRule::Keys(rule) => key_rules.push(rule),
-                AnyRule::Mirror(rule) => mirror_rules.push(rule),
-                AnyRule::Other(rule) => rules.push(rule),
+        let mut role = Role::new(self.name.clone(), self.rules.clone());
+        for (kind, is_removed, contradiction) in [
+            (
+                RuleKind::Keys,
+                self.no_key_rules,
+                "--no-key-rules contradicts a rule for keys",
+            ),
+            (
+                RuleKind::Mirror,
+                self.no_mirror_rules,
+                "--no-mirror-rules contradicts a rule for mirrors",
+            ),
+        ] {
+            if is_removed && kind.select(&self.rules).next().is_some() {
+                return Err(Failure::Usage(contradiction.to_owned()));
+            } else if is_removed {
+                role = role.and_then(|role| role.with_rules(kind, Vec::new()));
             }
         }
-        let role = Role::new(self.name.clone(), rules);
-        let role = match (key_rules.is_empty(), self.no_key_rules) {
-            (true, false) => role,
-            (false, true) => return Err(Failure::Usage("--no-key-rules contradicts a rule for keys".to_owned())),
-            (true, true) | (false, false) => role.and_then(|role| role.with_key_rules(key_rules)),
-        };
-        let role = match (mirror_rules.is_empty(), self.no_mirror_rules) {
-            (true, false) => role,
-            (false, true) => {
-                return Err(Failure::Usage(
-                    "--no-mirror-rules contradicts a rule for mirrors".to_owned(),
-                ));
-            }
-            (true, true) | (false, false) => role.and_then(|role| role.with_mirror_rules(mirror_rules)),
-        };
         role.map_err(|problem| Failure::Usage(problem.to_string()))
     }
-}
-
-fn any_rule(text: &str) -> Result<AnyRule, InvalidValue> {
-    if text.trim_start().starts_with("key") {
-        return text.parse().map(AnyRule::Keys);
-    }
-    if text.trim_start().starts_with("mirror") {
-        return text.parse().map(AnyRule::Mirror);
-    }
-    text.parse().map(AnyRule::Other)
 }
 
 #[cfg(test)]

@@ -3,10 +3,11 @@
 use std::time::Duration;
 
 use clap::{ArgGroup, Args, Subcommand};
+use quorate_client::model::{OverrideSpec, VersionOverrideSpec};
 use quorate_model::{
-    ExpiresAfter, GuardShare, InstanceId, InstanceKey, LeaseTtl, MinAvailable, NamespaceName, OverrideReason,
-    OverrideSpec, OverrideTarget, ProtectMinimum, ServiceKey, ServiceName, SettingsPatch, Version, VersionEffect,
-    VersionOverrideSpec, VersionTarget, Weight, ZoneName,
+    AnyOverrideTarget, ExpiresAfter, GuardShare, InstanceId, InstanceKey, LeaseTtl, MinAvailable, NamespaceName,
+    OverrideReason, OverrideTarget, ProtectMinimum, ServiceKey, ServiceName, SettingsPatch, Version, VersionEffect,
+    VersionTarget, Weight, ZoneName,
 };
 
 use super::{PropagateArgs, ReadArgs, duration, lease_ttl};
@@ -178,13 +179,6 @@ pub(crate) enum AnyOverride {
     Version(VersionOverrideSpec),
 }
 
-/// The target of `override clear`.
-#[derive(Debug, PartialEq, Eq)]
-pub(crate) enum AnyTarget {
-    InstanceOrZone(OverrideTarget),
-    Version(VersionTarget),
-}
-
 // === impl OverrideSetArgs ===
 
 impl OverrideSetArgs {
@@ -192,10 +186,12 @@ impl OverrideSetArgs {
     pub(crate) fn spec(&self, namespace: &NamespaceName) -> Result<AnyOverride, Failure> {
         let (weight, reason) = (self.weight, self.reason.clone());
         let spec = match target(namespace, self.service.as_ref(), self.id.as_ref(), self.subject())? {
-            AnyTarget::InstanceOrZone(target) => {
+            AnyOverrideTarget::InstanceOrZone(target) => {
                 OverrideSpec::new(target, weight, reason).map(AnyOverride::InstanceOrZone)
             }
-            AnyTarget::Version(target) => VersionOverrideSpec::new(target, weight, reason).map(AnyOverride::Version),
+            AnyOverrideTarget::Version(target) => {
+                VersionOverrideSpec::new(target, weight, reason).map(AnyOverride::Version)
+            }
         };
         spec.map_err(|problem| Failure::invalid_flag("--weight", &problem))
     }
@@ -216,7 +212,7 @@ impl OverrideSetArgs {
 
 impl OverrideClearArgs {
     /// The override to clear, in a namespace.
-    pub(crate) fn target(&self, namespace: &NamespaceName) -> Result<AnyTarget, Failure> {
+    pub(crate) fn target(&self, namespace: &NamespaceName) -> Result<AnyOverrideTarget, Failure> {
         let subject = OverrideSubject::new(self.zone_out.as_ref(), self.version.as_ref(), self.weight);
         target(namespace, self.service.as_ref(), self.id.as_ref(), subject)
     }
@@ -261,7 +257,7 @@ fn target(
     service: Option<&ServiceName>,
     id: Option<&InstanceId>,
     subject: OverrideSubject<'_>,
-) -> Result<AnyTarget, Failure> {
+) -> Result<AnyOverrideTarget, Failure> {
     let instance = || match (service, id) {
         (Some(service), Some(id)) => Ok(InstanceKey {
             namespace: namespace.clone(),
@@ -270,7 +266,7 @@ fn target(
         }),
         (None, _) | (_, None) => Err(Failure::Usage("specify an instance with SERVICE and --id".to_owned())),
     };
-    Ok(AnyTarget::InstanceOrZone(match subject {
+    Ok(AnyOverrideTarget::InstanceOrZone(match subject {
         OverrideSubject::Availability => OverrideTarget::Disable { key: instance()? },
         OverrideSubject::Weight => OverrideTarget::Weight { key: instance()? },
         OverrideSubject::Zone(zone) => OverrideTarget::ZoneOut {
@@ -284,7 +280,11 @@ fn target(
                 namespace: namespace.clone(),
                 service: service.clone(),
             };
-            return Ok(AnyTarget::Version(VersionTarget::new(service, version.clone(), effect)));
+            return Ok(AnyOverrideTarget::Version(VersionTarget::new(
+                service,
+                version.clone(),
+                effect,
+            )));
         }
     }))
 }
@@ -362,15 +362,15 @@ mod tests {
     }
 
     /// The target of an override, its text, and the weight.
-    fn parts(args: &OverrideSetArgs) -> (AnyTarget, String, Option<Weight>) {
+    fn parts(args: &OverrideSetArgs) -> (AnyOverrideTarget, String, Option<Weight>) {
         match args.spec(&NamespaceName::default()).unwrap() {
             AnyOverride::InstanceOrZone(spec) => (
-                AnyTarget::InstanceOrZone(spec.target().clone()),
+                AnyOverrideTarget::InstanceOrZone(spec.target().clone()),
                 spec.target().to_string(),
                 spec.weight(),
             ),
             AnyOverride::Version(spec) => (
-                AnyTarget::Version(spec.target().clone()),
+                AnyOverrideTarget::Version(spec.target().clone()),
                 spec.target().to_string(),
                 spec.weight(),
             ),

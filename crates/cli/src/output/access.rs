@@ -2,9 +2,9 @@
 
 use quorate_client::{
     AccessStatus, ClusterResponse, EnforcementSet, PeerSecurity, RefusedCaller, RefusedCallers, RoleDeleted, RoleSet,
-    SetEnforcement, TokenCreated, TokenRevoked, TokenState, TokenStored,
+    SetEnforcement, TokenCreated, TokenRevoked, TokenState, TokenStored, model::Role,
 };
-use quorate_model::{MirrorRule, Role, TokenId, keys::KeyRule};
+use quorate_model::{MirrorRule, TokenId, keys::KeyRule};
 use serde::Serialize;
 
 use super::{

@@ -372,7 +372,7 @@ mod tests {
     use std::time::Duration;
 
     use quorate_client::Propagation;
-    use quorate_model::{InstanceKey, OverrideSpec, Revision, ServiceKey, VersionOverrideSpec};
+    use quorate_model::{InstanceKey, OverrideSpec, Revision, ServiceKey};
 
     use super::{super::tests::*, *};
 
@@ -410,7 +410,7 @@ mod tests {
             "2.0.1".parse().unwrap(),
             VersionEffect::Weight,
         );
-        let canary = VersionOverrideSpec::new(canary, Some(Weight::new(5)), "canary".parse().unwrap()).unwrap();
+        let canary = OverrideSpec::new(canary, Some(Weight::new(5)), "canary".parse().unwrap()).unwrap();
         list.version_overrides = vec![VersionOverrideState::new(
             canary,
             Revision::new(41),

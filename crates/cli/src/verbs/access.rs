@@ -5,7 +5,7 @@ mod token_file;
 
 use std::path::Path;
 
-use quorate_client::{ClusterResponse, SetEnforcement};
+use quorate_client::{ClusterResponse, SetEnforcement, model::Role};
 
 use super::{Context, all_members::member_list, change::require_atomic_level};
 use crate::{
@@ -89,7 +89,7 @@ async fn revoke_token(context: &Context, args: &TokenRevokeArgs) -> Result<(), F
 pub(super) async fn role(context: &Context, args: &RoleArgs) -> Result<(), Failure> {
     match &args.verb {
         RoleVerb::Set(args) => {
-            let role = args.role()?;
+            let role = Role::from(args.role()?);
             if role.sets_key_rules() || role.sets_mirror_rules() {
                 require_atomic_level(context).await?;
             }

@@ -1,5 +1,7 @@
 //! Commands for overrides and service settings.
 
+use quorate_model::AnyOverrideTarget;
+
 use super::{
     Context,
     change::{require_atomic_level, require_propagated},
@@ -7,8 +9,8 @@ use super::{
 };
 use crate::{
     args::{
-        AnyOverride, AnyTarget, OverrideArgs, OverrideClearArgs, OverrideListArgs, OverrideSetArgs, OverrideVerb,
-        ServiceArgs, ServiceSetArgs, ServiceShowArgs, ServiceVerb,
+        AnyOverride, OverrideArgs, OverrideClearArgs, OverrideListArgs, OverrideSetArgs, OverrideVerb, ServiceArgs,
+        ServiceSetArgs, ServiceShowArgs, ServiceVerb,
     },
     failure::Failure,
     output::{self, OverrideClearedView, OverrideSetView, OverridesView, SettingsSetView, SettingsView},
@@ -49,11 +51,11 @@ async fn clear(context: &Context, args: &OverrideClearArgs) -> Result<(), Failur
     let target = args.target(&context.namespace)?;
     let client = context.client_with_propagation(&args.wait);
     let (target, response) = match target {
-        AnyTarget::InstanceOrZone(target) => (
+        AnyOverrideTarget::InstanceOrZone(target) => (
             target.to_string(),
             context.send_write(&args.wait, client.clear_override(target)).await?,
         ),
-        AnyTarget::Version(target) => {
+        AnyOverrideTarget::Version(target) => {
             require_atomic_level(context).await?;
             (
                 target.to_string(),

@@ -4,7 +4,7 @@
 
 use std::{num::NonZeroU64, time::Duration};
 
-use quorate_model::{InvalidValue, PageRequest, Role, RoleName, Rule, TokenDescription, TokenId, TokenText};
+use quorate_model::{InvalidValue, PageRequest, RoleName, Rule, TokenDescription, TokenId, TokenText};
 use quorate_proto::{
     cluster::{self as pb, access_client::AccessClient},
     request::{CreateToken, DeleteRole, ListTokens, RevokeToken, SetEnforcement, SetRole},
@@ -13,7 +13,7 @@ use quorate_proto::{
 use super::Client;
 use crate::{
     AccessReport, AccessStatus, ClusterResponse, EnforcementSet, Error, Reason, RefusedCallers, RoleDeleted, RoleSet,
-    TokenCreated, TokenRevoked, TokenState, TokenStored, rpc::RequestKind,
+    TokenCreated, TokenRevoked, TokenState, TokenStored, model::Role, rpc::RequestKind,
 };
 
 // === impl Client ===
@@ -78,7 +78,7 @@ impl Client {
     /// Like [`set_role`](Self::set_role). Also replaces the rules for keys and for mirrors, if
     /// [`Role::with_key_rules`] or [`Role::with_mirror_rules`] has set them.
     pub async fn put_role(&self, role: Role) -> Result<ClusterResponse<RoleSet>, Error> {
-        let request = pb::SetRoleRequest::from(SetRole { role });
+        let request = pb::SetRoleRequest::from(SetRole { role: role.inner });
         let send = |channel, request| async move { AccessClient::new(channel).set_role(request).await };
         self.rpc.call(RequestKind::Write, request, send).await
     }

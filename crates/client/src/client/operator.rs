@@ -5,14 +5,14 @@
 //! to see the outcome.
 
 use quorate_model::{
-    ExpiresAfter, GuardScope, GuardTime, MinAvailable, OverrideSpec, OverrideTarget, PageRequest, ServiceKey,
-    ServiceName, SettingsPatch, VersionOverrideSpec, VersionTarget,
+    AnyOverrideTarget, ExpiresAfter, GuardScope, GuardTime, MinAvailable, OverrideTarget, PageRequest, ServiceKey,
+    ServiceName, SettingsPatch, VersionTarget,
 };
 use quorate_proto::{
     cluster::{self as pb, operator_client::OperatorClient},
     request::{
-        ClearOverride, ClearVersionOverride, DropGuard, GetServiceSettings, ListGuards, ListOverrides, RaiseGuard,
-        SetOverride, SetServiceSettings, SetVersionOverride,
+        ClearOverride, DropGuard, GetServiceSettings, ListGuards, ListOverrides, RaiseGuard, SetOverride,
+        SetServiceSettings,
     },
 };
 
@@ -20,6 +20,7 @@ use super::Client;
 use crate::{
     ClusterResponse, Error, GuardDropped, GuardRaised, GuardState, OverrideCleared, OverrideSet, OverrideState,
     Overrides, Reason, ServiceConfig, ServiceConfigured, SettingsSet, SettingsState,
+    model::{OverrideSpec, VersionOverrideSpec},
     rpc::{RequestKind, operator_client},
 };
 
@@ -54,13 +55,7 @@ impl Client {
         spec: OverrideSpec,
         expires_after: Option<ExpiresAfter>,
     ) -> Result<ClusterResponse<OverrideSet>, Error> {
-        let request = pb::SetOverrideRequest::from(SetOverride {
-            spec,
-            expires_after,
-            propagate: self.propagate,
-            force: self.force,
-        });
-        self.send_override(request).await
+        self.send_override(spec.widen(), expires_after).await
     }
 
     /// As [`set_override`](Self::set_override), for all instances of a service with one version, including those that
@@ -74,16 +69,20 @@ impl Client {
         spec: VersionOverrideSpec,
         expires_after: Option<ExpiresAfter>,
     ) -> Result<ClusterResponse<OverrideSet>, Error> {
-        let request = SetVersionOverride {
+        self.send_override(spec.widen(), expires_after).await
+    }
+
+    async fn send_override(
+        &self,
+        spec: quorate_model::OverrideSpec,
+        expires_after: Option<ExpiresAfter>,
+    ) -> Result<ClusterResponse<OverrideSet>, Error> {
+        let request = pb::SetOverrideRequest::from(SetOverride {
             spec,
             expires_after,
             propagate: self.propagate,
             force: self.force,
-        };
-        self.send_override(request.into()).await
-    }
-
-    async fn send_override(&self, request: pb::SetOverrideRequest) -> Result<ClusterResponse<OverrideSet>, Error> {
+        });
         let send = |channel, request| async move { operator_client(channel).set_override(request).await };
         let deadline = self.propagation_deadline();
         self.rpc.call_until(deadline, RequestKind::Write, &request, &send).await
@@ -91,8 +90,7 @@ impl Client {
 
     /// Clears an override. Succeeds if it is not set.
     pub async fn clear_override(&self, target: OverrideTarget) -> Result<ClusterResponse<OverrideCleared>, Error> {
-        let propagate = self.propagate;
-        self.send_clearing(ClearOverride { target, propagate }.into()).await
+        self.send_clearing(target.into()).await
     }
 
     /// Clears an override of a version. Succeeds if it is not set.
@@ -100,16 +98,15 @@ impl Client {
         &self,
         target: VersionTarget,
     ) -> Result<ClusterResponse<OverrideCleared>, Error> {
-        let propagate = self.propagate;
-        self.send_clearing(ClearVersionOverride { target, propagate }.into())
-            .await
+        self.send_clearing(target.into()).await
     }
 
-    async fn send_clearing(
-        &self,
-        mut request: pb::ClearOverrideRequest,
-    ) -> Result<ClusterResponse<OverrideCleared>, Error> {
-        request.force = self.force;
+    async fn send_clearing(&self, target: AnyOverrideTarget) -> Result<ClusterResponse<OverrideCleared>, Error> {
+        let request = pb::ClearOverrideRequest::from(ClearOverride {
+            target,
+            force: self.force,
+            propagate: self.propagate,
+        });
         let send = |channel, request| async move { operator_client(channel).clear_override(request).await };
         let deadline = self.propagation_deadline();
         self.rpc.call_until(deadline, RequestKind::Write, &request, &send).await

@@ -3,7 +3,7 @@
 use std::{net::IpAddr, time::Duration};
 
 use quorate_model::{
-    InvalidValue, MemberId, MirrorRule, Role, RoleName, Rule, TokenDescription, TokenId, TokenText, keys::KeyRule,
+    InvalidValue, MemberId, MirrorRule, RoleName, Rule, TokenDescription, TokenId, TokenText, keys::KeyRule,
 };
 use quorate_proto::{
     cluster as pb,
@@ -11,6 +11,7 @@ use quorate_proto::{
 };
 
 use super::{ClusterResponse, ResponsePage, parse::parse_list};
+use crate::model::Role;
 
 /// Whether access is enforced, and the permissions of the client.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -246,6 +247,14 @@ impl TryFrom<pb::SetRoleResponse> for ClusterResponse<RoleSet> {
     fn try_from(message: pb::SetRoleResponse) -> Result<Self, InvalidField> {
         let changed = message.changed;
         Self::new(message.header, RoleSet { changed })
+    }
+}
+
+impl TryFrom<pb::AccessRole> for Role {
+    type Error = InvalidField;
+
+    fn try_from(message: pb::AccessRole) -> Result<Self, InvalidField> {
+        quorate_model::Role::try_from(message).map(Self::from)
     }
 }
 

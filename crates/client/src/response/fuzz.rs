@@ -488,7 +488,7 @@ fn access_responses_reject_damaged_messages() {
     let roles = messages!(cluster::ListRolesResponse {
         roles: vec![role.clone(); 3]
     });
-    fuzz::<ClusterResponse<Vec<quorate_model::Role>>, _>("ListRolesResponse", roles);
+    fuzz::<ClusterResponse<Vec<crate::model::Role>>, _>("ListRolesResponse", roles);
     let deleted = messages!(cluster::DeleteRoleResponse { existed: true });
     fuzz::<ClusterResponse<RoleDeleted>, _>("DeleteRoleResponse", deleted);
     let token = cluster::Token {

@@ -2,9 +2,7 @@
 
 use std::time::Duration;
 
-use quorate_model::{
-    MinAvailable, OverrideKind, OverrideSpec, Revision, ServiceSettings, VersionEffect, VersionOverrideSpec, Weight,
-};
+use quorate_model::{AnyOverrideTarget, MinAvailable, OverrideKind, Revision, ServiceSettings, VersionEffect, Weight};
 use quorate_proto::{
     cluster as pb,
     convert::{self, FieldContext as _, InvalidField},
@@ -14,7 +12,10 @@ use super::{
     ClusterResponse, Propagation, ResponsePage,
     parse::{parse_list, parse_optional},
 };
-use crate::client::Paged;
+use crate::{
+    client::Paged,
+    model::{OverrideSpec, VersionOverrideSpec},
+};
 
 /// An override.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -140,7 +141,9 @@ impl TryFrom<pb::Override> for VersionOverrideState {
     type Error = InvalidField;
 
     fn try_from(message: pb::Override) -> Result<Self, InvalidField> {
-        let target = convert::version_target(message.target)?;
+        let AnyOverrideTarget::Version(target) = convert::override_target(message.target)? else {
+            return Err(InvalidField::missing("target.target", "a version"));
+        };
         let weight = match target.effect {
             VersionEffect::Weight => Some(Weight::try_from(message.weight).field("weight")?),
             VersionEffect::Disable => None,
@@ -207,7 +210,9 @@ impl TryFrom<pb::Override> for OverrideState {
     type Error = InvalidField;
 
     fn try_from(message: pb::Override) -> Result<Self, InvalidField> {
-        let target = convert::override_target(message.target)?;
+        let AnyOverrideTarget::InstanceOrZone(target) = convert::override_target(message.target)? else {
+            return Err(InvalidField::missing("target.target", "an instance or a zone"));
+        };
         let weight = match target.kind() {
             OverrideKind::Weight => Some(Weight::try_from(message.weight).field("weight")?),
             OverrideKind::Disable | OverrideKind::ZoneOut => None,
@@ -286,7 +291,7 @@ mod tests {
     #[test]
     fn override_is_parsed_as_it_was_encoded() {
         let current = Override {
-            spec: zone_out(),
+            spec: zone_out().widen(),
             revision: Revision::new(7),
             set_at_ms: 9,
             expires_at: Some(LogTime::from_ms(1_500)),

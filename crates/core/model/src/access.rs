@@ -6,6 +6,8 @@ mod pattern;
 mod permission;
 mod readable;
 mod role;
+mod rule;
+mod service_rule;
 mod token;
 
 pub use key_rule::{KeyAction, KeyPattern, KeyPermission, KeyRule};
@@ -13,5 +15,7 @@ pub use mirror_rule::{MirrorPermission, MirrorRule};
 pub use pattern::ServicePattern;
 pub use permission::{ClusterAction, Permission, ServiceAction};
 pub use readable::{ReadableServices, VisibleTarget};
-pub use role::{Role, Rule, RuleAction};
+pub use role::Role;
+pub use rule::{AnyPermission, AnyRule, RuleKind};
+pub use service_rule::{Rule, RuleAction};
 pub use token::{TOKEN_PREFIX, Token, TokenHash, TokenId, TokenText};

@@ -28,6 +28,7 @@ mod member_name;
 mod member_url;
 mod names;
 mod origin;
+mod override_target;
 mod overrides;
 mod page;
 mod pick;
@@ -42,7 +43,6 @@ mod settings;
 mod spec;
 mod time;
 pub mod traffic;
-mod version_overrides;
 mod watch;
 
 pub mod clock;
@@ -51,8 +51,9 @@ pub mod keys;
 pub mod limits;
 
 pub use access::{
-    ClusterAction, MirrorPermission, MirrorRule, Permission, ReadableServices, Role, Rule, RuleAction, ServiceAction,
-    ServicePattern, TOKEN_PREFIX, Token, TokenHash, TokenId, TokenText, VisibleTarget,
+    AnyPermission, AnyRule, ClusterAction, MirrorPermission, MirrorRule, Permission, ReadableServices, Role, Rule,
+    RuleAction, RuleKind, ServiceAction, ServicePattern, TOKEN_PREFIX, Token, TokenHash, TokenId, TokenText,
+    VisibleTarget,
 };
 pub use address::{Address, AddressKind};
 pub use change::{Changes, GuardChange, GuardNotice, InstanceChange, Resync};
@@ -90,6 +91,7 @@ pub use names::{
     RequestMethod, RoleName, ServiceName, Tag, TokenDescription, Version, ZoneName,
 };
 pub use origin::{CopyChange, Origin, OriginFilter, OriginName};
+pub use override_target::{AnyOverrideTarget, VersionEffect, VersionTarget};
 pub use overrides::{ExpiresAfter, Override, OverrideKind, OverrideKinds, OverrideSpec, OverrideTarget};
 pub use page::PageRequest;
 pub use pick::{Candidate, HashKey, Policy, pick};
@@ -106,5 +108,4 @@ pub use selector::{Selector, Selectors};
 pub use settings::{GuardShare, MinAvailable, ProtectMinimum, ServiceSettings, SettingsPatch};
 pub use spec::{Holder, InstancePatch, InstanceSpec, Locality, Patch, SpecParts, Takeover};
 pub use time::LogTime;
-pub use version_overrides::{AnyOverrideTarget, VersionEffect, VersionOverride, VersionOverrideSpec, VersionTarget};
 pub use watch::{ResetReason, ResumePoint, WatchScope, WatchTarget};

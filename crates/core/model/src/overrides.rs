@@ -3,8 +3,8 @@
 use std::{cmp::Ordering, fmt};
 
 use crate::{
-    InstanceKey, InvalidValue, LogTime, NamespaceName, OverrideReason, Revision, ServiceName, Weight, ZoneName, limits,
-    traffic::Scale,
+    AnyOverrideTarget, InstanceKey, InvalidValue, LogTime, NamespaceName, OverrideReason, Revision, ServiceName,
+    Weight, ZoneName, limits, traffic::Scale,
 };
 
 /// The kinds of overrides.
@@ -49,9 +49,11 @@ pub enum OverrideTarget {
 }
 
 /// An override as the operator requests it: target, reason, and the new weight if the target is a weight.
+///
+/// Only the released API of the client narrows `T`, to instances and zones or to versions.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
-pub struct OverrideSpec {
-    target: OverrideTarget,
+pub struct OverrideSpec<T = AnyOverrideTarget> {
+    target: T,
     weight: Option<Weight>,
     reason: OverrideReason,
 }
@@ -62,9 +64,9 @@ pub struct ExpiresAfter(u64);
 
 /// A stored override.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
-pub struct Override {
+pub struct Override<T = AnyOverrideTarget> {
     /// Target, weight and reason.
-    pub spec: OverrideSpec,
+    pub spec: OverrideSpec<T>,
     /// The revision at which it was last set.
     pub revision: Revision,
     /// Wall-clock milliseconds since the Unix epoch when it was last set; for display only.
@@ -241,11 +243,11 @@ impl fmt::Display for OverrideTarget {
 
 // === impl OverrideSpec ===
 
-impl OverrideSpec {
+impl<T: Clone + Into<AnyOverrideTarget>> OverrideSpec<T> {
     /// Validates the parts together: a weight is required for [`OverrideKind::Weight`], and not allowed for the other
     /// kinds.
-    pub fn new(target: OverrideTarget, weight: Option<Weight>, reason: OverrideReason) -> Result<Self, InvalidValue> {
-        let problem = match (target.kind(), weight) {
+    pub fn new(target: T, weight: Option<Weight>, reason: OverrideReason) -> Result<Self, InvalidValue> {
+        let problem = match (target.clone().into().kind(), weight) {
             (OverrideKind::Weight, Some(_)) | (OverrideKind::Disable | OverrideKind::ZoneOut, None) => {
                 return Ok(Self { target, weight, reason });
             }
@@ -257,8 +259,14 @@ impl OverrideSpec {
         Err(InvalidValue::new("override", problem))
     }
 
+    /// The same override, with the type for targets of any kind.
+    pub fn widen(self) -> OverrideSpec {
+        let (target, weight, reason) = (self.target.into(), self.weight, self.reason);
+        OverrideSpec { target, weight, reason }
+    }
+
     /// The target.
-    pub fn target(&self) -> &OverrideTarget {
+    pub fn target(&self) -> &T {
         &self.target
     }
 
@@ -270,6 +278,20 @@ impl OverrideSpec {
     /// Why it was set.
     pub fn reason(&self) -> &OverrideReason {
         &self.reason
+    }
+}
+
+// === impl Override ===
+
+impl<T> Override<T> {
+    /// Creates an override from its fields.
+    pub const fn new(spec: OverrideSpec<T>, revision: Revision, set_at_ms: u64, expires_at: Option<LogTime>) -> Self {
+        Self {
+            spec,
+            revision,
+            set_at_ms,
+            expires_at,
+        }
     }
 }
 

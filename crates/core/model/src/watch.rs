@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use crate::{Epoch, Filter, NamePrefix, NamespaceName, OverrideTarget, Revision, ServiceKey};
+use crate::{AnyOverrideTarget, Epoch, Filter, NamePrefix, NamespaceName, OverrideTarget, Revision, ServiceKey};
 
 /// Which services are watched.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -124,13 +124,16 @@ impl WatchScope {
 }
 
 /// The services that an override affects.
+impl From<&AnyOverrideTarget> for WatchScope {
+    fn from(target: &AnyOverrideTarget) -> Self {
+        let namespace = || Self::Namespace(target.namespace().clone());
+        target.service_key().map_or_else(namespace, Self::Service)
+    }
+}
+
 impl From<&OverrideTarget> for WatchScope {
     fn from(target: &OverrideTarget) -> Self {
-        let namespace = target.namespace().clone();
-        match target.service().cloned() {
-            Some(service) => Self::Service(ServiceKey { namespace, service }),
-            None => Self::Namespace(namespace),
-        }
+        Self::from(&AnyOverrideTarget::from(target.clone()))
     }
 }
 

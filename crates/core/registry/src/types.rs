@@ -6,7 +6,7 @@ use quorate_consensus::{Measurements, Member, Role, SilentMember};
 use quorate_model::{
     AnyOverrideTarget, ClusterId, Epoch, ExplainedInstance, Generation, InstanceId, InstanceKey, LeaseId, LeaseTtl,
     LogIndex, LogTime, MemberAddress, MemberId, MinAvailable, NamespaceName, Override, RemoveAfter, Renewal,
-    ResolvedInstance, Revision, ServiceName, ServiceSettings, StateHash, Term, VersionOverride,
+    ResolvedInstance, Revision, ServiceName, ServiceSettings, StateHash, Term,
 };
 use quorate_state::{Effect, LeaseRecord, RaisedGuard, RegistrationChange};
 use quorate_watch::HubStatus;
@@ -217,10 +217,8 @@ pub struct LeasePage {
 /// A page of overrides.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct OverridePage {
-    /// The overrides, by target.
+    /// The overrides, in the order of their targets.
     pub overrides: Vec<Arc<Override>>,
-    /// The overrides of versions, by target. They follow the other overrides.
-    pub versions: Vec<Arc<VersionOverride>>,
     /// The log time from which their remaining time is counted.
     pub now: LogTime,
     /// The target of the last override of this page, if more follow.

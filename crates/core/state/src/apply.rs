@@ -14,7 +14,6 @@ mod delete_role;
 mod deregister;
 mod drop_guard;
 mod expire_overrides;
-mod governance;
 mod grant_lease;
 mod guard_rules;
 mod keys;
@@ -41,9 +40,7 @@ mod write_copies;
 
 use std::sync::Arc;
 
-use quorate_model::{
-    AnyOverrideTarget, FeatureLevel, Generation, Instance, InstanceKey, InstanceParts, Leadership, LeaseId, Revision,
-};
+use quorate_model::{FeatureLevel, Generation, Instance, InstanceKey, InstanceParts, Leadership, LeaseId, Revision};
 
 use crate::{Command, Event, LeaseGrant, Mutation, MutationOutcome, Outcome, Rejection, Sender, State};
 
@@ -99,14 +96,16 @@ pub(crate) fn dispatch(
             spec,
             expires_after,
             set_at_ms,
-        } => set_override::apply(state, spec, *expires_after, *set_at_ms),
-        Command::ClearOverride { target } => {
-            clear_override::apply(state, &AnyOverrideTarget::InstanceOrZone(target.clone()))
-        }
+            force,
+        } => set_override::apply(state, spec, *expires_after, *set_at_ms, *force),
+        Command::ClearOverride { target, force } => clear_override::apply(state, target, *force),
         Command::ExpireOverrides => Ok(expire_overrides::apply(state)),
-        Command::SetServiceSettings { service, patch, reset } => {
-            set_service_settings::apply(state, service, (patch, None), *reset)
-        }
+        Command::SetServiceSettings {
+            service,
+            patch,
+            min_available,
+            reset,
+        } => set_service_settings::apply(state, service, (patch, *min_available), *reset),
         Command::ClaimMember { id, reserved, nonce } => claim_member::apply(state, *id, *reserved, *nonce),
         // Findings of another leader have no effect.
         Command::LapseLeases { by, leases } => Ok(lapse_leases::apply(state, if_current(*by, leadership, leases))),
@@ -132,7 +131,6 @@ pub(crate) fn dispatch(
         Command::GrantStrictLease(grant, lock_delay) => keys::grant(state, (grant, *lock_delay), sender),
         Command::SetStoreSize(size) => Ok(keys::set_store_size(state, *size)),
         Command::Consul(command) => keys::apply_consul(state, command, sender),
-        Command::Governance(command) => governance::apply(state, command),
         Command::WriteCopies(write) => write_copies::apply(state, write),
     }
 }

@@ -9,8 +9,8 @@ use std::{
 
 use imbl::ordmap::DiffItem;
 use quorate_model::{
-    Changes, GuardChange, GuardNotice, GuardScope, Instance, InstanceChange, InstanceKey, OverrideTarget,
-    ResolvedInstance, Resync, ServiceKey, WatchScope,
+    AnyOverrideTarget, Changes, GuardChange, GuardNotice, GuardScope, Instance, InstanceChange, InstanceKey,
+    OverrideTarget, ResolvedInstance, Resync, ServiceKey, WatchScope,
     envelope::DecodeError,
     keys::{KeyVersion, Operation},
 };
@@ -184,7 +184,6 @@ fn guard_change(affected: &AffectedInstances<'_>, event: &Event) -> Option<Guard
         | Event::Delete { .. }
         | Event::OverrideSet { .. }
         | Event::OverrideCleared { .. }
-        | Event::VersionOverride(_)
         | Event::Key(_) => {
             return None;
         }
@@ -265,9 +264,6 @@ impl<'a> AffectedInstances<'a> {
             }
             Event::OverrideSet { current, .. } => self.add_target(current.spec.target()),
             Event::OverrideCleared { previous } => self.add_target(previous.spec.target()),
-            Event::VersionOverride(target) => self.scan(WatchScope::Service(target.service.clone()), |instance| {
-                instance.version() == Some(&target.version)
-            }),
             Event::GuardRaised { scope, .. } | Event::GuardDropped { scope } => self.add_guarded(scope),
             Event::Key(_) => {}
         }
@@ -291,24 +287,18 @@ impl<'a> AffectedInstances<'a> {
         }
     }
 
-    fn add_target(&mut self, target: &OverrideTarget) {
+    fn add_target(&mut self, target: &AnyOverrideTarget) {
         match target {
-            OverrideTarget::Disable { key } | OverrideTarget::Weight { key } => {
+            AnyOverrideTarget::InstanceOrZone(OverrideTarget::Disable { key } | OverrideTarget::Weight { key }) => {
                 self.keys.insert(key.clone());
             }
-            OverrideTarget::ZoneOut {
-                namespace,
-                service,
-                zone,
-            } => {
-                let scope = match service.clone() {
-                    Some(service) => WatchScope::Service(ServiceKey {
-                        namespace: namespace.clone(),
-                        service,
-                    }),
-                    None => WatchScope::Namespace(namespace.clone()),
-                };
-                self.scan(scope, |instance| instance.spec().locality().zone.as_ref() == Some(zone));
+            AnyOverrideTarget::InstanceOrZone(OverrideTarget::ZoneOut { zone, .. }) => {
+                self.scan(target.into(), |instance| {
+                    instance.spec().locality().zone.as_ref() == Some(zone)
+                });
+            }
+            AnyOverrideTarget::Version(subject) => {
+                self.scan(target.into(), |instance| instance.version() == Some(&subject.version));
             }
         }
     }

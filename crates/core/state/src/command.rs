@@ -4,16 +4,16 @@ mod properties;
 
 use bytes::Bytes;
 use quorate_model::{
-    CheckName, CheckOutput, ClusterId, Epoch, ExpiresAfter, FeatureLevel, Generation, GuardScope, GuardTime,
-    Incarnation, InstanceKey, InvalidValue, JoinNonce, Leadership, LeaseId, LeaseTtl, MemberId, OverrideSpec,
-    OverrideTarget, Owner, RemoveAfter, RequestKey, Revision, Role, RoleName, ServiceKey, SettingsPatch, Token,
-    TokenId, Verdict,
+    AnyOverrideTarget, CheckName, CheckOutput, ClusterId, Epoch, ExpiresAfter, FeatureLevel, Generation, GuardScope,
+    GuardTime, Incarnation, InstanceKey, InvalidValue, JoinNonce, Leadership, LeaseId, LeaseTtl, MemberId,
+    MinAvailable, OverrideSpec, Owner, RemoveAfter, RequestKey, Revision, Role, RoleName, ServiceKey, SettingsPatch,
+    Token, TokenId, Verdict,
     envelope::{self, DecodeError, EncodeError, Kind},
     keys::{LockDelay, StoreSize},
 };
 
 use crate::{
-    AtomicBatch, Authorization, ConsulCommand, CopyWrite, GovernanceCommand, KeyWrite, LeaseGrant, Mutation, Verbs,
+    AtomicBatch, Authorization, ConsulCommand, CopyWrite, KeyWrite, LeaseGrant, Mutation, Verbs,
     format::{CommandV1, SCHEMA, SCHEMA_AUTHORIZED, SCHEMA_WITH_SENDER, SenderV1},
 };
 
@@ -84,11 +84,15 @@ pub enum Command {
         expires_after: Option<ExpiresAfter>,
         /// Wall-clock milliseconds since the Unix epoch at the proposer; for display only.
         set_at_ms: u64,
+        /// Whether minimums of available instances are ignored. Needs feature level 3, as a version does.
+        force: bool,
     },
     /// Removes an override.
     ClearOverride {
         /// Its target.
-        target: OverrideTarget,
+        target: AnyOverrideTarget,
+        /// Whether minimums of available instances are ignored. Needs feature level 4.
+        force: bool,
     },
     /// Removes expired overrides, the oldest first: at most
     /// [`OVERRIDES_PER_EXPIRY_MAX`](quorate_model::limits::OVERRIDES_PER_EXPIRY_MAX).
@@ -99,6 +103,8 @@ pub enum Command {
         service: ServiceKey,
         /// The settings to change.
         patch: SettingsPatch,
+        /// The new minimum of available instances. Needs feature level 3.
+        min_available: Option<MinAvailable>,
         /// Whether to reset the others to the defaults.
         reset: bool,
     },
@@ -200,8 +206,6 @@ pub enum Command {
     SetStoreSize(StoreSize),
     /// Changes keys or sessions by the rules of the Consul API.
     Consul(Box<ConsulCommand>),
-    /// Sets a minimum of available instances, overrules it, or changes an override of a version.
-    Governance(Box<GovernanceCommand>),
     /// Grants a lease whose instances guards neither count nor keep.
     GrantUnguardedLease(LeaseGrant),
     /// Creates, replaces and removes copies of an origin. The outcome has an item for each change.

@@ -1,6 +1,6 @@
 //! Effective states of instances, which result from their leases, overrides, guards and the failover to standby copies.
 
-use quorate_model::{EffectiveState, Instance, Liveness, LogTime, Override, VersionOverride, traffic::Scale};
+use quorate_model::{EffectiveState, Instance, Liveness, LogTime, Override, traffic::Scale};
 
 use crate::{Guard, Service, guards::ServiceGuards, overrides::ServiceOverrides};
 
@@ -116,11 +116,6 @@ impl EffectiveStates {
     /// The override that disables an instance of the service, if there is one.
     pub fn disabling_override(&self, instance: &Instance) -> Option<&Override> {
         self.overrides.disabling(instance).map(AsRef::as_ref)
-    }
-
-    /// The override that disables the version of an instance of the service, if there is one.
-    pub fn disabling_version_override(&self, instance: &Instance) -> Option<&VersionOverride> {
-        self.overrides.disabling_version(instance).map(AsRef::as_ref)
     }
 
     /// The guard that covers the lapse of an instance of the service, if there is one. It keeps the instance suspect,

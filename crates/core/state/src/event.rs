@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use quorate_model::{GuardScope, Instance, InstanceKey, Override, OverrideTarget, VersionTarget, keys::KeyVersion};
+use quorate_model::{AnyOverrideTarget, GuardScope, Instance, InstanceKey, Override, keys::KeyVersion};
 
 use crate::Guard;
 
@@ -33,8 +33,6 @@ pub enum Event {
         /// The old value.
         previous: Arc<Override>,
     },
-    /// An override of a version was set, removed or has expired. Its effect on instances has no events.
-    VersionOverride(VersionTarget),
     /// A guard was raised, or its end was changed. Its effect on instances has no events.
     GuardRaised {
         /// The scope of the guard.
@@ -63,7 +61,6 @@ impl Event {
             | Self::OverrideCleared { .. }
             | Self::GuardRaised { .. }
             | Self::GuardDropped { .. }
-            | Self::VersionOverride(_)
             | Self::Key(_) => None,
         }
     }
@@ -77,7 +74,6 @@ impl Event {
             | Self::OverrideCleared { .. }
             | Self::GuardRaised { .. }
             | Self::GuardDropped { .. }
-            | Self::VersionOverride(_)
             | Self::Key(_) => None,
         }
     }
@@ -91,19 +87,17 @@ impl Event {
             | Self::OverrideCleared { .. }
             | Self::GuardRaised { .. }
             | Self::GuardDropped { .. }
-            | Self::VersionOverride(_)
             | Self::Key(_) => None,
         }
     }
 
     /// The target of the override that has changed, if the event is about one.
-    pub fn override_target(&self) -> Option<&OverrideTarget> {
+    pub fn override_target(&self) -> Option<&AnyOverrideTarget> {
         match self {
             Self::Put { .. }
             | Self::Delete { .. }
             | Self::GuardRaised { .. }
             | Self::GuardDropped { .. }
-            | Self::VersionOverride(_)
             | Self::Key(_) => None,
             Self::OverrideSet { current, .. } => Some(current.spec.target()),
             Self::OverrideCleared { previous } => Some(previous.spec.target()),

@@ -27,7 +27,6 @@ mod value;
 pub(crate) use access::SenderV1;
 pub(crate) use atomic::batch_digest;
 pub(crate) use command::CommandV1;
-pub(crate) use governance::GovernanceObject;
 pub(crate) use keys::{key_objects, transaction_digest};
 pub(crate) use mutation::{item_len, mutation_digest};
 pub(crate) use object::{Object, ObjectV1, is_extended, object_hash, object_len};

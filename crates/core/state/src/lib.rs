@@ -64,7 +64,7 @@ pub use consul::{
 };
 pub use effective_states::EffectiveStates;
 pub use event::Event;
-pub use governance::{Exemption, GovernanceCommand, Shortfall};
+pub use governance::{Exemption, Shortfall};
 pub use guards::{Guard, RaisedGuard};
 pub use keys::{KeyCounts, KeyRejection, KeyStore, KeyWrite, PastVersion, TransactionOutcome};
 pub use leases::{Grantor, LapseState, LeaseRecord, StrictLease};

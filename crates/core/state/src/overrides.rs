@@ -1,11 +1,12 @@
 //! Overrides, indexed by target.
 
-use std::{ops::Bound, sync::Arc};
+use std::sync::Arc;
 
 use imbl::{OrdMap, OrdSet};
 use quorate_model::{
-    AnyOverrideTarget, EffectiveState, Instance, InstanceId, LogTime, NamespaceName, Override, OverrideKind,
-    OverrideTarget, ServiceKey, ServiceName, Version, VersionEffect, VersionOverride, VersionTarget, ZoneName, limits,
+    AnyOverrideTarget::{self, InstanceOrZone},
+    EffectiveState, Instance, InstanceId, LogTime, NamespaceName, Override, OverrideKind, OverrideTarget, ServiceKey,
+    ServiceName, Version, VersionEffect, ZoneName, limits,
 };
 
 use crate::{Limit, Rejection};
@@ -32,7 +33,7 @@ struct ScopeOverrides {
     disabled: OrdMap<InstanceId, Arc<Override>>,
     weights: OrdMap<InstanceId, Arc<Override>>,
     zones_out: OrdMap<ZoneName, Arc<Override>>,
-    versions: OrdMap<(Version, VersionEffect), Arc<VersionOverride>>,
+    versions: OrdMap<(Version, VersionEffect), Arc<Override>>,
 }
 
 /// The overrides that affect the instances of one service. Immutable and cheap to clone.
@@ -49,7 +50,7 @@ impl Overrides {
         self.len
     }
 
-    pub(crate) fn get(&self, target: &OverrideTarget) -> Option<&Arc<Override>> {
+    pub(crate) fn get(&self, target: &AnyOverrideTarget) -> Option<&Arc<Override>> {
         self.scopes.get(&Scope::of(target))?.get(target)
     }
 
@@ -66,8 +67,7 @@ impl Overrides {
     pub(crate) fn put(&mut self, current: &Arc<Override>) -> Option<Arc<Override>> {
         let target = current.spec.target();
         if let Some(expires_at) = current.expires_at {
-            self.expiries
-                .insert((expires_at, AnyOverrideTarget::InstanceOrZone(target.clone())));
+            self.expiries.insert((expires_at, target.clone()));
         }
         let scope = self.scopes.entry(Scope::of(target)).or_default();
         let previous = Arc::make_mut(scope).put(Arc::clone(current));
@@ -80,7 +80,7 @@ impl Overrides {
     }
 
     /// Removes an override.
-    pub(crate) fn remove(&mut self, target: &OverrideTarget) -> Option<Arc<Override>> {
+    pub(crate) fn remove(&mut self, target: &AnyOverrideTarget) -> Option<Arc<Override>> {
         self.get(target)?;
         let scope = Scope::of(target);
         let overrides = Arc::make_mut(self.scopes.get_mut(&scope)?);
@@ -95,47 +95,9 @@ impl Overrides {
 
     fn remove_expiry(&mut self, removed: &Override) {
         if let Some(expires_at) = removed.expires_at {
-            let target = AnyOverrideTarget::InstanceOrZone(removed.spec.target().clone());
+            let target = removed.spec.target().clone();
             self.expiries.remove(&(expires_at, target));
         }
-    }
-
-    pub(crate) fn get_version(&self, target: &VersionTarget) -> Option<&Arc<VersionOverride>> {
-        let overrides = self.scopes.get(&Scope::of_service(&target.service))?;
-        overrides.of_version(&target.version, target.effect)
-    }
-
-    /// Inserts an override of a version. Returns the override that it replaced.
-    pub(crate) fn put_version(&mut self, current: VersionOverride) -> Option<Arc<VersionOverride>> {
-        let target = current.spec.target().clone();
-        let previous = self.remove_version(&target);
-        if let Some(expires_at) = current.expires_at {
-            self.expiries
-                .insert((expires_at, AnyOverrideTarget::Version(target.clone())));
-        }
-        let scope = self.scopes.entry(Scope::of_service(&target.service)).or_default();
-        Arc::make_mut(scope)
-            .versions
-            .insert((target.version, target.effect), Arc::new(current));
-        self.len += 1;
-        previous
-    }
-
-    /// Removes an override of a version.
-    pub(crate) fn remove_version(&mut self, target: &VersionTarget) -> Option<Arc<VersionOverride>> {
-        self.get_version(target)?;
-        let scope = Scope::of_service(&target.service);
-        let overrides = Arc::make_mut(self.scopes.get_mut(&scope)?);
-        let removed = overrides.versions.remove(&(target.version.clone(), target.effect))?;
-        if overrides.is_empty() {
-            self.scopes.remove(&scope);
-        }
-        if let Some(expires_at) = removed.expires_at {
-            self.expiries
-                .remove(&(expires_at, AnyOverrideTarget::Version(target.clone())));
-        }
-        self.len -= 1;
-        Some(removed)
     }
 
     /// When the next override expires.
@@ -170,71 +132,48 @@ impl Overrides {
         }
     }
 
-    /// The overrides of a namespace in the order of their targets: all, or those that affect one service. Skips those
-    /// of services before that of `after`.
+    /// The overrides of a namespace in the order of their targets: all, or those that affect one service. Skips most
+    /// overrides before `after`.
     pub(crate) fn iter_in<'a>(
         &'a self,
         namespace: &NamespaceName,
         service: Option<&'a ServiceName>,
-        after: Option<&OverrideTarget>,
+        after: Option<&AnyOverrideTarget>,
     ) -> impl Iterator<Item = &'a Arc<Override>> + use<'a> {
-        let first = Scope {
-            namespace: namespace.clone(),
-            service: None,
+        let scopes_from = |after: Option<&AnyOverrideTarget>| {
+            let namespace = namespace.clone();
+            let first = Scope {
+                namespace: namespace.clone(),
+                service: None,
+            };
+            self.scopes
+                .range(after.map(Scope::of).map_or(first.clone(), |after| after.max(first))..)
+                .take_while(move |(scope, _)| scope.namespace == namespace)
+                .filter(move |(scope, _)| scope.touches(service))
         };
-        let first = after.map(Scope::of).map_or(first.clone(), |after| after.max(first));
-        let namespace = namespace.clone();
-        self.scopes
-            .range((Bound::Included(first), Bound::Unbounded))
-            .take_while(move |(scope, _)| scope.namespace == namespace)
-            .filter(move |(scope, _)| scope.touches(service))
+        let versions = scopes_from(after.filter(|after| after.is_version()));
+        let versions = versions.flat_map(|(_, overrides)| overrides.versions.values());
+        scopes_from(after)
             .flat_map(|(_, overrides)| overrides.iter())
+            .chain(versions)
     }
 
-    /// The overrides of versions in a namespace, in the order of their targets: all, or those of one service.
-    pub(crate) fn versions_in<'a>(
-        &'a self,
-        namespace: &'a NamespaceName,
-        service: Option<&'a ServiceName>,
-    ) -> impl Iterator<Item = &'a Arc<VersionOverride>> {
-        let first = Scope {
-            namespace: namespace.clone(),
-            service: service.cloned(),
-        };
-        self.scopes
-            .range(first..)
-            .take_while(move |(scope, _)| scope.namespace == *namespace && scope.touches(service))
-            .flat_map(|(_, overrides)| overrides.versions.values())
-    }
-
-    /// All overrides of versions in order, without borrowing.
-    pub(crate) fn into_versions(self) -> impl Iterator<Item = Arc<VersionOverride>> + Send {
-        let scopes = self.scopes.into_iter();
-        scopes.flat_map(|(_, overrides)| overrides.versions.clone().into_iter().map(|(_, current)| current))
-    }
-
-    /// All overrides of instances and zones in order, without borrowing.
+    /// All overrides by their scopes, without borrowing.
     pub(crate) fn into_iter(self) -> impl Iterator<Item = Arc<Override>> + Send {
-        self.scopes
-            .into_iter()
-            .flat_map(|(_, overrides)| overrides.iter().cloned().collect::<Vec<_>>())
+        self.scopes.into_iter().flat_map(|(_, overrides)| {
+            let all = overrides.iter().chain(overrides.versions.values());
+            all.cloned().collect::<Vec<_>>()
+        })
     }
 }
 
 // === impl Scope ===
 
 impl Scope {
-    fn of(target: &OverrideTarget) -> Self {
+    fn of(target: &AnyOverrideTarget) -> Self {
         Self {
             namespace: target.namespace().clone(),
             service: target.service().cloned(),
-        }
-    }
-
-    fn of_service(key: &ServiceKey) -> Self {
-        Self {
-            namespace: key.namespace.clone(),
-            service: Some(key.service.clone()),
         }
     }
 
@@ -250,27 +189,30 @@ impl Scope {
 // === impl ScopeOverrides ===
 
 impl ScopeOverrides {
-    fn get(&self, target: &OverrideTarget) -> Option<&Arc<Override>> {
+    fn get(&self, target: &AnyOverrideTarget) -> Option<&Arc<Override>> {
         match target {
-            OverrideTarget::Disable { key } => self.disabled.get(&key.id),
-            OverrideTarget::Weight { key } => self.weights.get(&key.id),
-            OverrideTarget::ZoneOut { zone, .. } => self.zones_out.get(zone),
+            InstanceOrZone(OverrideTarget::Disable { key }) => self.disabled.get(&key.id),
+            InstanceOrZone(OverrideTarget::Weight { key }) => self.weights.get(&key.id),
+            InstanceOrZone(OverrideTarget::ZoneOut { zone, .. }) => self.zones_out.get(zone),
+            AnyOverrideTarget::Version(target) => self.of_version(&target.version, target.effect),
         }
     }
 
     fn put(&mut self, current: Arc<Override>) -> Option<Arc<Override>> {
         match current.spec.target().clone() {
-            OverrideTarget::Disable { key } => self.disabled.insert(key.id, current),
-            OverrideTarget::Weight { key } => self.weights.insert(key.id, current),
-            OverrideTarget::ZoneOut { zone, .. } => self.zones_out.insert(zone, current),
+            InstanceOrZone(OverrideTarget::Disable { key }) => self.disabled.insert(key.id, current),
+            InstanceOrZone(OverrideTarget::Weight { key }) => self.weights.insert(key.id, current),
+            InstanceOrZone(OverrideTarget::ZoneOut { zone, .. }) => self.zones_out.insert(zone, current),
+            AnyOverrideTarget::Version(target) => self.versions.insert((target.version, target.effect), current),
         }
     }
 
-    fn remove(&mut self, target: &OverrideTarget) -> Option<Arc<Override>> {
+    fn remove(&mut self, target: &AnyOverrideTarget) -> Option<Arc<Override>> {
         match target {
-            OverrideTarget::Disable { key } => self.disabled.remove(&key.id),
-            OverrideTarget::Weight { key } => self.weights.remove(&key.id),
-            OverrideTarget::ZoneOut { zone, .. } => self.zones_out.remove(zone),
+            InstanceOrZone(OverrideTarget::Disable { key }) => self.disabled.remove(&key.id),
+            InstanceOrZone(OverrideTarget::Weight { key }) => self.weights.remove(&key.id),
+            InstanceOrZone(OverrideTarget::ZoneOut { zone, .. }) => self.zones_out.remove(zone),
+            AnyOverrideTarget::Version(target) => self.versions.remove(&(target.version.clone(), target.effect)),
         }
     }
 
@@ -288,7 +230,7 @@ impl ScopeOverrides {
         self.zones_out.get(zone?)
     }
 
-    fn of_version(&self, version: &Version, effect: VersionEffect) -> Option<&Arc<VersionOverride>> {
+    fn of_version(&self, version: &Version, effect: VersionEffect) -> Option<&Arc<Override>> {
         if self.versions.is_empty() {
             return None;
         }
@@ -318,7 +260,7 @@ impl ServiceOverrides {
             state = state.with_weight(weight);
         }
         let is_disabled = of_service.is_some_and(|overrides| overrides.disabled.contains_key(id));
-        if is_disabled || self.disabling_version(instance).is_some() {
+        if is_disabled || self.of_version(instance, VersionEffect::Disable).is_some() {
             state = state.disabled_by(OverrideKind::Disable);
         }
         if self.zone_out(zone).is_some() {
@@ -332,12 +274,9 @@ impl ServiceOverrides {
         let zone = instance.spec().locality().zone.as_ref();
         let of_service = self.of_service.as_deref();
         let disabled = of_service.and_then(|overrides| overrides.disabled.get(&instance.key().id));
-        disabled.or_else(|| self.zone_out(zone))
-    }
-
-    /// The override that disables the version of an instance of the service, if there is one.
-    pub(crate) fn disabling_version(&self, instance: &Instance) -> Option<&Arc<VersionOverride>> {
-        self.of_version(instance, VersionEffect::Disable)
+        disabled
+            .or_else(|| self.zone_out(zone))
+            .or_else(|| self.of_version(instance, VersionEffect::Disable))
     }
 
     /// Whether an instance of the service counts towards its minimum. Suspect instances and standby copies do not
@@ -348,7 +287,7 @@ impl ServiceOverrides {
         is_local_and_live && is_reachable && self.effective_state(instance).gets_traffic(instance)
     }
 
-    fn of_version(&self, instance: &Instance, effect: VersionEffect) -> Option<&Arc<VersionOverride>> {
+    fn of_version(&self, instance: &Instance, effect: VersionEffect) -> Option<&Arc<Override>> {
         self.of_service.as_ref()?.of_version(instance.version()?, effect)
     }
 

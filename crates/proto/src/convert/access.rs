@@ -1,6 +1,6 @@
 //! Conversions of roles and tokens.
 
-use quorate_model::{Role, Rule, Token};
+use quorate_model::{AnyRule, Role, Rule, RuleKind, Token};
 
 use crate::{
     cluster as pb,
@@ -16,9 +16,9 @@ pub fn rules(texts: &[String]) -> Result<Vec<Rule>, InvalidField> {
     texts.iter().enumerate().map(parse).collect()
 }
 
-/// The texts of rules.
-pub fn rules_to_wire<'a>(rules: impl IntoIterator<Item = &'a Rule>) -> Vec<String> {
-    rules.into_iter().map(ToString::to_string).collect()
+/// The texts of the rules of one kind.
+pub fn rules_to_wire(rules: &[AnyRule], kind: RuleKind) -> Vec<String> {
+    kind.select(rules).map(ToString::to_string).collect()
 }
 
 /// The message for a token without its secret, at `now_ms` in wall-clock milliseconds since the Unix epoch.
@@ -37,15 +37,12 @@ pub fn token_to_wire(token: &Token, now_ms: u64) -> pb::Token {
 
 impl From<&Role> for pb::AccessRole {
     fn from(role: &Role) -> Self {
+        let texts = |kind| role.sets(kind).then(|| rules_to_wire(role.rules(), kind));
         Self {
             name: role.name().to_string(),
-            rules: rules_to_wire(role.rules()),
-            key_rules: role.sets_key_rules().then(|| pb::KeyRules {
-                rules: role.key_rules().iter().map(ToString::to_string).collect(),
-            }),
-            mirror_rules: role.sets_mirror_rules().then(|| pb::MirrorRules {
-                rules: role.mirror_rules().iter().map(ToString::to_string).collect(),
-            }),
+            rules: texts(RuleKind::Base).unwrap_or_default(),
+            key_rules: texts(RuleKind::Keys).map(|rules| pb::KeyRules { rules }),
+            mirror_rules: texts(RuleKind::Mirror).map(|rules| pb::MirrorRules { rules }),
         }
     }
 }
@@ -54,16 +51,21 @@ impl TryFrom<pb::AccessRole> for Role {
     type Error = InvalidField;
 
     fn try_from(message: pb::AccessRole) -> Result<Self, InvalidField> {
-        let mut role = Self::new(text("name", message.name)?, rules(&message.rules)?).field("rules")?;
-        if let Some(mirror_rules) = message.mirror_rules {
-            let parsed: Result<_, _> = mirror_rules.rules.iter().map(|rule| rule.parse()).collect();
-            role = (parsed.and_then(|rules| role.with_mirror_rules(rules))).field("mirror_rules")?;
+        let mut role = Self::new(text("name", message.name)?, Vec::new()).field("rules")?;
+        for (kind, field, texts) in [
+            (RuleKind::Base, "rules", Some(message.rules)),
+            (
+                RuleKind::Mirror,
+                "mirror_rules",
+                message.mirror_rules.map(|it| it.rules),
+            ),
+            (RuleKind::Keys, "key_rules", message.key_rules.map(|it| it.rules)),
+        ] {
+            let Some(texts) = texts else { continue };
+            let parse = |(index, text): (usize, &String)| kind.parse(text).field(&format!("{field}[{index}]"));
+            let parsed: Result<_, _> = texts.iter().enumerate().map(parse).collect();
+            role = role.with_rules(kind, parsed?).field(field)?;
         }
-        let Some(key_rules) = message.key_rules else {
-            return Ok(role);
-        };
-        let parse = |(index, text): (usize, &String)| text.parse().field(&format!("key_rules[{index}]"));
-        let parsed: Result<_, _> = key_rules.rules.iter().enumerate().map(parse).collect();
-        role.with_key_rules(parsed?).field("key_rules")
+        Ok(role)
     }
 }

@@ -2,8 +2,7 @@
 
 use quorate_model::{
     AnyOverrideTarget, Consistency, ExpiresAfter, GuardShare, LeaseTtl, MinAvailable, NamespaceName, OverrideReason,
-    OverrideSpec, OverrideTarget, PageRequest, Propagate, ProtectMinimum, ServiceKey, ServiceName, SettingsPatch,
-    VersionOverrideSpec, VersionTarget,
+    OverrideSpec, PageRequest, Propagate, ProtectMinimum, ServiceKey, ServiceName, SettingsPatch,
 };
 
 use crate::{
@@ -31,33 +30,13 @@ pub struct SetOverride {
     pub force: bool,
 }
 
-/// See `Operator.SetOverride`, with a version as the target.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct SetVersionOverride {
-    /// The override.
-    pub spec: VersionOverrideSpec,
-    /// The lifetime; unlimited if absent.
-    pub expires_after: Option<ExpiresAfter>,
-    /// How long to wait for propagation; not at all if absent.
-    pub propagate: Option<Propagate>,
-    /// Whether the service may fall below its minimum, or have no available instance.
-    pub force: bool,
-}
-
-/// See `Operator.ClearOverride`, with a version as the target.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ClearVersionOverride {
-    /// The target of the override.
-    pub target: VersionTarget,
-    /// How long to wait for propagation; not at all if absent.
-    pub propagate: Option<Propagate>,
-}
-
 /// See `Operator.ClearOverride`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClearOverride {
     /// The target of the override.
-    pub target: OverrideTarget,
+    pub target: AnyOverrideTarget,
+    /// Whether the service may fall below its minimum of available instances.
+    pub force: bool,
     /// How long to wait for propagation; not at all if absent.
     pub propagate: Option<Propagate>,
 }
@@ -137,61 +116,6 @@ fn expires_after(ms: u64) -> Result<Option<ExpiresAfter>, InvalidField> {
         .field("expires_after_ms")
 }
 
-// === impl SetVersionOverride ===
-
-impl TryFrom<pb::SetOverrideRequest> for SetVersionOverride {
-    type Error = InvalidField;
-
-    fn try_from(message: pb::SetOverrideRequest) -> Result<Self, InvalidField> {
-        let target = convert::version_target(message.target)?;
-        let weight = convert::weight(message.weight)?;
-        let reason: OverrideReason = text("reason", message.reason)?;
-        Ok(Self {
-            spec: VersionOverrideSpec::new(target, weight, reason).field("weight")?,
-            expires_after: expires_after(message.expires_after_ms)?,
-            propagate: propagation::from_wire(message.propagate)?,
-            force: message.force,
-        })
-    }
-}
-
-impl From<SetVersionOverride> for pb::SetOverrideRequest {
-    fn from(request: SetVersionOverride) -> Self {
-        let spec = &request.spec;
-        Self {
-            target: Some(convert::version_target_to_wire(spec.target())),
-            weight: spec.weight().map(|weight| weight.get().into()),
-            reason: spec.reason().to_string(),
-            expires_after_ms: request.expires_after.map_or(0, ExpiresAfter::as_ms),
-            propagate: propagation::to_wire(request.propagate),
-            force: request.force,
-        }
-    }
-}
-
-// === impl ClearVersionOverride ===
-
-impl TryFrom<pb::ClearOverrideRequest> for ClearVersionOverride {
-    type Error = InvalidField;
-
-    fn try_from(message: pb::ClearOverrideRequest) -> Result<Self, InvalidField> {
-        Ok(Self {
-            target: convert::version_target(message.target)?,
-            propagate: propagation::from_wire(message.propagate)?,
-        })
-    }
-}
-
-impl From<ClearVersionOverride> for pb::ClearOverrideRequest {
-    fn from(request: ClearVersionOverride) -> Self {
-        Self {
-            target: Some(convert::version_target_to_wire(&request.target)),
-            propagate: propagation::to_wire(request.propagate),
-            force: false,
-        }
-    }
-}
-
 // === impl ClearOverride ===
 
 impl TryFrom<pb::ClearOverrideRequest> for ClearOverride {
@@ -200,6 +124,7 @@ impl TryFrom<pb::ClearOverrideRequest> for ClearOverride {
     fn try_from(message: pb::ClearOverrideRequest) -> Result<Self, InvalidField> {
         Ok(Self {
             target: convert::override_target(message.target)?,
+            force: message.force,
             propagate: propagation::from_wire(message.propagate)?,
         })
     }
@@ -210,7 +135,7 @@ impl From<ClearOverride> for pb::ClearOverrideRequest {
         Self {
             target: Some(convert::override_target_to_wire(&request.target)),
             propagate: propagation::to_wire(request.propagate),
-            force: false,
+            force: request.force,
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use crate::{GuardScope, NamespaceName, OverrideTarget, ServiceKey};
+use crate::{AnyOverrideTarget, GuardScope, NamespaceName, OverrideTarget, ServiceKey};
 
 /// The action of a request on a service.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -75,12 +75,16 @@ impl ClusterAction {
 // === impl Permission ===
 
 impl Permission {
-    /// The permission to change an override.
+    /// The permission to change an override of an instance or a zone.
     pub fn to_override(target: &OverrideTarget) -> Self {
-        let namespace = target.namespace().clone();
-        match target.service().cloned() {
-            Some(service) => Self::Service(ServiceAction::Operate, ServiceKey { namespace, service }),
-            None => Self::Namespace(ServiceAction::Operate, namespace),
+        Self::to_operate(&target.clone().into())
+    }
+
+    /// The permission to change an override of any kind.
+    pub fn to_operate(target: &AnyOverrideTarget) -> Self {
+        match target.service_key() {
+            Some(service) => Self::Service(ServiceAction::Operate, service),
+            None => Self::Namespace(ServiceAction::Operate, target.namespace().clone()),
         }
     }
 

@@ -1,184 +1,73 @@
-//! Roles and their rules.
+//! Roles.
 
-use std::{fmt, str::FromStr, sync::Arc};
+use std::sync::Arc;
 
 use super::{
-    ClusterAction, KeyPermission, KeyRule, MirrorPermission, MirrorRule, Permission, ServiceAction, ServicePattern,
+    AnyPermission, AnyRule, ClusterAction, KeyAction, KeyPattern, KeyRule, MirrorRule, Rule, RuleAction, RuleKind,
+    ServiceAction, ServicePattern,
 };
 use crate::{InvalidValue, RoleName, error::check_count, limits::RULES_PER_ROLE_MAX};
-
-/// The actions on services that a rule allows.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum RuleAction {
-    /// Reading.
-    Read,
-    /// Registering instances, and reading.
-    Register,
-    /// Operating services, and reading.
-    Operate,
-}
-
-/// Allows actions. There are no rules that deny: all rules of all roles of a token add up, in any order.
-///
-/// The replicated state contains the rules of a role in the order of this type and of [`ServicePattern`], as text. So
-/// neither the order nor the text of existing rules may change.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Rule {
-    /// On the services that match a pattern.
-    Service(RuleAction, ServicePattern),
-    /// On the cluster.
-    Cluster(ClusterAction),
-}
 
 /// A named set of rules. Cheap to clone.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Role {
     name: RoleName,
-    rules: Arc<[Rule]>,
-    key_rules: Option<Arc<[KeyRule]>>,
-    mirror_rules: Option<Arc<[MirrorRule]>>,
+    rules: Arc<[AnyRule]>,
+    /// For each kind, whether the role [sets](Self::sets) its rules.
+    sets: [bool; RuleKind::ALL.len()],
 }
-
-// === impl RuleAction ===
-
-impl RuleAction {
-    const ALL: [Self; 3] = [Self::Read, Self::Register, Self::Operate];
-
-    const fn as_str(self) -> &'static str {
-        match self {
-            Self::Read => "read",
-            Self::Register => "register",
-            Self::Operate => "operate",
-        }
-    }
-
-    const fn allows(self, action: ServiceAction) -> bool {
-        match action {
-            ServiceAction::Read => true,
-            ServiceAction::Register => matches!(self, Self::Register),
-            ServiceAction::SetAvailability => matches!(self, Self::Register | Self::Operate),
-            ServiceAction::Operate => matches!(self, Self::Operate),
-        }
-    }
-}
-
-// === impl Rule ===
-
-impl Rule {
-    /// Whether the rule alone grants a permission.
-    pub fn allows(&self, permission: &Permission) -> bool {
-        match (self, permission) {
-            (_, Permission::Token) => true,
-            (Self::Cluster(allowed), Permission::Cluster(action)) => allowed == action,
-            (Self::Cluster(_), _) | (Self::Service(..), Permission::Cluster(_)) => false,
-            (Self::Service(allowed, pattern), Permission::Service(action, key)) => {
-                allowed.allows(*action) && pattern.matches(key)
-            }
-            (Self::Service(allowed, pattern), Permission::Namespace(action, namespace)) => {
-                allowed.allows(*action) && pattern.covers(namespace, "")
-            }
-            (Self::Service(allowed, pattern), Permission::AllServices(action)) => {
-                allowed.allows(*action) && pattern.covers_all()
-            }
-            (Self::Service(allowed, _), Permission::AnyService(action)) => allowed.allows(*action),
-        }
-    }
-}
-
-/// The text in commands and requests, such as `read default/*` or `cluster-manage`.
-impl FromStr for Rule {
-    type Err = InvalidValue;
-
-    fn from_str(text: &str) -> Result<Self, InvalidValue> {
-        let cluster_actions = [ClusterAction::Read, ClusterAction::Manage, ClusterAction::ManageAccess];
-        let mut words = text.split_ascii_whitespace();
-        let (first, pattern, rest) = (words.next().unwrap_or_default(), words.next(), words.next());
-        let cluster = cluster_actions.into_iter().find(|action| action.as_str() == first);
-        let service = RuleAction::ALL.into_iter().find(|action| action.as_str() == first);
-        match (cluster, service, pattern, rest) {
-            (Some(action), None, None, None) => Ok(Self::Cluster(action)),
-            (None, Some(action), Some(pattern), None) => Ok(Self::Service(action, pattern.parse()?)),
-            _ => Err(InvalidValue::new(
-                "rule",
-                format!(
-                    "{text:?} is unknown; write read, register or operate with a pattern, such as \"read default/*\", \
-                     key-read or key-write with a pattern of keys, mirror with an origin and a pattern, or \
-                     cluster-read, cluster-manage or access-manage"
-                ),
-            )),
-        }
-    }
-}
-
-impl fmt::Display for Rule {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Service(action, pattern) => write!(f, "{} {pattern}", action.as_str()),
-            Self::Cluster(action) => f.write_str(action.as_str()),
-        }
-    }
-}
-
-// === impl Role ===
 
 impl Role {
     /// Creates a role. The rules are sorted, and duplicates removed.
-    pub fn new(name: RoleName, mut rules: Vec<Rule>) -> Result<Self, InvalidValue> {
-        rules.sort();
-        rules.dedup();
-        check_count("rules of a role", rules.len(), RULES_PER_ROLE_MAX)?;
-        Ok(Self {
-            name,
-            rules: rules.into(),
-            key_rules: None,
-            mirror_rules: None,
-        })
+    pub fn new(name: RoleName, rules: Vec<AnyRule>) -> Result<Self, InvalidValue> {
+        let role = Self::unchecked(name, rules);
+        let subjects = [
+            "rules of a role",
+            "rules for keys of a role",
+            "rules for mirrors of a role",
+        ];
+        for (kind, subject) in RuleKind::ALL.into_iter().zip(subjects) {
+            check_count(subject, kind.select(&role.rules).count(), RULES_PER_ROLE_MAX)?;
+        }
+        Ok(role)
     }
 
-    /// Sets the rules for keys. They are sorted, and duplicates removed.
-    pub fn with_key_rules(mut self, mut rules: Vec<KeyRule>) -> Result<Self, InvalidValue> {
+    fn unchecked(name: RoleName, mut rules: Vec<AnyRule>) -> Self {
         rules.sort();
         rules.dedup();
-        check_count("rules for keys of a role", rules.len(), RULES_PER_ROLE_MAX)?;
-        self.key_rules = Some(rules.into());
-        Ok(self)
+        let sets = RuleKind::ALL.map(|kind| kind == RuleKind::Base || kind.select(&rules).next().is_some());
+        let rules = rules.into();
+        Self { name, rules, sets }
     }
 
-    /// Sets the rules for mirrors. They are sorted, and duplicates removed.
-    pub fn with_mirror_rules(mut self, mut rules: Vec<MirrorRule>) -> Result<Self, InvalidValue> {
-        rules.sort();
-        rules.dedup();
-        check_count("rules for mirrors of a role", rules.len(), RULES_PER_ROLE_MAX)?;
-        self.mirror_rules = Some(rules.into());
-        Ok(self)
+    /// Replaces the rules of one kind.
+    pub fn with_rules(self, kind: RuleKind, mut rules: Vec<AnyRule>) -> Result<Self, InvalidValue> {
+        rules.extend(self.rules.iter().filter(|rule| rule.kind() != kind).cloned());
+        let role = Self::new(self.name.clone(), rules)?;
+        let sets = RuleKind::ALL.map(|each| each == kind || self.sets(each) || role.sets(each));
+        Ok(Self { sets, ..role })
     }
 
-    /// The role as it is stored when it replaces `current`. Unless it sets rules for keys or for mirrors, it keeps those
-    /// of `current`.
+    /// The role as it is stored when it replaces `current`, whose rules stay for the kinds that this role does not set.
     #[must_use]
-    pub fn replacing(mut self, current: Option<&Self>) -> Self {
-        let key_rules = self.key_rules.or_else(|| current?.key_rules.clone());
-        self.key_rules = key_rules.filter(|rules| !rules.is_empty());
-        let mirror_rules = self.mirror_rules.or_else(|| current?.mirror_rules.clone());
-        self.mirror_rules = mirror_rules.filter(|rules| !rules.is_empty());
-        self
+    pub fn replacing(&self, current: Option<&Self>) -> Self {
+        let previous = current.into_iter().flat_map(Self::rules);
+        let rules = previous.filter(|rule| !self.sets(rule.kind())).chain(self.rules());
+        Self::unchecked(self.name.clone(), rules.cloned().collect())
     }
 
     /// The role `admin`, which is built in and allows everything.
     pub fn admin() -> Self {
-        let rules = [
-            Rule::Service(RuleAction::Register, ServicePattern::all()),
-            Rule::Service(RuleAction::Operate, ServicePattern::all()),
-            Rule::Cluster(ClusterAction::Read),
-            Rule::Cluster(ClusterAction::Manage),
-            Rule::Cluster(ClusterAction::ManageAccess),
+        let rules = vec![
+            AnyRule::Base(Rule::Service(RuleAction::Register, ServicePattern::all())),
+            AnyRule::Base(Rule::Service(RuleAction::Operate, ServicePattern::all())),
+            AnyRule::Base(Rule::Cluster(ClusterAction::Read)),
+            AnyRule::Base(Rule::Cluster(ClusterAction::Manage)),
+            AnyRule::Base(Rule::Cluster(ClusterAction::ManageAccess)),
+            AnyRule::Keys(KeyRule::everything()),
+            AnyRule::Mirror(MirrorRule::everything()),
         ];
-        Self {
-            name: RoleName::admin(),
-            rules: rules.into(),
-            key_rules: Some([KeyRule::everything()].into()),
-            mirror_rules: Some([MirrorRule::everything()].into()),
-        }
+        Self::unchecked(RoleName::admin(), rules)
     }
 
     /// The name.
@@ -187,133 +76,33 @@ impl Role {
     }
 
     /// The rules, sorted.
-    pub fn rules(&self) -> &[Rule] {
+    pub fn rules(&self) -> &[AnyRule] {
         &self.rules
     }
 
-    /// The rules for keys, sorted.
-    pub fn key_rules(&self) -> &[KeyRule] {
-        self.key_rules.as_deref().unwrap_or_default()
-    }
-
-    /// Whether the role sets the rules for keys, if only to none.
-    pub fn sets_key_rules(&self) -> bool {
-        self.key_rules.is_some()
-    }
-
-    /// The rules for mirrors, sorted.
-    pub fn mirror_rules(&self) -> &[MirrorRule] {
-        self.mirror_rules.as_deref().unwrap_or_default()
-    }
-
-    /// Whether the role sets the rules for mirrors, if only to none.
-    pub fn sets_mirror_rules(&self) -> bool {
-        self.mirror_rules.is_some()
-    }
-
-    /// Whether one of the rules for mirrors grants a permission.
-    pub fn allows_mirror(&self, permission: &MirrorPermission) -> bool {
-        self.mirror_rules().iter().any(|rule| rule.allows(permission))
-    }
-
-    /// Whether one of the rules for keys grants a permission.
-    pub fn allows_keys(&self, permission: &KeyPermission) -> bool {
-        self.key_rules().iter().any(|rule| rule.allows(permission))
+    /// Whether the role sets the rules of a kind, if only to none. A client that does not know a kind does not set it.
+    pub fn sets(&self, kind: RuleKind) -> bool {
+        self.sets[kind as usize]
     }
 
     /// Whether one of the rules grants a permission.
-    pub fn allows(&self, permission: &Permission) -> bool {
+    pub fn allows(&self, permission: &AnyPermission) -> bool {
         self.rules.iter().any(|rule| rule.allows(permission))
     }
-}
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::ServiceKey;
-
-    fn rule(text: &str) -> Rule {
-        text.parse().unwrap()
+    /// The patterns of the services on which the role allows an action.
+    pub fn service_patterns(&self, action: ServiceAction) -> impl Iterator<Item = &ServicePattern> {
+        self.rules.iter().filter_map(move |rule| match rule {
+            AnyRule::Base(Rule::Service(allowed, pattern)) => allowed.allows(action).then_some(pattern),
+            AnyRule::Base(Rule::Cluster(_)) | AnyRule::Keys(_) | AnyRule::Mirror(_) => None,
+        })
     }
 
-    fn payments() -> ServiceKey {
-        ServiceKey {
-            namespace: "shop".parse().unwrap(),
-            service: "payments".parse().unwrap(),
-        }
-    }
-
-    #[test]
-    fn register_and_operate_allow_reading_but_not_each_other() {
-        let on = |action| Permission::Service(action, payments());
-        for (text, read, register, set_availability, operate) in [
-            ("read shop/payments", true, false, false, false),
-            ("register shop/pay*", true, true, true, false),
-            ("operate shop/*", true, false, true, true),
-            ("register shop/other", false, false, false, false),
-            ("cluster-manage", false, false, false, false),
-        ] {
-            let allowed = [
-                ServiceAction::Read,
-                ServiceAction::Register,
-                ServiceAction::SetAvailability,
-                ServiceAction::Operate,
-            ]
-            .map(|action| rule(text).allows(&on(action)));
-            assert_eq!(allowed, [read, register, set_availability, operate], "{text}");
-        }
-    }
-
-    #[test]
-    fn action_on_a_namespace_needs_a_rule_for_all_its_services() {
-        let operate = Permission::Namespace(ServiceAction::Operate, "shop".parse().unwrap());
-        assert!(rule("operate shop/*").allows(&operate));
-        assert!(rule("operate */*").allows(&operate));
-        assert!(!rule("operate shop/pay*").allows(&operate));
-        let everywhere = Permission::AllServices(ServiceAction::Operate);
-        assert!(!rule("operate shop/*").allows(&everywhere) && rule("operate */*").allows(&everywhere));
-    }
-
-    #[test]
-    fn rule_is_displayed_as_it_is_parsed() {
-        for text in [
-            "read */*",
-            "register shop/pay*",
-            "operate shop/a",
-            "cluster-read",
-            "access-manage",
-        ] {
-            assert_eq!(rule(text).to_string(), text);
-        }
-        assert_eq!(rule("  read   shop/*  ").to_string(), "read shop/*");
-        for text in [
-            "",
-            "read",
-            "write shop/*",
-            "cluster-read shop/*",
-            "read shop/* shop/b",
-            "read shop",
-        ] {
-            assert!(text.parse::<Rule>().is_err(), "{text}");
-        }
-    }
-
-    #[test]
-    fn admin_role_allows_everything() {
-        let admin = Role::admin();
-        for text in [
-            "register shop/a",
-            "operate */*",
-            "cluster-read",
-            "cluster-manage",
-            "access-manage",
-        ] {
-            let permission = match rule(text) {
-                Rule::Service(RuleAction::Register, _) => Permission::Service(ServiceAction::Register, payments()),
-                Rule::Service(..) => Permission::AllServices(ServiceAction::Operate),
-                Rule::Cluster(action) => Permission::Cluster(action),
-            };
-            assert!(admin.allows(&permission), "{text}");
-        }
+    /// The patterns of the keys on which the role allows an action.
+    pub fn key_patterns(&self, action: KeyAction) -> impl Iterator<Item = &KeyPattern> {
+        self.rules.iter().filter_map(move |rule| match rule {
+            AnyRule::Keys(rule) => (rule.action() >= action).then_some(rule.pattern()),
+            AnyRule::Base(_) | AnyRule::Mirror(_) => None,
+        })
     }
 }

@@ -3,7 +3,7 @@
 use std::cell::LazyCell;
 
 use quorate_model::{
-    ClusterAction, MirrorPermission, Permission, ReadableServices, Role, Rule, RuleAction, ServiceAction,
+    AnyPermission, AnyRule, ClusterAction, MirrorPermission, Permission, ReadableServices, Role, ServiceAction,
     keys::{KeyAction, KeyPermission, KeyScope},
 };
 use quorate_state::{LeaseRecord, RaisedGuard};
@@ -20,39 +20,25 @@ pub(crate) enum Grants {
 // === impl Grants ===
 
 impl Grants {
-    pub(crate) fn allows(&self, permission: &Permission) -> bool {
+    pub(crate) fn allows(&self, permission: &AnyPermission) -> bool {
         match self {
             Self::Everything => true,
             // A token without a rule is valid, too.
-            Self::Roles(_) if *permission == Permission::Token => true,
+            Self::Roles(_) if *permission == Permission::Token.into() => true,
             Self::Roles(roles) => roles.iter().any(|role| role.allows(permission)),
-        }
-    }
-
-    pub(crate) fn allows_keys(&self, permission: &KeyPermission) -> bool {
-        match self {
-            Self::Everything => true,
-            Self::Roles(roles) => roles.iter().any(|role| role.allows_keys(permission)),
-        }
-    }
-
-    pub(crate) fn allows_mirror(&self, permission: &MirrorPermission) -> bool {
-        match self {
-            Self::Everything => true,
-            Self::Roles(roles) => roles.iter().any(|role| role.allows_mirror(permission)),
         }
     }
 
     /// Whether the caller may change anything.
     pub(crate) fn allows_writes(&self) -> bool {
         let writes = [
-            Permission::AnyService(ServiceAction::SetAvailability),
-            Permission::Cluster(ClusterAction::Manage),
-            Permission::Cluster(ClusterAction::ManageAccess),
+            Permission::AnyService(ServiceAction::SetAvailability).into(),
+            Permission::Cluster(ClusterAction::Manage).into(),
+            Permission::Cluster(ClusterAction::ManageAccess).into(),
+            KeyPermission::Any(KeyAction::Write).into(),
+            MirrorPermission::Any.into(),
         ];
         writes.iter().any(|write| self.allows(write))
-            || self.allows_keys(&KeyPermission::Any(KeyAction::Write))
-            || self.allows_mirror(&MirrorPermission::Any)
     }
 
     /// The parts of a scope that the caller may read: in order, and without overlaps.
@@ -60,8 +46,8 @@ impl Grants {
         let Self::Roles(roles) = self else {
             return vec![scope.clone()];
         };
-        let all_rules = roles.iter().flat_map(Role::key_rules);
-        let mut parts: Vec<KeyScope> = all_rules.filter_map(|rule| rule.pattern().restrict(scope)).collect();
+        let patterns = roles.iter().flat_map(|role| role.key_patterns(KeyAction::Read));
+        let mut parts: Vec<KeyScope> = patterns.filter_map(|pattern| pattern.restrict(scope)).collect();
         // A prefix comes before all that it covers.
         parts.sort_by(|a, b| (a.range.as_str(), b.range.is_prefix()).cmp(&(b.range.as_str(), a.range.is_prefix())));
         parts.dedup_by(|next, previous| previous.range.covers(&next.range));
@@ -78,32 +64,25 @@ impl Grants {
 
     /// The services that the caller may read. Every rule about services includes reading.
     pub(crate) fn readable(&self) -> ReadableServices {
-        let Self::Roles(roles) = self else {
-            return ReadableServices::All;
-        };
-        let all_rules = roles.iter().flat_map(Role::rules);
-        ReadableServices::matching(all_rules.filter_map(|rule| match rule {
-            Rule::Service(_, pattern) => Some(pattern.clone()),
-            Rule::Cluster(_) => None,
-        }))
+        self.services(ServiceAction::Read)
     }
 
     /// The services that the caller may operate.
     pub(crate) fn operable(&self) -> ReadableServices {
+        self.services(ServiceAction::Operate)
+    }
+
+    fn services(&self, action: ServiceAction) -> ReadableServices {
         let Self::Roles(roles) = self else {
             return ReadableServices::All;
         };
-        let all_rules = roles.iter().flat_map(Role::rules);
-        ReadableServices::matching(all_rules.filter_map(|rule| match rule {
-            Rule::Service(RuleAction::Operate, pattern) => Some(pattern.clone()),
-            Rule::Service(..) | Rule::Cluster(_) => None,
-        }))
+        ReadableServices::matching(roles.iter().flat_map(|role| role.service_patterns(action)).cloned())
     }
 
     /// The services whose guards the caller may see: all with the permission to read the cluster, whose metrics
     /// contain them.
     pub(crate) fn readable_for_guards(&self) -> ReadableServices {
-        if self.allows(&Permission::Cluster(ClusterAction::Read)) {
+        if self.allows(&Permission::Cluster(ClusterAction::Read).into()) {
             return ReadableServices::All;
         }
         self.readable()
@@ -123,30 +102,16 @@ impl Grants {
         visible.collect()
     }
 
-    /// The rules, as text.
-    pub(crate) fn rules(&self) -> Vec<String> {
-        self.texts(Role::rules)
-    }
-
-    /// The rules for keys, as text.
-    pub(crate) fn key_rules(&self) -> Vec<String> {
-        self.texts(Role::key_rules)
-    }
-
-    /// The rules for mirrors, as text.
-    pub(crate) fn mirror_rules(&self) -> Vec<String> {
-        self.texts(Role::mirror_rules)
-    }
-
-    fn texts<R: Ord + ToString>(&self, rules_of: fn(&Role) -> &[R]) -> Vec<String> {
+    /// The rules of all roles, sorted and without duplicates.
+    pub(crate) fn rules(&self) -> Vec<AnyRule> {
         let admin = [Role::admin()];
         let granted = match self {
             Self::Everything => admin.as_slice(),
             Self::Roles(roles) => roles,
         };
-        let mut rules: Vec<&R> = granted.iter().flat_map(rules_of).collect();
+        let mut rules: Vec<AnyRule> = granted.iter().flat_map(Role::rules).cloned().collect();
         rules.sort();
         rules.dedup();
-        rules.into_iter().map(ToString::to_string).collect()
+        rules
     }
 }

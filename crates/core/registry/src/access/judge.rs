@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, fmt};
 
 use quorate_model::{
-    LeaseId, MirrorPermission, Permission,
+    AnyPermission, LeaseId, Permission,
     keys::{KeyAction, KeyPermission},
 };
 use quorate_state::State;
@@ -25,15 +25,11 @@ pub(crate) enum Refusal {
     /// The caller has no valid token.
     Token(TokenProblem),
     /// The caller lacks a permission.
-    Permission(Permission),
+    Permission(AnyPermission),
     /// The caller may not use this lease.
     Lease(LeaseId),
-    /// The caller lacks a permission for keys.
-    Keys(KeyPermission),
     /// The caller may not use this strict lease.
     StrictLease(LeaseId),
-    /// The caller lacks a permission for copies.
-    Mirror(MirrorPermission),
 }
 
 // === impl Refusal ===
@@ -41,10 +37,8 @@ pub(crate) enum Refusal {
 impl Refusal {
     /// The permission that a request needed: the missing one if it is known, or else its first.
     pub(crate) fn describe(&self, needs: &Needs) -> String {
-        match (self, needs.permissions.first(), needs.keys.first()) {
-            (Self::Token(_), Some(first), _) => first.to_string(),
-            (Self::Token(_), None, Some(first)) => first.to_string(),
-            (Self::Token(_), None, None) if !needs.mirrors.is_empty() => needs.mirrors[0].to_string(),
+        match (self, needs.permissions.first()) {
+            (Self::Token(_), Some(first)) => first.to_string(),
             _ => self.to_string(),
         }
     }
@@ -52,11 +46,11 @@ impl Refusal {
     /// The missing permission, as the only need of a request.
     pub(crate) fn missing(&self, needs: &Needs) -> Needs {
         match self {
-            Self::Token(_) if !needs.keys.is_empty() => needs.keys[0].clone().into(),
-            Self::Token(_) if !needs.mirrors.is_empty() => needs.mirrors[0].clone().into(),
-            Self::Mirror(permission) => permission.clone().into(),
-            Self::Keys(permission) => permission.clone().into(),
-            Self::Token(_) => needs.permissions.first().cloned().unwrap_or(Permission::Token).into(),
+            Self::Token(_) => needs
+                .permissions
+                .first()
+                .cloned()
+                .map_or(Permission::Token.into(), Needs::from),
             Self::Permission(permission) => permission.clone().into(),
             Self::Lease(lease) | Self::StrictLease(lease) => Needs {
                 leases: vec![*lease],
@@ -85,20 +79,10 @@ impl<'a> Judge<'a> {
         let may_be_strict = |lease: &LeaseId| state.lease(*lease).is_none_or(|record| record.strict().is_some());
         let is_about_locks = needs.accepts_strict_leases
             && needs.leases.iter().all(may_be_strict)
-            && grants.allows_keys(&KeyPermission::Any(KeyAction::Write));
+            && grants.allows(&KeyPermission::Any(KeyAction::Write).into());
         let missing = needs.permissions.iter().find(|permission| !grants.allows(permission));
         if let Some(missing) = missing.filter(|_| !is_about_locks) {
             return Err(Refusal::Permission(missing.clone()));
-        }
-        if let Some(missing) = needs.keys.iter().find(|permission| !grants.allows_keys(permission)) {
-            return Err(Refusal::Keys(missing.clone()));
-        }
-        if let Some(missing) = needs
-            .mirrors
-            .iter()
-            .find(|permission| !grants.allows_mirror(permission))
-        {
-            return Err(Refusal::Mirror(missing.clone()));
         }
         let holder = needs.holder.as_ref();
         let granted = holder.and_then(|(owner, incarnation)| state.lease_used_by_grant(owner.as_ref(), *incarnation));
@@ -129,8 +113,6 @@ impl fmt::Display for Refusal {
             Self::Token(_) => f.write_str("a valid token"),
             Self::Permission(permission) => permission.fmt(f),
             Self::Lease(lease) => write!(f, "register on the services of lease {lease}"),
-            Self::Keys(permission) => permission.fmt(f),
-            Self::Mirror(permission) => permission.fmt(f),
             Self::StrictLease(lease) => write!(f, "key-write on the keys of lease {lease}"),
         }
     }
@@ -143,14 +125,10 @@ impl From<Refusal> for Error {
                 problem: problem.to_string(),
             },
             // The error advises to add the permission to a role, so it has the form of a rule.
-            Refusal::Permission(Permission::AnyService(action)) => Self::PermissionDenied {
+            Refusal::Permission(AnyPermission::Base(Permission::AnyService(action))) => Self::PermissionDenied {
                 permission: format!("{} NAMESPACE/SERVICE", action.as_str()),
             },
-            Refusal::Permission(_)
-            | Refusal::Lease(_)
-            | Refusal::Keys(_)
-            | Refusal::StrictLease(_)
-            | Refusal::Mirror(_) => Self::PermissionDenied {
+            Refusal::Permission(_) | Refusal::Lease(_) | Refusal::StrictLease(_) => Self::PermissionDenied {
                 permission: refusal.to_string(),
             },
         }

@@ -42,7 +42,7 @@ impl LoadReporter {
         let mut leases: Vec<LeaseId> = leases.collect();
         leases.sort_unstable();
         leases.dedup();
-        if !grants.allows(&Permission::AnyService(ServiceAction::Register)) {
+        if !grants.allows(&Permission::AnyService(ServiceAction::Register).into()) {
             return leases;
         }
         let mut allowed = self.0.lock().unwrap_or_else(PoisonError::into_inner);

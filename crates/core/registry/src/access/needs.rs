@@ -1,10 +1,10 @@
 //! The permissions that commands need.
 
 use quorate_model::{
-    CopyChange, Incarnation, LeaseId, MirrorPermission, Owner, Permission, ServiceAction, ServiceKey,
+    AnyPermission, CopyChange, Incarnation, LeaseId, MirrorPermission, Owner, Permission, ServiceAction, ServiceKey,
     keys::{KeyAction, KeyPermission, KeyScope, Operation, TransactionParts},
 };
-use quorate_state::{Command, ConsulCommand, CopyWrite, GovernanceCommand, Mutation, Requirement, Verbs};
+use quorate_state::{Command, ConsulCommand, CopyWrite, Mutation, Requirement, Verbs};
 
 use super::aliases;
 
@@ -15,9 +15,7 @@ const TARGET_LEN_MAX: usize = 16 << 10;
 /// The permissions that a request needs.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Needs {
-    pub(crate) permissions: Vec<Permission>,
-    pub(crate) keys: Vec<KeyPermission>,
-    pub(crate) mirrors: Vec<MirrorPermission>,
+    pub(crate) permissions: Vec<AnyPermission>,
     /// Whether `permissions` are needed only for leases that have or can have instances.
     pub(crate) accepts_strict_leases: bool,
     /// Leases that the request uses.
@@ -40,16 +38,16 @@ impl Needs {
                 ..KeyPermission::Any(KeyAction::Write).into()
             },
             Requirement::Keys(write) => Self {
-                keys: write.transaction.permissions().collect(),
+                permissions: write.transaction.permissions().map(Into::into).collect(),
                 leases: write.leases().collect(),
                 ..Self::default()
             },
             Requirement::Verbs(verbs) => Self::of_verbs(verbs),
             Requirement::Copies(write) => Self {
-                mirrors: (write
+                permissions: (write
                     .changes
                     .iter()
-                    .flat_map(|change| Self::of_copy(write, change).mirrors))
+                    .flat_map(|change| Self::of_copy(write, change).permissions))
                 .collect(),
                 ..Self::default()
             },
@@ -59,14 +57,22 @@ impl Needs {
             },
             Requirement::Mutation(mutation) => Self::of_mutation(mutation),
             Requirement::Atomic(batch) => Self {
-                permissions: batch.mutations().flat_map(aliases::permissions).collect(),
+                permissions: batch
+                    .mutations()
+                    .flat_map(aliases::permissions)
+                    .map(Into::into)
+                    .collect(),
                 leases: batch.leases().collect(),
                 ..Self::default()
             },
             Requirement::Batch(lease, items) => {
                 let mutations = items.iter().map(|(_, mutation)| mutation);
                 Self {
-                    permissions: mutations.clone().flat_map(aliases::permissions).collect(),
+                    permissions: mutations
+                        .clone()
+                        .flat_map(aliases::permissions)
+                        .map(Into::into)
+                        .collect(),
                     leases: lease.into_iter().chain(mutations.filter_map(Mutation::lease)).collect(),
                     ..Self::default()
                 }
@@ -102,7 +108,7 @@ impl Needs {
     /// The needs of verbs of the Consul API.
     pub(crate) fn of_verbs(verbs: &Verbs) -> Self {
         Self {
-            keys: verbs.permissions().collect(),
+            permissions: verbs.permissions().map(Into::into).collect(),
             leases: verbs.leases().collect(),
             ..Self::default()
         }
@@ -116,7 +122,7 @@ impl Needs {
             MirrorPermission::Service(write.origin.name.clone(), ServiceKey { namespace, service })
         });
         Self {
-            mirrors: permissions.collect(),
+            permissions: permissions.map(Into::into).collect(),
             ..Self::default()
         }
     }
@@ -124,35 +130,17 @@ impl Needs {
     /// The needs of one mutation.
     pub(crate) fn of_mutation(mutation: &Mutation) -> Self {
         Self {
-            permissions: aliases::permissions(mutation).collect(),
+            permissions: aliases::permissions(mutation).map(Into::into).collect(),
             leases: mutation.lease().into_iter().collect(),
             ..Self::default()
         }
     }
 }
 
-impl From<Permission> for Needs {
-    fn from(permission: Permission) -> Self {
+impl<P: Into<AnyPermission>> From<P> for Needs {
+    fn from(permission: P) -> Self {
         Self {
-            permissions: vec![permission],
-            ..Self::default()
-        }
-    }
-}
-
-impl From<MirrorPermission> for Needs {
-    fn from(permission: MirrorPermission) -> Self {
-        Self {
-            mirrors: vec![permission],
-            ..Self::default()
-        }
-    }
-}
-
-impl From<KeyPermission> for Needs {
-    fn from(permission: KeyPermission) -> Self {
-        Self {
-            keys: vec![permission],
+            permissions: vec![permission.into()],
             ..Self::default()
         }
     }
@@ -172,8 +160,15 @@ pub(crate) fn target_of(command: &Command) -> String {
             keys.join(",")
         }
         Command::RevokeLease { id } => format!("lease {id}"),
+        Command::SetOverride { spec, force: true, .. } => format!("force {}", spec.target()),
         Command::SetOverride { spec, .. } => spec.target().to_string(),
-        Command::ClearOverride { target } => target.to_string(),
+        Command::ClearOverride { target, force: true } => format!("force {target}"),
+        Command::ClearOverride { target, .. } => target.to_string(),
+        Command::SetServiceSettings {
+            service,
+            min_available: Some(minimum),
+            ..
+        } => format!("{service} min-available={minimum}"),
         Command::SetServiceSettings { service, .. } => service.to_string(),
         Command::RaiseGuard { scope, .. } | Command::DropGuard { scope } => scope.to_string(),
         Command::SetEnforcement { enforced } => format!("enforced={enforced}"),
@@ -196,16 +191,6 @@ pub(crate) fn target_of(command: &Command) -> String {
             }
             ConsulCommand::CreateSession(grant) => format!("session on node {:?}", grant.session.node),
             ConsulCommand::DestroySession(id) => format!("session {id}"),
-        },
-        Command::Governance(command) => match &**command {
-            GovernanceCommand::SetMinimum {
-                service, min_available, ..
-            } => format!("{service} min-available={min_available}"),
-            GovernanceCommand::ForceOverride { spec, .. } => format!("force {}", spec.target()),
-            GovernanceCommand::SetVersionOverride { spec, force: true, .. } => format!("force {}", spec.target()),
-            GovernanceCommand::SetVersionOverride { spec, .. } => spec.target().to_string(),
-            GovernanceCommand::ClearVersionOverride(target) => target.to_string(),
-            GovernanceCommand::ForceClearOverride(target) => format!("force {target}"),
         },
         Command::WriteCopies(write) => {
             let target = |change| format!("{}/{}", write.service_of(change), change.id);

@@ -72,7 +72,7 @@ impl RefusedCallers {
     pub(crate) fn note(&self, caller: &Caller, needs: &Needs, refusal: &Refusal, now: Duration) {
         let address = caller.source().address.map(|address| address.ip().to_canonical());
         // Without a valid token, a caller lacks all permissions that it needs.
-        let needed = matches!(refusal, Refusal::Token(_)).then(|| (needs.permissions.first(), needs.keys.first()));
+        let needed = matches!(refusal, Refusal::Token(_)).then(|| needs.permissions.first());
         let hash = self.hasher.hash_one((address, caller.token_id(), refusal, needed));
         let mut records = self.records();
         if let Some(record) = records.by_hash.get_mut(&hash) {
@@ -86,12 +86,7 @@ impl RefusedCallers {
         }
         let token_problem = match refusal {
             Refusal::Token(problem) if caller.has_credential() => problem.to_string(),
-            Refusal::Token(_)
-            | Refusal::Permission(_)
-            | Refusal::Lease(_)
-            | Refusal::Keys(_)
-            | Refusal::Mirror(_)
-            | Refusal::StrictLease(_) => String::new(),
+            Refusal::Token(_) | Refusal::Permission(_) | Refusal::Lease(_) | Refusal::StrictLease(_) => String::new(),
         };
         let shown = RefusedCaller {
             address,

@@ -3,8 +3,8 @@
 use std::{collections::BTreeSet, num::NonZeroU64, sync::PoisonError, time::Duration};
 
 use quorate_model::{
-    ClusterAction, Consistency, MemberId, PageRequest, Permission, Role, RoleName, Token, TokenDescription, TokenId,
-    TokenText,
+    AnyRule, ClusterAction, Consistency, MemberId, PageRequest, Permission, Role, RoleName, Token, TokenDescription,
+    TokenId, TokenText,
 };
 use quorate_state::{Command, Effect, Outcome, Rejection};
 use rand::RngExt as _;
@@ -25,12 +25,8 @@ pub struct AccessStatus {
     pub token: Option<TokenId>,
     /// The roles of that token.
     pub roles: Vec<RoleName>,
-    /// The rules that apply to the caller, as text. None without a valid token.
-    pub rules: Vec<String>,
-    /// The same for keys.
-    pub key_rules: Vec<String>,
-    /// The same for mirrors.
-    pub mirror_rules: Vec<String>,
+    /// The rules that apply to the caller. None without a valid token.
+    pub rules: Vec<AnyRule>,
     /// The problem with the caller's token, if it has an invalid one.
     pub token_problem: Option<String>,
     /// Whether the peer port of each member accepts only members, or the error of the query. Empty if the caller may
@@ -82,8 +78,6 @@ impl CallerRegistry {
             token: self.caller.token_id().filter(|_| grants.is_ok()),
             roles: grants.as_ref().map(|_| self.caller.roles(access)).unwrap_or_default(),
             rules: grants.as_ref().map(Grants::rules).unwrap_or_default(),
-            key_rules: grants.as_ref().map(Grants::key_rules).unwrap_or_default(),
-            mirror_rules: grants.as_ref().map(Grants::mirror_rules).unwrap_or_default(),
             token_problem: problem.map(ToString::to_string),
             peer_ports: if self.may_read_cluster() {
                 self.peer_ports().await
@@ -130,7 +124,7 @@ impl CallerRegistry {
             let view = self.shared.reader.read(Consistency::Linearizable, &deadline).await?;
             let grants = self.caller.grants(view.state.access(), self.shared.clock.wall_ms());
             let manage_access = Permission::Cluster(ClusterAction::ManageAccess);
-            if !grants.is_ok_and(|grants| grants.allows(&manage_access)) {
+            if !grants.is_ok_and(|grants| grants.allows(&manage_access.clone().into())) {
                 // If access is enforced already, this is an ordinary refusal, which the audit records.
                 self.authorize_write(&manage_access.clone().into(), &deadline).await?;
                 let reason = "present a token with the permission `access-manage`, so that you can still open access \

@@ -78,11 +78,11 @@ fn unavailable(effective_states: &EffectiveStates, filter: &Filter, resolved: &R
     let is_own = !filter.matches_availability(instance.availability());
     let disabling = effective_states.disabling_override(instance).filter(|_| !is_own);
     let Some(disabling) = disabling else {
-        let withdrawn = withdrawn(effective_states, instance).filter(|_| !is_own);
-        return withdrawn.unwrap_or_else(|| excluded(Mismatch::Availability, filter, instance));
+        return excluded(Mismatch::Availability, filter, instance);
     };
     let (target, reason) = (disabling.spec.target(), disabling.spec.reason());
     let explanation = match target.kind() {
+        _ if target.is_version() => format!("an override disables version {}: {reason}", target.subject()),
         OverrideKind::ZoneOut => format!("an override disables zone {}: {reason}", target.subject()),
         OverrideKind::Disable | OverrideKind::Weight => format!("an override disables it: {reason}"),
     };
@@ -91,17 +91,6 @@ fn unavailable(effective_states: &EffectiveStates, filter: &Filter, resolved: &R
         explanation,
         since: disabling.revision,
     }
-}
-
-/// The cause for an instance whose version is disabled.
-fn withdrawn(effective_states: &EffectiveStates, instance: &Instance) -> Option<Cause> {
-    let disabling = effective_states.disabling_version_override(instance)?;
-    let (version, reason) = (&disabling.spec.target().version, disabling.spec.reason());
-    Some(Cause {
-        rule: ResolveRule::Override,
-        explanation: format!("an override disables version {version}: {reason}"),
-        since: disabling.revision,
-    })
 }
 
 fn standby(instance: &Instance, why: &str) -> Option<Cause> {

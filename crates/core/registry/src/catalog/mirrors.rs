@@ -189,9 +189,9 @@ fn check_services<'a>(
     services: impl IntoIterator<Item = &'a ServiceName>,
 ) -> Result<(), Refusal> {
     let permission = |service: &ServiceName| MirrorPermission::Service(origin.clone(), service_key(namespace, service));
-    let mut permissions = services.into_iter().map(permission);
-    let missing = permissions.find(|permission| !grants.allows_mirror(permission));
-    missing.map_or(Ok(()), |missing| Err(Refusal::Mirror(missing)))
+    let mut permissions = services.into_iter().map(permission).map(Into::into);
+    let missing = permissions.find(|permission| !grants.allows(permission));
+    missing.map_or(Ok(()), |missing| Err(Refusal::Permission(missing)))
 }
 
 fn service_key(namespace: &NamespaceName, service: &ServiceName) -> ServiceKey {

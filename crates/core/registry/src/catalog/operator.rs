@@ -4,9 +4,9 @@ use std::{sync::Arc, time::Duration};
 
 use quorate_model::{
     AnyOverrideTarget, Consistency, ExpiresAfter, FeatureLevel, MinAvailable, NamespaceName, OverrideSpec, PageRequest,
-    Permission, ServiceKey, ServiceName, ServiceSettings, SettingsPatch, VersionOverrideSpec, WatchScope,
+    Permission, ServiceKey, ServiceName, ServiceSettings, SettingsPatch, WatchScope,
 };
-use quorate_state::{Command, Effect, GovernanceCommand, Outcome};
+use quorate_state::{Command, Effect, Outcome};
 
 use super::reads::read_service;
 use crate::{CallerRegistry, Error, OverridePage, SettingsSet, WithHeader, route::Retry};
@@ -22,42 +22,17 @@ impl CallerRegistry {
         time_left: Duration,
     ) -> Result<WithHeader<Effect>, Error> {
         let (deadline, set_at_ms) = (self.shared.deadline(time_left), self.shared.clock.wall_ms());
-        let command = if force && self.has_minimums(&deadline).await? {
-            governance(GovernanceCommand::ForceOverride {
-                spec,
-                expires_after,
-                set_at_ms,
-            })
-        } else {
-            Command::SetOverride {
-                spec,
-                expires_after,
-                set_at_ms,
-            }
-        };
-        self.write(&command, Retry::NotIdempotent, &deadline, |outcome| {
-            effect_of_set(&outcome)
-        })
-        .await
-    }
-
-    /// The same for an override of a version.
-    pub async fn set_version_override(
-        &self,
-        spec: VersionOverrideSpec,
-        expires_after: Option<ExpiresAfter>,
-        force: bool,
-        time_left: Duration,
-    ) -> Result<WithHeader<Effect>, Error> {
-        let (deadline, set_at_ms) = (self.shared.deadline(time_left), self.shared.clock.wall_ms());
-        let command = governance(GovernanceCommand::SetVersionOverride {
+        let command = Command::SetOverride {
             spec,
             expires_after,
             set_at_ms,
-            force,
-        });
+            force: force && self.has_minimums(&deadline).await?,
+        };
         self.write(&command, Retry::NotIdempotent, &deadline, |outcome| {
-            effect_of_set(&outcome)
+            let Outcome::OverrideSet { effect, .. } = outcome else {
+                return None;
+            };
+            Some(effect)
         })
         .await
     }
@@ -70,12 +45,8 @@ impl CallerRegistry {
         time_left: Duration,
     ) -> Result<WithHeader<bool>, Error> {
         let deadline = self.shared.deadline(time_left);
-        let is_forced = force && self.has_level(FeatureLevel::TRAFFIC, &deadline).await?;
-        let command = match target {
-            target if is_forced => governance(GovernanceCommand::ForceClearOverride(target)),
-            AnyOverrideTarget::InstanceOrZone(target) => Command::ClearOverride { target },
-            AnyOverrideTarget::Version(target) => governance(GovernanceCommand::ClearVersionOverride(target)),
-        };
+        let force = force && self.has_level(FeatureLevel::TRAFFIC, &deadline).await?;
+        let command = Command::ClearOverride { target, force };
         self.write(&command, Retry::NotIdempotent, &deadline, |outcome| {
             let Outcome::OverrideCleared { existed } = outcome else {
                 return None;
@@ -101,25 +72,15 @@ impl CallerRegistry {
         });
         self.read(permission, consistency, time_left, |state, grants| {
             let readable = grants.readable();
-            let after = match &page.after {
-                Some(AnyOverrideTarget::InstanceOrZone(target)) => Some(target),
-                Some(AnyOverrideTarget::Version(_)) | None => None,
-            };
-            let all = state.overrides_in(namespace, service, after);
+            let all = state.overrides_in(namespace, service, page.after.as_ref());
             // An override of a whole namespace affects each of its services.
             let all = all.filter(|current| match WatchScope::from(current.spec.target()) {
                 WatchScope::Service(service) => readable.contains(&service),
                 WatchScope::Prefix(..) | WatchScope::Namespace(_) => readable.reaches(namespace),
             });
-            let versions = state.version_overrides_in(namespace, service);
-            let versions = versions.filter(|current| readable.contains(&current.spec.target().service));
-            let all = all.map(|it| (it.spec.target().clone(), it));
-            let all = all.map(|(target, it)| (AnyOverrideTarget::InstanceOrZone(target), Some(it), None));
-            let versions = versions.map(|it| (AnyOverrideTarget::Version(it.spec.target().clone()), None, Some(it)));
-            let (found, next) = page.paginate(size_max, all.chain(versions), |(target, ..)| target);
+            let (found, next) = page.paginate(size_max, all, |current| current.spec.target());
             OverridePage {
-                overrides: found.iter().filter_map(|(_, it, _)| it.map(Arc::clone)).collect(),
-                versions: found.iter().filter_map(|(.., it)| it.map(Arc::clone)).collect(),
+                overrides: found.into_iter().map(Arc::clone).collect(),
                 // The last entry may be old, and the leader knows the current log time.
                 now: consensus.log_time().max(state.log_time()),
                 next,
@@ -136,14 +97,11 @@ impl CallerRegistry {
         reset: bool,
         time_left: Duration,
     ) -> Result<WithHeader<SettingsSet>, Error> {
-        let command = match min_available {
-            Some(min_available) => governance(GovernanceCommand::SetMinimum {
-                service,
-                min_available,
-                patch,
-                reset,
-            }),
-            None => Command::SetServiceSettings { service, patch, reset },
+        let command = Command::SetServiceSettings {
+            service,
+            patch,
+            min_available,
+            reset,
         };
         self.write(
             &command,
@@ -190,15 +148,4 @@ impl CallerRegistry {
         })
         .await
     }
-}
-
-fn governance(command: GovernanceCommand) -> Command {
-    Command::Governance(Box::new(command))
-}
-
-fn effect_of_set(outcome: &Outcome) -> Option<Effect> {
-    let Outcome::OverrideSet { effect, .. } = outcome else {
-        return None;
-    };
-    Some(*effect)
 }

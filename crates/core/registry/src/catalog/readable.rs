@@ -113,12 +113,14 @@ impl ReadableCatalog {
 
     /// Whether the caller may register instances of a service.
     pub fn may_register(&self, key: ServiceKey) -> bool {
-        self.grants.allows(&Permission::Service(ServiceAction::Register, key))
+        self.grants
+            .allows(&Permission::Service(ServiceAction::Register, key).into())
     }
 
     /// Whether the caller may register instances of some service.
     pub fn may_register_any(&self) -> bool {
-        self.grants.allows(&Permission::AnyService(ServiceAction::Register))
+        self.grants
+            .allows(&Permission::AnyService(ServiceAction::Register).into())
     }
 
     /// The revision of the state.

@@ -20,9 +20,10 @@ fn with_override_for(leader: u64, expires_after_ms: u64) -> ScriptedConsensus {
         zone: "a".parse().unwrap(),
     };
     let set = Command::SetOverride {
-        spec: OverrideSpec::new(target, None, "fire".parse().unwrap()).unwrap(),
+        spec: OverrideSpec::new(target.into(), None, "fire".parse().unwrap()).unwrap(),
         expires_after: Some(ExpiresAfter::from_ms(expires_after_ms).unwrap()),
         set_at_ms: 0,
+        force: false,
     };
     script.apply(2, &set);
     assert!(script.view().next_due().is_some());

@@ -240,8 +240,8 @@ impl ReadableKeys {
     /// The readers of a lock look up the node of its holder.
     fn may_see(&self, record: &LeaseRecord) -> bool {
         let mut keys = record.strict().into_iter().flat_map(StrictLease::keys);
-        self.grants.allows(&Permission::Cluster(ClusterAction::Read))
+        self.grants.allows(&Permission::Cluster(ClusterAction::Read).into())
             || self.grants.may_use(record)
-            || keys.any(|key| (self.grants).allows_keys(&KeyPermission::Scope(KeyAction::Read, key.clone().into())))
+            || keys.any(|key| (self.grants).allows(&KeyPermission::Scope(KeyAction::Read, key.clone().into()).into()))
     }
 }

@@ -268,7 +268,7 @@ impl CallerRegistry {
                     .lease_instances(id)
                     .all(|key| readable.contains(&key.service_key()))
             };
-            let is_visible = may_read || grants.allows(&Permission::Cluster(ClusterAction::Read));
+            let is_visible = may_read || grants.allows(&Permission::Cluster(ClusterAction::Read).into());
             is_visible.then(|| self.lease_view(state, record, usize::MAX))
         };
         let result = self.read(Permission::Token, consistency, time_left, read_lease).await;

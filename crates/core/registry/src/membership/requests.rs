@@ -78,7 +78,7 @@ impl CallerRegistry {
     /// permission.
     pub(crate) fn may_read_cluster(&self) -> bool {
         let grants = self.grants(&self.shared.consensus.view());
-        grants.allows(&Permission::Cluster(ClusterAction::Read))
+        grants.allows(&Permission::Cluster(ClusterAction::Read).into())
     }
 
     /// Checks the permission to manage the cluster. Once access is enforced, by a view that a quorum has confirmed:
@@ -113,7 +113,9 @@ impl CallerRegistry {
     /// The tokens that may save snapshots without a rule for the keys in them. Empty unless the caller manages the cluster.
     pub fn backup_tokens(&self) -> Vec<TokenId> {
         let state = self.shared.consensus.view();
-        let is_allowed = self.grants(&state).allows(&Permission::Cluster(ClusterAction::Manage));
+        let is_allowed = self
+            .grants(&state)
+            .allows(&Permission::Cluster(ClusterAction::Manage).into());
         let tokens = state.access().backup_tokens().iter().copied();
         tokens.filter(|_| is_allowed).collect()
     }

@@ -87,7 +87,6 @@ fn affected_scopes(event: &Event) -> Vec<GuardScope> {
         Event::Delete { previous } => scopes_of(previous).collect(),
         Event::OverrideSet { .. }
         | Event::OverrideCleared { .. }
-        | Event::VersionOverride(_)
         | Event::GuardRaised { .. }
         | Event::GuardDropped { .. }
         | Event::Key(_) => Vec::new(),

@@ -6,7 +6,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use quorate_model::{
     AnyOverrideTarget, Availability, FeatureLevel, Instance, InstanceKey, NamespaceName, Override, OverrideSpec,
-    ServiceKey, VersionOverride, VersionOverrideSpec, limits,
+    ServiceKey, limits,
 };
 
 use crate::{Event, Mutation, Rejection, Shortfall, State, overrides::Overrides};
@@ -87,40 +87,24 @@ impl AvailableCounts {
     }
 }
 
-/// Rejects an override of an instance or a zone that would leave a service fewer instances than its minimum.
+/// Rejects an override that would leave a service fewer instances than its minimum. An override of a version must also
+/// leave at least one instance.
 pub(super) fn check_override(state: &State, spec: &OverrideSpec) -> Result<(), Rejection> {
-    let mut after = state.overrides().clone();
-    after.put(&Arc::new(Override {
-        spec: spec.clone(),
-        revision: state.revision(),
-        set_at_ms: 0,
-        expires_at: None,
-    }));
-    let namespace = spec.target().namespace().clone();
-    match spec.target().service().cloned() {
-        Some(service) => check_service(state, &after, &ServiceKey { namespace, service }, 0),
-        None => check_namespace(state, &after, &namespace),
+    let (mut after, target) = (state.overrides().clone(), spec.target());
+    after.put(&Arc::new(Override::new(spec.clone(), state.revision(), 0, None)));
+    match target.service_key() {
+        Some(service) => check_service(state, &after, &service, target.is_version().into()),
+        None => check_namespace(state, &after, target.namespace()),
     }
-}
-
-/// Rejects an override of a version that would leave fewer instances than the minimum, or none.
-pub(super) fn check_version(state: &State, spec: &VersionOverrideSpec) -> Result<(), Rejection> {
-    let mut after = state.overrides().clone();
-    after.put_version(VersionOverride::new(spec.clone(), state.revision(), 0, None));
-    check_service(state, &after, &spec.target().service, 1)
 }
 
 /// Rejects the removal of an override that would uncover the weight 0, and leave fewer instances than the minimum.
 pub(super) fn check_clearing(state: &State, target: &AnyOverrideTarget) -> Result<(), Rejection> {
+    if state.feature_level() < FeatureLevel::TRAFFIC {
+        return Ok(());
+    }
     let mut after = state.overrides().clone();
-    let service = match target {
-        _ if state.feature_level() < FeatureLevel::TRAFFIC => None,
-        AnyOverrideTarget::InstanceOrZone(target) => after
-            .remove(target)
-            .and(target.instance())
-            .map(InstanceKey::service_key),
-        AnyOverrideTarget::Version(target) => after.remove_version(target).map(|_| target.service.clone()),
-    };
+    let service = after.remove(target).and(target.service_key());
     service.map_or(Ok(()), |service| check_service(state, &after, &service, 0))
 }
 

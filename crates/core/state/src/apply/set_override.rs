@@ -5,24 +5,18 @@ use quorate_model::{ExpiresAfter, Override, OverrideSpec};
 use super::{Applied, minimum_rules};
 use crate::{Effect, Outcome, State};
 
-/// Sets the override, unless a service would have fewer available instances than its minimum.
+/// Sets the override, unless a service would have fewer available instances than its minimum. Another
+/// `set_at_ms` alone does not count as a change, another expiry does.
 pub(super) fn apply(
     state: &mut State,
     spec: &OverrideSpec,
     expires_after: Option<ExpiresAfter>,
     set_at_ms: u64,
+    force: bool,
 ) -> Applied {
-    minimum_rules::check_override(state, spec)?;
-    force(state, spec, expires_after, set_at_ms)
-}
-
-/// Sets the override. Another `set_at_ms` alone does not count as a change, another expiry does.
-pub(super) fn force(
-    state: &mut State,
-    spec: &OverrideSpec,
-    expires_after: Option<ExpiresAfter>,
-    set_at_ms: u64,
-) -> Applied {
+    if !force {
+        minimum_rules::check_override(state, spec)?;
+    }
     let expires_at = expires_after.map(|after| state.log_time().plus_ms(after.as_ms()));
     match state.overrides().get(spec.target()) {
         Some(current) if current.spec == *spec && current.expires_at == expires_at => {
@@ -33,12 +27,7 @@ pub(super) fn force(
         None => state.overrides().check_capacity()?,
     }
     let revision = state.revision();
-    let event = state.put_override(Override {
-        spec: spec.clone(),
-        revision,
-        set_at_ms,
-        expires_at,
-    });
+    let event = state.put_override(Override::new(spec.clone(), revision, set_at_ms, expires_at));
     let effect = Effect::Changed;
     Ok((Outcome::OverrideSet { revision, effect }, vec![event]))
 }

@@ -1,6 +1,6 @@
 //! `SetRole`: creates a role, or replaces its rules.
 
-use quorate_model::{Role, RoleName};
+use quorate_model::{Role, RoleName, RuleKind};
 
 use super::Applied;
 use crate::{Effect, Outcome, Rejection, State};
@@ -10,7 +10,7 @@ pub(super) fn apply(state: &mut State, role: &Role) -> Applied {
         return Err(Rejection::BuiltInRole);
     }
     let current = state.access().role(role.name());
-    let role = &role.clone().replacing(current.as_ref());
+    let role = &role.replacing(current.as_ref());
     if current.as_ref() == Some(role) {
         let effect = Effect::Unchanged;
         return Ok((Outcome::AccessChanged { effect }, Vec::new()));
@@ -19,8 +19,9 @@ pub(super) fn apply(state: &mut State, role: &Role) -> Applied {
     // A new rule for keys counts too: watchers need the whole state to receive the keys that it adds.
     let needs_new_checks = current.is_some_and(|current| {
         current.rules().iter().any(|rule| !role.rules().contains(rule))
-            || current.key_rules() != role.key_rules()
-            || (current.mirror_rules().iter()).any(|rule| !role.mirror_rules().contains(rule))
+            || RuleKind::Keys
+                .select(current.rules())
+                .ne(RuleKind::Keys.select(role.rules()))
     });
     state.put_role(role.clone());
     if needs_new_checks {

@@ -1,12 +1,11 @@
 //! The table of the properties of commands: who may send each one, whether it grows the state, and its feature level.
 
 use quorate_model::{
-    ClusterAction, FeatureLevel, Incarnation, LeaseId, OverrideTarget, Owner, Permission, RequestKey, ServiceAction,
+    AnyOverrideTarget, ClusterAction, FeatureLevel, Incarnation, LeaseId, Owner, Permission, RequestKey, RuleKind,
+    ServiceAction,
 };
 
-use crate::{
-    AtomicBatch, Command, ConsulCommand, CopyWrite, GovernanceCommand, KeyWrite, Mutation, Verbs, consul::SESSION_OWNER,
-};
+use crate::{AtomicBatch, Command, ConsulCommand, CopyWrite, KeyWrite, Mutation, Verbs, consul::SESSION_OWNER};
 
 /// The properties of a command, which members need before they apply it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -61,10 +60,6 @@ impl Command {
         let member = || CommandProperties::new(Requirement::Member);
         let caller = |permission| CommandProperties::new(Requirement::Permission(permission));
         let access = || caller(Permission::Cluster(ClusterAction::ManageAccess)).at(FeatureLevel::ACCESS);
-        let of_override = |target: &OverrideTarget| {
-            let level = target.instance().map(|key| key.id.required_level());
-            caller(Permission::to_override(target)).at(level.unwrap_or_default())
-        };
         match self {
             Self::Mutate(mutation) => CommandProperties::new(Requirement::Mutation(mutation)).with(mutation),
             Self::Batch { key, items } => {
@@ -85,10 +80,19 @@ impl Command {
                     .at(FeatureLevel::UNGUARDED_LEASES)
             }
             Self::RevokeLease { id } => CommandProperties::new(Requirement::Lease(*id)),
-            Self::SetOverride { spec, .. } => of_override(spec.target()).growing().affecting_others(),
-            Self::ClearOverride { target } => of_override(target).affecting_others(),
-            Self::SetServiceSettings { service, .. } => {
-                caller(Permission::Service(ServiceAction::Operate, service.clone())).growing()
+            Self::SetOverride { spec, force, .. } => {
+                CommandProperties::of_override(spec.target(), force.then_some(FeatureLevel::GOVERNANCE)).growing()
+            }
+            Self::ClearOverride { target, force } => {
+                CommandProperties::of_override(target, force.then_some(FeatureLevel::TRAFFIC))
+            }
+            Self::SetServiceSettings {
+                service, min_available, ..
+            } => {
+                let level = min_available.map_or(FeatureLevel::ZERO, |_| FeatureLevel::GOVERNANCE);
+                caller(Permission::Service(ServiceAction::Operate, service.clone()))
+                    .growing()
+                    .at(level)
             }
             Self::RaiseGuard { scope, .. } => caller(Permission::to_guard(scope)).growing().affecting_others(),
             Self::DropGuard { scope } => caller(Permission::to_guard(scope)).affecting_others(),
@@ -102,11 +106,10 @@ impl Command {
                 CommandProperties::new(requirement).at(FeatureLevel::KEYS)
             }
             Self::Consul(command) => CommandProperties::of_consul(command).at(FeatureLevel::KEYS),
-            Self::Governance(command) => CommandProperties::of_governance(command).at(FeatureLevel::GOVERNANCE),
             Self::WriteCopies(write) => CommandProperties::of_copies(write).at(FeatureLevel::MIRRORS),
-            Self::SetRole { role } if role.sets_mirror_rules() => access().growing().at(FeatureLevel::MIRRORS),
+            Self::SetRole { role } if role.sets(RuleKind::Mirror) => access().growing().at(FeatureLevel::MIRRORS),
             Self::SetStoreSize(_) => caller(Permission::Cluster(ClusterAction::Manage)).at(FeatureLevel::KEYS),
-            Self::SetRole { role } if role.sets_key_rules() => access().growing().at(FeatureLevel::KEYS),
+            Self::SetRole { role } if role.sets(RuleKind::Keys) => access().growing().at(FeatureLevel::KEYS),
             Self::SetRole { .. } | Self::CreateToken { .. } => access().growing(),
             Self::SetEnforcement { .. } | Self::DeleteRole { .. } | Self::RevokeToken { .. } => access(),
             Self::ExpireOverrides | Self::LapseLeases { .. } | Self::PassTime => member().affecting_others(),
@@ -149,16 +152,12 @@ impl<'a> CommandProperties<'a> {
         }
     }
 
-    fn of_governance(command: &GovernanceCommand) -> Self {
-        let properties = Self::new(Requirement::Permission(command.permission()));
-        match command {
-            GovernanceCommand::SetMinimum { .. } => properties.growing(),
-            GovernanceCommand::ForceOverride { .. } | GovernanceCommand::SetVersionOverride { .. } => {
-                properties.growing().affecting_others()
-            }
-            GovernanceCommand::ClearVersionOverride(_) => properties.affecting_others(),
-            GovernanceCommand::ForceClearOverride(_) => properties.affecting_others().at(FeatureLevel::TRAFFIC),
-        }
+    fn of_override(target: &AnyOverrideTarget, level_of_force: Option<FeatureLevel>) -> Self {
+        let level = level_of_force
+            .or(target.is_version().then_some(FeatureLevel::GOVERNANCE))
+            .or(target.instance().map(|key| key.id.required_level()));
+        let properties = Self::new(Requirement::Permission(Permission::to_operate(target)));
+        properties.affecting_others().at(level.unwrap_or_default())
     }
 
     fn of_copies(write: &'a CopyWrite) -> Self {

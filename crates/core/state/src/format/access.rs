@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use quorate_model::{InvalidValue, Role, RoleName, Token, TokenHash, TokenId};
+use quorate_model::{InvalidValue, Role, RoleName, RuleKind, Token, TokenHash, TokenId};
 use serde::{Deserialize, Serialize};
 
 use super::value::Text;
@@ -38,13 +38,23 @@ pub(crate) enum SenderV1 {
     Administrator,
 }
 
+/// The rules of one kind.
+fn rules_v1(role: &Role, kind: RuleKind) -> Vec<Text> {
+    kind.select(role.rules()).map(|rule| rule.to_string().into()).collect()
+}
+
+fn with_rules(role: Role, kind: RuleKind, texts: &[Text]) -> Result<Role, InvalidValue> {
+    let parsed: Result<Vec<_>, _> = texts.iter().map(|text| kind.parse(text)).collect();
+    role.with_rules(kind, parsed?)
+}
+
 // === impl RoleV1 ===
 
 impl From<&Role> for RoleV1 {
     fn from(role: &Role) -> Self {
         Self {
             name: role.name().as_str().into(),
-            rules: role.rules().iter().map(|rule| rule.to_string().into()).collect(),
+            rules: rules_v1(role, RuleKind::Base),
         }
     }
 }
@@ -52,22 +62,20 @@ impl From<&Role> for RoleV1 {
 impl TryFrom<RoleV1> for Role {
     type Error = InvalidValue;
 
-    fn try_from(role: RoleV1) -> Result<Self, InvalidValue> {
-        let rules: Result<Vec<_>, _> = role.rules.iter().map(|rule| rule.parse()).collect();
-        Self::new(role.name.as_str().try_into()?, rules?)
+    fn try_from(stored: RoleV1) -> Result<Self, InvalidValue> {
+        let role = Self::new(stored.name.as_str().try_into()?, Vec::new())?;
+        with_rules(role, RuleKind::Base, &stored.rules)
     }
 }
 
 /// The rules for keys of a role, if it sets them.
 pub(super) fn key_rules_v1(role: &Role) -> Option<Vec<Text>> {
-    let rules = role.key_rules().iter().map(|rule| rule.to_string().into());
-    role.sets_key_rules().then(|| rules.collect())
+    role.sets(RuleKind::Keys).then(|| rules_v1(role, RuleKind::Keys))
 }
 
 impl RoleV1 {
     pub(super) fn with_key_rules(self, rules: &[Text]) -> Result<Role, InvalidValue> {
-        let rules: Result<Vec<_>, _> = rules.iter().map(|rule| rule.parse()).collect();
-        Role::try_from(self)?.with_key_rules(rules?)
+        with_rules(self.try_into()?, RuleKind::Keys, rules)
     }
 }
 
@@ -78,7 +86,7 @@ impl From<&Role> for RoleWithMirrorsV1 {
         Self {
             role: role.into(),
             key_rules: key_rules_v1(role),
-            mirror_rules: role.mirror_rules().iter().map(|rule| rule.to_string().into()).collect(),
+            mirror_rules: rules_v1(role, RuleKind::Mirror),
         }
     }
 }
@@ -87,12 +95,11 @@ impl TryFrom<RoleWithMirrorsV1> for Role {
     type Error = InvalidValue;
 
     fn try_from(stored: RoleWithMirrorsV1) -> Result<Self, InvalidValue> {
-        let rules: Result<Vec<_>, _> = stored.mirror_rules.iter().map(|rule| rule.parse()).collect();
         let role = match stored.key_rules {
             Some(key_rules) => stored.role.with_key_rules(&key_rules)?,
             None => stored.role.try_into()?,
         };
-        role.with_mirror_rules(rules?)
+        with_rules(role, RuleKind::Mirror, &stored.mirror_rules)
     }
 }
 

@@ -1,8 +1,8 @@
 //! Stored format of commands.
 
 use quorate_model::{
-    ClusterId, Epoch, ExpiresAfter, FeatureLevel, GuardScope, GuardTime, InvalidValue, JoinNonce, Leadership, LeaseId,
-    LeaseTtl, MemberId, RemoveAfter, RequestKey, Revision, Role, ServiceKey, SettingsPatch, Term, keys::LockDelay,
+    ClusterId, Epoch, FeatureLevel, GuardScope, GuardTime, InvalidValue, JoinNonce, Leadership, LeaseId, LeaseTtl,
+    MemberId, RemoveAfter, RequestKey, Revision, Role, RuleKind, Term, keys::LockDelay,
 };
 use serde::{Deserialize, Serialize};
 
@@ -12,14 +12,14 @@ use super::{
     check::{CheckOptionsV1, CheckReportV1},
     consul::ConsulCommandV1,
     copies::CopyWriteV1,
-    governance::GovernanceCommandV1,
+    governance::{GovernanceCommandV1, parse_settings, settings_v1},
     guard::GuardScopeV1,
     keys::KeyWriteV1,
     mutation::{
         DeregisterV1, DrainV1, ForceAvailabilityV1, MutationV1, RegisterCheckedV1, RegisterV1, RegisterWithLeaseV1,
         ReportCheckV1, SetAvailabilityV1, UpdateV1,
     },
-    overrides::{OverrideSpecV1, OverrideTargetV1},
+    overrides::{OverrideTargetV1, SetOverrideV1, clear_override_v1, parse_clearing, set_override_v1},
     settings::SettingsPatchV1,
     value::{ServiceKeyV1, Text, optional_text, parse_optional},
 };
@@ -46,11 +46,7 @@ pub(crate) enum CommandV1 {
     RevokeLease {
         id: u64,
     },
-    SetOverride {
-        spec: OverrideSpecV1,
-        expires_after_ms: Option<u64>,
-        set_at_ms: u64,
-    },
+    SetOverride(SetOverrideV1<OverrideTargetV1>),
     ClearOverride {
         target: OverrideTargetV1,
     },
@@ -194,14 +190,16 @@ impl From<&Command> for CommandV1 {
                 spec,
                 expires_after,
                 set_at_ms,
-            } => Self::SetOverride {
-                spec: spec.into(),
-                expires_after_ms: expires_after.map(ExpiresAfter::as_ms),
-                set_at_ms: *set_at_ms,
-            },
-            Command::ClearOverride { target } => Self::ClearOverride { target: target.into() },
+                force,
+            } => set_override_v1(spec, *expires_after, *set_at_ms, *force),
+            Command::ClearOverride { target, force } => clear_override_v1(target, *force),
             Command::ExpireOverrides => Self::ExpireOverrides,
-            Command::SetServiceSettings { service, patch, reset } => settings_v1(service, patch, *reset),
+            Command::SetServiceSettings {
+                service,
+                patch,
+                min_available,
+                reset,
+            } => settings_v1(service, patch, *min_available, *reset),
             Command::ClaimMember { id, reserved, nonce } => claim_v1(*id, *reserved, *nonce),
             Command::LapseLeases { by, leases } => lapse_leases_v1(*by, leases),
             Command::ReviveLeases { by, leases } => Self::ReviveLeases {
@@ -228,7 +226,6 @@ impl From<&Command> for CommandV1 {
             Command::GrantUnguardedLease(grant) => Self::GrantUnguardedLease(grant.into(), grant.remove_after.as_ms()),
             Command::SetStoreSize(size) => Self::SetStoreSize(size.get()),
             Command::Consul(command) => Self::Consul(command.as_ref().into()),
-            Command::Governance(command) => Self::Governance(command.as_ref().into()),
             Command::WriteCopies(write) => Self::WriteCopies(write.as_ref().into()),
         }
     }
@@ -267,18 +264,10 @@ impl TryFrom<CommandV1> for Command {
             CommandV1::GrantLease(grant) => grant.parse(None)?,
             CommandV1::GrantLeaseRemoveAfter { grant, remove_after_ms } => grant.parse(Some(remove_after_ms))?,
             CommandV1::RevokeLease { id } => Self::RevokeLease { id: LeaseId::new(id) },
-            CommandV1::SetOverride {
-                spec,
-                expires_after_ms,
-                set_at_ms,
-            } => Self::SetOverride {
-                spec: spec.try_into()?,
-                expires_after: parse_expiry(expires_after_ms)?,
-                set_at_ms,
-            },
-            CommandV1::ClearOverride { target } => target.try_into().map(|target| Self::ClearOverride { target })?,
+            CommandV1::SetOverride(set) => set.parse(false)?,
+            CommandV1::ClearOverride { target } => parse_clearing(target, false)?,
             CommandV1::ExpireOverrides => Self::ExpireOverrides,
-            CommandV1::SetServiceSettings { service, patch, reset } => parse_settings(service, patch, reset)?,
+            CommandV1::SetServiceSettings { service, patch, reset } => parse_settings(service, patch, None, reset)?,
             CommandV1::ClaimMember { id, reserved, nonce } => parse_claim(id, reserved, nonce)?,
             CommandV1::LapseLeases { by, leases } => Self::LapseLeases {
                 by: by.try_into()?,
@@ -302,7 +291,7 @@ impl TryFrom<CommandV1> for Command {
             CommandV1::GrantStrictLease(grant, lock_delay_ms) => grant.parse_strict(lock_delay_ms)?,
             CommandV1::GrantUnguardedLease(grant, ms) => Self::GrantUnguardedLease(grant.parse_terms(Some(ms))?),
             CommandV1::Consul(command) => Self::Consul(Box::new(command.try_into()?)),
-            CommandV1::Governance(command) => Self::Governance(Box::new(command.try_into()?)),
+            CommandV1::Governance(command) => command.try_into()?,
             CommandV1::WriteCopies(write) => Self::WriteCopies(Box::new(write.try_into()?)),
             CommandV1::SetRoleWithMirrors(role) => role.try_into().map(|role| Self::SetRole { role })?,
             CommandV1::SetStoreSize(size) => Self::SetStoreSize(size.try_into()?),
@@ -346,7 +335,7 @@ fn lapse_leases_v1(by: Leadership, leases: &[(LeaseId, Revision)]) -> CommandV1 
 
 fn set_role_v1(role: &Role) -> CommandV1 {
     match key_rules_v1(role) {
-        _ if role.sets_mirror_rules() => CommandV1::SetRoleWithMirrors(role.into()),
+        _ if role.sets(RuleKind::Mirror) => CommandV1::SetRoleWithMirrors(role.into()),
         Some(rules) => CommandV1::SetRoleWithKeys(role.into(), rules),
         None => CommandV1::SetRole(role.into()),
     }
@@ -357,16 +346,6 @@ fn batch_v1(key: Option<&RequestKey>, items: &[(u32, Mutation)]) -> CommandV1 {
         key: key.map(RequestKeyV1::from),
         items: items.iter().map(|(part, item)| (*part, item.into())).collect(),
     }
-}
-
-fn settings_v1(service: &ServiceKey, patch: &SettingsPatch, reset: bool) -> CommandV1 {
-    let (service, patch) = (service.into(), patch.into());
-    CommandV1::SetServiceSettings { service, patch, reset }
-}
-
-fn parse_settings(service: ServiceKeyV1, patch: SettingsPatchV1, reset: bool) -> Result<Command, InvalidValue> {
-    let (service, patch) = (service.try_into()?, patch.try_into()?);
-    Ok(Command::SetServiceSettings { service, patch, reset })
 }
 
 fn claim_v1(id: MemberId, reserved: JoinNonce, nonce: JoinNonce) -> CommandV1 {
@@ -536,10 +515,6 @@ fn parse_each<N, T: TryFrom<N, Error = InvalidValue>>(values: Vec<N>) -> Result<
 fn parse_items(items: Vec<(u32, MutationV1)>) -> Result<Vec<(u32, Mutation)>, InvalidValue> {
     let items = items.into_iter().map(|(part, item)| Ok((part, item.try_into()?)));
     items.collect()
-}
-
-fn parse_expiry(ms: Option<u64>) -> Result<Option<ExpiresAfter>, InvalidValue> {
-    ms.map(ExpiresAfter::from_ms).transpose()
 }
 
 /// A single mutation has its own variant, as before batches existed.

@@ -1,19 +1,17 @@
-//! Stored format of minimums of available instances and of overrides of versions.
+//! Stored format of minimums of available instances, and of the overrides that the first release lacks.
 
-use quorate_model::{
-    AnyOverrideTarget, ExpiresAfter, InvalidValue, LogTime, MinAvailable, Revision, ServiceKey, VersionEffect,
-    VersionOverride, VersionOverrideSpec, VersionTarget, Weight,
-};
+use quorate_model::{InvalidValue, MinAvailable, ServiceKey, SettingsPatch};
 use serde::{Deserialize, Serialize};
 
 use super::{
-    ObjectV1,
+    Object, ObjectV1,
+    command::CommandV1,
     mirror::mirror,
-    overrides::{OverrideSpecV1, OverrideTargetV1},
+    overrides::{OverrideTargetV1, OverrideV1, SetOverrideV1, VersionTargetV1, parse_clearing},
     settings::SettingsPatchV1,
-    value::{ServiceKeyV1, Text, text},
+    value::ServiceKeyV1,
 };
-use crate::{Exemption, GovernanceCommand, Shortfall};
+use crate::{Command, Exemption, Shortfall};
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum GovernanceCommandV1 {
@@ -23,15 +21,9 @@ pub(crate) enum GovernanceCommandV1 {
         patch: SettingsPatchV1,
         reset: bool,
     },
-    ForceOverride {
-        spec: OverrideSpecV1,
-        expires_after_ms: Option<u64>,
-        set_at_ms: u64,
-    },
+    ForceOverride(SetOverrideV1<OverrideTargetV1>),
     SetVersionOverride {
-        spec: VersionSpecV1,
-        expires_after_ms: Option<u64>,
-        set_at_ms: u64,
+        set: SetOverrideV1<VersionTargetV1>,
         force: bool,
     },
     ClearVersionOverride(VersionTargetV1),
@@ -42,32 +34,7 @@ pub(crate) enum GovernanceCommandV1 {
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum GovernanceObjectV1 {
     Minimum(ServiceKeyV1, u32),
-    VersionOverride {
-        spec: VersionSpecV1,
-        revision: u64,
-        set_at_ms: u64,
-        expires_at_ms: Option<u64>,
-    },
-}
-
-#[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct VersionSpecV1 {
-    target: VersionTargetV1,
-    weight: Option<u16>,
-    reason: Text,
-}
-
-#[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct VersionTargetV1 {
-    service: ServiceKeyV1,
-    version: Text,
-    effect: VersionEffectV1,
-}
-
-#[derive(Debug, Serialize, Deserialize)]
-pub(crate) enum VersionEffectV1 {
-    Disable,
-    Weight,
+    VersionOverride(OverrideV1<VersionTargetV1>),
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -83,105 +50,60 @@ pub(crate) struct ShortfallV1 {
     required: u32,
 }
 
-/// A validated object.
-#[derive(Debug)]
-pub(crate) enum GovernanceObject {
-    Minimum(ServiceKey, MinAvailable),
-    VersionOverride(VersionOverride),
-}
-
-mirror!(VersionEffect, VersionEffectV1: Disable, Weight);
 mirror!(Exemption, ExemptionV1: Force, ForeignApi);
 
-// === impl GovernanceCommandV1 ===
-
-impl From<&GovernanceCommand> for GovernanceCommandV1 {
-    fn from(command: &GovernanceCommand) -> Self {
-        match command {
-            GovernanceCommand::SetMinimum {
-                service,
-                min_available,
-                patch,
-                reset,
-            } => Self::SetMinimum {
-                service: service.into(),
-                min_available: min_available.get().into(),
-                patch: patch.into(),
-                reset: *reset,
-            },
-            GovernanceCommand::ForceOverride {
-                spec,
-                expires_after,
-                set_at_ms,
-            } => Self::ForceOverride {
-                spec: spec.into(),
-                expires_after_ms: expires_after.map(ExpiresAfter::as_ms),
-                set_at_ms: *set_at_ms,
-            },
-            GovernanceCommand::SetVersionOverride {
-                spec,
-                expires_after,
-                set_at_ms,
-                force,
-            } => Self::SetVersionOverride {
-                spec: spec.into(),
-                expires_after_ms: expires_after.map(ExpiresAfter::as_ms),
-                set_at_ms: *set_at_ms,
-                force: *force,
-            },
-            GovernanceCommand::ClearVersionOverride(target) => Self::ClearVersionOverride(target.into()),
-            GovernanceCommand::ForceClearOverride(target) => match target {
-                AnyOverrideTarget::InstanceOrZone(target) => Self::ForceClearOverride(target.into()),
-                AnyOverrideTarget::Version(target) => Self::ForceClearVersionOverride(target.into()),
-            },
-        }
+/// Uses the format of the first release unless the command sets the minimum.
+pub(super) fn settings_v1(
+    service: &ServiceKey,
+    patch: &SettingsPatch,
+    minimum: Option<MinAvailable>,
+    reset: bool,
+) -> CommandV1 {
+    let (service, patch) = (service.into(), patch.into());
+    match minimum {
+        None => CommandV1::SetServiceSettings { service, patch, reset },
+        Some(minimum) => CommandV1::Governance(GovernanceCommandV1::SetMinimum {
+            service,
+            min_available: minimum.get().into(),
+            patch,
+            reset,
+        }),
     }
 }
 
-impl TryFrom<GovernanceCommandV1> for GovernanceCommand {
+pub(super) fn parse_settings(
+    service: ServiceKeyV1,
+    patch: SettingsPatchV1,
+    minimum: Option<u32>,
+    reset: bool,
+) -> Result<Command, InvalidValue> {
+    Ok(Command::SetServiceSettings {
+        service: service.try_into()?,
+        min_available: minimum.map(MinAvailable::try_from).transpose()?,
+        patch: patch.try_into()?,
+        reset,
+    })
+}
+
+// === impl GovernanceCommandV1 ===
+
+impl TryFrom<GovernanceCommandV1> for Command {
     type Error = InvalidValue;
 
     fn try_from(command: GovernanceCommandV1) -> Result<Self, InvalidValue> {
-        Ok(match command {
+        match command {
             GovernanceCommandV1::SetMinimum {
                 service,
                 min_available,
                 patch,
                 reset,
-            } => Self::SetMinimum {
-                service: service.try_into()?,
-                min_available: min_available.try_into()?,
-                patch: patch.try_into()?,
-                reset,
-            },
-            GovernanceCommandV1::ForceOverride {
-                spec,
-                expires_after_ms,
-                set_at_ms,
-            } => Self::ForceOverride {
-                spec: spec.try_into()?,
-                expires_after: expires_after_ms.map(ExpiresAfter::from_ms).transpose()?,
-                set_at_ms,
-            },
-            GovernanceCommandV1::SetVersionOverride {
-                spec,
-                expires_after_ms,
-                set_at_ms,
-                force,
-            } => Self::SetVersionOverride {
-                spec: spec.parse()?,
-                expires_after: expires_after_ms.map(ExpiresAfter::from_ms).transpose()?,
-                set_at_ms,
-                force,
-            },
-            GovernanceCommandV1::ClearVersionOverride(target) => Self::ClearVersionOverride(target.parse()?),
-            GovernanceCommandV1::ForceClearOverride(target) => {
-                Self::ForceClearOverride(AnyOverrideTarget::InstanceOrZone(target.try_into()?))
-            }
-            GovernanceCommandV1::ForceClearVersionOverride(target) => {
-                Self::ForceClearOverride(AnyOverrideTarget::Version(target.parse()?))
-            }
-        })
+            } => parse_settings(service, patch, Some(min_available), reset),
+            GovernanceCommandV1::ForceOverride(set) => set.parse(true),
+            GovernanceCommandV1::SetVersionOverride { set, force } => set.parse(force),
+            GovernanceCommandV1::ClearVersionOverride(target) => parse_clearing(target, false),
+            GovernanceCommandV1::ForceClearOverride(target) => parse_clearing(target, true),
+            GovernanceCommandV1::ForceClearVersionOverride(target) => parse_clearing(target, true),
+        }
     }
 }
 
@@ -193,77 +115,14 @@ impl ObjectV1 {
     }
 }
 
-impl From<&VersionOverride> for ObjectV1 {
-    fn from(current: &VersionOverride) -> Self {
-        Self::Governance(GovernanceObjectV1::VersionOverride {
-            spec: (&current.spec).into(),
-            revision: current.revision.get(),
-            set_at_ms: current.set_at_ms,
-            expires_at_ms: current.expires_at.map(LogTime::as_ms),
-        })
-    }
-}
-
-impl TryFrom<GovernanceObjectV1> for GovernanceObject {
+impl TryFrom<GovernanceObjectV1> for Object {
     type Error = InvalidValue;
 
     fn try_from(object: GovernanceObjectV1) -> Result<Self, InvalidValue> {
         Ok(match object {
             GovernanceObjectV1::Minimum(service, minimum) => Self::Minimum(service.try_into()?, minimum.try_into()?),
-            GovernanceObjectV1::VersionOverride {
-                spec,
-                revision,
-                set_at_ms,
-                expires_at_ms,
-            } => {
-                let (revision, expires_at) = (Revision::new(revision), expires_at_ms.map(LogTime::from_ms));
-                Self::VersionOverride(VersionOverride::new(spec.parse()?, revision, set_at_ms, expires_at))
-            }
+            GovernanceObjectV1::VersionOverride(current) => Self::Override(current.parse()?),
         })
-    }
-}
-
-// === impl VersionSpecV1 ===
-
-impl From<&VersionOverrideSpec> for VersionSpecV1 {
-    fn from(spec: &VersionOverrideSpec) -> Self {
-        Self {
-            target: spec.target().into(),
-            weight: spec.weight().map(Weight::get),
-            reason: text(spec.reason()),
-        }
-    }
-}
-
-impl VersionSpecV1 {
-    fn parse(self) -> Result<VersionOverrideSpec, InvalidValue> {
-        VersionOverrideSpec::new(
-            self.target.parse()?,
-            self.weight.map(Weight::new),
-            self.reason.try_into()?,
-        )
-    }
-}
-
-// === impl VersionTargetV1 ===
-
-impl From<&VersionTarget> for VersionTargetV1 {
-    fn from(target: &VersionTarget) -> Self {
-        Self {
-            service: (&target.service).into(),
-            version: text(&target.version),
-            effect: target.effect.into(),
-        }
-    }
-}
-
-impl VersionTargetV1 {
-    fn parse(self) -> Result<VersionTarget, InvalidValue> {
-        Ok(VersionTarget::new(
-            self.service.try_into()?,
-            self.version.try_into()?,
-            self.effect.into(),
-        ))
     }
 }
 

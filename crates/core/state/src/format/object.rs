@@ -3,8 +3,8 @@
 use bincode::Options as _;
 use quorate_model::{
     CheckState, Checks, ClusterId, Epoch, FeatureLevel, Generation, GuardScope, Instance, InstanceParts, InvalidValue,
-    JoinNonce, Lapse, LeaseId, LogTime, MemberId, Override, Revision, Role, ServiceKey, ServiceSettings, Token,
-    TokenId, limits,
+    JoinNonce, Lapse, LeaseId, LogTime, MemberId, MinAvailable, Override, Revision, Role, RuleKind, ServiceKey,
+    ServiceSettings, Token, TokenId, limits,
 };
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_128;
@@ -13,12 +13,12 @@ use super::{
     access::{RoleV1, RoleWithMirrorsV1, TokenV1, key_rules_v1},
     check::{CheckOptionsV1, CheckStateV1, CheckV1, checks_v1, options_v1, parse_checks},
     copies::OriginV1,
-    governance::{GovernanceObject, GovernanceObjectV1},
+    governance::GovernanceObjectV1,
     guard::{GuardScopeV1, GuardStateV1},
     keys::{KeyObjectV1, StrictLeaseV1},
     lease::{ExtendedLeaseV1, LapseV1, LeaseV1},
     outcome::ItemOutcomeV1,
-    overrides::OverrideV1,
+    overrides::{OverrideTargetV1, OverrideV1},
     settings::SettingsV1,
     value::{AvailabilityV1, KeyV1, ServiceKeyV1, SpecV1, Text, text},
 };
@@ -59,7 +59,7 @@ pub(crate) enum ObjectV1 {
         digest: u64,
         outcome: ItemOutcomeV1,
     },
-    Override(OverrideV1),
+    Override(OverrideV1<OverrideTargetV1>),
     ServiceSettings {
         service: ServiceKeyV1,
         settings: SettingsV1,
@@ -185,7 +185,7 @@ pub(crate) enum Object {
     Deadlines(CheckKey, Deadlines),
     Keys(KeyObject),
     BackupToken(TokenId),
-    Governance(GovernanceObject),
+    Minimum(ServiceKey, MinAvailable),
 }
 
 /// Hash of an object, which is part of the state hash.
@@ -297,7 +297,7 @@ impl ObjectV1 {
 impl From<&Role> for ObjectV1 {
     fn from(role: &Role) -> Self {
         match key_rules_v1(role) {
-            _ if role.sets_mirror_rules() => Self::RoleWithMirrors(role.into()),
+            _ if role.sets(RuleKind::Mirror) => Self::RoleWithMirrors(role.into()),
             Some(rules) => Self::RoleWithKeys(role.into(), rules),
             None => Self::Role(role.into()),
         }
@@ -307,12 +307,6 @@ impl From<&Role> for ObjectV1 {
 impl From<&Token> for ObjectV1 {
     fn from(token: &Token) -> Self {
         Self::Token(token.into())
-    }
-}
-
-impl From<&Override> for ObjectV1 {
-    fn from(current: &Override) -> Self {
-        Self::Override(current.into())
     }
 }
 
@@ -389,7 +383,7 @@ impl TryFrom<ObjectV1> for Object {
             ObjectV1::Copy(extended, origin) => Self::Instance(extended.parse_copy(origin)?),
             ObjectV1::RoleWithMirrors(role) => Self::Role(role.try_into()?),
             ObjectV1::Deadlines(deadlines) => deadlines.parse()?,
-            ObjectV1::Governance(object) => Self::Governance(object.try_into()?),
+            ObjectV1::Governance(object) => object.try_into()?,
             ObjectV1::Keys(object) => Self::Keys(object.try_into()?),
             ObjectV1::StrictLease(lease, strict) => {
                 Self::Lease(lease.parse(None, false)?.with_strict(strict.try_into()?))
@@ -428,7 +422,7 @@ impl TryFrom<ObjectV1> for Object {
                     outcome: outcome.try_into()?,
                 },
             },
-            ObjectV1::Override(current) => Self::Override(current.try_into()?),
+            ObjectV1::Override(current) => Self::Override(current.parse()?),
             ObjectV1::ServiceSettings { service, settings } => Self::ServiceSettings {
                 service: service.try_into()?,
                 settings: settings.try_into()?,

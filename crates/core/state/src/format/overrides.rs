@@ -1,11 +1,25 @@
-//! Stored format of overrides.
+//! Stored format of overrides. The target of a version has a type of its own, which came with feature level 3.
 
 use quorate_model::{
-    InvalidValue, LogTime, NamespaceName, Override, OverrideSpec, OverrideTarget, Revision, ServiceName, Weight,
+    AnyOverrideTarget::{self, InstanceOrZone, Version},
+    ExpiresAfter, InvalidValue, LogTime, NamespaceName, Override, OverrideSpec, OverrideTarget, Revision, ServiceName,
+    VersionEffect, VersionTarget, Weight,
 };
 use serde::{Deserialize, Serialize};
 
-use super::value::{KeyV1, Text, optional_text, parse_optional, text};
+use super::{
+    ObjectV1,
+    command::CommandV1,
+    governance::{GovernanceCommandV1, GovernanceObjectV1},
+    mirror::mirror,
+    value::{KeyV1, ServiceKeyV1, Text, optional_text, parse_optional, text},
+};
+use crate::Command;
+
+/// A stored target.
+pub(crate) trait TargetV1 {
+    fn parse(self) -> Result<AnyOverrideTarget, InvalidValue>;
+}
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum OverrideTargetV1 {
@@ -23,18 +37,67 @@ pub(crate) enum OverrideTargetV1 {
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct OverrideSpecV1 {
-    target: OverrideTargetV1,
+pub(crate) struct VersionTargetV1 {
+    service: ServiceKeyV1,
+    version: Text,
+    effect: VersionEffectV1,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum VersionEffectV1 {
+    Disable,
+    Weight,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+struct OverrideSpecV1<T> {
+    target: T,
     weight: Option<u16>,
     reason: Text,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct OverrideV1 {
-    spec: OverrideSpecV1,
+pub(crate) struct SetOverrideV1<T> {
+    spec: OverrideSpecV1<T>,
+    expires_after_ms: Option<u64>,
+    set_at_ms: u64,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct OverrideV1<T> {
+    spec: OverrideSpecV1<T>,
     revision: u64,
     set_at_ms: u64,
     expires_at_ms: Option<u64>,
+}
+
+mirror!(VersionEffect, VersionEffectV1: Disable, Weight);
+
+pub(super) fn set_override_v1(spec: &OverrideSpec, expiry: Option<ExpiresAfter>, at_ms: u64, force: bool) -> CommandV1 {
+    match spec.target() {
+        InstanceOrZone(target) if force => {
+            let set = SetOverrideV1::new(target.into(), spec, expiry, at_ms);
+            CommandV1::Governance(GovernanceCommandV1::ForceOverride(set))
+        }
+        InstanceOrZone(target) => CommandV1::SetOverride(SetOverrideV1::new(target.into(), spec, expiry, at_ms)),
+        Version(target) => {
+            let set = SetOverrideV1::new(target.into(), spec, expiry, at_ms);
+            CommandV1::Governance(GovernanceCommandV1::SetVersionOverride { set, force })
+        }
+    }
+}
+
+pub(super) fn clear_override_v1(target: &AnyOverrideTarget, force: bool) -> CommandV1 {
+    CommandV1::Governance(match (target, force) {
+        (InstanceOrZone(target), false) => return CommandV1::ClearOverride { target: target.into() },
+        (InstanceOrZone(target), true) => GovernanceCommandV1::ForceClearOverride(target.into()),
+        (Version(target), false) => GovernanceCommandV1::ClearVersionOverride(target.into()),
+        (Version(target), true) => GovernanceCommandV1::ForceClearVersionOverride(target.into()),
+    })
+}
+
+pub(super) fn parse_clearing(target: impl TargetV1, force: bool) -> Result<Command, InvalidValue> {
+    target.parse().map(|target| Command::ClearOverride { target, force })
 }
 
 // === impl OverrideTargetV1 ===
@@ -57,72 +120,103 @@ impl From<&OverrideTarget> for OverrideTargetV1 {
     }
 }
 
-impl TryFrom<OverrideTargetV1> for OverrideTarget {
-    type Error = InvalidValue;
-
-    fn try_from(target: OverrideTargetV1) -> Result<Self, InvalidValue> {
-        Ok(match target {
-            OverrideTargetV1::Disable { key } => Self::Disable { key: key.try_into()? },
-            OverrideTargetV1::Weight { key } => Self::Weight { key: key.try_into()? },
-            OverrideTargetV1::ZoneOut {
+impl TargetV1 for OverrideTargetV1 {
+    fn parse(self) -> Result<AnyOverrideTarget, InvalidValue> {
+        Ok(InstanceOrZone(match self {
+            Self::Disable { key } => OverrideTarget::Disable { key: key.try_into()? },
+            Self::Weight { key } => OverrideTarget::Weight { key: key.try_into()? },
+            Self::ZoneOut {
                 namespace,
                 service,
                 zone,
-            } => Self::ZoneOut {
+            } => OverrideTarget::ZoneOut {
                 namespace: NamespaceName::try_from(namespace)?,
                 service: parse_optional::<ServiceName>(service)?,
                 zone: zone.try_into()?,
             },
-        })
+        }))
+    }
+}
+
+// === impl VersionTargetV1 ===
+
+impl From<&VersionTarget> for VersionTargetV1 {
+    fn from(target: &VersionTarget) -> Self {
+        Self {
+            service: (&target.service).into(),
+            version: text(&target.version),
+            effect: target.effect.into(),
+        }
+    }
+}
+
+impl TargetV1 for VersionTargetV1 {
+    fn parse(self) -> Result<AnyOverrideTarget, InvalidValue> {
+        Ok(VersionTarget::new(self.service.try_into()?, self.version.try_into()?, self.effect.into()).into())
     }
 }
 
 // === impl OverrideSpecV1 ===
 
-impl From<&OverrideSpec> for OverrideSpecV1 {
-    fn from(spec: &OverrideSpec) -> Self {
-        Self {
-            target: spec.target().into(),
-            weight: spec.weight().map(Weight::get),
-            reason: text(spec.reason()),
-        }
+impl<T: TargetV1> OverrideSpecV1<T> {
+    fn new(target: T, spec: &OverrideSpec) -> Self {
+        let (weight, reason) = (spec.weight().map(Weight::get), text(spec.reason()));
+        Self { target, weight, reason }
+    }
+
+    fn parse(self) -> Result<OverrideSpec, InvalidValue> {
+        let weight = self.weight.map(Weight::new);
+        OverrideSpec::new(self.target.parse()?, weight, self.reason.try_into()?)
     }
 }
 
-impl TryFrom<OverrideSpecV1> for OverrideSpec {
-    type Error = InvalidValue;
+// === impl SetOverrideV1 ===
 
-    fn try_from(spec: OverrideSpecV1) -> Result<Self, InvalidValue> {
-        Self::new(
-            spec.target.try_into()?,
-            spec.weight.map(Weight::new),
-            spec.reason.try_into()?,
-        )
+impl<T: TargetV1> SetOverrideV1<T> {
+    fn new(target: T, spec: &OverrideSpec, expires_after: Option<ExpiresAfter>, set_at_ms: u64) -> Self {
+        Self {
+            spec: OverrideSpecV1::new(target, spec),
+            expires_after_ms: expires_after.map(ExpiresAfter::as_ms),
+            set_at_ms,
+        }
+    }
+
+    pub(super) fn parse(self, force: bool) -> Result<Command, InvalidValue> {
+        Ok(Command::SetOverride {
+            spec: self.spec.parse()?,
+            expires_after: self.expires_after_ms.map(ExpiresAfter::from_ms).transpose()?,
+            set_at_ms: self.set_at_ms,
+            force,
+        })
     }
 }
 
 // === impl OverrideV1 ===
 
-impl From<&Override> for OverrideV1 {
-    fn from(current: &Override) -> Self {
+impl<T: TargetV1> OverrideV1<T> {
+    fn new(target: T, current: &Override) -> Self {
         Self {
-            spec: (&current.spec).into(),
+            spec: OverrideSpecV1::new(target, &current.spec),
             revision: current.revision.get(),
             set_at_ms: current.set_at_ms,
             expires_at_ms: current.expires_at.map(LogTime::as_ms),
         }
     }
+
+    pub(super) fn parse(self) -> Result<Override, InvalidValue> {
+        let (revision, expires_at) = (Revision::new(self.revision), self.expires_at_ms.map(LogTime::from_ms));
+        Ok(Override::new(self.spec.parse()?, revision, self.set_at_ms, expires_at))
+    }
 }
 
-impl TryFrom<OverrideV1> for Override {
-    type Error = InvalidValue;
-
-    fn try_from(current: OverrideV1) -> Result<Self, InvalidValue> {
-        Ok(Self {
-            spec: current.spec.try_into()?,
-            revision: Revision::new(current.revision),
-            set_at_ms: current.set_at_ms,
-            expires_at: current.expires_at_ms.map(LogTime::from_ms),
-        })
+impl From<&Override> for ObjectV1 {
+    fn from(current: &Override) -> Self {
+        match current.spec.target() {
+            InstanceOrZone(target) => Self::Override(OverrideV1::new(target.into(), current)),
+            Version(target) => {
+                let stored = OverrideV1::new(target.into(), current);
+                Self::Governance(GovernanceObjectV1::VersionOverride(stored))
+            }
+        }
     }
 }

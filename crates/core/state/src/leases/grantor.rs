@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use quorate_model::{Role, Rule, RuleAction, ServiceKey, ServicePattern, limits::PATTERNS_PER_LEASE_MAX};
+use quorate_model::{Role, ServiceAction, ServiceKey, ServicePattern, keys::KeyAction, limits::PATTERNS_PER_LEASE_MAX};
 
 use super::LeaseRecord;
 
@@ -11,10 +11,9 @@ use super::LeaseRecord;
 pub struct Grantor(Arc<[ServicePattern]>);
 
 fn register_patterns(roles: &[Role]) -> impl Iterator<Item = &ServicePattern> {
-    roles.iter().flat_map(Role::rules).filter_map(|rule| match rule {
-        Rule::Service(RuleAction::Register, pattern) => Some(pattern),
-        Rule::Service(RuleAction::Read | RuleAction::Operate, _) | Rule::Cluster(_) => None,
-    })
+    roles
+        .iter()
+        .flat_map(|role| role.service_patterns(ServiceAction::Register))
 }
 
 /// Whether a caller with these roles may register instances of a service.
@@ -56,7 +55,9 @@ impl LeaseRecord {
             let Some(grantor) = self.grantor() else {
                 // A write of keys needs no permission for services, and its request key moves the window of the lease.
                 return register_patterns(roles).next().is_some()
-                    || roles.iter().all(|role| role.key_rules().is_empty());
+                    || roles
+                        .iter()
+                        .all(|role| role.key_patterns(KeyAction::Read).next().is_none());
             };
             return register_patterns(roles).any(|own| grantor.patterns().iter().any(|other| own.intersects(other)));
         }

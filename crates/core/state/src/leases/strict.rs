@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use quorate_model::{
     Role,
-    keys::{Key, KeyAction, KeyPattern, KeyPermission, KeyRule, LockDelay},
+    keys::{Key, KeyAction, KeyPattern, KeyPermission, LockDelay},
     limits::PATTERNS_PER_LEASE_MAX,
 };
 
@@ -24,9 +24,7 @@ pub struct StrictLease {
 }
 
 fn write_patterns(roles: &[Role]) -> impl Iterator<Item = &KeyPattern> {
-    let all = roles.iter().flat_map(Role::key_rules);
-    all.filter(|rule| rule.action() == KeyAction::Write)
-        .map(KeyRule::pattern)
+    roles.iter().flat_map(|role| role.key_patterns(KeyAction::Write))
 }
 
 impl StrictLease {
@@ -55,8 +53,8 @@ impl StrictLease {
             return write_patterns(roles).next().is_some() && self.grantor.iter().all(is_covered);
         }
         self.keys.iter().all(|key| {
-            let permission = KeyPermission::Scope(KeyAction::Write, key.clone().into());
-            roles.iter().any(|role| role.allows_keys(&permission))
+            let permission = KeyPermission::Scope(KeyAction::Write, key.clone().into()).into();
+            roles.iter().any(|role| role.allows(&permission))
         })
     }
 }

@@ -1,17 +1,11 @@
-//! The minimums of available instances and the overrides of versions in the state.
+//! The minimums of available instances in the state, and the expiry of overrides.
 
-use std::{iter, sync::Arc};
+use std::iter;
 
-use quorate_model::{
-    AnyOverrideTarget, FeatureLevel, LogTime, MinAvailable, NamespaceName, ServiceKey, ServiceName, VersionOverride,
-    VersionTarget, limits,
-};
+use quorate_model::{AnyOverrideTarget, FeatureLevel, LogTime, MinAvailable, NamespaceName, ServiceKey, limits};
 
 use super::State;
-use crate::{
-    Event,
-    format::{GovernanceObject, ObjectV1},
-};
+use crate::{Event, format::ObjectV1};
 
 impl State {
     /// The minimum of available instances of a service.
@@ -76,15 +70,6 @@ impl State {
         self.settings.len() + without_settings.count()
     }
 
-    /// The overrides of versions in `namespace`, in the order of their targets: all, or those of `service`.
-    pub fn version_overrides_in<'a>(
-        &'a self,
-        namespace: &'a NamespaceName,
-        service: Option<&'a ServiceName>,
-    ) -> impl Iterator<Item = &'a Arc<VersionOverride>> {
-        self.overrides.versions_in(namespace, service)
-    }
-
     pub(crate) fn minimum_count(&self) -> usize {
         self.minimums.len()
     }
@@ -102,67 +87,22 @@ impl State {
         }
     }
 
-    pub(crate) fn put_version_override(&mut self, current: VersionOverride) -> Event {
-        let event = Event::VersionOverride(current.spec.target().clone());
-        self.add_to_hash(&ObjectV1::from(&current));
-        if let Some(previous) = self.overrides.put_version(current) {
-            self.remove_from_hash(&ObjectV1::from(&*previous));
-        }
-        event
-    }
-
-    pub(crate) fn remove_version_override(&mut self, target: &VersionTarget) -> Option<Event> {
-        let previous = self.overrides.remove_version(target)?;
-        self.remove_from_hash(&ObjectV1::from(&*previous));
-        Some(Event::VersionOverride(target.clone()))
-    }
-
-    /// Removes at most `max` overrides of any kind that have expired at `now`, the oldest first.
+    /// Removes at most `max` overrides that have expired at `now`, the oldest first.
     pub(crate) fn remove_expired_overrides(&mut self, now: LogTime, max: usize) -> Vec<Event> {
         let targets: Vec<AnyOverrideTarget> = self.overrides.expired(now).take(max).cloned().collect();
         targets
             .iter()
-            .filter_map(|target| self.remove_any_override(target))
+            .filter_map(|target| self.remove_override(target))
             .collect()
     }
 
-    pub(crate) fn remove_any_override(&mut self, target: &AnyOverrideTarget) -> Option<Event> {
-        match target {
-            AnyOverrideTarget::InstanceOrZone(target) => self.remove_override(target),
-            AnyOverrideTarget::Version(target) => self.remove_version_override(target),
+    /// Rejects a minimum that exists already, exceeds the limit, or needs a higher feature level.
+    pub(super) fn restore_minimum(&mut self, service: &ServiceKey, minimum: MinAvailable) -> bool {
+        let fits = !self.minimums.contains_key(service) && self.minimums.len() < limits::SERVICE_SETTINGS_MAX;
+        let is_valid = fits && minimum.is_set() && self.feature_level >= FeatureLevel::GOVERNANCE;
+        if is_valid {
+            self.put_minimum(service, minimum);
         }
-    }
-
-    pub(super) fn governance_objects(&self) -> impl Iterator<Item = ObjectV1> + Send + use<> {
-        let minimums = self.minimums.clone().into_iter();
-        let versions = self.overrides.clone().into_versions();
-        minimums
-            .map(|(service, minimum)| ObjectV1::minimum(&service, minimum))
-            .chain(versions.map(|current| ObjectV1::from(&*current)))
-    }
-
-    /// Rejects an object that exists already, exceeds a limit, or needs a higher feature level.
-    pub(super) fn restore_governance(&mut self, object: GovernanceObject) -> bool {
-        if self.feature_level < FeatureLevel::GOVERNANCE {
-            return false;
-        }
-        match object {
-            GovernanceObject::Minimum(service, minimum) => {
-                let absent = !self.minimums.contains_key(&service);
-                let is_valid = absent && minimum.is_set() && self.minimums.len() < limits::SERVICE_SETTINGS_MAX;
-                if is_valid {
-                    self.put_minimum(&service, minimum);
-                }
-                is_valid
-            }
-            GovernanceObject::VersionOverride(current) => {
-                let absent = self.overrides.get_version(current.spec.target()).is_none();
-                let is_valid = absent && self.overrides.check_capacity().is_ok();
-                if is_valid {
-                    self.put_version_override(current);
-                }
-                is_valid
-            }
-        }
+        is_valid
     }
 }

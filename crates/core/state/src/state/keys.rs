@@ -130,10 +130,9 @@ impl State {
         let needs_exception = |id: &TokenId| {
             let roles = self.access.roles_of(Sender::Token(*id));
             let allows = |permission| roles.iter().any(|role| role.allows(&permission));
-            let all_keys = KeyPermission::All(KeyAction::Read);
-            allows(Permission::Cluster(ClusterAction::Read))
-                && allows(Permission::AllServices(ServiceAction::Read))
-                && !roles.iter().any(|role| role.allows_keys(&all_keys))
+            allows(Permission::Cluster(ClusterAction::Read).into())
+                && allows(Permission::AllServices(ServiceAction::Read).into())
+                && !allows(KeyPermission::All(KeyAction::Read).into())
         };
         let tokens = self.access.tokens_after(None).map(|token| token.id);
         for id in tokens.filter(needs_exception).collect::<Vec<_>>() {

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use quorate_model::{
-    FeatureLevel, GuardScope, Instance, InstanceKey, InstanceParts, JoinNonce, LeaseId, LogTime, MemberId, Override,
-    OverrideTarget, Revision, Role, RoleName, Sequence, ServiceKey, ServiceSettings, Token, TokenId, limits,
+    AnyOverrideTarget, FeatureLevel, GuardScope, Instance, InstanceKey, InstanceParts, JoinNonce, LeaseId, LogTime,
+    MemberId, Override, Revision, Role, RoleName, Sequence, ServiceKey, ServiceSettings, Token, TokenId, limits,
 };
 
 use super::{BootstrappedCluster, Cluster, State};
@@ -558,7 +558,7 @@ impl State {
         Event::OverrideSet { current, previous }
     }
 
-    pub(crate) fn remove_override(&mut self, target: &OverrideTarget) -> Option<Event> {
+    pub(crate) fn remove_override(&mut self, target: &AnyOverrideTarget) -> Option<Event> {
         let previous = self.overrides.remove(target)?;
         self.remove_from_hash(&ObjectV1::from(&*previous));
         Some(Event::OverrideCleared { previous })

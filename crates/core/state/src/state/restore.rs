@@ -32,7 +32,11 @@ impl State {
         let guards = self.guards.clone().into_iter();
         let leases = self.leases.clone().into_leases().map(|record| ObjectV1::from(&*record));
         let outcomes = self.leases.clone().into_outcomes();
-        let overrides = self.overrides.clone().into_iter();
+        let [overrides, overrides_of_versions] = [false, true].map(|is_version| {
+            let all = self.overrides.clone().into_iter();
+            all.filter(move |current| current.spec.target().is_version() == is_version)
+        });
+        let minimums = self.minimums.clone().into_iter();
         let settings = self.settings.clone().into_iter();
         let deadlines = self.check_deadlines.clone().into_entries();
         let backup_tokens = self.access.backup_tokens().clone().into_iter();
@@ -56,7 +60,8 @@ impl State {
             .chain(tokens.into_iter().map(|(_, token)| ObjectV1::from(&*token)))
             .chain(deadlines.filter_map(|(check, deadlines)| ObjectV1::deadlines(&check, deadlines)))
             .chain(backup_tokens.map(|id| ObjectV1::BackupToken { id: id.get() }))
-            .chain(self.governance_objects())
+            .chain(minimums.map(|(service, minimum)| ObjectV1::minimum(&service, minimum)))
+            .chain(overrides_of_versions.map(|current| ObjectV1::from(&*current)))
             .chain(self.keys.clone().into_objects())
     }
 
@@ -145,13 +150,14 @@ impl State {
                 is_valid && self.put_token(token)
             }
             Object::BackupToken(id) => self.feature_level >= FeatureLevel::KEYS && self.add_backup_token(id),
-            Object::Governance(object) => self.restore_governance(object),
+            Object::Minimum(service, minimum) => self.restore_minimum(&service, minimum),
             Object::Keys(object) => self.restore_key_object(object),
             Object::Deadlines(check, deadlines) => self.restore_deadlines(&check, deadlines),
             Object::Lease(record) => self.bootstrapped.is_some() && self.restore_lease(record),
             Object::RetainedOutcome { key, outcome } => self.restore_outcome(key, outcome),
             Object::Override(current) => {
-                let is_valid = self.bootstrapped.is_some() && self.override_count() < OVERRIDES_MAX;
+                let has_level = !current.spec.target().is_version() || self.feature_level >= FeatureLevel::GOVERNANCE;
+                let is_valid = has_level && self.bootstrapped.is_some() && self.override_count() < OVERRIDES_MAX;
                 is_valid && matches!(self.put_override(current), Event::OverrideSet { previous: None, .. })
             }
             Object::ServiceSettings { service, settings } => self.restore_settings(&service, settings),

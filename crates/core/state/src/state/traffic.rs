@@ -58,7 +58,6 @@ impl State {
             | Event::Delete { .. }
             | Event::OverrideSet { .. }
             | Event::OverrideCleared { .. }
-            | Event::VersionOverride(_)
             | Event::Key(_) => false,
         });
         self.settle_nodes(affects_nodes, events);
@@ -127,13 +126,10 @@ impl State {
         for event in events {
             services.extend(event.instance_key().map(InstanceKey::service_key));
             if let Some(target) = event.override_target() {
-                let namespace = target.namespace().clone();
-                match target.service().cloned() {
-                    Some(service) => services.insert(ServiceKey { namespace, service }),
-                    None => namespaces.insert(namespace),
+                match target.service_key() {
+                    Some(service) => services.insert(service),
+                    None => namespaces.insert(target.namespace().clone()),
                 };
-            } else if let Event::VersionOverride(target) = event {
-                services.insert(target.service.clone());
             } else if let Event::GuardRaised { scope, .. } | Event::GuardDropped { scope } = event {
                 match scope {
                     GuardScope::Service(key) => services.extend([key.clone()]),

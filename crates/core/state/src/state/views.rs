@@ -3,9 +3,9 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use quorate_model::{
-    CheckName, FeatureLevel, Filter, GuardScope, Incarnation, Instance, InstanceKey, JoinNonce, LeaseId, LogIndex,
-    LogTime, MemberId, NamespaceName, OriginName, Override, OverrideTarget, Owner, Revision, ServiceKey, ServiceName,
-    ServiceSettings, StateHash, ZoneName,
+    AnyOverrideTarget, CheckName, FeatureLevel, Filter, GuardScope, Incarnation, Instance, InstanceKey, JoinNonce,
+    LeaseId, LogIndex, LogTime, MemberId, NamespaceName, OriginName, Override, Owner, Revision, ServiceKey,
+    ServiceName, ServiceSettings, StateHash, ZoneName,
 };
 
 use super::{Cluster, State};
@@ -307,17 +307,17 @@ impl State {
     }
 
     /// An override, if it exists.
-    pub fn override_at(&self, target: &OverrideTarget) -> Option<&Arc<Override>> {
+    pub fn override_at(&self, target: &AnyOverrideTarget) -> Option<&Arc<Override>> {
         self.overrides.get(target)
     }
 
     /// The overrides of `namespace` in the order of their targets: all, or those that affect `service`. Overrides of
-    /// the whole namespace affect every service. Those of services before that of `after` are skipped.
+    /// the whole namespace affect every service. Most overrides before `after` are skipped.
     pub fn overrides_in<'a>(
         &'a self,
         namespace: &NamespaceName,
         service: Option<&'a ServiceName>,
-        after: Option<&OverrideTarget>,
+        after: Option<&AnyOverrideTarget>,
     ) -> impl Iterator<Item = &'a Arc<Override>> + use<'a> {
         self.overrides.iter_in(namespace, service, after)
     }

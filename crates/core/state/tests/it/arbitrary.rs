@@ -86,7 +86,6 @@ impl Step {
             | Command::Atomic(_)
             | Command::WriteKeys(_)
             | Command::GrantStrictLease(..)
-            | Command::Governance(_)
             | Command::SetStoreSize(_)
             | Command::Consul(_)
             | Command::RevokeToken { .. } => {}
@@ -392,16 +391,18 @@ fn operator_commands() -> impl Strategy<Value = Command> {
         spec,
         expires_after,
         set_at_ms,
+        force: false,
     });
     let settings = (values::key(), values::settings_patch(), any::<bool>());
     let settings = settings.prop_map(|(key, patch, reset)| Command::SetServiceSettings {
+        min_available: None,
         service: key.service_key(),
         patch,
         reset,
     });
     prop_oneof![
         4 => set,
-        1 => values::target().prop_map(|target| Command::ClearOverride { target }),
+        1 => values::target().prop_map(|target| Command::ClearOverride { target, force: false }),
         2 => Just(Command::ExpireOverrides),
         2 => settings,
     ]

@@ -3,9 +3,10 @@
 use std::net::IpAddr;
 
 use quorate_model::{
-    AddressKind, Availability, Check, CheckState, Checks, Endpoint, Endpoints, GuardCause, GuardScope, Health,
-    InstanceKey, InstanceParts, InstancePatch, InstanceSpec, Lapse, LeaseKind, Lifetime, Locality, Metadata, Override,
-    OverrideTarget, Patch, Probe, Role, ServiceKey, ServiceSettings, StateHash, Tags, Token, Verdict,
+    AddressKind, AnyOverrideTarget, Availability, Check, CheckState, Checks, Endpoint, Endpoints, GuardCause,
+    GuardScope, Health, InstanceKey, InstanceParts, InstancePatch, InstanceSpec, Lapse, LeaseKind, Lifetime, Locality,
+    Metadata, Override, OverrideTarget, Patch, Probe, Role, ServiceKey, ServiceSettings, StateHash, Tags, Token,
+    Verdict,
 };
 use quorate_state::{Effect, ItemOutcome, Limit, Mutation, MutationOutcome, RegistrationChange, Rejection, Takeover};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_128};
@@ -229,7 +230,10 @@ fn retained_outcome(retained: &NaiveOutcome) -> Canonical {
 }
 
 fn operator_override(current: &Override) -> Canonical {
-    let bytes = match current.spec.target() {
+    let AnyOverrideTarget::InstanceOrZone(target) = current.spec.target() else {
+        panic!("these commands override no versions");
+    };
+    let bytes = match target {
         OverrideTarget::Disable { key } => Canonical::of(6).number(0_u64).key(key),
         OverrideTarget::Weight { key } => Canonical::of(6).number(1_u64).key(key),
         OverrideTarget::ZoneOut {

@@ -1,7 +1,9 @@
 //! Copies of mirrors, and the failover to standby copies.
 
 use proptest::prelude::*;
-use quorate_model::{Availability, CopyChange, FeatureLevel, Filter, InstancePatch, Liveness, LogTime, Origin, limits};
+use quorate_model::{
+    Availability, CopyChange, FeatureLevel, Filter, InstancePatch, Liveness, LogTime, Origin, RuleKind, limits,
+};
 use quorate_state::{Command, CopyWrite, EntryPosition, Outcome, Rejection, State};
 
 use crate::{
@@ -30,7 +32,9 @@ fn write(origin: &str, standby: bool, copies: &[(&str, u16)]) -> Command {
 /// The commands that were added for mirrors.
 pub(crate) fn commands() -> Vec<Command> {
     let rules = vec!["mirror east default/*".parse().expect("valid")];
-    let role = role("east", &["cluster-read"]).with_mirror_rules(rules).expect("valid");
+    let role = role("east", &["cluster-read"])
+        .with_rules(RuleKind::Mirror, rules)
+        .expect("valid");
     vec![
         write("east", true, &[("east.a", 80), ("east.b", 0)]),
         Command::SetRole { role },

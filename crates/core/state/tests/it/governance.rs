@@ -4,18 +4,14 @@ mod minimum;
 mod versions;
 
 use quorate_model::{
-    Availability, ClusterId, DrainTime, Epoch, ExpiresAfter, FeatureLevel, Lifetime, OverrideTarget, ServiceKey,
-    SettingsPatch, VersionEffect, VersionOverrideSpec, VersionTarget, Weight,
+    AnyOverrideTarget, Availability, ClusterId, DrainTime, Epoch, ExpiresAfter, FeatureLevel, Lifetime, OverrideSpec,
+    ServiceKey, SettingsPatch, VersionEffect, VersionTarget, Weight,
 };
-use quorate_state::{Command, Exemption, GovernanceCommand, Mutation, Outcome, Rejection, Shortfall, Takeover};
+use quorate_state::{Command, Exemption, Mutation, Outcome, Rejection, Shortfall, Takeover};
 
 use crate::samples::{
     Node, disable_target, key, minimum_patch, parts, set_override, set_settings, snapshot_round_trip, spec, web,
 };
-
-fn governance(command: GovernanceCommand) -> Command {
-    Command::Governance(Box::new(command))
-}
 
 fn service(name: &str) -> ServiceKey {
     ServiceKey {
@@ -25,28 +21,30 @@ fn service(name: &str) -> ServiceKey {
 }
 
 pub(crate) fn set_minimum(name: &str, count: u32) -> Command {
-    governance(GovernanceCommand::SetMinimum {
+    Command::SetServiceSettings {
         service: service(name),
-        min_available: count.try_into().expect("valid"),
+        min_available: Some(count.try_into().expect("valid")),
         patch: SettingsPatch::default(),
         reset: false,
-    })
+    }
 }
 
-fn force_override(target: OverrideTarget) -> Command {
+fn force_override(target: AnyOverrideTarget) -> Command {
     let Command::SetOverride {
         spec,
         expires_after,
         set_at_ms,
+        ..
     } = set_override(target, 500)
     else {
         unreachable!("the sample sets an override");
     };
-    governance(GovernanceCommand::ForceOverride {
+    Command::SetOverride {
         spec,
         expires_after,
         set_at_ms,
-    })
+        force: true,
+    }
 }
 
 fn force_drain(id: &str, exemption: Exemption) -> Command {
@@ -58,24 +56,27 @@ fn force_drain(id: &str, exemption: Exemption) -> Command {
     })
 }
 
-fn version_target(version: &str, effect: VersionEffect) -> VersionTarget {
-    VersionTarget::new(web(), version.parse().expect("valid"), effect)
+fn version_target(version: &str, effect: VersionEffect) -> AnyOverrideTarget {
+    VersionTarget::new(web(), version.parse().expect("valid"), effect).into()
 }
 
 /// Overrides a version of `web`, with a weight of 5 if the effect is a weight. It never expires if `ms` is 0.
 pub(crate) fn set_version(version: &str, effect: VersionEffect, ms: u64, force: bool) -> Command {
     let weight = (effect == VersionEffect::Weight).then_some(Weight::new(5));
-    let spec = VersionOverrideSpec::new(version_target(version, effect), weight, "why".parse().expect("valid"));
-    governance(GovernanceCommand::SetVersionOverride {
+    let spec = OverrideSpec::new(version_target(version, effect), weight, "why".parse().expect("valid"));
+    Command::SetOverride {
         spec: spec.expect("valid"),
         expires_after: ExpiresAfter::from_ms(ms).ok(),
         set_at_ms: 1_000,
         force,
-    })
+    }
 }
 
 fn clear_version(version: &str, effect: VersionEffect) -> Command {
-    governance(GovernanceCommand::ClearVersionOverride(version_target(version, effect)))
+    Command::ClearOverride {
+        target: version_target(version, effect),
+        force: false,
+    }
 }
 
 fn register_in(name: &str, id: &str, version: &str, zone: &str) -> Command {
@@ -169,11 +170,11 @@ fn snapshots_and_restores_keep_minimums_and_version_overrides() {
     let restored = snapshot_round_trip(&state.clone().into_restored(ClusterId::new(9), Epoch::new(9), 0));
     let namespace = web().namespace;
     assert_eq!(restored.min_available(&web()).get(), 300);
-    assert_eq!(restored.version_overrides_in(&namespace, None).count(), 2);
+    assert_eq!(restored.overrides_in(&namespace, None, None).count(), 3);
     assert!(
         restored
-            .version_overrides_in(&namespace, None)
-            .eq(state.version_overrides_in(&namespace, None))
+            .overrides_in(&namespace, None, None)
+            .eq(state.overrides_in(&namespace, None, None))
     );
     assert_eq!(restored.next_due(), state.next_due());
 }
@@ -194,6 +195,7 @@ fn configured_services_are_sorted_and_listed_once() {
         &Command::SetServiceSettings {
             service: service_key,
             patch,
+            min_available: None,
             reset: false,
         },
     );

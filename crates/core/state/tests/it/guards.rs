@@ -94,7 +94,6 @@ impl Fleet {
             | Event::Delete { .. }
             | Event::OverrideSet { .. }
             | Event::OverrideCleared { .. }
-            | Event::VersionOverride(_)
             | Event::GuardDropped { .. }
             | Event::Key(_) => None,
         });
@@ -149,7 +148,6 @@ pub(super) fn dropped(events: &[Event]) -> Vec<GuardScope> {
         | Event::Delete { .. }
         | Event::OverrideSet { .. }
         | Event::OverrideCleared { .. }
-        | Event::VersionOverride(_)
         | Event::GuardRaised { .. }
         | Event::Key(_) => None,
     });

@@ -157,7 +157,6 @@ fn check_events(before: &State, command: &Command, outcome: &Outcome, events: &[
             | Event::Delete { .. }
             | Event::OverrideSet { .. }
             | Event::OverrideCleared { .. }
-            | Event::VersionOverride(_)
             | Event::GuardRaised { .. }
             | Event::Key(_) => {}
         }
@@ -171,7 +170,6 @@ fn check_expired_instances(before: &State, after: &State, events: &[Event]) {
         Event::Put { .. }
         | Event::OverrideSet { .. }
         | Event::OverrideCleared { .. }
-        | Event::VersionOverride(_)
         | Event::GuardRaised { .. }
         | Event::GuardDropped { .. }
         | Event::Key(_) => None,
@@ -330,7 +328,7 @@ fn record_cases(seen: &mut BTreeMap<&str, usize>, command: &Command, outcome: &O
             Event::Delete { .. } if by_time => saw("expired"),
             Event::Put { .. } if by_time => saw("disabled"),
             Event::Delete { .. } | Event::Put { .. } | Event::Key(_) => saw("changed"),
-            Event::OverrideSet { .. } | Event::OverrideCleared { .. } | Event::VersionOverride(_) => saw("overridden"),
+            Event::OverrideSet { .. } | Event::OverrideCleared { .. } => saw("overridden"),
         }
     }
 }

@@ -15,7 +15,7 @@ mod transactions;
 use std::sync::Arc;
 
 use quorate_model::{
-    FeatureLevel, LeaseId, LogTime, NamespaceName, RemoveAfter, Revision,
+    FeatureLevel, LeaseId, LogTime, NamespaceName, RemoveAfter, Revision, RuleKind,
     keys::{HistoryDepth, Key, KeyEntry, KeyName, KeyPrefix, KeyVersion, LockDelay, Transaction, Value},
 };
 use quorate_state::{
@@ -105,7 +105,7 @@ pub(crate) fn set_store_size(bytes: u64) -> Command {
 /// Sets a role that has only rules for keys.
 pub(crate) fn set_key_rules(name: &str, rules: &[&str]) -> Command {
     let rules = rules.iter().map(|rule| rule.parse().unwrap());
-    let role = role(name, &[]).with_key_rules(rules.collect()).unwrap();
+    let role = role(name, &[]).with_rules(RuleKind::Keys, rules.collect()).unwrap();
     Command::SetRole { role }
 }
 

@@ -158,7 +158,6 @@ impl Naive {
             | Command::WriteKeys(_)
             | Command::GrantStrictLease(..)
             | Command::Consul(_)
-            | Command::Governance(_)
             | Command::WriteCopies(_)
             | Command::SetStoreSize(_) => unreachable!("handled by `apply`, or never generated"),
             Command::AllocateMember { nonce } => self.allocate(nonce.get()),
@@ -190,10 +189,13 @@ impl Naive {
                 spec,
                 expires_after,
                 set_at_ms,
+                ..
             } => self.set_override(now, spec, *expires_after, *set_at_ms),
-            Command::ClearOverride { target } => self.clear_override(target),
+            Command::ClearOverride { target, .. } => self.clear_override(target),
             Command::ExpireOverrides => self.expire_overrides(),
-            Command::SetServiceSettings { service, patch, reset } => self.set_settings(service, patch, *reset),
+            Command::SetServiceSettings {
+                service, patch, reset, ..
+            } => self.set_settings(service, patch, *reset),
             Command::LapseLeases { by, leases } => self.lapse(now, *by, leases),
             Command::ReviveLeases { by, leases } => self.revive(now, *by, leases),
             Command::PassTime => self.pass_time(now),
@@ -284,7 +286,7 @@ fn required_level(command: &Command) -> u8 {
         Command::Mutate(mutation) => vec![mutation.key()],
         Command::Batch { items, .. } => items.iter().map(|(_, mutation)| mutation.key()).collect(),
         Command::SetOverride { spec, .. } => spec.target().instance().into_iter().collect(),
-        Command::ClearOverride { target } => target.instance().into_iter().collect(),
+        Command::ClearOverride { target, .. } => target.instance().into_iter().collect(),
         Command::ReportChecks { items, .. } => items.iter().map(|item| &item.key).collect(),
         Command::Bootstrap { .. }
         | Command::AllocateMember { .. }
@@ -310,7 +312,6 @@ fn required_level(command: &Command) -> u8 {
         | Command::GrantStrictLease(..)
         | Command::GrantUnguardedLease(_)
         | Command::WriteCopies(_)
-        | Command::Governance(_)
         | Command::SetStoreSize(_)
         | Command::Consul(_) => {
             return 3;

@@ -1,7 +1,7 @@
 //! Commands of operators: overrides and settings.
 
 use quorate_model::{
-    Availability, EffectiveState, InstanceSpec, LogTime, OverrideKind, OverrideTarget, ServiceSettings, SpecParts,
+    AnyOverrideTarget, Availability, EffectiveState, InstanceSpec, LogTime, OverrideKind, ServiceSettings, SpecParts,
     Weight, limits,
 };
 use quorate_state::{Command, Effect, EffectiveStates, Event, Limit, Outcome, Rejection};
@@ -28,7 +28,7 @@ fn kinds(node: &Node, id: &str) -> Vec<OverrideKind> {
 }
 
 /// The targets of all overrides in the default namespace.
-fn targets(node: &Node) -> Vec<OverrideTarget> {
+fn targets(node: &Node) -> Vec<AnyOverrideTarget> {
     let overrides = node.state.overrides_in(&web().namespace, None, None);
     overrides.map(|current| current.spec.target().clone()).collect()
 }

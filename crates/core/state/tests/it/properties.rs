@@ -4,8 +4,8 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use proptest::{collection, prelude::*};
 use quorate_model::{
-    FeatureLevel, Filter, GuardScope, Instance, InstanceKey, LeaseId, LogIndex, LogTime, NamespaceName, Override,
-    OverrideTarget, Revision, ServiceName,
+    AnyOverrideTarget, FeatureLevel, Filter, GuardScope, Instance, InstanceKey, LeaseId, LogIndex, LogTime,
+    NamespaceName, Override, Revision, ServiceName,
 };
 use quorate_state::{
     Command, EntryPosition, Event, Guard, LeaseRecord, Mutation, MutationOutcome, Outcome, RaisedGuard,
@@ -237,7 +237,7 @@ fn check_repeated(outcome: &Outcome, before: &Outcome) {
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Replica {
     instances: BTreeMap<InstanceKey, Arc<Instance>>,
-    overrides: BTreeMap<OverrideTarget, Arc<Override>>,
+    overrides: BTreeMap<AnyOverrideTarget, Arc<Override>>,
     guards: BTreeMap<GuardScope, Guard>,
 }
 
@@ -287,7 +287,6 @@ impl Replica {
             Event::GuardDropped { scope } => {
                 assert!(self.guards.remove(&scope).is_some());
             }
-            Event::VersionOverride(target) => panic!("these commands override no versions: {target}"),
             Event::Key(version) => panic!("these commands write no keys: {version:?}"),
         }
     }
@@ -451,7 +450,7 @@ fn check_override_views(state: &State, naive: &Naive) {
     for namespace in namespaces() {
         for service in [None, Some("web"), Some("api"), Some("none")] {
             let service: Option<ServiceName> = service.map(|name| name.parse().expect("valid"));
-            let touches = |target: &OverrideTarget| {
+            let touches = |target: &AnyOverrideTarget| {
                 let of = target.service();
                 *target.namespace() == namespace && (of.is_none() || service.is_none() || of == service.as_ref())
             };
@@ -461,7 +460,7 @@ fn check_override_views(state: &State, naive: &Naive) {
                 .filter(|expected| touches(expected.spec.target()))
                 .collect();
             expected.sort_by_key(|expected| expected.spec.target());
-            let found = |after: Option<&OverrideTarget>| -> Vec<&Override> {
+            let found = |after: Option<&AnyOverrideTarget>| -> Vec<&Override> {
                 let found = state.overrides_in(&namespace, service.as_ref(), after);
                 found.map(|found| &**found).collect()
             };

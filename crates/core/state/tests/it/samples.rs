@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 
 use quorate_model::{
-    Availability, ClusterId, DrainTime, Endpoint, Endpoints, Epoch, ExpiresAfter, FeatureLevel, Generation, GuardScope,
-    GuardTime, Incarnation, InstanceId, InstanceKey, InstancePatch, InstanceSpec, JoinNonce, Leadership, LeaseId,
-    LeaseTtl, Lifetime, LogIndex, LogTime, MemberId, NamespaceName, OverrideKind, OverrideSpec, OverrideTarget,
-    RemoveAfter, RequestKey, Revision, Role, RoleName, Sequence, ServiceKey, ServiceName, SettingsPatch, SpecParts,
-    Term, Token, TokenHash, TokenId, Weight,
+    AnyOverrideTarget, Availability, ClusterId, DrainTime, Endpoint, Endpoints, Epoch, ExpiresAfter, FeatureLevel,
+    Generation, GuardScope, GuardTime, Incarnation, InstanceId, InstanceKey, InstancePatch, InstanceSpec, JoinNonce,
+    Leadership, LeaseId, LeaseTtl, Lifetime, LogIndex, LogTime, MemberId, NamespaceName, OverrideKind, OverrideSpec,
+    OverrideTarget, RemoveAfter, RequestKey, Revision, Role, RoleName, Sequence, ServiceKey, ServiceName,
+    SettingsPatch, SpecParts, Term, Token, TokenHash, TokenId, Weight,
 };
 use quorate_state::{
     Authorization, Command, EntryPosition, Event, LeaseGrant, Mutation, Outcome, Sender, State, Takeover,
@@ -256,25 +256,26 @@ pub(crate) fn revoke(lease: u64) -> Command {
     }
 }
 
-pub(crate) fn disable_target(id: &str) -> OverrideTarget {
-    OverrideTarget::Disable { key: key(id) }
+pub(crate) fn disable_target(id: &str) -> AnyOverrideTarget {
+    OverrideTarget::Disable { key: key(id) }.into()
 }
 
-pub(crate) fn weight_target(id: &str) -> OverrideTarget {
-    OverrideTarget::Weight { key: key(id) }
+pub(crate) fn weight_target(id: &str) -> AnyOverrideTarget {
+    OverrideTarget::Weight { key: key(id) }.into()
 }
 
 /// Disables a zone for `service` in the default namespace, or for all services if that is absent.
-pub(crate) fn zone_out_target(service: Option<&str>, zone: &str) -> OverrideTarget {
+pub(crate) fn zone_out_target(service: Option<&str>, zone: &str) -> AnyOverrideTarget {
     OverrideTarget::ZoneOut {
         namespace: NamespaceName::default(),
         service: service.map(|service| service.parse().expect("valid")),
         zone: zone.parse().expect("valid"),
     }
+    .into()
 }
 
 /// Sets an override, with a weight of 7 if the target is a weight. It never expires if `expires_after_ms` is 0.
-pub(crate) fn set_override(target: OverrideTarget, expires_after_ms: u64) -> Command {
+pub(crate) fn set_override(target: AnyOverrideTarget, expires_after_ms: u64) -> Command {
     let weight = match target.kind() {
         OverrideKind::Weight => Some(Weight::new(7)),
         OverrideKind::Disable | OverrideKind::ZoneOut => None,
@@ -283,11 +284,12 @@ pub(crate) fn set_override(target: OverrideTarget, expires_after_ms: u64) -> Com
         spec: OverrideSpec::new(target, weight, "why".parse().expect("valid")).expect("valid"),
         expires_after: ExpiresAfter::from_ms(expires_after_ms).ok(),
         set_at_ms: 1_000,
+        force: false,
     }
 }
 
-pub(crate) fn clear_override(target: OverrideTarget) -> Command {
-    Command::ClearOverride { target }
+pub(crate) fn clear_override(target: AnyOverrideTarget) -> Command {
+    Command::ClearOverride { target, force: false }
 }
 
 /// Changes the settings of the service `web`.
@@ -295,6 +297,7 @@ pub(crate) fn set_settings(patch: SettingsPatch, reset: bool) -> Command {
     Command::SetServiceSettings {
         service: web(),
         patch,
+        min_available: None,
         reset,
     }
 }

@@ -4,10 +4,10 @@
 
 use proptest::prelude::*;
 use quorate_model::{
-    AnyOverrideTarget, Availability, Check, CheckOptions, Checks, FeatureLevel, GuardScope, Health, InstanceKey,
-    Lifetime, LogTime, Metadata, OverrideTarget, Probe, SpecParts, Takeover, Verdict, VersionEffect, Weight,
+    Availability, Check, CheckOptions, Checks, FeatureLevel, GuardScope, Health, InstanceKey, Lifetime, LogTime,
+    Metadata, OverrideTarget, Probe, SpecParts, Takeover, Verdict, VersionEffect, Weight,
 };
-use quorate_state::{Command, EntryPosition, GovernanceCommand, Mutation, Outcome, Rejection, State};
+use quorate_state::{Command, EntryPosition, Mutation, Outcome, Rejection, State};
 
 use crate::{
     changes::{all_instances, apply_changes},
@@ -75,8 +75,8 @@ fn is_below_minimum(outcome: &Outcome) -> bool {
 }
 
 fn force_clearing() -> Command {
-    let target = AnyOverrideTarget::InstanceOrZone(weight_target("a"));
-    Command::Governance(Box::new(GovernanceCommand::ForceClearOverride(target)))
+    let target = weight_target("a");
+    Command::ClearOverride { target, force: true }
 }
 
 #[test]
@@ -115,7 +115,7 @@ fn drain_or_override_of_the_record_of_a_node_takes_no_instance_out() {
     let mut node = Node::at_level(FeatureLevel::TRAFFIC);
     node.apply(&register_in_consul("a:1", 1));
     node.apply(&set_node("a", Verdict::Passing));
-    node.apply(&set_override(OverrideTarget::Disable { key: node_key("a") }, 0));
+    node.apply(&set_override(OverrideTarget::Disable { key: node_key("a") }.into(), 0));
     let (key, availability) = (node_key("a"), Availability::Draining);
     node.apply(&Command::Mutate(Mutation::SetAvailability {
         key,

@@ -6,7 +6,7 @@ use proptest::{
     collection::{btree_set, vec},
     option,
 };
-use quorate_model::{Role, RoleName, Rule, TokenId};
+use quorate_model::{Role, RoleName, TokenId};
 
 use super::*;
 use crate::cluster;
@@ -16,8 +16,8 @@ pub(super) fn role_name() -> impl Strategy<Value = RoleName> {
 }
 
 pub(super) fn role() -> impl Strategy<Value = Role> {
-    let rule = "((read|register|operate) [a-z]{1,5}\\*?/([a-z]{1,5}\\*?|\\*)|cluster-read|access-manage)";
-    let rule = rule.prop_map(|text| text.parse::<Rule>().unwrap());
+    let rule = "((read|register|operate|key-write|mirror east) [a-z]{1,5}\\*?/([a-z]{1,5}\\*?|\\*)|cluster-read|access-manage)";
+    let rule = rule.prop_map(|text| text.parse().unwrap());
     (role_name(), vec(rule, 0..8)).prop_map(|(name, rules)| Role::new(name, rules).unwrap())
 }
 

@@ -3,9 +3,7 @@
 use proptest::{collection::vec, option};
 use prost::Message;
 use quorate_fuzz::Fuzz;
-use quorate_model::{
-    AnyOverrideTarget, Epoch, ExpiresAfter, Revision, ServiceSettings, SubscriptionId, WatchScope, WatchTarget,
-};
+use quorate_model::{Epoch, ExpiresAfter, Revision, ServiceSettings, SubscriptionId, WatchScope, WatchTarget};
 
 use super::{
     access::{create_token, list_tokens, role, role_name, set_enforcement, token_id},
@@ -175,7 +173,11 @@ fn damaged_override_and_settings_requests_do_not_panic() {
         propagate,
     });
     fuzz::<_, cluster::SetOverrideRequest>("SetOverrideRequest", set);
-    let clear = (target(), propagate()).prop_map(|(target, propagate)| ClearOverride { target, propagate });
+    let clear = (target(), propagate()).prop_map(|(target, propagate)| ClearOverride {
+        force: false,
+        target,
+        propagate,
+    });
     fuzz::<_, cluster::ClearOverrideRequest>("ClearOverrideRequest", clear);
     let lists = (
         key(),
@@ -188,7 +190,7 @@ fn damaged_override_and_settings_requests_do_not_panic() {
         namespace: after.namespace().clone(),
         service: touching.then_some(key.service),
         consistency,
-        page: PageRequest::new(size, Some(AnyOverrideTarget::InstanceOrZone(after))),
+        page: PageRequest::new(size, Some(after)),
     });
     fuzz::<_, cluster::ListOverridesRequest>("ListOverridesRequest", lists);
     let settings = (key(), patch(), any::<bool>()).prop_map(|(key, patch, reset)| SetServiceSettings {

@@ -2,28 +2,30 @@
 
 use proptest::option;
 use quorate_model::{
-    AnyOverrideTarget, ExpiresAfter, GuardShare, LeaseTtl, LogTime, Override, OverrideSpec, OverrideTarget,
-    ProtectMinimum, Revision, ServiceSettings, SettingsPatch, Weight,
+    AnyOverrideTarget, ExpiresAfter, GuardShare, LeaseTtl, LogTime, Override, OverrideKind, OverrideSpec,
+    OverrideTarget, ProtectMinimum, Revision, ServiceSettings, SettingsPatch, VersionEffect, VersionTarget, Weight,
 };
 
 use super::*;
 use crate::{cluster, convert};
 
-pub(super) fn target() -> impl Strategy<Value = OverrideTarget> {
-    (strategies::key(), "[a-z0-9-]{1,20}", 0..4_usize).prop_map(|(key, zone, kind)| match kind {
-        0 => OverrideTarget::Disable { key },
-        1 => OverrideTarget::Weight { key },
-        _ => OverrideTarget::ZoneOut {
+pub(super) fn target() -> impl Strategy<Value = AnyOverrideTarget> {
+    (strategies::key(), "[a-z0-9-]{1,20}", 0..6_usize).prop_map(|(key, subject, kind)| match kind {
+        0 => OverrideTarget::Disable { key }.into(),
+        1 => OverrideTarget::Weight { key }.into(),
+        2 => VersionTarget::new(key.service_key(), subject.parse().unwrap(), VersionEffect::Disable).into(),
+        3 => VersionTarget::new(key.service_key(), subject.parse().unwrap(), VersionEffect::Weight).into(),
+        _ => AnyOverrideTarget::from(OverrideTarget::ZoneOut {
             namespace: key.namespace,
-            service: (kind == 2).then_some(key.service),
-            zone: zone.parse().unwrap(),
-        },
+            service: (kind == 4).then_some(key.service),
+            zone: subject.parse().unwrap(),
+        }),
     })
 }
 
 pub(super) fn spec() -> impl Strategy<Value = OverrideSpec> {
     (target(), any::<u16>(), "[!-~]{1,256}").prop_map(|(target, weight, reason)| {
-        let weight = matches!(target, OverrideTarget::Weight { .. }).then(|| Weight::new(weight));
+        let weight = (target.kind() == OverrideKind::Weight).then(|| Weight::new(weight));
         OverrideSpec::new(target, weight, reason.parse().unwrap()).unwrap()
     })
 }
@@ -48,7 +50,7 @@ proptest! {
         expires_after_ms in option::of(1..=31_536_000_000_u64),
         propagate in once::propagate(),
     ) {
-        let clear = ClearOverride { target: spec.target().clone(), propagate };
+        let clear = ClearOverride { target: spec.target().clone(), propagate, force: expires_after_ms.is_none() };
         prop_assert_eq!(round_trip::<_, cluster::ClearOverrideRequest>(clear.clone()), clear);
         let expires_after = expires_after_ms.map(|ms| ExpiresAfter::from_ms(ms).unwrap());
         let set = SetOverride { spec, expires_after, propagate, force: expires_after.is_some() };
@@ -69,7 +71,7 @@ proptest! {
             namespace,
             service: touching.then_some(key.service),
             consistency,
-            page: PageRequest::new(size, after.map(AnyOverrideTarget::InstanceOrZone)),
+            page: PageRequest::new(size, after),
         };
         prop_assert_eq!(round_trip::<_, cluster::ListOverridesRequest>(request.clone()), request);
     }
@@ -194,7 +196,7 @@ fn remaining_time_of_an_override_is_log_time() {
     };
     let remaining_ms = |expires_at: Option<u64>| {
         let current = Override {
-            spec: OverrideSpec::new(target.clone(), None, "why".parse().unwrap()).unwrap(),
+            spec: OverrideSpec::new(target.clone().into(), None, "why".parse().unwrap()).unwrap(),
             revision: Revision::new(7),
             set_at_ms: 0,
             expires_at: expires_at.map(LogTime::from_ms),
@@ -209,9 +211,7 @@ fn remaining_time_of_an_override_is_log_time() {
 
 #[test]
 fn version_overrides_survive_the_conversion_and_need_a_service() {
-    use quorate_model::{ServiceKey, VersionEffect, VersionOverrideSpec, VersionTarget};
-
-    use crate::request::{ClearVersionOverride, SetVersionOverride};
+    use quorate_model::ServiceKey;
 
     let (namespace, service) = ("prod".parse().unwrap(), "web".parse().unwrap());
     let service = ServiceKey { namespace, service };
@@ -219,9 +219,9 @@ fn version_overrides_survive_the_conversion_and_need_a_service() {
         (VersionEffect::Disable, None),
         (VersionEffect::Weight, Some(Weight::new(0))),
     ] {
-        let target = VersionTarget::new(service.clone(), "2.0".parse().unwrap(), effect);
-        let set = SetVersionOverride {
-            spec: VersionOverrideSpec::new(target.clone(), weight, "why".parse().unwrap()).unwrap(),
+        let target = AnyOverrideTarget::from(VersionTarget::new(service.clone(), "2.0".parse().unwrap(), effect));
+        let set = SetOverride {
+            spec: OverrideSpec::new(target.clone(), weight, "why".parse().unwrap()).unwrap(),
             expires_after: ExpiresAfter::from_ms(5).ok(),
             propagate: None,
             force: true,
@@ -231,10 +231,11 @@ fn version_overrides_survive_the_conversion_and_need_a_service() {
             namespace: service.namespace.clone(),
             service: None,
             consistency: Consistency::Stale,
-            page: PageRequest::new(1, Some(AnyOverrideTarget::Version(target.clone()))),
+            page: PageRequest::new(1, Some(target.clone())),
         };
         assert_eq!(round_trip::<_, cluster::ListOverridesRequest>(list.clone()), list);
-        let clear = ClearVersionOverride {
+        let clear = ClearOverride {
+            force: true,
             target,
             propagate: None,
         };
@@ -242,10 +243,10 @@ fn version_overrides_survive_the_conversion_and_need_a_service() {
 
         let mut message = cluster::SetOverrideRequest::from(set);
         message.weight = message.weight.xor(Some(1));
-        let error = SetVersionOverride::try_from(message.clone()).unwrap_err();
+        let error = SetOverride::try_from(message.clone()).unwrap_err();
         assert!(error.to_string().starts_with("weight: "), "{error}");
         message.target.as_mut().unwrap().service.clear();
-        let error = SetVersionOverride::try_from(message).unwrap_err();
+        let error = SetOverride::try_from(message).unwrap_err();
         assert!(error.to_string().starts_with("target.service: "), "{error}");
     }
 }

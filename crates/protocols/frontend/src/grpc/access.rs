@@ -1,6 +1,6 @@
 //! The access service.
 
-use quorate_model::{MemberId, RoleName, TokenId};
+use quorate_model::{MemberId, RoleName, RuleKind, TokenId};
 use quorate_proto::{
     cluster::{self as pb, access_server},
     convert,
@@ -29,11 +29,10 @@ impl access_server::Access for AccessService {
             token,
             roles,
             rules,
-            key_rules,
-            mirror_rules,
             token_problem,
             peer_ports,
         } = value;
+        let [rules, key_rules, mirror_rules] = RuleKind::ALL.map(|kind| convert::rules_to_wire(&rules, kind));
         Ok(Response::new(pb::CheckAccessResponse {
             header: Some(response::header(header)),
             enforced: is_enforced,

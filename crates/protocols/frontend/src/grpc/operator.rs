@@ -1,12 +1,12 @@
 //! The operator service.
 
-use quorate_model::{AnyOverrideTarget, WatchScope};
+use quorate_model::WatchScope;
 use quorate_proto::{
     cluster::{self as pb, operator_server},
     convert,
     request::{
-        ClearOverride, ClearVersionOverride, DropGuard, GetServiceSettings, ListGuards, ListOverrides, RaiseGuard,
-        SetOverride, SetServiceSettings, SetVersionOverride,
+        ClearOverride, DropGuard, GetServiceSettings, ListGuards, ListOverrides, RaiseGuard, SetOverride,
+        SetServiceSettings,
     },
 };
 use quorate_registry::OverridePage;
@@ -31,37 +31,15 @@ impl operator_server::Operator for OperatorService {
     ) -> Result<Response<pb::SetOverrideResponse>, Status> {
         let (admitted, message) = accept_call(request);
         let (registry, time_left) = (admitted.registry(), admitted.time_left());
-        let (wait, scope, result) = if convert::is_version_target(message.target.as_ref()) {
-            let SetVersionOverride {
-                spec,
-                expires_after,
-                propagate,
-                force,
-            } = message.try_into()?;
-            let wait = PropagationWait::new(&admitted, propagate);
-            let scope = WatchScope::Service(spec.target().service.clone());
-            (
-                wait,
-                scope,
-                registry
-                    .set_version_override(spec, expires_after, force, time_left)
-                    .await,
-            )
-        } else {
-            let SetOverride {
-                spec,
-                expires_after,
-                propagate,
-                force,
-            } = message.try_into()?;
-            let wait = PropagationWait::new(&admitted, propagate);
-            let scope = WatchScope::from(spec.target());
-            (
-                wait,
-                scope,
-                registry.set_override(spec, expires_after, force, time_left).await,
-            )
-        };
+        let SetOverride {
+            spec,
+            expires_after,
+            propagate,
+            force,
+        } = message.try_into()?;
+        let wait = PropagationWait::new(&admitted, propagate);
+        let scope = WatchScope::from(spec.target());
+        let result = registry.set_override(spec, expires_after, force, time_left).await;
         let result = result.map_err(|error| status(&error))?;
         let propagation = wait.finish(scope, &result.header).await;
         Ok(Response::new(pb::SetOverrideResponse {
@@ -77,22 +55,12 @@ impl operator_server::Operator for OperatorService {
     ) -> Result<Response<pb::ClearOverrideResponse>, Status> {
         let (admitted, message) = accept_call(request);
         let (registry, time_left) = (admitted.registry(), admitted.time_left());
-        let force = message.force;
-        let (propagate, scope, target) = if convert::is_version_target(message.target.as_ref()) {
-            let ClearVersionOverride { target, propagate } = message.try_into()?;
-            (
-                propagate,
-                WatchScope::Service(target.service.clone()),
-                AnyOverrideTarget::Version(target),
-            )
-        } else {
-            let ClearOverride { target, propagate } = message.try_into()?;
-            (
-                propagate,
-                WatchScope::from(&target),
-                AnyOverrideTarget::InstanceOrZone(target),
-            )
-        };
+        let ClearOverride {
+            target,
+            force,
+            propagate,
+        } = message.try_into()?;
+        let scope = WatchScope::from(&target);
         let wait = PropagationWait::new(&admitted, propagate);
         let result = registry.clear_override(target, force, time_left).await;
         let result = result.map_err(|error| status(&error))?;
@@ -117,20 +85,18 @@ impl operator_server::Operator for OperatorService {
         } = message.try_into()?;
         let call = registry.list_overrides(&namespace, service.as_ref(), &page, consistency, time_left);
         let result = call.await.map_err(|error| status(&error))?;
-        let OverridePage {
-            overrides,
-            versions,
-            now,
-            next,
-        } = result.value;
-        let versions = versions
-            .iter()
-            .map(|current| convert::version_override_to_wire(current, now));
-        let overrides = overrides.iter().map(|current| convert::override_to_wire(current, now));
+        let OverridePage { overrides, now, next } = result.value;
+        // Clients before 0.3.0 cannot parse a version as a target, so versions have a list of their own.
+        let [overrides, version_overrides] = [false, true].map(|is_version| {
+            let listed = overrides
+                .iter()
+                .filter(|it| it.spec.target().is_version() == is_version);
+            listed.map(|current| convert::override_to_wire(current, now)).collect()
+        });
         Ok(Response::new(pb::ListOverridesResponse {
             header: Some(response::header(result.header)),
-            overrides: overrides.collect(),
-            version_overrides: versions.collect(),
+            overrides,
+            version_overrides,
             next_page_token: next.as_ref().map(convert::override_target_to_token).unwrap_or_default(),
         }))
     }

@@ -2,10 +2,10 @@
 
 use proptest::{collection, option, prelude::*};
 use quorate_model::{
-    Availability, Check, CheckName, CheckOutput, Checks, DrainTime, Endpoint, Endpoints, ExpiresAfter, GuardScope,
-    GuardShare, GuardTime, Holder, Incarnation, InstanceKey, InstancePatch, InstanceSpec, LeaseId, LeaseTtl, Lifetime,
-    Locality, Metadata, OverrideSpec, OverrideTarget, Patch, Probe, RemoveAfter, RequestKey, Sequence, SettingsPatch,
-    SpecParts, Tags, Vantage, Verdict, Weight,
+    AnyOverrideTarget, Availability, Check, CheckName, CheckOutput, Checks, DrainTime, Endpoint, Endpoints,
+    ExpiresAfter, GuardScope, GuardShare, GuardTime, Holder, Incarnation, InstanceKey, InstancePatch, InstanceSpec,
+    LeaseId, LeaseTtl, Lifetime, Locality, Metadata, OverrideKind, OverrideSpec, OverrideTarget, Patch, Probe,
+    RemoveAfter, RequestKey, Sequence, SettingsPatch, SpecParts, Tags, Vantage, Verdict, Weight,
 };
 
 pub(super) fn key() -> impl Strategy<Value = InstanceKey> {
@@ -230,7 +230,7 @@ pub(super) fn ttl() -> impl Strategy<Value = LeaseTtl> {
     ]
 }
 
-pub(super) fn target() -> impl Strategy<Value = OverrideTarget> {
+pub(super) fn target() -> impl Strategy<Value = AnyOverrideTarget> {
     let zone_out = (key(), any::<bool>(), prop::sample::select(vec!["eu-1", "eu-2"]));
     prop_oneof![
         key().prop_map(|key| OverrideTarget::Disable { key }),
@@ -241,11 +241,12 @@ pub(super) fn target() -> impl Strategy<Value = OverrideTarget> {
             zone: zone.parse().expect("valid"),
         }),
     ]
+    .prop_map_into()
 }
 
 pub(super) fn override_spec() -> impl Strategy<Value = OverrideSpec> {
     (target(), 0_u16..2, "[rs]").prop_map(|(target, weight, reason)| {
-        let needs_weight = matches!(target, OverrideTarget::Weight { .. });
+        let needs_weight = target.kind() == OverrideKind::Weight;
         let weight = needs_weight.then(|| Weight::new(weight));
         OverrideSpec::new(target, weight, reason.as_str().parse().expect("valid")).expect("a weight where one belongs")
     })

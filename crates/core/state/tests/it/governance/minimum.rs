@@ -2,14 +2,13 @@
 
 use proptest::prelude::*;
 use quorate_model::{
-    Availability, FeatureLevel, MinAvailable, OverrideSpec, SettingsPatch, VersionEffect, VersionOverrideSpec, Weight,
-    limits,
+    Availability, FeatureLevel, MinAvailable, OverrideSpec, SettingsPatch, VersionEffect, Weight, limits,
 };
-use quorate_state::{AtomicBatch, Command, Effect, Exemption, GovernanceCommand, Limit, Operation, Outcome, Rejection};
+use quorate_state::{AtomicBatch, Command, Effect, Exemption, Limit, Operation, Outcome, Rejection};
 
 use super::{
-    accept, below, force_drain, force_override, governance, register_in, service, set_minimum, set_version,
-    three_instances, version_target,
+    accept, below, force_drain, force_override, register_in, service, set_minimum, set_version, three_instances,
+    version_target,
 };
 use crate::samples::{
     Node, batch, deregister, disable_target, drain, grant, key, lapse, minimum_patch, raise_guard, register_with_lease,
@@ -109,13 +108,14 @@ fn weight_of_zero_counts_as_a_disable() {
         spec: OverrideSpec::new(weight_target(id), zero, reason()).unwrap(),
         expires_after: None,
         set_at_ms: 0,
+        force: false,
     };
-    let of_version = governance(GovernanceCommand::SetVersionOverride {
-        spec: VersionOverrideSpec::new(version_target("2", VersionEffect::Weight), zero, reason()).unwrap(),
+    let of_version = Command::SetOverride {
+        spec: OverrideSpec::new(version_target("2", VersionEffect::Weight), zero, reason()).unwrap(),
         expires_after: None,
         set_at_ms: 0,
         force: false,
-    });
+    };
     let mut node = three_instances(2);
     accept(&mut node, &of_instance("a"));
     for command in [of_instance("b"), of_version, drain("b", 0)] {

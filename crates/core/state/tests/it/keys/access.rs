@@ -1,6 +1,6 @@
 //! The feature level of keys, their rules in roles, and the use of strict leases by the senders of commands.
 
-use quorate_model::{FeatureLevel, LeaseId, keys::Author};
+use quorate_model::{FeatureLevel, LeaseId, RuleKind, keys::Author};
 use quorate_state::{Command, Effect, Outcome, Rejection, Sender};
 
 use super::{acquire, grant_strict, key, keyed, put, set_key_rules, set_store_size, transaction, write};
@@ -104,7 +104,8 @@ fn role_keeps_its_rules_for_keys_unless_the_command_sets_them() {
     let mut node = enforced();
     let counts = |node: &Node| {
         let role = node.state.access().role(&role_name("app")).unwrap();
-        (role.rules().len(), role.key_rules().len())
+        let count = |kind: RuleKind| kind.select(role.rules()).count();
+        (count(RuleKind::Base), count(RuleKind::Keys))
     };
     let (narrowed_at, effect) = (node.state.access().narrowed_at(), Effect::Unchanged);
     assert_eq!(

@@ -218,7 +218,6 @@ impl Naive {
                 Event::Delete { previous } => (Some(previous.clone()), None),
                 Event::OverrideSet { .. }
                 | Event::OverrideCleared { .. }
-                | Event::VersionOverride(_)
                 | Event::GuardRaised { .. }
                 | Event::GuardDropped { .. }
                 | Event::Key(_) => (None, None),

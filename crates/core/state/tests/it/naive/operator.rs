@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use quorate_model::{
-    Availability, EffectiveState, ExpiresAfter, InstanceParts, LogTime, Override, OverrideKind, OverrideSpec,
-    OverrideTarget, Revision, ServiceKey, ServiceSettings, SettingsPatch,
+    AnyOverrideTarget, Availability, EffectiveState, ExpiresAfter, InstanceParts, LogTime, Override, OverrideKind,
+    OverrideSpec, OverrideTarget, Revision, ServiceKey, ServiceSettings, SettingsPatch,
 };
 use quorate_state::{Effect, Event, Outcome};
 
@@ -48,7 +48,7 @@ impl Naive {
         (Outcome::OverrideSet { revision, effect }, vec![event])
     }
 
-    pub(super) fn clear_override(&mut self, target: &OverrideTarget) -> Applied {
+    pub(super) fn clear_override(&mut self, target: &AnyOverrideTarget) -> Applied {
         let events = self.remove_overrides(|current| current.spec.target() == target);
         let existed = !events.is_empty();
         (Outcome::OverrideCleared { existed }, events)
@@ -116,7 +116,10 @@ impl Naive {
     }
 }
 
-fn affects(target: &OverrideTarget, instance: &InstanceParts) -> bool {
+fn affects(target: &AnyOverrideTarget, instance: &InstanceParts) -> bool {
+    let AnyOverrideTarget::InstanceOrZone(target) = target else {
+        panic!("these commands override no versions: {target}");
+    };
     match target {
         OverrideTarget::Disable { key } | OverrideTarget::Weight { key } => *key == instance.key,
         OverrideTarget::ZoneOut {
