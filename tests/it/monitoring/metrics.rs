@@ -45,6 +45,10 @@ async fn metrics_contain_leases_and_guards() {
     let wanted = [
         "quorate_ready 1",
         "quorate_leases 1",
+        "quorate_watch_changes_total 1",
+        "quorate_watch_encodes_total 0",
+        "quorate_watch_wakes_total 0",
+        "quorate_watch_resets_total 0",
         "quorate_leases_lapsed 0",
         "quorate_guards_raised 1",
         "quorate_guard_leased_instances{scope=\"service\",target=\"default/web\",cause=\"operator\"} 1",

@@ -19,9 +19,9 @@ use super::{
 use crate::keys::{KeyPage, KeyStore, Written};
 
 /// Feeds mutations of `valid` messages of type `M` to the parser of `T`.
-fn fuzz<T, M>(name: &'static str, valid: impl Strategy<Value = M>)
+fn fuzz<T, M>(name: &'static str, valid: impl Strategy<Value = M> + 'static)
 where
-    M: Message + Default,
+    M: Message + Default + 'static,
     T: TryFrom<M>,
 {
     let valid = valid.prop_map(|message| message.encode_to_vec());

@@ -1,6 +1,6 @@
 //! The raft node of this process: the API that the rest of the program uses.
 
-use std::{fmt, sync::Arc, time::Duration};
+use std::{fmt, ops::Deref, sync::Arc, time::Duration};
 
 use async_recursion::async_recursion as boxed;
 use openraft::{
@@ -11,7 +11,7 @@ use openraft::{
     metrics::{RaftMetrics, RaftServerMetrics},
     raft::AppendEntriesRequest,
 };
-use quorate_model::{Clock, Identity, LogIndex, MemberId, MemberLabel, Revision, Term};
+use quorate_model::{Clock, Counters, ErasedArc, Identity, LogIndex, MemberId, MemberLabel, Revision, Term};
 use quorate_state::State;
 use quorate_storage::{EntryCodec as _, Log, SnapshotStore};
 use quorate_watch::Hub;
@@ -22,7 +22,6 @@ use crate::{
     acked_positions::AckedPositions,
     codec::Codec,
     contacts::{Contacts, SilentMember},
-    counters::Counters,
     disk_reports::DiskReports,
     error::StartError,
     health::Health,
@@ -97,7 +96,10 @@ pub struct ConsensusParts {
 /// reads, to change the membership, and to load the newest applied state. A proposer gets its outcome only after a
 /// majority has made the command durable and the leader has applied it. If that is uncertain, the error reports it.
 #[derive(Clone)]
-pub struct Consensus {
+pub struct Consensus(ErasedArc<Components>);
+
+/// The components that all clones of a [`Consensus`] share.
+pub struct Components {
     raft: QuorateRaft,
     identity: Identity,
     process: Arc<Process>,
@@ -123,6 +125,14 @@ pub struct Consensus {
 }
 
 // === impl Consensus ===
+
+impl Deref for Consensus {
+    type Target = Components;
+
+    fn deref(&self) -> &Components {
+        &self.0
+    }
+}
 
 impl Consensus {
     /// Loads the stored data and starts to take part in the cluster. Its tasks run on the runtime of the caller.
@@ -164,12 +174,12 @@ impl Consensus {
             .map_err(|error| StartError::Storage(error.to_string()))?;
         let heartbeats = heartbeats::run(raft.clone(), Arc::clone(&health), timing);
         drop(NodeRuntime::spawn(heartbeats));
-        let meters = Meters::start(&raft);
+        let meters = Meters::start(&raft, hub.declared_counters().clone());
         if stored.vote().is_some() {
             wait_term_loaded(&raft).await;
         }
         let peer_channels = Arc::new(PeerChannels::new(sender, locator, is_member(&raft)));
-        Ok(Self {
+        Ok(Self(ErasedArc::new(Components {
             rounds: Rounds::start(raft.clone(), next_round),
             raft,
             identity,
@@ -190,7 +200,7 @@ impl Consensus {
             hub,
             proposed_bytes: Arc::new(Semaphore::new(PROPOSED_BYTES_MAX)),
             meters,
-        })
+        })))
     }
 
     /// Returns the counters and durations of this node since its start.

@@ -3,15 +3,9 @@
 use std::sync::Arc;
 
 use openraft::{AsyncRuntime as _, async_runtime::WatchReceiver as _};
-use quorate_model::{DurationCounts, DurationHistogram};
+use quorate_model::{Counter, CounterValue, Counters, DurationCounts, DurationHistogram};
 
-use crate::{
-    counters::{Counter, CounterValue, Counters},
-    error::ProposeError,
-    runtime::NodeRuntime,
-    state_machine::QuorateRaft,
-    type_config::Applied,
-};
+use crate::{error::ProposeError, runtime::NodeRuntime, state_machine::QuorateRaft, type_config::Applied};
 
 /// What a node counts since its start.
 #[derive(Debug)]
@@ -43,8 +37,7 @@ pub struct Measurements {
 
 impl Meters {
     /// Starts to count. The task for it ends with raft.
-    pub(crate) fn start(raft: &QuorateRaft) -> Arc<Self> {
-        let counters = Counters::default();
+    pub(crate) fn start(raft: &QuorateRaft, counters: Counters) -> Arc<Self> {
         let changes = counters.declare(
             "quorate_leader_changes_total",
             "Times that the member followed another leader than before",

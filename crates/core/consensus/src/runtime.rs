@@ -12,6 +12,7 @@ mod timeout;
 
 use std::{fmt, future::Future, time::Duration};
 
+use futures::future::BoxFuture;
 use futures::future::Either;
 use openraft::{AsyncRuntime, OptionalSend};
 use openraft_rt_tokio::TokioRuntime;
@@ -63,10 +64,12 @@ impl AsyncRuntime for NodeRuntime {
         T: Future + OptionalSend + 'static,
         T::Output: OptionalSend + 'static,
     {
-        match simulation::gate() {
-            None => TokioRuntime::spawn(future),
-            Some(gate) => TokioRuntime::spawn(gate.hold(future)),
-        }
+        // Boxed, so that the code of a task is compiled once for each type of result.
+        let future: BoxFuture<'static, T::Output> = Box::pin(future);
+        TokioRuntime::spawn(match simulation::gate() {
+            None => future,
+            Some(gate) => Box::pin(gate.hold(future)),
+        })
     }
 
     fn sleep(duration: Duration) -> Self::Sleep {

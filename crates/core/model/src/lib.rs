@@ -8,10 +8,12 @@ mod access;
 mod address;
 mod change;
 mod check;
+mod counters;
 mod deprecated;
 mod duration_histogram;
 mod effective_state;
 mod endpoint;
+mod erased;
 mod error;
 mod feature_level;
 mod guard;
@@ -63,11 +65,13 @@ pub use check::{
     worst_of,
 };
 pub use clock::Clock;
+pub use counters::{Counter, CounterValue, Counters};
 #[expect(deprecated, reason = "exports the old names themselves")]
 pub use deprecated::{Anew, DoorAddress, EndpointPlace, Found, Standing, Watched, assigned};
 pub use duration_histogram::{DurationCounts, DurationHistogram};
 pub use effective_state::{Availability, DrainTime, EffectiveState, Health, Liveness, Weight};
 pub use endpoint::{Endpoint, Endpoints, Port};
+pub use erased::ErasedArc;
 pub use error::InvalidValue;
 pub use feature_level::FeatureLevel;
 pub use guard::{GuardCause, GuardScope, GuardTime};

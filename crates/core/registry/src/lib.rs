@@ -78,8 +78,8 @@ pub use lookups::{
 pub use membership::{MemberVersion, requests::UpgradeStatus};
 pub use propagation::{Laggard, LaggingSession, Propagation};
 pub use quorate_consensus::{
-    CallerQuery, Counter, CounterValue, Counters, Measurements, Member, MemberInfo, MemberList, MemberOutcome,
-    MemberRequest, MemberRole, MissingRecords, Observation, Problem, ProblemKind, Role, SilentMember, TargetRole,
+    CallerQuery, Measurements, Member, MemberInfo, MemberList, MemberOutcome, MemberRequest, MemberRole,
+    MissingRecords, Observation, Problem, ProblemKind, Role, SilentMember, TargetRole,
 };
 pub use quorate_tls::TlsMode;
 pub use quorate_watch::{Awaited, ProxyClient, ProxySession, ProxyStatus, Waiter, WrittenScope, lower_case};
@@ -93,9 +93,5 @@ pub use status::{
 };
 pub use tasks::{StillRunning, TaskFailure, TaskPolicy, Tasks};
 pub use timeline::{EventKind, EventList, ServiceEvent};
-pub use types::{
-    ExplainedPage, Granted, GuardList, Header, InstancePage, Leader, LeasePage, LeaseView, MemberMetrics,
-    NamespaceCounts, NodeStatus, OverridePage, Picked, ProcessUsage, Registered, Renewed, ServicePage, ServiceSummary,
-    SettingsSet, Updated, WithHeader,
-};
+pub use types::*;
 pub use watches::{KeyWatch, KeyWatchUpdate, LoadChange, LoadChanges, WatchStream, WatchUpdate, Watcher};

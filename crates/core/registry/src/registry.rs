@@ -5,8 +5,8 @@ use std::{
     time::Duration,
 };
 
-use quorate_consensus::{Connector, Consensus, Counters, ProbeHandler};
-use quorate_model::Clock;
+use quorate_consensus::{Connector, Consensus, ProbeHandler};
+use quorate_model::{Clock, Counters, ErasedArc};
 use quorate_watch::{Hub, Observer};
 use rand::rngs::StdRng;
 use tokio::sync::{Semaphore, watch};
@@ -77,7 +77,7 @@ pub struct Parts {
 /// [`Registry::authenticate`], and gets them from [`Registry::on_behalf_of`].
 #[derive(Debug, Clone)]
 pub struct Registry {
-    pub(crate) shared: Arc<Shared>,
+    pub(crate) shared: ErasedArc<Shared>,
 }
 
 #[derive(Debug)]
@@ -195,7 +195,7 @@ impl Registry {
             lessor,
             addresses: AddressIndex::default(),
         };
-        let shared = Arc::new(shared);
+        let shared = ErasedArc::new(shared);
         Self { shared }
     }
 

@@ -12,7 +12,7 @@ use std::{
     time::Duration,
 };
 
-use futures::FutureExt as _;
+use futures::{FutureExt as _, future::BoxFuture};
 use quorate_consensus::runtime::gated;
 use tokio::{runtime::Handle, sync::watch, time::timeout};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
@@ -100,6 +100,11 @@ impl Tasks {
         policy: TaskPolicy,
         task: impl Future<Output = ()> + Send + 'static,
     ) {
+        self.spawn_boxed(name, policy, Box::pin(task));
+    }
+
+    /// Not generic, so that the code of a task is compiled once.
+    fn spawn_boxed(&self, name: &'static str, policy: TaskPolicy, task: BoxFuture<'static, ()>) {
         let shared = Arc::clone(&self.shared);
         let task = async move {
             let id = shared.names.add(name);

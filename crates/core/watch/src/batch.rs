@@ -1,6 +1,6 @@
 //! Changes that all watchers share, encoded at most once.
 
-use std::sync::{Arc, OnceLock, atomic::Ordering};
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use quorate_model::{Epoch, GuardChange, GuardNotice, InstanceChange, InstanceKey, ResolvedInstance, Revision};
@@ -112,7 +112,7 @@ impl Batch {
 impl EncodingCache {
     fn get(&self, format: Format, counters: &Counters, encode: impl FnOnce() -> Bytes) -> &Bytes {
         self.0[format.index()].get_or_init(|| {
-            counters.encodes.fetch_add(1, Ordering::Relaxed);
+            counters.encodes.add(1);
             Box::new(encode())
         })
     }

@@ -1,8 +1,8 @@
 //! Counters of the hub, for operators. Tests also check with them that no change is encoded or evaluated twice.
 
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::AtomicUsize;
 
-use quorate_model::Revision;
+use quorate_model::{Counter, Revision};
 
 use crate::ProxyCounts;
 
@@ -40,11 +40,12 @@ pub struct HubStatus {
 /// The counters of a hub.
 #[derive(Debug, Default)]
 pub(crate) struct Counters {
-    pub(crate) changes: AtomicU64,
-    pub(crate) encodes: AtomicU64,
-    pub(crate) evaluations: AtomicU64,
-    pub(crate) wakes: AtomicU64,
-    pub(crate) resets: AtomicU64,
+    pub(crate) declared: quorate_model::Counters,
+    pub(crate) changes: Counter,
+    pub(crate) encodes: Counter,
+    pub(crate) evaluations: Counter,
+    pub(crate) wakes: Counter,
+    pub(crate) resets: Counter,
     pub(crate) sessions: AtomicUsize,
     pub(crate) subscriptions: AtomicUsize,
     pub(crate) waiting_bytes: AtomicUsize,
@@ -55,11 +56,21 @@ pub(crate) struct Counters {
 // === impl Counters ===
 
 impl Counters {
-    pub(crate) fn add(counter: &AtomicU64, count: usize) {
-        counter.fetch_add(count as u64, Ordering::Relaxed);
-    }
-
-    pub(crate) fn get(counter: &AtomicU64) -> u64 {
-        counter.load(Ordering::Relaxed)
+    pub(crate) fn new() -> Self {
+        let declared = quorate_model::Counters::default();
+        Self {
+            changes: declared.declare("quorate_watch_changes_total", "Changes of registered instances"),
+            encodes: declared.declare(
+                "quorate_watch_encodes_total",
+                "Times that a change was encoded for watches",
+            ),
+            wakes: declared.declare("quorate_watch_wakes_total", "Times that a change woke a watch stream"),
+            resets: declared.declare(
+                "quorate_watch_resets_total",
+                "Times that a watch received a new state snapshot",
+            ),
+            declared,
+            ..Self::default()
+        }
     }
 }

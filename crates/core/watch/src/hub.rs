@@ -7,8 +7,8 @@ use std::{
 };
 
 use quorate_model::{
-    Clock, Epoch, GuardScope, ResetReason, ResumePoint, Revision, ServiceKey, SessionId, SubscriptionId, VisibleTarget,
-    WatchScope,
+    Clock, Epoch, ErasedArc, GuardScope, ResetReason, ResumePoint, Revision, ServiceKey, SessionId, SubscriptionId,
+    VisibleTarget, WatchScope,
 };
 use tokio::{
     sync::watch,
@@ -47,7 +47,7 @@ const WORK_PER_TURN: u64 = 64;
 /// whole state. Neither applying entries nor other watchers wait for a slow watcher.
 #[derive(Debug, Clone)]
 pub struct Hub {
-    shared: Arc<Shared>,
+    shared: ErasedArc<Shared>,
 }
 
 #[derive(Debug)]
@@ -111,7 +111,7 @@ pub enum SubscribeError {
 impl Hub {
     /// Creates a hub without any state. It needs [`Hub::run`] to make progress.
     pub fn new(limits: Limits, clock: Arc<dyn Clock>) -> Self {
-        let counters = Arc::<Counters>::default();
+        let counters = Arc::new(Counters::new());
         let shared = Shared {
             feed: Feed::new(limits),
             core: Mutex::new(Core {
@@ -138,7 +138,7 @@ impl Hub {
             clock,
         };
         Self {
-            shared: Arc::new(shared),
+            shared: ErasedArc::new(shared),
         }
     }
 
@@ -251,11 +251,11 @@ impl Hub {
             kept_changes: core.ring.changes(),
             kept_bytes: core.ring.len(),
             kept_from: core.ring.floor(),
-            changes: Counters::get(&counters.changes),
-            encodes: Counters::get(&counters.encodes),
-            evaluations: Counters::get(&counters.evaluations),
-            wakes: Counters::get(&counters.wakes),
-            resets: Counters::get(&counters.resets),
+            changes: counters.changes.get(),
+            encodes: counters.encodes.get(),
+            evaluations: counters.evaluations.get(),
+            wakes: counters.wakes.get(),
+            resets: counters.resets.get(),
             waiting_bytes: counters.waiting_bytes.load(Ordering::Relaxed),
             proxies: self.proxies().counts(),
         }
@@ -317,6 +317,11 @@ impl Hub {
 
     pub(crate) fn limits(&self) -> Limits {
         self.shared.limits
+    }
+
+    /// The counters in the metrics of the member. Components that start after the hub add their own.
+    pub fn declared_counters(&self) -> &quorate_model::Counters {
+        &self.shared.counters.declared
     }
 
     pub(crate) fn counters(&self) -> &Arc<Counters> {
@@ -414,12 +419,7 @@ impl Hub {
             self.proxies().change_all(self.position().1);
         } else {
             let counters = &self.shared.counters;
-            let work_done = || -> u64 {
-                [&counters.changes, &counters.evaluations, &counters.wakes]
-                    .map(Counters::get)
-                    .iter()
-                    .sum()
-            };
+            let work_done = || -> u64 { counters.changes.get() + counters.evaluations.get() + counters.wakes.get() };
             let mut turn_began = work_done();
             while let Some(entry) = applied.pop_front() {
                 self.apply(epoch, entry);
@@ -448,19 +448,19 @@ impl Hub {
                 // Outside the lock, because it measures all changes.
                 let entry = Arc::new(EntryChanges::new(epoch, revision, changes));
                 self.core().apply_changes(&entry);
-                Counters::add(&self.shared.counters.wakes, self.proxies().apply(&entry));
+                self.shared.counters.wakes.add(self.proxies().apply(&entry));
             }
             AppliedChange::Keys(revision, changes) => {
-                Counters::add(&self.shared.counters.changes, changes.len());
+                self.shared.counters.changes.add(changes.len());
                 let woken = self.keys().apply(epoch, revision, changes);
-                Counters::add(&self.shared.counters.wakes, woken);
+                self.shared.counters.wakes.add(woken);
             }
             AppliedChange::Purged(revision) => self.keys().note_purge(revision),
             AppliedChange::Sessions(revision) => {
-                Counters::add(
-                    &self.shared.counters.wakes,
-                    self.keys().waiters.wake_for_sessions(revision),
-                );
+                self.shared
+                    .counters
+                    .wakes
+                    .add(self.keys().waiters.wake_for_sessions(revision));
             }
             AppliedChange::Replaced(revision) => {
                 self.notify(|observer| observer.skipped(revision));
@@ -480,7 +480,7 @@ impl Hub {
 
 impl Core {
     fn apply_changes(&mut self, entry: &Arc<EntryChanges>) {
-        Counters::add(&self.counters.changes, entry.changes());
+        self.counters.changes.add(entry.changes());
         for topic in self.affected_topics(entry) {
             if entry.resets_scope(&topic.watched.scope) {
                 continue;

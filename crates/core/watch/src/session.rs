@@ -2,7 +2,7 @@
 
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError, atomic::Ordering},
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
 use quorate_model::{Epoch, Owner, ResetReason, ResumePoint, Revision, SessionId, SubscriptionId, VisibleTarget};
@@ -279,7 +279,7 @@ impl WatchSession {
     fn reset(&self, subscription: &Subscription, progress: &DeliveryProgress, reason: ResetReason) -> SessionUpdate {
         let counters = self.hub.counters();
         if progress.has_state || reason != ResetReason::New {
-            counters.resets.fetch_add(1, Ordering::Relaxed);
+            counters.resets.add(1);
         }
         let request = SnapshotRequest {
             topic: Arc::clone(&subscription.topic),

@@ -76,7 +76,7 @@ impl Topic {
             .iter()
             .filter(|(service, _)| self.watched.covers(service))
         {
-            Counters::add(&self.counters.evaluations, changes.len());
+            self.counters.evaluations.add(changes.len());
             items.extend(
                 changes
                     .iter()
@@ -104,7 +104,7 @@ impl Topic {
         self.counters.topics_len.fetch_add(batch.len(), Ordering::Relaxed);
         log.batches.push_back(batch);
         let woken_sessions = wake(log);
-        Counters::add(&self.counters.wakes, woken_sessions);
+        self.counters.wakes.add(woken_sessions);
     }
 
     /// Prepends older batches, which make the log complete after `from`.

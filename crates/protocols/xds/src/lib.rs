@@ -26,11 +26,12 @@ mod subscriptions;
 mod transport;
 mod wildcard;
 
+use quorate_model::{Counter, Counters};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use axum::{Router, routing::post};
 use quorate_gateway::{Class, Effect, Gateway, Operation, Protocol, Requirement};
-use quorate_registry::{CallerLimit, Counter, Counters, LimitReports, Shares};
+use quorate_registry::{CallerLimit, LimitReports, Shares};
 use rand::{Rng as _, rngs::StdRng};
 use tokio_util::sync::CancellationToken;
 

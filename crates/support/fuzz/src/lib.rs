@@ -37,20 +37,23 @@ const SEED: u64 = 1;
 /// the valid encoding before the mutation.
 pub type Repair = fn(&[u8], &[u8]) -> Vec<u8>;
 
+/// Decodes input that is valid or may be invalid, and returns whether the decoder accepts it.
+type Check<'a> = dyn Fn(&[u8], bool) -> Result<bool, TestCaseError> + 'a;
+
 /// A fuzz test of one decoder.
 #[derive(Debug)]
-pub struct Fuzz<S> {
+pub struct Fuzz {
     name: &'static str,
-    valid: S,
+    valid: BoxedStrategy<Vec<u8>>,
     repair: Option<Repair>,
 }
 
 // === impl Fuzz ===
 
-impl<S: Strategy<Value = Vec<u8>>> Fuzz<S> {
+impl Fuzz {
     /// Creates a test for the decoder `name`. `valid` generates valid encodings.
-    pub fn new(name: &'static str, valid: S) -> Self {
-        let repair = None;
+    pub fn new(name: &'static str, valid: impl Strategy<Value = Vec<u8>> + 'static) -> Self {
+        let (valid, repair) = (valid.boxed(), None);
         Self { name, valid, repair }
     }
 
@@ -63,7 +66,7 @@ impl<S: Strategy<Value = Vec<u8>>> Fuzz<S> {
 
     /// Tests a decoder of a format that this project also encodes.
     pub fn round_trips<T: PartialEq + Debug>(self, decode: impl Fn(&[u8]) -> Option<T>, encode: impl Fn(T) -> Vec<u8>) {
-        self.run(|bytes, is_valid| {
+        self.run(&|bytes, is_valid| {
             let Some(value) = memory::with_allocation_limit(bytes.len(), || decode(bytes)) else {
                 prop_assert!(!is_valid, "a valid encoding is rejected");
                 return Ok(false);
@@ -77,14 +80,15 @@ impl<S: Strategy<Value = Vec<u8>>> Fuzz<S> {
 
     /// Tests a decoder of a format that only others encode. `decode` returns whether it accepts the input.
     pub fn decodes(self, decode: impl Fn(&[u8]) -> bool) {
-        self.run(|bytes, is_valid| {
+        self.run(&|bytes, is_valid| {
             let accepted = memory::with_allocation_limit(bytes.len(), || decode(bytes));
             prop_assert!(accepted || !is_valid, "a valid encoding is rejected");
             Ok(accepted)
         });
     }
 
-    fn run(self, check: impl Fn(&[u8], bool) -> Result<bool, TestCaseError>) {
+    /// Not generic, so that the runner of proptest is compiled once and not for each decoder.
+    fn run(self, check: &Check<'_>) {
         let Self { name, valid, repair } = self;
         let config = config();
         let seed = config.rng_seed;

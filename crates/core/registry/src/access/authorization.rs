@@ -4,7 +4,7 @@ use std::{future, slice, sync::Arc, time::Duration};
 
 use async_recursion::async_recursion as boxed;
 use quorate_consensus::ClusterView;
-use quorate_model::{Clock, Consistency, Epoch, FeatureLevel, LeaseId, Revision};
+use quorate_model::{Clock, Consistency, Epoch, ErasedArc, FeatureLevel, LeaseId, Revision};
 use quorate_state::{Authorization, State};
 
 use crate::{
@@ -28,7 +28,7 @@ const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(1);
 /// Each operation has a time limit, `time_left`.
 #[derive(Debug, Clone)]
 pub struct CallerRegistry {
-    pub(crate) shared: Arc<Shared>,
+    pub(crate) shared: ErasedArc<Shared>,
     pub(crate) caller: Caller,
 }
 
@@ -53,7 +53,7 @@ impl Registry {
     /// The operations of the registry, with the permissions of `caller`.
     pub fn on_behalf_of(&self, caller: Caller) -> CallerRegistry {
         CallerRegistry {
-            shared: Arc::clone(&self.shared),
+            shared: self.shared.clone(),
             caller,
         }
     }

@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use async_recursion::async_recursion as boxed;
 use futures::future::{BoxFuture, join_all};
 use quorate_consensus::{CallerHandler, CallerQuery, CallerRecord, CallerRecords, MissingRecords, Observation};
-use quorate_model::{Consistency, MemberId, Permission, ReadableServices, ServiceAction, WatchScope};
+use quorate_model::{Consistency, ErasedArc, MemberId, Permission, ReadableServices, ServiceAction, WatchScope};
 use quorate_state::State;
 use tokio::task::spawn_blocking;
 
@@ -67,12 +67,16 @@ impl CallerHandler for Registry {
         query: CallerQuery,
         operable: ReadableServices,
     ) -> BoxFuture<'static, Option<CallerRecords>> {
-        Box::pin(own_records(Arc::clone(&self.shared), query, operable))
+        Box::pin(own_records(self.shared.clone(), query, operable))
     }
 }
 
 /// Scans on another thread, because queries of peers arrive on the thread of raft.
-async fn own_records(shared: Arc<Shared>, query: CallerQuery, operable: ReadableServices) -> Option<CallerRecords> {
+async fn own_records(
+    shared: ErasedArc<Shared>,
+    query: CallerQuery,
+    operable: ReadableServices,
+) -> Option<CallerRecords> {
     let permit = Arc::clone(&shared.caller_lists.scans).acquire_owned().await.ok()?;
     let scan = spawn_blocking(move || {
         let _permit = permit;
@@ -144,7 +148,7 @@ impl CallerRegistry {
                 if member != own_id {
                     return consensus.caller_records(member, query, operable).await;
                 }
-                let own = own_records(Arc::clone(&self.shared), query.clone(), operable.clone());
+                let own = own_records(self.shared.clone(), query.clone(), operable.clone());
                 own.await.ok_or(MissingRecords::Silent)
             });
             (member, response.await.unwrap_or(Err(MissingRecords::Silent)))

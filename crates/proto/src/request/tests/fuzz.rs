@@ -19,10 +19,10 @@ use crate::{
 };
 
 /// Fuzzes the parser that converts messages `M` into `R`.
-fn fuzz<R, M>(name: &'static str, requests: impl Strategy<Value = R>)
+fn fuzz<R, M>(name: &'static str, requests: impl Strategy<Value = R> + 'static)
 where
-    R: TryFrom<M, Error = InvalidField> + PartialEq + std::fmt::Debug,
-    M: Message + Default + From<R>,
+    R: TryFrom<M, Error = InvalidField> + PartialEq + std::fmt::Debug + 'static,
+    M: Message + Default + From<R> + 'static,
 {
     let encode = |request: R| M::from(request).encode_to_vec();
     let decode = |bytes: &[u8]| R::try_from(M::decode(bytes).ok()?).ok();

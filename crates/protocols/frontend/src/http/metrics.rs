@@ -357,20 +357,6 @@ fn record_watches(status: &HubStatus) {
         "Bytes of state snapshots that are being sent to watches",
         float(status.waiting_bytes),
     );
-    describe_counter!("quorate_watch_changes_total", "Changes of registered instances");
-    counter!("quorate_watch_changes_total").absolute(status.changes);
-    describe_counter!(
-        "quorate_watch_encodes_total",
-        "Times that a change was encoded for watches"
-    );
-    counter!("quorate_watch_encodes_total").absolute(status.encodes);
-    describe_counter!("quorate_watch_wakes_total", "Times that a change woke a watch stream");
-    counter!("quorate_watch_wakes_total").absolute(status.wakes);
-    describe_counter!(
-        "quorate_watch_resets_total",
-        "Times that a watch received a new state snapshot"
-    );
-    counter!("quorate_watch_resets_total").absolute(status.resets);
 }
 
 fn record_xds(counts: &ProxyCounts) {

@@ -7,9 +7,9 @@ use quorate_fuzz::Fuzz;
 use super::*;
 
 /// Fuzzes the conversion of `M` to the types of openraft and back.
-fn fuzz<M: Message + Default + PartialEq + std::fmt::Debug>(
+fn fuzz<M: Message + Default + PartialEq + std::fmt::Debug + 'static>(
     name: &'static str,
-    messages: impl Strategy<Value = M>,
+    messages: impl Strategy<Value = M> + 'static,
     round_trip: impl Fn(M) -> Result<M, Malformed>,
 ) {
     let valid = messages.prop_map(|message| message.encode_to_vec());

@@ -1,9 +1,9 @@
 //! Tests of the metrics of a member.
 
 use quorate_model::{
-    ClusterId, DurationCounts, Epoch, GuardCause, LogIndex, LogTime, MemberId, Revision, StateHash, Term,
+    ClusterId, CounterValue, DurationCounts, Epoch, GuardCause, LogIndex, LogTime, MemberId, Revision, StateHash, Term,
 };
-use quorate_registry::{CounterValue, GuardList, ListenerSecurity, TlsMode, WithHeader};
+use quorate_registry::{GuardList, ListenerSecurity, TlsMode, WithHeader};
 use quorate_state::Guard;
 
 use super::*;
@@ -205,10 +205,6 @@ const LINES: &[&str] = &[
     "quorate_watch_kept_changes 700",
     "quorate_watch_kept_bytes 80000",
     "quorate_watch_waiting_bytes 0",
-    "quorate_watch_changes_total 900",
-    "quorate_watch_encodes_total 800",
-    "quorate_watch_wakes_total 5000",
-    "quorate_watch_resets_total 3",
     "quorate_tls_certificate_expiry_seconds{listener=\"client\"} 3600",
     "quorate_tls_reload_failed{listener=\"client\"} 1",
     "quorate_tls_reload_failed{listener=\"peer\"} 0",

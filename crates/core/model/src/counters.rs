@@ -36,12 +36,13 @@ impl Counters {
         counters.entry((name, description)).or_default().clone()
     }
 
-    pub(crate) fn values(&self) -> Vec<CounterValue> {
+    /// The current values, by name.
+    pub fn values(&self) -> Vec<CounterValue> {
         let counters = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let values = counters.iter().map(|(&(name, description), counter)| CounterValue {
             name,
             description,
-            value: counter.0.load(Ordering::Relaxed),
+            value: counter.get(),
         });
         values.collect()
     }
@@ -50,6 +51,11 @@ impl Counters {
 // === impl Counter ===
 
 impl Counter {
+    /// The count since the start.
+    pub fn get(&self) -> u64 {
+        self.0.load(Ordering::Relaxed)
+    }
+
     /// Counts events.
     pub fn add(&self, count: usize) {
         self.0.fetch_add(count as u64, Ordering::Relaxed);
