@@ -7,8 +7,7 @@
 //! - [`the_name_of_the_test_function`](../tests/it/cluster.rs)
 //! ```
 //!
-//! or states in a line that starts with `Not yet: ` which part is not checked, or not even built. A section may have
-//! both; one with neither fails.
+//! The line of an ignored test names its part of `.ci/long`. Each section needs a test that is not ignored.
 
 use crate::architecture::{
     links, tree,
@@ -18,7 +17,7 @@ use crate::architecture::{
 const GUARANTEES: &str = "docs/guarantees.md";
 
 #[test]
-fn every_guarantee_names_a_test_or_says_not_yet() {
+fn every_guarantee_has_a_test_in_the_default_run() {
     let mut offences = Offences::default();
     check_guarantees(&tree::file(GUARANTEES), &mut offences);
     offences.assert_none();
@@ -29,13 +28,16 @@ fn checks_report_planted_offences() {
     let mut offences = Offences::default();
     let text = "# Guarantees\n## G1 One\nwords\n## G3 Three\nNot yet: all of it.\n\
                 ## G3 Again\n- [`no_such_test`](../tests/it/architecture/documents.rs)\n- [`root`](../tests/it/architecture/tree.rs)\n\
-                - [`checks_report_planted_offences`](../tests/it/architecture/documents.rs)\n";
+                - [`checks_report_planted_offences`](../tests/it/architecture/documents.rs)\n\
+                - [`isolated_member_reports_no_failures`](../tests/it/leases_checks_guards/probes.rs)\n";
     check_guarantees(&SourceFile::planted(GUARANTEES, text), &mut offences);
     let expected = [
         "docs/guarantees.md:4: expected the section of G2",
         "docs/guarantees.md:7: no test function no_such_test in tests/it/architecture/documents.rs",
         "docs/guarantees.md:8: no test function root in tests/it/architecture/tree.rs",
-        "docs/guarantees.md:2: G1 names no test and does not say `Not yet: `",
+        "docs/guarantees.md:10: name the part of `.ci/long` if, and only if, the test is ignored",
+        "docs/guarantees.md:2: G1 names no test of the default run",
+        "docs/guarantees.md:4: G2 names no test of the default run",
     ];
     assert_eq!(offences.found(), expected);
 }
@@ -56,10 +58,10 @@ fn check_guarantees(file: &SourceFile, offences: &mut Offences) {
         let Some((_, is_backed)) = sections.last_mut() else {
             continue;
         };
-        *is_backed |= line.starts_with("Not yet: ");
         if let Some((name, link)) = named_test(line) {
-            *is_backed = true;
-            if let Some(problem) = test_problem(name, link) {
+            let is_long = line.contains("(`.ci/long ");
+            *is_backed |= !is_long;
+            if let Some(problem) = test_problem(name, link, is_long) {
                 offences.add(&file.path, number, problem);
             }
         }
@@ -68,7 +70,7 @@ fn check_guarantees(file: &SourceFile, offences: &mut Offences) {
         offences.add(&file.path, 1, "no guarantee");
     }
     for (index, (line, _)) in sections.iter().enumerate().filter(|(_, (_, is_backed))| !is_backed) {
-        let problem = format!("G{} names no test and does not say `Not yet: `", index + 1);
+        let problem = format!("G{} names no test of the default run", index + 1);
         offences.add(&file.path, *line, problem);
     }
 }
@@ -79,26 +81,31 @@ fn named_test(line: &str) -> Option<(&str, &str)> {
     Some((name, rest.split_once(')')?.0))
 }
 
-fn test_problem(name: &str, link: &str) -> Option<String> {
+fn test_problem(name: &str, link: &str, is_long: bool) -> Option<String> {
     let path = links::resolve(GUARANTEES, link).filter(|path| tree::root().join(path).is_file());
     let Some(path) = path else {
         return Some(format!("{link} does not exist"));
     };
-    (!holds_test(&tree::file(&path), name)).then(|| format!("no test function {name} in {path}"))
+    let file = tree::file(&path);
+    if !has_attribute(&file, name, "test") {
+        return Some(format!("no test function {name} in {path}"));
+    }
+    let is_wrong = has_attribute(&file, name, "ignore") != is_long;
+    is_wrong.then(|| "name the part of `.ci/long` if, and only if, the test is ignored".to_owned())
 }
 
-/// Whether the file has a function of that name under an attribute that makes it a test.
-fn holds_test(file: &SourceFile, name: &str) -> bool {
+/// Whether the file has a function of that name under an attribute with this word.
+fn has_attribute(file: &SourceFile, name: &str, word: &str) -> bool {
     let lines: Vec<_> = file.text.lines().map(str::trim_start).collect();
     let opening = format!("fn {name}(");
     let is_head = |line: &&&str| line.starts_with('#') || line.starts_with("//");
-    let is_test = |line: &str| line.starts_with("#[") && line.contains("test");
+    let is_wanted = |line: &str| line.starts_with("#[") && line.contains(word);
     let functions = lines.iter().enumerate().filter(|(_, line)| line.contains(&opening));
     functions.into_iter().any(|(index, _)| {
         lines[..index]
             .iter()
             .rev()
             .take_while(is_head)
-            .any(|line| is_test(line))
+            .any(|line| is_wanted(line))
     })
 }
