@@ -35,6 +35,8 @@ pub struct HeldLease {
 
 #[derive(Debug, Default)]
 struct Shared {
+    /// The leases that are granted so far, with their indexes.
+    granted: Mutex<Vec<(usize, LeaseId)>>,
     /// Indexes of the leases that are not renewed.
     paused: Mutex<BTreeSet<usize>>,
     counts: Mutex<RenewalCounts>,
@@ -58,16 +60,16 @@ impl LeaseHolders {
     /// through all members.
     pub async fn start(cluster: &Cluster, of: &str, count: usize, ttl: Duration) -> Self {
         let shared = Arc::new(Shared::default());
-        let held = grant_all(cluster, of, count, ttl).await;
         let mut renewing = JoinSet::new();
         let members = cluster.members().len();
         for client_number in 0..members {
             let client = cluster.client_builder(client_number).deadline(ttl / 4);
             let client = client.build().expect("a cluster with members");
-            let own_leases = (0..count).filter(|index| index % members == client_number);
-            let own_leases: Vec<(usize, LeaseId)> = own_leases.map(|index| (index, held[index].lease)).collect();
-            renewing.spawn(renew(client, own_leases, ttl, Arc::clone(&shared)));
+            let is_own = move |index| index % members == client_number;
+            renewing.spawn(renew(client, is_own, ttl, Arc::clone(&shared)));
         }
+        // Renewals run already: on a busy machine, the grants can take longer than the TTL.
+        let held = grant_all(cluster, of, count, ttl, &shared).await;
         Self {
             held,
             shared,
@@ -104,7 +106,7 @@ impl LeaseHolders {
     }
 }
 
-async fn grant_all(cluster: &Cluster, of: &str, count: usize, ttl: Duration) -> Vec<HeldLease> {
+async fn grant_all(cluster: &Cluster, of: &str, count: usize, ttl: Duration, shared: &Arc<Shared>) -> Vec<HeldLease> {
     let client = cluster.client();
     let mut held: Vec<Option<HeldLease>> = vec![None; count];
     let mut tasks = JoinSet::new();
@@ -115,8 +117,8 @@ async fn grant_all(cluster: &Cluster, of: &str, count: usize, ttl: Duration) -> 
             let (index, one) = granted.expect("no task panics");
             held[index] = Some(one);
         }
-        let (client, of) = (client.clone(), of.to_owned());
-        tasks.spawn(async move { (index, grant_one(&client, &of, index, ttl).await) });
+        let (client, of, shared) = (client.clone(), of.to_owned(), Arc::clone(shared));
+        tasks.spawn(async move { (index, grant_one(&client, &of, index, ttl, &shared).await) });
     }
     while let Some(granted) = tasks.join_next().await {
         let (index, one) = granted.expect("no task panics");
@@ -127,13 +129,14 @@ async fn grant_all(cluster: &Cluster, of: &str, count: usize, ttl: Duration) -> 
         .collect()
 }
 
-async fn grant_one(client: &Client, of: &str, index: usize, ttl: Duration) -> HeldLease {
+async fn grant_one(client: &Client, of: &str, index: usize, ttl: Duration, shared: &Shared) -> HeldLease {
     let options = LeaseOptions {
         ttl: LeaseTtl::try_from(ttl).expect("a valid TTL"),
         ..LeaseOptions::default()
     };
     let granted = client.grant_lease(options).await.expect("a lease is granted");
     let lease = granted.value.lease;
+    (shared.granted.lock().unwrap_or_else(PoisonError::into_inner)).push((index, lease));
     let registration_options = RegisterOptions {
         lifetime: Lifetime::Lease(lease),
         ..registration(parts(80))
@@ -145,12 +148,15 @@ async fn grant_one(client: &Client, of: &str, index: usize, ttl: Duration) -> He
     HeldLease { lease, generation }
 }
 
-async fn renew(client: Client, leases: Vec<(usize, LeaseId)>, ttl: Duration, shared: Arc<Shared>) {
+async fn renew(client: Client, is_own: impl Fn(usize) -> bool, ttl: Duration, shared: Arc<Shared>) {
     loop {
         let started_at = Instant::now();
         let active: Vec<LeaseId> = {
             let paused = shared.paused.lock().unwrap_or_else(PoisonError::into_inner);
-            let active = leases.iter().filter(|(index, _)| !paused.contains(index));
+            let granted = shared.granted.lock().unwrap_or_else(PoisonError::into_inner);
+            let active = granted
+                .iter()
+                .filter(|(index, _)| is_own(*index) && !paused.contains(index));
             active.map(|(_, lease)| *lease).collect()
         };
         if !active.is_empty() {
