@@ -9,8 +9,6 @@ export CARGO_PROFILE_DEV_DEBUG=0     # panic messages contain line numbers witho
 export CARGO_TERM_PROGRESS_WHEN=never
 export CARGO_TARGET_DIR=$PWD/target
 export RUSTC_WORKSPACE_WRAPPER=$PWD/.ci/compile
-# Cluster tests mostly wait for elections and timeouts, so two tests per processor run at a time.
-export RUST_TEST_THREADS=${RUST_TEST_THREADS:-$((2 * $(nproc)))}
 # Tests wait three times as long for conditions, so that they do not fail on a slow machine.
 export QUORATE_TEST_PATIENCE=${QUORATE_TEST_PATIENCE:-3}
 

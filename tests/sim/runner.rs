@@ -103,7 +103,7 @@ fn conclude(options: &Options, results: &BTreeMap<u64, SeedResult>, took: Durati
         print(&format!(
             "FAILED: seed {}; to repeat it: {}QUORATE_SEEDS={} {COMMAND}",
             result.seed,
-            options::plan_variables(),
+            options::plan_variables(result.seed),
             result.seed
         ));
     }

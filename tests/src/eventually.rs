@@ -4,8 +4,10 @@ use std::{env, fmt::Display, time::Duration};
 
 use tokio::time::{Instant, sleep, timeout_at};
 
-/// Interval between two checks of a condition, short compared to everything that a cluster does.
-const CHECK_INTERVAL: Duration = Duration::from_millis(10);
+/// Bounds of the pause between two checks of a condition. The pause is an eighth of the wait so far, because checks
+/// without pauses would take the processors from the members.
+const PAUSE_MIN: Duration = Duration::from_millis(10);
+const PAUSE_MAX: Duration = Duration::from_millis(100);
 
 /// Factor for all timeouts, for busy machines.
 const TIMEOUT_FACTOR: &str = "QUORATE_TEST_PATIENCE";
@@ -18,7 +20,8 @@ pub async fn eventually<T, E: Display>(
 ) -> T {
     let factor = env::var(TIMEOUT_FACTOR).map_or(1, |times| times.parse().expect("QUORATE_TEST_PATIENCE is a number"));
     let within = within * factor;
-    let until = Instant::now() + within;
+    let began = Instant::now();
+    let until = began + within;
     let mut seen = "none".to_owned();
     loop {
         match timeout_at(until, condition()).await {
@@ -30,7 +33,8 @@ pub async fn eventually<T, E: Display>(
             Instant::now() < until,
             "timed out after {within:?}: {what}; last error: {seen}"
         );
-        sleep(CHECK_INTERVAL).await;
+        let pause = began.elapsed().min(until - Instant::now()) / 8;
+        sleep(pause.clamp(PAUSE_MIN, PAUSE_MAX)).await;
     }
 }
 

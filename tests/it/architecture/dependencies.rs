@@ -160,9 +160,11 @@ fn check_uses(manifest: &SourceFile, sources: &[SourceFile], offences: &mut Offe
 /// Whether the code of a file contains the word outside comments.
 fn names(file: &SourceFile, word: &str) -> bool {
     let is_word = |character: char| character.is_alphanumeric() || character == '_';
-    file.lines()
-        .filter(|(_, line)| !line.trim_start().starts_with("//"))
-        .any(|(_, line)| line.split(|character| !is_word(character)).any(|found| found == word))
+    file.text.contains(word)
+        && file
+            .lines()
+            .filter(|(_, line)| line.contains(word) && !line.trim_start().starts_with("//"))
+            .any(|(_, line)| line.split(|character| !is_word(character)).any(|found| found == word))
 }
 
 /// The dependencies of a manifest, in its order. Sections for a single dependency are ignored.

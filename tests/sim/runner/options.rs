@@ -45,6 +45,10 @@ const COVERING_SEEDS: Range<u64> = 84..88;
 /// Default seeds: one for each processor of a small machine.
 const DEFAULT_SEEDS: Range<u64> = 84..86;
 
+/// The default seed with five members. Its lasting fault would double the time of the default run, and is left to
+/// [`COVERING_SEEDS`].
+const STORM_ONLY_BY_DEFAULT: u64 = 85;
+
 /// Smallest number of seeds for which the frequency of faults is checked.
 const CHECKED_SEEDS_MIN: u64 = 24;
 
@@ -124,7 +128,7 @@ impl Options {
         };
         let Range { start, end } = self.seeds;
         let report = json!({
-            "command": format!("{}{SEEDS}={start}..{end} {COMMAND}", plan_variables()),
+            "command": format!("{}{SEEDS}={start}..{end} {COMMAND}", plan_variables(start)),
             "commit": variable(COMMIT).unwrap_or_else(|| "unknown".to_owned()),
             "processors": available_parallelism().map_or(1, usize::from),
             "told": summary,
@@ -146,7 +150,7 @@ pub(super) fn plan(seed: u64) -> Result<Plan, String> {
     if variable(SKIP_STORM).is_some() {
         plan.faults.clear();
     }
-    if let Some(choice) = variable(LASTING) {
+    if let Some(choice) = lasting_choice(seed) {
         plan.lasting = plan.lasting.and_then(|fault| fault.with_choice(&choice));
         if plan.lasting.is_none() && choice != "none" {
             let names = LastingKind::ALL.map(LastingKind::name).join(", ");
@@ -158,10 +162,17 @@ pub(super) fn plan(seed: u64) -> Result<Plan, String> {
     Ok(plan)
 }
 
-/// The variables that change plans, as the beginning of a shell command.
-pub(super) fn plan_variables() -> String {
-    let assignment = |name| Some(format!("{name}={} ", variable(name)?));
-    [LASTING, SKIP_STORM].into_iter().filter_map(assignment).collect()
+fn lasting_choice(seed: u64) -> Option<String> {
+    let is_storm_only = seed == STORM_ONLY_BY_DEFAULT && variable(SEEDS).is_none();
+    variable(LASTING).or(is_storm_only.then(|| "none".to_owned()))
+}
+
+/// The variables that change the plan of a seed, as the beginning of a shell command.
+pub(super) fn plan_variables(seed: u64) -> String {
+    let variables = [(LASTING, lasting_choice(seed)), (SKIP_STORM, variable(SKIP_STORM))].into_iter();
+    variables
+        .filter_map(|(name, value)| Some(format!("{name}={} ", value?)))
+        .collect()
 }
 
 /// Whether `cargo test` was called for other tests, or to list them.
