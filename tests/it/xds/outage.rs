@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorate_tests::{Proxy, TrafficMode, run};
+use quorate_tests::{Proxy, TrafficMode};
 use tokio::time::sleep;
 use tonic::transport::Channel;
 
@@ -75,31 +75,4 @@ async fn barrier_names_each_client_that_is_cut_off_until_it_returns_to_any_membe
         returned.push(ads);
     }
     cluster.run_ok(&drain).await;
-}
-
-#[tokio::test]
-#[ignore = "long: xds"]
-async fn barrier_names_a_member_with_xds_clients_that_was_removed_while_it_was_silent() {
-    let cluster = Cluster::start(3).await;
-    let (leader, silent) = (cluster.leader().await, cluster.followers().await[0]);
-    register(&HttpApi::of(silent), "web", 80, json!({})).await;
-    let mut ads = open(silent, false, node("edge-1", &[])).await;
-    ads.subscribe(ENDPOINTS, &["web"]);
-    ads.accept().await;
-    // Several tests of the links, which tell the other members about the client, and then several that fail.
-    sleep(Duration::from_secs(3)).await;
-    silent.pause();
-    sleep(Duration::from_secs(3)).await;
-    leader.client().remove_member(silent.id()).await.unwrap();
-
-    // Longer than the 20 s for which any removed member is named.
-    let drain = ["drain", "web", "--id=80", "--wait", "--wait-timeout=30s"];
-    let endpoint = leader.addresses().client.to_string();
-    let output = run(drain.into_iter().chain(["--endpoints", &endpoint]))
-        .await
-        .exited_with(4)
-        .stdout;
-    for expected in ["1 laggard,", &format!("\nmember {}", silent.id()), "its xDS clients"] {
-        assert!(output.contains(expected), "{output}");
-    }
 }

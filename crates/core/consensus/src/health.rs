@@ -12,7 +12,6 @@ mod hand_overs;
 mod link;
 mod successor;
 mod topology;
-mod vanished;
 
 use std::{
     collections::BTreeMap,
@@ -26,7 +25,6 @@ use std::{
 use quorate_model::MemberId;
 use tokio::time::Instant;
 
-use self::vanished::{Source, VanishedMembers};
 pub(crate) use self::{
     diagnosis::Diagnosis,
     hand_overs::{Decision, HandOver, HandOverTimer},
@@ -60,8 +58,6 @@ pub(crate) struct Health {
     pub(crate) abstains: Flag,
     /// This leader has lost its quorum, and sends no heartbeats.
     pub(crate) heartbeats_paused: Flag,
-    /// xDS clients use this member.
-    pub(crate) has_xds_clients: Flag,
 }
 
 /// A conclusion that other tasks read without a lock.
@@ -75,7 +71,6 @@ struct Observations {
     /// One entry for each other member.
     peers: BTreeMap<MemberId, Peer>,
     hand_over: Option<(HandOver, Instant)>,
-    vanished: VanishedMembers,
     ticked_at: Option<Instant>,
     /// The delays of the last ticks.
     lags: [Duration; LAGS_KEPT],
@@ -90,8 +85,6 @@ struct Peer {
     relayed: Option<(Report, Instant)>,
     /// When the last request on a connection of the peer arrived.
     called_at: Option<Instant>,
-    /// When the last message of the peer arrived, if the peer had xDS clients then.
-    had_xds_clients_at: Option<Instant>,
     /// While this member leads and the peer lacks committed entries: the next entry of the peer, and since when.
     lacks: Option<(u64, Instant)>,
 }
@@ -104,9 +97,6 @@ pub(crate) struct Gossip {
     pub(crate) hand_over: Option<(HandOver, Duration)>,
     /// The longest recent delay of a tick of the sender.
     pub(crate) lag: Duration,
-    pub(crate) has_xds_clients: bool,
-    /// Removed members whose xDS clients may not have moved, and for how long each has been silent.
-    pub(crate) vanished: BTreeMap<MemberId, Duration>,
 }
 
 // === impl Health ===
@@ -121,29 +111,16 @@ impl Health {
             lossy: Flag::default(),
             abstains: Flag::default(),
             heartbeats_paused: Flag::default(),
-            has_xds_clients: Flag::default(),
         }
     }
 
     /// Sets the members about which observations are recorded.
     pub(crate) fn set_peers(&self, ids: &[MemberId]) {
-        let Observations { peers, vanished, .. } = &mut *self.lock();
-        for (id, peer) in peers.iter().filter(|(id, _)| !ids.contains(id)) {
-            // A running member closes its streams when it learns of its removal.
-            let silent_for = peer.had_xds_clients_at.map(|at| at.elapsed());
-            if let Some(silent_for) = silent_for.filter(|time| *time > 3 * self.timing.link_interval()) {
-                vanished.record(*id, silent_for, Source::Observed);
-            }
-        }
+        let peers = &mut self.lock().peers;
         *peers = ids
             .iter()
             .map(|id| (*id, peers.remove(id).unwrap_or_default()))
             .collect();
-    }
-
-    /// The removed members whose xDS clients may not have moved to another member yet.
-    pub(crate) fn vanished(&self) -> Vec<MemberId> {
-        self.lock().vanished.ids()
     }
 
     /// Records the report of this member. Called once in each [`TICK`].
@@ -229,20 +206,14 @@ impl Health {
             reports: relayed.chain([(self.own, observations.own_report())]).collect(),
             hand_over: observations.hand_over.map(|(last, at)| (last, at.elapsed())),
             lag: observations.lag(),
-            has_xds_clients: self.has_xds_clients.get(),
-            vanished: observations.vanished.report(),
         }
     }
 
     /// Records a message of `sender`, unless the sender is not a member.
     pub(crate) fn receive(&self, sender: MemberId, gossip: Gossip) {
         let (mut observations, now) = (self.lock(), Instant::now());
-        let Some(peer) = observations.peers.get_mut(&sender) else {
+        if !observations.peers.contains_key(&sender) {
             return;
-        };
-        peer.had_xds_clients_at = gossip.has_xds_clients.then_some(now);
-        for (id, silent_for) in gossip.vanished {
-            observations.vanished.record(id, silent_for, Source::Reported);
         }
         for (id, report) in gossip.reports {
             match observations.peers.get_mut(&id) {

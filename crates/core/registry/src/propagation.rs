@@ -50,7 +50,7 @@ pub(crate) trait PropagationPeers: Clone + Send + Sync + 'static {
     /// The id of this member.
     fn own_id(&self) -> MemberId;
 
-    /// All members including this member, and removed members whose xDS clients may not have moved yet.
+    /// All members, including this one.
     fn members(&self) -> Vec<MemberId>;
 
     /// See [`Consensus::await_propagation`].
@@ -113,8 +113,7 @@ impl PropagationPeers for Consensus {
     }
 
     fn members(&self) -> Vec<MemberId> {
-        let members = self.status().members.into_iter().map(|member| member.id);
-        members.chain(self.vanished_members()).collect()
+        self.status().members.iter().map(|member| member.id).collect()
     }
 
     async fn query(

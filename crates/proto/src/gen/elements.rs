@@ -61,7 +61,6 @@ const PEER_V1_ENTRY: &[Field] = &[
 ];
 const PEER_V1_LINK_TEST: &[Field] = &[
     Field::repeated::<crate::generated::peer::v1::HealthReport>(1, &[]),
-    Field::repeated::<crate::generated::peer::v1::VanishedMember>(6, &[]),
 ];
 const PEER_V1_LIST_CALLERS_REQUEST: &[Field] = &[
     Field::repeated::<String>(4, &[]),

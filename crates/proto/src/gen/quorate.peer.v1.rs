@@ -174,22 +174,6 @@ pub struct LinkTest {
     /// Makes the message longer than a packet.
     #[prost(bytes = "bytes", tag = "4")]
     pub padding: ::prost::bytes::Bytes,
-    /// Whether xDS clients use the sender.
-    #[prost(bool, tag = "5")]
-    pub has_xds_clients: bool,
-    /// Members that the sender could not reach when they were removed, and that had xDS clients.
-    #[prost(message, repeated, tag = "6")]
-    pub vanished: ::prost::alloc::vec::Vec<VanishedMember>,
-}
-/// A removed member whose xDS clients may not have noticed that it is gone.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct VanishedMember {
-    /// The member.
-    #[prost(uint64, tag = "1")]
-    pub member_id: u64,
-    /// Milliseconds since the sender last heard from the member.
-    #[prost(uint32, tag = "2")]
-    pub silent_ms: u32,
 }
 /// The observations of one member. The lists contain the members to which it has opened connections with a fault.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

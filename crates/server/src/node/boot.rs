@@ -92,7 +92,7 @@ pub(super) async fn boot(
     consensus.report_disk(super::disk::space::shortage(&disk.handle, reserve).await);
     let instances = InstanceClient::new(probing.clone(), Arc::clone(&clock));
     let registry = start_registry(&consensus, &connector, &clock, &mut *random, probing, process, tasks);
-    xds_outage::start(&disk.handle, &consensus, &registry, &clock, &tasks.clients);
+    xds_outage::start(&disk.handle, consensus.hub(), &registry, &clock, &tasks.clients);
     peer_server.stop().await;
     serve_peers(peer_listener, tls, &consensus, &registry, &tasks.peers);
     enter_cluster(&config, &consensus, (&disk, had_data), &mut *random, &connector, tasks).await?;

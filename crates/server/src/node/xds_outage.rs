@@ -13,10 +13,9 @@ use std::{
     time::Duration,
 };
 
-use quorate_consensus::Consensus;
 use quorate_model::{Clock, ServiceKey};
 use quorate_registry::{Registry, TaskPolicy, Tasks};
-use quorate_watch::{ProxyPresence, UsedServices};
+use quorate_watch::{Hub, ProxyPresence, UsedServices};
 use tokio::{
     task::spawn_blocking,
     time::{Instant, sleep},
@@ -55,19 +54,12 @@ struct Record {
 
 /// Starts the task. Call it before the member answers the queries of barriers. `tasks` must stop together with the
 /// streams, so that a slow shutdown does not remove the file.
-pub(super) fn start(
-    disk: &DiskHandle,
-    consensus: &Consensus,
-    registry: &Registry,
-    clock: &Arc<dyn Clock>,
-    tasks: &Tasks,
-) {
+pub(super) fn start(disk: &DiskHandle, hub: &Hub, registry: &Registry, clock: &Arc<dyn Clock>, tasks: &Tasks) {
     let DiskHandle::Directory(directory) = disk else {
         return;
     };
     let path = directory.path().join(FILE);
-    let (consensus, mut ready, clock) = (consensus.clone(), registry.readiness(), Arc::clone(clock));
-    let presence = ProxyPresence::of(consensus.hub());
+    let (presence, mut ready, clock) = (ProxyPresence::of(hub), registry.readiness(), Arc::clone(clock));
     let earlier = read(&path);
     if let Some(earlier) = &earlier {
         presence.set_awaited(earlier.services.clone());
@@ -87,10 +79,10 @@ pub(super) fn start(
             tokio::select! {
                 () = reconnects => presence.set_awaited(UsedServices::NONE),
                 // The file keeps its time and its services: another restart would continue the outage for these clients.
-                () = record_presence(&path, &consensus, &earlier.services, || earlier.seen_at_ms) => {}
+                () = record_presence(&path, &presence, &earlier.services, || earlier.seen_at_ms) => {}
             }
         }
-        record_presence(&path, &consensus, &UsedServices::NONE, || clock.wall_ms()).await;
+        record_presence(&path, &presence, &UsedServices::NONE, || clock.wall_ms()).await;
     });
 }
 
@@ -114,9 +106,8 @@ fn uptime() -> Duration {
     seconds.map_or(Duration::MAX, Duration::from_secs)
 }
 
-/// Keeps the file and the other members current, and removes the file while no service is used. Never returns.
-async fn record_presence(path: &Path, consensus: &Consensus, kept: &UsedServices, now_ms: impl Fn() -> u64) {
-    let presence = ProxyPresence::of(consensus.hub());
+/// Keeps the file current, and removes it while no service is used. Never returns.
+async fn record_presence(path: &Path, presence: &ProxyPresence, kept: &UsedServices, now_ms: impl Fn() -> u64) {
     // The services of the previous and of the current period of `IDLE_TIME`.
     let (mut previous, mut current, mut began) = (kept.clone(), kept.clone(), Instant::now());
     let (mut stored, mut has_failed) = (None, false);
@@ -131,7 +122,6 @@ async fn record_presence(path: &Path, consensus: &Consensus, kept: &UsedServices
             now_ms(),
         );
         let (is_idle, has_changed) = (services == UsedServices::NONE, stored.as_ref() != Some(&services));
-        consensus.set_has_xds_clients(!is_idle);
         let result = spawn_blocking(move || {
             let result = if is_idle {
                 remove(&file)

@@ -134,10 +134,6 @@ fn long_test() -> pb::LinkTest {
 }
 
 fn gossip_to_wire(gossip: &Gossip) -> pb::LinkTest {
-    let vanished = gossip.vanished.iter().map(|(id, silent_for)| pb::VanishedMember {
-        member_id: id.get(),
-        silent_ms: to_ms(*silent_for),
-    });
     pb::LinkTest {
         reports: gossip.reports.iter().map(report_to_wire).collect(),
         hand_over: gossip.hand_over.map(|(last, age)| pb::HandOver {
@@ -148,14 +144,10 @@ fn gossip_to_wire(gossip: &Gossip) -> pb::LinkTest {
         }),
         lag_ms: to_ms(gossip.lag),
         padding: Bytes::new(),
-        has_xds_clients: gossip.has_xds_clients,
-        vanished: vanished.collect(),
     }
 }
 
 fn gossip_from_wire(test: pb::LinkTest) -> Gossip {
-    let parse =
-        |vanished: &pb::VanishedMember| Some((member_id(Some(vanished.member_id))?, from_ms(vanished.silent_ms)));
     Gossip {
         reports: test.reports.into_iter().filter_map(report_from_wire).collect(),
         hand_over: test.hand_over.map(|last| {
@@ -163,8 +155,6 @@ fn gossip_from_wire(test: pb::LinkTest) -> Gossip {
             (HandOver { term, chosen, count }, from_ms(last.age_ms))
         }),
         lag: from_ms(test.lag_ms),
-        has_xds_clients: test.has_xds_clients,
-        vanished: test.vanished.iter().filter_map(parse).collect(),
     }
 }
 
@@ -264,8 +254,6 @@ mod tests {
             reports,
             hand_over: Some((HandOver { term, chosen, count }, from_ms(count / 2))),
             lag: from_ms(lag_ms),
-            has_xds_clients: chosen.is_some(),
-            vanished: chosen.map(|id| (id, from_ms(count))).into_iter().collect(),
         });
         let encode = |gossip: Gossip| gossip_to_wire(&gossip).encode_to_vec();
         Fuzz::new("gossip", messages.prop_map(encode))

@@ -16,9 +16,6 @@ use tonic::{Request, Response, Status};
 use super::{channel, wire::Malformed};
 use crate::handle::Consensus;
 
-const VANISHED: &str = "the member was removed while it did not respond, and its xDS clients need up to 6 minutes to \
-                        notice that";
-
 /// Maximum number of sessions in a query: as many as a member has watch streams.
 const QUERIED_SESSIONS_MAX: usize = 10_000;
 
@@ -66,16 +63,6 @@ pub trait PropagationHandler: Send + Sync + 'static {
 // === impl Consensus ===
 
 impl Consensus {
-    /// Tells the other members whether xDS clients use this member.
-    pub fn set_has_xds_clients(&self, has_clients: bool) {
-        self.health().has_xds_clients.set(has_clients);
-    }
-
-    /// The removed members whose xDS clients may not have moved to another member yet.
-    pub fn vanished_members(&self) -> Vec<MemberId> {
-        self.health().vanished()
-    }
-
     /// Asks `member` to wait for at most `wait_time` until a write has propagated there, and returns the status. The
     /// error is the reason why the status is unknown. `time_left` limits the whole call.
     #[boxed]
@@ -87,9 +74,6 @@ impl Consensus {
         time_left: Duration,
     ) -> Result<PropagationStatus, String> {
         let Some(target) = self.member(member) else {
-            if self.vanished_members().contains(&member) {
-                return Err(VANISHED.to_owned());
-            }
             return Err("it is no longer a member".to_owned());
         };
         let mut client = self.peer_channels().propagation_client(member.get(), &target.info);
