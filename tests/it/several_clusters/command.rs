@@ -222,6 +222,21 @@ async fn mirror_copies_changes_restarts_without_writes_and_removes_its_copies() 
 }
 
 #[tokio::test]
+async fn drain_lists_the_mirror_while_a_member_of_its_target_hangs() {
+    let (source, target) = tokio::join!(Cluster::start(1), Cluster::start(3));
+    register(&source.client(), "web/1", 80).await;
+    let mirror = start(&target, "mirror", &pull(&source, &target), 1).await;
+    target.member(3).pause_and_wait().await;
+
+    let drain = |timeout| ["drain", "web", "--id=1", "--wait", "--wait-timeout", timeout];
+    let output = source.run(&drain("2s")).await.exited_with(4).stdout;
+    assert!(output.contains("mirror"), "{output}");
+    target.member(3).resume();
+    source.run_ok(&drain("25s")).await;
+    stop(mirror).await;
+}
+
+#[tokio::test]
 #[ignore = "long: mirrors"]
 async fn restart_with_standby_rewrites_the_copies() {
     let (source, target) = tokio::join!(Cluster::start(1), Cluster::start(1));

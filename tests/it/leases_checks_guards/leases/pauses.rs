@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
+use quorate_client::LeaseOptions;
 use quorate_tests::{Cluster, LeaseHolders, READY_WITHIN, WallClock, ensure, eventually, missing, report_figure, skip};
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 /// Longer than the shortest TTL, so that a slow machine does not delay renewals beyond it.
 const TTL: Duration = Duration::from_secs(3);
@@ -109,4 +110,17 @@ async fn wall_clocks_do_not_affect_leases() {
         }
         assert_nothing_lapses(&holders, &format!("the wall clocks were off by {offset}")).await;
     }
+}
+
+#[tokio::test]
+async fn renewal_is_not_acknowledged_while_no_majority_has_it() {
+    let cluster = Cluster::start(2).await;
+    let (leader, followers) = (cluster.leader().await, cluster.followers().await);
+    let client = leader.client();
+    let lease = client.grant_lease(LeaseOptions::default()).await.unwrap().value.lease;
+    client.renew(vec![lease]).await.unwrap();
+
+    followers[0].pause_and_wait().await;
+    let renewed = timeout(TTL, client.renew(vec![lease])).await;
+    assert!(!matches!(renewed, Ok(Ok(_))), "{renewed:?}");
 }

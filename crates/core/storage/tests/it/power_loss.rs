@@ -146,25 +146,34 @@ impl Record {
 }
 
 #[test]
+fn acknowledged_entries_of_both_engines_survive_a_power_loss() {
+    lose_power_with_each_engine(1);
+}
+
+#[test]
 #[ignore = "long: power"]
 fn acknowledged_entries_survive_repeated_power_losses() {
+    lose_power_with_each_engine(VICTIMS);
+}
+
+fn lose_power_with_each_engine(victims: u64) {
     let home = TempDir::new().unwrap();
     let Some(recorder) = recorder(home.path()) else {
         return;
     };
     let seed = seed();
     for engine in ENGINES {
-        lose_power(engine, &recorder, seed);
+        lose_power(engine, &recorder, seed, victims);
     }
 }
 
-fn lose_power(engine: StorageEngine, recorder: &Path, seed: u64) {
+fn lose_power(engine: StorageEngine, recorder: &Path, seed: u64, victims: u64) {
     let home = TempDir::new().unwrap();
     let mut rng = StdRng::seed_from_u64(seed);
     let mut dir = home.path().join("data0");
     fs::create_dir(&dir).unwrap();
     let mut history = History::default();
-    for number in 1..=VICTIMS {
+    for number in 1..=victims {
         let victim = Victim {
             dir: &dir,
             engine,
