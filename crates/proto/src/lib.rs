@@ -2,6 +2,8 @@
 //!
 //! The generated modules mirror the packages under `proto/`. They are committed, so that a build needs no code
 //! generator. A test generates them again and fails if they differ.
+//!
+//! [`request`] and [`convert`] connect the messages to the types of the server, and change with these types.
 
 mod elements;
 mod generated;

@@ -250,6 +250,12 @@ impl TryFrom<pb::SetRoleResponse> for ClusterResponse<RoleSet> {
     }
 }
 
+impl From<&Role> for pb::AccessRole {
+    fn from(role: &Role) -> Self {
+        Self::from(&role.inner)
+    }
+}
+
 impl TryFrom<pb::AccessRole> for Role {
     type Error = InvalidField;
 

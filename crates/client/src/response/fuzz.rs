@@ -77,13 +77,14 @@ fn instance() -> impl Strategy<Value = pb::Instance> {
 
 /// Generates messages with a valid header and the given fields.
 macro_rules! messages {
-    ($message:path { $($field:ident: $value:expr),* $(,)? }) => {
-        header().prop_map(|header| {
-            type Message = $message;
-            #[allow(clippy::needless_update, reason = "some messages have no other fields")]
-            Message { header, $($field: $value,)* ..Message::default() }
+    ($message:path { $($field:ident: $value:expr),* $(,)? }) => {{
+        type Message = $message;
+        let message = Message { $($field: $value,)* ..Message::default() };
+        (header(), Just(message)).prop_map(|(header, mut message)| {
+            message.header = header;
+            message
         })
-    };
+    }};
 }
 
 #[test]

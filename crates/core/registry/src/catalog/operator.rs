@@ -22,11 +22,12 @@ impl CallerRegistry {
         time_left: Duration,
     ) -> Result<WithHeader<Effect>, Error> {
         let (deadline, set_at_ms) = (self.shared.deadline(time_left), self.shared.clock.wall_ms());
+        let force = force && (spec.target().is_version() || self.has_minimums(&deadline).await?);
         let command = Command::SetOverride {
             spec,
             expires_after,
             set_at_ms,
-            force: force && self.has_minimums(&deadline).await?,
+            force,
         };
         self.write(&command, Retry::NotIdempotent, &deadline, |outcome| {
             let Outcome::OverrideSet { effect, .. } = outcome else {

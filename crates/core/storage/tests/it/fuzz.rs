@@ -56,9 +56,8 @@ fn damaged_record_is_rejected() {
 
 #[test]
 fn damaged_vote_or_position_is_rejected() {
-    let disk = log_of(vec![Bytes::from_static(b"entry"); 5]);
     let slots = |bytes: Bytes| {
-        let disk = disk.copy();
+        let disk = log_of(vec![Bytes::from_static(b"entry"); 5]).copy();
         let Storage { log, mut writer, .. } = open_memory(&disk);
         drive(&mut writer, log.save_vote(bytes.clone())).unwrap();
         log.save_committed(4, bytes.clone()).unwrap();
@@ -73,7 +72,7 @@ fn damaged_vote_or_position_is_rejected() {
         (Slot::Committed, "LogPosition::open, committed"),
         (Slot::Purged, "LogPosition::open, purged"),
     ] {
-        let valid = bytes().prop_map(|bytes| slots(bytes).durable_slot(slot).unwrap().to_vec());
+        let valid = bytes().prop_map(move |bytes| slots(bytes).durable_slot(slot).unwrap().to_vec());
         Fuzz::new(name, valid).with_repair(fix_envelope).decodes(|bytes| {
             let disk = purged.copy();
             disk.damage_slot(slot, &Bytes::copy_from_slice(bytes));
@@ -115,8 +114,10 @@ fn damaged_join_nonce_is_rejected() {
     let path = dir.path().join("JOIN");
     let locked = DataDir::lock(dir.path()).unwrap();
     let valid = any::<u128>().prop_map(|nonce| {
+        let dir = TempDir::new().unwrap();
+        let locked = DataDir::lock(dir.path()).unwrap();
         locked.save_join_nonce(JoinNonce::new(nonce)).unwrap();
-        fs::read(&path).unwrap()
+        fs::read(dir.path().join("JOIN")).unwrap()
     });
     let decode = |bytes: &[u8]| {
         fs::write(&path, bytes).unwrap();
