@@ -45,7 +45,8 @@ async fn metrics_contain_leases_and_guards() {
     let wanted = [
         "quorate_ready 1",
         "quorate_leases 1",
-        "quorate_watch_changes_total 1",
+        // The instance and the guard.
+        "quorate_watch_changes_total 2",
         "quorate_watch_encodes_total 0",
         "quorate_watch_wakes_total 0",
         "quorate_watch_resets_total 0",
