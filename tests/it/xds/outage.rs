@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorate_tests::{Proxy, TrafficMode};
+use quorate_tests::{Proxy, TrafficMode, run};
 use tokio::time::sleep;
 use tonic::transport::Channel;
 
@@ -75,4 +75,47 @@ async fn barrier_names_each_client_that_is_cut_off_until_it_returns_to_any_membe
         returned.push(ads);
     }
     cluster.run_ok(&drain).await;
+}
+
+#[tokio::test]
+#[ignore = "long: xds"]
+async fn barrier_names_the_clients_of_a_removed_member_until_they_arrive_at_another_member() {
+    for is_orderly in [false, true] {
+        let cluster = Cluster::start(3).await;
+        let (leader, followers) = (cluster.leader().await, cluster.followers().await);
+        let (removed, remaining) = (followers[0], [leader, followers[1]]);
+        for service in ["web", "db"] {
+            register(&HttpApi::of(removed), service, 80, json!({})).await;
+        }
+        let mut ads = open(removed, false, node("edge-1", &[])).await;
+        ads.subscribe(ENDPOINTS, &["web"]);
+        let version = ads.accept().await.version;
+        eventually(SETTLED_WITHIN, "the client is stored", async || {
+            let is_stored = |member: &&Member| member.data().join("snapshots/xds-rosters").exists();
+            ensure(remaining.iter().all(is_stored), "no file")
+        })
+        .await;
+        if is_orderly {
+            removed.terminate().await;
+        } else {
+            removed.pause();
+        }
+        leader.client().remove_member(removed.id()).await.unwrap();
+        for member in remaining.iter().filter(|_| !is_orderly) {
+            member.restart();
+            member.wait_ready().await;
+        }
+
+        let endpoint = leader.addresses().client.to_string();
+        let drain = |service, timeout| run(["drain", service, "--id=80", "--wait", timeout, "--endpoints", &endpoint]);
+        drain("db", "--wait-timeout=60s").await.exited_with(0);
+        let output = drain("web", "--wait-timeout=3s").await.exited_with(4).stdout;
+        for expected in ["1 laggard,", "client edge-1", &format!("at member {}", removed.id())] {
+            assert!(output.contains(expected), "{output}");
+        }
+        let mut moved = open(remaining[1], false, node("edge-1", &[])).await;
+        moved.resume(ENDPOINTS, &["web"], &["web"], &version);
+        moved.accept().await;
+        drain("web", "--wait-timeout=10s").await.exited_with(0);
+    }
 }

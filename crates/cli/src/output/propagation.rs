@@ -73,10 +73,13 @@ impl LaggardView {
         match &self.session {
             None => format!("member {member}: {problem}"),
             Some(session) => format!(
-                "client {} from {} at member {member}, acknowledged revision {}: {problem}",
+                "client {} from {} at member {member}{}: {problem}",
                 or_dash(&escape_controls(&session.client_id)),
                 or_dash(&escape_controls(&session.address)),
-                session.acknowledged_revision,
+                match session.acknowledged_revision {
+                    0 => String::new(),
+                    revision => format!(", acknowledged revision {revision}"),
+                },
             ),
         }
     }

@@ -19,6 +19,7 @@ mod proposed_command;
 mod recall;
 mod renewals;
 mod revocable;
+mod rosters;
 mod server;
 mod slow_peers;
 mod starting;
@@ -42,6 +43,7 @@ pub(crate) use recall::{RecallReport, recall};
 pub use renewals::{
     LastRenewal, RenewalError, RenewalHandler, RenewalReplication, RenewalSnapshot, RenewalTable, ReplicationOutcome,
 };
+pub use rosters::{decode_rosters, encode_rosters};
 pub use server::{JoinError, JoinHandler, peer_routes};
 pub use starting::{CallingMember, starting_routes};
 

@@ -9,7 +9,7 @@
 //! sled/        the raft log of the engine sled
 //! segments/    the raft log of the engine segments
 //! long/        the records of the raft log that are too long for its engine
-//! snapshots/   snapshots of the state machine, and `xds-clients`: when the member last had such clients
+//! snapshots/   snapshots of the state machine, and `xds-*`: the xDS clients of this member and of the other members
 //! ballast      reserved space, released when the disk is full
 //! REMOVED      marks that the member was removed from its cluster: no node starts from the directory again
 //! former/      the data of a removed member, after its node has joined again

@@ -11,7 +11,7 @@ use std::{
 pub(crate) const UNFINISHED: &str = ".tmp";
 
 /// Atomically replaces the content of `path`. After a power loss, the file has the old or the new content.
-pub(crate) fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
+pub fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let unfinished = unfinished(path);
     let mut file = File::create(&unfinished)?;
     file.write_all(bytes)?;

@@ -56,6 +56,7 @@ pub use engine::{
     memory::{FailPoint, MemoryDisk},
 };
 pub use error::{Damage, FatalError, LogError, LogOpenError};
+pub use files::replace as replace_file;
 pub use format_slot::{FileFormat, FormatSlot};
 pub use log::{Completion, Log, LogParts, OnFatal, Progress};
 pub use position::LogPosition;

@@ -5,7 +5,7 @@ use std::{
     time::Duration,
 };
 
-use quorate_model::{Owner, Revision, SessionId, limits::SUBSCRIPTIONS_PER_STREAM_MAX};
+use quorate_model::{MemberId, Owner, Revision, SessionId, limits::SUBSCRIPTIONS_PER_STREAM_MAX};
 
 use crate::session::Watcher;
 
@@ -39,6 +39,8 @@ pub struct LaggingSession {
     pub connected: bool,
     /// The message with which an xDS client has rejected a response.
     pub rejection: Option<String>,
+    /// The removed member at which an xDS client was last seen. The acknowledged revision is then unknown, and 0.
+    pub removed_member: Option<MemberId>,
 }
 
 /// The subscriptions of a disconnected session, or those that an open session was refused.
@@ -243,6 +245,7 @@ impl LaggingSession {
             acknowledged,
             connected,
             rejection: None,
+            removed_member: None,
         }
     }
 }

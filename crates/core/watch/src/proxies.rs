@@ -7,6 +7,8 @@
 //! Names in xDS ignore case, so the keys of services are in lower case here.
 
 mod presence;
+mod roster;
+mod roster_copies;
 mod session;
 mod status;
 #[cfg(test)]
@@ -14,18 +16,24 @@ mod tests;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError},
     time::Duration,
 };
 
 use quorate_model::{ReadableServices, Resync, Revision, ServiceKey, SessionId, WatchScope};
-use tokio::sync::Notify;
+use tokio::sync::{Notify, mpsc};
 
+use self::{roster::PageRequest, roster_copies::RosterCopies};
 use crate::{AckStatus, LaggingSession, Limits, Watcher, disconnected::DisconnectedSessions, ring::EntryChanges};
 
 pub use presence::{ProxyPresence, UsedServices};
+pub use roster::{RosterClient, RosterPage, RosterPosition, Rosters};
 pub use session::{ProxyAccess, ProxyClient, ProxySession};
 pub use status::{ProxyCounts, ProxyStatus};
+
+/// How long a silent client, or one of a removed member, is expected back. gRPC needs up to 6 minutes to leave a dead
+/// connection. A host that is gone for good looks the same, and delays barriers for this time.
+pub const ABSENCE_MAX: Duration = Duration::from_secs(600);
 
 /// The time between an acknowledgement and its effect: gRPC and the workers of Envoy apply a response afterwards.
 const APPLY_TIME: Duration = Duration::from_millis(250);
@@ -47,6 +55,9 @@ pub(crate) struct Proxies {
     table: Mutex<Table>,
     /// Notified when a stream may have got a readable service.
     subscribed: Notify,
+    /// Never locked across an await, or together with the table.
+    copies: Mutex<RosterCopies>,
+    page_requests: OnceLock<mpsc::Sender<PageRequest>>,
 }
 
 #[derive(Debug)]
@@ -54,6 +65,7 @@ struct Table {
     /// By their numbers, which are in the order of opening.
     open: BTreeMap<u64, Proxy>,
     last_number: u64,
+    last_sequence: u64,
     /// The streams of each client that has a session id.
     by_session: BTreeSet<(SessionId, u64)>,
     /// The streams that have a service, and may read it.
@@ -77,6 +89,8 @@ struct Proxy {
     /// In lower case.
     readable: ReadableServices,
     services: BTreeMap<ServiceKey, Marks>,
+    /// The position of the last change of its services in the roster.
+    sequence: u64,
     /// The services with a due mark.
     due: BTreeSet<ServiceKey>,
     /// A due mark for all services.
@@ -129,6 +143,7 @@ impl Proxies {
             table: Mutex::new(Table {
                 open: BTreeMap::new(),
                 last_number: 0,
+                last_sequence: 0,
                 by_session: BTreeSet::new(),
                 by_service: BTreeMap::new(),
                 served: BTreeSet::new(),
@@ -137,6 +152,8 @@ impl Proxies {
                 awaited: UsedServices::NONE,
             }),
             subscribed: Notify::new(),
+            copies: Mutex::default(),
+            page_requests: OnceLock::new(),
         }
     }
 
@@ -185,6 +202,7 @@ impl Proxies {
             WatchScope::Prefix(namespace, prefix) => WatchScope::Prefix(lowered(namespace), lowered(prefix)),
             WatchScope::Namespace(namespace) => WatchScope::Namespace(lowered(namespace)),
         };
+        let stranded = self.copies().stranded(&scope);
         let (mut table, nothing) = (self.table(), ReadableServices::matching([]));
         let absent = table.disconnected.lagging(|key| scope.covers(key), revision, now);
         let mut status = AckStatus::new([].into_iter(), absent, revision, &[]);
@@ -210,10 +228,15 @@ impl Proxies {
                 Some(_) | None => {}
             }
         }
+        status.lagging.extend(stranded);
         // A client has one stream at a time, so its other streams are over.
         (status.lagging).retain(|lagging| lagging.session.is_none_or(|id| !acknowledged.contains(&id)));
         (status.resumed).extend(lagging_elsewhere.iter().filter(|id| acknowledged.contains(*id)));
         status
+    }
+
+    fn copies(&self) -> MutexGuard<'_, RosterCopies> {
+        self.copies.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn table(&self) -> MutexGuard<'_, Table> {
@@ -253,12 +276,21 @@ impl Table {
     fn index(&mut self, number: u64, key: &ServiceKey, is_readable: bool) {
         if is_readable {
             self.by_service.entry(key.clone()).or_default().insert(number);
+            self.note_in_roster(number);
         } else {
             self.unindex(number, key);
         }
     }
 
+    fn note_in_roster(&mut self, number: u64) {
+        if let Some(proxy) = self.open.get_mut(&number) {
+            self.last_sequence += 1;
+            proxy.sequence = self.last_sequence;
+        }
+    }
+
     fn unindex(&mut self, number: u64, key: &ServiceKey) {
+        self.note_in_roster(number);
         if let Some(numbers) = self.by_service.get_mut(key) {
             numbers.remove(&number);
             if numbers.is_empty() {

@@ -1078,6 +1078,81 @@ pub mod await_response {
         /// The message with which an xDS client has rejected a response.
         #[prost(string, optional, tag = "6")]
         pub rejection: ::core::option::Option<::prost::alloc::string::String>,
+        /// The removed member at which an xDS client was last seen; 0 for a client of this member.
+        #[prost(uint64, tag = "7")]
+        pub removed_member_id: u64,
+    }
+}
+/// See `Propagation.ReadRoster`.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReadRosterRequest {
+    /// From the previous response; 0 at first.
+    #[prost(fixed64, tag = "1")]
+    pub run_id: u64,
+    /// From the previous response; 0 at first.
+    #[prost(uint64, tag = "2")]
+    pub sequence: u64,
+}
+/// See `Propagation.ReadRoster`.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ReadRosterResponse {
+    /// The process of the member. If the request names another process, the changes start at the beginning.
+    #[prost(fixed64, tag = "1")]
+    pub run_id: u64,
+    /// The position after these changes.
+    #[prost(uint64, tag = "2")]
+    pub sequence: u64,
+    /// Whether there are further changes.
+    #[prost(bool, tag = "3")]
+    pub has_more: bool,
+    /// The clients whose services have changed.
+    #[prost(message, repeated, tag = "4")]
+    pub changed: ::prost::alloc::vec::Vec<read_roster_response::Client>,
+    /// The sessions of all clients that are connected and have subscribed.
+    #[prost(fixed64, repeated, tag = "5")]
+    pub arrived: ::prost::alloc::vec::Vec<u64>,
+    /// The sessions of all other clients.
+    #[prost(fixed64, repeated, tag = "6")]
+    pub uncertain: ::prost::alloc::vec::Vec<u64>,
+}
+/// Nested message and enum types in `ReadRosterResponse`.
+pub mod read_roster_response {
+    /// An xDS client.
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Client {
+        /// The beginning of the id of its node.
+        #[prost(string, tag = "1")]
+        pub client_id: ::prost::alloc::string::String,
+        /// Its session.
+        #[prost(fixed64, tag = "2")]
+        pub session_id: u64,
+        /// Its network address.
+        #[prost(string, tag = "3")]
+        pub address: ::prost::alloc::string::String,
+        /// Its services in ascending order: the upper 24 bits of the XXH3 of the namespace, and the lower 40 bits of that of
+        /// the name, both in lower case.
+        #[prost(fixed64, repeated, tag = "4")]
+        pub services: ::prost::alloc::vec::Vec<u64>,
+    }
+}
+/// The file in which a member keeps the xDS clients of the other members.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct StoredRosters {
+    /// For each member, the earlier processes come first.
+    #[prost(message, repeated, tag = "1")]
+    pub entries: ::prost::alloc::vec::Vec<stored_rosters::Entry>,
+}
+/// Nested message and enum types in `StoredRosters`.
+pub mod stored_rosters {
+    /// The clients of a process.
+    #[derive(Clone, PartialEq, ::prost::Message)]
+    pub struct Entry {
+        /// Its member.
+        #[prost(uint64, tag = "1")]
+        pub member_id: u64,
+        /// All clients are in `changed`.
+        #[prost(message, optional, tag = "2")]
+        pub roster: ::core::option::Option<super::ReadRosterResponse>,
     }
 }
 /// See `Callers.List`.
@@ -3392,6 +3467,31 @@ pub mod propagation_client {
                 .insert(GrpcMethod::new("quorate.peer.v1.Propagation", "Await"));
             self.inner.unary(req, path, codec).await
         }
+        /// Returns changes of the member's xDS clients. Members of versions before 0.4.0 do not implement it.
+        pub async fn read_roster(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ReadRosterRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ReadRosterResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::MessageCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/quorate.peer.v1.Propagation/ReadRoster",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("quorate.peer.v1.Propagation", "ReadRoster"));
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -3412,6 +3512,14 @@ pub mod propagation_server {
             &self,
             request: tonic::Request<super::AwaitRequest>,
         ) -> std::result::Result<tonic::Response<super::AwaitResponse>, tonic::Status>;
+        /// Returns changes of the member's xDS clients. Members of versions before 0.4.0 do not implement it.
+        async fn read_roster(
+            &self,
+            request: tonic::Request<super::ReadRosterRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ReadRosterResponse>,
+            tonic::Status,
+        >;
     }
     /// Checks which members and watchers have not applied a write yet. See docs/adr/0015-watches.md.
     #[derive(Debug)]
@@ -3518,6 +3626,51 @@ pub mod propagation_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = AwaitSvc(inner);
+                        let codec = crate::codec::MessageCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/quorate.peer.v1.Propagation/ReadRoster" => {
+                    #[allow(non_camel_case_types)]
+                    struct ReadRosterSvc<T: Propagation>(pub Arc<T>);
+                    impl<
+                        T: Propagation,
+                    > tonic::server::UnaryService<super::ReadRosterRequest>
+                    for ReadRosterSvc<T> {
+                        type Response = super::ReadRosterResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ReadRosterRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Propagation>::read_roster(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ReadRosterSvc(inner);
                         let codec = crate::codec::MessageCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

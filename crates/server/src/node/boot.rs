@@ -24,7 +24,7 @@ use super::{
     running_node::{RunningNode, TaskGroups},
     second_cluster, servers,
     startup_peer_server::StartupPeerServer,
-    watchdogs, xds_outage,
+    watchdogs, xds_outage, xds_rosters,
 };
 use crate::{Config, Listener, listener, tls::MemberTls, token_file};
 
@@ -93,6 +93,7 @@ pub(super) async fn boot(
     let instances = InstanceClient::new(probing.clone(), Arc::clone(&clock));
     let registry = start_registry(&consensus, &connector, &clock, &mut *random, probing, process, tasks);
     xds_outage::start(&disk.handle, consensus.hub(), &registry, &clock, &tasks.clients);
+    xds_rosters::start(&disk.handle, &consensus, peer_server.run_id(), &tasks.clients);
     peer_server.stop().await;
     serve_peers(peer_listener, tls, &consensus, &registry, &tasks.peers);
     enter_cluster(&config, &consensus, (&disk, had_data), &mut *random, &connector, tasks).await?;

@@ -3,7 +3,7 @@
 //! The backoff grows with the length of the outage. A member therefore records in a file when it last had xDS clients,
 //! and for which services.
 //!
-//! Returning clients do not end the wait: several processes may share the id of a node, so they cannot be identified.
+//! Returning clients do not end the wait: the file does not list the clients.
 
 use std::{
     fs::{self, File},
@@ -188,7 +188,7 @@ fn write(path: &Path, now_ms: u64, services: Option<&UsedServices>) -> io::Resul
     }
 }
 
-fn remove(path: &Path) -> io::Result<()> {
+pub(super) fn remove(path: &Path) -> io::Result<()> {
     match fs::remove_file(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
         removed => removed,

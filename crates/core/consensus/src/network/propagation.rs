@@ -9,11 +9,11 @@ use quorate_model::{
     keys::{KeyRange, KeyScope},
 };
 use quorate_proto::peer as pb;
-use quorate_watch::{LaggingSession, WrittenScope};
+use quorate_watch::{Hub, LaggingSession, Rosters, WrittenScope};
 use tokio::time::timeout;
 use tonic::{Request, Response, Status};
 
-use super::{channel, wire::Malformed};
+use super::{channel, rosters, wire::Malformed};
 use crate::handle::Consensus;
 
 /// Maximum number of sessions in a query: as many as a member has watch streams.
@@ -91,11 +91,13 @@ impl Consensus {
 #[derive(Clone)]
 pub(super) struct PropagationService {
     handler: Arc<dyn PropagationHandler>,
+    rosters: Rosters,
 }
 
 impl PropagationService {
-    pub(super) fn new(handler: Arc<dyn PropagationHandler>) -> Self {
-        Self { handler }
+    pub(super) fn new(handler: Arc<dyn PropagationHandler>, hub: &Hub) -> Self {
+        let rosters = Rosters::of(hub);
+        Self { handler, rosters }
     }
 }
 
@@ -112,6 +114,13 @@ impl pb::propagation_server::Propagation for PropagationService {
         let time_left = Duration::from_millis(request.timeout_ms.into());
         let status = self.handler.await_propagation(query_from_wire(request)?, time_left);
         Ok(Response::new(status_to_wire(status.await)))
+    }
+
+    async fn read_roster(
+        &self,
+        request: Request<pb::ReadRosterRequest>,
+    ) -> Result<Response<pb::ReadRosterResponse>, Status> {
+        (rosters::respond(&self.rosters, request.into_inner()).await).map(Response::new)
     }
 }
 
@@ -230,6 +239,7 @@ fn waiting_to_wire(waiting: LaggingSession) -> pb::await_response::Waiting {
         acknowledged_revision: waiting.acknowledged.get(),
         connected: waiting.connected,
         rejection: waiting.rejection,
+        removed_member_id: waiting.removed_member.map_or(0, MemberId::get),
     }
 }
 
@@ -245,6 +255,7 @@ fn waiting_from_wire(message: pb::await_response::Waiting) -> Result<LaggingSess
         acknowledged: Revision::new(message.acknowledged_revision),
         connected: message.connected,
         rejection: message.rejection,
+        removed_member: message.removed_member_id.try_into().ok(),
     })
 }
 
@@ -272,6 +283,7 @@ mod tests {
         let names = (option::of("[a-z0-9-]{1,64}"), option::of(session()), "[0-9a-f:.]{0,64}");
         (names, any::<(u64, bool)>()).prop_map(|((client, session, address), (acknowledged, connected))| {
             LaggingSession {
+                removed_member: (acknowledged % 3).try_into().ok(),
                 client: client.map(|client| client.parse().unwrap()),
                 session,
                 address,
@@ -343,6 +355,7 @@ mod tests {
             acknowledged: Revision::new(u64::MAX),
             connected: true,
             rejection: None,
+            removed_member: u64::MAX.try_into().ok(),
         };
         let status = PropagationStatus {
             applied: true,

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_consensus::PropagationStatus;
 use quorate_model::{MemberId, Revision, SessionId};
-use quorate_watch::LaggingSession;
+use quorate_watch::{ABSENCE_MAX, LaggingSession};
 
 use super::{Laggard, Propagation};
 
@@ -123,7 +123,7 @@ impl PropagationProgress {
         let is_elsewhere = |session: &LaggingSession| {
             !session.connected && session.session.is_some_and(|session| elsewhere.contains(&session))
         };
-        let mut propagation = Propagation::default();
+        let (mut propagation, mut stranded) = (Propagation::default(), BTreeSet::new());
         for (member, report) in &self.members {
             propagation.acknowledged += report.last_response.as_ref().map_or(0, |status| status.acknowledged);
             if let Some(problem) = &report.problem {
@@ -135,10 +135,12 @@ impl PropagationProgress {
             }
             let waiting = report
                 .waiting_sessions()
-                .filter(|session| !self.has_resumed(session) && !is_elsewhere(session));
+                .filter(|session| !self.has_resumed(session) && !is_elsewhere(session))
+                // All members report the clients of a removed member.
+                .filter(|session| session.removed_member.is_none() || stranded.insert(session.session));
             for session in waiting {
                 propagation.add_laggard(|| Laggard {
-                    member: *member,
+                    member: session.removed_member.unwrap_or(*member),
                     session: Some(session.clone()),
                     problem: self.problem_of(session),
                 });
@@ -162,6 +164,12 @@ impl PropagationProgress {
         let revision = self.revision;
         if let Some(message) = &session.rejection {
             format!("the xDS client has not applied revision {revision}, and has rejected a response: {message}")
+        } else if session.removed_member.is_some() {
+            format!(
+                "the member was removed, and the xDS client has not arrived at another member: if the removed member \
+                 still runs, stop it (the client is named for up to {} minutes)",
+                ABSENCE_MAX.as_secs() / 60
+            )
         } else if session.connected {
             format!("the session has not acknowledged revision {revision}")
         } else {

@@ -80,6 +80,7 @@ impl FakeSessions {
             acknowledged: Revision::new(REVISION - 1),
             connected: true,
             rejection: None,
+            removed_member: None,
         };
         self.change(|all| all.push((scope(), waiting)));
     }

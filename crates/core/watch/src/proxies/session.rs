@@ -71,6 +71,7 @@ impl ProxySession {
             presence: Presence::Connected,
             readable: ReadableServices::matching([]),
             services: BTreeMap::new(),
+            sequence: 0,
             due: BTreeSet::new(),
             all_due: None,
             listed: None,

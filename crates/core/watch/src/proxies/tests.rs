@@ -1,5 +1,7 @@
 //! The marks of xDS streams, as a barrier sees them.
 
+mod rosters;
+
 use std::sync::atomic::Ordering;
 
 use quorate_model::{Changes, Epoch};
@@ -34,8 +36,12 @@ impl TestHub {
 
     /// A stream that has acknowledged its first endpoints of `web`. All have the same node.
     fn open(&self, readable: &str) -> ProxySession {
+        self.open_session(0, readable)
+    }
+
+    fn open_session(&self, session: u64, readable: &str) -> ProxySession {
         let client = ProxyClient {
-            session: None,
+            session: session.try_into().ok(),
             node_id: "e".repeat(100),
             node_cluster: String::new(),
             user_agent: String::new(),

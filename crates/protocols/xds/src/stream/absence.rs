@@ -5,16 +5,13 @@
 use std::{sync::Arc, time::Duration};
 
 use quorate_gateway::{ClientConnection, Error, Reason};
+use quorate_registry::ABSENCE_MAX;
 use tokio::{
     runtime::Handle,
     time::{Instant, sleep},
 };
 
 use super::Stream;
-
-/// How long a silent client is expected back. gRPC needs up to 5 minutes after the network has returned. A host that is
-/// gone for good looks the same, and delays barriers for this time.
-const ABSENCE_MAX: Duration = Duration::from_secs(600);
 
 /// A client that has sent data this shortly before the end of its stream knows of the end.
 const HEARD_WITHIN: Duration = Duration::from_secs(1);

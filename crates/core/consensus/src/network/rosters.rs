@@ -1,0 +1,94 @@
+//! The rosters of xDS clients in messages between members, and in their file.
+
+use std::time::Duration;
+
+use async_recursion::async_recursion as boxed;
+use prost::Message as _;
+use quorate_model::{MemberId, SessionId};
+use quorate_proto::peer as pb;
+use quorate_watch::{RosterClient, RosterPage, RosterPosition, Rosters, Watcher};
+use tokio::time::timeout;
+use tonic::Status;
+
+use crate::handle::Consensus;
+
+/// Enough for the largest page, about 500 KiB, at 2 Mbit/s.
+const RESPONSE_TIME_MAX: Duration = Duration::from_secs(3);
+
+impl Consensus {
+    /// Reads a page of a member's roster. `None` if the member does not respond, or has no roster.
+    #[boxed]
+    pub async fn read_roster(&self, member: MemberId, after: Option<RosterPosition>) -> Option<RosterPage> {
+        let target = self.member(member)?;
+        let mut client = self.peer_channels().propagation_client(member.get(), &target.info);
+        let (run_id, sequence) = after.map_or((0, 0), |after| (after.run.get(), after.sequence));
+        let response = client.read_roster(pb::ReadRosterRequest { run_id, sequence });
+        page_from_wire(timeout(RESPONSE_TIME_MAX, response).await.ok()?.ok()?.into_inner())
+    }
+}
+
+pub(super) async fn respond(
+    rosters: &Rosters,
+    request: pb::ReadRosterRequest,
+) -> Result<pb::ReadRosterResponse, Status> {
+    let page = rosters.page(position(request.run_id, request.sequence)).await;
+    (page.as_ref().map(page_to_wire)).ok_or_else(|| Status::failed_precondition("the member is starting or stopping"))
+}
+
+/// Encodes the copies of rosters for their file.
+pub fn encode_rosters(copies: &[(MemberId, RosterPage)]) -> Vec<u8> {
+    let copies = copies.iter().map(|(member, page)| pb::stored_rosters::Entry {
+        member_id: member.get(),
+        roster: Some(page_to_wire(page)),
+    });
+    let entries = copies.collect();
+    pb::StoredRosters { entries }.encode_to_vec()
+}
+
+/// The inverse of [`encode_rosters`]. `None` if the bytes are damaged.
+pub fn decode_rosters(bytes: &[u8]) -> Option<Vec<(MemberId, RosterPage)>> {
+    let entries = pb::StoredRosters::decode(bytes).ok()?.entries.into_iter();
+    (entries.map(|entry| Some((entry.member_id.try_into().ok()?, page_from_wire(entry.roster?)?)))).collect()
+}
+
+fn position(run_id: u64, sequence: u64) -> Option<RosterPosition> {
+    let run = run_id.try_into().ok()?;
+    Some(RosterPosition { run, sequence })
+}
+
+fn page_to_wire(page: &RosterPage) -> pb::ReadRosterResponse {
+    let client = |RosterClient { watcher, services }: &RosterClient| pb::read_roster_response::Client {
+        client_id: watcher.client.clone().map(String::from).unwrap_or_default(),
+        session_id: watcher.session.map_or(0, SessionId::get),
+        address: watcher.address.clone(),
+        services: services.to_vec(),
+    };
+    let ids = |sessions: &[SessionId]| sessions.iter().map(|session| session.get()).collect();
+    pb::ReadRosterResponse {
+        run_id: page.position.run.get(),
+        sequence: page.position.sequence,
+        has_more: page.has_more,
+        changed: page.changed.iter().map(client).collect(),
+        arrived: ids(&page.arrived),
+        uncertain: ids(&page.uncertain),
+    }
+}
+
+fn page_from_wire(message: pb::ReadRosterResponse) -> Option<RosterPage> {
+    let client = |client: pb::read_roster_response::Client| RosterClient {
+        watcher: Watcher {
+            client: client.client_id.try_into().ok(),
+            session: client.session_id.try_into().ok(),
+            address: client.address,
+        },
+        services: client.services.into(),
+    };
+    let sessions = |ids: Vec<u64>| ids.into_iter().filter_map(|id| id.try_into().ok()).collect();
+    Some(RosterPage {
+        position: position(message.run_id, message.sequence)?,
+        has_more: message.has_more,
+        changed: message.changed.into_iter().map(client).collect(),
+        arrived: sessions(message.arrived),
+        uncertain: sessions(message.uncertain),
+    })
+}

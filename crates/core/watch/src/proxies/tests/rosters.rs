@@ -1,0 +1,131 @@
+//! The clients of member 2 in the barriers of member 1.
+
+use futures::FutureExt as _;
+use quorate_model::MemberId;
+
+use super::*;
+
+const SECOND: Duration = Duration::from_secs(1);
+
+fn id(member: u64) -> MemberId {
+    member.try_into().unwrap()
+}
+
+impl TestHub {
+    fn serving(run: u64) -> Self {
+        let hub = Self::new();
+        let rosters = hub.rosters();
+        let mut serving = Box::pin(async move { rosters.serve(run.try_into().unwrap()).await });
+        assert_eq!((&mut serving).now_or_never(), None);
+        #[expect(clippy::disallowed_methods, reason = "the task ends with the test")]
+        tokio::spawn(serving);
+        hub
+    }
+
+    fn rosters(&self) -> Rosters {
+        Rosters::of(&self.hub)
+    }
+
+    /// Returns the number of changed clients in each page.
+    async fn copy(&self, member: u64, source: &Self) -> Vec<usize> {
+        let (mut counts, mut has_more) = (Vec::new(), true);
+        while has_more {
+            let page = source
+                .rosters()
+                .page(self.rosters().position(id(member)))
+                .await
+                .unwrap();
+            counts.push(page.changed.len());
+            has_more = page.has_more;
+            self.rosters().record(id(member), Some(page));
+        }
+        counts
+    }
+
+    /// Removes member 2, and returns the sessions that a write to a scope names.
+    fn stranded_in(&self, scope: WatchScope) -> Vec<u64> {
+        self.rosters().update(&[id(1), id(3)]);
+        let lagging = self.hub.ack_status(&scope.into(), Revision::new(1), &[]).lagging;
+        assert!(lagging.iter().all(|session| session.removed_member == Some(id(2))));
+        lagging.iter().map(|session| session.session.unwrap().get()).collect()
+    }
+
+    fn stranded(&self) -> Vec<u64> {
+        self.stranded_in(WatchScope::Service(service("Web")))
+    }
+}
+
+#[tokio::test]
+async fn client_of_a_removed_member_delays_only_the_services_that_it_reads() {
+    let (own, removed) = (TestHub::new(), TestHub::serving(1));
+    let [_reader, changing, gone] = [1, 2, 3].map(|session| removed.open_session(session, "shop/*"));
+    let _denied = removed.open_session(4, "shop/db");
+    own.copy(2, &removed).await;
+    own.rosters().update(&[id(1), id(2)]);
+    assert_eq!(own.status(1).lagging, []);
+
+    changing.unwatch(&service("web"));
+    changing.watch(&service("db"));
+    drop(gone);
+    assert_eq!(own.copy(2, &removed).await, [1]);
+    assert_eq!(own.stranded(), [1]);
+    assert_eq!(own.stranded_in(WatchScope::Service(service("db"))), [2]);
+    let counts = ["shop", "other"].map(|name| own.stranded_in(WatchScope::Namespace(name.parse().unwrap())).len());
+    assert_eq!(counts, [2, 0]);
+}
+
+#[tokio::test]
+async fn client_is_named_until_it_arrives_at_any_member_or_for_ten_minutes_after_the_removal() {
+    let (own, removed, third) = (TestHub::new(), TestHub::serving(1), TestHub::serving(2));
+    let _streams = [1, 2, 3].map(|session| removed.open_session(session, "shop/*"));
+    own.copy(2, &removed).await;
+    own.rosters().record(id(2), None);
+    own.rosters().update(&[id(1), id(2)]);
+    own.pass(SECOND * 3_600);
+    let (here, _there) = (own.open_session(1, "shop/*"), third.open_session(2, "shop/*"));
+    own.copy(3, &third).await;
+    assert_eq!(own.stranded(), [2, 3]);
+
+    third.pass(SECOND);
+    own.pass(SECOND * 599);
+    own.copy(3, &third).await;
+    assert_eq!(own.stranded(), [3]);
+    here.close();
+    drop(here);
+    assert_eq!(own.stranded(), [3]);
+    own.pass(SECOND);
+    assert_eq!(own.stranded().len(), 0);
+}
+
+#[tokio::test]
+async fn clients_of_an_earlier_process_are_kept_and_restored() {
+    let (own, earlier, later) = (TestHub::new(), TestHub::serving(1), TestHub::serving(2));
+    let _streams =
+        [(&earlier, 1), (&earlier, 2), (&later, 2)].map(|(hub, session)| hub.open_session(session, "shop/*"));
+    later.pass(SECOND);
+    own.copy(2, &earlier).await;
+    own.copy(2, &later).await;
+
+    let restarted = TestHub::new();
+    for (member, page) in own.rosters().take_changed().unwrap() {
+        restarted.rosters().record(member, Some(page));
+    }
+    assert_eq!(restarted.stranded(), [1, 2]);
+    own.copy(2, &later).await;
+    assert_eq!(own.rosters().take_changed(), None);
+}
+
+#[tokio::test]
+async fn large_roster_is_copied_once_in_pages() {
+    let (own, removed) = (TestHub::new(), TestHub::serving(1));
+    let streams: Vec<_> = (1..=1_001)
+        .map(|session| removed.open_session(session, "shop/*"))
+        .collect();
+    assert_eq!(own.copy(2, &removed).await, [1_000, 1]);
+    assert_eq!(own.copy(2, &removed).await, [0]);
+    for stream in &streams[..3] {
+        (0..5_000).for_each(|number| stream.watch(&service(&format!("s{number}"))));
+    }
+    assert_eq!(own.copy(2, &removed).await, [2, 1]);
+    assert_eq!(own.stranded().len(), 1_001);
+}
