@@ -11,6 +11,7 @@ mod line;
 use std::{convert::Infallible, io, sync::mpsc as blocking, thread, time::Duration};
 
 use quorate_gateway::REQUESTS_MAX;
+use quorate_model::{Counter, Counters};
 use quorate_registry::{AuditEvent, AuditLog, AuditStatus};
 use tokio::{
     runtime::Builder,
@@ -40,6 +41,7 @@ struct Writer {
     file: AuditFile,
     events: mpsc::Receiver<AuditEvent>,
     status: watch::Sender<AuditStatus>,
+    records: Counter,
     stop: CancellationToken,
 }
 
@@ -53,10 +55,15 @@ impl AuditThread {
         let (events, received) = mpsc::channel(REQUESTS_MAX);
         let (status, status_updates) = watch::channel(AuditStatus::default());
         let stop = CancellationToken::new();
+        let counters = Counters::default();
         let writer = Writer {
             file,
             events: received,
             status,
+            records: counters.declare(
+                "quorate_audit_records_total",
+                "Records that the member has written to its audit file",
+            ),
             stop: stop.clone(),
         };
         let runtime = Builder::new_current_thread().enable_time().build()?;
@@ -68,6 +75,7 @@ impl AuditThread {
         let log = AuditLog {
             events,
             status: status_updates,
+            counters,
         };
         Ok((log, Self { stop, ended }))
     }
@@ -109,10 +117,8 @@ impl Writer {
                 tracing::error!("the last audit records are missing: the audit file cannot be written");
                 return;
             }
-            self.status.send_modify(|status| {
-                status.records += records as u64;
-                status.is_failing = false;
-            });
+            self.records.add(records);
+            self.status.send_modify(|status| status.is_failing = false);
         }
     }
 

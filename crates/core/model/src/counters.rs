@@ -36,6 +36,12 @@ impl Counters {
         counters.entry((name, description)).or_default().clone()
     }
 
+    /// Adds the counters that `other` has now: those of a part of the process that starts before the member.
+    pub fn include(&self, other: &Self) {
+        let included = other.0.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).extend(included);
+    }
+
     /// The current values, by name.
     pub fn values(&self) -> Vec<CounterValue> {
         let counters = self.0.lock().unwrap_or_else(PoisonError::into_inner);
@@ -74,5 +80,15 @@ mod tests {
         counters.declare("b", "").add(3);
         let values: Vec<_> = counters.values().iter().map(|it| (it.name, it.value)).collect();
         assert_eq!(values, [("a", 0), ("b", 5)]);
+    }
+
+    #[test]
+    fn included_counter_shows_earlier_and_later_counts() {
+        let (member, process) = (Counters::default(), Counters::default());
+        let counter = process.declare("a", "");
+        counter.add(2);
+        member.include(&process);
+        counter.add(3);
+        assert_eq!(member.values()[0].value, 5);
     }
 }

@@ -177,7 +177,7 @@ impl Registry {
             free_disk_bytes: watch::Sender::default(),
             usage,
             admin_token,
-            audit: Audit::new(consensus.identity().member_id, audit),
+            audit: Audit::new(consensus.identity().member_id, audit, consensus.counters()),
             refused_callers: RefusedCallers::default(),
             secrets: Mutex::new(secrets),
             had_state_at_start,

@@ -67,7 +67,9 @@ async fn events_are_kept_until_the_file_can_be_written_again() {
     log.events.send(event("kept".to_owned())).await.unwrap();
     wait_for(&log, |status| status.is_failing).await;
     fs::create_dir(&logs).unwrap();
-    wait_for(&log, |status| !status.is_failing && status.records == 1).await;
+    wait_for(&log, |status| !status.is_failing).await;
+    let records = log.counters.values()[0];
+    assert_eq!((records.name, records.value), ("quorate_audit_records_total", 1));
     thread.finish(LONG);
     assert!(fs::read_to_string(&path).unwrap().contains("\"kept\""));
 }

@@ -26,6 +26,7 @@ use super::{
 };
 use crate::{
     Config, DnsSockets, Listener, listener,
+    telemetry::TraceExport,
     tls::{ListenerTls, MemberTls},
 };
 
@@ -127,6 +128,7 @@ impl<'a> Protocols<'a> {
     pub(super) fn serve_native(&self, instances: InstanceClient, random: &mut (dyn Rng + Send)) -> ServingStatus {
         let (status, serving) = ServingStatus::start(self.registry.readiness(), &self.tasks.main);
         let services = grpc::services(self.registry, serving.clone(), &self.tasks.clients.stopping());
+        self.registry.counters().include(TraceExport::counters());
         let router = http::router(self.gateway.clone(), services, serving, instances);
         let xds = quorate_xds::router(quorate_xds::Parts {
             gateway: self.gateway.clone(),

@@ -2,7 +2,7 @@
 
 use std::{
     io,
-    sync::{Mutex, PoisonError},
+    sync::{LazyLock, Mutex, PoisonError},
     time::Duration,
 };
 
@@ -13,6 +13,7 @@ use opentelemetry_sdk::{
     error::OTelSdkResult,
     trace::{self, Sampler, SdkTracerProvider, SpanData},
 };
+use quorate_model::{Counter, Counters};
 use tokio::runtime::{Builder, Runtime};
 use tracing::{Subscriber, level_filters::LevelFilter};
 use tracing_subscriber::{Layer, filter::Targets, registry::LookupSpan};
@@ -21,6 +22,21 @@ use crate::{TraceConfig, throttle::Throttle};
 
 /// How long the last spans may take to be sent at exit.
 const FLUSH_MAX: Duration = Duration::from_secs(1);
+
+/// The counters belong to the process, as the subscriber that exports the spans does.
+static COUNTERS: LazyLock<ExportCounters> = LazyLock::new(|| {
+    let declared = Counters::default();
+    let failed = declared.declare(
+        "quorate_trace_exports_failed_total",
+        "Batches of spans that were lost because the collector did not accept them",
+    );
+    ExportCounters { declared, failed }
+});
+
+struct ExportCounters {
+    declared: Counters,
+    failed: Counter,
+}
 
 /// The running export. The library has a queue of 2,048 spans, and drops further ones while the collector does not
 /// respond.
@@ -77,6 +93,11 @@ impl TraceExport {
         })
     }
 
+    /// The counters of the export. Members show them also if the process exports nothing.
+    pub(crate) fn counters() -> &'static Counters {
+        &COUNTERS.declared
+    }
+
     /// Passes the spans of requests to the export.
     pub(crate) fn layer<S>(&self) -> impl Layer<S> + use<S>
     where
@@ -104,7 +125,7 @@ impl trace::SpanExporter for ReportingExporter {
     async fn export(&self, batch: Vec<SpanData>) -> OTelSdkResult {
         let spans = batch.len();
         self.inner.export(batch).await.inspect_err(|error| {
-            quorate_trace::count_failed_export();
+            COUNTERS.failed.add(1);
             if self.warning.lock().unwrap_or_else(PoisonError::into_inner).allows() {
                 tracing::warn!(
                     endpoint = self.endpoint,

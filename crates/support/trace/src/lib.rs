@@ -6,11 +6,7 @@
 //!
 //! [W3C format]: https://www.w3.org/TR/trace-context/
 
-use std::{
-    fmt,
-    str::FromStr,
-    sync::atomic::{AtomicU64, Ordering},
-};
+use std::{fmt, str::FromStr};
 
 use http::HeaderMap;
 use opentelemetry::{
@@ -26,9 +22,6 @@ pub const TARGET: &str = "quorate_trace";
 /// The header with the context.
 pub const HEADER: &str = "traceparent";
 
-/// Belongs to the process, as the subscriber that exports the spans does.
-static EXPORTS_FAILED: AtomicU64 = AtomicU64::new(0);
-
 /// Identifies a span of a trace for other processes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TraceContext(SpanContext);
@@ -36,16 +29,6 @@ pub struct TraceContext(SpanContext);
 /// A text is not a trace context.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct InvalidContext;
-
-/// Counts a batch of spans that the collector has not accepted.
-pub fn count_failed_export() {
-    EXPORTS_FAILED.fetch_add(1, Ordering::Relaxed);
-}
-
-/// The batches of spans that the collector has not accepted since the start of the process.
-pub fn exports_failed() -> u64 {
-    EXPORTS_FAILED.load(Ordering::Relaxed)
-}
 
 /// The span of a request for `method`. It continues the trace of the client, if the request belongs to one.
 pub fn request_span(headers: &HeaderMap, method: &str) -> Span {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorate_model::{MemberId, Revision, TokenId};
+use quorate_model::{Counters, MemberId, Revision, TokenId};
 use tokio::sync::{
     mpsc::{self, OwnedPermit},
     watch,
@@ -22,13 +22,13 @@ pub struct AuditLog {
     pub events: mpsc::Sender<AuditEvent>,
     /// The state of the log.
     pub status: watch::Receiver<AuditStatus>,
+    /// The counters of the log, for the metrics of the member.
+    pub counters: Counters,
 }
 
 /// The state of an audit log.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct AuditStatus {
-    /// Written records since the start of the member.
-    pub records: u64,
     /// Whether the last attempt to write records failed. Requests that need a record are rejected meanwhile.
     pub is_failing: bool,
 }
@@ -84,7 +84,10 @@ impl AuditLog {
 // === impl Audit ===
 
 impl Audit {
-    pub(crate) fn new(member: MemberId, log: Option<AuditLog>) -> Self {
+    pub(crate) fn new(member: MemberId, log: Option<AuditLog>, counters: &Counters) -> Self {
+        if let Some(log) = &log {
+            counters.include(&log.counters);
+        }
         Self { member, log }
     }
 
@@ -180,8 +183,9 @@ mod tests {
         let log = AuditLog {
             events,
             status: status_updates,
+            counters: Counters::default(),
         };
-        (Audit::new(member(2), Some(log)), received, status)
+        (Audit::new(member(2), Some(log), &Counters::default()), received, status)
     }
 
     async fn begin(audit: &Audit, targets: &[&str]) -> Result<PendingAudit, Error> {

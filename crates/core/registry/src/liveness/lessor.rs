@@ -105,8 +105,8 @@ struct Shared {
     /// Incremented when the outcome of proposed lapses is known.
     settled_lapses: watch::Sender<u64>,
     is_armed: watch::Sender<bool>,
-    renewals: AtomicU64,
-    resets: AtomicU64,
+    renewals: quorate_model::Counter,
+    resets: quorate_model::Counter,
     /// The number of load changes, see [`LeaseTable::load_changes`].
     load_changes: Arc<AtomicU64>,
     /// The same number, published a few times a second.
@@ -130,8 +130,14 @@ impl Lessor {
             is_complete: watch::Sender::default(),
             settled_lapses: watch::Sender::default(),
             is_armed: watch::Sender::default(),
-            renewals: AtomicU64::default(),
-            resets: AtomicU64::default(),
+            renewals: consensus.counters().declare(
+                "quorate_renewals_total",
+                "Lease renewals that clients sent to the member",
+            ),
+            resets: consensus.counters().declare(
+                "quorate_lease_resets_total",
+                "Times that the member, as a new leader, restarted the TTL of all leases",
+            ),
             consensus,
             reader,
             clock,
@@ -155,7 +161,7 @@ impl Lessor {
         leases: Vec<(LeaseId, Option<Load>)>,
         deadline: &Deadline,
     ) -> Result<Vec<(LeaseId, Renewal)>, Error> {
-        self.shared.renewals.fetch_add(leases.len() as u64, Ordering::Relaxed);
+        self.shared.renewals.add(leases.len());
         let received_at = self.shared.clock.now();
         deadline.wait_for(self.batcher.renew(leases, received_at)).await?
     }
@@ -200,9 +206,9 @@ impl Lessor {
             lapsed: view.lapsed_lease_count(),
             armed: *self.shared.is_armed.borrow(),
             complete: table.is_complete(),
-            renewals: self.shared.renewals.load(Ordering::Relaxed),
+            renewals: self.shared.renewals.get(),
             uncounted: table.uncounted(),
-            resets: self.shared.resets.load(Ordering::Relaxed),
+            resets: self.shared.resets.get(),
         }
     }
 

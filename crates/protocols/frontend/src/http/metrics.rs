@@ -97,10 +97,9 @@ fn render(
         for (setting, status) in token_files {
             record_token_file(setting, *status);
         }
-        if let Some(audit) = &status.value.audit {
+        if let Some(audit) = status.value.audit {
             record_audit(audit);
         }
-        record_traces();
         record_limited(&status.value.limited);
         methods.iter().for_each(record_requests);
         for (name, counts) in namespaces.iter().take(NAMESPACES_MAX) {
@@ -274,16 +273,6 @@ fn record_leases(status: &LeaseStatus) {
         "Whether the member has all renewals that it has confirmed to a leader",
         flag(status.complete),
     );
-    describe_counter!(
-        "quorate_renewals_total",
-        "Lease renewals that clients sent to the member"
-    );
-    counter!("quorate_renewals_total").absolute(status.renewals);
-    describe_counter!(
-        "quorate_lease_resets_total",
-        "Times that the member, as a new leader, restarted the TTL of all leases"
-    );
-    counter!("quorate_lease_resets_total").absolute(status.resets);
     set_gauge(
         "quorate_lease_uncounted_seconds",
         "Time since the member's start that did not count for leases: it was suspended, or no quorum confirmed a \
@@ -425,25 +414,12 @@ fn record_traffic(listener: &'static str, traffic: &Traffic) {
     counter!("quorate_sent_bytes_total", "listener" => listener).absolute(traffic.sent_bytes);
 }
 
-fn record_audit(status: &AuditStatus) {
-    describe_counter!(
-        "quorate_audit_records_total",
-        "Records that the member has written to its audit file"
-    );
-    counter!("quorate_audit_records_total").absolute(status.records);
+fn record_audit(status: AuditStatus) {
     set_gauge(
         "quorate_audit_failing",
         "Whether the member cannot write its audit file, and rejects requests that need a record",
         flag(status.is_failing),
     );
-}
-
-fn record_traces() {
-    describe_counter!(
-        "quorate_trace_exports_failed_total",
-        "Batches of spans that were lost because the collector did not accept them"
-    );
-    counter!("quorate_trace_exports_failed_total").absolute(quorate_trace::exports_failed());
 }
 
 fn record_requests(counts: &MethodCounts) {

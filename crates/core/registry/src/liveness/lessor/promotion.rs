@@ -2,7 +2,6 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::atomic::Ordering,
     time::Duration,
 };
 
@@ -38,7 +37,7 @@ pub(super) async fn run(shared: &Shared, leadership: Leadership) {
         shared.reset_leases().await;
         let leases = shared.consensus.view().lease_count();
         if leases > 0 {
-            shared.resets.fetch_add(1, Ordering::Relaxed);
+            shared.resets.add(1);
             tracing::warn!(
                 tenure = %leadership,
                 leases,
