@@ -306,11 +306,6 @@ impl State {
         self.leases.outcome_count()
     }
 
-    /// An override, if it exists.
-    pub fn override_at(&self, target: &AnyOverrideTarget) -> Option<&Arc<Override>> {
-        self.overrides.get(target)
-    }
-
     /// The overrides of `namespace` in the order of their targets: all, or those that affect `service`. Overrides of
     /// the whole namespace affect every service. Most overrides before `after` are skipped.
     pub fn overrides_in<'a>(

@@ -29,11 +29,6 @@ impl Ballast {
         Self { path, len }
     }
 
-    /// Returns the configured length in bytes.
-    pub fn target_len(&self) -> u64 {
-        self.len
-    }
-
     /// Returns the reserved bytes, at most the configured length.
     pub fn reserved_len(&self) -> io::Result<u64> {
         match fs::metadata(&self.path) {
