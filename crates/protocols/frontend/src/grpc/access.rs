@@ -22,8 +22,7 @@ impl access_server::Access for AccessService {
         request: Request<pb::CheckAccessRequest>,
     ) -> Result<Response<pb::CheckAccessResponse>, Status> {
         let (registry, _, time_left) = accept(request);
-        let result = registry.check_access(time_left).await;
-        let WithHeader { header, value } = result.map_err(|error| status(&error))?;
+        let WithHeader { header, value } = registry.check_access(time_left).await.map_err(status)?;
         let AccessStatus {
             is_enforced,
             token,
@@ -51,8 +50,7 @@ impl access_server::Access for AccessService {
         request: Request<pb::ListRefusedCallersRequest>,
     ) -> Result<Response<pb::ListRefusedCallersResponse>, Status> {
         let (registry, _, time_left) = accept(request);
-        let result = registry.refused_callers(time_left).await;
-        let WithHeader { header, value } = result.map_err(|error| status(&error))?;
+        let WithHeader { header, value } = registry.refused_callers(time_left).await.map_err(status)?;
         let RefusedCallerList { callers, is_incomplete } = value;
         Ok(Response::new(pb::ListRefusedCallersResponse {
             header: Some(response::header(header)),
@@ -73,7 +71,7 @@ impl access_server::Access for AccessService {
             SetEnforcement::Open => (false, false),
         };
         let call = registry.set_enforcement(enforced, peer_network_is_private, time_left);
-        let result = call.await.map_err(|error| status(&error))?;
+        let result = call.await.map_err(status)?;
         Ok(Response::new(pb::SetEnforcementResponse {
             header: Some(response::header(result.header)),
             changed: response::changed(result.value),
@@ -83,8 +81,7 @@ impl access_server::Access for AccessService {
     async fn set_role(&self, request: Request<pb::SetRoleRequest>) -> Result<Response<pb::SetRoleResponse>, Status> {
         let (registry, message, time_left) = accept(request);
         let SetRole { role } = message.try_into()?;
-        let result = registry.set_role(role, time_left).await;
-        let result = result.map_err(|error| status(&error))?;
+        let result = registry.set_role(role, time_left).await.map_err(status)?;
         Ok(Response::new(pb::SetRoleResponse {
             header: Some(response::header(result.header)),
             changed: response::changed(result.value),
@@ -96,8 +93,7 @@ impl access_server::Access for AccessService {
         request: Request<pb::ListRolesRequest>,
     ) -> Result<Response<pb::ListRolesResponse>, Status> {
         let (registry, _, time_left) = accept(request);
-        let result = registry.list_roles(time_left).await;
-        let result = result.map_err(|error| status(&error))?;
+        let result = registry.list_roles(time_left).await.map_err(status)?;
         Ok(Response::new(pb::ListRolesResponse {
             header: Some(response::header(result.header)),
             roles: result.value.iter().map(pb::AccessRole::from).collect(),
@@ -110,8 +106,7 @@ impl access_server::Access for AccessService {
     ) -> Result<Response<pb::DeleteRoleResponse>, Status> {
         let (registry, message, time_left) = accept(request);
         let DeleteRole { name } = message.try_into()?;
-        let result = registry.delete_role(name, time_left).await;
-        let result = result.map_err(|error| status(&error))?;
+        let result = registry.delete_role(name, time_left).await.map_err(status)?;
         Ok(Response::new(pb::DeleteRoleResponse {
             header: Some(response::header(result.header)),
             existed: result.value,
@@ -126,7 +121,7 @@ impl access_server::Access for AccessService {
         let request = CreateToken::try_from(message)?;
         let (roles, text) = (request.roles().clone(), request.text().cloned());
         let call = registry.create_token(text, roles, request.description, request.expires_after_ms, time_left);
-        let WithHeader { header, value } = call.await.map_err(|error| status(&error))?;
+        let WithHeader { header, value } = call.await.map_err(status)?;
         let (token, text, effect) = value;
         Ok(Response::new(pb::CreateTokenResponse {
             header: Some(response::header(header)),
@@ -142,8 +137,7 @@ impl access_server::Access for AccessService {
     ) -> Result<Response<pb::ListTokensResponse>, Status> {
         let (registry, message, time_left) = accept(request);
         let ListTokens { page } = message.try_into()?;
-        let result = registry.list_tokens(&page, time_left).await;
-        let WithHeader { header, value } = result.map_err(|error| status(&error))?;
+        let WithHeader { header, value } = registry.list_tokens(&page, time_left).await.map_err(status)?;
         let (tokens, next) = value;
         let now_ms = registry.clock().wall_ms();
         Ok(Response::new(pb::ListTokensResponse {
@@ -162,8 +156,7 @@ impl access_server::Access for AccessService {
     ) -> Result<Response<pb::RevokeTokenResponse>, Status> {
         let (registry, message, time_left) = accept(request);
         let RevokeToken { id } = message.try_into()?;
-        let result = registry.revoke_token(id, time_left).await;
-        let result = result.map_err(|error| status(&error))?;
+        let result = registry.revoke_token(id, time_left).await.map_err(status)?;
         Ok(Response::new(pb::RevokeTokenResponse {
             header: Some(response::header(result.header)),
             existed: result.value,

@@ -31,7 +31,7 @@ impl ClusterService {
     ) -> Result<WithHeader<MemberOutcome>, Status> {
         let (registry, message, time_left) = accept(request);
         let changed = registry.change_members(parse(message)?, time_left).await;
-        changed.map_err(|error| error::status(&error))
+        changed.map_err(error::status)
     }
 }
 
@@ -47,8 +47,7 @@ impl cluster_server::Cluster for ClusterService {
         request: Request<pb::ListMembersRequest>,
     ) -> Result<Response<pb::ListMembersResponse>, Status> {
         let (registry, _, time_left) = accept(request);
-        let result = registry.list_members(time_left).await;
-        let result = result.map_err(|error| error::status(&error))?;
+        let result = registry.list_members(time_left).await.map_err(error::status)?;
         Ok(Response::new(members::list_response(result)))
     }
 
@@ -130,8 +129,7 @@ impl cluster_server::Cluster for ClusterService {
         request: Request<pb::GetUpgradeRequest>,
     ) -> Result<Response<pb::GetUpgradeResponse>, Status> {
         let (registry, _, time_left) = accept(request);
-        let result = registry.upgrade_status(time_left).await;
-        let result = result.map_err(|error| error::status(&error))?;
+        let result = registry.upgrade_status(time_left).await.map_err(error::status)?;
         Ok(Response::new(members::upgrade_response(result)))
     }
 
@@ -140,8 +138,7 @@ impl cluster_server::Cluster for ClusterService {
         request: Request<pb::FinishUpgradeRequest>,
     ) -> Result<Response<pb::FinishUpgradeResponse>, Status> {
         let (registry, _, time_left) = accept(request);
-        let result = registry.finish_upgrade(time_left).await;
-        let WithHeader { header, value } = result.map_err(|error| error::status(&error))?;
+        let WithHeader { header, value } = registry.finish_upgrade(time_left).await.map_err(error::status)?;
         let (level, changed) = value;
         Ok(Response::new(pb::FinishUpgradeResponse {
             header: Some(response::header(header)),
@@ -158,8 +155,7 @@ impl cluster_server::Cluster for ClusterService {
         request: Request<pb::SaveSnapshotRequest>,
     ) -> Result<Response<Self::SaveSnapshotStream>, Status> {
         let (registry, pb::SaveSnapshotRequest {}, time_left) = accept(request);
-        let saved = registry.save_snapshot(time_left).await;
-        let saved = saved.map_err(|error| error::status(&error))?;
+        let saved = registry.save_snapshot(time_left).await.map_err(error::status)?;
         Ok(Response::new(snapshot::messages(saved)))
     }
 }

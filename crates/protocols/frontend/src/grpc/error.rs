@@ -5,7 +5,7 @@ use quorate_registry::Error;
 use tonic::{Code, Status};
 
 /// The status for an error of the registry.
-pub(super) fn status(error: &Error) -> Status {
+pub(super) fn status(error: Error) -> Status {
     quorate_gateway::Error::from(error).into()
 }
 

@@ -40,7 +40,7 @@ impl governance_server::Governance for GovernanceService {
             },
             time_left,
         );
-        let WithHeader { header, value } = call.await.map_err(|error| status(&error))?;
+        let WithHeader { header, value } = call.await.map_err(status)?;
         let now_ms = registry.clock().wall_ms();
         let members: Vec<_> = value.members.into_iter().map(|it| observation(it, now_ms)).collect();
         // `None` is less than any time.
@@ -68,8 +68,7 @@ impl governance_server::Governance for GovernanceService {
     ) -> Result<Response<pb::ListEventsResponse>, Status> {
         let (registry, message, time_left) = accept(request);
         let ListEvents { service } = message.try_into()?;
-        let call = registry.list_events(&service, time_left);
-        let WithHeader { header, value } = call.await.map_err(|error| status(&error))?;
+        let WithHeader { header, value } = registry.list_events(&service, time_left).await.map_err(status)?;
         Ok(Response::new(pb::ListEventsResponse {
             header: Some(response::header(header)),
             events: value.events.into_iter().map(event).collect(),
@@ -85,7 +84,7 @@ impl governance_server::Governance for GovernanceService {
         let (registry, message, time_left) = accept(request);
         let ListServiceMetrics { scope, page } = message.try_into()?;
         let call = registry.service_metrics(scope.as_ref(), &page, time_left);
-        let WithHeader { header, value } = call.await.map_err(|error| status(&error))?;
+        let WithHeader { header, value } = call.await.map_err(status)?;
         Ok(Response::new(pb::ListServiceMetricsResponse {
             header: Some(response::header(header)),
             services: value.services.into_iter().map(metrics).collect(),

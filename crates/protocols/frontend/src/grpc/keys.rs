@@ -38,7 +38,7 @@ impl keys_server::Keys for KeysService {
         let (registry, message, time_left) = accept(request);
         let get = GetKey::try_from(message)?;
         let result = registry.get_key(&get.key, get.selection, get.consistency, time_left);
-        let WithHeader { header, value } = result.await.map_err(|error| status(&error))?;
+        let WithHeader { header, value } = result.await.map_err(status)?;
         Ok(Response::new(pb::GetKeyResponse {
             header: Some(response::header(header)),
             entry: Some(value.as_ref().into()),
@@ -50,7 +50,7 @@ impl keys_server::Keys for KeysService {
         let list = ListKeys::try_from(message)?;
         let selected = (list.selection, list.with_values);
         let result = registry.list_keys(&list.scope, selected, &list.page, list.consistency, time_left);
-        let WithHeader { header, value } = result.await.map_err(|error| status(&error))?;
+        let WithHeader { header, value } = result.await.map_err(status)?;
         let entries = value.entries.iter().map(|entry| listed(entry, list.with_values));
         Ok(Response::new(pb::ListKeysResponse {
             header: Some(response::header(header)),
@@ -90,7 +90,7 @@ impl keys_server::Keys for KeysService {
         let (registry, message, time_left) = accept(request);
         let ListVersions { key, consistency, page } = message.try_into()?;
         let result = registry.list_versions(&key, &page, consistency, time_left).await;
-        let WithHeader { header, value } = result.map_err(|error| status(&error))?;
+        let WithHeader { header, value } = result.map_err(status)?;
         let (versions, next) = value;
         Ok(Response::new(pb::ListVersionsResponse {
             header: Some(response::header(header)),
@@ -104,7 +104,7 @@ impl keys_server::Keys for KeysService {
         request: Request<pb::GetKeyStoreRequest>,
     ) -> Result<Response<pb::GetKeyStoreResponse>, Status> {
         let (registry, _, time_left) = accept(request);
-        let WithHeader { header, value } = registry.key_store(time_left).await.map_err(|error| status(&error))?;
+        let WithHeader { header, value } = registry.key_store(time_left).await.map_err(status)?;
         let KeyStoreStatus { counts, depths } = value;
         let depths = depths
             .into_iter()
@@ -129,7 +129,7 @@ impl keys_server::Keys for KeysService {
         let (registry, message, time_left) = accept(request);
         let size = StoreSize::try_from(message.max_bytes).field("max_bytes")?;
         let result = registry.set_store_size(size, time_left).await;
-        Ok(written(result.map_err(|error| status(&error))?, None))
+        Ok(written(result.map_err(status)?, None))
     }
 
     type WatchKeysStream = watch::Responses;
@@ -153,7 +153,7 @@ async fn execute(call: &Call, write: WriteKeys) -> Written {
     let wait = PropagationWait::new(call, write.propagate);
     let scope = write.propagate.map(|_| WrittenScope::from(&write.transaction));
     let result = (call.registry()).write_keys(write.transaction, write.key, write.in_steps, time_left);
-    let result = result.await.map_err(|error| status(&error))?;
+    let result = result.await.map_err(status)?;
     let propagation = match scope {
         Some(scope) => wait.finish(scope, &result.header).await,
         None => None,

@@ -48,7 +48,7 @@ impl leases_server::Leases for LeasesService {
             remove_after,
         } = message.try_into()?;
         let call = registry.grant_lease(owner, incarnation, ttl, remove_after, time_left);
-        Ok(granted(call.await.map_err(|error| status(&error))?))
+        Ok(granted(call.await.map_err(status)?))
     }
 
     async fn grant_unguarded_lease(
@@ -59,7 +59,7 @@ impl leases_server::Leases for LeasesService {
         let grant = GrantLease::try_from(message)?;
         let holder = (grant.owner, grant.incarnation);
         let call = registry.grant_unguarded_lease(holder, grant.ttl, grant.remove_after, time_left);
-        Ok(granted(call.await.map_err(|error| status(&error))?))
+        Ok(granted(call.await.map_err(status)?))
     }
 
     type KeepAliveStream = keep_alive::Responses;
@@ -80,7 +80,7 @@ impl leases_server::Leases for LeasesService {
         let (registry, message, time_left) = accept(request);
         let Renew { leases } = message.try_into()?;
         let call = registry.renew_leases(leases.into_vec(), time_left);
-        let result = call.await.map_err(|error| status(&error))?;
+        let result = call.await.map_err(status)?;
         Ok(Response::new(pb::RenewResponse {
             header: Some(response::header(result.header)),
             renewed: result.value.into_iter().map(renewed).collect(),
@@ -98,7 +98,7 @@ impl leases_server::Leases for LeasesService {
             page,
         } = message.try_into()?;
         let call = registry.list_leases(lapsed_only, &page, consistency, time_left);
-        let result = call.await.map_err(|error| status(&error))?;
+        let result = call.await.map_err(status)?;
         Ok(Response::new(pb::ListLeasesResponse {
             header: Some(response::header(result.header)),
             leases: result.value.leases.iter().map(lease).collect(),
@@ -112,8 +112,7 @@ impl leases_server::Leases for LeasesService {
     ) -> Result<Response<pb::RevokeLeaseResponse>, Status> {
         let (registry, message, time_left) = accept(request);
         let RevokeLease { id } = message.try_into()?;
-        let call = registry.revoke_lease(id, time_left);
-        let result = call.await.map_err(|error| status(&error))?;
+        let result = registry.revoke_lease(id, time_left).await.map_err(status)?;
         Ok(Response::new(pb::RevokeLeaseResponse {
             header: Some(response::header(result.header)),
             existed: result.value,
@@ -123,8 +122,7 @@ impl leases_server::Leases for LeasesService {
     async fn get_lease(&self, request: Request<pb::GetLeaseRequest>) -> Result<Response<pb::GetLeaseResponse>, Status> {
         let (registry, message, time_left) = accept(request);
         let GetLease { id, consistency } = message.try_into()?;
-        let call = registry.get_lease(id, consistency, time_left);
-        let result = call.await.map_err(|error| status(&error))?;
+        let result = registry.get_lease(id, consistency, time_left).await.map_err(status)?;
         Ok(Response::new(pb::GetLeaseResponse {
             header: Some(response::header(result.header)),
             lease: Some(lease(&result.value)),

@@ -31,7 +31,7 @@ impl locks_server::Locks for LocksService {
         let (registry, message, time_left) = accept(request);
         let grant = GrantStrictLease::try_from(message)?;
         let result = registry.grant_strict_lease(grant.holder, grant.ttl, grant.lock_delay, time_left);
-        Ok(granted(result.await.map_err(|error| status(&error))?))
+        Ok(granted(result.await.map_err(status)?))
     }
 
     async fn acquire_lock(&self, request: Request<pb::AcquireLockRequest>) -> Written {
@@ -47,11 +47,11 @@ impl locks_server::Locks for LocksService {
             let left = until.saturating_duration_since(Instant::now());
             let free = registry.lock_may_be_free(&acquire.key, acquire.lease, &refusal);
             let Some(free) = free.filter(|_| !left.is_zero()) else {
-                return Err(status(&refusal));
+                return Err(status(refusal));
             };
             let waited = call.block(left, timeout_at(until, self.stopping.run_until_cancelled(free)));
             if waited.await? != Ok(Some(())) {
-                return Err(status(&refusal));
+                return Err(status(refusal));
             }
         }
     }

@@ -30,7 +30,7 @@ impl mirrors_server::Mirrors for MirrorsService {
         let (registry, message, time_left) = accept(request);
         let write = WriteCopies::try_from(message)?;
         let call = registry.write_copies(write.origin, write.namespace, write.changes, time_left);
-        let WithHeader { header, value } = call.await.map_err(|error| status(&error))?;
+        let WithHeader { header, value } = call.await.map_err(status)?;
         let refused = value.into_iter().map(|(change, error)| pb::RefusedCopy {
             service: change.service.into(),
             id: change.id.into(),
@@ -53,7 +53,7 @@ impl mirrors_server::Mirrors for MirrorsService {
             after,
         } = message.try_into()?;
         let call = registry.list_copies(&origin, &namespace, after.as_ref(), time_left);
-        let WithHeader { header, value } = call.await.map_err(|error| status(&error))?;
+        let WithHeader { header, value } = call.await.map_err(status)?;
         let (copies, cut) = response::page(&value.instances, self.limits.page_len_max);
         let last = cut.and(value.instances[..copies.len()].last());
         let next = last.map(|last| last.key().clone()).or(value.next);
@@ -71,7 +71,7 @@ impl mirrors_server::Mirrors for MirrorsService {
         let (registry, message, time_left) = accept(request);
         let RenewCopies { origin, namespace } = message.try_into()?;
         let result = registry.renew_copies(&origin, &namespace, time_left).await;
-        let header = Some(response::header(result.map_err(|error| status(&error))?));
+        let header = Some(response::header(result.map_err(status)?));
         Ok(Response::new(pb::RenewCopiesResponse { header }))
     }
 
@@ -85,7 +85,7 @@ impl mirrors_server::Mirrors for MirrorsService {
         let wait = PropagationWait::new(&call, Some(copies.propagate));
         let scope = WrittenScope::Copies(copies.service.clone());
         let found = (call.registry()).find_written_copies(copies.origin, copies.service, copies.written, time_left);
-        let header = found.await.map_err(|error| status(&error))?;
+        let header = found.await.map_err(status)?;
         Ok(Response::new(pb::AwaitCopiesResponse {
             propagation: wait.finish(scope, &header).await,
             header: Some(response::header(header)),
@@ -97,8 +97,7 @@ impl mirrors_server::Mirrors for MirrorsService {
         request: Request<pb::ListOriginsRequest>,
     ) -> Result<Response<pb::ListOriginsResponse>, Status> {
         let (registry, _, time_left) = accept(request);
-        let result = registry.list_origins(time_left).await;
-        let WithHeader { header, value } = result.map_err(|error| status(&error))?;
+        let WithHeader { header, value } = registry.list_origins(time_left).await.map_err(status)?;
         Ok(Response::new(pb::ListOriginsResponse {
             header: Some(response::header(header)),
             origins: value.into_iter().map(origin).collect(),

@@ -40,7 +40,7 @@ impl operator_server::Operator for OperatorService {
         let wait = PropagationWait::new(&admitted, propagate);
         let scope = WatchScope::from(spec.target());
         let result = registry.set_override(spec, expires_after, force, time_left).await;
-        let result = result.map_err(|error| status(&error))?;
+        let result = result.map_err(status)?;
         let propagation = wait.finish(scope, &result.header).await;
         Ok(Response::new(pb::SetOverrideResponse {
             header: Some(response::header(result.header)),
@@ -62,8 +62,10 @@ impl operator_server::Operator for OperatorService {
         } = message.try_into()?;
         let scope = WatchScope::from(&target);
         let wait = PropagationWait::new(&admitted, propagate);
-        let result = registry.clear_override(target, force, time_left).await;
-        let result = result.map_err(|error| status(&error))?;
+        let result = registry
+            .clear_override(target, force, time_left)
+            .await
+            .map_err(status)?;
         let propagation = wait.finish(scope, &result.header).await;
         Ok(Response::new(pb::ClearOverrideResponse {
             header: Some(response::header(result.header)),
@@ -84,7 +86,7 @@ impl operator_server::Operator for OperatorService {
             page,
         } = message.try_into()?;
         let call = registry.list_overrides(&namespace, service.as_ref(), &page, consistency, time_left);
-        let result = call.await.map_err(|error| status(&error))?;
+        let result = call.await.map_err(status)?;
         let OverridePage { overrides, now, next } = result.value;
         // Clients before 0.3.0 cannot parse a version as a target, so versions have a list of their own.
         let [overrides, version_overrides] = [false, true].map(|is_version| {
@@ -113,7 +115,7 @@ impl operator_server::Operator for OperatorService {
             reset,
         } = message.try_into()?;
         let call = registry.set_service_settings(service, (patch, min_available), reset, time_left);
-        let result = call.await.map_err(|error| status(&error))?;
+        let result = call.await.map_err(status)?;
         Ok(Response::new(pb::SetServiceSettingsResponse {
             header: Some(response::header(result.header)),
             settings: Some(convert::settings_to_wire(
@@ -132,7 +134,7 @@ impl operator_server::Operator for OperatorService {
         let (registry, message, time_left) = accept(request);
         let GetServiceSettings { service, consistency } = message.try_into()?;
         let call = registry.get_service_settings(&service, consistency, time_left);
-        let result = call.await.map_err(|error| status(&error))?;
+        let result = call.await.map_err(status)?;
         let (settings, min_available) = result.value;
         Ok(Response::new(pb::GetServiceSettingsResponse {
             header: Some(response::header(result.header)),
@@ -147,8 +149,7 @@ impl operator_server::Operator for OperatorService {
     ) -> Result<Response<pb::ListGuardsResponse>, Status> {
         let (registry, message, time_left) = accept(request);
         let ListGuards { consistency } = message.try_into()?;
-        let call = registry.list_guards(consistency, time_left);
-        let result = call.await.map_err(|error| status(&error))?;
+        let result = registry.list_guards(consistency, time_left).await.map_err(status)?;
         Ok(Response::new(pb::ListGuardsResponse {
             header: Some(response::header(result.header)),
             guards: response::guards(&result.value),
@@ -161,8 +162,7 @@ impl operator_server::Operator for OperatorService {
     ) -> Result<Response<pb::RaiseGuardResponse>, Status> {
         let (registry, message, time_left) = accept(request);
         let RaiseGuard { scope, lasts } = message.try_into()?;
-        let call = registry.raise_guard(scope, lasts, time_left);
-        let result = call.await.map_err(|error| status(&error))?;
+        let result = registry.raise_guard(scope, lasts, time_left).await.map_err(status)?;
         Ok(Response::new(pb::RaiseGuardResponse {
             header: Some(response::header(result.header)),
             changed: response::changed(result.value),
@@ -175,8 +175,7 @@ impl operator_server::Operator for OperatorService {
     ) -> Result<Response<pb::DropGuardResponse>, Status> {
         let (registry, message, time_left) = accept(request);
         let DropGuard { scope } = message.try_into()?;
-        let call = registry.drop_guard(scope, time_left);
-        let result = call.await.map_err(|error| status(&error))?;
+        let result = registry.drop_guard(scope, time_left).await.map_err(status)?;
         Ok(Response::new(pb::DropGuardResponse {
             header: Some(response::header(result.header)),
             existed: result.value,

@@ -61,7 +61,7 @@ impl RegistryService {
             after: requested_page.after().cloned(),
         };
         let call = registry.resolve(&service, &filter, &page, consistency, time_left);
-        let WithHeader { header, value } = call.await.map_err(|error| status(&error))?;
+        let WithHeader { header, value } = call.await.map_err(status)?;
         self.page(header, value, requested_page.size(), len_max)
     }
 
@@ -129,7 +129,7 @@ impl registry_server::Registry for RegistryService {
             lifetime,
         } = write;
         let call = registry.register(key, spec, takeover, lifetime, request_key, time_left);
-        let result = call.await.map_err(|error| status(&error))?;
+        let result = call.await.map_err(status)?;
         Ok(Response::new(pb::RegisterResponse {
             header: Some(response::header(result.header)),
             generation: result.value.generation.get(),
@@ -156,7 +156,7 @@ impl registry_server::Registry for RegistryService {
         }
         let Update { key, generation, patch } = write;
         let call = registry.update(key, generation, patch, request_key, time_left);
-        let result = call.await.map_err(|error| status(&error))?;
+        let result = call.await.map_err(status)?;
         let Updated { generation, effect } = result.value;
         Ok(Response::new(pb::UpdateResponse {
             header: Some(response::header(result.header)),
@@ -184,7 +184,7 @@ impl registry_server::Registry for RegistryService {
             (header, done.changed)
         } else {
             let call = registry.deregister(write.key, write.generation, request_key, time_left);
-            let result = call.await.map_err(|error| status(&error))?;
+            let result = call.await.map_err(status)?;
             (result.header, result.value)
         };
         let propagation = wait.finish(scope, &header).await;
@@ -214,7 +214,7 @@ impl registry_server::Registry for RegistryService {
             (header, done.generation, done.changed)
         } else {
             let call = registry.set_availability(batch::availability_mutation(write), request_key, time_left);
-            let result = call.await.map_err(|error| status(&error))?;
+            let result = call.await.map_err(status)?;
             let Updated { generation, effect } = result.value;
             (result.header, generation.get(), response::changed(effect))
         };
@@ -249,7 +249,7 @@ impl registry_server::Registry for RegistryService {
         } = message.try_into()?;
         let check_result = (verdict, output);
         let call = registry.report_check(key, generation, check, check_result, time_left);
-        let result = call.await.map_err(|error| status(&error))?;
+        let result = call.await.map_err(status)?;
         Ok(Response::new(pb::ReportCheckResponse {
             header: Some(response::header(result.header)),
             changed: response::changed(result.value.effect),
@@ -273,7 +273,7 @@ impl registry_server::Registry for RegistryService {
         } = WriteBatch::try_from(message)?;
         let ParsedItems { mutations, refused } = ParsedItems::new(items, registry.clock().wall_ms());
         let call = registry.write_batch(mutations, request_key, time_left);
-        let result = call.await.map_err(|error| status(&error))?;
+        let result = call.await.map_err(status)?;
         Ok(Response::new(pb::WriteBatchResponse {
             header: Some(response::header(result.header)),
             outcomes: batch::outcomes(refused, result.value),
@@ -288,7 +288,7 @@ impl registry_server::Registry for RegistryService {
         let (registry, message, time_left) = accept(request);
         let GetInstance { key, consistency } = message.try_into()?;
         let call = registry.get_instance(&key, consistency, time_left);
-        let result = call.await.map_err(|error| status(&error))?;
+        let result = call.await.map_err(status)?;
         Ok(Response::new(pb::GetInstanceResponse {
             header: Some(response::header(result.header)),
             instance: Some((&result.value).into()),
@@ -314,7 +314,7 @@ impl registry_server::Registry for RegistryService {
         } = message.try_into()?;
         let page = PageRequest::new(page.size().map_or(0, NonZeroUsize::get), page.after().cloned());
         let call = registry.explain(&service, &filter, &page, consistency, time_left);
-        let result = call.await.map_err(|error| status(&error))?;
+        let result = call.await.map_err(status)?;
         let (instances, last_id) = response::explained_page(&result.value.instances, self.limits.page_len_max);
         let next = last_id.or(result.value.next);
         Ok(Response::new(pb::ExplainResolveResponse {
@@ -334,7 +334,7 @@ impl registry_server::Registry for RegistryService {
             policy,
         } = message.try_into()?;
         let call = registry.pick(&service, &filter, &policy, consistency, time_left);
-        let result = call.await.map_err(|error| status(&error))?;
+        let result = call.await.map_err(status)?;
         Ok(Response::new(pb::PickResponse {
             header: Some(response::header(result.header)),
             service_known: result.value.service_known,
@@ -353,7 +353,7 @@ impl registry_server::Registry for RegistryService {
             page,
         } = message.try_into()?;
         let call = registry.list_services(&namespace, &page, consistency, time_left);
-        let result = call.await.map_err(|error| status(&error))?;
+        let result = call.await.map_err(status)?;
         Ok(Response::new(pb::ListServicesResponse {
             header: Some(response::header(result.header)),
             services: result.value.services.into_iter().map(summary).collect(),
@@ -372,7 +372,7 @@ impl registry_server::Registry for RegistryService {
             page,
         } = message.try_into()?;
         let call = registry.list_instances(&service, &page, consistency, time_left);
-        let result = call.await.map_err(|error| status(&error))?;
+        let result = call.await.map_err(status)?;
         let (instances, last_id) = response::page(&result.value.instances, self.limits.page_len_max);
         let next = last_id.or(result.value.next);
         Ok(Response::new(pb::ListInstancesResponse {
@@ -390,7 +390,7 @@ impl registry_server::Registry for RegistryService {
         let (registry, message, time_left) = accept(request);
         let ListNamespaces { consistency, page } = message.try_into()?;
         let call = registry.list_namespaces(&page, consistency, time_left);
-        let WithHeader { header, value } = call.await.map_err(|error| status(&error))?;
+        let WithHeader { header, value } = call.await.map_err(status)?;
         let namespaces = value.namespaces.into_iter().map(|(name, counts)| pb::NamespaceSummary {
             name: name.into(),
             services: response::count(counts.services),
@@ -414,7 +414,7 @@ impl registry_server::Registry for RegistryService {
             page,
         } = message.try_into()?;
         let call = registry.find_instances(&search, &page, consistency, time_left);
-        let WithHeader { header, value } = call.await.map_err(|error| status(&error))?;
+        let WithHeader { header, value } = call.await.map_err(status)?;
         let (instances, cut) = response::page(&value.instances, self.limits.page_len_max);
         let last = cut.and(value.instances[..instances.len()].last());
         let next = last.map(|last| last.key().clone()).or(value.next);

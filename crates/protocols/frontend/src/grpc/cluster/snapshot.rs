@@ -14,7 +14,7 @@ pub(super) fn messages(result: WithHeader<SnapshotStream>) -> Messages {
     let WithHeader { header, value } = result;
     let header = message(Part::Header(response::header(header)));
     let pieces = stream::try_unfold(value, |mut file| async move {
-        let piece = file.next_piece().await.map_err(|error| error::status(&error))?;
+        let piece = file.next_piece().await.map_err(error::status)?;
         Ok(piece.map(|piece| (message(Part::Piece(piece.to_vec())), file)))
     });
     stream::iter([Ok(header)]).chain(pieces.into_stream()).boxed()

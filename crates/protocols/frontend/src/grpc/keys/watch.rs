@@ -85,7 +85,7 @@ async fn open(
     };
     let opened = (call.registry()).watch_keys((watcher, open.progress_interval.as_duration()), scope, from);
     let opened = stopping.run_until_cancelled(opened).await.ok_or_else(member_stopping)?;
-    let (header, watch) = opened.map_err(|error| status(&error))?;
+    let (header, watch) = opened.map_err(status)?;
     let header = Some(response::header(header));
     let stream = ClientStream {
         call,
@@ -108,7 +108,7 @@ impl ClientStream {
                 () = self.stopping.cancelled() => return Err(member_stopping()),
                 request = self.requests.next(), if !self.is_half_closed => request.transpose()?,
                 update = self.watch.next() => {
-                    match update.map_err(|error| status(&error))? {
+                    match update.map_err(status)? {
                         KeyWatchUpdate::Part(part) => return Ok(Some((part_to_wire(&part), self))),
                         KeyWatchUpdate::Progress { epoch, revision, staleness } => {
                             return Ok(Some((progress_to_wire(epoch, revision, staleness), self)));
@@ -140,7 +140,7 @@ impl ClientStream {
         self.call.next_step();
         let worker = self.call.worker().await?;
         let loaded = worker.run(move || self.watch.load_state(reason).map(|()| self));
-        loaded.await?.map_err(|error| status(&error))
+        loaded.await?.map_err(status)
     }
 
     fn acknowledge(&self, revision: Revision) -> Result<(), Status> {

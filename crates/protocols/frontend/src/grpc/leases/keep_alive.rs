@@ -201,10 +201,10 @@ async fn renew_all(registry: &CallerRegistry, frames: Vec<ParsedFrame>) -> Vec<K
             });
             responses.collect()
         }
-        Err(error @ Error::Unauthenticated { .. }) => vec![Err(status(&error))],
+        Err(error @ Error::Unauthenticated { .. }) => vec![Err(status(error))],
         Err(error) => {
             let header = response::header(registry.status().header);
-            let failure = Reason::of(&status(&error)).word();
+            let failure = Reason::of(&status(error)).word();
             let responses = frames
                 .iter()
                 .map(|(frame, _)| response(&header, *frame, Vec::new(), failure));

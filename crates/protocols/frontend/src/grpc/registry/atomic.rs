@@ -59,8 +59,7 @@ async fn write_all(
         atomic.conditions.extend(condition);
         atomic.operations.push(Operation::Mutate(mutation));
     }
-    let call = registry.write_atomic(atomic, time_left);
-    let WithHeader { header, value } = call.await.map_err(|error| status(&error))?;
+    let WithHeader { header, value } = registry.write_atomic(atomic, time_left).await.map_err(status)?;
     let value = value.into_iter().map(batch::done_to_wire).collect();
     Ok(WithHeader { header, value })
 }

@@ -115,7 +115,7 @@ pub(super) fn outcomes(refused: BTreeMap<u32, ItemOutcome>, outcomes: BatchOutco
     let mut all = refused;
     let executed = outcomes.into_iter().map(|(position, outcome)| match outcome {
         Ok(done) => (position, succeeded(done_to_wire(done))),
-        Err(error) => (position, failed(&status(&error))),
+        Err(error) => (position, failed(&status(error))),
     });
     all.extend(executed);
     all.into_values().collect()

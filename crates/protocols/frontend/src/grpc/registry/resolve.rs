@@ -143,7 +143,7 @@ impl Resolver {
         }
         let (service, consistency) = (&request.service, request.consistency);
         let available = registry.find_available(service, consistency, time_left).await;
-        let WithHeader { header, value } = available.map_err(|error| status(&error))?;
+        let WithHeader { header, value } = available.map_err(status)?;
         let state = match value {
             AvailableInstances::Uncacheable(page) => return Ok(self.service.page(header, page, None, len_max)?.into()),
             AvailableInstances::Cacheable(state) => state,

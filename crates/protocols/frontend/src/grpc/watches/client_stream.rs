@@ -111,7 +111,7 @@ where
         session,
         address,
     };
-    let (header, mut watch) = call.registry().watch(watcher).map_err(|error| status(&error))?;
+    let (header, mut watch) = call.registry().watch(watcher).map_err(status)?;
     watch.set_progress_interval(progress_interval.as_duration());
     let mut stream = ClientStream {
         requests: Some(requests),
@@ -214,7 +214,7 @@ impl<S: Stream<Item = Message> + Send + Unpin> ClientStream<S> {
         };
         // The client would attribute `Ended` to the existing subscription.
         if let Some(id) = subscription_id.filter(|id| self.watch.is_subscribed(*id)) {
-            return Step::Fail(status(&Error::SubscriptionInUse { id }));
+            return Step::Fail(status(Error::SubscriptionInUse { id }));
         }
         let watch: Result<WatchMessage, InvalidField> = message.try_into();
         match (watch, subscription_id) {
@@ -265,7 +265,7 @@ impl<S: Stream<Item = Message> + Send + Unpin> ClientStream<S> {
             Ok(memory) => {
                 self.filters.extend(memory.map(|memory| (id, memory)));
                 let subscribed = self.watch.subscribe(id, watched, from, loads).await;
-                subscribed.map_err(|error| status(&error))
+                subscribed.map_err(status)
             }
             Err(error) => Err(error.into()),
         };
@@ -298,9 +298,9 @@ impl<S: Stream<Item = Message> + Send + Unpin> ClientStream<S> {
             WatchUpdate::Refused(id, error) => {
                 // The rest of its snapshot must not follow.
                 self.forget(id);
-                self.frames.push_back(encode::ended(Some(id), Some(&status(&error))));
+                self.frames.push_back(encode::ended(Some(id), Some(&status(error))));
             }
-            WatchUpdate::Revoked(error) => return Step::Fail(status(&error)),
+            WatchUpdate::Revoked(error) => return Step::Fail(status(error)),
         }
         Step::Continue
     }
