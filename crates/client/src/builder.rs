@@ -220,9 +220,7 @@ impl Builder {
     /// or longer than [`DEADLINE_MAX`]; if the progress interval is not between 100 ms and 10 minutes; and if the token
     /// or the TLS options are invalid, or their files cannot be read.
     pub fn build(self) -> Result<Client, Error> {
-        let invalid = |message: &str| Error::InvalidArgument {
-            message: message.to_owned(),
-        };
+        let invalid = |message: &str| Error::invalid_argument(message);
         if self.endpoints.is_empty() {
             return Err(invalid(
                 "no endpoint is configured; add the client address of at least one member",
@@ -246,8 +244,7 @@ impl Builder {
         let credentials = Credentials::new(self.token)?.with_caller(self.client_id.as_ref(), self.is_operator);
         let watch_options = watch_multiplexer::WatchOptions {
             client_id: self.client_id,
-            progress_interval: ProgressInterval::try_from(interval_ms)
-                .map_err(|problem| invalid(&problem.to_string()))?,
+            progress_interval: ProgressInterval::try_from(interval_ms).map_err(Error::invalid_argument)?,
         };
         let connector: Arc<dyn Connector> = match tls_options(&self.endpoints, self.tls)? {
             Some(options) => Arc::new(TlsConnector::new(self.connector, options)?),
@@ -283,9 +280,7 @@ fn tls_options(endpoints: &[MemberUrl], options: Option<TlsOptions>) -> Result<O
         (false, true, None) => return Ok(Some(TlsOptions::default())),
         (_, false, None) | (false, _, Some(_)) => return Ok(options),
     };
-    Err(Error::InvalidArgument {
-        message: contradiction.to_owned(),
-    })
+    Err(Error::invalid_argument(contradiction))
 }
 
 #[expect(

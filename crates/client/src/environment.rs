@@ -98,9 +98,7 @@ fn text(variables: Variables<'_>, name: &str) -> Result<Option<String>, Error> {
 }
 
 fn invalid(name: &str, problem: &str) -> Error {
-    Error::InvalidArgument {
-        message: format!("environment variable {name}: {problem}"),
-    }
+    Error::invalid_argument(format!("environment variable {name}: {problem}"))
 }
 
 #[cfg(test)]

@@ -89,6 +89,12 @@ pub enum Error {
 // === impl Error ===
 
 impl Error {
+    /// Creates the error for an argument that the client rejects without a request.
+    pub(crate) fn invalid_argument(problem: impl std::fmt::Display) -> Self {
+        let message = problem.to_string();
+        Self::InvalidArgument { message }
+    }
+
     /// Creates the error for a request that the cluster has rejected permanently.
     pub(crate) fn refused(reason: Reason, message: String) -> Self {
         if matches!(reason, Reason::Unauthenticated | Reason::PermissionDenied) {

@@ -418,7 +418,7 @@ fn check_len(len: usize) -> Result<(), Error> {
     if len <= max {
         return Ok(());
     }
-    Err(Error::InvalidArgument {
-        message: format!("the request has {len} bytes, over the limit of {max}; make it smaller"),
-    })
+    Err(Error::invalid_argument(format!(
+        "the request has {len} bytes, over the limit of {max}; make it smaller"
+    )))
 }

@@ -126,11 +126,7 @@ impl Client {
     ///
     /// If called outside of a tokio runtime.
     pub fn connect(&self, uri: &str) -> Result<ServiceChannel, Error> {
-        let uri: ServiceUri = uri
-            .parse()
-            .map_err(|problem: quorate_model::InvalidValue| Error::InvalidArgument {
-                message: problem.to_string(),
-            })?;
+        let uri: ServiceUri = uri.parse().map_err(Error::invalid_argument)?;
         let mut client = self.clone();
         if let Some(namespace) = uri.namespace {
             client.namespace = namespace;

@@ -277,9 +277,7 @@ impl Session {
         }
         let mut parts = registration.spec.clone().into_parts();
         parts.holder = self.shared.holder.clone();
-        registration.spec = InstanceSpec::new(parts).map_err(|problem| Error::InvalidArgument {
-            message: problem.to_string(),
-        })?;
+        registration.spec = InstanceSpec::new(parts).map_err(Error::invalid_argument)?;
         Ok(())
     }
 }

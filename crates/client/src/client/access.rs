@@ -69,9 +69,7 @@ impl Client {
     /// [`Error::InvalidArgument`] with too many rules, and [`Error::Refused`] with `ACCESS_CHANGE_REFUSED` for the
     /// built-in role `admin`.
     pub async fn set_role(&self, name: RoleName, rules: Vec<Rule>) -> Result<ClusterResponse<RoleSet>, Error> {
-        let role = Role::new(name, rules).map_err(|problem| Error::InvalidArgument {
-            message: problem.to_string(),
-        })?;
+        let role = Role::new(name, rules).map_err(Error::invalid_argument)?;
         self.put_role(role).await
     }
 
@@ -108,7 +106,7 @@ impl Client {
         description: TokenDescription,
         expires_after: Option<Duration>,
     ) -> Result<ClusterResponse<TokenCreated>, Error> {
-        let request = token_request(roles, description, expires_after).map_err(|problem| invalid(&problem))?;
+        let request = token_request(roles, description, expires_after).map_err(Error::invalid_argument)?;
         let send = |channel, request| async move { AccessClient::new(channel).create_token(request).await };
         let request = pb::CreateTokenRequest::from(request);
         self.rpc.call(RequestKind::Write, request, send).await
@@ -125,7 +123,7 @@ impl Client {
     ) -> Result<ClusterResponse<TokenStored>, Error> {
         let id = text.id();
         let request = token_request(roles, description, expires_after).and_then(|request| request.with_text(text));
-        let request = pb::CreateTokenRequest::from(request.map_err(|problem| invalid(&problem))?);
+        let request = pb::CreateTokenRequest::from(request.map_err(Error::invalid_argument)?);
         let send = |channel, request| async move { AccessClient::new(channel).create_token(request).await };
         let stored: ClusterResponse<TokenStored> = self.rpc.call(RequestKind::Write, request, send).await?;
         if stored.value.token.id == id {
@@ -173,10 +171,4 @@ fn token_request(
         NonZeroU64::new(ms).unwrap_or(NonZeroU64::MIN)
     });
     CreateToken::new(roles.into_iter().collect(), description, expires_after_ms)
-}
-
-fn invalid(problem: &InvalidValue) -> Error {
-    Error::InvalidArgument {
-        message: problem.to_string(),
-    }
 }

@@ -111,9 +111,7 @@ impl Client {
         leases: Vec<(LeaseId, Option<Load>)>,
         deadline: Instant,
     ) -> Result<ClusterResponse<Vec<Renewed>>, Error> {
-        let leases = Renewals::try_from(leases).map_err(|problem| Error::InvalidArgument {
-            message: problem.to_string(),
-        })?;
+        let leases = Renewals::try_from(leases).map_err(Error::invalid_argument)?;
         let request = pb::RenewRequest::from(Renew { leases });
         let send = |channel, request| async move { leases_client(channel).renew(request).await };
         // Any member accepts renewals. As a `Read` the request is not sent to the leader first.

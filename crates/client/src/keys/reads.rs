@@ -159,9 +159,9 @@ impl Keys {
 fn revision_to_wire(selection: KeySelection) -> Result<u64, Error> {
     match selection {
         KeySelection::All | KeySelection::Held => Ok(0),
-        KeySelection::At(revision) if revision == Revision::ZERO => Err(Error::InvalidArgument {
-            message: "revisions begin at 1: choose one from the history".to_owned(),
-        }),
+        KeySelection::At(revision) if revision == Revision::ZERO => Err(Error::invalid_argument(
+            "revisions begin at 1: choose one from the history",
+        )),
         KeySelection::At(revision) => Ok(revision.get()),
     }
 }

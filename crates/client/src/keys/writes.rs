@@ -150,9 +150,7 @@ impl Keys {
         R: Future<Output = Result<Response<pb::WriteKeysResponse>, Status>> + Send,
     {
         let (client, transaction) = (&self.client, transaction.into_parts());
-        transaction.check_counts().map_err(|problem| Error::InvalidArgument {
-            message: problem.to_string(),
-        })?;
+        transaction.check_counts().map_err(Error::invalid_argument)?;
         let mut rejected = None;
         loop {
             let lease = client.request_leases.get(client, rejected).await?;

@@ -142,11 +142,7 @@ impl Shared {
 
     pub(super) async fn update(&self, patch: InstancePatch) -> Result<ClusterResponse<InstanceUpdated>, Error> {
         let mut inner = self.inner.lock().await;
-        let spec = inner
-            .options
-            .spec
-            .patched(&patch)
-            .map_err(|problem| invalid_argument(&problem))?;
+        let spec = inner.options.spec.patched(&patch).map_err(Error::invalid_argument)?;
         let operation = async |active: &ActiveRegistration| {
             let generation = Some(active.generation);
             let updating = active
@@ -320,7 +316,7 @@ impl Shared {
         let mut parts = options.spec.clone().into_parts();
         parts.holder = session.holder().clone();
         let options = RegisterOptions {
-            spec: InstanceSpec::new(parts).map_err(|problem| invalid_argument(&problem))?,
+            spec: InstanceSpec::new(parts).map_err(Error::invalid_argument)?,
             ..options.clone()
         };
         match session.register_with_lease(&self.service, &self.id, options).await {
@@ -460,11 +456,5 @@ fn classify_error(error: Error) -> RegisterError {
         _ if !is_final => RegisterError::Retryable(error),
         Some(Reason::AlreadyExists) => RegisterError::Final(LostReason::Taken { owner: None }),
         Some(_) | None => RegisterError::Final(LostReason::Refused { error }),
-    }
-}
-
-fn invalid_argument(problem: &quorate_model::InvalidValue) -> Error {
-    Error::InvalidArgument {
-        message: problem.to_string(),
     }
 }
