@@ -10,10 +10,10 @@ use quorate_client::{Client, LeaseOptions, Lifetime, RegisterOptions};
 use quorate_model::{Generation, LeaseId, LeaseTtl, Renewal};
 use tokio::{task::JoinSet, time::Instant};
 
-use crate::{Cluster, id, parts, registration, service};
+use crate::{Cluster, SETTLED_WITHIN, id, parts, registration, service};
 
-/// Concurrent grants and registrations.
-const CONCURRENCY: usize = 64;
+/// The most concurrent grants and registrations.
+const CONCURRENCY_MAX: usize = 64;
 
 /// Leases with one instance each. They are renewed until this is dropped.
 #[derive(Debug)]
@@ -107,11 +107,14 @@ impl LeaseHolders {
 }
 
 async fn grant_all(cluster: &Cluster, of: &str, count: usize, ttl: Duration, shared: &Arc<Shared>) -> Vec<HeldLease> {
-    let client = cluster.client();
+    let client = cluster.client_builder(0).deadline(SETTLED_WITHIN);
+    let client = client.build().expect("a cluster with members");
+    // Concurrent grants delay each other and the renewals, so only large numbers of leases get many.
+    let concurrency = (count / 16).clamp(4, CONCURRENCY_MAX);
     let mut held: Vec<Option<HeldLease>> = vec![None; count];
     let mut tasks = JoinSet::new();
     for index in 0..count {
-        if tasks.len() >= CONCURRENCY
+        if tasks.len() >= concurrency
             && let Some(granted) = tasks.join_next().await
         {
             let (index, one) = granted.expect("no task panics");

@@ -1,5 +1,7 @@
 //! gRPC clients without the SDK, for requests that it would not send.
 
+use std::time::Duration;
+
 use bytes::{Buf as _, BufMut as _};
 use futures::{StreamExt as _, stream};
 use prost::Message;
@@ -20,6 +22,7 @@ use tonic::{
 pub(crate) struct Api {
     channel: Channel,
     token: Option<String>,
+    time_limit: Option<Duration>,
 }
 
 /// The encoded messages of a response, and the error at its end.
@@ -64,7 +67,11 @@ impl Api {
 
     /// The API behind `channel`, without a token.
     pub(crate) fn through(channel: Channel) -> Self {
-        Self { channel, token: None }
+        Self {
+            channel,
+            token: None,
+            time_limit: None,
+        }
     }
 
     /// The same connection with another token.
@@ -72,6 +79,15 @@ impl Api {
         Self {
             channel: self.channel.clone(),
             token: Some(token.to_owned()),
+            time_limit: self.time_limit,
+        }
+    }
+
+    /// The same caller with another time limit than the default of the member.
+    pub(crate) fn with_time_limit(self, limit: Duration) -> Self {
+        Self {
+            time_limit: Some(limit),
+            ..self
         }
     }
 
@@ -116,9 +132,12 @@ impl Api {
         self.channel.clone()
     }
 
-    /// A request with the token of the caller.
+    /// A request with the token and the time limit of the caller.
     pub(crate) fn request<T>(&self, message: T) -> Request<T> {
         let mut request = Request::new(message);
+        if let Some(limit) = self.time_limit {
+            request.set_timeout(limit);
+        }
         if let Some(token) = &self.token {
             let value: MetadataValue<Ascii> = format!("Bearer {token}").parse().expect("a token is ASCII");
             request.metadata_mut().insert("authorization", value);

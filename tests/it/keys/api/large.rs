@@ -2,7 +2,7 @@
 
 use futures::future::join_all;
 use quorate_proto::registry as pb;
-use quorate_tests::{Cluster, Member, SETTLED_WITHIN};
+use quorate_tests::{Cluster, Member, READY_WITHIN, SETTLED_WITHIN};
 
 use crate::keys::calls::{
     Store, VALUE_LEN_MAX, binary, delete_operation, delete_prefix, list, outcome, put_operation, request_key, rollback,
@@ -22,8 +22,13 @@ const LARGE: [(u8, usize); 6] = [
     (5, VALUE_LEN_MAX),
 ];
 
+/// On a busy machine, a debug build exceeds the default time limit with these requests.
+async fn patient_store(member: &Member) -> Store {
+    Store(Store::of(member).await.0.with_time_limit(READY_WITHIN))
+}
+
 async fn assert_has_large_values(member: &Member) {
-    let entries = Store::of(member).await.pages(list("large/")).await.concat();
+    let entries = patient_store(member).await.pages(list("large/")).await.concat();
     let values = entries.into_iter().map(|entry| entry.value);
     let is_equal = values.eq(LARGE.map(|(seed, len)| binary(len, seed)));
     assert!(is_equal, "member {} has other values", member.number());
@@ -33,7 +38,7 @@ async fn assert_has_large_values(member: &Member) {
 #[ignore = "long: clusters"]
 async fn longest_writes_through_a_follower_survive_a_crash_and_reach_a_new_member() {
     let mut cluster = Cluster::start_with(3, "snapshot_every_entries = 100\nlog_keep_entries = 10\n").await;
-    let store = Store::of(cluster.followers().await[0]).await;
+    let store = patient_store(cluster.followers().await[0]).await;
     let operations = LARGE.map(|(seed, len)| put_operation(&format!("large/{seed}"), binary(len, seed)));
     let too_long = transaction(operations[2..4].to_vec());
     assert_eq!(outcome(store.transact(too_long).await), "REQUEST_TOO_LARGE");
@@ -67,7 +72,7 @@ async fn longest_writes_through_a_follower_survive_a_crash_and_reach_a_new_membe
 async fn over_10_000_keys_are_deleted_and_restored_in_steps() {
     const COUNT: u32 = 10_010;
     let cluster = Cluster::start(1).await;
-    let store = Store::of(cluster.member(1)).await;
+    let store = patient_store(cluster.member(1)).await;
     let operations: Vec<_> = (0..COUNT)
         .map(|it| put_operation(&format!("many/{it:05}"), it.to_string()))
         .collect();
@@ -77,7 +82,7 @@ async fn over_10_000_keys_are_deleted_and_restored_in_steps() {
     let before = store.put("other", "stays").await;
     let atomic = store.transact(transaction([delete_operation("many/")])).await;
     assert_eq!(outcome(atomic), "LIMIT_EXCEEDED");
-    let mut watch = store.watch(start("many/")).await.unwrap();
+    let mut watch = Store::of(cluster.member(1)).await.watch(start("many/")).await.unwrap();
     assert_eq!(watch.whole().await.entries.len(), operations.len());
 
     let deletion = pb::DeletePrefixRequest {
