@@ -5,7 +5,7 @@ use quorate_proto::registry::{
     watch_keys_request::Start,
     watch_keys_response::{Part, Update},
 };
-use quorate_tests::Cluster;
+use quorate_tests::{Cluster, SETTLED_WITHIN, ensure, eventually};
 
 use super::calls::{
     Store, VALUE_LEN_MAX, binary, delete_operation, outcome, put, put_operation, resume, start, texts, transaction,
@@ -164,15 +164,23 @@ async fn propagation_waits_for_the_watchers_of_the_key_on_all_members() {
     };
     let mut frozen = other.watch(named("frozen", 1, "app/")).await.unwrap();
     let _unrelated = other.watch(named("unrelated", 2, "shop/")).await.unwrap();
-    let write = async |value: &'static str, timeout_ms| {
+    let write = async |value: u32, timeout_ms| {
         let request = pb::PutKeyRequest {
             propagate: Some(pb::Propagate { timeout_ms }),
-            ..put("app/a", value)
+            ..put("app/a", value.to_string())
         };
         writer.put_key(request).await.unwrap().propagation.unwrap()
     };
 
-    let laggards = write("1", 1_000).await.laggards;
+    let mut value = 0;
+    // A busy member may answer no query within the wait. It is then the only laggard, and its sessions are unknown.
+    let laggards = eventually(SETTLED_WITHIN, "the other member answers a query", async || {
+        value += 1;
+        let laggards = write(value, 1_000).await.laggards;
+        let is_silent = matches!(&laggards[..], [only] if only.session.is_none());
+        ensure(!is_silent, format!("{laggards:?}")).map(|()| laggards)
+    })
+    .await;
     let clients = laggards
         .iter()
         .map(|it| (it.member_id, it.session.as_ref().map(|it| it.client_id.as_str())));
@@ -186,7 +194,7 @@ async fn propagation_waits_for_the_watchers_of_the_key_on_all_members() {
         }
     };
     let propagation = tokio::select! {
-        propagation = write("2", 25_000) => propagation,
+        propagation = write(value + 1, 25_000) => propagation,
         () = acknowledge => unreachable!(),
     };
     assert_eq!(
