@@ -96,7 +96,7 @@ async fn write_whose_response_was_lost_takes_effect_once_when_it_is_retried() {
         let leader = cluster.leader().await;
         let follower = cluster.followers().await[place % 2];
         // The leader may receive the write, but hangs before it can respond.
-        leader.pause();
+        leader.pause_and_wait().await;
         let lost = send(follower, write, Duration::from_millis(300)).await;
         lost_responses += usize::from(lost.is_err());
         let other = cluster

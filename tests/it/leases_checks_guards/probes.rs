@@ -13,9 +13,9 @@ use std::{
 
 use quorate_client::{Client, Write};
 use quorate_model::{
-    Check, CheckName, CheckOutput, Consistency, Endpoint, Filter, Generation, GrpcProbe, Health, Holder, HttpProbe,
-    Incarnation, InstanceSpec, MemberId, Pace, PaceParts, Probe, ResolvedInstance, SpecParts, Verdict,
-    assigned_probers,
+    Check, CheckName, CheckOptions, CheckOutput, CheckTimeout, Checks, Consistency, Endpoint, Filter, Generation,
+    GrpcProbe, Health, Holder, HttpProbe, Incarnation, InstanceSpec, MemberId, Pace, PaceParts, Probe,
+    ResolvedInstance, SpecParts, Verdict, assigned_probers,
 };
 use quorate_tests::{Cluster, ensure, eventually, id, key, registration, report_figure, service};
 use tokio::{
@@ -337,14 +337,19 @@ async fn isolated_member_reports_no_failures() {
         let target = Target::start();
         let name = name_probed_by(isolated, 3);
         // One failure is sufficient: the test is about whether it may be reported.
-        let pace = PaceParts { fall: 1, ..fast_pace() };
-        register(&client, &name, checked(target.address, check(http(), pace))).await;
+        let strict = check(http(), PaceParts { fall: 1, ..fast_pace() });
+        let mut parts = checked(target.address, strict.clone());
+        // A slow response on a busy machine must not be that failure.
+        let mut options = CheckOptions::default();
+        options.timeout = Some(CheckTimeout::from_ms(30_000).unwrap());
+        parts.checks = Checks::with_options(vec![(strict, options)]).unwrap();
+        register(&client, &name, parts).await;
         wait_for_health(&client, &name, Health::Passing, Duration::from_secs(15)).await;
         let before = found(&client, &name).await;
 
         let others: Vec<u64> = (1..=3).filter(|number| *number != isolated).collect();
         for number in &others {
-            cluster.member(*number).pause();
+            cluster.member(*number).pause_and_wait().await;
         }
         // A member that does not reach the others probably does not reach its targets either.
         target.respond_with(500);
@@ -361,6 +366,8 @@ async fn isolated_member_reports_no_failures() {
             before.instance.modify_revision(),
             "{after:?}"
         );
+        // The next round may use the same id. It must not inherit a failure of this target, which closes now.
+        cluster.run_ok(&["deregister", "web", "--id", &name]).await;
     }
 }
 

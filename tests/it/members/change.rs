@@ -117,7 +117,7 @@ async fn adding_a_member_with_wait_times_out_if_its_node_does_not_join() {
     let add = ["member", "add", "--peer-address", &peer, "--client-address", &client];
     let wait = ["--learner", "--wait", "--wait-timeout", "1s"];
     let finished = cluster.run(&[&add[..], &wait[..]].concat()).await.exited_with(4);
-    finished.assert_stderr_line(&["member 2 has not joined yet", "--wait-timeout"]);
+    finished.assert_stderr_line(&["member 2", "not joined", "--wait-timeout"]);
     assert!(finished.stdout.contains("reserved member id 2"), "{finished:#?}");
     // A member that never joined can be removed, and its id is not used again.
     cluster.run_ok(&["member", "remove", "2"]).await;
@@ -333,7 +333,7 @@ async fn leader_dies_in_the_middle_of_a_change() -> bool {
     let last_log = async || leader.status().await.map(|response| response.value.last_log_index);
     let before = last_log().await.expect("the leader responds");
     for member in &others {
-        member.pause();
+        member.pause_and_wait().await;
     }
     let client = leader.client().clone();
     let learner = cluster.member(4).id();

@@ -107,7 +107,7 @@ async fn uncommitted_removal_does_not_stop_the_member() {
     };
     let before = cluster.member(leader).status().await.unwrap().value.last_log_index;
     for member in quorum() {
-        member.pause();
+        member.pause_and_wait().await;
     }
     let client = cluster.member(leader).client().clone();
     let mut removing = JoinSet::new();
