@@ -6,3 +6,4 @@ mod change;
 mod gateway;
 mod shares;
 mod tls;
+mod writes_in_flight;
