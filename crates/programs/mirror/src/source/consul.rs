@@ -326,6 +326,17 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+    use crate::source::Source;
+
+    impl Source {
+        /// A source that is never polled.
+        pub(crate) fn for_tests() -> Self {
+            Self::Consul(ConsulSource {
+                task: std::future::pending().boxed_local(),
+                events: mpsc::channel(1).1,
+            })
+        }
+    }
 
     #[test]
     fn only_a_loss_without_a_newer_index_counts_as_hidden() {
