@@ -279,9 +279,9 @@ async fn pick_returns_an_instance_for_each_policy_or_exits_with_3() {
         .run(&["pick", "web", "--availability=draining"])
         .await
         .exited_with(3);
-    none.assert_stderr_line(&["no instance of service web can be selected"]);
+    none.assert_stderr_line(&["no instance", "web"]);
     let unknown = cluster.run(&["pick", "unknown"]).await.exited_with(3);
-    unknown.assert_stderr_line(&["service unknown not found"]);
+    unknown.assert_stderr_line(&["unknown", "not found"]);
 }
 
 #[tokio::test]

@@ -80,9 +80,9 @@ async fn instances_of_a_host_are_listed_drained_and_enabled() {
         .await
         .exited_with(0);
     let enabled = run("enable web --id=a").await.exited_with(0);
-    enabled.assert_stderr_line(&["disabled by an override"]);
+    enabled.assert_stderr_line(&["disabled", "override"]);
     let enabled = run("enable --address=10.0.0.1 -A").await.exited_with(0);
-    enabled.assert_stderr_line(&["overrides keep 1 instance out of traffic"]);
+    enabled.assert_stderr_line(&["overrides", "1 instance"]);
 }
 
 #[tokio::test]

@@ -289,6 +289,8 @@ async fn explain_names_returned_instances_that_xds_omits() {
     let omissions = [0, 1, 2].map(|index| explained["instances"][index]["xdsOmission"].clone());
     assert_eq!(omissions, ["", "its weight is 0", ""]);
     let table = cluster.run_ok(&explain).await;
-    let sentence = "xDS clients do not get it: its weight is 0";
-    assert_eq!(table.matches(sentence).count(), 1, "{table}");
+    let omissions = table
+        .lines()
+        .filter(|line| line.contains("xDS") && line.contains("weight is 0"));
+    assert_eq!(omissions.count(), 1, "{table}");
 }

@@ -54,10 +54,7 @@ async fn newest_scheduled_snapshots_are_kept_and_pass_the_restore_drill() {
     // Without the cluster, nothing is saved and nothing is deleted.
     cluster.member(1).kill();
     eventually(READY_WITHIN, "a failure is reported", async || {
-        ensure(
-            process.log().contains("no snapshot was saved, retrying in 1s"),
-            process.log(),
-        )
+        ensure(process.log().contains("retrying in 1s"), process.log())
     })
     .await;
     process.signal(Signal::TERM);

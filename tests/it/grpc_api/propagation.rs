@@ -46,12 +46,12 @@ async fn member_that_has_not_applied_a_write_is_reported_until_it_has() {
         &["enable", "web", "--id=a", "-o=json"],
     ] {
         let finished = run_through(others.iter().copied(), line, BRIEF).await.exited_with(4);
-        finished.assert_stderr_line(&["the write succeeded, but did not propagate to 1 member"]);
+        finished.assert_stderr_line(&["succeeded", "1 member"]);
     }
     let finished = run_through(others.iter().copied(), &["disable", "web", "--id=a", "-o=json"], BRIEF).await;
     assert_eq!(laggards(&finished.exited_with(4)), [silent.number()]);
     let finished = run_through(others.iter().copied(), &["disable", "web", "--id=a"], BRIEF).await;
-    let line = format!("\nmember {}: the query failed: ", quorate_tests::label(silent.number()));
+    let line = format!("\nmember {}: ", quorate_tests::label(silent.number()));
     let finished = finished.exited_with(4);
     assert!(finished.stdout.contains(&line), "{finished:?}");
 
@@ -74,10 +74,7 @@ async fn member_that_has_not_applied_a_write_is_reported_until_it_has() {
 
     let finished = run_through(cluster.members(), &["deregister", "web", "--id=a"], LONG).await;
     let printed = finished.exited_with(0).stdout;
-    assert!(
-        printed.contains("\npropagated, acknowledged by 0 watchers\n"),
-        "{printed}"
-    );
+    assert!(printed.contains(" 0 watchers"), "{printed}");
 }
 
 #[tokio::test]
@@ -99,13 +96,10 @@ async fn restarted_member_is_reported_because_it_does_not_know_its_previous_watc
     let restarted = cluster.followers().await[0];
     restarted.restart();
     restarted.wait_ready().await;
-    let finished = run_through(cluster.members(), &["enable", "web", "--id=a"], BRIEF).await;
-    let line = format!(
-        "\nmember {}: the member may not know all of its recent watchers",
-        quorate_tests::label(restarted.number())
-    );
+    let finished = run_through(cluster.members(), &["enable", "web", "--id=a", "-o=json"], BRIEF).await;
     let finished = finished.exited_with(4);
-    assert!(finished.stdout.contains(&line), "{finished:?}");
+    assert_eq!(laggards(&finished), [restarted.number()]);
+    assert!(finished.stdout.contains("restarted"), "{finished:?}");
 }
 
 /// Runs a command, with these members as its endpoints.

@@ -176,9 +176,7 @@ async fn only_member_of_a_cluster_stops_when_a_peer_belongs_to_another() {
     for _ in 0..2 {
         assert_eq!(lone_member.wait_for_exit().await, Some(1));
         assert!(
-            lone_member
-                .log()
-                .contains("the only member of a cluster that it bootstrapped"),
+            lone_member.log().contains(&format!("remove {named} from `peers`")),
             "{}",
             lone_member.log()
         );

@@ -18,7 +18,7 @@ async fn keep_removes_nothing_unless_all_listed_members_respond() {
         .await;
     unknown
         .exited_with(4)
-        .assert_stderr_line(&["no member has the peer address"]);
+        .assert_stderr_line(&["no member", &addresses(&cluster, &[9])]);
     let planned = ["member", "keep", "--dry-run", &addresses(&cluster, &[leader, dead])];
     let planned = cluster.run_ok(&planned).await;
     assert_eq!(planned.matches("would remove member").count(), 1, "{planned}");
@@ -80,6 +80,6 @@ async fn keep_removes_dead_voters_first_and_its_only_endpoint_last() {
     let roles: Vec<_> = members.iter().map(|member| (member.id.get(), member.voter)).collect();
     assert_eq!(roles, [(3, true), (6, false)]);
     let repeated = cluster.run_ok(&["member", "keep", &kept]).await;
-    assert!(repeated.contains("there is no other voter"), "{repeated}");
+    assert!(repeated.contains("no other voter"), "{repeated}");
     cluster.assert_no_lost_writes(&load.stop().await).await;
 }

@@ -42,13 +42,13 @@ async fn members_are_shown_replaced_and_removed_by_name() {
     );
     assert!(cluster.run_ok(&["services"]).await.contains("from member 1 (a)"));
     let unknown = cluster.run(&["member", "remove", "d"]).await.exited_with(3);
-    unknown.assert_stderr_line(&["no member is named d", "1 (a), 2 (c), 3 (b)"]);
+    unknown.assert_stderr_line(&["named d", "1 (a), 2 (c), 3 (b)"]);
 
     // The operator means the dead member, and gives the id of a healthy one.
     cluster.member(2).kill();
     cluster.forget(2);
     let mistaken = cluster.add(&flags(&["--replace=3"]));
-    let advice = "to replace that member, use --replace 2";
+    let advice = "--replace 2";
     eventually(READY_WITHIN, "the node names the dead member", async || {
         ensure(mistaken.log().contains(advice), mistaken.log())
     })

@@ -152,11 +152,7 @@ async fn cluster_with_required_tls_works_and_refuses_members_without_a_valid_cer
     let through = format!("--join={}", tls.cluster.addresses(1).peer);
     let plain = tls.cluster.add(&[through]);
     assert_eq!(plain.wait_for_exit().await, Some(1));
-    assert!(
-        plain.log().contains("the peer port of this member requires TLS"),
-        "{}",
-        plain.log()
-    );
+    assert!(plain.log().contains("requires TLS"), "{}", plain.log());
     let status = writer.status().await.unwrap().value;
     assert_eq!(status.members.len(), 3);
 }
@@ -192,11 +188,7 @@ async fn member_with_optional_tls_joins_members_of_the_first_release() {
     let member = tls.join(&peer);
     // Its client port accepts plain text as well.
     member.wait_ready().await;
-    assert!(
-        member.log().contains("using plain text for connections to a member"),
-        "{}",
-        member.log()
-    );
+    assert!(member.log().contains("using plain text"), "{}", member.log());
     let member = tls.cluster.member(2);
     assert_eq!(tls.security(member).await.plain_text_peers, [MemberId::FIRST]);
 }

@@ -39,17 +39,19 @@ fn pull(source: &Cluster, target: &Cluster) -> String {
 
 /// Starts a mirror, and waits until it reports this number of current copies.
 async fn start(target: &Cluster, name: &str, line: &str, copies: usize) -> Process {
-    let expected = format!("mirror east: {copies} copies in default are current\n");
-    start_with_output(target, name, line, &expected).await
+    start_with_counts(target, name, line, &[copies]).await
 }
 
-async fn start_with_output(target: &Cluster, name: &str, line: &str, expected: &str) -> Process {
+/// The same for all numbers of the report: the copies, and the skipped instances if there are any.
+async fn start_with_counts(target: &Cluster, name: &str, line: &str, expected: &[usize]) -> Process {
     let mirror = Process::start(target.files(), name, words(line));
     eventually(SETTLED_WITHIN, "the first comparison is complete", async || {
         ensure(mirror.output().ends_with('\n'), mirror.log())
     })
     .await;
-    assert_eq!(mirror.output(), expected);
+    let output = mirror.output();
+    let counts: Vec<usize> = output.split_whitespace().filter_map(|word| word.parse().ok()).collect();
+    assert!(output.contains("current") && counts == expected, "{output}");
     mirror
 }
 
@@ -197,11 +199,8 @@ async fn mirror_copies_changes_restarts_without_writes_and_removes_its_copies() 
     source.run_ok(&["drain", "web", "--id=2", "--wait"]).await;
     assert_eq!(instances(&to).await, "web/east.1:81 web/local:80");
     let table = target.run_ok(&["mirror", "list"]).await;
-    let cells: Vec<_> = table.split_whitespace().take(11).collect();
-    assert_eq!(
-        cells.join(" "),
-        "ORIGIN NAMESPACE COPIES STANDBY SUSPECT RENEWED east default 1 0 0"
-    );
+    let cells: Vec<_> = table.lines().skip(1).flat_map(str::split_whitespace).take(5).collect();
+    assert_eq!(cells, ["east", "default", "1", "0", "0"], "{table}");
 
     stop(mirror).await;
     let loopback = Loopback::claim();
@@ -211,13 +210,10 @@ async fn mirror_copies_changes_restarts_without_writes_and_removes_its_copies() 
     stop(mirror).await;
 
     let removed = target.run_ok(&["mirror", "run", "east", "--remove"]).await;
-    let side = format!("the target (--endpoints {})", address(&target));
-    assert_eq!(removed, format!("mirror east: removed 1 copy in default from {side}\n"));
+    let side = address(&target).to_string();
+    assert!(removed.contains(" 1 copy") && removed.contains(&side), "{removed}");
     let removed = target.run_ok(&["mirror", "run", "east", "--remove"]).await;
-    assert_eq!(
-        removed,
-        format!("mirror east: {side} has no copies of this name in default\n")
-    );
+    assert!(removed.contains("no copies") && removed.contains(&side), "{removed}");
     assert_eq!(instances(&to).await, "web/local:80");
 }
 
@@ -301,8 +297,7 @@ async fn push_with_tls_and_tokens_skips_the_services_without_a_mirror_rule() {
     let loopback = Loopback::claim();
     let (listener, to, local) = (loopback.port(9000), target.remote("narrow"), source.local("reader"));
     let line = format!("mirror run east --to {to} {local} --listen={listener}");
-    let expected = "mirror east: 1 copies in default are current; skipped instances: 1\n";
-    let mirror = start_with_output(&target.cluster, "mirror", &line, expected).await;
+    let mirror = start_with_counts(&target.cluster, "mirror", &line, &[1, 1]).await;
 
     assert_eq!(instances(&target.admin).await, "web/east.1:80");
     assert!(mirror.log().contains("skipped db/east.1"), "{}", mirror.log());

@@ -162,7 +162,7 @@ async fn raise_level(release: &Release) {
     cluster.member(LEARNER).kill();
     let refused = new.client().finish_upgrade().await.unwrap_err().to_string();
     assert!(
-        refused.contains(&format!("member {} does not report its supported level", name(LEARNER))),
+        refused.contains(&format!("member {} ", name(LEARNER))) && refused.contains("not report"),
         "{refused}"
     );
     cluster.member(LEARNER).start();

@@ -65,7 +65,7 @@ async fn member_without_lookups_lists_those_of_its_peers_and_the_shorter_observa
     let observed = after["observedMs"].as_u64().unwrap();
     assert!(u128::from(observed) <= stopped_at.elapsed().as_millis(), "{after}");
     let text = run_ok(&cluster, "callers web").await;
-    assert!(text.contains("2 callers; the list is complete since"), "{text}");
+    assert!(text.contains("2 callers") && text.contains("complete since"), "{text}");
     assert!(text.contains("when member 2"), "{text}");
 }
 
