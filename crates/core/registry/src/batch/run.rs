@@ -177,30 +177,13 @@ fn skipped_after(before: &Error) -> Error {
 /// The outcomes of the items of an applied entry, and its revision.
 fn item_outcomes(applied: Applied, count: usize) -> Result<(Revision, Vec<ItemOutcome>), Error> {
     let Applied { revision, outcome } = applied;
-    match outcome {
-        Outcome::Batch(items) if items.len() == count => Ok((revision, items)),
-        Outcome::Rejected(rejection) => Err(rejection.into()),
-        Outcome::Batch(_)
-        | Outcome::Mutated(_)
-        | Outcome::Bootstrapped
-        | Outcome::MemberAllocated(_)
-        | Outcome::LeaseGranted { .. }
-        | Outcome::LeaseRevoked { .. }
-        | Outcome::OverrideSet { .. }
-        | Outcome::OverrideCleared { .. }
-        | Outcome::OverridesExpired { .. }
-        | Outcome::LeasesLapsed { .. }
-        | Outcome::LeasesRevived { .. }
-        | Outcome::TimePassed { .. }
-        | Outcome::GuardRaised { .. }
-        | Outcome::GuardDropped { .. }
-        | Outcome::ProbersSet { .. }
-        | Outcome::ChecksReported { .. }
-        | Outcome::FeatureLevelRaised { .. }
-        | Outcome::AccessChanged { .. }
-        | Outcome::AccessRemoved { .. }
-        | Outcome::Verbs(_)
-        | Outcome::MinimumSet { .. }
-        | Outcome::SettingsSet { .. } => Err(Error::outcome_mismatch()),
+    if let Outcome::Rejected(rejection) = outcome {
+        return Err(rejection.into());
     }
+    if let Outcome::Batch(items) = outcome
+        && items.len() == count
+    {
+        return Ok((revision, items));
+    }
+    Err(Error::outcome_mismatch())
 }

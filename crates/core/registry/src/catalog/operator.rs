@@ -104,36 +104,32 @@ impl CallerRegistry {
             min_available,
             reset,
         };
-        self.write(
-            &command,
-            Retry::NotIdempotent,
-            &self.shared.deadline(time_left),
-            |outcome| {
-                if let Outcome::MinimumSet {
+        let deadline = self.shared.deadline(time_left);
+        self.write(&command, Retry::NotIdempotent, &deadline, |outcome| {
+            if let Outcome::MinimumSet {
+                settings,
+                min_available,
+                available,
+                effect,
+            } = outcome
+            {
+                return Some(SettingsSet {
                     settings,
                     min_available,
                     available,
                     effect,
-                } = outcome
-                {
-                    return Some(SettingsSet {
-                        settings,
-                        min_available,
-                        available,
-                        effect,
-                    });
-                }
-                let Outcome::SettingsSet { settings, effect } = outcome else {
-                    return None;
-                };
-                Some(SettingsSet {
-                    settings,
-                    min_available: MinAvailable::NONE,
-                    available: 0,
-                    effect,
-                })
-            },
-        )
+                });
+            }
+            let Outcome::SettingsSet { settings, effect } = outcome else {
+                return None;
+            };
+            Some(SettingsSet {
+                settings,
+                min_available: MinAvailable::NONE,
+                available: 0,
+                effect,
+            })
+        })
         .await
     }
 

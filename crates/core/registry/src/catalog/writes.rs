@@ -352,32 +352,12 @@ fn audited(applied: &Result<(Revision, Outcome), Error>) -> Result<Revision, Err
 
 /// The outcome of a command with a single mutation.
 fn single_mutation(outcome: Outcome) -> Option<Result<MutationOutcome, Error>> {
-    match outcome {
-        Outcome::Mutated(mutated) => Some(Ok(mutated)),
-        Outcome::Batch(items) => {
-            let [item] = <[_; 1]>::try_from(items).ok()?;
-            Some(item.map_err(Error::from))
-        }
-        Outcome::Bootstrapped
-        | Outcome::MemberAllocated(_)
-        | Outcome::LeaseGranted { .. }
-        | Outcome::LeaseRevoked { .. }
-        | Outcome::OverrideSet { .. }
-        | Outcome::OverrideCleared { .. }
-        | Outcome::OverridesExpired { .. }
-        | Outcome::LeasesLapsed { .. }
-        | Outcome::LeasesRevived { .. }
-        | Outcome::TimePassed { .. }
-        | Outcome::GuardRaised { .. }
-        | Outcome::GuardDropped { .. }
-        | Outcome::ProbersSet { .. }
-        | Outcome::ChecksReported { .. }
-        | Outcome::SettingsSet { .. }
-        | Outcome::MinimumSet { .. }
-        | Outcome::FeatureLevelRaised { .. }
-        | Outcome::AccessChanged { .. }
-        | Outcome::AccessRemoved { .. }
-        | Outcome::Verbs(_)
-        | Outcome::Rejected(_) => None,
+    if let Outcome::Mutated(mutated) = outcome {
+        return Some(Ok(mutated));
     }
+    let Outcome::Batch(items) = outcome else {
+        return None;
+    };
+    let [item] = <[_; 1]>::try_from(items).ok()?;
+    Some(item.map_err(Error::from))
 }

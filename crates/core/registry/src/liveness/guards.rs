@@ -49,34 +49,26 @@ impl CallerRegistry {
         time_left: Duration,
     ) -> Result<WithHeader<Effect>, Error> {
         let command = Command::RaiseGuard { scope, lasts };
-        self.write(
-            &command,
-            Retry::Idempotent,
-            &self.shared.deadline(time_left),
-            |outcome| {
-                let Outcome::GuardRaised { effect } = outcome else {
-                    return None;
-                };
-                Some(effect)
-            },
-        )
+        let deadline = self.shared.deadline(time_left);
+        self.write(&command, Retry::Idempotent, &deadline, |outcome| {
+            let Outcome::GuardRaised { effect } = outcome else {
+                return None;
+            };
+            Some(effect)
+        })
         .await
     }
 
     /// Drops a guard. Returns whether it was raised.
     pub async fn drop_guard(&self, scope: GuardScope, time_left: Duration) -> Result<WithHeader<bool>, Error> {
         let command = Command::DropGuard { scope };
-        self.write(
-            &command,
-            Retry::NotIdempotent,
-            &self.shared.deadline(time_left),
-            |outcome| {
-                let Outcome::GuardDropped { existed } = outcome else {
-                    return None;
-                };
-                Some(existed)
-            },
-        )
+        let deadline = self.shared.deadline(time_left);
+        self.write(&command, Retry::NotIdempotent, &deadline, |outcome| {
+            let Outcome::GuardDropped { existed } = outcome else {
+                return None;
+            };
+            Some(existed)
+        })
         .await
     }
 }

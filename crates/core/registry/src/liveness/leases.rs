@@ -114,30 +114,26 @@ impl CallerRegistry {
     }
 
     pub(crate) async fn grant(&self, command: &Command, time_left: Duration) -> Result<WithHeader<Granted>, Error> {
-        self.write(
-            command,
-            Retry::Idempotent,
-            &self.shared.deadline(time_left),
-            |outcome| {
-                let Outcome::LeaseGranted {
-                    id,
-                    ttl,
-                    remove_after,
-                    effect,
-                } = outcome
-                else {
-                    return None;
-                };
-                let renew_after = self.renew_after(ttl);
-                Some(Granted {
-                    id,
-                    ttl,
-                    remove_after,
-                    renew_after,
-                    effect,
-                })
-            },
-        )
+        let deadline = self.shared.deadline(time_left);
+        self.write(command, Retry::Idempotent, &deadline, |outcome| {
+            let Outcome::LeaseGranted {
+                id,
+                ttl,
+                remove_after,
+                effect,
+            } = outcome
+            else {
+                return None;
+            };
+            let renew_after = self.renew_after(ttl);
+            Some(Granted {
+                id,
+                ttl,
+                remove_after,
+                renew_after,
+                effect,
+            })
+        })
         .await
     }
 
@@ -236,17 +232,13 @@ impl CallerRegistry {
     /// Revokes a lease, and removes its instances or breaks its locks. Returns whether the lease existed.
     pub async fn revoke_lease(&self, id: LeaseId, time_left: Duration) -> Result<WithHeader<bool>, Error> {
         let command = Command::RevokeLease { id };
-        self.write(
-            &command,
-            Retry::NotIdempotent,
-            &self.shared.deadline(time_left),
-            |outcome| {
-                let Outcome::LeaseRevoked { existed } = outcome else {
-                    return None;
-                };
-                Some(existed)
-            },
-        )
+        let deadline = self.shared.deadline(time_left);
+        self.write(&command, Retry::NotIdempotent, &deadline, |outcome| {
+            let Outcome::LeaseRevoked { existed } = outcome else {
+                return None;
+            };
+            Some(existed)
+        })
         .await
     }
 
