@@ -1,6 +1,7 @@
 //! The time in which a set of certificates is valid.
 
 use std::{
+    cmp::{max_by_key, min_by_key},
     path::{Path, PathBuf},
     time::Duration,
 };
@@ -45,32 +46,16 @@ impl Validity {
     /// The time in which both are valid.
     pub(crate) fn and(self, other: Self) -> Self {
         Self {
-            start: if other.start.time > self.start.time {
-                other.start
-            } else {
-                self.start
-            },
-            end: if other.end.time < self.end.time {
-                other.end
-            } else {
-                self.end
-            },
+            start: max_by_key(other.start, self.start, |limit| limit.time),
+            end: min_by_key(self.end, other.end, |limit| limit.time),
         }
     }
 
     /// The time from the earlier start to the later end.
     pub(crate) fn or(self, other: Self) -> Self {
         Self {
-            start: if other.start.time < self.start.time {
-                other.start
-            } else {
-                self.start
-            },
-            end: if other.end.time > self.end.time {
-                other.end
-            } else {
-                self.end
-            },
+            start: min_by_key(self.start, other.start, |limit| limit.time),
+            end: max_by_key(other.end, self.end, |limit| limit.time),
         }
     }
 
