@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use quorate_model::{
-    Availability, Endpoint, Health, Incarnation, LeaseId, Liveness, Load, OverrideKind, ResolvedInstance,
+    Availability, Endpoint, Health, Incarnation, InstanceKey, LeaseId, Liveness, Load, OverrideKind, ResolvedInstance,
 };
 use serde::Serialize;
 
@@ -13,6 +13,14 @@ use super::{
     json_id::JsonId,
     table::Column,
 };
+
+/// The key of an instance.
+#[derive(Debug, Serialize)]
+pub(super) struct InstanceKeyView {
+    namespace: String,
+    pub(super) service: String,
+    pub(super) id: String,
+}
 
 /// The columns of tables of instances.
 pub(super) const INSTANCE_COLUMNS: &[Column<InstanceView>] = SEARCH_COLUMNS.split_at(2).1;
@@ -240,6 +248,25 @@ impl From<&Endpoint> for EndpointView {
             protocol: text_or_empty(endpoint.protocol.as_ref()),
             takes_traffic: endpoint.takes_traffic(),
             authority: endpoint.to_string(),
+        }
+    }
+}
+
+// === impl InstanceKeyView ===
+
+impl InstanceKeyView {
+    pub(super) fn path(&self) -> String {
+        let Self { namespace, service, id } = self;
+        format!("{namespace}/{service}/{id}")
+    }
+}
+
+impl From<&InstanceKey> for InstanceKeyView {
+    fn from(key: &InstanceKey) -> Self {
+        Self {
+            namespace: key.namespace.to_string(),
+            service: key.service.to_string(),
+            id: key.id.to_string(),
         }
     }
 }

@@ -1,12 +1,13 @@
 //! Leases and their instances.
 
 use quorate_client::{ClusterResponse, LeaseReport, LeaseState};
-use quorate_model::{Generation, InstanceId, InstanceKey, LeaseId, LeaseKind, NamespaceName, Owner, ServiceName};
+use quorate_model::{Generation, InstanceId, LeaseId, LeaseKind, NamespaceName, Owner, ServiceName};
 use serde::Serialize;
 
 use super::{
     format::{comma_separated, count_text, duration_text, milliseconds, or_dash, value_or_dash},
     header::HeaderView,
+    instance::InstanceKeyView,
     json_id::JsonId,
     table::{Column, table},
     view::{Detail, View},
@@ -60,7 +61,7 @@ struct LeaseStateView {
     remove_after_ms: u64,
     lapsed: bool,
     changed_revision: u64,
-    instances: Vec<LeasedInstanceView>,
+    instances: Vec<InstanceKeyView>,
     renewed_ago_ms: Option<u64>,
     remaining_ms: Option<u64>,
     own: bool,
@@ -68,15 +69,6 @@ struct LeaseStateView {
     locks: u32,
     never_lapses: bool,
     unguarded: bool,
-}
-
-/// An instance that a lease keeps registered.
-#[derive(Debug, Serialize)]
-#[serde(rename_all = "camelCase")]
-struct LeasedInstanceView {
-    namespace: String,
-    service: String,
-    id: String,
 }
 
 const ID: Column<LeaseStateView> = Column::new("LEASE", |lease| lease.id.to_string());
@@ -120,7 +112,7 @@ const LIST_COLUMNS: &[Column<LeaseStateView>] = &[
     }),
 ];
 
-const INSTANCE_COLUMNS: &[Column<LeasedInstanceView>] = &[Column::new("INSTANCE", LeasedInstanceView::path)];
+const INSTANCE_COLUMNS: &[Column<InstanceKeyView>] = &[Column::new("INSTANCE", InstanceKeyView::path)];
 
 // === impl KeepAliveView ===
 
@@ -198,16 +190,7 @@ impl LeaseStateView {
     fn instance_names(&self) -> String {
         let named = self.instances.iter().take(NAMED_IN_LIST_MAX);
         let more = (self.instances.len() > NAMED_IN_LIST_MAX).then(|| "…".to_owned());
-        comma_separated(named.map(LeasedInstanceView::path).chain(more))
-    }
-}
-
-// === impl LeasedInstanceView ===
-
-impl LeasedInstanceView {
-    fn path(&self) -> String {
-        let Self { namespace, service, id } = self;
-        format!("{namespace}/{service}/{id}")
+        comma_separated(named.map(InstanceKeyView::path).chain(more))
     }
 }
 
@@ -255,7 +238,7 @@ impl From<&LeaseState> for LeaseStateView {
             remove_after_ms: lease.remove_after.as_ms(),
             lapsed: state.lapsed,
             changed_revision: state.changed_revision.get(),
-            instances: state.instances.iter().map(LeasedInstanceView::from).collect(),
+            instances: state.instances.iter().map(InstanceKeyView::from).collect(),
             renewed_ago_ms: state.renewed_ago.map(milliseconds),
             remaining_ms: state.remaining.map(milliseconds),
             own: lease.kind == LeaseKind::Own,
@@ -263,16 +246,6 @@ impl From<&LeaseState> for LeaseStateView {
             locks: 0,
             never_lapses: false,
             unguarded: false,
-        }
-    }
-}
-
-impl From<&InstanceKey> for LeasedInstanceView {
-    fn from(key: &InstanceKey) -> Self {
-        Self {
-            namespace: key.namespace.to_string(),
-            service: key.service.to_string(),
-            id: key.id.to_string(),
         }
     }
 }
@@ -286,7 +259,7 @@ mod tests {
     use super::{super::tests::*, *};
 
     fn live() -> LeaseState {
-        let instance = |id: usize| InstanceKey {
+        let instance = |id: usize| quorate_model::InstanceKey {
             namespace: "default".parse().unwrap(),
             service: "payments".parse().unwrap(),
             id: format!("payments-{id}").parse().unwrap(),

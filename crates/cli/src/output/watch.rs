@@ -1,13 +1,13 @@
 //! Output of `watch`: each object has one field that is set, the others are `null`.
 
 use quorate_client::{InstanceLoad, WatchChange, WatchEvent, WatchPosition};
-use quorate_model::{InstanceKey, Load, ResolvedInstance};
+use quorate_model::{Load, ResolvedInstance};
 use serde::Serialize;
 
 use super::{
     format::{count_text, milliseconds},
     guard::{GuardScopeView, GuardView},
-    instance::InstanceView,
+    instance::{InstanceKeyView, InstanceView},
     view::{Detail, View},
 };
 
@@ -72,18 +72,9 @@ struct LoadView {
 #[serde(rename_all = "camelCase")]
 struct EventView {
     put: Option<InstanceView>,
-    deleted: Option<DeletedView>,
+    deleted: Option<InstanceKeyView>,
     guard_raised: Option<GuardView>,
     guard_dropped: Option<GuardScopeView>,
-}
-
-/// A removed instance.
-#[derive(Debug, Serialize)]
-#[serde(rename_all = "camelCase")]
-struct DeletedView {
-    namespace: String,
-    service: String,
-    id: String,
 }
 
 // === impl WatchStateView ===
@@ -257,15 +248,5 @@ impl From<&WatchChange> for EventView {
             _ => {}
         }
         view
-    }
-}
-
-impl From<&InstanceKey> for DeletedView {
-    fn from(key: &InstanceKey) -> Self {
-        Self {
-            namespace: key.namespace.to_string(),
-            service: key.service.to_string(),
-            id: key.id.to_string(),
-        }
     }
 }
