@@ -1,6 +1,6 @@
 //! Errors of commands, with their exit codes.
 
-use std::process::ExitCode;
+use std::{io, path::Path, process::ExitCode};
 
 use quorate_client::{Error, Reason};
 use quorate_model::{InvalidValue, MemberAddress};
@@ -37,6 +37,11 @@ pub(crate) enum Failure {
 // === impl Failure ===
 
 impl Failure {
+    /// A file or directory cannot be written.
+    pub(crate) fn unwritable(path: &Path, error: &io::Error) -> Self {
+        Self::Failed(format!("cannot write {}: {error}", path.display()))
+    }
+
     /// An option with an invalid value, or one that contradicts another option.
     pub(crate) fn invalid_flag(flag: &str, problem: &InvalidValue) -> Self {
         Self::Usage(format!("{flag}: {problem}"))

@@ -153,7 +153,7 @@ impl ContextFile {
         let path = self.path.as_deref();
         let path = path.ok_or_else(|| self.invalid("there is no home directory; set QUORATE_CONTEXTS_FILE"))?;
         let written = replace(path, &self.document.to_string());
-        written.map_err(|error| Failure::Failed(format!("cannot write {}: {error}", path.display())))
+        written.map_err(|error| Failure::unwritable(path, &error))
     }
 
     /// An error about the contents of the file.

@@ -13,7 +13,6 @@ use x509_parser::{certificate::X509Certificate, pem::Pem, time::ASN1Time};
 use super::{
     CertificateFiles, Existing, NewCertificate,
     certificate::{parse, read_der},
-    files::unwritable,
 };
 use crate::failure::Failure;
 
@@ -58,7 +57,7 @@ pub(crate) fn create_authority(
     let expires_at = now.saturating_add(valid_for);
     set_validity(&mut parameters, now, expires_at)?;
     let certificate = parameters.self_signed(&key).map_err(creation_failure)?;
-    fs::create_dir_all(directory).map_err(|error| unwritable(directory, &error))?;
+    fs::create_dir_all(directory).map_err(|error| Failure::unwritable(directory, &error))?;
     files.write(&certificate.pem(), &key.serialize_pem(), Existing::Refuse)?;
     Ok(NewCertificate {
         files,

@@ -68,7 +68,7 @@ impl CertificateFiles {
         }?;
         let directory = File::open(directory(&self.key));
         let synced = directory.and_then(|directory| directory.sync_all());
-        synced.map_err(|error| unwritable(&self.key, &error))
+        synced.map_err(|error| Failure::unwritable(&self.key, &error))
     }
 
     fn create(&self, (certificate, key): (Draft<'_>, Draft<'_>)) -> Result<(), Failure> {
@@ -85,14 +85,14 @@ impl CertificateFiles {
         let previous = match fs::read(&self.key) {
             Ok(previous) => Some(Draft::write(&self.key, &previous, KEY_MODE)?),
             Err(error) if error.kind() == io::ErrorKind::NotFound => None,
-            Err(error) => return Err(unwritable(&self.key, &error)),
+            Err(error) => return Err(Failure::unwritable(&self.key, &error)),
         };
         key.replace()?;
         certificate.replace().inspect_err(|_| {
             // The error of the certificate is reported.
             let _result = match previous {
                 Some(previous) => previous.replace(),
-                None => fs::remove_file(&self.key).map_err(|error| unwritable(&self.key, &error)),
+                None => fs::remove_file(&self.key).map_err(|error| Failure::unwritable(&self.key, &error)),
             };
         })
     }
@@ -109,7 +109,7 @@ struct Draft<'a> {
 impl<'a> Draft<'a> {
     fn write(path: &'a Path, bytes: &[u8], mode: u32) -> Result<Self, Failure> {
         let written = Self::write_file(path, bytes, mode);
-        let file = written.map_err(|error| unwritable(path, &error))?;
+        let file = written.map_err(|error| Failure::unwritable(path, &error))?;
         Ok(Self { path, file })
     }
 
@@ -134,17 +134,17 @@ impl<'a> Draft<'a> {
 
     fn create(self) -> Result<(), Failure> {
         let created = self.file.persist_noclobber(self.path);
-        created.map(drop).map_err(|error| unwritable(self.path, &error.error))
+        created
+            .map(drop)
+            .map_err(|error| Failure::unwritable(self.path, &error.error))
     }
 
     fn replace(self) -> Result<(), Failure> {
         let replaced = self.file.persist(self.path);
-        replaced.map(drop).map_err(|error| unwritable(self.path, &error.error))
+        replaced
+            .map(drop)
+            .map_err(|error| Failure::unwritable(self.path, &error.error))
     }
-}
-
-pub(super) fn unwritable(path: &Path, error: &io::Error) -> Failure {
-    Failure::Failed(format!("cannot write {}: {error}", path.display()))
 }
 
 fn directory(path: &Path) -> &Path {

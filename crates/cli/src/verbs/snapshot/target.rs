@@ -53,7 +53,7 @@ impl Target {
     /// Checks whether a snapshot may be written to `path`, and opens it. With `force`, a regular file is replaced; a
     /// FIFO, a device or the target of a link is written to.
     pub(super) fn open(path: &Path, force: bool) -> Result<Self, Failure> {
-        let failed = |error| unwritable(path, &error);
+        let failed = |error| Failure::unwritable(path, &error);
         if path == Path::new(STDOUT) {
             return stdout();
         }
@@ -82,7 +82,7 @@ impl Target {
             Self::File { draft, .. } => draft.as_file().try_clone(),
             Self::Stream { path, file } => truncated(path, file),
         };
-        let file = file.map_err(|error| unwritable(self.path(), &error))?;
+        let file = file.map_err(|error| Failure::unwritable(self.path(), &error))?;
         Ok(Sink {
             target: self,
             file: tokio::fs::File::from_std(file),
@@ -101,7 +101,7 @@ impl Target {
         let Self::File { path, draft, replaces } = self else {
             return Ok(());
         };
-        let failed = |error| unwritable(&path, &error);
+        let failed = |error| Failure::unwritable(&path, &error);
         draft.as_file().sync_all().map_err(failed)?;
         let named = if replaces {
             draft.persist(&path)
@@ -126,13 +126,13 @@ impl Sink {
     pub(super) async fn write(&mut self, piece: &[u8]) -> Result<(), Failure> {
         let written = self.file.write_all(piece).await;
         self.len += piece.len() as u64;
-        written.map_err(|error| unwritable(self.target.path(), &error))
+        written.map_err(|error| Failure::unwritable(self.target.path(), &error))
     }
 
     /// Waits until all bytes are written, and returns their number.
     pub(super) async fn finish(mut self) -> Result<u64, Failure> {
         let written = self.file.flush().await;
-        written.map_err(|error| unwritable(self.target.path(), &error))?;
+        written.map_err(|error| Failure::unwritable(self.target.path(), &error))?;
         self.target.publish()?;
         Ok(self.len)
     }
@@ -146,7 +146,7 @@ fn stdout() -> Result<Target, Failure> {
     }
     let path = PathBuf::from(STDOUT);
     let file = stdout.as_fd().try_clone_to_owned().map(File::from);
-    let file = file.map_err(|error| unwritable(&path, &error))?;
+    let file = file.map_err(|error| Failure::unwritable(&path, &error))?;
     Ok(Target::Stream { path, file })
 }
 
@@ -161,10 +161,6 @@ fn truncated(path: &Path, file: &File) -> io::Result<File> {
 
 fn already_exists(path: &Path) -> Failure {
     Failure::Failed(format!("{} already exists; use --force to replace it", path.display()))
-}
-
-fn unwritable(path: &Path, error: &io::Error) -> Failure {
-    Failure::Failed(format!("cannot write {}: {error}", path.display()))
 }
 
 fn directory(path: &Path) -> &Path {

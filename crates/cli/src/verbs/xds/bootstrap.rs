@@ -92,7 +92,7 @@ impl Connection {
                 ));
             }
             let written = replace(path, &text);
-            return written.map_err(|error| Failure::Failed(format!("cannot write {}: {error}", path.display())));
+            return written.map_err(|error| Failure::unwritable(path, &error));
         }
         if self.token.is_some() {
             output::print_message("the output contains the token; --out writes a file that only its owner can read");
