@@ -132,7 +132,7 @@ impl<P: PropagationPeers, Q: ConsensusApi, S: WatchSessions> PropagationBarrier<
         });
         for (member, result) in join_all(queries).await {
             // The last round may have only milliseconds: its failure must not replace the cause that a member has named.
-            if result.is_ok() || network_time == NETWORK_TIME_MAX || !progress.has_named_problem(member) {
+            if result.is_ok() || network_time == NETWORK_TIME_MAX || !progress.has_responded(member) {
                 progress.record(member, result);
             }
         }

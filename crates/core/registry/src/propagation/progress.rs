@@ -77,9 +77,8 @@ impl PropagationProgress {
         }
     }
 
-    /// Whether a member has responded, and has a problem.
-    pub(super) fn has_named_problem(&self, member: MemberId) -> bool {
-        (self.members.get(&member)).is_some_and(|report| report.last_response.is_some() && report.problem.is_some())
+    pub(super) fn has_responded(&self, member: MemberId) -> bool {
+        (self.members.get(&member)).is_some_and(|report| report.last_response.is_some())
     }
 
     /// Sets the same problem for all members, if none was queried.

@@ -533,6 +533,15 @@ async fn list_of_laggards_is_truncated_but_their_count_is_exact() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn timeout_of_a_short_last_round_adds_no_laggard() {
+    let peers = FakePeers::new(2);
+    peers.sessions(2).watch(7);
+    peers.later(100, |peers| peers.react(2, Reaction::Hangs));
+    let (propagation, _) = peers.wait(Duration::from_secs(1), LONG).await;
+    assert_eq!(laggards_of(&propagation), [(2, 7)]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn checks_of_sessions_are_rate_limited() {
     let peers = FakePeers::new(1);
     let count = 2_000;
