@@ -81,6 +81,7 @@ struct ScriptState {
     probes: Vec<u16>,
     open: BTreeMap<u16, usize>,
     max_open: usize,
+    all_open: usize,
 }
 
 /// A connection attempt in progress, or an open connection.
@@ -448,7 +449,8 @@ impl OpenConnection {
         let mut state = script.state.lock().unwrap();
         state.probes.push(number);
         *state.open.entry(number).or_default() += 1;
-        state.max_open = state.max_open.max(state.open.values().sum());
+        state.all_open += 1;
+        state.max_open = state.max_open.max(state.all_open);
         drop(state);
         script.changed.send_replace(());
         Self {
@@ -462,6 +464,7 @@ impl Drop for OpenConnection {
     fn drop(&mut self) {
         let mut state = self.script.state.lock().unwrap();
         *state.open.entry(self.number).or_default() -= 1;
+        state.all_open -= 1;
     }
 }
 

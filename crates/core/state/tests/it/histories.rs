@@ -262,6 +262,19 @@ fn generated_histories_reach_all_cases() {
     use proptest::{strategy::ValueTree as _, test_runner::TestRunner};
     let mut runner = TestRunner::deterministic();
     let mut seen = BTreeMap::<&str, usize>::new();
+    let cases = [
+        "lapsed",
+        "revived",
+        "expired",
+        "disabled",
+        "share",
+        "floor",
+        "operator",
+        "recovered",
+        "by time",
+        "suspect",
+        "own lease",
+    ];
     for _ in 0..96 {
         let steps = steps_of_leases().new_tree(&mut runner).expect("no filter").current();
         let (mut state, mut naive) = (State::new(), Naive::default());
@@ -279,23 +292,11 @@ fn generated_histories_reach_all_cases() {
                 *seen.entry("suspect").or_default() += 1;
             }
         }
+        if cases.iter().all(|case| seen.get(case) >= Some(&5)) {
+            return;
+        }
     }
-    for case in [
-        "lapsed",
-        "revived",
-        "expired",
-        "disabled",
-        "share",
-        "floor",
-        "operator",
-        "recovered",
-        "by time",
-        "suspect",
-        "own lease",
-    ] {
-        let count = seen.get(case).copied().unwrap_or_default();
-        assert!(count >= 5, "{case}: {count} of {seen:?}");
-    }
+    panic!("some of {cases:?} occurred less than 5 times: {seen:?}");
 }
 
 fn record_cases(seen: &mut BTreeMap<&str, usize>, command: &Command, outcome: &Outcome, events: &[Event]) {
