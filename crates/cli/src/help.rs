@@ -64,6 +64,7 @@ const EXAMPLES: &[&str] = &[
     "member list",
     "member remove node-3",
     "snapshot save backup.snap",
+    "role set resolver 'read default/*'",
     "token create --role admin --expires-after 1h",
     "xds bootstrap envoy --out envoy.json",
 ];
@@ -145,7 +146,10 @@ mod tests {
     #[test]
     fn examples_are_valid() {
         for example in EXAMPLES {
-            Cli::try_parse_from(format!("quorate {example}").split(' ')).expect(example);
+            // Only the last word may be quoted.
+            let mut parts = example.split_terminator('\'');
+            let words = parts.next().unwrap().split_whitespace().chain(parts);
+            Cli::try_parse_from(std::iter::once("quorate").chain(words)).expect(example);
         }
     }
 

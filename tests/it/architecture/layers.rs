@@ -124,7 +124,7 @@ const LAYERS: &[Layer] = &[
     Layer {
         name: "frontend",
         level: 5,
-        may_use: &["model", "proto", "registry", "state", "trace", "watch", "gateway"],
+        may_use: &["model", "proto", "registry", "state", "watch", "gateway"],
     },
     Layer {
         name: "consul",

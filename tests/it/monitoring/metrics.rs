@@ -51,6 +51,7 @@ async fn metrics_contain_leases_and_guards() {
         "quorate_watch_wakes_total 0",
         "quorate_watch_resets_total 0",
         "quorate_leases_lapsed 0",
+        "quorate_lease_resets_total 0",
         "quorate_guards_raised 1",
         "quorate_guard_leased_instances{scope=\"service\",target=\"default/web\",cause=\"operator\"} 1",
         "quorate_guard_suspect_instances{scope=\"service\",target=\"default/web\",cause=\"operator\"} 0",
@@ -73,6 +74,14 @@ async fn metrics_contain_leases_and_guards() {
         leaders += usize::from(scrape(member).await.lines().any(|line| line == "quorate_leader 1"));
     }
     assert_eq!(leaders, 1);
+
+    let member = cluster.member(1);
+    member.client().renew(vec!["1000".parse().unwrap()]).await.unwrap();
+    let metrics = scrape(member).await;
+    let renewals = metrics
+        .lines()
+        .find_map(|line| line.strip_prefix("quorate_renewals_total "));
+    assert!(renewals.is_some_and(|count| count != "0"), "{metrics}");
 }
 
 #[tokio::test]

@@ -59,7 +59,9 @@ async fn read_all(consensus: &Consensus, rosters: &Rosters) {
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         tokio::select! {
-            Some(member) = reads.next() => _ = skipped.remove(&member),
+            Some(member) = reads.next() => {
+                skipped.remove(&member);
+            }
             _ = ticks.tick() => {
                 let members: Vec<_> = consensus.status().members.iter().map(|member| member.id).collect();
                 rosters.update(&members);
