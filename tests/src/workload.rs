@@ -22,13 +22,17 @@ use quorate_client::Builder;
 use quorate_model::MemberAddress;
 use rand::{RngExt as _, SeedableRng as _, rngs::SmallRng};
 
-use crate::record::{Freshness, Read, ReadTarget, Recorder};
+use crate::record::{Freshness, Outcome, Read, ReadTarget, Recorder};
 use generator::{OperationGenerator, Step};
 use read_client::ReadClient;
 use writer::Writer;
 
 /// Most attempts of a final read.
 const FINAL_ATTEMPTS_MAX: usize = 50;
+
+/// After this many writes of unknown outcome, new clients get long deadlines. A busy machine would cause hundreds of
+/// such writes, with more possible orders than the checker can try.
+const UNKNOWN_WRITES_WANTED: usize = 60;
 
 /// Client number of the final reads in the record.
 pub const FINAL_CLIENT: u32 = u32::MAX;
@@ -86,7 +90,10 @@ impl WorkerRun {
         let mut rng = SmallRng::seed_from_u64(seed);
         // Short enough that some requests time out.
         let deadline = Duration::from_millis(rng.random_range(1_000..=2_000));
-        let builder = worker.builder.clone().deadline(deadline);
+        let record = worker.recorder.record();
+        let unknown = record.writes().filter(|(_, write)| write.outcome == Outcome::Unknown);
+        let patience = if unknown.count() > UNKNOWN_WRITES_WANTED { 10 } else { 1 };
+        let builder = worker.builder.clone().deadline(deadline * patience);
         let any_member = ReadClient::new(builder.clone().seed(rng.random()));
         let member_clients = member_clients(&builder, &worker.addresses, &mut rng);
         let generator = OperationGenerator::new(worker.number, rng.random());
