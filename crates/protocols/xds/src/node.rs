@@ -112,6 +112,10 @@ impl Node {
         Ok(())
     }
 
+    pub(crate) fn is_go(&self) -> bool {
+        self.user_agent.starts_with("gRPC Go")
+    }
+
     /// The cluster of the node, or else its id: as much as fits.
     pub(crate) fn client_id(&self) -> Option<Owner> {
         let name = if self.cluster.is_empty() {

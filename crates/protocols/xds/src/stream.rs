@@ -59,6 +59,9 @@ pub(crate) struct Stream {
     client_id: Option<Owner>,
     /// Keeps it among the present callers of the services whose endpoints it receives.
     watching: BTreeMap<ServiceKey, Vec<Watching>>,
+    /// Back from a fallback server, grpc-go requests only its listeners, and keeps calling its old endpoints. So
+    /// barriers wait for its endpoints from the request of a listener on.
+    may_lose_endpoints: bool,
     epoch: Epoch,
     /// The services that the client could read at the last response.
     readable: ReadableServices,
@@ -149,6 +152,7 @@ impl Stream {
             session_id,
             client_id: node.client_id(),
             watching: BTreeMap::new(),
+            may_lose_endpoints: node.is_go(),
             epoch: header.epoch,
             readable: ReadableServices::matching([]),
             layout: node.layout,

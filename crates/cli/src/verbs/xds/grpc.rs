@@ -99,14 +99,16 @@ fn targets(connection: &Connection, language: Option<Language>) -> Vec<String> {
             ));
             // The first target has to work in libraries without fallback. They need no DNS server for an IP address,
             // and ignore this one. A recent C core rejects it for its missing port, and falls back to its list.
-            [&[format!("dns://0.0.0.0/{first}"), core_list][..], &singles[1..]].concat()
+            vec![format!("dns://0.0.0.0/{first}"), core_list]
         }
         _ => {
             output::print_message(format_args!(
                 "a gRPC client stays with one of these endpoints, and gets no updates while that member is down; for \
                  failover, {FAILOVER_ADVICE}"
             ));
-            singles
+            // grpc-go gets no more endpoints after it has returned from a further target to the first one.
+            let may_be_go = matches!(language, None | Some(Language::Go));
+            if may_be_go { vec![first.clone()] } else { singles }
         }
     }
 }

@@ -182,6 +182,8 @@ impl Stream {
             (self.session).report_problem(format!(
                 "names beyond the limit of {NAMES_MAX} for a stream are not served"
             ));
+        } else if let (Kind::Listeners, Some(service), true) = (kind, new_service, self.may_lose_endpoints) {
+            self.session.watch(service);
         } else if let (Kind::Endpoints, Some(service)) = (kind, new_service) {
             self.session.watch(service);
             let watching = self.call.registry().count_in_any_case(service, self.client_id.as_ref());
@@ -202,6 +204,10 @@ impl Stream {
             if let (Kind::Endpoints, Some(service)) = (kind, unused) {
                 self.session.unwatch(service);
                 self.watching.remove(service);
+            } else if let (Kind::Listeners, Some(service), true) = (kind, unused, self.may_lose_endpoints)
+                && !self.watching.contains_key(service)
+            {
+                self.session.unwatch(service);
             }
         }
         if kind == Kind::Endpoints {
