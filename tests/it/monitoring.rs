@@ -2,5 +2,5 @@
 
 mod alerts;
 mod log_pipe;
-mod metrics;
+pub(crate) mod metrics;
 mod traces;

@@ -51,7 +51,7 @@ async fn member_that_has_not_applied_a_write_is_reported_until_it_has() {
     let finished = run_through(others.iter().copied(), &["disable", "web", "--id=a", "-o=json"], BRIEF).await;
     assert_eq!(laggards(&finished.exited_with(4)), [silent.number()]);
     let finished = run_through(others.iter().copied(), &["disable", "web", "--id=a"], BRIEF).await;
-    let line = format!("\nmember {}: ", quorate_tests::label(silent.number()));
+    let line = format!("\nmember {}: the query failed: ", quorate_tests::label(silent.number()));
     let finished = finished.exited_with(4);
     assert!(finished.stdout.contains(&line), "{finished:?}");
 

@@ -17,7 +17,7 @@ async fn send(member: &Member, request: &str) -> String {
     response
 }
 
-async fn scrape(member: &Member) -> String {
+pub(crate) async fn scrape(member: &Member) -> String {
     let response = send(
         member,
         "GET /metrics HTTP/1.1\r\nhost: quorate\r\nconnection: close\r\n\r\n",

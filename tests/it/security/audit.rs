@@ -131,6 +131,15 @@ async fn forced_changes_are_marked() {
         audited.cluster.run_ok(&arguments).await;
         audited.cluster.run_ok(&arguments[..arguments.len() - 1]).await;
     }
+    eventually(READY_WITHIN, "the metrics count the records", async || {
+        let metrics = crate::monitoring::metrics::scrape(audited.cluster.member(1)).await;
+        let written = fs::read_to_string(audited.audit_file()).unwrap().lines().count();
+        ensure(
+            written > 0 && metrics.contains(&format!("\nquorate_audit_records_total {written}\n")),
+            metrics,
+        )
+    })
+    .await;
     audited.cluster.member(1).terminate().await;
     let records = records(&audited.audit_file());
     let targets: Vec<&str> = records

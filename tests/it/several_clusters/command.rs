@@ -51,7 +51,10 @@ async fn start_with_counts(target: &Cluster, name: &str, line: &str, expected: &
     .await;
     let output = mirror.output();
     let counts: Vec<usize> = output.split_whitespace().filter_map(|word| word.parse().ok()).collect();
-    assert!(output.contains("current") && counts == expected, "{output}");
+    assert!(
+        ["east", "default", "current"].iter().all(|word| output.contains(word)) && counts == expected,
+        "{output}"
+    );
     mirror
 }
 
@@ -199,6 +202,11 @@ async fn mirror_copies_changes_restarts_without_writes_and_removes_its_copies() 
     source.run_ok(&["drain", "web", "--id=2", "--wait"]).await;
     assert_eq!(instances(&to).await, "web/east.1:81 web/local:80");
     let table = target.run_ok(&["mirror", "list"]).await;
+    let columns: Vec<_> = table.split_whitespace().take(6).collect();
+    assert_eq!(
+        columns,
+        ["ORIGIN", "NAMESPACE", "COPIES", "STANDBY", "SUSPECT", "RENEWED"]
+    );
     let cells: Vec<_> = table.lines().skip(1).flat_map(str::split_whitespace).take(5).collect();
     assert_eq!(cells, ["east", "default", "1", "0", "0"], "{table}");
 

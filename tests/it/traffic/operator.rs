@@ -333,7 +333,7 @@ async fn operator_commands_print_their_effect_and_exit_accordingly() {
         .run(&["lease", "show", "1"])
         .await
         .exited_with(3)
-        .assert_stderr_line(&["lease"]);
+        .assert_stderr_line(&["lease", "not exist"]);
     cluster
         .run(&["override", "set", SERVICE, "--id", "a", "--disable"])
         .await

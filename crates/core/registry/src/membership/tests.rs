@@ -247,7 +247,7 @@ fn member_has_one_replacement_with_no_address_of_others() {
     );
     let second = reason(decide(&members, None, &successor(2, 7409)));
     assert!(
-        ["member 3", "replacement", "member 2"]
+        ["member 3", "replacement of member 2"]
             .iter()
             .all(|part| second.contains(part)),
         "{second}"
