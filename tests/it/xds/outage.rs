@@ -119,3 +119,45 @@ async fn barrier_names_the_clients_of_a_removed_member_until_they_arrive_at_anot
         drain("web", "--wait-timeout=10s").await.exited_with(0);
     }
 }
+
+#[tokio::test]
+async fn removal_of_a_silent_member_warns_and_barriers_name_its_client() {
+    let cluster = Cluster::start(3).await;
+    let (leader, removed) = (cluster.leader().await, cluster.followers().await[0]);
+    register(&HttpApi::of(removed), "web", 80, json!({})).await;
+    let mut ads = open(removed, false, node("edge-1", &[])).await;
+    ads.subscribe(ENDPOINTS, &["web"]);
+    ads.accept().await;
+    eventually(SETTLED_WITHIN, "the client is stored", async || {
+        ensure(leader.data().join("snapshots/xds-rosters").exists(), "no file")
+    })
+    .await;
+    removed.kill();
+    // The silence after which the command warns.
+    sleep(Duration::from_secs(2)).await;
+    let endpoint = format!("--endpoints={}", leader.addresses().client);
+    let removal = run(["member", "remove", &removed.id().to_string(), &endpoint]).await;
+    removal.exited_with(0).assert_stderr_line(&["stop its process"]);
+    eventually(SETTLED_WITHIN, "the client is named", async || {
+        let drain = run(["drain", "web", "--id=80", "--wait", "--wait-timeout=1s", &endpoint]).await;
+        let output = drain.exited_with(4).stdout;
+        ensure(output.contains("client edge-1"), output)
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn barrier_names_a_go_client_that_has_a_listener_without_its_endpoints() {
+    let cluster = Cluster::start(1).await;
+    register(&HttpApi::of(cluster.member(1)), "web", 80, json!({})).await;
+    let mut go = node("go-1", &[]);
+    go.user_agent_name = "gRPC Go".to_owned();
+    let mut ads = open(cluster.member(1), false, go).await;
+    ads.subscribe(LISTENERS, &["web"]);
+    ads.accept().await;
+    let drain = |timeout| ["drain", "web", "--id=80", "--wait", "--wait-timeout", timeout];
+    let output = cluster.run(&drain("1s")).await.exited_with(4).stdout;
+    assert!(output.contains("client go-1"), "{output}");
+    ads.subscribe(LISTENERS, &[]);
+    cluster.run_ok(&drain("30s")).await;
+}

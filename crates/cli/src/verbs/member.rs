@@ -18,6 +18,9 @@ use crate::{
     },
 };
 
+/// A member that has not responded for this time may be cut off.
+const SILENCE_MAX: Duration = Duration::from_secs(2);
+
 /// The interval at which the state of a member is polled.
 const POLL_INTERVAL: Duration = Duration::from_millis(300);
 
@@ -100,7 +103,19 @@ async fn add(context: &Context, args: &AddArgs) -> Result<(), Failure> {
 
 async fn remove(context: &Context, args: &MemberRefArgs) -> Result<(), Failure> {
     let id = find(context, &args.id).await?;
+    let members = tokio::time::timeout(SILENCE_MAX, context.client.list_members()).await;
+    let member = (members.iter().flatten().flat_map(|members| &members.value.members)).find(|member| member.id == id);
     let response = context.send(context.client.remove_member(id)).await?;
+    if member
+        .and_then(|member| member.last_heard_ms)
+        .map(Duration::from_millis)
+        > Some(SILENCE_MAX)
+    {
+        crate::output::print_message(format_args!(
+            "warning: member {id} does not respond, and may not learn of its removal: stop its process, or it keeps \
+             serving its old state to clients that --wait cannot know"
+        ));
+    }
     context.print(&MemberRemovedView::from(&response))?;
     if response.value.existed {
         return Ok(());

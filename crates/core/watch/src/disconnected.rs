@@ -39,8 +39,8 @@ pub struct LaggingSession {
     pub connected: bool,
     /// The message with which an xDS client has rejected a response.
     pub rejection: Option<String>,
-    /// The removed member at which an xDS client was last seen. The acknowledged revision is then unknown, and 0.
-    pub removed_member: Option<MemberId>,
+    /// The removed or moved member at which an xDS client was last seen. The acknowledged revision is then unknown.
+    pub former_member: Option<MemberId>,
 }
 
 /// The subscriptions of a disconnected session, or those that an open session was refused.
@@ -245,7 +245,7 @@ impl LaggingSession {
             acknowledged,
             connected,
             rejection: None,
-            removed_member: None,
+            former_member: None,
         }
     }
 }

@@ -66,6 +66,8 @@ struct Table {
     open: BTreeMap<u64, Proxy>,
     last_number: u64,
     last_sequence: u64,
+    /// The stranded clients of other members, with their positions in the roster. New members learn of them this way.
+    adopted: BTreeMap<SessionId, (u64, RosterClient)>,
     /// The streams of each client that has a session id.
     by_session: BTreeSet<(SessionId, u64)>,
     /// The streams that have a service, and may read it.
@@ -144,6 +146,7 @@ impl Proxies {
                 open: BTreeMap::new(),
                 last_number: 0,
                 last_sequence: 0,
+                adopted: BTreeMap::new(),
                 by_session: BTreeSet::new(),
                 by_service: BTreeMap::new(),
                 served: BTreeSet::new(),
@@ -202,7 +205,7 @@ impl Proxies {
             WatchScope::Prefix(namespace, prefix) => WatchScope::Prefix(lowered(namespace), lowered(prefix)),
             WatchScope::Namespace(namespace) => WatchScope::Namespace(lowered(namespace)),
         };
-        let stranded = self.copies().stranded(&scope);
+        let stranded = self.copies().lagging(&scope);
         let (mut table, nothing) = (self.table(), ReadableServices::matching([]));
         let absent = table.disconnected.lagging(|key| scope.covers(key), revision, now);
         let mut status = AckStatus::new([].into_iter(), absent, revision, &[]);

@@ -1078,9 +1078,9 @@ pub mod await_response {
         /// The message with which an xDS client has rejected a response.
         #[prost(string, optional, tag = "6")]
         pub rejection: ::core::option::Option<::prost::alloc::string::String>,
-        /// The removed member at which an xDS client was last seen; 0 for a client of this member.
+        /// The removed or moved member at which an xDS client was last seen; 0 for a client of this member.
         #[prost(uint64, tag = "7")]
-        pub removed_member_id: u64,
+        pub former_member_id: u64,
     }
 }
 /// See `Propagation.ReadRoster`.
@@ -1111,9 +1111,12 @@ pub struct ReadRosterResponse {
     /// The sessions of all clients that are connected and have subscribed.
     #[prost(fixed64, repeated, tag = "5")]
     pub arrived: ::prost::alloc::vec::Vec<u64>,
-    /// The sessions of all other clients.
-    #[prost(fixed64, repeated, tag = "6")]
-    pub uncertain: ::prost::alloc::vec::Vec<u64>,
+    /// The numbers of all streams.
+    #[prost(uint64, repeated, tag = "6")]
+    pub streams: ::prost::alloc::vec::Vec<u64>,
+    /// The address of the process for clients.
+    #[prost(string, tag = "7")]
+    pub address: ::prost::alloc::string::String,
 }
 /// Nested message and enum types in `ReadRosterResponse`.
 pub mod read_roster_response {
@@ -1133,6 +1136,12 @@ pub mod read_roster_response {
         /// the name, both in lower case.
         #[prost(fixed64, repeated, tag = "4")]
         pub services: ::prost::alloc::vec::Vec<u64>,
+        /// The number of its stream.
+        #[prost(uint64, tag = "5")]
+        pub stream: u64,
+        /// The removed or moved member at which it was last seen; 0 for a client of this member.
+        #[prost(uint64, tag = "6")]
+        pub former_member_id: u64,
     }
 }
 /// The file in which a member keeps the xDS clients of the other members.

@@ -93,7 +93,11 @@ pub(super) async fn boot(
     let instances = InstanceClient::new(probing.clone(), Arc::clone(&clock));
     let registry = start_registry(&consensus, &connector, &clock, &mut *random, probing, process, tasks);
     xds_outage::start(&disk.handle, consensus.hub(), &registry, &clock, &tasks.clients);
-    xds_rosters::start(&disk.handle, &consensus, peer_server.run_id(), &tasks.clients);
+    let run = (
+        peer_server.run_id(),
+        config.listeners().client().advertise().to_string(),
+    );
+    xds_rosters::start(&disk.handle, &consensus, run, &clock, &tasks.clients);
     peer_server.stop().await;
     serve_peers(peer_listener, tls, &consensus, &registry, &tasks.peers);
     enter_cluster(&config, &consensus, (&disk, had_data), &mut *random, &connector, tasks).await?;

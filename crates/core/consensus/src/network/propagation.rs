@@ -239,7 +239,7 @@ fn waiting_to_wire(waiting: LaggingSession) -> pb::await_response::Waiting {
         acknowledged_revision: waiting.acknowledged.get(),
         connected: waiting.connected,
         rejection: waiting.rejection,
-        removed_member_id: waiting.removed_member.map_or(0, MemberId::get),
+        former_member_id: waiting.former_member.map_or(0, MemberId::get),
     }
 }
 
@@ -255,7 +255,7 @@ fn waiting_from_wire(message: pb::await_response::Waiting) -> Result<LaggingSess
         acknowledged: Revision::new(message.acknowledged_revision),
         connected: message.connected,
         rejection: message.rejection,
-        removed_member: message.removed_member_id.try_into().ok(),
+        former_member: message.former_member_id.try_into().ok(),
     })
 }
 
@@ -283,7 +283,7 @@ mod tests {
         let names = (option::of("[a-z0-9-]{1,64}"), option::of(session()), "[0-9a-f:.]{0,64}");
         (names, any::<(u64, bool)>()).prop_map(|((client, session, address), (acknowledged, connected))| {
             LaggingSession {
-                removed_member: (acknowledged % 3).try_into().ok(),
+                former_member: (acknowledged % 3).try_into().ok(),
                 client: client.map(|client| client.parse().unwrap()),
                 session,
                 address,
@@ -355,7 +355,7 @@ mod tests {
             acknowledged: Revision::new(u64::MAX),
             connected: true,
             rejection: None,
-            removed_member: u64::MAX.try_into().ok(),
+            former_member: u64::MAX.try_into().ok(),
         };
         let status = PropagationStatus {
             applied: true,

@@ -8,7 +8,7 @@ use quorate_model::{MemberId, SessionId};
 use quorate_proto::peer as pb;
 use quorate_watch::{RosterClient, RosterPage, RosterPosition, Rosters, Watcher};
 use tokio::time::timeout;
-use tonic::Status;
+use tonic::{Code, Status};
 
 use crate::handle::Consensus;
 
@@ -16,14 +16,22 @@ use crate::handle::Consensus;
 const RESPONSE_TIME_MAX: Duration = Duration::from_secs(3);
 
 impl Consensus {
-    /// Reads a page of a member's roster. `None` if the member does not respond, or has no roster.
+    /// Reads a page of a member's roster. `None` if the member does not respond.
     #[boxed]
     pub async fn read_roster(&self, member: MemberId, after: Option<RosterPosition>) -> Option<RosterPage> {
         let target = self.member(member)?;
         let mut client = self.peer_channels().propagation_client(member.get(), &target.info);
         let (run_id, sequence) = after.map_or((0, 0), |after| (after.run.get(), after.sequence));
         let response = client.read_roster(pb::ReadRosterRequest { run_id, sequence });
-        page_from_wire(timeout(RESPONSE_TIME_MAX, response).await.ok()?.ok()?.into_inner())
+        page_from_wire(match timeout(RESPONSE_TIME_MAX, response).await.ok()? {
+            Ok(response) => response.into_inner(),
+            // An older version counts as a process without clients, so that a downgrade lets the copy expire.
+            Err(status) if status.code() == Code::Unimplemented => pb::ReadRosterResponse {
+                run_id: 1,
+                ..Default::default()
+            },
+            Err(_) => return None,
+        })
     }
 }
 
@@ -57,25 +65,34 @@ fn position(run_id: u64, sequence: u64) -> Option<RosterPosition> {
 }
 
 fn page_to_wire(page: &RosterPage) -> pb::ReadRosterResponse {
-    let client = |RosterClient { watcher, services }: &RosterClient| pb::read_roster_response::Client {
+    let client = |RosterClient {
+                      stream,
+                      former_member,
+                      watcher,
+                      services,
+                  }: &RosterClient| pb::read_roster_response::Client {
+        stream: *stream,
+        former_member_id: former_member.map_or(0, MemberId::get),
         client_id: watcher.client.clone().map(String::from).unwrap_or_default(),
         session_id: watcher.session.map_or(0, SessionId::get),
         address: watcher.address.clone(),
         services: services.to_vec(),
     };
-    let ids = |sessions: &[SessionId]| sessions.iter().map(|session| session.get()).collect();
     pb::ReadRosterResponse {
         run_id: page.position.run.get(),
         sequence: page.position.sequence,
         has_more: page.has_more,
+        address: page.address.clone(),
         changed: page.changed.iter().map(client).collect(),
-        arrived: ids(&page.arrived),
-        uncertain: ids(&page.uncertain),
+        arrived: page.arrived.iter().map(|session| session.get()).collect(),
+        streams: page.streams.clone(),
     }
 }
 
 fn page_from_wire(message: pb::ReadRosterResponse) -> Option<RosterPage> {
     let client = |client: pb::read_roster_response::Client| RosterClient {
+        stream: client.stream,
+        former_member: client.former_member_id.try_into().ok(),
         watcher: Watcher {
             client: client.client_id.try_into().ok(),
             session: client.session_id.try_into().ok(),
@@ -83,12 +100,50 @@ fn page_from_wire(message: pb::ReadRosterResponse) -> Option<RosterPage> {
         },
         services: client.services.into(),
     };
-    let sessions = |ids: Vec<u64>| ids.into_iter().filter_map(|id| id.try_into().ok()).collect();
     Some(RosterPage {
         position: position(message.run_id, message.sequence)?,
         has_more: message.has_more,
+        address: message.address,
         changed: message.changed.into_iter().map(client).collect(),
-        arrived: sessions(message.arrived),
-        uncertain: sessions(message.uncertain),
+        arrived: message
+            .arrived
+            .into_iter()
+            .filter_map(|id| id.try_into().ok())
+            .collect(),
+        streams: message.streams,
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::{collection::vec, prelude::*};
+    use quorate_fuzz::Fuzz;
+
+    use super::*;
+
+    #[test]
+    fn roster_decoder_never_panics_and_round_trips() {
+        let client = ("[a-z]{0,9}", any::<[u64; 3]>(), vec(any::<u64>(), 0..4));
+        let client = client.prop_map(|(client_id, [session_id, stream, former_member_id], services)| {
+            let address = "10.0.0.1:80".to_owned();
+            pb::read_roster_response::Client {
+                client_id,
+                session_id,
+                address,
+                services,
+                stream,
+                former_member_id,
+            }
+        });
+        let entry = (1..9_u64, 1..=u64::MAX, vec(client, 0..4)).prop_map(|(member_id, run_id, changed)| {
+            let roster = Some(pb::ReadRosterResponse {
+                run_id,
+                changed,
+                ..Default::default()
+            });
+            pb::stored_rosters::Entry { member_id, roster }
+        });
+        let file = vec(entry, 1..4).prop_map(|entries| pb::StoredRosters { entries }.encode_to_vec());
+        Fuzz::new("decode_rosters", file).round_trips(decode_rosters, |copies: Vec<_>| encode_rosters(&copies));
+    }
 }

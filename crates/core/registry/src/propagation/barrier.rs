@@ -45,7 +45,7 @@ pub(crate) struct PropagationBarrier<P, Q, S> {
     peers: P,
     local: LocalProgress<Q, S>,
     clock: Arc<dyn Clock>,
-    /// Limits the writes that wait.
+    /// Limits the concurrent rounds. It is never closed.
     permits: Arc<Semaphore>,
     recent_members: Arc<RecentMembers>,
 }
@@ -53,7 +53,7 @@ pub(crate) struct PropagationBarrier<P, Q, S> {
 // === impl PropagationBarrier ===
 
 impl<P: PropagationPeers, Q: ConsensusApi, S: WatchSessions> PropagationBarrier<P, Q, S> {
-    /// At most `writes_max` writes can wait at a time.
+    /// At most `writes_max` writes query the members at a time.
     pub(crate) fn new(peers: P, local: LocalProgress<Q, S>, clock: Arc<dyn Clock>, writes_max: usize) -> Self {
         Self {
             peers,
@@ -94,16 +94,16 @@ impl<P: PropagationPeers, Q: ConsensusApi, S: WatchSessions> PropagationBarrier<
         if deadline.left().is_err() {
             return progress.into_result();
         }
-        // The semaphore is never closed.
-        let Ok(Ok(_permit)) = deadline.wait_for(self.permits.acquire()).await else {
-            progress.set_problem("the member was not queried: too many writes are waiting for their propagation");
-            return progress.into_result();
-        };
+        progress.set_problem("the member was not queried: too many writes are waiting for their propagation");
         let mut round_times = Backoff::new(ROUND_TIME_MIN, ROUND_TIME_MAX);
         let mut pauses = Backoff::new(ROUND_TIME_MIN / 8, ROUND_TIME_MIN);
-        while let Ok(left) = deadline.left() {
+        // A permit is for one round, so that writes with a lasting laggard take turns with the other writes.
+        while let Ok(permit) = deadline.wait_for(self.permits.acquire()).await
+            && let Ok(left) = deadline.left()
+        {
             self.run_round(write, &mut progress, round_times.next_delay(), left)
                 .await;
+            drop(permit);
             progress.set_members(self.members());
             if progress.is_complete() || deadline.wait_for(pauses.wait()).await.is_err() {
                 break;

@@ -47,7 +47,14 @@ impl PropagationProgress {
 
     /// Adds new members, and removes those that do not count any more.
     pub(super) fn set_members(&mut self, members: Vec<MemberId>) {
+        let count = self.members.len();
         self.members.retain(|member, _| members.contains(member));
+        // Responses from before a removal lack the xDS clients of the removed member.
+        if self.members.len() < count {
+            for report in self.members.values_mut().filter(|report| report.problem.is_none()) {
+                report.problem = Some("the member was not queried again after the removal of a member".to_owned());
+            }
+        }
         for member in members {
             self.members.entry(member).or_insert_with(|| MemberReport {
                 last_response: None,
@@ -108,7 +115,8 @@ impl PropagationProgress {
     pub(super) fn missing_sessions(&self) -> impl Iterator<Item = SessionId> {
         let waiting = self.members.values().flat_map(MemberReport::waiting_sessions);
         let waiting = waiting.filter(|session| !self.has_resumed(session));
-        waiting.filter_map(|session| session.session)
+        let mut seen = BTreeSet::new();
+        (waiting.filter_map(|session| session.session)).filter(move |session| seen.insert(*session))
     }
 
     /// The result for the caller.
@@ -136,10 +144,10 @@ impl PropagationProgress {
                 .waiting_sessions()
                 .filter(|session| !self.has_resumed(session) && !is_elsewhere(session))
                 // All members report the clients of a removed member.
-                .filter(|session| session.removed_member.is_none() || stranded.insert(session.session));
+                .filter(|session| session.former_member.is_none() || stranded.insert(session.session));
             for session in waiting {
                 propagation.add_laggard(|| Laggard {
-                    member: session.removed_member.unwrap_or(*member),
+                    member: session.former_member.unwrap_or(*member),
                     session: Some(session.clone()),
                     problem: self.problem_of(session),
                 });
@@ -163,10 +171,11 @@ impl PropagationProgress {
         let revision = self.revision;
         if let Some(message) = &session.rejection {
             format!("the xDS client has not applied revision {revision}, and has rejected a response: {message}")
-        } else if session.removed_member.is_some() {
+        } else if session.former_member.is_some() {
             format!(
-                "the member was removed, and the xDS client has not arrived at another member: if the removed member \
-                 still runs, stop it (the client is named for up to {} minutes)",
+                "the member was removed or has moved, and no member has recognized the xDS client since: stop a removed \
+                 member that still runs, and restart a client without failover (a client that has exited is still \
+                 named for {} minutes)",
                 ABSENCE_MAX.as_secs() / 60
             )
         } else if session.connected {

@@ -80,7 +80,7 @@ impl FakeSessions {
             acknowledged: Revision::new(REVISION - 1),
             connected: true,
             rejection: None,
-            removed_member: None,
+            former_member: None,
         };
         self.change(|all| all.push((scope(), waiting)));
     }
@@ -516,11 +516,16 @@ async fn all_members_are_listed_when_too_many_writes_wait() {
     let peers = FakePeers::new(2);
     let barrier = peers.barrier(1);
     peers.sessions(1).watch(1);
-    let (query, brief) = (query(), Duration::from_secs(1));
+    let (query, brief) = (query(), Duration::from_millis(200));
     let (first, second) = tokio::join!(barrier.wait(&query, WAIT, LONG), barrier.wait(&query, brief, LONG));
     assert_eq!(laggards_of(&first), [(1, 1)]);
     assert_eq!(laggards_of(&second), [(1, 0), (2, 0)]);
     assert!(second.laggards[0].problem.contains("too many writes"));
+
+    let scope = WrittenScope::from(WatchScope::Namespace("other".parse().unwrap()));
+    let other = PropagationQuery { scope, ..query.clone() };
+    let (_, second) = tokio::join!(barrier.wait(&query, WAIT, LONG), barrier.wait(&other, WAIT / 2, LONG));
+    assert_eq!(laggards_of(&second), [], "a longer wait gets its turn");
 }
 
 #[tokio::test(start_paused = true)]
@@ -539,6 +544,22 @@ async fn timeout_of_a_short_last_round_adds_no_laggard() {
     peers.later(100, |peers| peers.react(2, Reaction::Hangs));
     let (propagation, _) = peers.wait(Duration::from_secs(1), LONG).await;
     assert_eq!(laggards_of(&propagation), [(2, 7)]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn wait_that_spans_a_removal_names_a_client_of_the_removed_member_once() {
+    let peers = FakePeers::new(3);
+    peers.react(3, Reaction::Hangs);
+    peers.later(2_000, |peers| {
+        peers.leave(3);
+        for sessions in [peers.sessions(1), peers.sessions(2)] {
+            sessions.watch(7);
+            sessions.disconnect(7);
+            sessions.with(7, |session| session.former_member = Some(member(3)));
+        }
+    });
+    let (propagation, _) = peers.wait(LONG, LONG).await;
+    assert_eq!(laggards_of(&propagation), [(3, 7)]);
 }
 
 #[tokio::test(start_paused = true)]

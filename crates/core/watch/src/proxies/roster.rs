@@ -1,8 +1,9 @@
 //! The roster of a member: its xDS clients, with their services.
 //!
-//! The other members copy the roster, so that barriers can still name the clients after the removal of the member.
+//! The other members copy the roster, so that barriers can still name the clients after the removal of the member, or a
+//! change of its address. Until they arrive at another member, such clients are *stranded*.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use quorate_model::{MemberId, NamespaceName, RunId, ServiceKey, SessionId, WatchScope};
 use tokio::sync::{mpsc, oneshot};
@@ -16,6 +17,9 @@ const PAGE_SERVICES: usize = 10_000;
 
 /// The clients of a page: at most 150 KiB.
 const PAGE_CLIENTS_MAX: usize = 1_000;
+
+/// The stranded clients in a roster: those of five full members.
+const ADOPTED_MAX: usize = 50_000;
 
 /// The age at which a stream has sent all subscriptions of the client's previous stream.
 const SUBSCRIBED_WITHIN: Duration = Duration::from_millis(500);
@@ -43,23 +47,35 @@ pub struct RosterPosition {
 pub struct RosterPage {
     /// The position after these changes.
     pub position: RosterPosition,
+    /// The address of the process for clients; empty if it is unknown.
+    pub address: String,
     /// Whether there are further changes.
     pub has_more: bool,
     /// The clients whose services have changed.
     pub changed: Vec<RosterClient>,
     /// All clients that have arrived at the member, and have therefore left their previous member.
     pub arrived: Vec<SessionId>,
-    /// All other clients: those that are still subscribing, or have fallen silent.
-    pub uncertain: Vec<SessionId>,
+    /// The numbers of all streams, including those of silent clients.
+    pub streams: Vec<u64>,
 }
 
 /// An xDS client of a member.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RosterClient {
+    /// The number of its stream. Several streams may have the same session.
+    pub stream: u64,
+    /// The member that has stranded the client, if that is not the member of the roster.
+    pub former_member: Option<MemberId>,
     /// Its identity.
     pub watcher: Watcher,
     /// The hashes of the services that it uses and may read, in ascending order.
     pub services: Arc<[u64]>,
+}
+
+/// A client that a page may contain.
+enum Source<'a> {
+    Stream(u64, &'a Proxy),
+    Adopted(&'a RosterClient),
 }
 
 // === impl Rosters ===
@@ -72,13 +88,13 @@ impl Rosters {
 
     /// Answers [`Rosters::page`] until the future is dropped. Drop it before a shutdown ends the streams, so that the
     /// copies keep their clients.
-    pub async fn serve(&self, run: RunId) {
+    pub async fn serve(&self, run: RunId, address: &str) {
         let (sender, mut requests) = mpsc::channel(1);
         drop(self.0.proxies().page_requests.set(sender));
         while let Some((after, response)) = requests.recv().await {
             let sequence = after.filter(|after| after.run == run).map_or(0, |after| after.sequence);
             let after = RosterPosition { run, sequence };
-            drop(response.send(self.0.proxies().table().page(after, self.0.now())));
+            drop(response.send(self.0.proxies().table().page(after, address, self.0.now())));
         }
     }
 
@@ -102,10 +118,23 @@ impl Rosters {
     /// Sets the current members, and drops the clients that have arrived here or are no longer expected.
     pub fn update(&self, members: &[MemberId]) {
         let now = self.0.now();
-        let arrived = self.0.proxies().table().sessions(|proxy| proxy.has_arrived(now));
+        let arrived = self.0.proxies().table().arrived(now);
         let mut copies = self.0.proxies().copies();
         copies.remove_arrived(&arrived);
         copies.set_members(members, now);
+        let stranded = copies.stranded().filter_map(|(member, client)| {
+            let former_member = Some(member);
+            Some((
+                client.watcher.session?,
+                RosterClient {
+                    former_member,
+                    ..client.clone()
+                },
+            ))
+        });
+        let stranded = stranded.collect();
+        drop(copies);
+        self.0.proxies().table().adopt(stranded);
     }
 
     /// All copies that have clients, if any has changed since the last call. Recording them in order restores them.
@@ -117,6 +146,18 @@ impl Rosters {
 // === impl RosterClient ===
 
 impl RosterClient {
+    fn of(stream: u64, proxy: &Proxy) -> Self {
+        let readable = proxy.services.iter().filter(|(_, marks)| marks.is_readable);
+        let mut services: Vec<_> = readable.map(|(key, _)| service_hash(key)).collect();
+        services.sort_unstable();
+        Self {
+            stream,
+            former_member: None,
+            watcher: proxy.watcher.clone(),
+            services: services.into(),
+        }
+    }
+
     /// Whether the client uses a service of a scope in lower case. A prefix stands for its whole namespace.
     pub(super) fn uses(&self, scope: &WatchScope) -> bool {
         let (first, ignored) = match scope {
@@ -141,43 +182,51 @@ fn service_hash(key: &ServiceKey) -> u64 {
 // === impl Table ===
 
 impl Table {
-    fn page(&self, mut position: RosterPosition, now: Duration) -> RosterPage {
-        let mut due: Vec<_> = (self.open.values().filter(|proxy| proxy.sequence > position.sequence)).collect();
-        due.sort_unstable_by_key(|proxy| proxy.sequence);
+    fn page(&self, mut position: RosterPosition, address: &str, now: Duration) -> RosterPage {
+        let own = (self.open.iter()).map(|(number, proxy)| (proxy.sequence, Source::Stream(*number, proxy)));
+        let adopted = (self.adopted.values()).map(|(sequence, client)| (*sequence, Source::Adopted(client)));
+        let mut due: Vec<_> = (own.chain(adopted).filter(|(sequence, _)| *sequence > position.sequence)).collect();
+        due.sort_unstable_by_key(|(sequence, _)| *sequence);
         let (mut changed, mut count) = (Vec::new(), 0);
-        for proxy in due.iter().take(PAGE_CLIENTS_MAX) {
-            let readable = proxy.services.iter().filter(|(_, marks)| marks.is_readable);
-            let mut services: Vec<_> = readable.map(|(key, _)| service_hash(key)).collect();
-            services.sort_unstable();
-            changed.push(RosterClient {
-                watcher: proxy.watcher.clone(),
-                services: services.into(),
-            });
-            position.sequence = proxy.sequence;
-            count += proxy.services.len();
+        for (sequence, source) in due.iter().take(PAGE_CLIENTS_MAX) {
+            let (client, examined) = match *source {
+                Source::Stream(number, proxy) => (RosterClient::of(number, proxy), proxy.services.len()),
+                Source::Adopted(client) => (client.clone(), client.services.len()),
+            };
+            changed.push(client);
+            position.sequence = *sequence;
+            count += examined;
             if count >= PAGE_SERVICES {
                 break;
             }
         }
+        let adopted = self.adopted.values().map(|(_, client)| client.stream);
         RosterPage {
             position,
+            address: address.to_owned(),
             has_more: changed.len() < due.len(),
             changed,
-            arrived: self.sessions(|proxy| proxy.has_arrived(now)),
-            uncertain: self.sessions(|proxy| !proxy.has_arrived(now)),
+            arrived: self.arrived(now),
+            streams: self.open.keys().copied().chain(adopted).collect(),
         }
     }
 
-    fn sessions(&self, is_selected: impl Fn(&Proxy) -> bool) -> Vec<SessionId> {
-        let selected = self.open.values().filter(|proxy| is_selected(proxy));
-        selected.filter_map(|proxy| proxy.watcher.session).collect()
+    fn adopt(&mut self, stranded: BTreeMap<SessionId, RosterClient>) {
+        self.adopted.retain(|session, _| stranded.contains_key(session));
+        for (session, client) in stranded.into_iter().take(ADOPTED_MAX) {
+            self.adopted.entry(session).or_insert_with(|| {
+                self.last_number += 1;
+                self.last_sequence += 1;
+                let stream = self.last_number;
+                (self.last_sequence, RosterClient { stream, ..client })
+            });
+        }
     }
-}
 
-// === impl Proxy ===
-
-impl Proxy {
-    fn has_arrived(&self, now: Duration) -> bool {
-        self.presence == Presence::Connected && !self.services.is_empty() && now >= self.opened_at + SUBSCRIBED_WITHIN
+    fn arrived(&self, now: Duration) -> Vec<SessionId> {
+        let connected = self.open.values().filter(|proxy| proxy.presence == Presence::Connected);
+        let arrived =
+            connected.filter(|proxy| !proxy.services.is_empty() && now >= proxy.opened_at + SUBSCRIBED_WITHIN);
+        arrived.filter_map(|proxy| proxy.watcher.session).collect()
     }
 }

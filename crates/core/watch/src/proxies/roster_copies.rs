@@ -31,7 +31,9 @@ struct MemberCopies {
 #[derive(Debug)]
 struct RunCopy {
     position: RosterPosition,
-    clients: BTreeMap<SessionId, RosterClient>,
+    address: String,
+    /// By the numbers of their streams.
+    clients: BTreeMap<u64, RosterClient>,
     /// When this member noticed that the process had a successor, or that its member was removed.
     ended_at: Option<Duration>,
 }
@@ -49,17 +51,18 @@ impl RosterCopies {
         };
         let same_run = copies.runs.pop_if(|copy| copy.position.run == page.position.run);
         let mut clients = same_run.map(|copy| copy.clients).unwrap_or_default();
-        let open: BTreeSet<_> = page.arrived.iter().chain(&page.uncertain).collect();
+        let open: BTreeSet<_> = page.streams.iter().collect();
         let count = clients.len();
-        clients.retain(|session, _| open.contains(session));
+        clients.retain(|stream, _| open.contains(stream));
         self.has_changed |= clients.len() != count || !page.changed.is_empty();
-        clients.extend((page.changed.into_iter()).filter_map(|client| Some((client.watcher.session?, client))));
+        clients.extend(page.changed.into_iter().map(|client| (client.stream, client)));
         copies.runs.retain(|copy| !copy.clients.is_empty());
         if copies.runs.len() >= RUNS_MAX {
             copies.runs.remove(0);
         }
         copies.runs.push(RunCopy {
             position: page.position,
+            address: page.address,
             clients,
             ended_at: None,
         });
@@ -68,15 +71,16 @@ impl RosterCopies {
 
     /// Removes clients from the copies that their members no longer update.
     pub(super) fn remove_arrived(&mut self, arrived: &[SessionId]) {
+        let arrived: BTreeSet<_> = arrived.iter().copied().map(Some).collect();
         for copies in self.members.values_mut() {
             let updated = usize::from(copies.is_responding && !copies.is_removed);
             for copy in copies.runs.iter_mut().rev().skip(updated) {
-                for session in arrived {
-                    if copy.clients.remove(session).is_some() {
-                        // If the member responds again, the client may still be there.
-                        copy.position.sequence = 0;
-                        self.has_changed = true;
-                    }
+                let count = copy.clients.len();
+                (copy.clients).retain(|_, client| !arrived.contains(&client.watcher.session));
+                if copy.clients.len() != count {
+                    // If the member responds again, the clients may still be there.
+                    copy.position.sequence = 0;
+                    self.has_changed = true;
                 }
             }
         }
@@ -95,30 +99,38 @@ impl RosterCopies {
         });
     }
 
-    /// The clients of removed members that use a service of a scope in lower case.
-    pub(super) fn stranded(&self, scope: &WatchScope) -> Vec<LaggingSession> {
-        let mut stranded = Vec::new();
-        for (member, copies) in self.members.iter().filter(|(_, copies)| copies.is_removed) {
-            let clients = copies.runs.iter().flat_map(|copy| copy.clients.values());
-            stranded.extend(
-                clients
-                    .filter(|client| client.uses(scope))
-                    .map(|client| LaggingSession {
-                        removed_member: Some(*member),
-                        ..LaggingSession::of(&client.watcher, Revision::ZERO, false)
-                    }),
-            );
-        }
-        stranded
+    /// The clients that cannot return to their member, each with that member.
+    pub(super) fn stranded(&self) -> impl Iterator<Item = (MemberId, &RosterClient)> {
+        self.members.iter().flat_map(|(member, copies)| {
+            let address = copies.runs.last().map_or("", |copy| &copy.address);
+            let is_gone = move |copy: &&RunCopy| copies.is_removed || (!address.is_empty() && copy.address != address);
+            let clients = copies
+                .runs
+                .iter()
+                .filter(is_gone)
+                .flat_map(|copy| copy.clients.values());
+            clients.map(move |client| (client.former_member.unwrap_or(*member), client))
+        })
+    }
+
+    /// The stranded clients that use a service of a scope in lower case.
+    pub(super) fn lagging(&self, scope: &WatchScope) -> Vec<LaggingSession> {
+        let users = self.stranded().filter(|(_, client)| client.uses(scope));
+        let lagging = users.map(|(member, client)| LaggingSession {
+            former_member: Some(member),
+            ..LaggingSession::of(&client.watcher, Revision::ZERO, false)
+        });
+        lagging.collect()
     }
 
     pub(super) fn take_changed(&mut self) -> Option<Vec<(MemberId, RosterPage)>> {
         let page = |copy: &RunCopy| RosterPage {
             position: copy.position,
+            address: copy.address.clone(),
             has_more: false,
             changed: copy.clients.values().cloned().collect(),
             arrived: Vec::new(),
-            uncertain: Vec::new(),
+            streams: Vec::new(),
         };
         let pages = self.members.iter().flat_map(|(member, copies)| {
             let runs = copies.runs.iter().filter(|copy| !copy.clients.is_empty());

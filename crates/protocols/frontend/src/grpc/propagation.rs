@@ -91,7 +91,7 @@ mod tests {
             acknowledged: Revision::new(41),
             connected: true,
             rejection: None,
-            removed_member: None,
+            former_member: None,
         };
         let laggard = |session: Option<LaggingSession>| Laggard {
             member: MemberId::FIRST,

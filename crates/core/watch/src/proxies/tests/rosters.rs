@@ -13,9 +13,13 @@ fn id(member: u64) -> MemberId {
 
 impl TestHub {
     fn serving(run: u64) -> Self {
+        Self::serving_at(run, "a:1")
+    }
+
+    fn serving_at(run: u64, address: &'static str) -> Self {
         let hub = Self::new();
         let rosters = hub.rosters();
-        let mut serving = Box::pin(async move { rosters.serve(run.try_into().unwrap()).await });
+        let mut serving = Box::pin(async move { rosters.serve(run.try_into().unwrap(), address).await });
         assert_eq!((&mut serving).now_or_never(), None);
         #[expect(clippy::disallowed_methods, reason = "the task ends with the test")]
         tokio::spawn(serving);
@@ -46,7 +50,7 @@ impl TestHub {
     fn stranded_in(&self, scope: WatchScope) -> Vec<u64> {
         self.rosters().update(&[id(1), id(3)]);
         let lagging = self.hub.ack_status(&scope.into(), Revision::new(1), &[]).lagging;
-        assert!(lagging.iter().all(|session| session.removed_member == Some(id(2))));
+        assert!(lagging.iter().all(|session| session.former_member == Some(id(2))));
         lagging.iter().map(|session| session.session.unwrap().get()).collect()
     }
 
@@ -113,6 +117,40 @@ async fn clients_of_an_earlier_process_are_kept_and_restored() {
     assert_eq!(restarted.stranded(), [1, 2]);
     own.copy(2, &later).await;
     assert_eq!(own.rosters().take_changed(), None);
+}
+
+#[tokio::test]
+async fn closed_stream_leaves_the_copy_and_keeps_another_stream_of_its_session() {
+    let (own, removed) = (TestHub::new(), TestHub::serving(1));
+    let (_first, second) = (removed.open_session(1, "shop/web"), removed.open_session(1, "shop/db"));
+    second.watch(&service("db"));
+    own.copy(2, &removed).await;
+    drop(second);
+    own.copy(2, &removed).await;
+    assert_eq!(own.stranded(), [1]);
+    assert_eq!(own.stranded_in(WatchScope::Service(service("db"))).len(), 0);
+}
+
+#[tokio::test]
+async fn restart_strands_clients_only_at_another_address() {
+    for (address, stranded) in [("a:1", 0), ("b:1", 1)] {
+        let (own, earlier) = (TestHub::new(), TestHub::serving(1));
+        let _stream = earlier.open_session(1, "shop/*");
+        own.copy(2, &earlier).await;
+        own.copy(2, &TestHub::serving_at(2, address)).await;
+        assert_eq!(own.status(1).lagging.len(), stranded);
+    }
+}
+
+#[tokio::test]
+async fn new_member_names_a_stranded_client_after_the_removal_of_all_earlier_members() {
+    let (own, first, second) = (TestHub::new(), TestHub::serving(1), TestHub::serving(2));
+    let _stream = first.open_session(1, "shop/*");
+    second.copy(2, &first).await;
+    assert_eq!(second.stranded(), [1]);
+    own.copy(4, &second).await;
+    assert_eq!(own.copy(4, &second).await, [0]);
+    assert_eq!(own.stranded(), [1]);
 }
 
 #[tokio::test]
