@@ -8,6 +8,8 @@ use tonic::transport::Channel;
 
 use super::*;
 
+const LISTENERS: &str = "type.googleapis.com/envoy.config.listener.v3.Listener";
+
 /// Long enough for a backoff of more than twice the 15 s for which any restarted member is listed.
 const OUTAGE: Duration = Duration::from_secs(11);
 
@@ -158,6 +160,6 @@ async fn barrier_names_a_go_client_that_has_a_listener_without_its_endpoints() {
     let drain = |timeout| ["drain", "web", "--id=80", "--wait", "--wait-timeout", timeout];
     let output = cluster.run(&drain("1s")).await.exited_with(4).stdout;
     assert!(output.contains("client go-1"), "{output}");
-    ads.subscribe(LISTENERS, &[]);
+    ads.unsubscribe(LISTENERS, "web");
     cluster.run_ok(&drain("30s")).await;
 }
