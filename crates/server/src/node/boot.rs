@@ -78,25 +78,15 @@ pub(super) async fn boot(
         .open(identity, Arc::clone(&clock), on_fatal, reserve, &tasks.writer)
         .await?;
     let had_data = disk.log.last().is_some();
-    let consensus = start_raft(
-        &config,
-        (identity, peer_server.run_id()),
-        &disk,
-        Arc::clone(&connector),
-        Arc::clone(&clock),
-        &runtimes,
-    )
-    .await?;
+    let run_id = peer_server.run_id();
+    let consensus = start_raft(&config, (identity, run_id), &disk, &connector, &clock, &runtimes).await?;
     start_log_retention(consensus.clone(), &tasks.main);
     // Reported before the member serves: a read-only cluster must stay read-only.
     consensus.report_disk(super::disk::space::shortage(&disk.handle, reserve).await);
     let instances = InstanceClient::new(probing.clone(), Arc::clone(&clock));
     let registry = start_registry(&consensus, &connector, &clock, &mut *random, probing, process, tasks);
     xds_outage::start(&disk.handle, consensus.hub(), &registry, &clock, &tasks.clients);
-    let run = (
-        peer_server.run_id(),
-        config.listeners().client().advertise().to_string(),
-    );
+    let run = (run_id, config.listeners().client().advertise().to_string());
     xds_rosters::start(&disk.handle, &consensus, run, &clock, &tasks.clients);
     peer_server.stop().await;
     serve_peers(peer_listener, tls, &consensus, &registry, &tasks.peers);
@@ -232,10 +222,11 @@ async fn start_raft(
     config: &Config,
     (identity, run_id): (Identity, RunId),
     disk: &OpenDisk,
-    connector: Arc<dyn Connector>,
-    clock: Arc<dyn Clock>,
+    connector: &Arc<dyn Connector>,
+    clock: &Arc<dyn Clock>,
     runtimes: &Runtimes,
 ) -> Result<Consensus, NodeError> {
+    let (connector, clock) = (Arc::clone(connector), Arc::clone(clock));
     let hub = Hub::new(config.limits().watches(), Arc::clone(&clock));
     if disk.log.last().is_some() {
         hub.note_restart();
