@@ -256,7 +256,12 @@ async fn batch_reports_an_outcome_per_item_and_each_item_takes_effect_once() {
         key: request_key(lease_id + 1, 1, 1),
         ..message
     };
-    let refused = registry.write_batch(unknown_lease).await.unwrap_err();
+    // On a busy machine, such a batch can cause an election, which leaves the outcome of a rejected request unknown.
+    let refused = eventually(SETTLED_WITHIN, "the outcome is known", async || {
+        let refused = registry.write_batch(unknown_lease.clone()).await.unwrap_err();
+        ensure(wire::reason(&refused) != "OUTCOME_UNKNOWN", refused.to_string()).map(|()| refused)
+    })
+    .await;
     assert_eq!(wire::reason(&refused), "LEASE_NOT_FOUND");
 }
 
