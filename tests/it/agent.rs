@@ -5,6 +5,7 @@
 mod directory;
 mod exec;
 mod nginx;
+mod pause;
 mod run;
 
 use std::{

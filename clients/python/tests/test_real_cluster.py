@@ -51,6 +51,18 @@ class Calls(TestCase):
     def setUp(self) -> None:
         self.registry = Quorate(self.cluster.addresses[0])
 
+    def test_disable_outlasts_an_outage_in_which_the_lease_expires(self) -> None:
+        def run(*arguments: str) -> str:
+            command = [BINARY, "--endpoints", self.cluster.addresses[0], *arguments]
+            return subprocess.run(command, capture_output=True, text=True, check=False).stdout
+
+        with self.registry.register("paused", "10.0.0.5", 8080, id="paused-1", ttl=2) as registration:
+            with mock.patch.object(registration, "_renew"):
+                run("disable", "paused", "--id", "paused-1")
+                self.eventually(lambda: "paused-1" not in run("instances", "paused"), "the expiry")
+            self.eventually(lambda: "paused-1" in run("instances", "paused"), "the new registration")
+            self.assertEqual(self.registry.resolve("paused", linearizable=True), [])
+
     def test_life_of_an_instance(self) -> None:
         registry = self.registry
         watch = registry.watch("life")

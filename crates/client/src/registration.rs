@@ -34,7 +34,8 @@ pub struct RegistrationBuilder {
 /// The registration has its own lease, which is renewed in the background. If the process dies, the instance leaves
 /// default responses soon afterwards. Renewals continue through elections, restarts of all members, and membership
 /// changes. If the lease expires nevertheless, because no member could be reached for too long, the instance is
-/// registered again: with its last content, by the same owner, in a new generation.
+/// registered again: with its last content, by the same owner, in a new generation. The drain or disable of an
+/// operator stays in effect.
 ///
 /// ```no_run
 /// # use quorate_client::{Client, RegisterOptions, model::InstanceSpec};

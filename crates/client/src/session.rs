@@ -6,7 +6,9 @@ use std::sync::{
 };
 
 use prost::Message;
-use quorate_model::{Holder, InstanceSpec, LeaseId, LeaseTtl, Load, Owner, Propagate, RemoveAfter, RequestKey};
+use quorate_model::{
+    Holder, Incarnation, InstanceSpec, LeaseId, LeaseTtl, Load, Owner, Propagate, RemoveAfter, RequestKey,
+};
 use quorate_proto::convert::InvalidField;
 use tokio::{sync::watch, time::Instant};
 use tonic::{Request, Response, Status};
@@ -102,7 +104,15 @@ impl Client {
     ///
     /// After [`Error::OutcomeUnknown`] there may be an unused lease, which lapses and expires. It is safe to retry.
     pub async fn open_session(&self, options: SessionOptions) -> Result<Session, Error> {
-        let incarnation = self.random_incarnation();
+        self.open_session_as(options, self.random_incarnation()).await
+    }
+
+    /// If the incarnation still has a lease, the session repeats the request keys of its predecessor.
+    pub(crate) async fn open_session_as(
+        &self,
+        options: SessionOptions,
+        incarnation: Incarnation,
+    ) -> Result<Session, Error> {
         let SessionOptions {
             owner,
             ttl,

@@ -3,8 +3,8 @@
 use std::sync::{Mutex as SyncMutex, MutexGuard, PoisonError};
 
 use quorate_model::{
-    Availability, Consistency, DrainTime, Generation, InstanceId, InstancePatch, InstanceSpec, Load, Propagate,
-    ResolvedInstance, ServiceName, Takeover,
+    Availability, Consistency, DrainTime, Generation, Incarnation, InstanceId, InstancePatch, InstanceSpec, Load,
+    Propagate, ResolvedInstance, ServiceName, Takeover,
 };
 use tokio::sync::{Mutex, watch};
 
@@ -101,7 +101,7 @@ impl Shared {
         };
         {
             let mut inner = shared.inner.lock().await;
-            let active = shared.register(&inner.options).await?;
+            let active = shared.register(&inner.options, None).await?;
             shared.set_active(&mut inner, Some(active));
             // The takeover was meant for the previous owner only. A later owner must not be replaced.
             inner.options.takeover = Takeover::Forbidden;
@@ -292,14 +292,20 @@ impl Shared {
         };
         // Registering again would replace a later run of the same owner. The later run has priority.
         let confirmed = self.client.with_consistency(Consistency::Linearizable);
+        let holder = previous.session.holder();
         match self.find_instance(&confirmed).await {
-            Ok(Some(instance)) if instance.generation() != previous.generation => {
+            Ok(Some(instance))
+                if instance.generation() != previous.generation && instance.spec().holder() != holder =>
+            {
                 return Err(RegisterError::Final(previous.lost_reason(&instance)));
             }
             Ok(_) => {}
             Err(error) => return Err(RegisterError::Retryable(error)),
         }
-        let active = self.register(&inner.options).await.map_err(classify_error)?;
+        let active = self
+            .register(&inner.options, holder.incarnation)
+            .await
+            .map_err(classify_error)?;
         self.set_active(inner, Some(active.clone()));
         self.publish_state(inner, KeepAliveState::Live);
         if inner.desired.availability != Availability::Enabled {
@@ -310,9 +316,25 @@ impl Shared {
         Ok(())
     }
 
+    /// With the incarnation of the previous session, the cluster keeps the drain or the disable of an operator.
+    async fn open_session(&self, previous: Option<Incarnation>) -> Result<Session, Error> {
+        if let Some(incarnation) = previous {
+            match self.client.open_session_as(self.session.clone(), incarnation).await {
+                // Another token may have taken the incarnation, which must not block the registration.
+                Err(error) if matches!(error.reason(), Some(Reason::PermissionDenied | Reason::InvalidArgument)) => {}
+                result => return result,
+            }
+        }
+        self.client.open_session(self.session.clone()).await
+    }
+
     /// Opens a session, and registers the instance with its lease.
-    async fn register(&self, options: &RegisterOptions) -> Result<ActiveRegistration, Error> {
-        let session = self.client.open_session(self.session.clone()).await?;
+    async fn register(
+        &self,
+        options: &RegisterOptions,
+        previous: Option<Incarnation>,
+    ) -> Result<ActiveRegistration, Error> {
+        let session = self.open_session(previous).await?;
         let mut parts = options.spec.clone().into_parts();
         parts.holder = session.holder().clone();
         let options = RegisterOptions {
@@ -439,8 +461,11 @@ impl ActiveRegistration {
 /// Decides whether to try again.
 fn classify_error(error: Error) -> RegisterError {
     let is_final = match &error {
-        // There may be space later. After `LEASE_LAPSED`, the next attempt uses a new lease.
-        Error::Refused { reason, .. } => !matches!(reason, Reason::LimitExceeded | Reason::LeaseLapsed),
+        // There may be space later. The other reasons concern the lease, and the next attempt uses a new lease.
+        Error::Refused { reason, .. } => !matches!(
+            reason,
+            Reason::LimitExceeded | Reason::LeaseLapsed | Reason::SequenceTooOld | Reason::KeyReused
+        ),
         Error::InvalidArgument { .. } => true,
         // An operator may restore access.
         Error::AccessDenied { .. }

@@ -135,7 +135,7 @@ async fn instance_is_registered_again_with_its_last_content_after_lease_expiry()
     let registrations = member.registrations.lock().unwrap();
     assert_eq!(registrations[1].metadata["k"], "v");
     assert_eq!(registrations[1].owner, "pod-1");
-    assert_ne!(registrations[1].incarnation, registrations[0].incarnation);
+    assert_eq!(registrations[1].incarnation, registrations[0].incarnation);
 }
 
 #[tokio::test]

@@ -61,6 +61,9 @@ impl FeatureLevel {
     /// The level from which the state machine decides about all traffic.
     pub const TRAFFIC: Self = Self(4);
 
+    /// The level from which a drain or a disable outlasts the expiry of its instance.
+    pub const RETAINED_DRAINS: Self = Self(4);
+
     /// The level with this number, which may be higher than this version supports.
     pub const fn new(level: u8) -> Self {
         Self(level)

@@ -21,6 +21,7 @@ mod object;
 mod outcome;
 mod overrides;
 mod rejection;
+mod retained_drain;
 mod settings;
 mod value;
 

@@ -46,6 +46,7 @@ mod overrides;
 mod position;
 mod probers;
 mod rejection;
+mod retained_drains;
 mod spelling;
 mod state;
 mod traffic;

@@ -4,6 +4,7 @@ mod governance;
 mod keys;
 mod objects;
 mod restore;
+mod retained_drains;
 mod traffic;
 mod views;
 
@@ -25,6 +26,7 @@ use crate::{
     origins::Origins,
     overrides::Overrides,
     probers::Probers,
+    retained_drains::RetainedDrains,
     traffic::TrafficIndex,
 };
 
@@ -70,6 +72,7 @@ pub struct State {
     aging_cursor: Option<AgingCursor>,
     /// Draining instances with a time limit, in the order in which the drains end.
     drains: OrdSet<(LogTime, InstanceKey)>,
+    retained_drains: RetainedDrains,
     check_deadlines: CheckDeadlines,
     /// The instances with ids of the form `NODE:ID`, by the revision of their creation, for conditions on sets.
     created: OrdSet<(Revision, InstanceKey)>,

@@ -121,6 +121,7 @@ pub(super) fn remove_critical(state: &mut State, now: LogTime, events: &mut Vec<
             continue;
         };
         if !state.is_guarded(&instance) {
+            state.retain_drain(&instance);
             events.extend(state.remove(&check.0));
             continue;
         }

@@ -90,9 +90,13 @@ fn expire_leases(state: &mut State, now: LogTime, events: &mut Vec<Event>) -> us
         {
             break;
         }
-        match postponed_expiry(state, record, now) {
-            Some(until) => state.postpone_expiry(id, until),
-            None => events.extend(state.end_lease(id)),
+        if let Some(until) = postponed_expiry(state, record, now) {
+            state.postpone_expiry(id, until);
+        } else {
+            for instance in state.instances_of(id) {
+                state.retain_drain(&instance);
+            }
+            events.extend(state.end_lease(id));
         }
         count += 1;
     }

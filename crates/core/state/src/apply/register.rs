@@ -53,17 +53,18 @@ fn create(state: &mut State, key: &InstanceKey, request: &RegisterRequest<'_>, s
     let lease = resolve_lease(state, &source, request)?;
     let now = state.revision();
     let checks = check_rules::with_initial_health(spec.checks(), Box::default());
+    let drain = (state.take_retained_drain(key)).filter(|drain| drain.holder == *spec.holder());
     let event = state.put(Instance::new(InstanceParts {
         key: key.clone(),
         spec,
-        availability: Availability::Enabled,
+        availability: drain.as_ref().map_or(Availability::Enabled, |drain| drain.availability),
         create_revision: now,
         modify_revision: now,
         generation: now.into(),
         registered_at_ms: request.registered_at_ms,
         lease,
         lapse: None,
-        drains_until: None,
+        drains_until: drain.and_then(|drain| drain.drains_until),
         checks,
     }));
     check_rules::follow(state, &event);

@@ -19,6 +19,7 @@ use super::{
     lease::{ExtendedLeaseV1, LapseV1, LeaseV1},
     outcome::ItemOutcomeV1,
     overrides::{OverrideTargetV1, OverrideV1},
+    retained_drain::RetainedDrainV1,
     settings::SettingsV1,
     value::{AvailabilityV1, KeyV1, ServiceKeyV1, SpecV1, Text, text},
 };
@@ -30,6 +31,7 @@ use crate::{
     keys::KeyObject,
     leases::{OutcomeKey, RetainedOutcome},
     probers::Probers,
+    retained_drains::RetainedDrain,
 };
 
 /// Initial capacity of the buffer for an encoded object, in bytes. Most objects fit.
@@ -112,6 +114,7 @@ pub(crate) enum ObjectV1 {
     UnguardedLease(ExtendedLeaseV1, Vec<Text>),
     Copy(ExtendedInstanceV1, OriginV1),
     RoleWithMirrors(RoleWithMirrorsV1),
+    RetainedDrain(RetainedDrainV1),
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -186,6 +189,7 @@ pub(crate) enum Object {
     Keys(KeyObject),
     BackupToken(TokenId),
     Minimum(ServiceKey, MinAvailable),
+    RetainedDrain(RetainedDrain),
 }
 
 /// Hash of an object, which is part of the state hash.
@@ -372,16 +376,14 @@ impl TryFrom<ObjectV1> for Object {
                 },
                 last_member: last_member.try_into()?,
             },
-            ObjectV1::JoinNonce { member, nonce } => Self::JoinNonce {
-                member: member.try_into()?,
-                nonce: JoinNonce::new(nonce),
-            },
+            ObjectV1::JoinNonce { member, nonce } => parse_nonce(member, nonce)?,
             ObjectV1::Instance(instance) => Self::Instance(Instance::new(instance.parse(Checks::default())?)),
             ObjectV1::ExtendedInstance(extended) => Self::Instance(Instance::new(extended.parse(Checks::default())?)),
             ObjectV1::CheckedInstance(checked) => Self::Instance(checked.parse(Vec::new())?),
             ObjectV1::InstanceWithOptions(checked, options) => Self::Instance(checked.parse(options)?),
             ObjectV1::Copy(extended, origin) => Self::Instance(extended.parse_copy(origin)?),
             ObjectV1::RoleWithMirrors(role) => Self::Role(role.try_into()?),
+            ObjectV1::RetainedDrain(drain) => Self::RetainedDrain(drain.try_into()?),
             ObjectV1::Deadlines(deadlines) => deadlines.parse()?,
             ObjectV1::Governance(object) => object.try_into()?,
             ObjectV1::Keys(object) => Self::Keys(object.try_into()?),
@@ -429,6 +431,11 @@ impl TryFrom<ObjectV1> for Object {
             },
         })
     }
+}
+
+fn parse_nonce(member: u64, nonce: u128) -> Result<Object, InvalidValue> {
+    let (member, nonce) = (member.try_into()?, JoinNonce::new(nonce));
+    Ok(Object::JoinNonce { member, nonce })
 }
 
 fn parse_cursor(until_ms: u64, revision: u64) -> Object {

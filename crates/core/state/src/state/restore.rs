@@ -40,6 +40,7 @@ impl State {
         let settings = self.settings.clone().into_iter();
         let deadlines = self.check_deadlines.clone().into_entries();
         let backup_tokens = self.access.backup_tokens().clone().into_iter();
+        let drains = self.retained_drains.clone().into_values();
         let (roles, tokens) = self.access.clone().into_parts();
         cluster
             .into_iter()
@@ -62,6 +63,7 @@ impl State {
             .chain(backup_tokens.map(|id| ObjectV1::BackupToken { id: id.get() }))
             .chain(minimums.map(|(service, minimum)| ObjectV1::minimum(&service, minimum)))
             .chain(overrides_of_versions.map(|current| ObjectV1::from(&*current)))
+            .chain(drains.map(|drain| ObjectV1::from(&drain)))
             .chain(self.keys.clone().into_objects())
     }
 
@@ -88,6 +90,7 @@ impl State {
             + self.access.token_count()
             + self.check_deadlines.len()
             + self.access.backup_tokens().len()
+            + self.retained_drains.len()
             + self.keys.object_count()
     }
 
@@ -151,6 +154,7 @@ impl State {
             }
             Object::BackupToken(id) => self.feature_level >= FeatureLevel::KEYS && self.add_backup_token(id),
             Object::Minimum(service, minimum) => self.restore_minimum(&service, minimum),
+            Object::RetainedDrain(drain) => self.put_retained_drain(drain),
             Object::Keys(object) => self.restore_key_object(object),
             Object::Deadlines(check, deadlines) => self.restore_deadlines(&check, deadlines),
             Object::Lease(record) => self.bootstrapped.is_some() && self.restore_lease(record),

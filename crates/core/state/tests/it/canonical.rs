@@ -64,7 +64,24 @@ pub(crate) fn hash(naive: &Naive) -> StateHash {
         .chain(naive.roles.iter().map(role))
         .chain(naive.tokens.iter().map(token))
         .chain(naive.backup_tokens.iter().map(|id| Canonical::of(24).number(id.get())))
+        .chain(
+            naive
+                .retained_drains
+                .iter()
+                .map(|(it, at)| retained_drain(it, at.get())),
+        )
         .fold(StateHash::EMPTY, |sum, object| sum.plus(xxh3_128(&object.0)))
+}
+
+fn retained_drain(instance: &InstanceParts, removed_at: u64) -> Canonical {
+    let holder = instance.spec.holder();
+    Canonical::of(29)
+        .key(&instance.key)
+        .optional(holder.owner.as_ref(), |bytes, owner| bytes.text(owner.as_str()))
+        .number(holder.incarnation.expect("the model retains no other").get())
+        .availability(instance.availability)
+        .optional(instance.drains_until, |bytes, until| bytes.number(until.as_ms()))
+        .number(removed_at)
 }
 
 fn role(role: &Role) -> Canonical {

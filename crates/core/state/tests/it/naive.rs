@@ -31,6 +31,8 @@ pub(crate) struct Naive {
     /// Member ids and their nonces, the oldest first.
     pub(crate) nonces: Vec<(u64, u128)>,
     pub(crate) instances: Vec<InstanceParts>,
+    /// The instances that have expired while they were not enabled, each with that revision.
+    pub(crate) retained_drains: Vec<(InstanceParts, Revision)>,
     pub(crate) leases: Vec<NaiveLease>,
     pub(crate) outcomes: Vec<NaiveOutcome>,
     /// The ids of all leases that ever existed.
@@ -108,6 +110,7 @@ impl Naive {
             last_member: 0,
             nonces: vec![],
             instances: vec![],
+            retained_drains: vec![],
             leases: vec![],
             outcomes: vec![],
             granted: vec![],

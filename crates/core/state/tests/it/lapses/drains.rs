@@ -1,11 +1,11 @@
 //! Drains with a time limit, and availability across registrations.
 
-use quorate_model::{Availability, Generation, LeaseId, Lifetime, LogTime};
+use quorate_model::{Availability, FeatureLevel, Generation, LeaseId, Lifetime, LogTime};
 use quorate_state::{Command, Effect, Event, MutationOutcome, Outcome};
 
 use super::{is_returned, lapsed, leased, passed};
 use crate::samples::{
-    Node, deregister, drain, key, register, register_with_lease, register_with_lifetime, set_availability,
+    Node, deregister, drain, key, lapse, register, register_with_lease, register_with_lifetime, set_availability,
     snapshot_round_trip, spec_of, take_over, ttl,
 };
 
@@ -98,4 +98,47 @@ fn registration_neither_enables_an_instance_nor_ends_its_drain() {
     node.apply(&set_availability("a", Availability::Disabled, None));
     node.apply(&register("a", spec_of(80, "other", 1)));
     assert!(!is_returned(&node, "a"));
+}
+
+/// A node whose instance "a" of "pod" has got this command, and has then expired.
+fn expired_after(command: &Command, level: u8, incarnation: u64) -> Node {
+    let mut node = Node::at_level(FeatureLevel::new(level));
+    let lifetime = Lifetime::Ttl(ttl(5_000));
+    node.apply(&register_with_lifetime("a", spec_of(80, "pod", incarnation), lifetime));
+    node.apply_stamped(1_000, command);
+    node.apply_stamped(10_000, &lapse(&[(2, 2)]));
+    node.apply_stamped(50_000, &Command::PassTime);
+    assert_eq!(node.state.instance_count(), 0);
+    assert_eq!(snapshot_round_trip(&node.state), node.state);
+    node
+}
+
+#[test]
+fn disable_outlasts_the_expiry_only_for_the_same_process() {
+    let disable = set_availability("a", Availability::Disabled, None);
+    for case @ (level, before, (owner, after), is_enabled) in [
+        (4, 1, ("pod", 1), false),
+        (4, 1, ("pod", 2), true),
+        (4, 1, ("other", 1), true),
+        (4, 0, ("pod", 0), true),
+        (3, 1, ("pod", 1), true),
+    ] {
+        let mut node = expired_after(&disable, level, before);
+        node.apply(&register("a", spec_of(80, owner, after)));
+        assert_eq!(is_returned(&node, "a"), is_enabled, "{case:?}");
+        node.apply(&deregister("a", None));
+        node.apply(&register("a", spec_of(80, "pod", before)));
+        assert!(is_returned(&node, "a"), "{case:?}");
+        assert_eq!(node.state.hash(), node.state.recomputed_hash());
+    }
+}
+
+#[test]
+fn time_limit_of_a_drain_outlasts_the_expiry() {
+    let mut node = expired_after(&drain("a", 60_000), 4, 1);
+    node.apply(&register("a", spec_of(80, "pod", 1)));
+    for (ms, expected) in [(60_999, Availability::Draining), (61_000, Availability::Disabled)] {
+        node.apply_stamped(ms, &Command::PassTime);
+        assert_eq!(node.state.instance(&key("a")).unwrap().availability(), expected);
+    }
 }

@@ -92,18 +92,23 @@ impl Naive {
             LeaseSource::New(ttl) => Some(self.add_own_lease(now, &spec, ttl, registered_at_ms)?),
         };
         let checks = carried_over(continued.as_ref(), &spec);
+        let retained = self.retained_drains.extract_if(.., |(it, _)| it.key == *key).next();
+        let retained = retained
+            .map(|(it, _)| it)
+            .filter(|it| it.spec.holder() == spec.holder());
+        let earlier = old.as_ref().or(retained.as_ref());
         let next = InstanceParts {
             key: key.clone(),
             checks,
             spec,
-            availability: old.as_ref().map_or(Availability::Enabled, |old| old.availability),
+            availability: earlier.map_or(Availability::Enabled, |old| old.availability),
             create_revision: old.as_ref().map_or(now, |old| old.create_revision),
             modify_revision: now,
             generation: continued.as_ref().map_or(now.into(), |old| old.generation),
             registered_at_ms: continued.as_ref().map_or(registered_at_ms, |old| old.registered_at_ms),
             lease,
             lapse: None,
-            drains_until: old.as_ref().and_then(|old| old.drains_until),
+            drains_until: earlier.and_then(|old| old.drains_until),
         };
         let event = Event::Put {
             instance: shared(&next),

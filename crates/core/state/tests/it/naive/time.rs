@@ -41,7 +41,7 @@ impl Naive {
         count += events.len();
         count += self.disable_drained(now, &mut events);
         count += self.drop_due_guards(now, &mut events);
-        count += self.expire_leases(&mut events);
+        count += self.expire_leases(now, &mut events);
         let count = u32::try_from(count).expect("few");
         (Outcome::TimePassed { count }, self.with_dropped_guards(now, events))
     }
@@ -65,7 +65,7 @@ impl Naive {
         count
     }
 
-    fn expire_leases(&mut self, events: &mut Vec<Event>) -> usize {
+    fn expire_leases(&mut self, now: Revision, events: &mut Vec<Event>) -> usize {
         let time = self.log_time();
         let lapsed = self
             .leases
@@ -89,6 +89,14 @@ impl Naive {
             let until = until
                 .map(|start| start.plus_ms(remove_after.as_ms()))
                 .filter(|until| *until > time);
+            if until.is_none() && self.level >= 4 && !record.is_unguarded {
+                let drained = self.instances.iter().filter(|it| {
+                    keys.contains(&it.key)
+                        && it.availability != Availability::Enabled
+                        && it.spec.holder().incarnation.is_some()
+                });
+                self.retained_drains.extend(drained.map(|it| (it.clone(), now)));
+            }
             match until {
                 Some(until) => self.postpone(*id, until),
                 None => events.extend(self.end_lease(*id)),

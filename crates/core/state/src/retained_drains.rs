@@ -1,0 +1,110 @@
+//! The drains and disables of instances that the cluster has removed by itself.
+//!
+//! The process of such an instance may only be paused or cut off. When that process registers the id again, the
+//! instance gets its availability back. See docs/adr/0048-retained-drains.md.
+
+use std::cmp::Reverse;
+
+use imbl::{OrdMap, OrdSet};
+use quorate_model::{Availability, Holder, InstanceKey, LogTime, Revision, ServiceKey};
+
+/// The drains in a cluster, about 20 MiB. Most processes never return, and no time tells which.
+pub(crate) const RETAINED_DRAINS_MAX: usize = 50_000;
+
+/// The availability of a removed instance.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct RetainedDrain {
+    pub(crate) key: InstanceKey,
+    pub(crate) holder: Holder,
+    pub(crate) availability: Availability,
+    pub(crate) drains_until: Option<LogTime>,
+    pub(crate) removed_at: Revision,
+}
+
+/// The drains of a service, the oldest first.
+type ServiceDrains = OrdSet<(Revision, InstanceKey)>;
+
+/// All retained drains.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct RetainedDrains {
+    by_key: OrdMap<InstanceKey, RetainedDrain>,
+    by_service: OrdMap<ServiceKey, ServiceDrains>,
+    /// The oldest drain of each service, the service with the most drains first. So a service with ever new ids evicts
+    /// only its own drains.
+    evictions: OrdSet<(Reverse<usize>, (Revision, InstanceKey))>,
+}
+
+impl RetainedDrains {
+    pub(crate) fn len(&self) -> usize {
+        self.by_key.len()
+    }
+
+    pub(crate) fn contains(&self, key: &InstanceKey) -> bool {
+        self.by_key.contains_key(key)
+    }
+
+    pub(crate) fn into_values(self) -> impl Iterator<Item = RetainedDrain> {
+        self.by_key.into_iter().map(|(_, drain)| drain)
+    }
+
+    /// Adds the drain of an id that has none. Returns the drain that it evicts beyond `max`.
+    pub(crate) fn insert(&mut self, drain: RetainedDrain, max: usize) -> Option<RetainedDrain> {
+        self.change_service(&drain.key, |all| {
+            drop(all.insert((drain.removed_at, drain.key.clone())))
+        });
+        self.by_key.insert(drain.key.clone(), drain);
+        let (_, (_, evicted)) = self.evictions.get_min().filter(|_| self.len() > max)?.clone();
+        self.remove(&evicted)
+    }
+
+    pub(crate) fn remove(&mut self, key: &InstanceKey) -> Option<RetainedDrain> {
+        // A removal copies shared nodes of the map even if the key is absent, as for most registrations.
+        let entry = (self.by_key.get(key)?.removed_at, key.clone());
+        self.change_service(key, |all| drop(all.remove(&entry)));
+        self.by_key.remove(key)
+    }
+
+    fn change_service(&mut self, key: &InstanceKey, change: impl FnOnce(&mut ServiceDrains)) {
+        let eviction = |all: &ServiceDrains| Some((Reverse(all.len()), all.get_min()?.clone()));
+        let service = key.service_key();
+        let mut all = self.by_service.remove(&service).unwrap_or_default();
+        if let Some(before) = eviction(&all) {
+            self.evictions.remove(&before);
+        }
+        change(&mut all);
+        if let Some(after) = eviction(&all) {
+            self.evictions.insert(after);
+            self.by_service.insert(service, all);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn limit_evicts_the_oldest_drain_of_the_service_with_the_most_drains() {
+        let mut drains = RetainedDrains::default();
+        let services = (1..).zip(["db", "job", "job", "job", "job", "web", "api"]);
+        let evicted = services.filter_map(|(revision, service)| {
+            let drain = RetainedDrain {
+                key: InstanceKey {
+                    namespace: "shop".parse().unwrap(),
+                    service: service.parse().unwrap(),
+                    id: format!("id-{}", 9 - revision).parse().unwrap(),
+                },
+                holder: Holder::default(),
+                availability: Availability::Disabled,
+                drains_until: None,
+                removed_at: Revision::new(revision),
+            };
+            Some(drains.insert(drain, 3)?.removed_at.get())
+        });
+        assert_eq!(evicted.collect::<Vec<_>>(), [2, 3, 4, 1]);
+        assert_eq!(
+            (drains.len(), drains.by_service.len(), drains.evictions.len()),
+            (3, 3, 3)
+        );
+    }
+}

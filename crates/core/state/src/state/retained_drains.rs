@@ -1,0 +1,46 @@
+//! Changes of the retained drains. Each change also updates the state hash.
+
+use quorate_model::{Availability, FeatureLevel, Instance, InstanceKey};
+
+use super::State;
+use crate::{
+    format::ObjectV1,
+    retained_drains::{RETAINED_DRAINS_MAX, RetainedDrain},
+};
+
+impl State {
+    /// Retains the availability of an instance that is about to expire. The holder of a copy or of an unguarded lease
+    /// registers for other processes, so its incarnation does not tell whether these have restarted.
+    pub(crate) fn retain_drain(&mut self, instance: &Instance) {
+        if instance.origin().is_none() && !self.is_unguarded(instance) {
+            self.put_retained_drain(RetainedDrain {
+                key: instance.key().clone(),
+                holder: instance.spec().holder().clone(),
+                availability: instance.availability(),
+                drains_until: instance.drains_until(),
+                removed_at: self.revision(),
+            });
+        }
+    }
+
+    pub(crate) fn take_retained_drain(&mut self, key: &InstanceKey) -> Option<RetainedDrain> {
+        let drain = self.retained_drains.remove(key)?;
+        self.remove_from_hash(&ObjectV1::from(&drain));
+        Some(drain)
+    }
+
+    /// Returns false if there is nothing to retain, or the id has a drain already.
+    pub(super) fn put_retained_drain(&mut self, drain: RetainedDrain) -> bool {
+        let is_valid = self.feature_level >= FeatureLevel::RETAINED_DRAINS
+            && drain.availability != Availability::Enabled
+            && drain.holder.incarnation.is_some()
+            && !self.retained_drains.contains(&drain.key);
+        if is_valid {
+            self.add_to_hash(&ObjectV1::from(&drain));
+            if let Some(evicted) = self.retained_drains.insert(drain, RETAINED_DRAINS_MAX) {
+                self.remove_from_hash(&ObjectV1::from(&evicted));
+            }
+        }
+        is_valid
+    }
+}
