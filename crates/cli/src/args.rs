@@ -81,7 +81,7 @@ pub(crate) use target::TargetArgs;
 pub(crate) use tls::{TlsArgs, TlsCaArgs, TlsIssueArgs, TlsPurpose, TlsVerb};
 pub(crate) use upgrade::{UpgradeArgs, UpgradeVerb};
 pub(crate) use watch::WatchArgs;
-pub(crate) use xds::{BootstrapArgs, BootstrapVerb, EnvoyArgs, GrpcArgs, Language, XdsArgs, XdsVerb};
+pub(crate) use xds::{BootstrapArgs, BootstrapVerb, DismissArgs, EnvoyArgs, GrpcArgs, Language, XdsArgs, XdsVerb};
 
 /// The help heading of the global options.
 const GLOBAL: &str = "Global options";

@@ -88,7 +88,7 @@ pub(crate) use upgrade::{UpgradeFinishedView, UpgradeStatusView};
 pub(crate) use view::{Detail, View};
 pub(crate) use watch::{WatchStateView, WatchView};
 pub(crate) use watch_figures::WatchFiguresView;
-pub(crate) use xds::XdsClientsView;
+pub(crate) use xds::{XdsClientsView, XdsDismissedView};
 
 /// Prints a result on stdout.
 pub(crate) fn print(view: &impl View, format: OutputFormat) -> Result<(), Failure> {

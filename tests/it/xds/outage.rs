@@ -110,6 +110,14 @@ async fn barrier_names_the_clients_of_a_removed_member_until_they_arrive_at_anot
 
         let endpoint = leader.addresses().client.to_string();
         let drain = |service, timeout| run(["drain", service, "--id=80", "--wait", timeout, "--endpoints", &endpoint]);
+        if !is_orderly {
+            // The frozen member may have accepted any number of further clients.
+            let address = removed.addresses().client.to_string();
+            let output = drain("db", "--wait-timeout=25s").await.exited_with(4).stdout;
+            assert!(output.contains("1 laggard,") && output.contains(&address), "{output}");
+            let dismissal = run(["xds", "dismiss", "--address", &address, "--endpoints", &endpoint]);
+            dismissal.await.exited_with(0);
+        }
         drain("db", "--wait-timeout=60s").await.exited_with(0);
         let output = drain("web", "--wait-timeout=3s").await.exited_with(4).stdout;
         for expected in ["1 laggard,", "client edge-1", &format!("at member {}", removed.id())] {
@@ -123,7 +131,7 @@ async fn barrier_names_the_clients_of_a_removed_member_until_they_arrive_at_anot
 }
 
 #[tokio::test]
-async fn removal_of_a_silent_member_warns_and_barriers_name_its_client() {
+async fn removal_of_a_silent_member_warns_and_barriers_name_its_client_until_the_dismissal() {
     let cluster = Cluster::start(3).await;
     let (leader, removed) = (cluster.leader().await, cluster.followers().await[0]);
     register(&HttpApi::of(removed), "web", 80, json!({})).await;
@@ -146,6 +154,9 @@ async fn removal_of_a_silent_member_warns_and_barriers_name_its_client() {
         ensure(output.contains("client edge-1"), output)
     })
     .await;
+    run(["xds", "dismiss", "web", "--all", &endpoint]).await.exited_with(0);
+    let drain = run(["drain", "web", "--id=80", "--wait", "--wait-timeout=1s", &endpoint]).await;
+    assert!(!drain.stdout.contains("xds dismiss"), "{}", drain.stdout);
 }
 
 #[tokio::test]

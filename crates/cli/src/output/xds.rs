@@ -1,4 +1,4 @@
-//! The output of `xds clients`.
+//! The output of `xds clients` and `xds dismiss`.
 
 use std::collections::BTreeMap;
 
@@ -67,6 +67,20 @@ const COLUMNS: &[Column<ClientView>] = &[
     Column::wide("LAST REJECTION", |client| value_or_dash(client.rejection())),
     Column::wide("PROBLEM", |client| cell(&client.problem)),
 ];
+
+/// The result of `xds dismiss`.
+#[derive(Debug, Serialize)]
+pub(crate) struct XdsDismissedView {
+    pub(crate) dismissed: u32,
+}
+
+// === impl XdsDismissedView ===
+
+impl View for XdsDismissedView {
+    fn text(&self, _: Detail) -> String {
+        format!("dismissed {}", count_text(self.dismissed.into(), "missing client"))
+    }
+}
 
 // === impl XdsClientsView ===
 

@@ -6,7 +6,7 @@ mod grpc;
 
 use std::process::ExitCode;
 
-use quorate_client::{ClusterResponse, Error, Reason, XdsClient};
+use quorate_client::{ClusterResponse, Error, Reason};
 
 use super::{
     Context,
@@ -14,9 +14,9 @@ use super::{
     run_on_this_thread,
 };
 use crate::{
-    args::{BootstrapVerb, GlobalArgs, XdsArgs, XdsVerb},
+    args::{BootstrapVerb, DismissArgs, GlobalArgs, XdsArgs, XdsVerb},
     failure::Failure,
-    output::{self, XdsClientsView},
+    output::{self, XdsClientsView, XdsDismissedView},
 };
 
 pub(super) fn run(global: GlobalArgs, args: &XdsArgs) -> Result<ExitCode, Failure> {
@@ -26,6 +26,7 @@ pub(super) fn run(global: GlobalArgs, args: &XdsArgs) -> Result<ExitCode, Failur
             BootstrapVerb::Grpc(args) => grpc::run(&global, args)?,
         },
         XdsVerb::Clients => run_on_this_thread(clients(&Context::open(global)?))?,
+        XdsVerb::Dismiss(args) => run_on_this_thread(dismiss(&Context::open(global)?, args))?,
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -53,8 +54,26 @@ async fn clients(context: &Context) -> Result<(), Failure> {
     )))
 }
 
-/// The clients of a member; absent if its release has no xDS, as during an upgrade.
-fn if_supported(result: Result<ClusterResponse<Vec<XdsClient>>, Error>) -> Result<Option<Vec<XdsClient>>, Error> {
+async fn dismiss(context: &Context, args: &DismissArgs) -> Result<(), Failure> {
+    let responses = request_all(context, |client| {
+        let (service, address) = (args.service.clone(), args.address.clone());
+        async move { if_supported(client.dismiss_xds_clients(service.as_ref(), address.as_deref()).await) }
+    })
+    .await?;
+    // Each member has copies of the clients of all members.
+    let dismissed = responses.values.into_values().flatten().max().unwrap_or(0);
+    context.print(&XdsDismissedView { dismissed })?;
+    if responses.missing.is_empty() {
+        return Ok(());
+    }
+    Err(Failure::Unavailable(format!(
+        "no response from {}, which may still name the clients: repeat the command later",
+        member_list(&responses.missing)
+    )))
+}
+
+/// The response of a member; absent if its release lacks the method, as during an upgrade.
+fn if_supported<T>(result: Result<ClusterResponse<T>, Error>) -> Result<Option<T>, Error> {
     match result {
         Err(error) if error.reason() == Some(Reason::Unimplemented) => Ok(None),
         result => result.map(|response| Some(response.value)),
@@ -69,7 +88,7 @@ mod tests {
     fn only_a_missing_method_is_not_an_error() {
         let refused = |reason| {
             let message = String::new();
-            if_supported(Err(Error::Refused { reason, message }))
+            if_supported::<()>(Err(Error::Refused { reason, message }))
         };
         assert_eq!(refused(Reason::Unimplemented), Ok(None));
         assert!(refused(Reason::InvalidArgument).is_err());

@@ -425,6 +425,8 @@ fn xds_responses_reject_damaged_messages() {
         clients: vec![client.clone(); 3]
     });
     fuzz::<ClusterResponse<ResponsePage<Vec<XdsClient>>>, _>("ListXdsClientsResponse, XdsClient", clients);
+    let dismissed = messages!(cluster::DismissXdsClientsResponse { dismissed: 7 });
+    fuzz::<ClusterResponse<u32>, _>("DismissXdsClientsResponse", dismissed);
 }
 
 #[test]

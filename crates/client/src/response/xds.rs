@@ -71,6 +71,14 @@ impl TryFrom<pb::ListXdsClientsResponse> for ClusterResponse<ResponsePage<Vec<Xd
     }
 }
 
+impl TryFrom<pb::DismissXdsClientsResponse> for ClusterResponse<u32> {
+    type Error = InvalidField;
+
+    fn try_from(message: pb::DismissXdsClientsResponse) -> Result<Self, InvalidField> {
+        Self::new(message.header, message.dismissed)
+    }
+}
+
 impl TryFrom<pb::XdsClient> for XdsClient {
     type Error = InvalidField;
 

@@ -82,9 +82,7 @@ pub use quorate_consensus::{
     MissingRecords, Observation, Problem, ProblemKind, Role, SilentMember, TargetRole,
 };
 pub use quorate_tls::TlsMode;
-pub use quorate_watch::{
-    ABSENCE_MAX, Awaited, ProxyClient, ProxySession, ProxyStatus, Waiter, WrittenScope, lower_case,
-};
+pub use quorate_watch::{Awaited, Dismissal, ProxyClient, ProxySession, ProxyStatus, Waiter, WrittenScope, lower_case};
 pub use registry::{Parts, Registry};
 pub use shares::{Admission, CallerLimit, FairQueue, LimitReached, LimitReports, Share, Shares};
 pub use snapshot::SnapshotStream;

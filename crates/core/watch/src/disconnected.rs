@@ -39,7 +39,7 @@ pub struct LaggingSession {
     pub connected: bool,
     /// The message with which an xDS client has rejected a response.
     pub rejection: Option<String>,
-    /// The removed or moved member at which an xDS client was last seen. The acknowledged revision is then unknown.
+    /// The member at which a missing xDS client was last seen. Without a session, it has any number of unknown clients.
     pub former_member: Option<MemberId>,
 }
 

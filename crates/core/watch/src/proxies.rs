@@ -6,6 +6,7 @@
 //!
 //! Names in xDS ignore case, so the keys of services are in lower case here.
 
+mod missing;
 mod presence;
 mod roster;
 mod roster_copies;
@@ -20,20 +21,18 @@ use std::{
     time::Duration,
 };
 
-use quorate_model::{ReadableServices, Resync, Revision, ServiceKey, SessionId, WatchScope};
+use quorate_model::{MemberId, ReadableServices, Resync, Revision, ServiceKey, SessionId, WatchScope};
 use tokio::sync::{Notify, mpsc};
 
-use self::{roster::PageRequest, roster_copies::RosterCopies};
+use self::{missing::MissingKey, roster::PageRequest, roster_copies::RosterCopies};
 use crate::{AckStatus, LaggingSession, Limits, Watcher, disconnected::DisconnectedSessions, ring::EntryChanges};
 
+pub use missing::Dismissal;
 pub use presence::{ProxyPresence, UsedServices};
 pub use roster::{RosterClient, RosterPage, RosterPosition, Rosters};
+pub use roster_copies::StoredRosters;
 pub use session::{ProxyAccess, ProxyClient, ProxySession};
 pub use status::{ProxyCounts, ProxyStatus};
-
-/// How long a silent client, or one of a removed member, is expected back. gRPC needs up to 6 minutes to leave a dead
-/// connection. A host that is gone for good looks the same, and delays barriers for this time.
-pub const ABSENCE_MAX: Duration = Duration::from_secs(600);
 
 /// The time between an acknowledgement and its effect: gRPC and the workers of Envoy apply a response afterwards.
 const APPLY_TIME: Duration = Duration::from_millis(250);
@@ -55,7 +54,7 @@ pub(crate) struct Proxies {
     table: Mutex<Table>,
     /// Notified when a stream may have got a readable service.
     subscribed: Notify,
-    /// Never locked across an await, or together with the table.
+    /// Never locked across an await, or after the table.
     copies: Mutex<RosterCopies>,
     page_requests: OnceLock<mpsc::Sender<PageRequest>>,
 }
@@ -66,8 +65,10 @@ struct Table {
     open: BTreeMap<u64, Proxy>,
     last_number: u64,
     last_sequence: u64,
-    /// The stranded clients of other members, with their positions in the roster. New members learn of them this way.
-    adopted: BTreeMap<SessionId, (u64, RosterClient)>,
+    /// The missing clients, with their positions in the roster. New members learn of them this way.
+    adopted: BTreeMap<MissingKey, (u64, RosterClient)>,
+    /// This member, once it serves its roster.
+    member: Option<MemberId>,
     /// The streams of each client that has a session id.
     by_session: BTreeSet<(SessionId, u64)>,
     /// The streams that have a service, and may read it.
@@ -147,6 +148,7 @@ impl Proxies {
                 last_number: 0,
                 last_sequence: 0,
                 adopted: BTreeMap::new(),
+                member: None,
                 by_session: BTreeSet::new(),
                 by_service: BTreeMap::new(),
                 served: BTreeSet::new(),
@@ -205,7 +207,7 @@ impl Proxies {
             WatchScope::Prefix(namespace, prefix) => WatchScope::Prefix(lowered(namespace), lowered(prefix)),
             WatchScope::Namespace(namespace) => WatchScope::Namespace(lowered(namespace)),
         };
-        let stranded = self.copies().lagging(&scope);
+        let missing = self.copies().missing.lagging(&scope);
         let (mut table, nothing) = (self.table(), ReadableServices::matching([]));
         let absent = table.disconnected.lagging(|key| scope.covers(key), revision, now);
         let mut status = AckStatus::new([].into_iter(), absent, revision, &[]);
@@ -225,13 +227,14 @@ impl Proxies {
                     let rejection = proxy.last_rejection.as_ref().filter(|_| has_message);
                     status.lagging.push(LaggingSession {
                         rejection: rejection.map(|(message, _)| message.clone()),
+                        former_member: table.member.filter(|_| proxy.presence == Presence::Absent),
                         ..LaggingSession::of(&proxy.watcher, confirmed, proxy.presence == Presence::Connected)
                     });
                 }
                 Some(_) | None => {}
             }
         }
-        status.lagging.extend(stranded);
+        status.lagging.extend(missing);
         // A client has one stream at a time, so its other streams are over.
         (status.lagging).retain(|lagging| lagging.session.is_none_or(|id| !acknowledged.contains(&id)));
         (status.resumed).extend(lagging_elsewhere.iter().filter(|id| acknowledged.contains(*id)));

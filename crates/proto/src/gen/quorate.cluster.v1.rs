@@ -4917,6 +4917,29 @@ pub mod governance_server {
         const NAME: &'static str = SERVICE_NAME;
     }
 }
+/// See `Xds.DismissXdsClients`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DismissXdsClientsRequest {
+    /// The namespace of the service; empty for "default".
+    #[prost(string, tag = "1")]
+    pub namespace: ::prost::alloc::string::String,
+    /// The clients stay missing for their other services. Empty for all services of all namespaces.
+    #[prost(string, tag = "2")]
+    pub service: ::prost::alloc::string::String,
+    /// The address of the clients as a barrier names it, with or without the port; "\*" for all addresses.
+    #[prost(string, tag = "3")]
+    pub address: ::prost::alloc::string::String,
+}
+/// See `Xds.DismissXdsClients`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DismissXdsClientsResponse {
+    /// Response header.
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<super::super::registry::v1::ResponseHeader>,
+    /// The number of dismissed clients. The unknown clients of a removed member count as one.
+    #[prost(uint32, tag = "2")]
+    pub dismissed: u32,
+}
 /// See `Xds.ListXdsClients`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListXdsClientsRequest {
@@ -5101,6 +5124,32 @@ pub mod xds_client {
                 .insert(GrpcMethod::new("quorate.cluster.v1.Xds", "ListXdsClients"));
             self.inner.unary(req, path, codec).await
         }
+        /// Ends the wait of propagation barriers for missing clients: those that have fallen silent, or whose member was removed
+        /// or has moved. Connected clients are not affected. Send it to each member.
+        pub async fn dismiss_xds_clients(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DismissXdsClientsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DismissXdsClientsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::MessageCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/quorate.cluster.v1.Xds/DismissXdsClients",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("quorate.cluster.v1.Xds", "DismissXdsClients"));
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -5122,6 +5171,15 @@ pub mod xds_server {
             request: tonic::Request<super::ListXdsClientsRequest>,
         ) -> std::result::Result<
             tonic::Response<super::ListXdsClientsResponse>,
+            tonic::Status,
+        >;
+        /// Ends the wait of propagation barriers for missing clients: those that have fallen silent, or whose member was removed
+        /// or has moved. Connected clients are not affected. Send it to each member.
+        async fn dismiss_xds_clients(
+            &self,
+            request: tonic::Request<super::DismissXdsClientsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DismissXdsClientsResponse>,
             tonic::Status,
         >;
     }
@@ -5232,6 +5290,51 @@ pub mod xds_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ListXdsClientsSvc(inner);
+                        let codec = crate::codec::MessageCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/quorate.cluster.v1.Xds/DismissXdsClients" => {
+                    #[allow(non_camel_case_types)]
+                    struct DismissXdsClientsSvc<T: Xds>(pub Arc<T>);
+                    impl<
+                        T: Xds,
+                    > tonic::server::UnaryService<super::DismissXdsClientsRequest>
+                    for DismissXdsClientsSvc<T> {
+                        type Response = super::DismissXdsClientsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DismissXdsClientsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Xds>::dismiss_xds_clients(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DismissXdsClientsSvc(inner);
                         let codec = crate::codec::MessageCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

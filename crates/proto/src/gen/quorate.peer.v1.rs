@@ -1126,7 +1126,7 @@ pub mod read_roster_response {
         /// The beginning of the id of its node.
         #[prost(string, tag = "1")]
         pub client_id: ::prost::alloc::string::String,
-        /// Its session.
+        /// Its session. 0 stands for the unknown clients of the member with this address.
         #[prost(fixed64, tag = "2")]
         pub session_id: u64,
         /// Its network address.
@@ -1139,17 +1139,20 @@ pub mod read_roster_response {
         /// The number of its stream.
         #[prost(uint64, tag = "5")]
         pub stream: u64,
-        /// The removed or moved member at which it was last seen; 0 for a client of this member.
+        /// The member at which a missing client was last seen; 0 for a connected client.
         #[prost(uint64, tag = "6")]
         pub former_member_id: u64,
     }
 }
-/// The file in which a member keeps the xDS clients of the other members.
+/// The file in which a member keeps the xDS clients of all members.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct StoredRosters {
     /// For each member, the earlier processes come first.
     #[prost(message, repeated, tag = "1")]
     pub entries: ::prost::alloc::vec::Vec<stored_rosters::Entry>,
+    /// The clients that no member reaches.
+    #[prost(message, repeated, tag = "2")]
+    pub missing: ::prost::alloc::vec::Vec<read_roster_response::Client>,
 }
 /// Nested message and enum types in `StoredRosters`.
 pub mod stored_rosters {

@@ -87,7 +87,7 @@ pub(super) async fn boot(
     let registry = start_registry(&consensus, &connector, &clock, &mut *random, probing, process, tasks);
     xds_outage::start(&disk.handle, consensus.hub(), &registry, &clock, &tasks.clients);
     let run = (run_id, config.listeners().client().advertise().to_string());
-    xds_rosters::start(&disk.handle, &consensus, run, &clock, &tasks.clients);
+    xds_rosters::start(&disk.handle, &consensus, run, &tasks.clients);
     peer_server.stop().await;
     serve_peers(peer_listener, tls, &consensus, &registry, &tasks.peers);
     enter_cluster(&config, &consensus, (&disk, had_data), &mut *random, &connector, tasks).await?;

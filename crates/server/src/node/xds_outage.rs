@@ -188,7 +188,7 @@ fn write(path: &Path, now_ms: u64, services: Option<&UsedServices>) -> io::Resul
     }
 }
 
-pub(super) fn remove(path: &Path) -> io::Result<()> {
+fn remove(path: &Path) -> io::Result<()> {
     match fs::remove_file(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
         removed => removed,

@@ -1,28 +1,22 @@
 //! Exchanges the rosters of xDS clients with the other members, and keeps the copies across a restart.
 
-use std::{
-    collections::BTreeSet,
-    fs::{self, File},
-    io,
-    path::Path,
-    sync::Arc,
-    time::{Duration, SystemTime, UNIX_EPOCH},
-};
+use std::{collections::BTreeSet, fs, io, path::Path, time::Duration};
 
-use futures::{StreamExt as _, stream::FuturesUnordered};
-use quorate_consensus::{Consensus, decode_rosters, encode_rosters};
-use quorate_model::{Clock, MemberId, RunId};
+use futures::{StreamExt as _, future::join_all, stream::FuturesUnordered};
+use quorate_consensus::{Consensus, Member, MemberRole, decode_rosters, encode_rosters};
+use quorate_model::{MemberId, RunId};
 use quorate_registry::{TaskPolicy, Tasks};
 use quorate_storage::replace_file;
-use quorate_watch::{ABSENCE_MAX, Rosters};
+use quorate_watch::Rosters;
 use tokio::{
+    net::{TcpStream, lookup_host},
     task::spawn_blocking,
-    time::{MissedTickBehavior, interval, sleep},
+    time::{Instant, MissedTickBehavior, interval, sleep, timeout},
 };
 
-use super::{disk::DiskHandle, xds_outage};
+use super::disk::DiskHandle;
 
-/// Beside the file of [`xds_outage`], for the same reasons.
+/// Beside the file of [`super::xds_outage`], for the same reasons.
 const FILE: &str = "snapshots/xds-rosters";
 
 /// How often the rosters are read. A copy lacks the clients of this time.
@@ -31,20 +25,15 @@ const READ_INTERVAL: Duration = Duration::from_secs(1);
 /// Leaves the hub to the streams between two pages.
 const PAGE_PAUSE: Duration = Duration::from_millis(50);
 
-/// How often an unchanged file gets the current time.
-const MARK_INTERVAL: Duration = Duration::from_secs(10);
+/// A member without a roster has unknown clients if its port is not closed within this time, which covers its start
+/// or its stop. Barriers wait longer than this for any removed member.
+const UNOBSERVED_MAX: Duration = Duration::from_secs(3);
 
 /// The bytes per second that the file may take from the disk of the log.
 const WRITE_RATE: usize = 256 << 10;
 
 /// Starts the task for a process with its address for clients. `tasks` must stop together with the streams.
-pub(super) fn start(
-    disk: &DiskHandle,
-    consensus: &Consensus,
-    (run, address): (RunId, String),
-    clock: &Arc<dyn Clock>,
-    tasks: &Tasks,
-) {
+pub(super) fn start(disk: &DiskHandle, consensus: &Consensus, (run, address): (RunId, String), tasks: &Tasks) {
     let DiskHandle::Directory(directory) = disk else {
         return;
     };
@@ -53,84 +42,107 @@ pub(super) fn start(
         Rosters::of(consensus.hub()),
         consensus.clone(),
     );
-    let clock = Arc::clone(clock);
-    let now = move || UNIX_EPOCH + Duration::from_millis(clock.wall_ms());
-    if let Err(error) = load(&path, &rosters, now()) {
+    if let Err(error) = load(&path, &rosters) {
         warn(&path, &error);
     }
     tasks.spawn("xds-rosters", TaskPolicy::Expendable, async move {
         tokio::join!(
-            rosters.serve(run, &address),
-            read_all(&consensus, &rosters),
+            rosters.serve(consensus.identity().member_id, run, &address),
+            follow_all(&consensus, &rosters),
             store(&path, &rosters),
-            mark_current(&path, now)
         );
     });
 }
 
 /// Never returns. A member that hangs does not delay the other members.
-async fn read_all(consensus: &Consensus, rosters: &Rosters) {
-    let (mut reads, mut skipped) = (
-        FuturesUnordered::new(),
-        BTreeSet::from([consensus.identity().member_id]),
-    );
+async fn follow_all(consensus: &Consensus, rosters: &Rosters) {
+    let (mut following, mut followed) = (FuturesUnordered::new(), BTreeSet::new());
     let mut ticks = interval(READ_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         tokio::select! {
-            Some(member) = reads.next() => {
-                skipped.remove(&member);
+            Some(member) = following.next() => {
+                followed.remove(&member);
             }
             _ = ticks.tick() => {
-                let members: Vec<_> = consensus.status().members.iter().map(|member| member.id).collect();
-                rosters.update(&members);
-                let due = members.into_iter().filter(|member| skipped.insert(*member));
-                reads.extend(due.map(|member| read(consensus, rosters, member)));
+                let members = consensus.status().members;
+                rosters.update(&members.iter().map(|member| member.id).collect::<Vec<_>>());
+                let new = members.into_iter().filter(|member| followed.insert(member.id));
+                following.extend(new.map(|member| follow(consensus, rosters, member)));
             }
         }
     }
 }
 
-async fn read(consensus: &Consensus, rosters: &Rosters, member: MemberId) -> MemberId {
+/// Copies the roster of a member. Returns after its removal, once it is clear whether the member has unknown clients.
+async fn follow(consensus: &Consensus, rosters: &Rosters, mut member: Member) -> MemberId {
+    // A learner that has never responded may never have joined.
+    let mut is_closed = member.role == MemberRole::Learner && rosters.position(member.id).is_none();
+    let (mut observed_at, mut is_recorded) = (Instant::now(), false);
+    loop {
+        let current = consensus.member(member.id);
+        let is_removed = current.is_none();
+        member = current.unwrap_or(member);
+        if read(consensus, rosters, member.id).await {
+            (observed_at, is_closed, is_recorded) = (Instant::now(), false, false);
+        } else if !is_recorded {
+            let address = member.info.client_address.to_string();
+            // The host of a stopped member may be switched off afterwards.
+            is_closed = is_port_closed(&address).await.unwrap_or(is_closed);
+            if is_closed {
+                observed_at = Instant::now();
+            } else if observed_at.elapsed() >= UNOBSERVED_MAX {
+                is_recorded = rosters.add_unknown_clients(member.id, &address) || is_removed;
+            }
+        }
+        if is_removed && (is_closed || is_recorded) {
+            return member.id;
+        }
+        sleep(READ_INTERVAL).await;
+    }
+}
+
+/// Returns whether the member has responded. The own roster is copied too, so that it outlasts a restart.
+async fn read(consensus: &Consensus, rosters: &Rosters, member: MemberId) -> bool {
     loop {
         let after = rosters.position(member);
-        let page = consensus.read_roster(member, after).await;
+        let page = if member == consensus.identity().member_id {
+            rosters.page(after).await
+        } else {
+            consensus.read_roster(member, after).await
+        };
+        let has_responded = page.is_some();
         // A copy that has lost clients in the meantime needs the whole roster.
         let page = page.filter(|_| rosters.position(member) == after);
         let has_more = page.as_ref().is_some_and(|page| page.has_more);
         rosters.record(member, page);
         if !has_more {
-            return member;
+            return has_responded;
         }
         sleep(PAGE_PAUSE).await;
     }
 }
 
-/// Removes a file that is damaged, or so old that its clients are no longer expected.
-fn load(path: &Path, rosters: &Rosters, now: SystemTime) -> io::Result<()> {
-    if !fs::exists(path)? || fs::metadata(path)?.modified()? + ABSENCE_MAX < now {
-        return xds_outage::remove(path);
-    }
-    let Some(copies) = decode_rosters(&fs::read(path)?) else {
-        return xds_outage::remove(path).and(Err(io::ErrorKind::InvalidData.into()));
-    };
-    for (member, page) in copies {
-        rosters.record(member, Some(page));
+/// Whether the address refuses connections. `None` if its host does not respond.
+async fn is_port_closed(address: &str) -> Option<bool> {
+    let addresses = timeout(READ_INTERVAL, lookup_host(address)).await.ok()?.ok()?;
+    let attempts = addresses.map(|address| timeout(READ_INTERVAL, TcpStream::connect(address)));
+    let results = join_all(attempts).await.into_iter().flatten();
+    let is_closed = results.filter_map(|result| match result {
+        Ok(_) => Some(false),
+        Err(error) => (error.kind() == io::ErrorKind::ConnectionRefused).then_some(true),
+    });
+    is_closed.min()
+}
+
+fn load(path: &Path, rosters: &Rosters) -> io::Result<()> {
+    if fs::exists(path)? {
+        rosters.restore(decode_rosters(&fs::read(path)?).ok_or(io::ErrorKind::InvalidData)?);
     }
     Ok(())
 }
 
-/// Never returns.
-async fn mark_current(path: &Path, now: impl Fn() -> SystemTime) {
-    loop {
-        let (file, now) = (path.to_owned(), now());
-        // Without xDS clients, there is no file.
-        drop(spawn_blocking(move || File::open(file)?.set_modified(now)).await);
-        sleep(MARK_INTERVAL).await;
-    }
-}
-
-/// Keeps the file current, and removes it while the copies have no clients. Never returns.
+/// Keeps the file current. Never returns.
 async fn store(path: &Path, rosters: &Rosters) {
     let mut unsaved = None;
     loop {
@@ -142,12 +154,7 @@ async fn store(path: &Path, rosters: &Rosters) {
         let file = path.to_owned();
         let writing = spawn_blocking(move || {
             let bytes = encode_rosters(&copies);
-            let result = if bytes.is_empty() {
-                xds_outage::remove(&file)
-            } else {
-                replace_file(&file, &bytes)
-            };
-            (copies, bytes.len(), result)
+            (copies, bytes.len(), replace_file(&file, &bytes))
         });
         let Ok((copies, len, result)) = writing.await else {
             continue;
@@ -166,46 +173,6 @@ fn warn(path: &Path, error: &io::Error) {
     tracing::warn!(
         %error,
         path = %path.display(),
-        "cannot keep the xDS clients of other members across a restart: --wait may miss those of a removed member"
+        "cannot keep the list of xDS clients across a restart: --wait may not name missing clients"
     );
-}
-
-#[cfg(test)]
-mod tests {
-    use quorate_watch::{Hub, Limits, RosterPage, RosterPosition};
-
-    use super::*;
-
-    #[test]
-    fn file_is_loaded_unless_it_is_too_old_or_damaged() {
-        let directory = tempfile::tempdir().unwrap();
-        let path = directory.path().join("file");
-        let position = RosterPosition {
-            run: 7.try_into().unwrap(),
-            sequence: 3,
-        };
-        let page = RosterPage {
-            position,
-            address: String::new(),
-            has_more: false,
-            changed: Vec::new(),
-            arrived: Vec::new(),
-            streams: Vec::new(),
-        };
-        let bytes = encode_rosters(&[(MemberId::FIRST, page)]);
-        for (len, age_s, expected) in [
-            (bytes.len(), 599, Some(position)),
-            (bytes.len(), 601, None),
-            (3, 0, None),
-        ] {
-            fs::write(&path, &bytes[..len]).unwrap();
-            let now = fs::metadata(&path).unwrap().modified().unwrap() + Duration::from_secs(age_s);
-            let rosters = Rosters::of(&Hub::new(Limits::default(), Arc::new(crate::SystemClock)));
-            assert_eq!(load(&path, &rosters, now).is_ok(), len == bytes.len());
-            assert_eq!(
-                (rosters.position(MemberId::FIRST), path.exists()),
-                (expected, expected.is_some())
-            );
-        }
-    }
 }

@@ -6,7 +6,7 @@ use async_recursion::async_recursion as boxed;
 use prost::Message as _;
 use quorate_model::{MemberId, SessionId};
 use quorate_proto::peer as pb;
-use quorate_watch::{RosterClient, RosterPage, RosterPosition, Rosters, Watcher};
+use quorate_watch::{RosterClient, RosterPage, RosterPosition, Rosters, StoredRosters, Watcher};
 use tokio::time::timeout;
 use tonic::{Code, Status};
 
@@ -44,19 +44,23 @@ pub(super) async fn respond(
 }
 
 /// Encodes the copies of rosters for their file.
-pub fn encode_rosters(copies: &[(MemberId, RosterPage)]) -> Vec<u8> {
-    let copies = copies.iter().map(|(member, page)| pb::stored_rosters::Entry {
+pub fn encode_rosters(stored: &StoredRosters) -> Vec<u8> {
+    let copies = stored.copies.iter().map(|(member, page)| pb::stored_rosters::Entry {
         member_id: member.get(),
         roster: Some(page_to_wire(page)),
     });
-    let entries = copies.collect();
-    pb::StoredRosters { entries }.encode_to_vec()
+    let (entries, missing) = (copies.collect(), stored.missing.iter().map(client_to_wire).collect());
+    pb::StoredRosters { entries, missing }.encode_to_vec()
 }
 
 /// The inverse of [`encode_rosters`]. `None` if the bytes are damaged.
-pub fn decode_rosters(bytes: &[u8]) -> Option<Vec<(MemberId, RosterPage)>> {
-    let entries = pb::StoredRosters::decode(bytes).ok()?.entries.into_iter();
-    (entries.map(|entry| Some((entry.member_id.try_into().ok()?, page_from_wire(entry.roster?)?)))).collect()
+pub fn decode_rosters(bytes: &[u8]) -> Option<StoredRosters> {
+    let pb::StoredRosters { entries, missing } = pb::StoredRosters::decode(bytes).ok()?;
+    let copies = (entries.into_iter()).map(|it| Some((it.member_id.try_into().ok()?, page_from_wire(it.roster?)?)));
+    Some(StoredRosters {
+        copies: copies.collect::<Option<_>>()?,
+        missing: missing.into_iter().map(client_from_wire).collect(),
+    })
 }
 
 fn position(run_id: u64, sequence: u64) -> Option<RosterPosition> {
@@ -64,33 +68,31 @@ fn position(run_id: u64, sequence: u64) -> Option<RosterPosition> {
     Some(RosterPosition { run, sequence })
 }
 
+fn client_to_wire(client: &RosterClient) -> pb::read_roster_response::Client {
+    pb::read_roster_response::Client {
+        stream: client.stream,
+        former_member_id: client.former_member.map_or(0, MemberId::get),
+        client_id: client.watcher.client.clone().map(String::from).unwrap_or_default(),
+        session_id: client.watcher.session.map_or(0, SessionId::get),
+        address: client.watcher.address.clone(),
+        services: client.services.to_vec(),
+    }
+}
+
 fn page_to_wire(page: &RosterPage) -> pb::ReadRosterResponse {
-    let client = |RosterClient {
-                      stream,
-                      former_member,
-                      watcher,
-                      services,
-                  }: &RosterClient| pb::read_roster_response::Client {
-        stream: *stream,
-        former_member_id: former_member.map_or(0, MemberId::get),
-        client_id: watcher.client.clone().map(String::from).unwrap_or_default(),
-        session_id: watcher.session.map_or(0, SessionId::get),
-        address: watcher.address.clone(),
-        services: services.to_vec(),
-    };
     pb::ReadRosterResponse {
         run_id: page.position.run.get(),
         sequence: page.position.sequence,
         has_more: page.has_more,
         address: page.address.clone(),
-        changed: page.changed.iter().map(client).collect(),
+        changed: page.changed.iter().map(client_to_wire).collect(),
         arrived: page.arrived.iter().map(|session| session.get()).collect(),
         streams: page.streams.clone(),
     }
 }
 
-fn page_from_wire(message: pb::ReadRosterResponse) -> Option<RosterPage> {
-    let client = |client: pb::read_roster_response::Client| RosterClient {
+fn client_from_wire(client: pb::read_roster_response::Client) -> RosterClient {
+    RosterClient {
         stream: client.stream,
         former_member: client.former_member_id.try_into().ok(),
         watcher: Watcher {
@@ -99,12 +101,15 @@ fn page_from_wire(message: pb::ReadRosterResponse) -> Option<RosterPage> {
             address: client.address,
         },
         services: client.services.into(),
-    };
+    }
+}
+
+fn page_from_wire(message: pb::ReadRosterResponse) -> Option<RosterPage> {
     Some(RosterPage {
         position: position(message.run_id, message.sequence)?,
         has_more: message.has_more,
         address: message.address,
-        changed: message.changed.into_iter().map(client).collect(),
+        changed: message.changed.into_iter().map(client_from_wire).collect(),
         arrived: message
             .arrived
             .into_iter()
@@ -135,7 +140,7 @@ mod tests {
                 former_member_id,
             }
         });
-        let entry = (1..9_u64, 1..=u64::MAX, vec(client, 0..4)).prop_map(|(member_id, run_id, changed)| {
+        let entry = (1..9_u64, 1..=u64::MAX, vec(client.clone(), 0..4)).prop_map(|(member_id, run_id, changed)| {
             let roster = Some(pb::ReadRosterResponse {
                 run_id,
                 changed,
@@ -143,7 +148,8 @@ mod tests {
             });
             pb::stored_rosters::Entry { member_id, roster }
         });
-        let file = vec(entry, 1..4).prop_map(|entries| pb::StoredRosters { entries }.encode_to_vec());
-        Fuzz::new("decode_rosters", file).round_trips(decode_rosters, |copies: Vec<_>| encode_rosters(&copies));
+        let file = (vec(entry, 1..4), vec(client, 0..2))
+            .prop_map(|(entries, missing)| pb::StoredRosters { entries, missing }.encode_to_vec());
+        Fuzz::new("decode_rosters", file).round_trips(decode_rosters, |stored| encode_rosters(&stored));
     }
 }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_consensus::PropagationStatus;
 use quorate_model::{MemberId, Revision, SessionId};
-use quorate_watch::{ABSENCE_MAX, LaggingSession};
+use quorate_watch::LaggingSession;
 
 use super::{Laggard, Propagation};
 
@@ -32,6 +32,11 @@ struct MemberReport {
     last_response: Option<PropagationStatus>,
     /// The reason why the member has to be queried again.
     problem: Option<String>,
+}
+
+/// Whether the session stands for the xDS clients that a removed member could not report.
+fn is_unknown(session: &LaggingSession) -> bool {
+    session.former_member.is_some() && session.session.is_none()
 }
 
 // === impl PropagationProgress ===
@@ -130,7 +135,7 @@ impl PropagationProgress {
         let is_elsewhere = |session: &LaggingSession| {
             !session.connected && session.session.is_some_and(|session| elsewhere.contains(&session))
         };
-        let (mut propagation, mut stranded) = (Propagation::default(), BTreeSet::new());
+        let (mut propagation, mut missing) = (Propagation::default(), BTreeSet::new());
         for (member, report) in &self.members {
             propagation.acknowledged += report.last_response.as_ref().map_or(0, |status| status.acknowledged);
             if let Some(problem) = &report.problem {
@@ -144,11 +149,13 @@ impl PropagationProgress {
                 .waiting_sessions()
                 .filter(|session| !self.has_resumed(session) && !is_elsewhere(session))
                 // All members report the clients of a removed member.
-                .filter(|session| session.former_member.is_none() || stranded.insert(session.session));
+                .filter(|session| {
+                    session.former_member.is_none() || missing.insert((session.former_member, session.session))
+                });
             for session in waiting {
                 propagation.add_laggard(|| Laggard {
                     member: session.former_member.unwrap_or(*member),
-                    session: Some(session.clone()),
+                    session: (!is_unknown(session)).then(|| session.clone()),
                     problem: self.problem_of(session),
                 });
             }
@@ -169,15 +176,18 @@ impl PropagationProgress {
 
     fn problem_of(&self, session: &LaggingSession) -> String {
         let revision = self.revision;
-        if let Some(message) = &session.rejection {
-            format!("the xDS client has not applied revision {revision}, and has rejected a response: {message}")
-        } else if session.former_member.is_some() {
+        if is_unknown(session) {
             format!(
-                "the member was removed or has moved, and no member has recognized the xDS client since: stop a removed \
-                 member that still runs, and restart a client without failover (a client that has exited is still \
-                 named for {} minutes)",
-                ABSENCE_MAX.as_secs() / 60
+                "the member was out of reach before its removal, and may have xDS clients that no other member knows: \
+                 stop its process, restart its clients without failover, and run `quorate xds dismiss --address {}`",
+                session.address
             )
+        } else if session.former_member.is_some() {
+            "the xDS client has fallen silent or lost its member, and may still call its last endpoints: restart the \
+             client if it still runs, and then run `quorate xds dismiss --address` with its address"
+                .to_owned()
+        } else if let Some(message) = &session.rejection {
+            format!("the xDS client has not applied revision {revision}, and has rejected a response: {message}")
         } else if session.connected {
             format!("the session has not acknowledged revision {revision}")
         } else {

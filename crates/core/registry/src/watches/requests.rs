@@ -1,12 +1,13 @@
-//! Opens watch streams.
+//! Opens watch streams, and lists and dismisses xDS clients.
 
 use std::{sync::Arc, time::Duration};
 
 use async_recursion::async_recursion as boxed;
 use quorate_model::{
-    ClusterAction, Consistency, FeatureLevel, PageRequest, Permission, ReadableServices, ResumePoint, keys::KeyScope,
+    ClusterAction, Consistency, FeatureLevel, PageRequest, Permission, ReadableServices, ResumePoint, ServiceAction,
+    keys::KeyScope,
 };
-use quorate_watch::ProxyAccess;
+use quorate_watch::{Dismissal, ProxyAccess, Rosters};
 
 use crate::{
     CallerRegistry, Error, Header, ProxyClient, ProxySession, ProxyStatus, Share, WithHeader,
@@ -62,6 +63,31 @@ impl CallerRegistry {
             ProxyStatus::list(self.shared.consensus.hub(), page)
         })
         .await
+    }
+
+    /// Ends the wait of this member for missing xDS clients, and returns their number.
+    #[boxed]
+    pub async fn dismiss_proxies(&self, dismissal: Dismissal, time_left: Duration) -> Result<WithHeader<usize>, Error> {
+        let permission = match dismissal.service.clone() {
+            Some(service) => Permission::Service(ServiceAction::Operate, service),
+            None => Permission::AllServices(ServiceAction::Operate),
+        };
+        let (deadline, consensus) = (self.deadline(time_left), &self.shared.consensus);
+        // This member has to know a removal that the caller has just made.
+        let (view, _) = (self.authorize_read(permission, Consistency::Linearizable, &deadline)).await?;
+        let target = || {
+            let service = dismissal.service.as_ref().map_or("*/*".to_owned(), ToString::to_string);
+            [service].into_iter().chain(dismissal.address.clone()).collect()
+        };
+        let now_ms = self.shared.clock.wall_ms();
+        let audit = self.shared.audit.begin(&self.caller, now_ms, target, &deadline).await?;
+        let members: Vec<_> = consensus.status().members.iter().map(|member| member.id).collect();
+        let rosters = Rosters::of(consensus.hub());
+        rosters.update(&members);
+        let value = rosters.dismiss(&dismissal);
+        audit.finish(&Ok(view.state.revision()));
+        let header = self.header(&view);
+        Ok(WithHeader { header, value })
     }
 
     fn watch_parts(&self) -> Result<Parts, Error> {

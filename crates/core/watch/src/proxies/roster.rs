@@ -1,15 +1,19 @@
 //! The roster of a member: its xDS clients, with their services.
 //!
-//! The other members copy the roster, so that barriers can still name the clients after the removal of the member, or a
-//! change of its address. Until they arrive at another member, such clients are *stranded*.
+//! All members copy the roster, so that barriers can still name the clients after the removal of the member, or a change
+//! of its address.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
 
 use quorate_model::{MemberId, NamespaceName, RunId, ServiceKey, SessionId, WatchScope};
 use tokio::sync::{mpsc, oneshot};
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::{Presence, Proxy, Table};
+use super::{Dismissal, Presence, Proxy, StoredRosters, Table, lower_case, missing::MissingKey};
 use crate::{Hub, Watcher};
 
 /// The services after which a page takes no further client. Listing them locks the hub for about a millisecond.
@@ -18,8 +22,8 @@ const PAGE_SERVICES: usize = 10_000;
 /// The clients of a page: at most 150 KiB.
 const PAGE_CLIENTS_MAX: usize = 1_000;
 
-/// The stranded clients in a roster: those of five full members.
-const ADOPTED_MAX: usize = 50_000;
+/// The number of [`RosterClient::unknown`]. No stream has this number.
+pub(super) const UNKNOWN_STREAM: u64 = 0;
 
 /// The age at which a stream has sent all subscriptions of the client's previous stream.
 const SUBSCRIBED_WITHIN: Duration = Duration::from_millis(500);
@@ -64,7 +68,7 @@ pub struct RosterPage {
 pub struct RosterClient {
     /// The number of its stream. Several streams may have the same session.
     pub stream: u64,
-    /// The member that has stranded the client, if that is not the member of the roster.
+    /// The last member of the client, if the client is missing.
     pub former_member: Option<MemberId>,
     /// Its identity.
     pub watcher: Watcher,
@@ -88,7 +92,8 @@ impl Rosters {
 
     /// Answers [`Rosters::page`] until the future is dropped. Drop it before a shutdown ends the streams, so that the
     /// copies keep their clients.
-    pub async fn serve(&self, run: RunId, address: &str) {
+    pub async fn serve(&self, member: MemberId, run: RunId, address: &str) {
+        self.0.proxies().table().member = Some(member);
         let (sender, mut requests) = mpsc::channel(1);
         drop(self.0.proxies().page_requests.set(sender));
         while let Some((after, response)) = requests.recv().await {
@@ -112,47 +117,98 @@ impl Rosters {
 
     /// Records the response of a member, or its absence.
     pub fn record(&self, member: MemberId, page: Option<RosterPage>) {
+        if let Some(page) = &page {
+            self.0.proxies().table().forget_arrived(&page.arrived);
+        }
         self.0.proxies().copies().record(member, page);
     }
 
-    /// Sets the current members, and drops the clients that have arrived here or are no longer expected.
-    pub fn update(&self, members: &[MemberId]) {
-        let now = self.0.now();
-        let arrived = self.0.proxies().table().arrived(now);
-        let mut copies = self.0.proxies().copies();
-        copies.remove_arrived(&arrived);
-        copies.set_members(members, now);
-        let stranded = copies.stranded().filter_map(|(member, client)| {
-            let former_member = Some(member);
-            Some((
-                client.watcher.session?,
-                RosterClient {
-                    former_member,
-                    ..client.clone()
-                },
-            ))
-        });
-        let stranded = stranded.collect();
-        drop(copies);
-        self.0.proxies().table().adopt(stranded);
+    /// Records that clients may have connected to a member that does not respond. They are missing once the member is
+    /// removed. Returns false if the cluster has never had an xDS client, or another member responds at the address.
+    pub fn add_unknown_clients(&self, member: MemberId, address: &str) -> bool {
+        self.0.proxies().copies().add_unknown_clients(member, address)
     }
 
-    /// All copies that have clients, if any has changed since the last call. Recording them in order restores them.
-    pub fn take_changed(&self) -> Option<Vec<(MemberId, RosterPage)>> {
+    /// Sets the current members.
+    pub fn update(&self, members: &[MemberId]) {
+        let now = self.0.now();
+        let mut copies = self.0.proxies().copies();
+        copies.set_members(members, now);
+        self.0.proxies().table().adopt(&copies.missing.clients);
+    }
+
+    /// Ends the wait for missing clients, and returns their number.
+    pub fn dismiss(&self, dismissal: &Dismissal) -> usize {
+        let (mut copies, mut dismissed) = (self.0.proxies().copies(), BTreeSet::new());
+        copies.dismiss(dismissal, &mut dismissed);
+        let mut table = self.0.proxies().table();
+        table.adopt(&copies.missing.clients);
+        let service = dismissal.service.as_ref().map(lower_case);
+        let selected = table
+            .open
+            .iter()
+            .filter(|(_, proxy)| dismissal.has_address(&proxy.watcher.address));
+        let selected: Vec<_> = selected
+            .map(|(number, proxy)| (*number, proxy.watcher.session))
+            .collect();
+        for (number, session) in selected {
+            if table.forget_silent(number, service.as_ref()) {
+                dismissed.extend(table.member.map(|member| (member, session)));
+            }
+        }
+        drop((table, copies));
+        self.0.notify_ack_waiters();
+        dismissed.len()
+    }
+
+    /// The content to store, if that has changed since the last call. A cluster without xDS stores nothing.
+    pub fn take_changed(&self) -> Option<StoredRosters> {
         self.0.proxies().copies().take_changed()
+    }
+
+    /// Restores the content of an earlier process.
+    pub fn restore(&self, stored: StoredRosters) {
+        self.0.proxies().copies().restore(stored);
+    }
+}
+
+// === impl RosterPosition ===
+
+impl RosterPosition {
+    pub(super) fn of_unknown_run() -> Self {
+        let run = RunId::try_from(1).expect("it is not 0");
+        Self { run, sequence: 0 }
     }
 }
 
 // === impl RosterClient ===
 
 impl RosterClient {
-    fn of(stream: u64, proxy: &Proxy) -> Self {
+    /// Stands for the clients that the member at this address could not report. They may use any service.
+    pub(super) fn unknown(address: &str) -> Self {
+        Self {
+            stream: UNKNOWN_STREAM,
+            former_member: None,
+            watcher: Watcher {
+                client: None,
+                session: None,
+                address: address.to_owned(),
+            },
+            services: Arc::default(),
+        }
+    }
+
+    pub(super) fn is_unknown(&self) -> bool {
+        self.watcher.session.is_none()
+    }
+
+    fn of(stream: u64, proxy: &Proxy, member: Option<MemberId>) -> Self {
         let readable = proxy.services.iter().filter(|(_, marks)| marks.is_readable);
         let mut services: Vec<_> = readable.map(|(key, _)| service_hash(key)).collect();
         services.sort_unstable();
         Self {
             stream,
-            former_member: None,
+            former_member: member.filter(|_| proxy.presence == Presence::Absent && !services.is_empty()),
             watcher: proxy.watcher.clone(),
             services: services.into(),
         }
@@ -167,7 +223,7 @@ impl RosterClient {
             }
         };
         let next = self.services.get(self.services.partition_point(|hash| *hash < first));
-        next.is_some_and(|hash| hash & !ignored == first)
+        self.is_unknown() || next.is_some_and(|hash| hash & !ignored == first)
     }
 }
 
@@ -175,7 +231,7 @@ fn namespace_hash(namespace: &NamespaceName) -> u64 {
     xxh3_64(namespace.as_str().as_bytes()) & !SERVICE_BITS
 }
 
-fn service_hash(key: &ServiceKey) -> u64 {
+pub(super) fn service_hash(key: &ServiceKey) -> u64 {
     namespace_hash(&key.namespace) | (xxh3_64(key.service.as_str().as_bytes()) & SERVICE_BITS)
 }
 
@@ -190,7 +246,7 @@ impl Table {
         let (mut changed, mut count) = (Vec::new(), 0);
         for (sequence, source) in due.iter().take(PAGE_CLIENTS_MAX) {
             let (client, examined) = match *source {
-                Source::Stream(number, proxy) => (RosterClient::of(number, proxy), proxy.services.len()),
+                Source::Stream(number, proxy) => (RosterClient::of(number, proxy, self.member), proxy.services.len()),
                 Source::Adopted(client) => (client.clone(), client.services.len()),
             };
             changed.push(client);
@@ -211,16 +267,48 @@ impl Table {
         }
     }
 
-    fn adopt(&mut self, stranded: BTreeMap<SessionId, RosterClient>) {
-        self.adopted.retain(|session, _| stranded.contains_key(session));
-        for (session, client) in stranded.into_iter().take(ADOPTED_MAX) {
-            self.adopted.entry(session).or_insert_with(|| {
+    fn adopt(&mut self, missing: &BTreeMap<MissingKey, RosterClient>) {
+        let is_same = |one: &RosterClient, other: &RosterClient| Arc::ptr_eq(&one.services, &other.services);
+        (self.adopted).retain(|key, (_, adopted)| missing.get(key).is_some_and(|client| is_same(client, adopted)));
+        for (key, client) in missing {
+            self.adopted.entry(*key).or_insert_with(|| {
                 self.last_number += 1;
                 self.last_sequence += 1;
                 let stream = self.last_number;
-                (self.last_sequence, RosterClient { stream, ..client })
+                (
+                    self.last_sequence,
+                    RosterClient {
+                        stream,
+                        ..client.clone()
+                    },
+                )
             });
         }
+    }
+
+    /// Ends the silent streams of clients that have a new stream.
+    fn forget_arrived(&mut self, arrived: &[SessionId]) {
+        let streams = arrived
+            .iter()
+            .flat_map(|id| self.by_session.range((*id, 0)..=(*id, u64::MAX)));
+        for (_, number) in streams.copied().collect::<Vec<_>>() {
+            self.forget_silent(number, None);
+        }
+    }
+
+    /// Removes one service or all services from a silent stream. Returns whether the stream had any of them.
+    fn forget_silent(&mut self, number: u64, service: Option<&ServiceKey>) -> bool {
+        let Some(proxy) = (self.open.get_mut(&number)).filter(|proxy| proxy.presence == Presence::Absent) else {
+            return false;
+        };
+        let removed = match service {
+            Some(key) => proxy.services.remove_entry(key).into_iter().collect(),
+            None => std::mem::take(&mut proxy.services),
+        };
+        for key in removed.keys() {
+            self.unindex(number, key);
+        }
+        !removed.is_empty()
     }
 
     fn arrived(&self, now: Duration) -> Vec<SessionId> {

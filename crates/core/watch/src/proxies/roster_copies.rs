@@ -1,4 +1,4 @@
-//! The copies of the rosters of other members.
+//! The copies of the rosters of all members, from which a member learns of missing clients.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -6,17 +6,26 @@ use std::{
     time::Duration,
 };
 
-use quorate_model::{MemberId, Revision, SessionId, WatchScope};
+use quorate_model::{MemberId, SessionId};
 
-use super::{ABSENCE_MAX, RosterClient, RosterPage, RosterPosition};
-use crate::LaggingSession;
+use super::{
+    Dismissal, RosterClient, RosterPage, RosterPosition,
+    missing::{MissingClients, MissingKey},
+    roster::UNKNOWN_STREAM,
+};
 
 /// The processes of a member whose clients are kept, so that a member that keeps restarting takes limited memory.
 const RUNS_MAX: usize = 4;
 
+/// The time in which the clients of a restarted member return, unless they have exited. gRPC needs up to 6 minutes.
+const RETURN_TIME: Duration = Duration::from_secs(600);
+
 #[derive(Debug, Default)]
 pub(super) struct RosterCopies {
     members: BTreeMap<MemberId, MemberCopies>,
+    pub(super) missing: MissingClients,
+    /// Whether the cluster has ever had an xDS client.
+    uses_xds: bool,
     has_changed: bool,
 }
 
@@ -25,7 +34,6 @@ struct MemberCopies {
     /// A copy for each process, the latest last.
     runs: Vec<RunCopy>,
     is_responding: bool,
-    is_removed: bool,
 }
 
 #[derive(Debug)]
@@ -34,9 +42,20 @@ struct RunCopy {
     address: String,
     /// By the numbers of their streams.
     clients: BTreeMap<u64, RosterClient>,
-    /// When this member noticed that the process had a successor, or that its member was removed.
+    /// When this member noticed that the process had a successor.
     ended_at: Option<Duration>,
 }
+
+/// The content of the copies that outlasts a restart.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct StoredRosters {
+    /// For each member, the earlier processes come first. All clients are in `changed`.
+    pub copies: Vec<(MemberId, RosterPage)>,
+    /// The missing clients, each with its former member.
+    pub missing: Vec<RosterClient>,
+}
+
+// === impl RosterCopies ===
 
 impl RosterCopies {
     pub(super) fn position(&self, member: MemberId) -> Option<RosterPosition> {
@@ -44,37 +63,79 @@ impl RosterCopies {
     }
 
     pub(super) fn record(&mut self, member: MemberId, page: Option<RosterPage>) {
-        let copies = self.members.entry(member).or_default();
-        copies.is_responding = page.is_some();
+        self.members.entry(member).or_default().is_responding = page.is_some();
         let Some(page) = page else {
             return;
         };
-        let same_run = copies.runs.pop_if(|copy| copy.position.run == page.position.run);
-        let mut clients = same_run.map(|copy| copy.clients).unwrap_or_default();
-        let open: BTreeSet<_> = page.streams.iter().collect();
-        let count = clients.len();
-        clients.retain(|stream, _| open.contains(stream));
-        self.has_changed |= clients.len() != count || !page.changed.is_empty();
-        clients.extend(page.changed.into_iter().map(|client| (client.stream, client)));
-        copies.runs.retain(|copy| !copy.clients.is_empty());
-        if copies.runs.len() >= RUNS_MAX {
-            copies.runs.remove(0);
+        if self.position(member).is_none_or(|it| it.run != page.position.run) {
+            self.begin_run(member, &page);
         }
-        copies.runs.push(RunCopy {
-            position: page.position,
-            address: page.address,
-            clients,
-            ended_at: None,
-        });
+        let Some(copy) = self.members.get_mut(&member).and_then(|it| it.runs.last_mut()) else {
+            return;
+        };
+        copy.position = page.position;
+        let (open, count) = (page.streams.iter().collect::<BTreeSet<_>>(), copy.clients.len());
+        copy.clients.retain(|stream, _| open.contains(stream));
+        self.has_changed |= copy.clients.len() != count;
+        for client in page.changed {
+            if client.services.is_empty() && client.former_member.is_none() {
+                self.has_changed |= copy.clients.remove(&client.stream).is_some();
+            } else {
+                copy.clients.insert(client.stream, client);
+                (self.has_changed, self.uses_xds) = (true, true);
+            }
+        }
         self.remove_arrived(&page.arrived);
     }
 
-    /// Removes clients from the copies that their members no longer update.
-    pub(super) fn remove_arrived(&mut self, arrived: &[SessionId]) {
+    /// The clients of the earlier processes are missing if they were silent, or cannot return to the new address.
+    fn begin_run(&mut self, member: MemberId, page: &RosterPage) {
+        // Unknown clients reach a new process at their address. Their member also has them in its own file.
+        self.has_changed |= (self.missing).remove_if(|it| it.is_unknown() && it.watcher.address == page.address);
+        for (id, copies) in &mut self.members {
+            for copy in (copies.runs.iter_mut()).filter(|copy| *id == member || copy.address == page.address) {
+                self.has_changed |= copy.clients.remove(&UNKNOWN_STREAM).is_some();
+            }
+        }
+        let runs = &mut self.members.entry(member).or_default().runs;
+        for copy in &mut *runs {
+            let has_moved = !page.address.is_empty() && copy.address != page.address;
+            for (stream, client) in mem::take(&mut copy.clients) {
+                self.has_changed = true;
+                if has_moved || client.former_member.is_some() {
+                    self.missing.add((member, &copy.address), client);
+                } else {
+                    copy.clients.insert(stream, client);
+                }
+            }
+        }
+        runs.retain(|copy| !copy.clients.is_empty());
+        if runs.len() >= RUNS_MAX {
+            runs.remove(0);
+        }
+        runs.push(RunCopy::new(page.position, &page.address));
+    }
+
+    /// See [`super::Rosters::add_unknown_clients`].
+    pub(super) fn add_unknown_clients(&mut self, member: MemberId, address: &str) -> bool {
+        let mut responding = self.members.values().filter(|copies| copies.is_responding);
+        if !self.uses_xds || responding.any(|it| it.runs.last().is_some_and(|copy| copy.address == address)) {
+            return false;
+        }
+        let runs = &mut self.members.entry(member).or_default().runs;
+        let mut copy = (runs.pop()).unwrap_or_else(|| RunCopy::new(RosterPosition::of_unknown_run(), address));
+        copy.clients.insert(UNKNOWN_STREAM, RosterClient::unknown(address));
+        runs.push(copy);
+        self.has_changed = true;
+        true
+    }
+
+    /// Removes clients from the missing clients, and from the copies that their members no longer update.
+    fn remove_arrived(&mut self, arrived: &[SessionId]) {
         let arrived: BTreeSet<_> = arrived.iter().copied().map(Some).collect();
+        self.has_changed |= (self.missing).remove_if(|client| arrived.contains(&client.watcher.session));
         for copies in self.members.values_mut() {
-            let updated = usize::from(copies.is_responding && !copies.is_removed);
-            for copy in copies.runs.iter_mut().rev().skip(updated) {
+            for copy in copies.runs.iter_mut().rev().skip(usize::from(copies.is_responding)) {
                 let count = copy.clients.len();
                 (copy.clients).retain(|_, client| !arrived.contains(&client.watcher.session));
                 if copy.clients.len() != count {
@@ -86,44 +147,36 @@ impl RosterCopies {
         }
     }
 
+    /// The clients of all other members are missing. An empty list is that of a node that has not joined.
     pub(super) fn set_members(&mut self, members: &[MemberId], now: Duration) {
         self.members.retain(|member, copies| {
-            copies.is_removed = !members.contains(member);
-            for (successors, copy) in copies.runs.iter_mut().rev().enumerate() {
-                copy.ended_at = (copies.is_removed || successors > 0).then(|| copy.ended_at.unwrap_or(now));
-            }
             let count = copies.runs.len();
-            (copies.runs).retain(|copy| copy.ended_at.is_none_or(|at| now < at + ABSENCE_MAX));
+            if !members.is_empty() && !members.contains(member) {
+                for copy in copies.runs.drain(..) {
+                    for client in copy.clients.into_values() {
+                        self.missing.add((*member, &copy.address), client);
+                    }
+                }
+            }
+            for copy in copies.runs.iter_mut().rev().skip(1) {
+                copy.ended_at.get_or_insert(now);
+            }
+            (copies.runs).retain(|copy| copy.ended_at.is_none_or(|at| now < at + RETURN_TIME));
             self.has_changed |= copies.runs.len() != count;
             !copies.runs.is_empty()
         });
     }
 
-    /// The clients that cannot return to their member, each with that member.
-    pub(super) fn stranded(&self) -> impl Iterator<Item = (MemberId, &RosterClient)> {
-        self.members.iter().flat_map(|(member, copies)| {
-            let address = copies.runs.last().map_or("", |copy| &copy.address);
-            let is_gone = move |copy: &&RunCopy| copies.is_removed || (!address.is_empty() && copy.address != address);
-            let clients = copies
-                .runs
-                .iter()
-                .filter(is_gone)
-                .flat_map(|copy| copy.clients.values());
-            clients.map(move |client| (client.former_member.unwrap_or(*member), client))
-        })
+    /// Also changes the copies, because their members may stop before they report the dismissal.
+    pub(super) fn dismiss(&mut self, dismissal: &Dismissal, dismissed: &mut BTreeSet<MissingKey>) {
+        dismissal.apply(&mut self.missing.clients, dismissed);
+        for copy in self.members.values_mut().flat_map(|copies| &mut copies.runs) {
+            dismissal.apply(&mut copy.clients, dismissed);
+        }
+        self.has_changed |= !dismissed.is_empty();
     }
 
-    /// The stranded clients that use a service of a scope in lower case.
-    pub(super) fn lagging(&self, scope: &WatchScope) -> Vec<LaggingSession> {
-        let users = self.stranded().filter(|(_, client)| client.uses(scope));
-        let lagging = users.map(|(member, client)| LaggingSession {
-            former_member: Some(member),
-            ..LaggingSession::of(&client.watcher, Revision::ZERO, false)
-        });
-        lagging.collect()
-    }
-
-    pub(super) fn take_changed(&mut self) -> Option<Vec<(MemberId, RosterPage)>> {
+    pub(super) fn take_changed(&mut self) -> Option<StoredRosters> {
         let page = |copy: &RunCopy| RosterPage {
             position: copy.position,
             address: copy.address.clone(),
@@ -136,6 +189,36 @@ impl RosterCopies {
             let runs = copies.runs.iter().filter(|copy| !copy.clients.is_empty());
             runs.map(move |copy| (*member, page(copy)))
         });
-        mem::take(&mut self.has_changed).then(|| pages.collect())
+        (mem::take(&mut self.has_changed) && self.uses_xds).then(|| StoredRosters {
+            copies: pages.collect(),
+            missing: self.missing.clients.values().cloned().collect(),
+        })
+    }
+
+    pub(super) fn restore(&mut self, stored: StoredRosters) {
+        self.uses_xds = true;
+        for (member, page) in stored.copies {
+            let mut copy = RunCopy::new(page.position, &page.address);
+            copy.clients
+                .extend(page.changed.into_iter().map(|client| (client.stream, client)));
+            self.members.entry(member).or_default().runs.push(copy);
+        }
+        let keyed = |client: RosterClient| Some(((client.former_member?, client.watcher.session), client));
+        self.missing
+            .clients
+            .extend(stored.missing.into_iter().filter_map(keyed));
+    }
+}
+
+// === impl RunCopy ===
+
+impl RunCopy {
+    fn new(position: RosterPosition, address: &str) -> Self {
+        Self {
+            position,
+            address: address.to_owned(),
+            clients: BTreeMap::new(),
+            ended_at: None,
+        }
     }
 }

@@ -222,8 +222,17 @@ impl ProxySession {
     pub fn mark_absent(&self) {
         if self.with(|proxy| mem::replace(&mut proxy.presence, Presence::Absent)) != Presence::Absent {
             self.hub.uncount_session();
+            self.hub.proxies().table().note_in_roster(self.number);
         }
         self.hub.notify_ack_waiters();
+    }
+
+    /// Whether a barrier may still wait for the client: it has a service that it may read, and was not dismissed.
+    pub fn is_awaited(&self) -> bool {
+        self.with(|proxy| {
+            proxy.services.values().any(|marks| marks.is_readable)
+                && proxy.access.readable() != ReadableServices::matching([])
+        })
     }
 
     /// Whether the client has a newer stream at this member.

@@ -129,6 +129,7 @@ const CLUSTER: &[Method] = methods! {
     Access.CreateToken          one    Unary  ACCESS_MANAGE  Changes;
     Access.RevokeToken          one    Unary  ACCESS_MANAGE  Changes;
     Xds.ListXdsClients          one    Unary  CLUSTER_READ   Reads;
+    Xds.DismissXdsClients       one    Unary  OPERATE        Changes;
 };
 
 const GOVERNANCE: &[Method] = methods! {

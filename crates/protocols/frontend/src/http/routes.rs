@@ -126,7 +126,7 @@ const GOVERNANCE: [Route; 3] = [
     get("/v1/service-metrics", "cluster.v1.Governance/ListServiceMetrics"),
 ];
 
-const CLUSTER: [Route; 18] = [
+const CLUSTER: [Route; 19] = [
     get("/v1/status", "cluster.v1.Cluster/Status"),
     get("/v1/members", "cluster.v1.Cluster/ListMembers"),
     post("/v1/members", "cluster.v1.Cluster/AddMember"),
@@ -140,6 +140,7 @@ const CLUSTER: [Route; 18] = [
     post("/v1/upgrade/finish", "cluster.v1.Cluster/FinishUpgrade"),
     get("/v1/snapshot", "cluster.v1.Cluster/SaveSnapshot").kind(Kind::File),
     get("/v1/xds/clients", "cluster.v1.Xds/ListXdsClients"),
+    post("/v1/xds/dismiss", "cluster.v1.Xds/DismissXdsClients"),
     get("/v1/origins", "cluster.v1.Mirrors/ListOrigins"),
     get("/v1/origins/{origin}/copies", "cluster.v1.Mirrors/ListCopies"),
     post("/v1/origins/{origin}/copies", "cluster.v1.Mirrors/WriteCopies"),

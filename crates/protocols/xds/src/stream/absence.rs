@@ -1,11 +1,11 @@
 //! Keeps the session of a stream that has ended while its client was silent.
 //!
-//! Such a client may be cut off and still call its last endpoints, so barriers have to name it until it returns.
+//! Such a client may be cut off and still call its last endpoints, so barriers have to name it until it returns, or
+//! an operator dismisses it.
 
 use std::{sync::Arc, time::Duration};
 
 use quorate_gateway::{ClientConnection, Error, Reason};
-use quorate_registry::ABSENCE_MAX;
 use tokio::{
     runtime::Handle,
     time::{Instant, sleep},
@@ -42,13 +42,12 @@ impl Drop for Stream {
             return;
         };
         self.session.mark_absent();
-        let minutes = ABSENCE_MAX.as_secs() / 60;
-        self.session.report_problem(format!(
-            "the client has fallen silent: --wait names the client for up to {minutes} minutes"
-        ));
+        let problem =
+            "the client has fallen silent: --wait names the client until it returns, or `quorate xds dismiss`";
+        self.session.report_problem(problem.to_owned());
         let session = Arc::clone(&self.session);
         runtime.spawn(self.stopping.clone().run_until_cancelled_owned(async move {
-            while is_silent() && !session.has_successor() && ended_at.elapsed() < ABSENCE_MAX {
+            while is_silent() && !session.has_successor() && session.is_awaited() {
                 sleep(CHECK_INTERVAL).await;
             }
             drop(share);

@@ -118,9 +118,25 @@ pub(super) fn governance_rows() -> Vec<Row> {
             request,
         )
     };
+    let dismissal = |service: &str, rules| {
+        let request = cl::DismissXdsClientsRequest {
+            namespace: String::new(),
+            service: service.to_owned(),
+            address: "*".to_owned(),
+        };
+        row(
+            "cluster.v1.Xds/DismissXdsClients",
+            rules,
+            ".......x",
+            responds(),
+            request,
+        )
+    };
     vec![
         callers(SERVICE),
         callers(""),
+        dismissal(SERVICE, operate),
+        dismissal("", &["operate */*"]),
         row(
             "cluster.v1.Governance/ListEvents",
             read,

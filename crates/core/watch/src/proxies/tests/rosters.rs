@@ -19,7 +19,7 @@ impl TestHub {
     fn serving_at(run: u64, address: &'static str) -> Self {
         let hub = Self::new();
         let rosters = hub.rosters();
-        let mut serving = Box::pin(async move { rosters.serve(run.try_into().unwrap(), address).await });
+        let mut serving = Box::pin(async move { rosters.serve(id(2), run.try_into().unwrap(), address).await });
         assert_eq!((&mut serving).now_or_never(), None);
         #[expect(clippy::disallowed_methods, reason = "the task ends with the test")]
         tokio::spawn(serving);
@@ -47,15 +47,29 @@ impl TestHub {
     }
 
     /// Removes member 2, and returns the sessions that a write to a scope names.
-    fn stranded_in(&self, scope: WatchScope) -> Vec<u64> {
+    fn missing_in(&self, scope: WatchScope) -> Vec<u64> {
         self.rosters().update(&[id(1), id(3)]);
         let lagging = self.hub.ack_status(&scope.into(), Revision::new(1), &[]).lagging;
         assert!(lagging.iter().all(|session| session.former_member == Some(id(2))));
-        lagging.iter().map(|session| session.session.unwrap().get()).collect()
+        lagging
+            .iter()
+            .map(|session| session.session.map_or(0, SessionId::get))
+            .collect()
     }
 
-    fn stranded(&self) -> Vec<u64> {
-        self.stranded_in(WatchScope::Service(service("Web")))
+    fn restarted(&self) -> Self {
+        let restarted = Self::new();
+        restarted.rosters().restore(self.rosters().take_changed().unwrap());
+        restarted
+    }
+
+    fn dismiss(&self, name: Option<&str>, address: Option<&str>) -> usize {
+        let (service, address) = (name.map(service), address.map(str::to_owned));
+        self.rosters().dismiss(&Dismissal { service, address })
+    }
+
+    fn missing(&self) -> Vec<u64> {
+        self.missing_in(WatchScope::Service(service("Web")))
     }
 }
 
@@ -72,33 +86,74 @@ async fn client_of_a_removed_member_delays_only_the_services_that_it_reads() {
     changing.watch(&service("db"));
     drop(gone);
     assert_eq!(own.copy(2, &removed).await, [1]);
-    assert_eq!(own.stranded(), [1]);
-    assert_eq!(own.stranded_in(WatchScope::Service(service("db"))), [2]);
-    let counts = ["shop", "other"].map(|name| own.stranded_in(WatchScope::Namespace(name.parse().unwrap())).len());
+    assert_eq!(own.missing(), [1]);
+    assert_eq!(own.missing_in(WatchScope::Service(service("db"))), [2]);
+    let counts = ["shop", "other"].map(|name| own.missing_in(WatchScope::Namespace(name.parse().unwrap())).len());
     assert_eq!(counts, [2, 0]);
 }
 
 #[tokio::test]
-async fn client_is_named_until_it_arrives_at_any_member_or_for_ten_minutes_after_the_removal() {
+async fn client_is_named_until_it_arrives_at_any_member_or_is_dismissed() {
     let (own, removed, third) = (TestHub::new(), TestHub::serving(1), TestHub::serving(2));
-    let _streams = [1, 2, 3].map(|session| removed.open_session(session, "shop/*"));
+    let streams = [1, 2].map(|session| removed.open_session(session, "shop/*"));
+    streams[1].watch(&service("db"));
     own.copy(2, &removed).await;
-    own.rosters().record(id(2), None);
-    own.rosters().update(&[id(1), id(2)]);
-    own.pass(SECOND * 3_600);
-    let (here, _there) = (own.open_session(1, "shop/*"), third.open_session(2, "shop/*"));
+    assert_eq!(own.dismiss(None, None), 0, "the clients are connected");
+    let _there = third.open_session(1, "shop/*");
     own.copy(3, &third).await;
-    assert_eq!(own.stranded(), [2, 3]);
+    assert_eq!(own.missing(), [1, 2]);
 
     third.pass(SECOND);
-    own.pass(SECOND * 599);
+    own.pass(SECOND * 86_400);
     own.copy(3, &third).await;
-    assert_eq!(own.stranded(), [3]);
-    here.close();
-    drop(here);
-    assert_eq!(own.stranded(), [3]);
-    own.pass(SECOND);
-    assert_eq!(own.stranded().len(), 0);
+    assert_eq!(own.missing(), [2]);
+    assert_eq!(own.dismiss(None, Some("192.0.2.1")), 0);
+    assert_eq!(own.dismiss(Some("WEB"), None), 1);
+    let own = own.restarted();
+    assert_eq!(own.missing().len(), 0);
+    assert_eq!(own.missing_in(WatchScope::Service(service("db"))), [2]);
+}
+
+#[tokio::test]
+async fn silent_client_is_named_after_a_restart_of_its_member_unless_it_has_arrived_or_was_dismissed() {
+    let (own, other) = (TestHub::serving(1), TestHub::serving_at(3, "c:1"));
+    let streams = [1, 2, 3].map(|session| own.open_session(session, "shop/*"));
+    own.copy(2, &own).await;
+    streams[..2].iter().for_each(ProxySession::mark_absent);
+    let _moved = other.open_session(1, "shop/*");
+    other.pass(SECOND);
+    own.copy(3, &other).await;
+    own.copy(2, &own).await;
+    assert_eq!(streams.each_ref().map(ProxySession::is_awaited), [false, true, true]);
+    let named_after_restart = async || {
+        let restarted = own.restarted();
+        restarted.copy(2, &TestHub::serving(2)).await;
+        restarted.status(1).lagging.len()
+    };
+    assert_eq!(named_after_restart().await, 1);
+    assert_eq!(own.dismiss(None, None), 1);
+    assert_eq!(streams.each_ref().map(ProxySession::is_awaited), [false, false, true]);
+    assert_eq!(named_after_restart().await, 0);
+}
+
+#[tokio::test]
+async fn unknown_clients_are_named_after_a_removal_unless_a_member_responds_at_their_address() {
+    let (own, third) = (TestHub::new(), TestHub::serving_at(2, "c:1"));
+    assert!(!own.rosters().add_unknown_clients(id(2), "a:1"), "without xDS");
+    let _stream = third.open_session(1, "shop/*");
+    own.copy(3, &third).await;
+    assert!(own.rosters().add_unknown_clients(id(2), "a:1"));
+    assert_eq!((own.status(1).lagging.len(), own.dismiss(None, None)), (0, 0));
+    let removed = own.restarted();
+    own.copy(2, &TestHub::serving(5)).await;
+    assert_eq!(own.missing().len(), 0, "the member has returned");
+
+    assert_eq!(removed.missing_in(WatchScope::Service(service("any"))), [0]);
+    let replaced = removed.restarted();
+    replaced.copy(1, &TestHub::serving(6)).await;
+    assert_eq!(replaced.missing().len(), 0);
+    assert_eq!(removed.dismiss(Some("web"), None), 0);
+    assert_eq!((removed.dismiss(None, Some("a")), removed.missing().len()), (1, 0));
 }
 
 #[tokio::test]
@@ -110,11 +165,7 @@ async fn clients_of_an_earlier_process_are_kept_and_restored() {
     own.copy(2, &earlier).await;
     own.copy(2, &later).await;
 
-    let restarted = TestHub::new();
-    for (member, page) in own.rosters().take_changed().unwrap() {
-        restarted.rosters().record(member, Some(page));
-    }
-    assert_eq!(restarted.stranded(), [1, 2]);
+    assert_eq!(own.restarted().missing(), [1, 2]);
     own.copy(2, &later).await;
     assert_eq!(own.rosters().take_changed(), None);
 }
@@ -127,30 +178,30 @@ async fn closed_stream_leaves_the_copy_and_keeps_another_stream_of_its_session()
     own.copy(2, &removed).await;
     drop(second);
     own.copy(2, &removed).await;
-    assert_eq!(own.stranded(), [1]);
-    assert_eq!(own.stranded_in(WatchScope::Service(service("db"))).len(), 0);
+    assert_eq!(own.missing(), [1]);
+    assert_eq!(own.missing_in(WatchScope::Service(service("db"))).len(), 0);
 }
 
 #[tokio::test]
-async fn restart_strands_clients_only_at_another_address() {
-    for (address, stranded) in [("a:1", 0), ("b:1", 1)] {
+async fn clients_are_missing_only_after_a_restart_at_another_address() {
+    for (address, missing) in [("a:1", 0), ("b:1", 1)] {
         let (own, earlier) = (TestHub::new(), TestHub::serving(1));
         let _stream = earlier.open_session(1, "shop/*");
         own.copy(2, &earlier).await;
         own.copy(2, &TestHub::serving_at(2, address)).await;
-        assert_eq!(own.status(1).lagging.len(), stranded);
+        assert_eq!(own.status(1).lagging.len(), missing);
     }
 }
 
 #[tokio::test]
-async fn new_member_names_a_stranded_client_after_the_removal_of_all_earlier_members() {
+async fn new_member_names_a_missing_client_after_the_removal_of_all_earlier_members() {
     let (own, first, second) = (TestHub::new(), TestHub::serving(1), TestHub::serving(2));
     let _stream = first.open_session(1, "shop/*");
     second.copy(2, &first).await;
-    assert_eq!(second.stranded(), [1]);
+    assert_eq!(second.missing(), [1]);
     own.copy(4, &second).await;
     assert_eq!(own.copy(4, &second).await, [0]);
-    assert_eq!(own.stranded(), [1]);
+    assert_eq!(own.missing(), [1]);
 }
 
 #[tokio::test]
@@ -165,5 +216,5 @@ async fn large_roster_is_copied_once_in_pages() {
         (0..5_000).for_each(|number| stream.watch(&service(&format!("s{number}"))));
     }
     assert_eq!(own.copy(2, &removed).await, [2, 1]);
-    assert_eq!(own.stranded().len(), 1_001);
+    assert_eq!(own.missing().len(), 1_001);
 }

@@ -1,0 +1,94 @@
+//! The xDS clients that may still call their last endpoints, and that no member reaches.
+//!
+//! A client that is cut off looks like a host that is gone, however long that lasts. So barriers name such a client until
+//! the client arrives at a member, or an operator dismisses the client.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use quorate_model::{MemberId, Revision, ServiceKey, SessionId, WatchScope};
+
+use super::{RosterClient, lower_case, roster::service_hash};
+use crate::LaggingSession;
+
+/// The clients of five full members. Further clients count as the unknown clients of their member.
+const CLIENTS_MAX: usize = 50_000;
+
+/// The last member of a client, and its session. No session stands for the unknown clients of that member.
+pub(super) type MissingKey = (MemberId, Option<SessionId>);
+
+/// Selects the missing clients that barriers no longer wait for.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Dismissal {
+    /// The clients stay missing for their other services. Absent for all services.
+    pub service: Option<ServiceKey>,
+    /// The address of the clients, with or without a port. Absent for all addresses.
+    pub address: Option<String>,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct MissingClients {
+    pub(super) clients: BTreeMap<MissingKey, RosterClient>,
+}
+
+// === impl Dismissal ===
+
+impl Dismissal {
+    pub(super) fn has_address(&self, address: &str) -> bool {
+        let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
+        let forms = [address, host, host.trim_matches(['[', ']'])];
+        self.address.as_deref().is_none_or(|wanted| forms.contains(&wanted))
+    }
+
+    /// Adds the sessions of the selected clients to `dismissed`.
+    pub(super) fn apply<K: Ord>(&self, clients: &mut BTreeMap<K, RosterClient>, dismissed: &mut BTreeSet<MissingKey>) {
+        let hash = self.service.as_ref().map(|key| service_hash(&lower_case(key)));
+        clients.retain(|_, client| {
+            let is_selected = self.has_address(&client.watcher.address)
+                && hash.is_none_or(|hash| client.services.binary_search(&hash).is_ok());
+            let Some(member) = client.former_member.filter(|_| is_selected) else {
+                return true;
+            };
+            dismissed.insert((member, client.watcher.session));
+            let remaining = client
+                .services
+                .iter()
+                .filter(|it| hash.is_some_and(|hash| hash != **it));
+            client.services = remaining.copied().collect();
+            !client.services.is_empty()
+        });
+    }
+}
+
+// === impl MissingClients ===
+
+impl MissingClients {
+    /// Adds a client of the roster of a member at this address.
+    pub(super) fn add(&mut self, (member, address): (MemberId, &str), mut client: RosterClient) {
+        let member = client.former_member.unwrap_or(member);
+        if let Some(earlier) = self.clients.get(&(member, client.watcher.session)) {
+            let services: BTreeSet<_> = earlier.services.iter().chain(&*client.services).copied().collect();
+            client.services = services.into_iter().collect();
+        } else if self.clients.len() >= CLIENTS_MAX {
+            client = RosterClient::unknown(address);
+        }
+        client.former_member = Some(member);
+        self.clients.insert((member, client.watcher.session), client);
+    }
+
+    /// Returns whether any client was removed.
+    pub(super) fn remove_if(&mut self, is_removed: impl Fn(&RosterClient) -> bool) -> bool {
+        let count = self.clients.len();
+        self.clients.retain(|_, client| !is_removed(client));
+        self.clients.len() != count
+    }
+
+    /// The clients that use a service of a scope in lower case.
+    pub(super) fn lagging(&self, scope: &WatchScope) -> Vec<LaggingSession> {
+        let users = self.clients.values().filter(|client| client.uses(scope));
+        let lagging = users.map(|client| LaggingSession {
+            former_member: client.former_member,
+            ..LaggingSession::of(&client.watcher, Revision::ZERO, false)
+        });
+        lagging.collect()
+    }
+}
