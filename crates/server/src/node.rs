@@ -21,6 +21,7 @@ mod identity;
 mod open_access;
 mod protocols;
 mod removal;
+mod replacement;
 mod running_node;
 mod second_cluster;
 mod servers;

@@ -61,7 +61,7 @@ enum RunError {
 /// Runs a node until it receives SIGTERM or SIGINT, or fails. Blocks. Logs to stderr and prints nothing to stdout.
 ///
 /// A second signal ends the process immediately. The exit code is 0 after a graceful stop, and 1 after a failure, which
-/// is logged in one line.
+/// is logged in one line. It is 2 if `replace` names a running member.
 pub fn run(config: &Config) -> ExitCode {
     let (log, traces) = match start_telemetry(config) {
         Ok(started) => started,
@@ -86,7 +86,12 @@ pub fn run(config: &Config) -> ExitCode {
         tracing::error!("{error}");
     }
     log.flush(FLUSH_MAX);
-    result.map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS)
+    match result {
+        Ok(()) => ExitCode::SUCCESS,
+        // The code of configuration errors, after which systemd does not restart the node.
+        Err(RunError::Node(NodeError::ReplacedIsRunning { .. })) => ExitCode::from(2),
+        Err(_) => ExitCode::FAILURE,
+    }
 }
 
 /// Replaces this process by a new start with the same arguments and process id. Unlike a loop, this ends the threads

@@ -1,6 +1,8 @@
 //! A node replaces a lost member in one membership change, at the same address or another one.
 
-use quorate_tests::{Cluster, Load, READY_WITHIN, SETTLED_WITHIN, ensure, eventually, seed};
+use quorate_tests::{
+    Cluster, Load, ProcessEnvironment, READY_WITHIN, Release, SETTLED_WITHIN, ensure, eventually, seed,
+};
 
 /// Concurrent writers: enough that some write is always in flight during a change.
 const WRITERS: usize = 4;
@@ -83,24 +85,46 @@ async fn node_replaces_a_dead_member_at_another_address() {
 
 #[tokio::test]
 #[ignore = "long: clusters"]
-async fn responding_member_cannot_be_replaced() {
-    let mut cluster = Cluster::start(3).await;
+async fn node_gives_up_replacing_a_running_member_also_after_its_restart() {
+    replace_running_member(&ProcessEnvironment::default()).await;
+}
+
+#[tokio::test]
+#[ignore = "long: upgrades"]
+async fn node_gives_up_replacing_a_running_member_of_each_release() {
+    for release in Release::all() {
+        replace_running_member(&release.environment()).await;
+    }
+}
+
+async fn replace_running_member(environment: &ProcessEnvironment) {
+    let mut cluster = Cluster::empty();
+    let join = format!("--join={}", cluster.addresses(1).peer);
+    for (number, flag) in [(1, "--bootstrap"), (2, join.as_str()), (3, join.as_str())] {
+        let addresses = cluster.addresses(number);
+        cluster
+            .add_with(environment.clone(), addresses, &[flag.to_owned()])
+            .wait_ready()
+            .await;
+    }
     let follower = cluster.followers().await[0].number();
     let leader = cluster.leader().await.number();
     let flags = [join_flag(&cluster, leader), format!("--replace={follower}")];
     cluster.add(&flags);
-    eventually(READY_WITHIN, "the node logs why it waits", async || {
-        let log = cluster.member(4).log();
-        let reason = format!("member {} has been silent for", quorate_tests::label(follower));
-        ensure(
-            log.contains(&reason) && log.contains("too short for a replacement"),
-            log,
-        )
+    let node = cluster.member(4);
+    eventually(READY_WITHIN, "the node gives up", async || {
+        ensure(node.log().contains("gave up"), node.log())
     })
     .await;
-    wait_for_members(&cluster, &[1, 2, 3]).await;
-    // The replacement succeeds once the member is dead.
+    assert_eq!(node.wait_for_exit().await, Some(2), "{}", node.log());
+    // A supervisor restarts the node while the member is down.
     cluster.member(follower).kill();
+    node.start();
+    assert_eq!(node.wait_for_exit().await, Some(2), "{}", node.log());
+    wait_for_members(&cluster, &[1, 2, 3]).await;
+    // The operator confirms that the member is lost.
+    std::fs::remove_file(node.data().join("REFUSED")).expect("the node has recorded the refusal");
+    node.start();
     cluster.member(4).wait_ready().await;
     cluster.forget(follower);
     let ids: Vec<u64> = (1..=4).filter(|id| *id != follower).collect();

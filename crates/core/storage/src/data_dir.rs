@@ -5,6 +5,7 @@
 //! FORMAT       the cluster id, member id and feature level; written last, so a directory with this file was
 //!              initialized completely
 //! JOIN         the nonce of a node that has no identity yet
+//! REFUSED      the running member that a node without identity has given up replacing
 //! watermark    the durable end of the log, stored apart from it
 //! sled/        the raft log of the engine sled
 //! segments/    the raft log of the engine segments
@@ -54,6 +55,7 @@ use crate::{Clock, OnFatal, Storage, StorageEngine, files};
 const LOCK: &str = "LOCK";
 const FORMAT: &str = "FORMAT";
 const JOIN: &str = "JOIN";
+const REFUSED: &str = "REFUSED";
 const WATERMARK: &str = "watermark";
 const LONG_RECORDS: &str = "long";
 const SNAPSHOTS: &str = "snapshots";
@@ -66,10 +68,11 @@ const LOCK_ATTEMPTS: u32 = 20;
 const LOCK_RETRY_DELAY: Duration = Duration::from_millis(10);
 
 /// The names of our files, and the directory that a new file system contains.
-const KNOWN_FILES: [&str; 12] = [
+const KNOWN_FILES: [&str; 13] = [
     LOCK,
     FORMAT,
     JOIN,
+    REFUSED,
     WATERMARK,
     StorageEngine::Sled.name(),
     StorageEngine::Segments.name(),
@@ -155,6 +158,23 @@ impl DataDir {
     /// return; removed when the directory gets its identity.
     pub fn save_join_nonce(&self, nonce: JoinNonce) -> Result<(), DataDirError> {
         files::replace(&self.path.join(JOIN), &seal_nonce(nonce)).map_err(|error| self.unwritable(JOIN, error))
+    }
+
+    /// Returns the path of the file that [`DataDir::save_refusal`] writes.
+    pub fn refusal_path(&self) -> PathBuf {
+        self.path.join(REFUSED)
+    }
+
+    /// Whether this node has given up replacing `member`.
+    pub fn has_refusal(&self, member: &str) -> Result<bool, DataDirError> {
+        let bytes = files::read_if_present(&self.refusal_path()).map_err(|error| self.unreadable(REFUSED, error))?;
+        Ok(bytes.is_some_and(|bytes| bytes == member.as_bytes()))
+    }
+
+    /// Records that this node has given up replacing `member`. Durable on return; removed when the directory gets its
+    /// identity.
+    pub fn save_refusal(&self, member: &str) -> Result<(), DataDirError> {
+        files::replace(&self.refusal_path(), member.as_bytes()).map_err(|error| self.unwritable(REFUSED, error))
     }
 
     /// Returns the free space of the file system for this process, in bytes.

@@ -59,6 +59,20 @@ pub enum NodeError {
     /// The name in `replace` is not that of exactly one member.
     #[error("--replace: {}", .0.problem())]
     UnknownReplaced(InvalidValue),
+    /// The member in `replace` kept responding to its leader.
+    #[error(
+        "--replace {member}: gave up, because the member was running ({evidence}): correct --replace; if this member \
+         is now lost for good, delete {} and start the node again",
+        record.display()
+    )]
+    ReplacedIsRunning {
+        /// The value of `replace`.
+        member: String,
+        /// How the node knows.
+        evidence: String,
+        /// The file that prevents another attempt.
+        record: PathBuf,
+    },
     /// The certificate authorities for health checks cannot be read.
     #[error("probe_ca_file {}: {problem}", path.display())]
     ProbeCaFile {

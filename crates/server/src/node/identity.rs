@@ -9,7 +9,12 @@ use quorate_model::{FeatureLevel, Identity, MemberAddress, MemberName, MemberRef
 use quorate_tls::TlsMode;
 use tokio::time::sleep;
 
-use super::{NodeError, Parts, cluster_formation, startup_peer_server::StartupPeerServer, waiting::Waiting};
+use super::{
+    NodeError, Parts, cluster_formation,
+    replacement::{Replacement, without_warning},
+    startup_peer_server::StartupPeerServer,
+    waiting::Waiting,
+};
 use crate::{BootstrapRule, Config, Formation, JoinRole, StartMode};
 
 /// The timeout of a join request. It may include an election.
@@ -72,6 +77,10 @@ async fn join(
     parts: &mut Parts,
     waiting: &mut Waiting,
 ) -> Result<Identity, NodeError> {
+    let mut replacement = match role {
+        JoinRole::Replacement(member) => Some(Replacement::begin(member, &parts.disk)?),
+        JoinRole::Voter | JoinRole::Learner => None,
+    };
     tracing::info!(members = members.len(), "requesting to join the cluster");
     loop {
         let addresses = resolve_all(&parts.connector, members).await;
@@ -85,12 +94,21 @@ async fn join(
             Ok(role) => request_to_join(&addresses, &applicant(config, role, parts)?, &parts.connector).await?,
             Err(problem) => Err(problem),
         };
-        match joined {
-            Ok(identity) => return Ok(identity),
-            Err(problems) => waiting.report(&format!(
-                "no member in --join or --peers has accepted the node yet: {problems}; {LOSS_ADVICE}"
-            )),
+        let problems = match &joined {
+            Ok(identity) => return Ok(*identity),
+            Err(problems) => without_warning(problems),
+        };
+        if let Some(replacement) = &mut replacement
+            && replacement.record_round(problems, parts.clock.now())
+        {
+            if let Some(error) = replacement.give_up(problems, &parts.disk) {
+                return Err(error);
+            }
+            replacement.stay_idle(problems, waiting).await;
         }
+        waiting.report(&format!(
+            "no member in --join or --peers has accepted the node yet: {problems}; {LOSS_ADVICE}"
+        ));
         sleep(JOIN_RETRY).await;
     }
 }

@@ -362,6 +362,7 @@ fn decide_replacement(view: LeaderView<'_>, old: MemberId, was_assigned: impl Fn
              {old}`"
         ));
     }
+    // Joining nodes recognize these texts, and give up if they persist. Only nodes before 0.4.0 show the last clause.
     let state = if old == view.leader {
         "is the leader, so it is running".to_owned()
     } else {

@@ -40,6 +40,7 @@ pub(super) fn create(
     files::replace(&dir.path.join(FORMAT), &format.seal()).map_err(|error| dir.unwritable(FORMAT, error))?;
     // The directory has its identity now: the join nonce is no longer needed.
     leftovers::remove_file(&dir.path.join(JOIN))?;
+    leftovers::remove_file(&dir.refusal_path())?;
     Ok(Storage { log, writer, snapshots })
 }
 

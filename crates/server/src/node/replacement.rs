@@ -1,0 +1,137 @@
+//! Ends the attempt to replace a member that keeps running, which would otherwise succeed at its next restart.
+//!
+//! The joining node decides, so that the version of the leader does not matter. It records the decision in its data
+//! directory, because a supervisor may restart it.
+
+use std::{future::pending, time::Duration};
+
+use quorate_model::MemberRef;
+
+use super::{Disk, NodeError, waiting::Waiting};
+
+/// A leader admits the replacement of a dead member after three seconds. An election restarts that time.
+const GIVE_UP_AFTER: Duration = Duration::from_secs(10);
+
+/// One round of requests can take all of that time if an address does not respond.
+const ROUNDS_MIN: u32 = 3;
+
+/// The phrases with which leaders postpone the replacement of a running member. The response has no code for it.
+const RUNNING_PHRASES: [&str; 4] = [
+    "too short for a replacement",
+    "so it is running",
+    // Version 0.1.0.
+    "too short a time to take its place",
+    "so it is not gone",
+];
+
+/// Begins the end of that response, which applies only to nodes before version 0.4.0.
+const WARNING_FOR_OLDER_NODES: &str = "; until this node is stopped";
+
+/// An attempt to replace a member.
+pub(super) struct Replacement {
+    /// The value of `--replace`.
+    member: String,
+    /// The number of consecutive rounds in which the member was running.
+    rounds: u32,
+    /// The end of the first of them.
+    since: Duration,
+}
+
+// === impl Replacement ===
+
+impl Replacement {
+    /// Fails if an earlier process has given up replacing `member`.
+    pub(super) fn begin(member: &MemberRef, disk: &Disk) -> Result<Self, NodeError> {
+        let member = match member {
+            MemberRef::Id(id) => id.to_string(),
+            MemberRef::Name(name) => name.to_string(),
+        };
+        if let Disk::Directory(directory) = disk
+            && directory.has_refusal(&member)?
+        {
+            return Err(NodeError::ReplacedIsRunning {
+                member,
+                evidence: "at an earlier start of this node".to_owned(),
+                record: directory.refusal_path(),
+            });
+        }
+        Ok(Self {
+            member,
+            rounds: 0,
+            since: Duration::ZERO,
+        })
+    }
+
+    /// Records the `problems` of a round of join requests. Returns whether the node has to give up.
+    pub(super) fn record_round(&mut self, problems: &str, now: Duration) -> bool {
+        if self.rounds == 0 {
+            self.since = now;
+        }
+        let is_running = RUNNING_PHRASES.iter().any(|phrase| problems.contains(phrase));
+        self.rounds = if is_running { self.rounds + 1 } else { 0 };
+        self.rounds >= ROUNDS_MIN && now.saturating_sub(self.since) >= GIVE_UP_AFTER
+    }
+
+    /// Records the decision, and returns the error with which the node exits. Returns `None` if it cannot be recorded.
+    pub(super) fn give_up(&self, problems: &str, disk: &Disk) -> Option<NodeError> {
+        let Disk::Directory(directory) = disk else {
+            return None;
+        };
+        if let Err(error) = directory.save_refusal(&self.member) {
+            tracing::error!(%error, "cannot record that the replacement was refused");
+            return None;
+        }
+        Some(NodeError::ReplacedIsRunning {
+            member: self.member.clone(),
+            evidence: problems.to_owned(),
+            record: directory.refusal_path(),
+        })
+    }
+
+    /// Never returns: without a record, an exit would let a supervisor start the next attempt.
+    pub(super) async fn stay_idle(&self, problems: &str, waiting: &mut Waiting) {
+        let reason = format!(
+            "--replace {}: gave up, because the member was running ({problems}); this node stays idle: correct \
+             --replace, and restart it",
+            self.member
+        );
+        tracing::error!("{reason}");
+        waiting.report(&reason);
+        pending::<()>().await;
+    }
+}
+
+/// The `problems` of a round, up to a warning that does not apply to this node.
+pub(super) fn without_warning(problems: &str) -> &str {
+    problems
+        .split_once(WARNING_FOR_OLDER_NODES)
+        .map_or(problems, |(before, _)| before)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The second at which the node gives up, after rounds that end at these seconds with these problems.
+    fn gives_up_at(rounds: &[(u64, &str)]) -> Option<u64> {
+        let mut replacement = Replacement {
+            member: "2".to_owned(),
+            rounds: 0,
+            since: Duration::ZERO,
+        };
+        rounds.iter().find_map(|(at, problems)| {
+            replacement
+                .record_round(problems, Duration::from_secs(*at))
+                .then_some(*at)
+        })
+    }
+
+    #[test]
+    fn node_gives_up_only_if_the_member_keeps_running() {
+        let (up, other) = (RUNNING_PHRASES[0], "there is no leader at present");
+        assert_eq!(gives_up_at(&[(50, up), (51, up), (59, up), (60, up)]), Some(60));
+        assert_eq!(gives_up_at(&[(0, up), (20, up)]), None);
+        assert_eq!(gives_up_at(&[(0, up), (1, other), (20, up), (21, up), (22, up)]), None);
+        assert_eq!(gives_up_at(&[(0, other), (20, other), (40, other)]), None);
+    }
+}
