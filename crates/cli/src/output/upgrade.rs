@@ -155,7 +155,11 @@ impl UpgradeStatusView {
                     "next: {before}install version {newest} on member {next}, and restart it; {left} more after that"
                 )
             }
-            (None, _) if self.feature_level >= target => "the upgrade is finished".to_owned(),
+            (None, None) if self.feature_level >= target => "the upgrade is finished".to_owned(),
+            (None, Some(silent)) if self.feature_level >= target => {
+                let silent = silent.label();
+                format!("the version of member {silent} is unknown: start it, or remove it")
+            }
             (None, Some(silent)) => {
                 let silent = silent.label();
                 format!("to reach level {target}, member {silent} must respond: start it, or remove it")
@@ -253,6 +257,7 @@ mod tests {
             assert!(step.contains(expected), "{versions:?}: {step}");
         }
         assert_eq!(next_step([new, new, new], 2), "the upgrade is finished");
+        assert!(next_step([new, None, new], 2).starts_with("the version of member 2 "));
         let alone = next_step([old], 0);
         assert!(alone.starts_with("next: install version 0.2.0 on member 1"), "{alone}");
     }
