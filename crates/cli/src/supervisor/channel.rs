@@ -29,16 +29,20 @@ use rustix::{
     },
     process::Signal,
 };
-use tokio::{io::AsyncReadExt as _, time::sleep};
+use tokio::{
+    io::{AsyncReadExt as _, Interest},
+    task::yield_now,
+    time::timeout,
+};
 
-use super::POLL_INTERVAL;
+use super::{POLL_INTERVAL, forwarded};
 
 /// A message is a number: below this one that of a signal, and otherwise a deadline in milliseconds.
-const DEADLINE_MIN: u64 = 64;
+const DEADLINE_MIN: u64 = forwarded::NUMBER_MAX as u64 + 1;
 
 /// A request of the caller.
 pub(super) enum Event {
-    /// The caller has received a signal that may be from the keyboard.
+    /// The caller has received a signal for the command.
     Signal(Signal),
     /// The command must end, for this reason.
     End(&'static str),
@@ -50,6 +54,8 @@ pub(crate) struct SupervisorChannel(UnixStream);
 /// The end of the supervisor.
 pub(super) struct CallerChannel {
     socket: UnixStream,
+    /// The same socket, only for waiting: reads through the runtime could miss the newest deadline.
+    readiness: tokio::net::UnixStream,
     deadline: Duration,
     signals: VecDeque<Signal>,
 }
@@ -76,15 +82,15 @@ impl SupervisorChannel {
     }
 
     /// Lets the supervisor pass a signal on, unless the terminal has sent it to the command already.
-    pub(crate) fn send_signal(&self, signal: Signal) {
+    pub(super) fn send_signal(&self, signal: Signal) {
         let _is_full_or_closed = (&self.0).write_all(&u64::from(signal.as_raw().cast_unsigned()).to_ne_bytes());
     }
 
     /// Completes when the command has exited. Its remaining processes may still run.
-    pub(crate) async fn command_exited(&self) {
+    pub(super) async fn command_exited(&self) {
         match self.0.try_clone().and_then(tokio::net::UnixStream::from_std) {
-            Ok(mut socket) if cfg!(target_os = "linux") => _ = socket.read_u8().await,
-            Ok(_) | Err(_) => pending().await,
+            Ok(mut socket) => _ = socket.read_u8().await,
+            Err(_) => pending().await,
         }
     }
 }
@@ -111,6 +117,7 @@ impl CallerChannel {
         fcntl_setfd(&stdin, FdFlags::CLOEXEC)?;
         socket.set_nonblocking(true)?;
         let channel = Self {
+            readiness: tokio::net::UnixStream::from_std(socket.try_clone()?)?,
             socket,
             deadline: Duration::from_millis(u64::from_ne_bytes(bytes)),
             signals: VecDeque::new(),
@@ -131,7 +138,7 @@ impl CallerChannel {
             match self.socket.read_exact(&mut bytes) {
                 Ok(()) => match u64::from_ne_bytes(bytes) {
                     ms @ DEADLINE_MIN.. => self.deadline = Duration::from_millis(ms),
-                    number => (self.signals).extend(i32::try_from(number).ok().and_then(Signal::from_named_raw)),
+                    number => (self.signals).extend(i32::try_from(number).ok().and_then(forwarded::from_number)),
                 },
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => break,
                 Err(_) => return Err("`lock run` was killed"),
@@ -148,19 +155,14 @@ impl CallerChannel {
                 Ok(left) => left,
                 Err(reason) => return Event::End(reason),
             };
+            // Lets the runtime first deliver the copy of a signal that the terminal has sent to this process.
+            yield_now().await;
             if let Some(signal) = self.signals.pop_front() {
                 return Event::Signal(signal);
             }
-            sleep(left.min(POLL_INTERVAL)).await;
-        }
-    }
-
-    /// Completes when the command must end, with the reason.
-    pub(super) async fn ended(&mut self) -> &'static str {
-        loop {
-            if let Event::End(reason) = self.next().await {
-                return reason;
-            }
+            let _has_timed_out = timeout(left.min(POLL_INTERVAL), self.readiness.readable()).await;
+            let clear = || Err::<(), _>(io::ErrorKind::WouldBlock.into());
+            let _would_block = self.readiness.try_io(Interest::READABLE, clear);
         }
     }
 }

@@ -15,7 +15,7 @@ use crate::{
     args::{LockArgs, LockBreakArgs, LockListArgs, LockRunArgs, LockVerb},
     failure::Failure,
     output::{self, KeyChange, KeysView, KeysWrittenView},
-    supervisor::{self, ForwardedSignals, ProcessTree},
+    supervisor::{self, ForwardedSignals},
 };
 
 pub(super) async fn run(context: &Context, args: &LockArgs) -> Result<ExitCode, Failure> {
@@ -36,7 +36,8 @@ async fn run_command(context: &Context, args: &LockRunArgs) -> Result<ExitCode, 
         .keys(context.namespace.clone());
     let lock = tokio::select! {
         lock = keys.lock(args.key.clone(), options(args)) => lock.map_err(|error| context.failure(&error))?,
-        signal = signals.next() => return Ok(supervisor::signal_code(signal.as_raw())),
+        signal = signals.next_fatal() => return Ok(supervisor::signal_code(signal.as_raw())),
+        never = supervisor::reap_orphans() => match never {},
     };
     let result = run_while_held(&lock, args, &mut signals).await;
     // Also after a loss: the lease may not have lapsed yet. A signal skips the release.
@@ -45,7 +46,7 @@ async fn run_command(context: &Context, args: &LockRunArgs) -> Result<ExitCode, 
         released = lock.release() => if let Err(error) = released && is_held {
             output::print_message(format_args!("cannot release the lock, which lapses after its TTL: {error}"));
         },
-        _ = signals.next() => {}
+        _ = signals.next_fatal() => {}
     }
     result
 }
@@ -72,13 +73,18 @@ async fn run_while_held(lock: &Lock, args: &LockRunArgs, signals: &mut Forwarded
     let Some(mut deadline) = lock.valid_beyond(Duration::ZERO).await else {
         return Err(lost("before the command was started"));
     };
-    let (mut command, supervisor) = supervisor::supervised(&args.command, Some(deadline))?;
-    command.env("QUORATE_LOCK_KEY", args.key.as_str());
-    command.env("QUORATE_LOCK_TOKEN", lock.token().to_string());
-    let mut tree = ProcessTree::spawn(&mut command)?;
+    let token = lock.token().to_string();
+    let variables = [
+        ("QUORATE_LOCK_KEY", args.key.as_str()),
+        ("QUORATE_LOCK_TOKEN", token.as_str()),
+    ];
+    let mut tree = supervisor::start(&args.command, &variables, Some(deadline), signals)?;
+    let supervisor = tree.supervisor.clone();
     let extend_until_lost = async {
         while let Some(extended) = lock.valid_beyond(deadline).await {
-            supervisor.send(extended);
+            if let Some(supervisor) = &supervisor {
+                supervisor.send(extended);
+            }
             deadline = extended;
         }
     };

@@ -10,16 +10,13 @@ use super::{Context, agent};
 use crate::{
     args::RunArgs,
     failure::Failure,
-    supervisor::{self, ForwardedSignals, ProcessTree, SupervisorChannel},
+    output,
+    supervisor::{self, ForwardedSignals, ProcessTree},
 };
-
-/// The signals before which the instance is drained. The others, such as SIGHUP, make many programs reload.
-const STOP_SIGNALS: [Signal; 3] = [Signal::TERM, Signal::INT, Signal::QUIT];
 
 /// The running command.
 struct Supervised {
     tree: ProcessTree,
-    channel: SupervisorChannel,
     signals: ForwardedSignals,
 }
 
@@ -31,14 +28,11 @@ enum Outcome {
 }
 
 pub(super) async fn run(context: &Context, args: &RunArgs) -> Result<ExitCode, Failure> {
-    let signals = ForwardedSignals::install()?;
+    let mut signals = ForwardedSignals::install()?;
     let options = args.options(context.namespace.clone())?;
     let mut wrapper = Wrapper::new(agent::host(context, args.address.clone())?, options);
-    let (mut command, channel) = supervisor::supervised(&args.command, None)?;
-    let tree = ProcessTree::spawn(&mut command)?;
-    // It has a copy of the end of the supervisor, which would keep the channel open.
-    drop(command);
-    let mut command = Supervised { tree, channel, signals };
+    let tree = supervisor::start(&args.command, &[], None, &mut signals)?;
+    let mut command = Supervised { tree, signals };
     if let Outcome::StopSignal(signal) = command.wait(Box::pin(wrapper.keep_registered())).await {
         let drain = async {
             if wrapper.drain(args.wait_timeout).await {
@@ -49,7 +43,7 @@ pub(super) async fn run(context: &Context, args: &RunArgs) -> Result<ExitCode, F
         // A second signal only ends the waiting.
         let mut next = signal;
         while !matches!(outcome, Outcome::Exited) {
-            command.forward(next);
+            command.tree.forward(next);
             outcome = command.wait(std::future::pending()).await;
             if let Outcome::StopSignal(signal) = outcome {
                 next = signal;
@@ -58,6 +52,15 @@ pub(super) async fn run(context: &Context, args: &RunArgs) -> Result<ExitCode, F
     }
     let ((), status) = tokio::join!(wrapper.close(), command.tree.wait(&mut command.signals));
     Ok(supervisor::exit_like(status))
+}
+
+/// Prints a message of `run` or `agent`. Members also advise a takeover or force, for which these have no flags.
+pub(super) fn log(text: &str) {
+    let text = text.replace(
+        " or take it over",
+        ", or remove that instance with `quorate deregister`",
+    );
+    output::print_message(text.replace("; wait for more instances, or force the change", ""));
 }
 
 // === impl Supervised ===
@@ -69,22 +72,13 @@ impl Supervised {
             let signal = tokio::select! {
                 biased;
                 signal = self.signals.next() => signal,
-                () = self.channel.command_exited() => return Outcome::Exited,
-                _ = self.tree.child_exited() => return Outcome::Exited,
+                () = self.tree.command_exited() => return Outcome::Exited,
                 () = &mut work => return Outcome::Completed,
             };
-            if STOP_SIGNALS.contains(&signal) {
+            if self.signals.is_stop(signal) {
                 return Outcome::StopSignal(signal);
             }
-            self.forward(signal);
-        }
-    }
-
-    fn forward(&self, signal: Signal) {
-        if supervisor::may_be_typed(signal) {
-            self.channel.send_signal(signal);
-        } else {
-            self.tree.signal(signal);
+            self.tree.forward(signal);
         }
     }
 }

@@ -1,0 +1,77 @@
+//! Finds the descendants of this process in `/proc`.
+
+use rustix::process::{Pid, Signal};
+
+/// A descendant of this process.
+pub(super) struct Descendant {
+    pub(super) id: Pid,
+    /// Absent for a child of this process.
+    pub(super) parent: Option<Pid>,
+    /// Whether it is in the process group of this process, and so gets the same signals from a terminal.
+    pub(super) shares_group: bool,
+    pub(super) is_shell: bool,
+    /// Bit 0 represents signal 1.
+    ignored: u64,
+    /// The inodes of its standard input, output and error, if they are pipes.
+    pipes: [Option<u64>; 3],
+}
+
+/// The descendants, each before its children, without the `excluded` ones and theirs. Absent without `/proc`.
+#[cfg(target_os = "linux")]
+pub(super) fn list(excluded: &[Pid]) -> Option<Vec<Descendant>> {
+    use procfs::process::{FDTarget, Process, all_processes};
+
+    const SHELLS: [&str; 7] = ["sh", "ash", "bash", "dash", "ksh", "zsh", "busybox"];
+
+    let myself = Process::myself().ok()?;
+    let own = myself.stat().ok()?;
+    // `/proc` may belong to an outer PID namespace, in which processes have other ids.
+    let depth = myself.status().ok().and_then(|it| it.nspid).map_or(1, |ids| ids.len());
+    let local_id = |id: i32| match depth {
+        0 | 1 => Pid::from_raw(id),
+        _ => Pid::from_raw(*Process::new(id).ok()?.status().ok()?.nspid?.get(depth - 1)?),
+    };
+    let mut stats: Vec<_> = all_processes().ok()?.filter_map(|it| it.ok()?.stat().ok()).collect();
+    let (mut found, mut parents) = (Vec::new(), vec![(own.pid, None)]);
+    while let Some((listed_id, parent)) = parents.pop() {
+        for stat in stats.extract_if(.., |stat| stat.ppid == listed_id) {
+            let Some(id) = local_id(stat.pid).filter(|id| !excluded.contains(id)) else {
+                continue;
+            };
+            let program = Process::new(stat.pid).and_then(|it| it.exe());
+            let pipe = |descriptor| {
+                let target = Process::new(stat.pid).ok()?.fd_from_fd(descriptor).ok()?.target;
+                let FDTarget::Pipe(inode) = target else { return None };
+                Some(inode)
+            };
+            parents.push((stat.pid, Some(id)));
+            found.push(Descendant {
+                id,
+                parent,
+                shares_group: stat.pgrp == own.pgrp,
+                is_shell: program.is_ok_and(|path| SHELLS.iter().any(|name| path.ends_with(name))),
+                ignored: stat.sigignore,
+                pipes: [0, 1, 2].map(pipe),
+            });
+        }
+    }
+    Some(found)
+}
+
+#[cfg(not(target_os = "linux"))]
+pub(super) fn list(_excluded: &[Pid]) -> Option<Vec<Descendant>> {
+    None
+}
+
+// === impl Descendant ===
+
+impl Descendant {
+    pub(super) fn reads_output_of(&self, other: &Self) -> bool {
+        self.pipes[0].is_some() && other.pipes[1..].contains(&self.pipes[0])
+    }
+
+    /// Whether it ignores a standard signal.
+    pub(super) fn ignores(&self, signal: Signal) -> bool {
+        self.ignored >> (signal.as_raw() - 1) & 1 == 1
+    }
+}
