@@ -1,4 +1,5 @@
 //! Upgrades from the binaries and the data of each release.
 
+mod programs;
 mod release_data;
 mod rolling;

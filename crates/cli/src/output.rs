@@ -80,7 +80,7 @@ pub(crate) use mirror::OriginsView;
 pub(crate) use operator::{OverrideClearedView, OverrideSetView, OverridesView, SettingsSetView, SettingsView};
 pub(crate) use progress::ProgressLine;
 pub(crate) use search::{FoundView, HostChangedView, NamespacesView};
-pub(crate) use snapshot::SnapshotView;
+pub(crate) use snapshot::{NewerSnapshotView, SnapshotView};
 pub(crate) use status::StatusView;
 pub(crate) use timeline::TimelineView;
 pub(crate) use tls::{CertificatesView, NewCertificateView};

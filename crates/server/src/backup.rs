@@ -13,7 +13,8 @@ use quorate_consensus::{
 };
 use quorate_model::{Clock, ClusterId, Epoch, FeatureLevel, MemberAddress};
 use quorate_storage::{
-    DataDirCopy, DataDirDraft, DataDirError, Log, OnFatal, RaftLog, Storage, StorageEngine, WRITER_THREAD, Writer,
+    DataDirCopy, DataDirDraft, DataDirError, Log, OnFatal, RaftLog, SavedSnapshot, Storage, StorageEngine,
+    WRITER_THREAD, Writer,
 };
 use rand::{Rng, RngExt as _};
 use tokio::runtime::Builder;
@@ -65,6 +66,20 @@ pub enum BackupError {
 /// Verifies the snapshot file at `path` and returns its summary. Blocks.
 pub fn inspect_snapshot(path: &Path) -> Result<SnapshotSummary, BackupError> {
     Ok(SavedState::read(path)?.summary())
+}
+
+/// Like [`inspect_snapshot`], but accepts the snapshot of a newer version if its checksums match. It has no summary.
+pub fn verify_snapshot(path: &Path) -> Result<Option<SnapshotSummary>, BackupError> {
+    match SavedState::read(path) {
+        Ok(saved) => Ok(Some(saved.summary())),
+        Err(SavedError::Newer { .. }) => Ok(None),
+        Err(error) => Err(error.into()),
+    }
+}
+
+/// Verifies only the checksums of the snapshot file at `path`, which needs little memory. Blocks.
+pub fn verify_snapshot_checksums(path: &Path) -> Result<(), BackupError> {
+    Ok(SavedSnapshot::open(path)?.verify()?)
 }
 
 /// Creates the data directory `target` for a new cluster from the snapshot file at `path`, and returns the summary of

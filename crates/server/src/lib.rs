@@ -21,7 +21,10 @@ mod traffic;
 mod usage;
 mod write_through;
 
-pub use backup::{BackupError, RestoredAddresses, inspect_snapshot, restore_snapshot, stopped_snapshot};
+pub use backup::{
+    BackupError, RestoredAddresses, inspect_snapshot, restore_snapshot, stopped_snapshot, verify_snapshot,
+    verify_snapshot_checksums,
+};
 pub use clock::SystemClock;
 pub use config::{
     AccessConfig, Authorities, BootstrapRule, Config, ConfigError, ConfigOverrides, ConsulConfig, DataLocation,

@@ -209,7 +209,11 @@ fn package_restarts_no_member_when_it_is_upgraded_and_keeps_the_data_when_it_is_
     root.run(Path::new("/"), changed);
 
     let output = root.run(&repository(), &format!("{install} --reinstall"));
-    assert_eq!(calls(), "daemon-reload\n--quiet is-active quorate\n");
+    let restart = "try-restart quorate-backup.service quorate-agent.service quorate-mirror@*.service";
+    assert_eq!(
+        calls(),
+        format!("daemon-reload\n{restart}\n--quiet is-active quorate\n")
+    );
     assert!(output.contains("the running member still uses version"), "{output}");
     root.run(Path::new("/"), "grep -q '^# changed' /etc/quorate/quorate.toml");
 

@@ -4,6 +4,8 @@
 
 use std::{ffi::OsStr, fs, path::Path, process::Command, time::Duration};
 
+use quorate_model::envelope::{self, Kind};
+use quorate_storage::{SnapshotFramer, SnapshotName};
 use quorate_tests::{
     Cluster, Loopback, Process, READY_WITHIN, binary_under_test, ensure, eventually, id, parts, registration, run,
     service,
@@ -26,7 +28,7 @@ fn snapshots(directory: &Path) -> Vec<String> {
 
 /// Starts a schedule with an interval of one second that keeps two snapshots.
 fn schedule(cluster: &Cluster, directory: &Path, variables: &[(&str, &OsStr)]) -> Process {
-    let endpoints = format!("--endpoints={}", cluster.member(1).addresses().client);
+    let endpoints = format!("--endpoints={}", cluster.addresses(1).client);
     let directory = directory.display().to_string();
     let arguments = ["snapshot", "save", "--every=1s", "--keep=2", &endpoints, &directory];
     Process::start_with(cluster.files(), "schedule", arguments, variables)
@@ -143,4 +145,37 @@ async fn schedule_with_an_unusable_directory_or_option_is_refused_at_once() {
         assert_eq!(finished.code(), Some(2), "{finished:?}");
         assert!(finished.stderr.contains(problem), "{finished:?}");
     }
+}
+
+/// A snapshot file with valid checksums and a schema that no version has yet.
+fn newer_snapshot() -> Vec<u8> {
+    let chunk = envelope::seal(Kind::SnapshotHeader, u8::MAX, &0_u64).unwrap();
+    let (mut framer, header) = SnapshotFramer::begin(SnapshotName { index: 1, term: 1 });
+    let chunk_head = framer.before_chunk(&chunk);
+    [header.to_vec(), chunk_head.to_vec(), chunk, framer.end().to_vec()].concat()
+}
+
+#[tokio::test]
+async fn schedule_without_a_cluster_prunes_newer_snapshots_and_counts_no_damaged_one() {
+    let place = Cluster::empty();
+    let name = |day: u8| format!("quorate-2020010{day}T000000Z.snapshot");
+    let path = |day: u8| place.files().join(name(day));
+    let newer = newer_snapshot();
+    for day in 1..=4 {
+        fs::write(path(day), &newer).unwrap();
+    }
+    fs::write(path(5), &newer[..newer.len() - 1]).unwrap();
+    assert_eq!(quorate_server::verify_snapshot(&path(4)).unwrap(), None);
+    for (day, verdict) in [(4, "has valid checksums"), (5, "is damaged")] {
+        let file = path(day);
+        let inspected = run(["snapshot", "inspect", file.to_str().unwrap()]).await;
+        inspected.exited_with(1).assert_stderr_line(&[verdict]);
+    }
+
+    let _process = schedule(&place, place.files(), &[]);
+    eventually(READY_WITHIN, "two intact snapshots are left", async || {
+        let left = snapshots(place.files());
+        ensure(left == [3, 4, 5].map(name), format!("{left:?}"))
+    })
+    .await;
 }

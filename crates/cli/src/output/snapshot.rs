@@ -35,6 +35,15 @@ pub(crate) struct SnapshotView {
     members: Vec<SnapshotMemberView>,
 }
 
+/// The output of `snapshot save` for a snapshot whose content only a newer version can read.
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct NewerSnapshotView {
+    path: String,
+    format_version: u16,
+    file_bytes: u64,
+}
+
 /// A member of the saved cluster.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -126,6 +135,27 @@ impl View for SnapshotView {
              {}\n{}\nstate hash {state_hash}",
             instances.join(", "),
             operator.join(", "),
+        )
+    }
+}
+
+// === impl NewerSnapshotView ===
+
+impl NewerSnapshotView {
+    pub(crate) fn new(path: &Path, file_bytes: u64) -> Self {
+        Self {
+            path: path.display().to_string(),
+            format_version: SNAPSHOT_FORMAT,
+            file_bytes,
+        }
+    }
+}
+
+impl View for NewerSnapshotView {
+    fn text(&self, _detail: Detail) -> String {
+        format!(
+            "{}: checksums verified, {} bytes; inspect or restore it with the newer version that the members run",
+            self.path, self.file_bytes
         )
     }
 }

@@ -6,17 +6,19 @@ mod target;
 use std::{path::Path, process::ExitCode};
 
 use quorate_client::ClusterResponse;
-use quorate_server::{BackupError, RestoredAddresses, inspect_snapshot, restore_snapshot, stopped_snapshot};
+use quorate_server::{
+    BackupError, RestoredAddresses, inspect_snapshot, restore_snapshot, stopped_snapshot, verify_snapshot,
+};
 use tokio::task::spawn_blocking;
 
 use super::{Context, run_on_this_thread};
 use crate::{
     args::{GlobalArgs, OutputFormat, RestoreArgs, SaveArgs, SnapshotArgs, SnapshotVerb},
     failure::Failure,
-    output::{self, SnapshotView},
+    output::{self, NewerSnapshotView, SnapshotView},
 };
 use schedule::Schedule;
-use target::Target;
+use target::{Saved, Target};
 
 pub(super) fn run(global: GlobalArgs, args: &SnapshotArgs) -> Result<ExitCode, Failure> {
     let output = global.output;
@@ -63,34 +65,40 @@ fn save(global: GlobalArgs, args: &SaveArgs) -> Result<ExitCode, Failure> {
     let output = global.output;
     let target = Target::open(&args.file, args.force)?;
     let is_stream = matches!(target, Target::Stream { .. });
-    let mut len = 0;
     let saving = async {
-        len = match &args.data_dir {
+        let saved = match &args.data_dir {
             Some(directory) => save_stopped(directory, target).await?,
             None => save_cluster(&Context::open(global)?, target).await?,
         };
-        Ok(())
+        if is_stream {
+            // The message must not be mixed into standard output.
+            output::print_message(format_args!("wrote a snapshot of {} bytes", saved.len));
+            return Ok(());
+        }
+        print_saved(&args.file, &saved, output)
     };
     run_on_this_thread(saving)?;
-    if is_stream {
-        // A stream cannot be read again for a summary, and the summary must not be mixed into standard output.
-        output::print_message(format_args!("wrote a snapshot of {len} bytes"));
-        return Ok(ExitCode::SUCCESS);
-    }
-    inspect(&args.file, output)
+    Ok(ExitCode::SUCCESS)
 }
 
-async fn save_cluster(context: &Context, target: Target) -> Result<u64, Failure> {
+fn print_saved(file: &Path, saved: &Saved, format: OutputFormat) -> Result<(), Failure> {
+    match &saved.summary {
+        Some(summary) => output::print(&SnapshotView::new(file, summary), format),
+        None => output::print(&NewerSnapshotView::new(file, saved.len), format),
+    }
+}
+
+async fn save_cluster(context: &Context, target: Target) -> Result<Saved, Failure> {
     let failed = |error| Failure::from_request_error(&error, &context.endpoints);
     let ClusterResponse { value: mut pieces, .. } = context.send(context.client.save_snapshot()).await?;
     let mut sink = target.begin()?;
     while let Some(piece) = pieces.next_piece().await.map_err(failed)? {
         sink.write(&piece).await?;
     }
-    sink.finish().await
+    sink.finish(verify_snapshot).await
 }
 
-async fn save_stopped(directory: &Path, target: Target) -> Result<u64, Failure> {
+async fn save_stopped(directory: &Path, target: Target) -> Result<Saved, Failure> {
     let failed = |error: BackupError| Failure::Failed(error.to_string());
     let scratch = tempfile::tempdir()
         .map_err(|error| Failure::Failed(format!("cannot create a temporary directory: {error}; set TMPDIR")))?;
@@ -103,5 +111,5 @@ async fn save_stopped(directory: &Path, target: Target) -> Result<u64, Failure> 
     for piece in pieces {
         sink.write(&piece).await?;
     }
-    sink.finish().await
+    sink.finish(verify_snapshot).await
 }

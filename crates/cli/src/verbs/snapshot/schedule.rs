@@ -7,17 +7,17 @@ use std::{
 };
 
 use jiff::Timestamp;
-use quorate_server::{SnapshotSummary, inspect_snapshot};
+use quorate_server::verify_snapshot_checksums;
 use tokio::time::sleep;
 
 use super::{
-    save_cluster,
+    print_saved, save_cluster,
     target::{DRAFT_PREFIX, Target},
 };
 use crate::{
     args::{GlobalArgs, OutputFormat},
     failure::Failure,
-    output::{self, SnapshotView},
+    output,
     signals::Signals,
     verbs::Context,
 };
@@ -51,6 +51,8 @@ pub(super) async fn run(global: GlobalArgs, directory: &Path, schedule: Schedule
     remove_abandoned(directory).map_err(|error| unusable(directory, &error))?;
     // Reports unusable options now, and not when the next snapshot is due.
     Context::open(global.clone())?;
+    // An earlier schedule may have filled the disk.
+    clean_up(directory, schedule.keep);
     for (_, path) in snapshots(directory).map_err(|error| unusable(directory, &error))? {
         // The image has no other way to list them.
         output::print_message(format_args!("found {}", path.display()));
@@ -62,8 +64,10 @@ pub(super) async fn run(global: GlobalArgs, directory: &Path, schedule: Schedule
             if !wait.is_zero() {
                 return sleep(wait.min(CLOCK_INTERVAL)).await;
             }
+            let saved = save(&global, directory).await;
+            clean_up(directory, schedule.keep);
             // Every failure is retried: a token or a CA file can be missing while an operator replaces the file.
-            if let Err(failure) = save(&global, directory, schedule.keep).await {
+            if let Err(failure) = saved {
                 let delay = RETRY_DELAY.min(schedule.every);
                 output::print_message(format_args!("no snapshot was saved, retrying in {delay:?}: {failure}"));
                 sleep(delay).await;
@@ -88,29 +92,45 @@ pub(super) fn newest(directory: &Path) -> Result<PathBuf, Failure> {
     })
 }
 
-/// Saves and verifies a snapshot, then deletes the oldest ones.
-async fn save(global: &GlobalArgs, directory: &Path, keep: usize) -> Result<(), Failure> {
+/// Saves, verifies and reports a snapshot.
+async fn save(global: &GlobalArgs, directory: &Path) -> Result<(), Failure> {
     let path = directory.join(name(now()));
-    save_cluster(&Context::open(global.clone())?, Target::open(&path, false)?).await?;
-    let summary = inspect_snapshot(&path).map_err(|error| Failure::Failed(error.to_string()))?;
-    report(&path, &summary, global.output)?;
-    let mut saved = snapshots(directory).map_err(|error| unusable(directory, &error))?;
-    saved.truncate(saved.len().saturating_sub(keep));
-    for (_, old) in saved {
-        fs::remove_file(&old).map_err(|error| Failure::Failed(format!("cannot delete {}: {error}", old.display())))?;
+    let saved = save_cluster(&Context::open(global.clone())?, Target::open(&path, false)?).await?;
+    if global.output == OutputFormat::Json {
+        return print_saved(&path, &saved, global.output);
     }
+    let content = match &saved.summary {
+        Some(summary) => format!("revision {}", summary.revision),
+        None => "written by a newer version, checksums verified".to_owned(),
+    };
+    output::print_message(format_args!("saved {}: {content}, {} bytes", path.display(), saved.len));
     Ok(())
 }
 
-fn report(path: &Path, summary: &SnapshotSummary, format: OutputFormat) -> Result<(), Failure> {
-    if format == OutputFormat::Json {
-        return output::print(&SnapshotView::new(path, summary), format);
+/// Deletes old and abandoned files. A failure does not stop the schedule.
+fn clean_up(directory: &Path, keep: usize) {
+    if let Err(error) = prune(directory, keep).and_then(|()| remove_abandoned(directory)) {
+        output::print_message(format_args!("cannot clean up {}: {error}", directory.display()));
     }
-    let (revision, len) = (summary.revision, summary.file_len);
-    output::print_message(format_args!(
-        "saved {}: revision {revision}, {len} bytes",
-        path.display()
-    ));
+}
+
+/// Deletes the snapshots before the newest `keep` intact ones, so that a damaged file never displaces an intact one.
+fn prune(directory: &Path, keep: usize) -> io::Result<()> {
+    let found = snapshots(directory)?;
+    if found.len() <= keep {
+        return Ok(());
+    }
+    let mut intact = 0;
+    for (_, path) in found.iter().rev() {
+        if intact < keep {
+            match verify_snapshot_checksums(path) {
+                Ok(()) => intact += 1,
+                Err(error) => output::print_message(format_args!("not counted for --keep: {error}")),
+            }
+        } else if let Err(error) = fs::remove_file(path) {
+            output::print_message(format_args!("cannot delete {}: {error}", path.display()));
+        }
+    }
     Ok(())
 }
 

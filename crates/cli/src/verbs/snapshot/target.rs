@@ -7,6 +7,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use quorate_server::{BackupError, SnapshotSummary};
 use tempfile::NamedTempFile;
 use tokio::io::AsyncWriteExt as _;
 
@@ -21,7 +22,7 @@ pub(super) const DRAFT_PREFIX: &str = ".quorate-snapshot-";
 /// The destination of a snapshot.
 #[derive(Debug)]
 pub(super) enum Target {
-    /// A new file. It gets its name when it is complete and durable.
+    /// A new file. It gets its name when it is complete, verified and durable.
     File {
         /// The final path.
         path: PathBuf,
@@ -45,6 +46,14 @@ pub(super) struct Sink {
     target: Target,
     file: tokio::fs::File,
     len: u64,
+}
+
+/// A snapshot that was written completely.
+#[derive(Debug)]
+pub(super) struct Saved {
+    pub(super) len: u64,
+    /// Absent for a stream, which cannot be read again, and for the snapshot of a newer version.
+    pub(super) summary: Option<SnapshotSummary>,
 }
 
 // === impl Target ===
@@ -129,12 +138,20 @@ impl Sink {
         written.map_err(|error| Failure::unwritable(self.target.path(), &error))
     }
 
-    /// Waits until all bytes are written, and returns their number.
-    pub(super) async fn finish(mut self) -> Result<u64, Failure> {
+    /// Waits until all bytes are written. A new file is deleted unless it passes `verify`.
+    pub(super) async fn finish(
+        mut self,
+        verify: impl FnOnce(&Path) -> Result<Option<SnapshotSummary>, BackupError>,
+    ) -> Result<Saved, Failure> {
         let written = self.file.flush().await;
         written.map_err(|error| Failure::unwritable(self.target.path(), &error))?;
+        let summary = match &self.target {
+            Target::File { path, draft, .. } => verify(draft.path())
+                .map_err(|error| Failure::Failed(format!("{} was not written: {error}", path.display())))?,
+            Target::Stream { .. } => None,
+        };
         self.target.publish()?;
-        Ok(self.len)
+        Ok(Saved { len: self.len, summary })
     }
 }
 
@@ -178,7 +195,19 @@ mod tests {
         let mut sink = Target::open(path, force)?.begin()?;
         sink.write(b"bytes of").await?;
         sink.write(b" a snapshot").await?;
-        sink.finish().await
+        Ok(sink.finish(|_| Ok(None)).await?.len)
+    }
+
+    #[tokio::test]
+    async fn invalid_snapshot_leaves_no_file_and_replaces_none() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = dir.path().join("file");
+        fs::write(&file, "before").unwrap();
+        let mut sink = Target::open(&file, true).unwrap().begin().unwrap();
+        sink.write(b"not a snapshot").await.unwrap();
+        sink.finish(quorate_server::verify_snapshot).await.unwrap_err();
+        assert_eq!(fs::read(&file).unwrap(), b"before");
+        assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 1);
     }
 
     #[tokio::test]

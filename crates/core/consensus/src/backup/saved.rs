@@ -2,10 +2,12 @@
 
 use std::path::Path;
 
-use quorate_model::{ClusterId, Epoch, FeatureLevel, LogIndex, LogTime, MemberId, Revision, StateHash, Term};
+use quorate_model::{
+    ClusterId, Epoch, FeatureLevel, LogIndex, LogTime, MemberId, Revision, StateHash, Term, envelope::DecodeError,
+};
 use quorate_state::{
     State,
-    snapshot::{Decoder, Header},
+    snapshot::{Decoder, Error as ContentError, Header},
 };
 use quorate_storage::{SavedSnapshot, SavedSnapshotError};
 
@@ -82,7 +84,14 @@ impl SavedState {
         let mut file = SavedSnapshot::open(path)?;
         let mut decoder = Decoder::new();
         while let Some(chunk) = file.next_chunk()? {
-            decoder.push(&chunk).map_err(|error| file.damaged(error.to_string()))?;
+            match decoder.push(&chunk) {
+                Ok(()) => {}
+                Err(error) if is_newer(&error) => {
+                    file.verify()?;
+                    return Err(SavedError::Newer { path: path.into() });
+                }
+                Err(error) => return Err(file.damaged(error.to_string())),
+            }
         }
         let (header, state) = decoder.finish().map_err(|error| file.damaged(error.to_string()))?;
         if snapshot::name(&header) != file.name() {
@@ -132,6 +141,20 @@ impl SnapshotSummary {
             file_len,
         }
     }
+}
+
+/// Whether the error results from content that this version does not know. A new kind of object makes the payload of
+/// its chunk undecodable, including the feature level in it.
+fn is_newer(error: &ContentError) -> bool {
+    matches!(
+        error,
+        ContentError::Unreadable(
+            DecodeError::FeatureLevel(_)
+                | DecodeError::Schema { .. }
+                | DecodeError::Flags(_)
+                | DecodeError::Payload { .. }
+        )
+    )
 }
 
 fn members(membership: &StoredMembership) -> Vec<SavedMember> {

@@ -8,6 +8,8 @@
 //!
 //! All numbers are little-endian. The checksum of a chunk allows its use before the rest is read. The checksum of the
 //! trailer ensures that no chunk is missing, repeated or out of order.
+//!
+//! Backup schedules of older versions verify new snapshots by this framing alone, so new content must not change it.
 
 use std::{
     fmt,

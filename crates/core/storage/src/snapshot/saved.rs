@@ -50,6 +50,12 @@ pub enum SavedSnapshotError {
         /// Its format number.
         found: u16,
     },
+    /// All checksums match, but the content was written by a newer version.
+    #[error("{} has valid checksums, but a newer version wrote it: use that version to read it", path.display())]
+    Newer {
+        /// The file.
+        path: PathBuf,
+    },
     /// The file is damaged or truncated: none of its content may be used.
     #[error("{} is damaged ({problem}): use another copy", path.display())]
     Damaged {
@@ -102,6 +108,12 @@ impl SavedSnapshot {
         self.reader
             .next_chunk()
             .map_err(|error| SavedSnapshotError::of(&self.path, error))
+    }
+
+    /// Verifies the checksums of the rest of the file, without decoding its content.
+    pub fn verify(mut self) -> Result<(), SavedSnapshotError> {
+        while self.next_chunk()?.is_some() {}
+        Ok(())
     }
 
     /// Returns an error about the content of the chunks.
