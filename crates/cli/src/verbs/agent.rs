@@ -56,7 +56,7 @@ pub(super) fn host(context: &Context, address: Option<Address>) -> Result<Host, 
         address,
         dial: Arc::new(TcpDial::default()),
         clock: Arc::new(SystemClock),
-        log: |text| output::print_message(text),
+        log: super::run::log,
     })
 }
 
