@@ -4,6 +4,7 @@
 
 mod directory;
 mod exec;
+mod host;
 mod nginx;
 mod pause;
 mod run;

@@ -175,6 +175,12 @@ impl Client {
         }
     }
 
+    /// Lets further requests of all clones open new connections. After the host has lost its address, this saves the
+    /// seconds in which each old connection times out. Running requests and streams keep their connections.
+    pub fn reconnect(&self) {
+        self.rpc.reconnect();
+    }
+
     /// Returns a client without a propagation barrier, a condition and force.
     pub(crate) fn without_write_options(&self) -> Self {
         Self {

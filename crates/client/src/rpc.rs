@@ -154,6 +154,13 @@ impl RpcClient {
         &self.revisions
     }
 
+    /// Lets further requests open new connections.
+    pub(crate) fn reconnect(&self) {
+        for member in self.members.by_preference(false) {
+            member.disconnect();
+        }
+    }
+
     /// Returns the deadline of a request that starts now.
     pub(crate) fn deadline(&self) -> Instant {
         Instant::now() + self.deadline

@@ -121,7 +121,7 @@ async fn script_in_a_file_that_others_can_write_is_refused_with_the_reason() {
 }
 
 #[tokio::test]
-async fn restart_keeps_drains_and_broken_files_and_removes_deleted_ones() {
+async fn restart_keeps_drains_and_fails_broken_files_and_removes_deleted_ones() {
     let cluster = Cluster::start(1).await;
     let directory = new_directory(&cluster, "services");
     for name in ["broken", "deleted", "drained", "same"] {
@@ -150,10 +150,14 @@ async fn restart_keeps_drains_and_broken_files_and_removes_deleted_ones() {
     let second = agent(&cluster, "second", &directory, "--allow-scripts --ttl=1h");
     wait_for_log(&second, "broken.hcl:1: error").await;
     wait_for_log(&second, "registered default/same/").await;
+    expected[0] = "broken critical enabled";
     expected[2] = "drained passing draining";
     expected.remove(1);
     wait_for_states(&cluster, &expected).await;
-    assert_eq!(removed(&cluster, watcher).await, ["deleted".to_owned()].into());
+    assert_eq!(
+        removed(&cluster, watcher).await,
+        ["broken".to_owned(), "deleted".to_owned()].into()
+    );
     fs::remove_file(directory.join("broken.hcl")).unwrap();
     wait_for_states(&cluster, &expected[1..]).await;
 }
@@ -313,7 +317,7 @@ async fn restored_cluster_gets_the_current_services_and_results() {
 
 #[tokio::test]
 #[ignore = "long: agent"]
-async fn results_are_written_after_the_role_has_lost_another_service() {
+async fn service_that_the_role_has_lost_lapses_without_the_others() {
     let cluster = Cluster::start(1).await;
     let admin = enforce(&cluster).await;
     set_role(&admin, "host", &["register default/*"]).await;
@@ -330,14 +334,31 @@ async fn results_are_written_after_the_role_has_lost_another_service() {
         "--allow-scripts --ttl=3s --token-file={}/token",
         cluster.files().display()
     );
-    let agent = agent(&cluster, "agent", &directory, &flags);
-    wait_for_log(&agent, "registered default/other/").await;
-    wait_for_log(&agent, "registered default/web/").await;
+    let first = agent(&cluster, "first", &directory, &flags);
+    wait_for_log(&first, "registered default/other/").await;
+    wait_for_log(&first, "registered default/web/").await;
     set_role(&admin, "host", &["register default/web"]).await;
-    // More than one TTL, after which the agent reads its lease.
-    wait_for_runs(&cluster, "web", 6).await;
+    write(
+        cluster.files(),
+        "reader",
+        &create_token(&admin, &["admin"], 0).await.secret,
+    );
+    let reader = format!("--token-file={}/reader", cluster.files().display());
+    let wait_for_returned = async |name: &str, expected: bool| {
+        eventually(SETTLED_WITHIN, "the response changes", async || {
+            let output = cluster.run(&["resolve", name, &reader]).await.stdout;
+            ensure(output.contains(":80") == expected, output)
+        })
+        .await;
+    };
+    wait_for_returned("other", false).await;
+    wait_for_returned("web", true).await;
+    stop(first).await;
     write(cluster.files(), "web.down", "");
-    wait_for_log(&agent, " is critical").await;
+    let second = agent(&cluster, "second", &directory, &flags);
+    wait_for_log(&second, " is critical").await;
+    set_role(&admin, "host", &["register default/*"]).await;
+    wait_for_returned("other", true).await;
 }
 
 #[tokio::test]
@@ -359,11 +380,11 @@ async fn restart_hides_no_failure_behind_an_unread_or_undecided_check() {
     let first = agent(&cluster, "first", &directory, "--allow-scripts --ttl=1h");
     wait_for_states(&cluster, &["db passing enabled", "web critical enabled"]).await;
     stop(first).await;
-    set_mode(&directory.join("bad.hcl"), 0o664);
+    write(&directory, "bad.hcl", "");
     write(&directory, "slow.hcl", &slow(3));
     write(cluster.files(), "db.down", "");
     let second = agent(&cluster, "second", &directory, "--allow-scripts --ttl=1h");
-    wait_for_log(&second, "keeps its earlier checks").await;
+    wait_for_log(&second, "agent-definition is critical: bad.hcl").await;
     wait_for_states(&cluster, &["db critical enabled", "web critical enabled"]).await;
     fs::remove_file(directory.join("bad.hcl")).unwrap();
     wait_for_states(&cluster, &["db critical enabled", "web passing enabled"]).await;
@@ -423,4 +444,59 @@ async fn restart_does_not_take_the_check_of_the_node_for_that_of_an_unread_file(
         stop(agent).await;
         write(&directory, "broken.hcl", "{");
     }
+}
+
+#[tokio::test]
+async fn refused_check_and_strict_warning_make_only_their_services_critical() {
+    let cluster = Cluster::start(1).await;
+    let directory = new_directory(&cluster, "services");
+    let services = r#"services = [{ name = "a" }, { name = "b" }, { name = "c" }]"#;
+    write(&directory, "services.hcl", services);
+    let write_check = |id: &str, field: &str| {
+        let text = format!(r#"check {{ service_id = "{id}", args = ["false"], interval = "1s", {field} }}"#);
+        write(&directory, &format!("{id}.hcl"), &text);
+    };
+    write_check("a", r#"timeuot = "9s""#);
+    write_check("b", "warning_is_critical = true");
+    let agent = agent(&cluster, "agent", &directory, "--allow-scripts");
+    wait_for_states(
+        &cluster,
+        &["a critical enabled", "b critical enabled", "c passing enabled"],
+    )
+    .await;
+    wait_for_log(&agent, "agent-definition is critical: a.hcl:1: \"timeuot\"").await;
+    write_check("a", r#"timeout = "9s""#);
+    wait_for_states(
+        &cluster,
+        &["a warning enabled", "b critical enabled", "c passing enabled"],
+    )
+    .await;
+}
+
+#[tokio::test]
+async fn instance_is_unchanged_by_a_second_agent_and_a_restart_and_leaves_at_a_stop() {
+    let cluster = Cluster::start(1).await;
+    let directory = new_directory(&cluster, "services");
+    write(&directory, "web.hcl", r#"service { name = "web", port = 1 }"#);
+    let flags = "--deregister-on-stop --ttl=1h";
+    let mut first = agent(&cluster, "first", &directory, flags);
+    wait_for_states(&cluster, &["web passing enabled"]).await;
+    let before = instances(&cluster).await.unwrap()[0].modify_revision();
+    let mut refused = agent(&cluster, "refused", &directory, flags);
+    cluster.run_ok(&["agent", "--check", directory.to_str().unwrap()]).await;
+    assert_eq!(refused.wait_for_exit(SETTLED_WITHIN).await.code(), Some(1));
+    wait_for_log(&refused, "another agent on this host").await;
+    first.signal(Signal::QUIT);
+    assert_eq!(first.wait_for_exit(SETTLED_WITHIN).await.code(), Some(0));
+
+    write(
+        &directory,
+        "a.hcl",
+        r#"services = [{ name = "web", port = 2 }, { name = "z" }]"#,
+    );
+    let second = agent(&cluster, "second", &directory, flags);
+    wait_for_states(&cluster, &["web passing enabled", "z passing enabled"]).await;
+    assert_eq!(instances(&cluster).await.unwrap()[0].modify_revision(), before);
+    stop(second).await;
+    assert!(states(&cluster).await.unwrap().is_empty());
 }

@@ -1,11 +1,11 @@
 //! Flags of `agent`.
 
-use std::path::PathBuf;
+use std::{path::PathBuf, time::Duration};
 
 use clap::Args;
 use quorate_model::{Address, LeaseTtl};
 
-use super::{lease_ttl, register::destination};
+use super::{duration, lease_ttl, register::destination};
 
 /// See [`ClientVerb::Agent`](super::ClientVerb::Agent).
 #[derive(Debug, Args)]
@@ -25,4 +25,10 @@ pub(crate) struct AgentArgs {
     /// The instances lapse after this time without the agent. A restart may take two thirds of it.
     #[arg(long, value_name = "TIME", value_parser = lease_ttl, default_value = "30s")]
     pub(crate) ttl: LeaseTtl,
+    /// Deregister the instances at SIGTERM and SIGINT. SIGQUIT keeps them, for a restart.
+    #[arg(long)]
+    pub(crate) deregister_on_stop: bool,
+    /// The time from the deregistration to the exit: for running requests, and for clients that do not watch.
+    #[arg(long, value_name = "TIME", value_parser = duration::parse, requires = "deregister_on_stop")]
+    pub(crate) stop_delay: Option<Duration>,
 }

@@ -7,11 +7,12 @@ use std::{
     sync::Arc,
 };
 
-use quorate_agent::{Agent, AgentOptions, Directory, Host, Severity};
+use quorate_agent::{Agent, AgentOptions, Directory, Host, Severity, Stop};
 use quorate_model::Address;
 use quorate_server::{SystemClock, TcpDial};
 use rustix::process::Signal;
 use serde_json::json;
+use tokio::{signal::unix::SignalKind, time::sleep};
 
 use super::Context;
 use crate::{
@@ -38,14 +39,37 @@ pub(super) async fn run(context: &Context, args: &AgentArgs) -> Result<ExitCode,
         directory,
         ttl: args.ttl,
     };
-    let agent = Agent::open(host(context, args.address.clone())?, options);
-    let agent = agent.map_err(|error| Failure::Usage(error.to_string()))?;
-    // Scripts for Consul send SIGHUP after a change, which the agent notices by itself.
-    let stopped = async { while ![Signal::TERM, Signal::INT, Signal::QUIT].contains(&signals.next().await) {} };
-    tokio::select! {
-        error = agent.run() => Err(Failure::Failed(error.to_string())),
-        () = stopped => Ok(ExitCode::SUCCESS),
+    // A shell starts background commands with SIGQUIT ignored, and a restart needs that signal.
+    let quit = args
+        .deregister_on_stop
+        .then(|| crate::signals::install(SignalKind::quit()));
+    let mut quit = quit.transpose()?;
+    let agent = Agent::open(host(context, args.address.clone())?, options).await;
+    let agent = agent.map_err(|error| {
+        if error.kind() == io::ErrorKind::ResourceBusy {
+            Failure::Failed(error.to_string())
+        } else {
+            Failure::Usage(error.to_string())
+        }
+    })?;
+    let stop = async {
+        loop {
+            let signal = tokio::select! {
+                signal = signals.next() => signal,
+                Some(()) = async { quit.as_mut()?.recv().await } => Signal::QUIT,
+            };
+            // Scripts for Consul send SIGHUP after a change, which the agent notices by itself.
+            if [Signal::TERM, Signal::INT, Signal::QUIT].contains(&signal) {
+                let deregisters = args.deregister_on_stop && signal != Signal::QUIT;
+                break if deregisters { Stop::Deregister } else { Stop::Keep };
+            }
+        }
+    };
+    let stop = Box::pin(agent.run(stop)).await;
+    if stop.map_err(|error| Failure::Failed(error.to_string()))? == Stop::Deregister {
+        sleep(args.stop_delay.unwrap_or_default()).await;
     }
+    Ok(ExitCode::SUCCESS)
 }
 
 /// The environment of `agent` and `run`.

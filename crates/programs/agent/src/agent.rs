@@ -1,17 +1,28 @@
 //! Keeps the services of a directory registered.
 
-use std::{fs, io, os::unix::ffi::OsStrExt as _, path, sync::Arc, time::Duration};
+use std::{
+    fs, io,
+    os::{fd::OwnedFd, unix::ffi::OsStrExt as _},
+    path,
+    sync::Arc,
+    time::Duration,
+};
 
-use quorate_client::LeaseOptions;
-use quorate_model::{Address, LeaseTtl, RemoveAfter};
+use quorate_client::{Error, LeaseOptions};
+use quorate_model::{Address, Consistency, LeaseTtl, Propagate, RemoveAfter};
 use quorate_prober::Trust;
-use tokio::{sync::watch, task::spawn_blocking, time::sleep};
+use tokio::{
+    sync::watch,
+    task::spawn_blocking,
+    time::{sleep, timeout},
+};
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::{
-    Directory, Host,
+    Directory, Host, exclusion,
     registrar::{Registrar, Role},
-    service::{Catalog, to_name},
+    service::{Catalog, file_of, to_name},
+    wrapper::STOP_WRITE_TIMEOUT,
 };
 
 /// The interval between scans of the directory. Unlike notifications, scans work on all file systems and through links.
@@ -37,38 +48,127 @@ pub struct AgentOptions {
 pub struct Agent {
     host: Host,
     options: AgentOptions,
+    /// The absolute path of the directory.
+    identity: path::PathBuf,
+    claim: Vec<OwnedFd>,
+}
+
+/// The way in which an agent stops.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Stop {
+    /// The instances stay registered for the next process.
+    Keep,
+    /// The agent deregisters the instances, and waits for the propagation.
+    Deregister,
 }
 
 // === impl Agent ===
 
 impl Agent {
-    /// Reads the directory for the first time.
-    pub fn open(host: Host, mut options: AgentOptions) -> io::Result<Self> {
+    /// Reads the directory for the first time. Fails with `ResourceBusy` if another agent on this host uses it.
+    pub async fn open(host: Host, mut options: AgentOptions) -> io::Result<Self> {
         options.directory.scan()?;
-        Ok(Self { host, options })
+        let identity: path::PathBuf = path::absolute(options.directory.path())?.components().collect();
+        let claim = exclusion::claim(&identity).await?;
+        Ok(Self {
+            host,
+            options,
+            identity,
+            claim,
+        })
     }
 
-    /// Returns only if a scan has panicked.
-    pub async fn run(self) -> io::Error {
-        let Self { host, mut options } = self;
-        let (catalog, messages) = options.directory.catalog_with_new_messages();
-        for message in messages {
-            (host.log)(&message.to_string());
-        }
-        let (sender, catalogs) = watch::channel(Arc::new(catalog));
-        let identity = options.directory.path().to_owned();
-        let register = async {
-            let address = host.find_address().await;
-            let lease = lease_options(&identity, &address, options.ttl);
-            let prober = host.prober(Trust::from_der(rustls_native_certs::load_native_certs().certs));
-            let mut registrar = Registrar::new(&host, Role::Agent, address, lease, prober);
-            registrar.run(catalogs).await;
+    /// Runs until `stop` completes, and returns its result. Fails if the deregistration fails, or a scan has panicked.
+    pub async fn run(self, stop: impl Future<Output = Stop>) -> io::Result<Stop> {
+        let Self {
+            host,
+            options,
+            identity,
+            claim: _claim,
+        } = self;
+        let AgentOptions { mut directory, ttl } = options;
+        let mut registrar: Option<Registrar> = None;
+        let work = async {
+            // Errors are also printed while the cluster is down.
+            read_catalog(&mut directory, &host);
+            restore_origins(&mut directory, &host).await;
+            let (sender, catalogs) = watch::channel(read_catalog(&mut directory, &host));
+            let register = async {
+                let mut address = host.find_address().await;
+                let lease = lease_options(&identity, &address, ttl);
+                let prober = host.prober(Trust::from_der(rustls_native_certs::load_native_certs().certs));
+                let registrar = registrar.insert(Registrar::new(&host, Role::Agent, address.clone(), lease, prober));
+                loop {
+                    address = tokio::select! {
+                        () = registrar.run(catalogs.clone()) => break,
+                        next = host.next_address(&address) => next,
+                    };
+                    registrar.move_to(address.clone());
+                }
+            };
+            tokio::select! {
+                () = Box::pin(register) => io::Error::other("the registrar has stopped"),
+                error = follow(directory, &sender, &host) => error,
+            }
         };
-        tokio::select! {
-            () = Box::pin(register) => io::Error::other("the registrar has stopped"),
-            error = follow(options.directory, &sender, &host) => error,
+        let stop = tokio::select! {
+            error = Box::pin(work) => return Err(error),
+            stop = stop => stop,
+        };
+        if stop == Stop::Deregister {
+            Box::pin(deregister(registrar, &host)).await.map_err(|problem| {
+                io::Error::other(format!(
+                    "cannot deregister the instances, which lapse after their TTL: {problem}"
+                ))
+            })?;
+        }
+        Ok(stop)
+    }
+}
+
+/// Does not drain first: if only the drain succeeded, the next process would take it for that of an operator.
+async fn deregister(registrar: Option<Registrar>, host: &Host) -> Result<(), String> {
+    let mut registrar = registrar.ok_or("the cluster has not been reached")?;
+    let closed = timeout(STOP_WRITE_TIMEOUT, Box::pin(registrar.close_all())).await;
+    let closed = closed.map_err(|_| format!("no response within {STOP_WRITE_TIMEOUT:?}"))?;
+    closed.map_err(|error| error.to_string())?;
+    (host.log)("deregistered all instances");
+    let wait = Propagate::default();
+    if timeout(wait.as_duration(), Box::pin(registrar.propagate_close(wait))).await != Ok(true) {
+        (host.log)("some members or watchers have not confirmed the deregistration in time");
+    }
+    Ok(())
+}
+
+/// Gives each id that several files use to the file that its instance names. Waits while the cluster is down.
+async fn restore_origins(directory: &mut Directory, host: &Host) {
+    let client = host.client.with_consistency(Consistency::Linearizable);
+    for key in directory.contested() {
+        let client = client.with_namespace(key.namespace.clone());
+        let mut is_reported = false;
+        let file = loop {
+            match client.get_instance(&key.service, &key.id).await {
+                Ok(response) => break file_of(response.value.spec()),
+                Err(Error::Refused { .. } | Error::AccessDenied { .. }) => break None,
+                Err(error) if !is_reported => (host.log)(&format!("cannot register yet, retrying: {error}")),
+                Err(_) => {}
+            }
+            is_reported = true;
+            sleep(SCAN_INTERVAL).await;
+        };
+        if let Some(file) = file {
+            directory.set_origin(key, file);
         }
     }
+}
+
+/// Also prints the new messages.
+fn read_catalog(directory: &mut Directory, host: &Host) -> Arc<Catalog> {
+    let (catalog, messages) = directory.catalog_with_new_messages();
+    for message in messages {
+        (host.log)(&message.to_string());
+    }
+    Arc::new(catalog)
 }
 
 /// Sends a catalog after each change of the directory.
@@ -82,13 +182,7 @@ async fn follow(mut directory: Directory, catalogs: &watch::Sender<Arc<Catalog>>
             Err(error) => return error.into(),
         };
         match &scanned {
-            Ok(true) => {
-                let (catalog, messages) = directory.catalog_with_new_messages();
-                for message in messages {
-                    (host.log)(&message.to_string());
-                }
-                catalogs.send_replace(Arc::new(catalog));
-            }
+            Ok(true) => _ = catalogs.send_replace(read_catalog(&mut directory, host)),
             Err(error) if !is_unreadable => (host.log)(&format!("{error}; all services stay registered")),
             Ok(false) | Err(_) => {}
         }
@@ -99,8 +193,6 @@ async fn follow(mut directory: Directory, catalogs: &watch::Sender<Arc<Catalog>>
 /// The next process for the same directory gets the same leases. Other agents on this host, and hosts with the same
 /// name, get other leases, and are other owners.
 fn lease_options(directory: &path::Path, address: &Address, ttl: LeaseTtl) -> (LeaseOptions, String) {
-    let directory = path::absolute(directory).unwrap_or_else(|_| directory.to_owned());
-    let directory: path::PathBuf = directory.components().collect();
     let place = xxh3_64(&[directory.as_os_str().as_bytes(), b" ", address.to_string().as_bytes()].concat());
     let owner = format!("agent:{}:{place:016x}", to_name(&Host::name(), OWNER_NAME_LEN_MAX));
     let options = LeaseOptions {

@@ -2,6 +2,7 @@
 
 mod check;
 mod hcl;
+pub(crate) mod refused;
 #[cfg(test)]
 mod tests;
 mod toml;
@@ -81,12 +82,7 @@ pub(crate) fn parse(text: &str, format: Format, origin: Origin<'_>) -> Result<De
             "the file is empty; delete it to deregister its services",
         ));
     }
-    let text = text.replace("\r\n", "\n").replace('\r', "\n");
-    let root = match format {
-        Format::Toml => toml::parse(&text)?,
-        Format::Consul => hcl::parse(&text)?,
-    };
-    let (mut root, mut definitions) = (root.into_fields("the file")?, Definitions::default());
+    let (mut root, mut definitions) = (root(text, format)?, Definitions::default());
     for fields in root.blocks(&["service", "services"])? {
         let service = service(fields, origin, &mut definitions.notes)?;
         definitions.services.push(service);
@@ -102,13 +98,26 @@ pub(crate) fn parse(text: &str, format: Format, origin: Origin<'_>) -> Result<De
     Ok(definitions)
 }
 
+fn root(text: &str, format: Format) -> Result<Fields, Problem> {
+    let text = text.replace("\r\n", "\n").replace('\r', "\n");
+    let root = match format {
+        Format::Toml => toml::parse(&text)?,
+        Format::Consul => hcl::parse(&text)?,
+    };
+    root.into_fields("the file")
+}
+
+/// Whether a key is `name`, its plural, or a misspelling.
+fn resembles(key: &str, name: &str) -> bool {
+    key.len() < 16 && strsim::damerau_levenshtein(&key.to_ascii_lowercase(), name) <= 2
+}
+
 /// Accepts the settings of a Consul agent, but no misspelled or misplaced definition.
 fn other_settings(root: Fields, format: Format) -> Result<Option<Problem>, Problem> {
     let entries = root.into_entries();
     for (key, node) in &entries {
-        let lower = key.to_ascii_lowercase();
-        let is_similar = |name: &&str| strsim::damerau_levenshtein(&lower, name) <= 2;
-        let is_definition = lower == "name" || (lower.len() < 16 && ["service", "check"].iter().any(is_similar));
+        let is_field = ["name", "service_id"].iter().any(|name| tree::is_key(key, name));
+        let is_definition = is_field || resembles(key, "service") || resembles(key, "check");
         if format == Format::Toml || is_definition {
             let text = format!("unexpected {key:?}: definitions are in service, services, check or checks");
             return Err(Problem::at(node.line, text));

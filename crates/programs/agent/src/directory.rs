@@ -17,7 +17,10 @@ use quorate_model::{InstanceKey, NamespaceName};
 use rustix::fs::{Mode, OFlags};
 
 use crate::{
-    definition::{self, Definitions, Format, Origin, Problem},
+    definition::{
+        self, Definitions, Format, Origin, Problem,
+        refused::{self, Targets},
+    },
     script,
     service::{Catalog, CheckKind},
     trust,
@@ -86,15 +89,23 @@ struct DefinitionFile {
     /// The last valid version.
     definitions: Option<Definitions>,
     /// The reason why the current version is invalid.
-    problem: Option<Problem>,
-    /// Whether the problem lies in the content, so that only a change of the file can solve it.
-    is_malformed: bool,
+    error: Option<ReadError>,
 }
 
-/// The reason why a file is invalid.
-enum ReadError {
-    Content(Problem),
-    Access(Problem),
+/// The reason why a file is invalid, and the checks that it may contain.
+#[derive(Debug, PartialEq, Eq)]
+struct ReadError {
+    problem: Problem,
+    cause: Cause,
+    targets: Targets,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Cause {
+    Unreadable,
+    Syntax,
+    Content,
+    Untrusted,
 }
 
 /// The inode, the length, and the time of the last change of a file, of its permissions too. Absent if it is unreadable.
@@ -159,6 +170,27 @@ impl Directory {
         &self.path
     }
 
+    /// The instances whose ids are in several definitions.
+    pub(crate) fn contested(&self) -> BTreeSet<InstanceKey> {
+        let mut by_id = BTreeMap::<_, Vec<&InstanceKey>>::new();
+        let files = self.files.values().filter_map(|file| file.definitions.as_ref());
+        for key in files.flat_map(|it| &it.services).map(|it| &it.key) {
+            by_id.entry((&key.namespace, &key.id)).or_default().push(key);
+        }
+        by_id
+            .into_values()
+            .filter(|it| it.len() > 1)
+            .flatten()
+            .cloned()
+            .collect()
+    }
+
+    /// Lets this file keep the id of an instance.
+    pub(crate) fn set_origin(&mut self, key: InstanceKey, file: String) {
+        (self.origins).retain(|other, _| other.namespace != key.namespace || other.id != key.id);
+        self.origins.insert(key, file);
+    }
+
     /// Reads the files that have changed. Returns whether the catalog or the messages may differ.
     pub(crate) fn scan(&mut self) -> io::Result<bool> {
         let listed = self.list().map_err(|error| {
@@ -172,18 +204,17 @@ impl Directory {
             let is_settled = self.scans == 0 || self.seen.get(name) == Some(stamp);
             let known = self.files.get(name);
             let is_new = known.is_none_or(|file| file.stamp != *stamp);
+            let error = known.and_then(|file| file.error.as_ref());
             let is_retried = self.scans.is_multiple_of(RETRY_SCANS)
-                && known.is_some_and(|it| it.problem.is_some() && !it.is_malformed);
+                && error.is_some_and(|it| matches!(it.cause, Cause::Unreadable | Cause::Untrusted));
             if !is_settled || !(is_new || is_retried) {
                 continue;
             }
             let read = self.read(name);
             let file = self.files.entry(name.clone()).or_default();
-            file.is_malformed = matches!(read, Err(ReadError::Content(_)));
-            let read = read.map_err(|(ReadError::Content(problem) | ReadError::Access(problem))| problem);
-            has_changed |= is_new || read.as_ref().err() != file.problem.as_ref();
+            has_changed |= is_new || read.as_ref().err() != file.error.as_ref();
             file.stamp = *stamp;
-            file.problem = read.map(|definitions| file.definitions = Some(definitions)).err();
+            file.error = read.map(|definitions| file.definitions = Some(definitions)).err();
         }
         self.seen = listed;
         self.scans += 1;
@@ -229,27 +260,50 @@ impl Directory {
             });
         };
         let path = self.path.join(name);
-        let unreadable =
-            |error: io::Error| ReadError::Access(Problem::of_file(format!("cannot read the file: {error}")));
-        let (bytes, opened) = read_regular(&path).map_err(unreadable)?;
+        let (bytes, opened) = read_regular(&path).map_err(|error| {
+            // A link without a target and a special file have no content.
+            let is_void =
+                fs::metadata(&path).map_or_else(|it| it.kind() == io::ErrorKind::NotFound, |it| !it.is_file());
+            ReadError {
+                problem: unreadable(&error),
+                cause: Cause::Unreadable,
+                targets: if is_void { Vec::new() } else { vec![None] },
+            }
+        })?;
+        let malformed = |problem: Problem| ReadError {
+            problem,
+            cause: Cause::Syntax,
+            // UTF-16 has zero bytes between the letters.
+            targets: refused::estimate_targets(&String::from_utf8_lossy(&bytes).replace('\0', ""), format),
+        };
+        if bytes.len() as u64 > FILE_LEN_MAX {
+            return Err(malformed(Problem::of_file("the file is longer than 1 MiB; split it")));
+        }
+        let text = quorate_files::decode_text(&bytes).map_err(|error| malformed(unreadable(&error)))?;
+        let refuse = |cause: Cause, problem: Problem| match refused::targets(text, format) {
+            Some(targets) => ReadError {
+                problem,
+                cause,
+                targets,
+            },
+            None => malformed(problem),
+        };
         let origin = Origin {
             file: name,
             host_name: &self.host_name,
             namespace: &self.namespace,
         };
-        let text = quorate_files::decode_text(&bytes).map_err(unreadable)?;
-        let definitions = definition::parse(text, format, origin).map_err(ReadError::Content)?;
+        let definitions = definition::parse(text, format, origin).map_err(|it| refuse(Cause::Content, it))?;
         let script = (definitions.all_checks()).find(|(_, check)| matches!(check.kind, CheckKind::Script(..)));
         if let Some((line, _)) = script {
             if !self.allows_scripts {
-                return Err(ReadError::Content(Problem::at(
-                    line,
-                    "script checks need the option --allow-scripts",
-                )));
+                let problem = Problem::at(line, "script checks need the option --allow-scripts");
+                return Err(refuse(Cause::Content, problem));
             }
-            let verified = trust::verify_opened(&path, &opened);
-            verified
-                .map_err(|reason| ReadError::Access(Problem::at(line, format!("the script is refused: {reason}"))))?;
+            if let Err(reason) = trust::verify_opened(&path, &opened) {
+                let problem = Problem::at(line, format!("the script is refused: {reason}"));
+                return Err(refuse(Cause::Untrusted, problem));
+            }
         }
         Ok(definitions)
     }
@@ -264,7 +318,11 @@ impl Directory {
     }
 }
 
-/// Does not block on a FIFO.
+fn unreadable(error: &io::Error) -> Problem {
+    Problem::of_file(format!("cannot read the file: {error}"))
+}
+
+/// Reads at most one byte beyond the limit. Does not block on a FIFO.
 fn read_regular(path: &Path) -> io::Result<(Vec<u8>, Metadata)> {
     let flags = OFlags::RDONLY | OFlags::NONBLOCK | OFlags::CLOEXEC | OFlags::NOCTTY;
     let file = File::from(rustix::fs::open(path, flags, Mode::empty())?);
@@ -273,9 +331,7 @@ fn read_regular(path: &Path) -> io::Result<(Vec<u8>, Metadata)> {
         return Err(io::Error::other("it is not a regular file"));
     }
     let mut bytes = Vec::new();
-    if file.take(FILE_LEN_MAX + 1).read_to_end(&mut bytes)? as u64 > FILE_LEN_MAX {
-        return Err(io::Error::other("it is longer than 1 MiB; split it"));
-    }
+    file.take(FILE_LEN_MAX + 1).read_to_end(&mut bytes)?;
     Ok((bytes, metadata))
 }
 

@@ -1,6 +1,7 @@
 //! The name and the address of this host, and its connection to the cluster.
 
 use std::{
+    future::pending,
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket},
     sync::Arc,
     time::Duration,
@@ -15,6 +16,9 @@ use crate::service::to_name;
 
 /// The interval between attempts to find the address.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The interval between tests whether the host still has its address: a quarter of the shortest TTL.
+const FOLLOW_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The longest host name on Linux.
 const NAME_LEN_MAX: usize = 64;
@@ -71,6 +75,27 @@ impl Host {
             }
             is_reported = true;
             sleep(RETRY_INTERVAL).await;
+        }
+    }
+
+    /// Waits until the host has lost a detected address, and has another one. A change of the routes alone does not
+    /// count, so a host with several addresses keeps its choice.
+    pub(crate) async fn next_address(&self, current: &Address) -> Address {
+        let Some(old) = current.ip().filter(|_| self.address.is_none()) else {
+            return pending().await;
+        };
+        loop {
+            sleep(FOLLOW_INTERVAL).await;
+            // Unlike `bind`, this test also works with `ip_nonlocal_bind`.
+            if source_of_route(SocketAddr::new(old, 1)) != Some(old)
+                && let Ok(new) = self.local_ip().await
+                && new != old
+                && !new.is_loopback()
+            {
+                (self.log)(&format!("the address of this host has changed from {old} to {new}"));
+                self.client.reconnect();
+                return new.into();
+            }
         }
     }
 

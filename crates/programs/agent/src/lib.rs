@@ -6,6 +6,7 @@
 mod agent;
 mod definition;
 mod directory;
+mod exclusion;
 mod host;
 mod listeners;
 mod monitor;
@@ -15,7 +16,7 @@ mod service;
 mod trust;
 mod wrapper;
 
-pub use agent::{Agent, AgentOptions};
+pub use agent::{Agent, AgentOptions, Stop};
 pub use directory::{Directory, Message, Severity, Validation};
 pub use host::{Host, Log};
 pub use script::ProcessGroup;

@@ -75,7 +75,8 @@ impl Monitors {
     /// Starts and stops checks. Unchanged ones keep their results and their schedules.
     pub(crate) fn follow(&mut self, catalog: &Catalog) {
         let services = catalog.services.values();
-        let wanted: HashSet<_> = services.flat_map(|service| service.active_checks()).collect();
+        let checks = services.flat_map(|service| service.active_checks());
+        let wanted: HashSet<_> = checks.filter(|it| !matches!(it.kind, CheckKind::Missing(_))).collect();
         for (_, (task, _)) in self.running.extract_if(|check, _| !wanted.contains(check)) {
             task.abort();
         }
@@ -93,6 +94,9 @@ impl Monitors {
 
     /// The result to report. Absent until the check has reached one of its thresholds.
     pub(crate) fn result(&self, check: &HostCheck) -> Option<CheckResult> {
+        if let CheckKind::Missing(reason) = &check.kind {
+            return Some((Verdict::Critical, CheckOutput::from_lossy(reason)));
+        }
         self.running.get(check)?.1.borrow().clone()
     }
 }
@@ -139,7 +143,7 @@ impl Runner {
         };
         let _slot = slots[usize::from(is_slow)].acquire().await;
         let started = Instant::now();
-        let result = match &check.kind {
+        let mut result = match &check.kind {
             CheckKind::Probe(target) => {
                 let (probe, options, endpoint) = &**target;
                 let result = self
@@ -149,8 +153,11 @@ impl Runner {
                 (result.verdict, result.output)
             }
             CheckKind::Script(program, arguments) => Box::pin(script::run(program, arguments, check.timeout)).await,
-            CheckKind::Ttl(..) => (Verdict::Critical, CheckOutput::default()),
+            CheckKind::Ttl(..) | CheckKind::Missing(_) => (Verdict::Critical, CheckOutput::default()),
         };
+        if check.warning_is_critical && result.0 == Verdict::Warning {
+            result.0 = Verdict::Critical;
+        }
         (result, started.elapsed())
     }
 }

@@ -5,13 +5,19 @@
 
 mod adoption;
 mod leases;
+mod unread;
 
-use std::{collections::BTreeMap, future::pending, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    future::pending,
+    sync::Arc,
+    time::Duration,
+};
 
 use quorate_client::{Client, Error, LeaseOptions, Lifetime, Reason, RegisterOptions, Write, Written};
 use quorate_model::{
-    Address, Availability, CheckName, Consistency, Generation, Health, InstanceKey, LeaseId, Liveness,
-    ResolvedInstance, Takeover, Verdict, limits,
+    Address, Availability, CheckName, CheckOutput, Consistency, Generation, Health, InstanceKey, LeaseId, Liveness,
+    Propagate, ResolvedInstance, Verdict, limits,
 };
 use quorate_prober::ProbeClient;
 use tokio::{
@@ -20,11 +26,11 @@ use tokio::{
     time::{Instant, sleep},
 };
 
-use self::leases::Leases;
+use self::{leases::Leases, unread::Unread};
 use crate::{
     Host, Log,
     monitor::Monitors,
-    service::{Catalog, CheckResult, Service, file_of},
+    service::{Catalog, CheckKind, CheckResult, HostCheck, Service},
 };
 
 /// The interval between passes without a change, in which failed writes are repeated.
@@ -56,7 +62,15 @@ pub(crate) struct Registrar {
     _renewals: JoinSet<()>,
     monitors: Monitors,
     changed: Arc<Notify>,
+    /// The services of the valid definitions.
+    defined: Arc<Catalog>,
+    unread: BTreeMap<InstanceKey, Unread>,
+    /// The services to register: `defined` combined with `unread`.
     catalog: Arc<Catalog>,
+    /// The number of the last lease of each instance. After an expiry, only the same incarnation gets a drain back.
+    homes: BTreeMap<InstanceKey, usize>,
+    /// Whether a write was denied since the leases were last confirmed.
+    was_denied: bool,
     records: BTreeMap<InstanceKey, Record>,
     refusals: BTreeMap<InstanceKey, Refusal>,
     /// The interval between comparisons of the records with the cluster.
@@ -76,8 +90,6 @@ struct Record {
     /// The last acknowledged registration of this process.
     registered: Option<(Arc<Service>, Generation)>,
     reported: BTreeMap<CheckName, CheckResult>,
-    /// The file that defined it for an earlier process, once that is known.
-    file: Option<String>,
 }
 
 /// How a record came about.
@@ -87,13 +99,14 @@ enum Origin {
     Sent,
     /// The instance was found on a lease. It gets results even before it is registered again.
     Adopted,
-    /// The same, and it is not registered again while a file cannot be read.
-    AdoptedWithUnreadCheck,
+    /// The same, and it has been compared with the definitions.
+    Inspected,
 }
 
 /// A write that the cluster has refused.
 #[derive(Debug)]
 struct Refusal {
+    reason: Option<Reason>,
     message: String,
     delay: Duration,
     at: Instant,
@@ -106,6 +119,13 @@ fn is_refusal(error: &Error) -> bool {
         Error::Refused { .. } | Error::AccessDenied { .. } | Error::InvalidArgument { .. }
     );
     is_permanent && !matches!(error.reason(), Some(Reason::LeaseNotFound | Reason::LeaseLapsed))
+}
+
+/// The last result of a check of an instance.
+fn last_verdict(instance: &ResolvedInstance, name: &CheckName) -> Option<Verdict> {
+    let (_, state) = instance.instance.checks().find(|(check, _)| check.name == *name)?;
+    let verdicts = [Verdict::Passing, Verdict::Warning, Verdict::Critical];
+    verdicts.into_iter().find(|it| Health::from(*it) == state.health)
 }
 
 // === impl Registrar ===
@@ -134,7 +154,11 @@ impl Registrar {
             _renewals: renewals,
             monitors: Monitors::new(prober, Arc::clone(&changed)),
             changed,
+            defined: Arc::default(),
+            unread: BTreeMap::new(),
             catalog: Arc::default(),
+            homes: BTreeMap::new(),
+            was_denied: false,
             records: BTreeMap::new(),
             refusals: BTreeMap::new(),
             verify_interval,
@@ -149,10 +173,11 @@ impl Registrar {
         let mut reported: Option<Option<Reason>> = None;
         loop {
             let catalog = Arc::clone(&catalogs.borrow_and_update());
-            if !Arc::ptr_eq(&catalog, &self.catalog) {
-                self.monitors.follow(&catalog);
+            if !Arc::ptr_eq(&catalog, &self.defined) {
+                self.defined = catalog;
+                self.update_catalog();
+                self.homes.retain(|key, _| self.catalog.services.contains_key(key));
                 self.refusals.clear();
-                self.catalog = catalog;
             }
             match Box::pin(self.pass()).await {
                 Ok(()) if reported.take().is_some() => (self.log)("the cluster accepts requests again"),
@@ -177,6 +202,12 @@ impl Registrar {
         }
     }
 
+    /// Suspends the renewals until the next run, which registers all instances at this address.
+    pub(crate) fn move_to(&mut self, address: Address) {
+        self.address = address;
+        self.leases.set_lost(true);
+    }
+
     /// The generation of an instance, if it is on a lease of this process.
     pub(crate) async fn generation(&self, key: &InstanceKey) -> Result<Option<Generation>, Error> {
         match self.records.get(key).map(|record| &record.registered) {
@@ -188,22 +219,56 @@ impl Registrar {
 
     /// Revokes the leases, which deregisters their instances.
     pub(crate) async fn close(&self) -> Result<(), Error> {
-        let ids = self.leases.ids().clone();
-        for id in ids {
-            self.client.revoke_lease(id).await?;
+        let mut result = Ok(());
+        for id in self.leases.ids() {
+            result = result.and(self.client.revoke_lease(id).await.map(drop));
         }
-        Ok(())
+        result
+    }
+
+    /// Like `close`, and also for the leases of a predecessor that are not adopted yet.
+    pub(crate) async fn close_all(&mut self) -> Result<(), Error> {
+        if self.leases.is_lost() {
+            self.adopt().await?;
+        }
+        self.close().await
+    }
+
+    /// Waits until all members and watchers have applied `close`. Returns whether they have.
+    pub(crate) async fn propagate_close(&self, wait: Propagate) -> bool {
+        let mut is_complete = true;
+        for (key, record) in &self.records {
+            if let Some((_, generation)) = record.registered {
+                let client = self.client.with_namespace(key.namespace.clone()).with_propagation(wait);
+                let response = client.deregister(&key.service, &key.id, Some(generation)).await;
+                is_complete &= response.is_ok_and(|it| it.value.propagation.is_some_and(|it| it.is_complete()));
+            }
+        }
+        is_complete
     }
 
     async fn pass(&mut self) -> Result<(), Error> {
-        if self.leases.is_lost() {
-            self.adopt().await?;
-        } else if Instant::now() >= self.verify_at {
+        if self.was_denied {
+            self.leases.confirm().await?;
+            self.was_denied = false;
+        }
+        if !self.leases.is_lost() && Instant::now() >= self.verify_at {
             self.verify().await?;
             self.verify_at = Instant::now() + self.verify_interval;
         }
-        self.register().await?;
-        self.report().await?;
+        if self.leases.is_lost() {
+            self.adopt().await?;
+        }
+        self.inspect().await?;
+        // A registration that is refused in each attempt must not delay the results without end.
+        let delayed: BTreeSet<_> = self
+            .refusals
+            .keys()
+            .filter(|key| self.is_delayed(key))
+            .cloned()
+            .collect();
+        let registered = self.register().await;
+        self.report(&delayed).await.and(registered)?;
         self.enable().await?;
         self.deregister().await
     }
@@ -215,18 +280,24 @@ impl Registrar {
             let registered = self.records.get(key).and_then(|record| record.registered.as_ref());
             if registered.is_some_and(|(registered, _)| Arc::ptr_eq(registered, service) || registered == service)
                 || self.is_delayed(key)
-                || service.active_checks().any(|it| self.monitors.result(it).is_none())
+                || (!service.is_incomplete() && service.active_checks().any(|it| self.monitors.result(it).is_none()))
                 || self.has_successor(key).await?
-                || self.lacks_unread_check(key, service).await?
             {
                 continue;
             }
-            let initial = |check: &_| self.monitors.result(check).filter(|_| self.sends_initial_results);
-            match service.spec(&self.address, |check| Some(initial(check)?.0)) {
+            let predecessor = self.predecessor(key, service).await?;
+            let takeover = self.takeover(predecessor.as_ref()).await;
+            let spec = service.spec(&self.address, |check: &HostCheck| {
+                if matches!(check.kind, CheckKind::Ttl(..)) {
+                    return last_verdict(predecessor.as_ref()?, &check.name);
+                }
+                Some(self.monitors.result(check).filter(|_| self.sends_initial_results)?.0)
+            });
+            match spec {
                 Ok(spec) => {
                     let options = RegisterOptions {
                         spec,
-                        takeover: Takeover::Forbidden,
+                        takeover,
                         lifetime: Lifetime::Lease(self.lease_for(key).await?),
                     };
                     writes.push((
@@ -234,7 +305,7 @@ impl Registrar {
                         Write::register(key.service.clone(), key.id.clone(), options),
                     ));
                 }
-                Err(problem) => self.refuse(key, problem.to_string()),
+                Err(problem) => self.refuse(key, None, problem.to_string()),
             }
         }
         let mut failure = Ok(());
@@ -256,7 +327,6 @@ impl Registrar {
         };
         record.registered = Some((Arc::clone(service), generation));
         record.origin = Origin::Sent;
-        record.file = None;
         record.reported.clear();
         self.refusals.remove(key);
         if written.changed {
@@ -276,7 +346,7 @@ impl Registrar {
         let instance = self.instance(key).await?;
         let is_taken = instance.is_some_and(|it| it.liveness() == Liveness::Live && !self.is_own(&it));
         if is_taken {
-            self.refuse(key, "another process has registered this id".to_owned());
+            self.refuse(key, None, "another process has registered this id".to_owned());
         }
         Ok(is_taken)
     }
@@ -286,32 +356,41 @@ impl Registrar {
         if let Some(record) = self.records.get(key) {
             return Ok(record.lease);
         }
-        let ids = self.leases.ids().clone();
-        let count = |id: &LeaseId| self.records.values().filter(|record| record.lease == *id).count();
-        let lease = if let Some(id) = ids.iter().find(|id| count(id) < limits::INSTANCES_PER_LEASE_MAX) {
-            *id
+        let ids = self.leases.by_number().clone();
+        let count = |id: LeaseId| self.records.values().filter(|record| record.lease == id).count();
+        let home = self.homes.get(key).and_then(|number| ids.get_key_value(number));
+        let free = (home.into_iter().chain(&ids))
+            .map(|(number, id)| (*number, *id))
+            .find(|(_, id)| count(*id) < limits::INSTANCES_PER_LEASE_MAX);
+        let (number, lease) = if let Some(free) = free {
+            free
         } else {
-            let id = self.leases.grant(ids.len()).await?;
-            self.leases.ids().push(id);
+            let next = ids.last_key_value().map_or(0, |(number, _)| number + 1);
+            let (number, id) = Box::pin(self.leases.grant_from(next)).await?;
+            self.leases.by_number().insert(number, id);
             // It may hold instances of an earlier process.
             self.verify_at = Instant::now();
-            id
+            (number, id)
         };
+        self.homes.insert(key.clone(), number);
         self.records.insert(key.clone(), Record::on(lease));
         Ok(lease)
     }
 
     /// Reports the results that have changed.
-    async fn report(&mut self) -> Result<(), Error> {
+    async fn report(&mut self, delayed: &BTreeSet<InstanceKey>) -> Result<(), Error> {
         let (mut writes, mut results) = (Vec::new(), Vec::new());
-        for (key, record) in self.records.iter().filter(|(key, _)| !self.is_delayed(key)) {
+        for (key, record) in self.records.iter().filter(|(key, _)| !delayed.contains(*key)) {
             let (service, generation) = match (&record.registered, self.catalog.services.get(key)) {
                 (Some((service, generation)), _) => (service, Some(*generation)),
                 (None, Some(service)) if record.origin != Origin::Sent => (service, None),
                 (None, _) => continue,
             };
             for check in service.active_checks() {
-                let result = self.monitors.result(check);
+                // The check may have been replaced by a definition that the cluster refuses.
+                let refusal = self.refusals.get(key);
+                let refused = || refusal.map(|it| (Verdict::Critical, CheckOutput::from_lossy(&it.message)));
+                let result = self.monitors.result(check).or_else(refused);
                 if let Some(result) = result.filter(|it| record.reported.get(&check.name) != Some(it)) {
                     let (service, id, name) = (key.service.clone(), key.id.clone(), check.name.clone());
                     results.push((name.clone(), result.clone()));
@@ -335,7 +414,11 @@ impl Registrar {
                     record.reported.insert(name, result);
                 }
                 // The earlier definition did not have this check.
-                Err(error) if record.origin != Origin::Sent && is_refusal(&error) => {
+                Err(error)
+                    if record.origin != Origin::Sent
+                        && is_refusal(&error)
+                        && !matches!(error, Error::AccessDenied { .. }) =>
+                {
                     record.reported.insert(name, result);
                 }
                 Err(error) => failure = self.note_error(&key, error).and(failure),
@@ -359,30 +442,15 @@ impl Registrar {
         Ok(())
     }
 
-    /// Deregisters the instances without a definition, unless their file cannot be read.
+    /// Deregisters the instances without a definition.
     async fn deregister(&mut self) -> Result<(), Error> {
-        let catalog = Arc::clone(&self.catalog);
-        let is_kept = |record: &Record| record.file.as_ref().is_some_and(|it| catalog.unread_files.contains(it));
-        let undefined: Vec<InstanceKey> = (self.records.iter())
-            .filter(|(key, record)| !catalog.services.contains_key(key) && !is_kept(record) && !self.is_delayed(key))
-            .map(|(key, _)| key.clone())
+        let undefined: Vec<InstanceKey> = (self.records.keys())
+            .filter(|key| !self.catalog.services.contains_key(*key) && !self.is_delayed(key))
+            .cloned()
             .collect();
         let mut writes = Vec::new();
         for key in undefined {
-            let mut generation = self.records[&key].registered.as_ref().map(|(_, it)| *it);
-            if generation.is_none()
-                && let Some(instance) = self.own_instance(&key).await?
-                && let Some(record) = self.records.get_mut(&key)
-            {
-                record.file = file_of(instance.spec());
-                if is_kept(record) {
-                    (self.log)(&format!(
-                        "{key} stays registered without checks until its file is valid"
-                    ));
-                    continue;
-                }
-                generation = Some(instance.generation());
-            }
+            let generation = self.generation(&key).await?;
             if generation.is_some() {
                 writes.push((key.clone(), Write::deregister(key.service, key.id, generation)));
             } else {
@@ -436,21 +504,33 @@ impl Registrar {
         if matches!(error.reason(), Some(Reason::NotFound | Reason::StaleGeneration)) {
             self.records.remove(key);
         } else if is_refusal(&error) {
-            self.refuse(key, error.to_string());
+            self.refuse(key, error.reason(), error.to_string());
         } else {
             return Err(error);
         }
         Ok(())
     }
 
-    fn refuse(&mut self, key: &InstanceKey, message: String) {
+    fn refuse(&mut self, key: &InstanceKey, reason: Option<Reason>, message: String) {
         let earlier = self.refusals.get(key).filter(|earlier| earlier.message == message);
         if earlier.is_none() {
             (self.log)(&format!("cannot write {key}, retrying: {message}"));
         }
-        let delay = earlier.map_or(PASS_INTERVAL, |earlier| REFUSAL_DELAY_MAX.min(earlier.delay * 2));
+        let is_held = (self.records.get(key)).is_some_and(|it| it.registered.is_some() || it.origin != Origin::Sent);
+        self.was_denied |= reason == Some(Reason::PermissionDenied) && (is_held || earlier.is_none());
+        // An id has to be taken over between a missed renewal and the lapse.
+        let delay_max = (self.verify_interval / 6).clamp(PASS_INTERVAL, REFUSAL_DELAY_MAX);
+        let delay = earlier.map_or(PASS_INTERVAL, |earlier| delay_max.min(earlier.delay * 2));
         let at = Instant::now();
-        self.refusals.insert(key.clone(), Refusal { message, delay, at });
+        self.refusals.insert(
+            key.clone(),
+            Refusal {
+                reason,
+                message,
+                delay,
+                at,
+            },
+        );
     }
 
     fn is_delayed(&self, key: &InstanceKey) -> bool {
@@ -467,7 +547,6 @@ impl Record {
             origin: Origin::Sent,
             registered: None,
             reported: BTreeMap::new(),
-            file: None,
         }
     }
 

@@ -1,18 +1,17 @@
 //! The services that are to be registered, and their checks.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-    time::Duration,
-};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use quorate_model::{
     Address, Check, CheckName, CheckOptions, CheckOutput, Checks, Endpoint, InstanceKey, InstanceSpec, InvalidValue,
-    LeaseTtl, MetadataKey, Pace, Probe, SpecParts, Verdict,
+    LeaseTtl, MetadataKey, Pace, Probe, SpecParts, Verdict, limits,
 };
 
 /// The metadata key with the name of the file that defines an instance.
 pub(crate) const FILE_KEY: &str = "agent-file";
+
+/// The name of the check that stands for those that cannot run.
+const MISSING_CHECK: &str = "agent-definition";
 
 /// The verdict of a check, with its output.
 pub(crate) type CheckResult = (Verdict, CheckOutput);
@@ -21,8 +20,8 @@ pub(crate) type CheckResult = (Verdict, CheckOutput);
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Catalog {
     pub(crate) services: BTreeMap<InstanceKey, Arc<Service>>,
-    /// Files that have not been valid since the start. Their instances from an earlier process stay registered.
-    pub(crate) unread_files: BTreeSet<String>,
+    /// Files that have not been valid since the start, each with the reason.
+    pub(crate) unread_files: BTreeMap<String, String>,
 }
 
 /// An instance to register.
@@ -39,7 +38,10 @@ pub(crate) struct Service {
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(crate) struct HostCheck {
     pub(crate) name: CheckName,
+    /// The name as it is written, with any characters.
+    pub(crate) label: String,
     pub(crate) kind: CheckKind,
+    pub(crate) warning_is_critical: bool,
     /// The interval and the thresholds.
     pub(crate) pace: Pace,
     /// Unlike that of `pace`, it may be longer than the interval.
@@ -54,6 +56,8 @@ pub(crate) enum CheckKind {
     Script(String, Vec<String>),
     /// The program reports results itself. Contains the health before its first report.
     Ttl(LeaseTtl, Verdict),
+    /// Stands for a check that cannot run. It is always critical, with this reason.
+    Missing(String),
 }
 
 /// The name of the file that has defined an instance.
@@ -87,8 +91,8 @@ impl Service {
         let checks = self.checks.iter().map(|check| {
             let mut options = CheckOptions::default();
             (options.ttl, options.initial) = match check.kind {
-                CheckKind::Ttl(ttl, verdict) => (Some(ttl), Some(verdict)),
-                CheckKind::Probe(_) | CheckKind::Script(..) => (None, initial(check)),
+                CheckKind::Ttl(ttl, verdict) => (Some(ttl), initial(check).or(Some(verdict))),
+                CheckKind::Probe(_) | CheckKind::Script(..) | CheckKind::Missing(_) => (None, initial(check)),
             };
             (Check::new(check.name.clone(), Probe::Reported), options)
         });
@@ -96,7 +100,33 @@ impl Service {
         InstanceSpec::new(parts)
     }
 
-    /// The checks that this process runs.
+    pub(crate) fn has_check(&self, name: &CheckName) -> bool {
+        self.checks.iter().any(|check| check.name == *name)
+    }
+
+    /// Whether one of its checks cannot run.
+    pub(crate) fn is_incomplete(&self) -> bool {
+        self.checks.iter().any(|it| matches!(it.kind, CheckKind::Missing(_)))
+    }
+
+    /// Makes the service critical, because one of its checks cannot run. Keeps the first reason.
+    pub(crate) fn set_incomplete(&mut self, reason: &str) {
+        if self.is_incomplete() {
+            return;
+        }
+        self.checks.retain(|check| check.name.as_str() != MISSING_CHECK);
+        self.checks.truncate(limits::CHECKS_MAX - 1);
+        self.checks.push(Arc::new(HostCheck {
+            name: MISSING_CHECK.parse().expect("it is a valid name"),
+            label: MISSING_CHECK.to_owned(),
+            kind: CheckKind::Missing(CheckOutput::from_lossy(reason).to_string()),
+            warning_is_critical: false,
+            pace: Pace::default(),
+            timeout: Duration::ZERO,
+        }));
+    }
+
+    /// The checks whose results this process reports.
     pub(crate) fn active_checks(&self) -> impl Iterator<Item = &Arc<HostCheck>> {
         let checks = self.checks.iter();
         checks.filter(|check| !matches!(check.kind, CheckKind::Ttl(..)))

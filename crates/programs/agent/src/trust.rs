@@ -6,6 +6,8 @@ use std::{
     path::{self, Component, Path, PathBuf},
 };
 
+use rustix::fs::{StatVfsMountFlags, statvfs};
+
 /// The number of links in one path, as in Linux.
 const LINKS_MAX: usize = 40;
 
@@ -85,10 +87,34 @@ fn verify_mode(path: &Path, metadata: &Metadata) -> Result<(), String> {
         mode if mode & GROUP_WRITE != 0 => "the users of its group",
         _ => return Ok(()),
     };
+    if is_protected_by_mount(path, metadata) {
+        return Ok(());
+    }
     let path = path.display();
     Err(format!(
         "{writers} can write {path}; run `chmod go-w` on it, or use another place"
     ))
+}
+
+/// A read-only mount may show files that others can write elsewhere: `ProtectSystem` of systemd mounts everything so.
+/// It therefore counts only for a volume of Kubernetes, and outside such a sandbox for directories, whose entries
+/// are verified too.
+fn is_protected_by_mount(path: &Path, metadata: &Metadata) -> bool {
+    let is_read_only = |path: &Path| statvfs(path).is_ok_and(|it| it.f_flag.contains(StatVfsMountFlags::RDONLY));
+    is_read_only(path)
+        && ((metadata.is_dir() && !is_read_only(Path::new("/")))
+            || path.canonicalize().is_ok_and(|it| is_projected(&it)))
+}
+
+/// Whether a path is a volume with the link `..data` of Kubernetes, or is within the target of that link.
+fn is_projected(path: &Path) -> bool {
+    path.ancestors().any(|volume| {
+        let link = volume.join("..data");
+        let contains = |data: PathBuf| {
+            data.to_string_lossy().starts_with("..") && (path == volume || path.starts_with(volume.join(data)))
+        };
+        metadata(&link).is_ok_and(|it| verify_owner(&link, &it).is_ok()) && fs::read_link(&link).is_ok_and(contains)
+    })
 }
 
 fn metadata(path: &Path) -> Result<Metadata, String> {

@@ -29,7 +29,7 @@ const READY_NOTICE_DELAY: Duration = Duration::from_secs(10);
 
 /// The longest delay of a stop by the drain, and again by the deregistration, if no member responds. It is longer than
 /// an election.
-const STOP_WRITE_TIMEOUT: Duration = Duration::from_secs(3);
+pub(crate) const STOP_WRITE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The instance of a command.
 #[derive(Debug, Clone)]
@@ -71,7 +71,21 @@ impl Wrapper {
 
     /// Registers the instance when the command is ready, and keeps it registered. Never returns.
     pub async fn keep_registered(&mut self) {
-        let address = self.host.find_address().await;
+        let host = self.host.clone();
+        let mut address = host.find_address().await;
+        loop {
+            address = tokio::select! {
+                () = Box::pin(self.keep_registered_at(address.clone())) => return,
+                next = Box::pin(host.next_address(&address)) => next,
+            };
+            // The instance lapses unless the command is ready at the new address.
+            if let Some(registrar) = &mut self.registrar {
+                registrar.move_to(address.clone());
+            }
+        }
+    }
+
+    async fn keep_registered_at(&mut self, address: Address) {
         let mut target = self.options.parts.endpoints.as_slice()[0].clone();
         target.address = address.clone();
         let lease = self.lease_options(&target);
@@ -90,8 +104,8 @@ impl Wrapper {
             ..Catalog::default()
         };
         let (_sender, catalogs) = watch::channel(Arc::new(catalog));
-        let registrar = Registrar::new(&self.host, Role::Wrapper, address, lease, prober);
-        self.registrar.insert(registrar).run(catalogs).await;
+        let create = || Registrar::new(&self.host, Role::Wrapper, address, lease, prober);
+        self.registrar.get_or_insert_with(create).run(catalogs).await;
     }
 
     /// Drains the instance, and waits until all members and watchers have applied that. Returns whether it is drained.
@@ -204,6 +218,8 @@ fn on_host(check: &Check, target: &Endpoint) -> Arc<HostCheck> {
     };
     Arc::new(HostCheck {
         name: check.name.clone(),
+        label: check.name.to_string(),
+        warning_is_critical: false,
         kind: CheckKind::Probe(Box::new((check.probe.clone(), CheckOptions::default(), target.clone()))),
         pace: Pace::new(parts).unwrap_or(check.pace),
         timeout: check.pace.timeout(),

@@ -49,9 +49,14 @@ pub(super) fn parse(mut fields: Fields, notes: &mut Vec<Problem>) -> Result<Host
         Ok::<u32, Problem>(count.min(limits::CHECK_STREAK_MAX.into()).into())
     };
     let (rise, fall) = (streak("success_before_passing")?, streak("failures_before_critical")?);
+    let warning_is_critical = fields.flag("warning_is_critical")?;
+    if warning_is_critical && matches!(kind, CheckKind::Ttl(..)) {
+        return Err(Problem::at(line, "warning_is_critical does not apply to a TTL check"));
+    }
     fields.finish("a check")?;
-    let name = names.into_iter().flatten().next();
-    let name = to_name(name.as_deref().unwrap_or(kind_name), NAME_LEN_MAX);
+    let label = names.into_iter().flatten().next();
+    let label = label.unwrap_or_else(|| kind_name.to_owned());
+    let name = to_name(&label, NAME_LEN_MAX);
     let requested_ms = match (&kind, interval) {
         (CheckKind::Ttl(..), _) => {
             let text = format!("report this TTL check with `quorate report --check {name}`, not over the Consul API");
@@ -77,7 +82,9 @@ pub(super) fn parse(mut fields: Fields, notes: &mut Vec<Problem>) -> Result<Host
     let is_script = matches!(kind, CheckKind::Script(..));
     Ok(HostCheck {
         name: name.parse().map_err(invalid)?,
+        label,
         kind,
+        warning_is_critical,
         pace: Pace::new(parts).map_err(invalid)?,
         timeout: timeout.unwrap_or(if is_script { SCRIPT_TIMEOUT } else { PROBE_TIMEOUT }),
     })

@@ -34,7 +34,7 @@ pub(super) struct Fields {
 }
 
 /// Whether a key in a file stands for `name`, in `snake_case` or in `CamelCase`.
-fn is_key(key: &str, name: &str) -> bool {
+pub(super) fn is_key(key: &str, name: &str) -> bool {
     let letters = |text: &str| text.replace('_', "").to_ascii_lowercase();
     letters(key) == letters(name)
 }

@@ -7,10 +7,10 @@ use std::{
 
 use quorate_model::{InstanceKey, limits};
 
-use super::{Directory, Message, Severity};
+use super::{Cause, Directory, Message, ReadError, Severity};
 use crate::{
-    definition::{Problem, SeparateCheck, ServiceDefinition},
-    service::Catalog,
+    definition::{Definitions, Problem, ServiceDefinition},
+    service::{Catalog, HostCheck, Service},
 };
 
 /// The most services of an agent: 16 leases. It bounds the memory and the work of a pass.
@@ -25,44 +25,59 @@ impl Directory {
     pub(super) fn build_catalog(&mut self) -> (Catalog, BTreeSet<Message>) {
         let (mut catalog, mut messages) = (Catalog::default(), BTreeSet::new());
         let accepted = self.accept(&mut messages);
-        let (mut by_id, mut node_checks) = (BTreeMap::<&str, Vec<&InstanceKey>>::new(), 0);
+        let mut by_id = BTreeMap::<Option<&str>, Vec<&InstanceKey>>::new();
+        by_id.insert(None, accepted.keys().collect());
         for (key, (_, definition)) in &accepted {
-            by_id.entry(&definition.id).or_default().push(key);
+            by_id.entry(Some(definition.id.as_str())).or_default().push(key);
             catalog.services.insert(key.clone(), Arc::clone(&definition.service));
         }
+        let (mut incomplete, mut node_checks) = (BTreeMap::<&InstanceKey, String>::new(), 0);
         for (name, file) in &self.files {
-            if let Some(problem) = &file.problem {
-                let mut message = self.message(name, Severity::Error, problem);
+            // The reason for each `service_id` with a check that cannot run.
+            let mut missing = BTreeMap::<Option<&str>, String>::new();
+            if let Some(error) = &file.error {
+                let mut message = self.message(name, Severity::Error, &error.problem);
                 if file.definitions.is_some() {
                     message.text.push_str("; the last valid version stays in use");
+                } else {
+                    catalog.unread_files.insert(name.clone(), error.reason(name));
                 }
                 messages.insert(message);
+                let targets = error.added_targets(file.definitions.as_ref());
+                missing.extend(targets.into_iter().map(|id| (id, error.reason(name))));
             }
-            let Some(definitions) = &file.definitions else {
-                catalog.unread_files.insert(name.clone());
-                continue;
-            };
-            messages.extend(
-                definitions
-                    .notes
-                    .iter()
-                    .map(|it| self.message(name, Severity::Note, it)),
-            );
-            for check in &definitions.checks {
-                node_checks += usize::from(check.service_id.is_none());
-                let attached = match &check.service_id {
-                    Some(id) => (by_id.get(id.as_str()))
-                        .ok_or_else(|| format!("no service has the id {id:?}"))
-                        .and_then(|keys| attach(check, keys.iter().copied(), &mut catalog)),
-                    None if node_checks > limits::CHECKS_MAX => Err(format!(
-                        "at most {} checks can apply to all services",
-                        limits::CHECKS_MAX
-                    )),
-                    None => attach(check, accepted.keys(), &mut catalog),
-                };
-                if let Err(text) = attached {
+            let notes = file.definitions.iter().flat_map(|it| &it.notes);
+            messages.extend(notes.map(|it| self.message(name, Severity::Note, it)));
+            for check in file.definitions.iter().flat_map(|it| &it.checks) {
+                let id = check.service_id.as_deref();
+                let mut refuse = |text: &str| {
                     messages.insert(self.message(name, Severity::Error, &Problem::at(check.line, text)));
+                    format!("{name}:{}: {text}", check.line)
+                };
+                node_checks += usize::from(id.is_none());
+                if id.is_none() && node_checks > limits::CHECKS_MAX {
+                    let text = format!("at most {} checks can apply to all services", limits::CHECKS_MAX);
+                    missing.insert(id, refuse(&text));
+                } else if let Some(keys) = by_id.get(&id) {
+                    for &key in keys {
+                        if let Some(Err(text)) = catalog.services.get_mut(key).map(|it| attach(&check.check, it)) {
+                            incomplete.insert(key, refuse(&format!("{key} {text}")));
+                        }
+                    }
+                } else {
+                    let text = format!("no service has the id {:?}", id.unwrap_or_default());
+                    missing.insert(id, refuse(&text));
                 }
+            }
+            for (id, reason) in missing {
+                let keys = by_id.get(&id).cloned();
+                let keys = keys.unwrap_or_else(|| probable_targets(&accepted, id.unwrap_or_default(), name));
+                incomplete.extend(keys.into_iter().map(|key| (key, reason.clone())));
+            }
+        }
+        for (key, reason) in incomplete {
+            if let Some(service) = catalog.services.get_mut(key) {
+                Arc::make_mut(service).set_incomplete(&reason);
             }
         }
         let origins = accepted.into_iter().map(|(key, (name, _))| (key, name.clone()));
@@ -70,14 +85,15 @@ impl Directory {
         (catalog, messages)
     }
 
-    /// Selects one definition for each id: that of the file that has had it so far, or else the first one.
+    /// Selects one definition for each id: that of the file that has had it so far, or else that of the file with the
+    /// shortest name, because copies get longer names.
     fn accept(&self, messages: &mut BTreeSet<Message>) -> Accepted<'_> {
         let mut all = Vec::new();
         for (name, file) in &self.files {
             let services = file.definitions.iter().flat_map(|it| &it.services);
             all.extend(services.map(|definition| (name, definition)));
         }
-        all.sort_by_key(|(name, definition)| self.origins.get(&definition.key) != Some(*name));
+        all.sort_by_key(|(name, definition)| (self.origins.get(&definition.key) != Some(*name), name.len()));
         let mut accepted = Accepted::new();
         let mut by_id = BTreeMap::new();
         for (name, definition) in all {
@@ -100,27 +116,62 @@ impl Directory {
     }
 }
 
-/// Adds a check to these services.
-fn attach<'a>(
-    check: &SeparateCheck,
-    keys: impl Iterator<Item = &'a InstanceKey>,
-    catalog: &mut Catalog,
-) -> Result<(), String> {
-    let mut result = Ok(());
-    for key in keys {
-        let Some(service) = catalog.services.get_mut(key) else {
-            continue;
-        };
-        if service.checks.len() == limits::CHECKS_MAX {
-            result = Err(format!("{key} cannot have more than {} checks", limits::CHECKS_MAX));
-        } else if service.checks.iter().any(|other| other.name == check.check.name) {
-            result = Err(format!(
-                "{key} already has a check {}; set another id",
-                check.check.name
-            ));
-        } else {
-            Arc::make_mut(service).checks.push(Arc::clone(&check.check));
+/// The services that a check in `file` may mean by a `service_id` that no service has.
+fn probable_targets<'a>(accepted: &'a Accepted<'_>, id: &str, file: &str) -> Vec<&'a InstanceKey> {
+    let found = accepted.iter().filter(|(key, (name, definition))| {
+        let names = [definition.id.as_str(), key.service.as_str(), key.id.as_str()];
+        name.as_str() == file || names.iter().any(|it| it.eq_ignore_ascii_case(id.trim()))
+    });
+    found.map(|(key, _)| key).collect()
+}
+
+/// Adds a check to a service. Names that differ only in replaced characters get a number.
+fn attach(check: &Arc<HostCheck>, service: &mut Arc<Service>) -> Result<(), String> {
+    if service.checks.len() == limits::CHECKS_MAX {
+        return Err(format!("cannot have more than {} checks", limits::CHECKS_MAX));
+    }
+    let mut check = Arc::clone(check);
+    if service.has_check(&check.name)
+        && let Ok(name) = format!("{}-{}", check.name, service.checks.len() + 1).parse()
+    {
+        Arc::make_mut(&mut check).name = name;
+    }
+    if service.has_check(&check.name) || service.checks.iter().any(|other| other.label == check.label) {
+        return Err(format!("already has a check {}; set another id", check.label));
+    }
+    Arc::make_mut(service).checks.push(check);
+    Ok(())
+}
+
+// === impl ReadError ===
+
+impl ReadError {
+    /// The text for all readers of a service. Leaves out the messages that may quote a token or a header.
+    fn reason(&self, file: &str) -> String {
+        let Problem { line, text } = &self.problem;
+        match line {
+            Some(line) if self.cause == Cause::Syntax || text.starts_with("http:") => {
+                format!("{file}:{line}: invalid syntax; see the log of the agent")
+            }
+            Some(line) => format!("{file}:{line}: {text}"),
+            None => format!("{file}: {text}"),
         }
     }
-    result
+
+    /// The targets with more checks than in the last valid version, whose checks still run.
+    fn added_targets(&self, valid: Option<&Definitions>) -> Vec<Option<&str>> {
+        let mut counts = BTreeMap::<Option<&str>, usize>::new();
+        for target in &self.targets {
+            *counts.entry(target.as_deref()).or_default() += 1;
+        }
+        if let Some(valid) = valid {
+            // A mistake in an existing check may hide its `service_id`.
+            if self.cause == Cause::Unreadable || self.targets.len() <= valid.checks.len() {
+                counts.remove(&None);
+            }
+            counts
+                .retain(|id, count| *count > valid.checks.iter().filter(|it| it.service_id.as_deref() == *id).count());
+        }
+        counts.into_keys().collect()
+    }
 }

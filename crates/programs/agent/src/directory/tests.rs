@@ -186,3 +186,65 @@ fn costly_and_ambiguous_files_are_refused() {
         assert!(messages.contains(expected), "{messages}");
     }
 }
+
+/// The services among `a` and `b` that are critical after these versions of another file.
+fn incomplete_after(name: &str, versions: &[&str]) -> String {
+    let mut fixture = Fixture::new(false);
+    fixture.write("services.hcl", &(service("a", 1) + &service("b", 1)));
+    for text in versions {
+        fixture.write(name, &text.replace("TCP", r#"tcp = ":1", interval = "1s""#));
+        fixture.scan(2);
+    }
+    let (catalog, _) = fixture.directory.build_catalog();
+    let incomplete = catalog.services.iter().filter(|(_, it)| it.is_incomplete());
+    incomplete.map(|(key, _)| key.service.as_str()).collect()
+}
+
+#[test]
+fn check_that_cannot_run_affects_only_its_services() {
+    for (text, expected) in [
+        (r#"check { service_id = "a", TCP, timeuot = "1s" }"#, "a"),
+        (r#"chek { service_id = "a", TCP }"#, "a"),
+        (r#"service_id = "a", TCP"#, "a"),
+        (r#"check { service_id = "h-b", TCP }"#, "b"),
+        (r#"check { service_id = "deleted", TCP }"#, ""),
+        (r#"check { args = ["true"], interval = "1s" }"#, "ab"),
+        (r#"checks = [{ TCP }, { service_id = "b", TCP }]"#, "b"),
+        (r#"checks = [{ id = "é", TCP }, { id = "ü", TCP }]"#, ""),
+        (r#"{"check": {"ServiceID": "b", "tcp": "#, "b"),
+        (r#"checks = [{ service_id = "b", TCP }, { TCP"#, "ab"),
+        (r#"{"service": {"name": "c", "check": {"interval": "#, ""),
+        ("service {\n  name = \"c\"\ncheck { TCP }", "ab"),
+        ("# check {\n{", ""),
+    ] {
+        assert_eq!(incomplete_after("c.hcl", &[text]), expected, "{text}");
+    }
+    for (text, expected) in [
+        ("[service]\nname = c\n[[service.checks]]\ninterval = '1s'", ""),
+        ("[service]\nname = c\n[[checks]]\ninterval = '1s'", "ab"),
+        ("[check]\nservice_id = 'a'\ninterval = 1s", "a"),
+    ] {
+        assert_eq!(incomplete_after("c.toml", &[text]), expected, "{text}");
+    }
+    let many: Vec<_> = (0..9)
+        .map(|id| format!(r#"check {{ id = "c{id}", service_id = "a", TCP }}"#))
+        .collect();
+    assert_eq!(incomplete_after("c.hcl", &[&many.concat()]), "a");
+}
+
+#[test]
+fn last_valid_version_covers_only_its_own_checks() {
+    let valid = r#"check { service_id = "a", TCP }"#;
+    let extended = format!(r#"{valid} check {{ service_id = "b" }}"#);
+    assert_eq!(incomplete_after("c.hcl", &[valid, "check {"]), "");
+    assert_eq!(incomplete_after("c.hcl", &[valid, &extended]), "b");
+    assert_eq!(incomplete_after("c.hcl", &[&extended, valid]), "");
+}
+
+#[test]
+fn copy_of_a_file_does_not_get_its_id_at_the_first_start() {
+    let mut fixture = Fixture::new(false);
+    fixture.write("web.hcl", &service("web", 1));
+    fixture.write("web (copy).hcl", &service("web", 2));
+    assert_eq!(fixture.scan(1).0, "h-web:1/0");
+}

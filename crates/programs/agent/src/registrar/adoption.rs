@@ -1,11 +1,11 @@
 //! Finds the instances that the leases of a registrar hold, after a restart, an expiry or a restore.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::Duration};
 
 use quorate_client::{Error, LeaseState, Reason, Write};
-use quorate_model::{Check, CheckName, CheckOutput, CheckState, InstanceKey, LeaseId, Verdict, traffic::Impairment};
+use quorate_model::{CheckOutput, InstanceKey, LeaseId, Liveness, ResolvedInstance, Takeover, Verdict};
 
-use super::{Origin, Record, Registrar, Role};
+use super::{Record, Registrar, Role};
 use crate::service::Service;
 
 // === impl Registrar ===
@@ -13,11 +13,13 @@ use crate::service::Service;
 impl Registrar {
     /// Gets the leases, and replaces all records, so that each service is registered again.
     pub(super) async fn adopt(&mut self) -> Result<(), Error> {
-        let (mut ids, mut records) = (Vec::new(), BTreeMap::new());
+        let (mut ids, mut records) = (BTreeMap::<usize, LeaseId>::new(), BTreeMap::new());
+        let highest = self.homes.values().copied().max().unwrap_or_default();
         loop {
-            let id = self.leases.grant(ids.len()).await?;
+            let next = ids.last_key_value().map_or(0, |(number, _)| number + 1);
+            let (number, id) = Box::pin(self.leases.grant_from(next)).await?;
             let state = self.lease_state(id).await?;
-            if state.instances.is_empty() && !ids.is_empty() {
+            if state.instances.is_empty() && !ids.is_empty() && number > highest {
                 self.client.revoke_lease(id).await?;
                 break;
             }
@@ -25,14 +27,15 @@ impl Registrar {
                 self.replace_outdated_results(&state.instances).await?;
             }
             self.client.renew(vec![id]).await?;
-            ids.push(id);
+            ids.insert(number, id);
+            (self.homes).extend(state.instances.iter().map(|key| (key.clone(), number)));
             let is_last = state.instances.is_empty() || self.role == Role::Wrapper;
             records.extend(state.instances.into_iter().map(|key| (key, Record::adopted(id))));
-            if is_last {
+            if is_last && number >= highest {
                 break;
             }
         }
-        *self.leases.ids() = ids;
+        *self.leases.by_number() = ids;
         self.leases.set_lost(false);
         self.records = records;
         self.refusals.clear();
@@ -42,15 +45,15 @@ impl Registrar {
     /// Compares the records with the leases: an operator may have deregistered an instance, and a lease that was
     /// added may hold instances of an earlier process.
     pub(super) async fn verify(&mut self) -> Result<(), Error> {
-        let (ids, mut held) = (self.leases.ids().clone(), BTreeMap::new());
+        let (ids, mut held) = (self.leases.ids(), BTreeMap::new());
         for id in ids {
             match self.lease_state(id).await {
                 Ok(state) => held.extend(state.instances.into_iter().map(|key| (key, id))),
-                // The token has lost the permission for one of the instances, which hides the lease. The others stay
-                // registered. A renewal finds out if the lease has ended.
+                // The lease has ended, or is hidden because the token has lost the rule for one of its instances.
                 Err(error)
                     if matches!(error, Error::AccessDenied { .. }) || error.reason() == Some(Reason::LeaseNotFound) =>
                 {
+                    self.leases.set_lost(true);
                     return Ok(());
                 }
                 Err(error) => return Err(error),
@@ -63,28 +66,45 @@ impl Registrar {
         Ok(())
     }
 
-    /// Whether an adopted instance has a check that a file may define which cannot be read. A registration without
-    /// that check could make the instance pass.
-    pub(super) async fn lacks_unread_check(&mut self, key: &InstanceKey, service: &Service) -> Result<bool, Error> {
-        let origin = self.records.get(key).map(|record| record.origin);
-        if self.catalog.unread_files.is_empty() || origin != Some(Origin::Adopted) {
-            return Ok(origin == Some(Origin::AdoptedWithUnreadCheck) && !self.catalog.unread_files.is_empty());
+    /// The live instance with this id on another lease, if the registration depends on it: after a refusal, or for
+    /// the results of TTL checks.
+    pub(super) async fn predecessor(
+        &self,
+        key: &InstanceKey,
+        service: &Service,
+    ) -> Result<Option<ResolvedInstance>, Error> {
+        let is_taken = (self.refusals.get(key)).is_some_and(|it| it.reason == Some(Reason::AlreadyExists));
+        if !is_taken && service.active_checks().count() == service.checks.len() {
+            return Ok(None);
         }
-        let is_defined = |name: &CheckName| service.checks.iter().any(|check| check.name == *name);
-        let is_added = |check: &Check, state: &CheckState| {
-            Impairment::shown_by(state).is_some_and(|it| check.name.as_str().starts_with(it.check_name()))
+        let instance = self.instance(key).await?;
+        Ok(instance.filter(|it| it.liveness() == Liveness::Live && !self.is_own(it)))
+    }
+
+    /// An owner ends with the first address of its process, so a restart after a change of the address leads to another
+    /// owner. A wrapper recognizes its predecessor by the endpoint. An agent waits for a missed renewal, because a
+    /// running host may have the same name.
+    pub(super) async fn takeover(&self, predecessor: Option<&ResolvedInstance>) -> Takeover {
+        let (Some(instance), Some(own)) = (predecessor, self.leases.owner()) else {
+            return Takeover::Forbidden;
         };
-        let instance = self.own_instance(key).await?;
-        let lacks_check = instance.is_some_and(|it| {
-            it.instance
-                .checks()
-                .any(|(check, state)| !is_defined(&check.name) && !is_added(check, state))
-        });
-        if let Some(record) = self.records.get_mut(key).filter(|_| lacks_check) {
-            record.origin = Origin::AdoptedWithUnreadCheck;
-            (self.log)(&format!("{key} keeps its earlier checks until all files are valid"));
+        let owner = instance.spec().holder().owner.as_ref();
+        let is_related = owner.is_some_and(|it| it.as_str().split(':').take(2).eq(own.as_str().split(':').take(2)));
+        let is_replaced = match (self.role, instance.lease().filter(|_| is_related)) {
+            (_, None) => false,
+            (Role::Wrapper, Some(_)) => {
+                !self.has_enabled && instance.spec().endpoints().as_slice()[0].address == self.address
+            }
+            (Role::Agent, Some(lease)) => {
+                let state = self.lease_state(lease).await;
+                state.is_ok_and(|it| it.renewed_ago > Some(Duration::from(it.lease.ttl) / 2))
+            }
+        };
+        if is_replaced {
+            Takeover::Allowed
+        } else {
+            Takeover::Forbidden
         }
-        Ok(lacks_check)
     }
 
     async fn lease_state(&self, id: LeaseId) -> Result<LeaseState, Error> {
@@ -108,7 +128,8 @@ impl Registrar {
                         CheckOutput::from_lossy("not run since the agent has started"),
                     )
                 };
-                let result = self.monitors.result(check).unwrap_or_else(waiting);
+                let result = self.monitors.result(check).filter(|_| !service.is_incomplete());
+                let result = result.unwrap_or_else(waiting);
                 let write = Write::report_check(name.clone(), id.clone(), None, check.name.clone(), result);
                 writes.push((key.clone(), write));
             }

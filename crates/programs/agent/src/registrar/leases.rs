@@ -1,6 +1,7 @@
 //! The leases of a registrar, and their renewal.
 
 use std::{
+    collections::BTreeMap,
     sync::{
         Arc, Mutex, MutexGuard, PoisonError,
         atomic::{AtomicBool, Ordering},
@@ -8,8 +9,8 @@ use std::{
     time::Duration,
 };
 
-use quorate_client::{Client, Error, LeaseOptions};
-use quorate_model::{ClusterId, Epoch, Incarnation, LeaseId, Renewal};
+use quorate_client::{Client, Error, LeaseOptions, Reason};
+use quorate_model::{ClusterId, Epoch, Incarnation, LeaseId, Owner, Renewal};
 use tokio::{
     sync::Notify,
     time::{Instant, sleep_until, timeout},
@@ -19,14 +20,17 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 /// The interval between attempts after a failed renewal.
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
+/// The most consecutive leases that are skipped: four times those of the largest agent.
+const SKIPPED_MAX: usize = 64;
+
 /// Numbered leases. The same options and seed lead to the same leases, also in another process.
 #[derive(Debug)]
 pub(super) struct Leases {
     client: Client,
     options: LeaseOptions,
     seed: String,
-    ids: Mutex<Vec<LeaseId>>,
-    /// Set when a lease has ended, or the cluster was restored from a snapshot.
+    ids: Mutex<BTreeMap<usize, LeaseId>>,
+    /// Set when a lease has ended or is denied, the host has moved, or the cluster was restored from a snapshot.
     is_lost: AtomicBool,
     changed: Arc<Notify>,
 }
@@ -46,7 +50,15 @@ impl Leases {
         }
     }
 
-    pub(super) fn ids(&self) -> MutexGuard<'_, Vec<LeaseId>> {
+    pub(super) fn owner(&self) -> Option<&Owner> {
+        self.options.owner.as_ref()
+    }
+
+    pub(super) fn ids(&self) -> Vec<LeaseId> {
+        self.by_number().values().copied().collect()
+    }
+
+    pub(super) fn by_number(&self) -> MutexGuard<'_, BTreeMap<usize, LeaseId>> {
         self.ids.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -59,11 +71,42 @@ impl Leases {
     }
 
     /// Returns the lease with this number, and creates it if necessary. It is renewed once it is among the `ids`.
-    pub(super) async fn grant(&self, number: usize) -> Result<LeaseId, Error> {
+    async fn grant(&self, number: usize) -> Result<LeaseId, Error> {
         let hash = xxh3_64_with_seed(self.seed.as_bytes(), number as u64);
         let incarnation = Incarnation::try_from(hash.max(1)).expect("it is not zero");
         let granted = self.client.grant_lease_as(self.options.clone(), incarnation).await?;
         Ok(granted.value.lease)
+    }
+
+    /// Returns the first lease from this number on that the token may use. The others hold an instance whose results
+    /// cannot be reported, and have to lapse.
+    pub(super) async fn grant_from(&self, first: usize) -> Result<(usize, LeaseId), Error> {
+        let mut number = first;
+        loop {
+            match self.grant(number).await {
+                Err(error) if error.reason() == Some(Reason::PermissionDenied) && number < first + SKIPPED_MAX => {}
+                granted => return granted.map(|id| (number, id)),
+            }
+            if number == first {
+                // Fails if the token may not have any lease.
+                let trial = self.client.grant_lease(self.options.clone()).await?;
+                self.client.revoke_lease(trial.value.lease).await?;
+            }
+            number += 1;
+        }
+    }
+
+    /// Sets the leases lost if the token may not use one of them any more. Renewals succeed even then.
+    pub(super) async fn confirm(&self) -> Result<(), Error> {
+        let numbers: Vec<usize> = self.by_number().keys().copied().collect();
+        for number in numbers {
+            match self.grant(number).await {
+                Ok(_) => {}
+                Err(Error::AccessDenied { .. }) => self.set_lost(true),
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(())
     }
 
     /// Renews the leases after each third of their TTL, independently of writes that may be slow.
@@ -71,7 +114,7 @@ impl Leases {
         let interval = Duration::from(self.options.ttl) / 3;
         let mut history: Option<(ClusterId, Epoch)> = None;
         loop {
-            let (started, ids) = (Instant::now(), self.ids().clone());
+            let (started, ids) = (Instant::now(), self.ids());
             let mut pause = RETRY_INTERVAL;
             // Lost leases get no results, so their instances must lapse unless they are adopted again.
             if !ids.is_empty()

@@ -1,0 +1,100 @@
+//! Makes the instances of an earlier process critical while files that may define them are invalid.
+
+use std::sync::Arc;
+
+use quorate_client::Error;
+use quorate_model::{Check, CheckName, CheckState, Checks, Holder, ResolvedInstance, traffic::Impairment};
+
+use super::{Origin, Registrar};
+use crate::service::{Catalog, Service, file_of};
+
+/// The part of an adopted instance that no valid file defines.
+#[derive(Debug)]
+pub(super) enum Unread {
+    /// The whole service, with the name of its file.
+    Service(String, Arc<Service>),
+    /// Some checks, with the names of the files that may contain them.
+    Checks(Vec<String>, Vec<CheckName>),
+}
+
+// === impl Registrar ===
+
+impl Registrar {
+    /// Compares newly adopted instances with the definitions.
+    pub(super) async fn inspect(&mut self) -> Result<(), Error> {
+        let adopted = self.records.iter().filter(|(_, it)| it.origin == Origin::Adopted);
+        let keys: Vec<_> = adopted.map(|(key, _)| key.clone()).collect();
+        if keys.is_empty() {
+            return Ok(());
+        }
+        for key in keys {
+            if !self.defined.unread_files.is_empty()
+                && !self.unread.contains_key(&key)
+                && let Some(instance) = self.own_instance(&key).await?
+                && let Some(unread) = Unread::of(&instance, &self.defined)
+            {
+                self.unread.insert(key.clone(), unread);
+            }
+            if let Some(record) = self.records.get_mut(&key) {
+                record.origin = Origin::Inspected;
+            }
+        }
+        self.update_catalog();
+        Ok(())
+    }
+
+    /// Combines the definitions with the unread parts, and forgets those whose files are valid or deleted.
+    pub(super) fn update_catalog(&mut self) {
+        let mut catalog = Arc::clone(&self.defined);
+        self.unread.retain(|key, unread| {
+            let Some(service) = unread.critical_service(catalog.services.get(key), &catalog) else {
+                return false;
+            };
+            Arc::make_mut(&mut catalog)
+                .services
+                .insert(key.clone(), Arc::new(service));
+            true
+        });
+        self.monitors.follow(&catalog);
+        self.catalog = catalog;
+    }
+}
+
+// === impl Unread ===
+
+impl Unread {
+    fn of(instance: &ResolvedInstance, catalog: &Catalog) -> Option<Self> {
+        if let Some(file) = file_of(instance.spec()).filter(|it| catalog.unread_files.contains_key(it)) {
+            let mut parts = instance.spec().clone().into_parts();
+            (parts.holder, parts.checks) = (Holder::default(), Checks::default());
+            let service = Service {
+                parts,
+                uses_host_address: false,
+                checks: Vec::new(),
+            };
+            return Some(Self::Service(file, Arc::new(service)));
+        }
+        let service = catalog.services.get(instance.key()).filter(|it| !it.is_incomplete())?;
+        let is_added = |check: &Check, state: &CheckState| {
+            Impairment::shown_by(state).is_some_and(|it| check.name.as_str().starts_with(it.check_name()))
+        };
+        let missing: Vec<_> = (instance.instance.checks())
+            .filter(|(check, state)| !service.has_check(&check.name) && !is_added(check, state))
+            .map(|(check, _)| check.name.clone())
+            .collect();
+        (!missing.is_empty()).then(|| Self::Checks(catalog.unread_files.keys().cloned().collect(), missing))
+    }
+
+    fn critical_service(&self, defined: Option<&Arc<Service>>, catalog: &Catalog) -> Option<Service> {
+        let (service, reason) = match self {
+            Self::Service(file, service) => (service, catalog.unread_files.get(file)?),
+            Self::Checks(files, names) => (
+                defined.filter(|it| !names.iter().all(|name| it.has_check(name)))?,
+                files.iter().find_map(|file| catalog.unread_files.get(file))?,
+            ),
+        };
+        let mut service = Service::clone(service);
+        service.set_incomplete(reason);
+        Some(service)
+    }
+}

@@ -1,0 +1,117 @@
+//! Changes of the host under `quorate agent` and `quorate run`, in namespaces of their own.
+
+use std::{env, fs, net::TcpListener, os::unix::fs::symlink};
+
+use quorate_tests::{Cluster, Process, SETTLED_WITHIN, ensure, eventually, missing, run, skip};
+use tokio::process::Command;
+
+use super::{set_mode, wait_for_log, write};
+
+const ISOLATED: &str = "AGENT_TEST_IS_ISOLATED";
+const ENDPOINTS: &str = "--endpoints=10.77.0.1:7301";
+
+/// Returns true within new network and mount namespaces. Outside, runs the test there.
+async fn is_isolated(test: &str) -> bool {
+    if env::var_os(ISOLATED).is_some() {
+        shell("ip link set lo up").await;
+        return true;
+    }
+    if let Some(problem) = missing(&["unshare", "ip", "mount"]) {
+        skip(&problem);
+        return false;
+    }
+    let mut command = Command::new("unshare");
+    command.args(["--net", "--mount"]).arg(env::current_exe().unwrap());
+    command.args(["--ignored", "--exact", &format!("agent::host::{test}")]);
+    let output = command.env(ISOLATED, "1").kill_on_drop(true).output().await.unwrap();
+    let report = String::from_utf8_lossy(&output.stdout) + String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success() && report.contains(" 1 passed"), "{report}");
+    false
+}
+
+async fn shell(script: &str) {
+    let status = Command::new("sh").args(["-ec", script]).status().await.unwrap();
+    assert!(status.success(), "{script}");
+}
+
+/// Makes `10.77.0.NEW` the source of the route to the member, and removes `10.77.0.OLD`.
+async fn change_address(old: u8, new: u8) {
+    let route = format!("ip route replace table local local 10.77.0.1 dev lo src 10.77.0.{new}");
+    shell(&format!(
+        "ip addr add 10.77.0.{new}/32 dev lo; {route}; ip addr del 10.77.0.{old}/32 dev lo"
+    ))
+    .await;
+}
+
+async fn wait_for_instance(service: &str, words: &[&str]) {
+    eventually(SETTLED_WITHIN, &format!("{service} has {words:?}"), async || {
+        let output = run(["instances", service, ENDPOINTS]).await.stdout;
+        ensure(words.iter().all(|word| output.contains(*word)), output)
+    })
+    .await;
+}
+
+#[tokio::test]
+#[ignore = "long: agent"]
+async fn instances_follow_a_new_address_and_stay_drained() {
+    if !is_isolated("instances_follow_a_new_address_and_stay_drained").await {
+        return;
+    }
+    shell("ip addr add 10.77.0.1/32 dev lo; ip addr add 10.77.0.2/32 dev lo").await;
+    change_address(2, 10).await;
+    let (files, directory) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let start = |name: &str, line: &str| Process::start(files.path(), name, line.split(' '));
+    let server = "server --bootstrap --listen-client=10.77.0.1:7301 --listen-peer=10.77.0.1:7302";
+    let _member = start(
+        "member",
+        &format!("{server} --data-dir={}/data", files.path().display()),
+    );
+    write(directory.path(), "db.hcl", r#"service { name = "db", port = 1 }"#);
+    let agent = format!("agent --ttl=6s {ENDPOINTS} {}", directory.path().display());
+    let mut first = start("first", &agent);
+    let flags = "--service=web --port=8080 --check-tcp";
+    write(files.path(), "server", "echo started >&2; exec sleep 600");
+    let wrapper = start(
+        "run",
+        &format!("run {flags} {ENDPOINTS} -- sh {}/server", files.path().display()),
+    );
+    wait_for_log(&wrapper, "started").await;
+    let _listener = TcpListener::bind("0.0.0.0:8080").unwrap();
+    wait_for_instance("db", &["10.77.0.10:1"]).await;
+    wait_for_instance("web", &["10.77.0.10:8080"]).await;
+    run(["drain", "--address=10.77.0.10", ENDPOINTS]).await.exited_with(0);
+
+    change_address(10, 20).await;
+    wait_for_instance("db", &["10.77.0.20:1", "draining"]).await;
+    wait_for_instance("web", &["10.77.0.20:8080", "draining"]).await;
+    first.kill();
+    change_address(20, 30).await;
+    let _second = start("second", &agent);
+    wait_for_instance("db", &["10.77.0.30:1", "draining"]).await;
+}
+
+#[tokio::test]
+#[ignore = "long: agent"]
+async fn read_only_mount_protects_only_the_files_of_a_projected_volume() {
+    if !is_isolated("read_only_mount_protects_only_the_files_of_a_projected_volume").await {
+        return;
+    }
+    let cluster = Cluster::empty();
+    let volume = super::new_directory(&cluster, "volume");
+    fs::create_dir(volume.join("..1")).unwrap();
+    for (name, file) in [("web", "..1/web.hcl"), ("open", "open.hcl")] {
+        let text = format!(r#"service {{ name = "{name}", check {{ args = ["true"], interval = "1s" }} }}"#);
+        write(&volume, file, &text);
+        set_mode(&volume.join(file), 0o777);
+    }
+    symlink("..1", volume.join("..data")).unwrap();
+    symlink("..data/web.hcl", volume.join("web.hcl")).unwrap();
+    set_mode(&volume, 0o777);
+    let path = volume.to_str().unwrap();
+    let check = ["agent", "--check", "--allow-scripts", path];
+    assert_eq!(run(check).await.exited_with(1).stdout, "");
+    shell(&format!("mount --bind {path} {path}; mount -o remount,bind,ro {path}")).await;
+    let output = run(check).await.stdout;
+    shell(&format!("umount {path}")).await;
+    assert!(output.contains("/web/") && !output.contains("/open/"), "{output}");
+}
