@@ -10,7 +10,7 @@ use kube::{
     core::{Request, request::Error as RequestError},
 };
 use serde::{Deserialize, de::DeserializeOwned};
-use serde_json::Value;
+use serde_json::{Value, json};
 use tokio::time::timeout;
 
 use crate::{
@@ -39,6 +39,7 @@ pub(crate) enum Kind {
     Slice,
     Service,
     ServiceEntry,
+    ConfigMap,
 }
 
 /// The objects of one kind in one namespace.
@@ -128,6 +129,7 @@ impl Kind {
             Self::Slice => "EndpointSlice",
             Self::Service => "Service",
             Self::ServiceEntry => "ServiceEntry",
+            Self::ConfigMap => "ConfigMap",
         }
     }
 
@@ -137,12 +139,13 @@ impl Kind {
             Self::Slice => "endpointslices",
             Self::Service => "services",
             Self::ServiceEntry => "serviceentries",
+            Self::ConfigMap => "configmaps",
         }
     }
 
     pub(crate) fn api_version(self) -> &'static str {
         match self {
-            Self::Pod | Self::Service => "v1",
+            Self::Pod | Self::Service | Self::ConfigMap => "v1",
             Self::Slice => "discovery.k8s.io/v1",
             Self::ServiceEntry => "networking.istio.io/v1",
         }
@@ -158,7 +161,7 @@ impl Collection {
         loop {
             let request = match self.kind {
                 Kind::Pod => self.request.list_metadata(&params),
-                Kind::Slice | Kind::Service | Kind::ServiceEntry => self.request.list(&params),
+                Kind::Slice | Kind::Service | Kind::ServiceEntry | Kind::ConfigMap => self.request.list(&params),
             };
             let page: Page<T> = self.api.send(request).await?;
             objects.extend(page.items);
@@ -180,12 +183,25 @@ impl Collection {
         params.label_selector = selector.map(str::to_owned);
         let request = match self.kind {
             Kind::Pod => self.request.watch_metadata(&params, version),
-            Kind::Slice | Kind::Service | Kind::ServiceEntry => self.request.watch(&params, version),
+            Kind::Slice | Kind::Service | Kind::ServiceEntry | Kind::ConfigMap => self.request.watch(&params, version),
         };
         let request = request.map_err(kube::Error::BuildRequest)?;
         Ok(with_deadline(self.api.client.request_events(request))
             .await?
             .boxed_local())
+    }
+
+    pub(crate) async fn uid(&self, name: &str) -> Result<String, Failure> {
+        let request = self.request.get(name, &GetParams::default());
+        Ok(self.api.send::<ServiceObject>(request).await?.metadata.uid)
+    }
+
+    /// Creates an empty object by server-side apply, which a role can limit to one name.
+    pub(crate) async fn create_if_absent(&self, name: &str) -> Result<(), Failure> {
+        let (version, kind) = (self.kind.api_version(), self.kind.name());
+        let object = json!({ "apiVersion": version, "kind": kind, "metadata": { "name": name } });
+        let request = self.request.patch(name, &patch_params(), &Patch::Apply(&object));
+        self.api.send::<serde::de::IgnoredAny>(request).await.map(drop)
     }
 
     /// Fails if the name exists. Server-side apply would merge into a foreign object instead.
@@ -202,12 +218,8 @@ impl Collection {
     }
 
     pub(crate) async fn merge<T: Object>(&self, name: &str, patch: &Value) -> Result<T, Failure> {
-        let params = PatchParams {
-            field_manager: Some(FIELD_MANAGER.to_owned()),
-            ..PatchParams::default()
-        };
         self.api
-            .send(self.request.patch(name, &params, &Patch::Merge(patch)))
+            .send(self.request.patch(name, &patch_params(), &Patch::Merge(patch)))
             .await
     }
 
@@ -288,6 +300,13 @@ impl From<kube::Error> for Failure {
             code: Some(status.code),
             message: format!("{text} (status {})", status.code),
         }
+    }
+}
+
+fn patch_params() -> PatchParams {
+    PatchParams {
+        field_manager: Some(FIELD_MANAGER.to_owned()),
+        ..PatchParams::default()
     }
 }
 

@@ -41,6 +41,9 @@ pub(crate) struct Args {
     /// Remove all imports and exports of this cluster name in the given namespaces, release the name, and exit.
     #[arg(long)]
     pub(crate) purge: bool,
+    /// Limit --purge to the exports that match --export, and keep the cluster name.
+    #[arg(long, requires = "purge", conflicts_with = "import")]
+    pub(crate) only_matching: bool,
     /// How long imported instances stay in responses while the sync cannot confirm them.
     #[arg(long, value_name = "TIME", default_value = "10m", value_parser = parse_ttl)]
     pub(crate) lease_ttl: LeaseTtl,
@@ -95,6 +98,12 @@ impl Args {
     /// Whether the program exits after it has handled each service once.
     pub(crate) fn is_single_pass(&self) -> bool {
         self.dry_run || self.purge
+    }
+
+    /// Whether a pattern of `--export` matches the service.
+    pub(crate) fn exports(&self, namespace: &NamespaceName, service: &ServiceName) -> bool {
+        let matches = |pattern: &ExportPattern| pattern.namespace == *namespace && pattern.matches(service);
+        self.export.iter().any(matches)
     }
 
     pub(crate) fn import_namespaces(&self) -> BTreeSet<&NamespaceName> {
@@ -201,6 +210,11 @@ mod tests {
             ("--cluster-name East --import a", "a-z"),
             ("--cluster-name east --import *", "each namespace"),
             ("--cluster-name east --export */db", "each namespace"),
+            ("--cluster-name east --export a/b --only-matching", "--purge"),
+            (
+                "--cluster-name east --import a --purge --only-matching",
+                "cannot be used",
+            ),
             ("--cluster-name east --export db", "shop/db"),
             ("--cluster-name east --export a/d*b", "may end with *"),
             ("--cluster-name east --import a --lease-ttl 1s", "from 2s to 24h"),

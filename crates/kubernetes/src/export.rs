@@ -44,7 +44,6 @@ pub(crate) struct Export<'a> {
     client: Client,
     namespace: NamespaceName,
     cluster_id: ClusterId,
-    patterns: Vec<ExportPattern>,
     object_api: Collection,
     slice_api: Collection,
     /// All Services or service entries of the namespace, so that foreign ones are known.
@@ -73,10 +72,10 @@ impl<'a> Export<'a> {
             Ok(prefix) => client.watch_prefix(prefix, Filter::default()),
             Err(_) => client.watch_namespace(Filter::default()),
         };
-        let (owner, selected) = (Some(args.cluster_name.owner()), patterns.clone());
+        let owner = Some(args.cluster_name.owner());
         let keeps = move |instance: &ResolvedInstance| {
             instance.spec().holder().owner != owner
-                && selected.iter().any(|pattern| pattern.matches(&instance.key().service))
+                && patterns.iter().any(|pattern| pattern.matches(&instance.key().service))
         };
         let object_api = api.collection(args.export_as.object_kind(), namespace.as_str());
         let slice_api = api.collection(Kind::Slice, namespace.as_str());
@@ -85,7 +84,6 @@ impl<'a> Export<'a> {
             args,
             namespace: namespace.clone(),
             cluster_id: identity.quorate,
-            patterns,
             objects: Cache::new(object_api.clone(), None),
             slices: match args.export_as {
                 ExportKind::Service => Cache::new(slice_api.clone(), Some(selector)),
@@ -172,7 +170,7 @@ impl Direction for Export<'_> {
         let next = if changes.is_empty() {
             Next::Wait(recheck_at)
         } else {
-            let is_selected = !self.args.purge && self.patterns.iter().any(|pattern| pattern.matches(service));
+            let is_selected = !self.args.purge && self.args.exports(&self.namespace, service);
             let job = Job {
                 cluster: self.args.cluster_name.clone(),
                 service: service.clone(),

@@ -15,13 +15,14 @@ mod listener;
 mod objects;
 mod problem;
 mod queue;
+mod record;
 mod report;
 mod supervisor;
 #[cfg(test)]
 mod testing;
 mod worker;
 
-use std::{io, process::ExitCode, time::Duration};
+use std::{env, io, process::ExitCode, time::Duration};
 
 use clap::Parser as _;
 // A dependency only for its feature that selects the version of Kubernetes.
@@ -31,18 +32,29 @@ use tokio::{
     signal::unix::{SignalKind, signal},
     time::{Instant, sleep},
 };
+use tracing::Level;
 use tracing_subscriber::{filter::Targets, layer::SubscriberExt as _, util::SubscriberInitExt as _};
 
-use crate::args::{Args, LogFormat};
+use crate::{
+    args::{Args, LogFormat},
+    record::Record,
+};
 
 /// How long the connections may take to close at the exit.
 const CLOSE_TIME: Duration = Duration::from_secs(1);
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> ExitCode {
-    let args = Args::parse();
-    start_log(&args);
-    let code = match run_until_signal(&args).await {
+    let result = if env::args_os().nth(1).is_some_and(|word| word == "record") {
+        start_log(Level::INFO, LogFormat::Text);
+        let record = Record::parse_from(env::args_os().skip(1));
+        Box::pin(record.run()).await
+    } else {
+        let args = Args::parse();
+        start_log(args.log_level, args.log_format);
+        run_until_signal(&args).await
+    };
+    let code = match result {
         Ok(()) => 0,
         Err(message) => {
             tracing::error!("{message}");
@@ -79,13 +91,13 @@ async fn wait_for_closed_connections() {
 }
 
 /// Omits the events of libraries, which would repeat a reported problem at each retry.
-fn start_log(args: &Args) {
-    let filter = Targets::new().with_target(env!("CARGO_CRATE_NAME"), args.log_level);
+fn start_log(level: Level, format: LogFormat) {
+    let filter = Targets::new().with_target(env!("CARGO_CRATE_NAME"), level);
     let registry = tracing_subscriber::registry().with(filter);
     let layer = tracing_subscriber::fmt::layer()
         .with_writer(io::stderr)
         .with_target(false);
-    match args.log_format {
+    match format {
         LogFormat::Text => registry.with(layer).init(),
         LogFormat::Json => registry.with(layer.json().flatten_event(true)).init(),
     }

@@ -79,6 +79,8 @@ impl Report {
                 None => text.extend([&scope.subject(None), ": not current\n"]),
             }
         }
+        let current = self.scopes.iter().filter(|scope| scope.is_current());
+        text.extend(current.filter_map(|scope| scope.first_denial()));
         text
     }
 
@@ -186,6 +188,14 @@ impl Scope {
         self.problems.borrow_mut().clear();
     }
 
+    /// The line of a denied request. A missing permission usually affects all services alike.
+    fn first_denial(&self) -> Option<String> {
+        self.problems.borrow().iter().find_map(|(service, problems)| {
+            let denied = problems.iter().find(|problem| problem.reason == Reason::Denied)?;
+            Some(self.line(service.as_ref(), denied))
+        })
+    }
+
     fn subject(&self, service: Option<&ServiceName>) -> String {
         match service {
             Some(service) => format!("{} {}/{service}", self.direction, self.namespace),
@@ -237,12 +247,16 @@ mod tests {
     }
 
     #[test]
-    fn readiness_depends_on_scopes_and_not_on_services() {
+    fn readiness_depends_on_scopes_and_denials_and_not_on_skipped_services() {
         let mut report = Report::default();
         let scope = report.add("import", "shop");
         scope.set_problems(Some(&name("web")), vec![Problem::new(Reason::NoPorts, "none")]);
         assert_eq!(report.unreadiness(), "import shop: not current\n");
         scope.set_current(true);
+        assert_eq!(report.unreadiness(), "");
+        scope.set_problems(Some(&name("db")), vec![Problem::new(Reason::Denied, "no rule")]);
+        assert_eq!(report.unreadiness(), "import shop/db: denied: no rule\n");
+        scope.set_problems(Some(&name("db")), Vec::new());
         assert_eq!(report.unreadiness(), "");
     }
 

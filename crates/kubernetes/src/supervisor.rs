@@ -80,7 +80,7 @@ impl Supervisor<'_> {
         if !self.run_workers(&identity).await? {
             return Err(incomplete());
         }
-        if self.args.purge {
+        if self.args.purge && !self.args.only_matching {
             self.release_name().await.map_err(|problem| problem.message)?;
         }
         Ok(())

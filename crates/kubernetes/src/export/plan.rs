@@ -67,6 +67,9 @@ pub(super) fn plan(
     existing: &[Rc<Slice>],
 ) -> Plan {
     let Context { args, service, .. } = context;
+    if args.only_matching && !args.exports(context.namespace, context.service) {
+        return Plan::default();
+    }
     let own = object.filter(|object| object.is_export_of(args.cluster_name.as_str()));
     let mut plan = Plan {
         owner: own.map(|object| object.metadata.uid.clone()),

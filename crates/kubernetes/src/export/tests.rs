@@ -312,6 +312,20 @@ fn purge_deletes_the_export_of_any_quorate_cluster() {
 }
 
 #[test]
+fn limited_purge_keeps_the_exports_that_do_not_match() {
+    let mut world = World::with("", &many(1));
+    (world.args.purge, world.args.only_matching) = (true, true);
+    for (pattern, changes) in [
+        ("shop/db*", ""),
+        ("other/web", ""),
+        ("shop/w*", "delete object, delete 0"),
+    ] {
+        world.args.export = vec![pattern.parse().unwrap()];
+        assert_eq!(world.sync(&[]), changes, "{pattern}");
+    }
+}
+
+#[test]
 fn service_entry_has_weights_localities_and_versions() {
     let (mut first, mut second) = (
         spec("grpc://10.0.0.1:9000"),
