@@ -29,10 +29,9 @@ ENV PATH=/usr/bin QUORATE_DATA_DIR=/var/lib/quorate QUORATE_LISTEN_CLIENT=0.0.0.
 VOLUME /var/lib/quorate
 EXPOSE 7300 7400
 STOPSIGNAL SIGTERM
-# The health check is a client without flags for the connection, so that the variables of clients apply: with TLS, set
-# QUORATE_TLS_CA_FILE. It needs no token.
+# For the health check, and for client commands in the container.
 ENV QUORATE_ENDPOINTS=127.0.0.1:7300
-HEALTHCHECK --interval=10s --timeout=5s --start-period=10s CMD ["quorate", "status", "--ready", "--timeout", "2s"]
+HEALTHCHECK --interval=10s --timeout=5s --start-period=10s CMD ["quorate", "status", "--probe", "--timeout", "2s"]
 ENTRYPOINT ["quorate"]
 # Flags override variables, so this command has no flag that is a configuration key.
 CMD ["server", "--standalone"]

@@ -16,9 +16,8 @@ x-node: &node
     QUORATE_LISTEN_PEER: 0.0.0.0:7400
     # The same list on all nodes, so that they bootstrap one cluster together.
     QUORATE_PEERS: node-1:7400,node-2:7400,node-3:7400
-  # With TLS, add QUORATE_TLS_CA_FILE to the variables above.
   healthcheck:
-    test: ["CMD", "quorate", "status", "--ready", "--timeout", "2s"]
+    test: ["CMD", "quorate", "status", "--probe", "--timeout", "2s"]
     interval: 10s
     timeout: 5s
     start_period: 10s

@@ -373,6 +373,10 @@ pub(crate) struct StatusArgs {
     /// Exit with 4 unless the member that responds is ready: it has caught up with a leader that a quorum confirmed.
     #[arg(long)]
     pub(crate) ready: bool,
+    /// Only request /readyz, with or without TLS, and exit with 4 unless an endpoint is ready. Sends no token and
+    /// accepts any certificate. For the health check of a container.
+    #[arg(long)]
+    pub(crate) probe: bool,
 }
 
 /// See [`Verb::Completion`].

@@ -64,8 +64,31 @@ pub(crate) fn run(cli: Cli) -> Result<ExitCode, Failure> {
 
 /// Runs a client command on the calling thread: there is only one request at a time.
 fn run_client_verb(global: GlobalArgs, verb: ClientVerb) -> Result<ExitCode, Failure> {
+    // These need no client, whose files may not exist yet.
+    if matches!(&verb, ClientVerb::Status(args) if args.probe) {
+        return run_on_this_thread(probe(&global));
+    }
+    if let ClientVerb::Member(args) = &verb
+        && member::keep::skip(args, global.output)?
+    {
+        return Ok(ExitCode::SUCCESS);
+    }
     let context = Context::open(global)?;
     run_on_this_thread(context.run(verb))
+}
+
+/// `status --probe`.
+async fn probe(global: &GlobalArgs) -> Result<ExitCode, Failure> {
+    let has_certificate = std::env::var_os("QUORATE_TLS_CERT_FILE").is_some_and(|file| !file.is_empty());
+    let expects_tls = has_certificate || global.connection.tls_options(&global.urls())?.is_some();
+    let mut problems = Vec::new();
+    for address in global.addresses() {
+        match quorate_server::probe_readiness(&address, expects_tls, global.timeout).await {
+            Ok(()) => return Ok(ExitCode::SUCCESS),
+            Err(problem) => problems.push(format!("{address} is not ready: {problem}")),
+        }
+    }
+    Err(Failure::Unavailable(problems.join("; ")))
 }
 
 /// Waits for a write. If it has `--wait` and is slow, prints the limit and the usual reasons, once for each command.

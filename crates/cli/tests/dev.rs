@@ -192,10 +192,12 @@ fn port_in_use_is_reported_before_the_start() {
 fn member_without_a_quorum_reports_its_status_but_is_not_ready() {
     let mut dev = Dev::start(2);
     assert_eq!(dev.status(&["--ready"]).status.code(), Some(0));
+    assert_eq!(dev.status(&["--probe"]).status.code(), Some(0));
     dev.kill_member(2);
     wait_until("the first member is not ready", || {
         dev.status(&["--ready"]).status.code() == Some(4)
     });
+    wait_until("the probe fails", || dev.status(&["--probe"]).status.code() == Some(4));
     assert_eq!(dev.status(&[]).status.code(), Some(0));
     let status = dev.status(&["--ready"]);
     let (stdout, stderr) = (

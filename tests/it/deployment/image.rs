@@ -200,15 +200,15 @@ async fn variables_form_one_cluster_that_is_healthy_with_tls_and_tokens() {
             format!("QUORATE_ADVERTISE_PEER={peer}"),
             "QUORATE_TLS_CERT_FILE=/server.crt".to_owned(),
             "QUORATE_TLS_KEY_FILE=/server.key".to_owned(),
-            "QUORATE_TLS_CA_FILE=/ca.pem".to_owned(),
         ];
         // The first certificate is like one of `quorate tls issue`. The others are not valid for loopback addresses.
         let ip = client.ip().to_string();
         if number == 1 {
             authority.server(&[&ip, "127.0.0.1"]).write(image.path(), "server");
+            // Only for the client commands of this test.
+            variables.push("QUORATE_TLS_CA_FILE=/ca.pem".to_owned());
         } else {
             authority.server(&[&ip]).write(image.path(), "server");
-            variables.push(format!("QUORATE_ENDPOINTS={client}"));
         }
         fs::write(image.join("/ca.pem"), authority.pem()).unwrap();
         Container::start(&instructions, image, network.environment(number), &variables)

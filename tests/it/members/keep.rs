@@ -48,6 +48,46 @@ async fn keep_contacts_no_member_unless_the_list_is_shorter() {
     };
     keep("3").await.exited_with(0);
     keep("5").await.exited_with(4);
+    // Before the first deployment, neither the variable nor the Secret exists.
+    let first = [
+        "member",
+        "keep",
+        &kept,
+        "--endpoints",
+        &endpoint,
+        "--if-fewer-than=$(REPLICAS)",
+        "--tls-ca-file=/missing",
+    ];
+    run(first).await.exited_with(0);
+}
+
+#[tokio::test]
+#[ignore = "long: clusters"]
+async fn member_that_restarts_during_a_shrink_regains_no_vote() {
+    let mut cluster = Cluster::empty_with("rejoin = true\n");
+    let (all, kept) = (addresses(&cluster, &[1, 2, 3]), addresses(&cluster, &[1]));
+    for _ in 0..3 {
+        cluster.add(&[format!("--peers={all}")]);
+    }
+    wait_for_members(&cluster, &[1, 2, 3]).await;
+    let id = cluster.member(1).wait_ready().await.header.member_id.get();
+    let demote = ["member", "keep", &kept, "--demote"];
+    assert_eq!(cluster.run_ok(&demote).await.matches("demoted member").count(), 2);
+    let undo = ["member", "keep", &all, "--among", &all, "--if-fewer-than=3"];
+    cluster.run_ok(&undo).await;
+    wait_for_members(&cluster, &[1, 2, 3]).await;
+
+    cluster.run_ok(&demote).await;
+    cluster.member(2).kill();
+    cluster.member(2).start();
+    cluster.member(2).wait_ready().await;
+    let early = ["member", "keep", &kept, "--among", &all, "--timeout=5s"];
+    cluster.run(&early).await.exited_with(4);
+    cluster.member(2).kill();
+    cluster.member(3).kill();
+    let finish = ["member", "keep", &kept, "--among", &all, "--timeout=30s"];
+    cluster.run_ok(&finish).await;
+    wait_for_members(&cluster, &[id]).await;
 }
 
 #[tokio::test]

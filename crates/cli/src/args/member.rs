@@ -1,6 +1,6 @@
 //! Flags of `member` and `transfer-leader`.
 
-use std::time::Duration;
+use std::{num::ParseIntError, time::Duration};
 
 use clap::{Args, Subcommand};
 use quorate_client::TargetRole;
@@ -80,9 +80,16 @@ pub(crate) struct KeepArgs {
     /// Show the members that would be removed, and change nothing.
     #[arg(long)]
     pub(crate) dry_run: bool,
-    /// Do nothing and contact no member, unless fewer addresses than this are listed. For a step that runs before each
-    /// deployment, with the previous number of nodes. If repeated, the highest number counts.
-    #[arg(long, value_name = "COUNT")]
+    /// Make the other voters learners instead of removing them. Their nodes can then restart without regaining a vote.
+    #[arg(long, conflicts_with = "dry_run")]
+    pub(crate) demote: bool,
+    /// The peer addresses of all nodes that the deployment can have. Learners among them are promoted if they are to
+    /// stay. The other members among them are removed once they have stopped.
+    #[arg(long, value_name = "ADDR,…", value_delimiter = ',', value_parser = MemberAddress::peer_from_input, conflicts_with = "dry_run")]
+    pub(crate) among: Vec<MemberAddress>,
+    /// Do nothing and need no quorum, unless fewer addresses than this are listed, or --among finds an unfinished
+    /// change. For a step of each deployment, with the previous number of nodes. If repeated, the highest counts.
+    #[arg(long, value_name = "COUNT", value_parser = parse_count)]
     pub(crate) if_fewer_than: Vec<usize>,
 }
 
@@ -138,6 +145,14 @@ pub(crate) struct TransferLeaderArgs {
     /// The name or the id of the new leader. By default, the voter with the most recent log.
     #[arg(long, value_name = "MEMBER")]
     pub(crate) to: Option<MemberRef>,
+}
+
+/// Kubernetes leaves `$(NAME)` in an argument if the variable is not set, as before the first deployment.
+fn parse_count(text: &str) -> Result<usize, ParseIntError> {
+    if text.starts_with("$(") && text.ends_with(')') {
+        return Ok(0);
+    }
+    text.parse()
 }
 
 // === impl AddArgs ===

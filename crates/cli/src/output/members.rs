@@ -43,6 +43,8 @@ pub(crate) struct MemberRemovedView {
 #[serde(rename_all = "camelCase")]
 pub(crate) struct MembersKeptView {
     removed: Vec<RemovedMemberView>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    demoted: Vec<RemovedMemberView>,
     dry_run: bool,
     /// Whether `--if-fewer-than` has prevented the command.
     skipped: bool,
@@ -134,15 +136,19 @@ impl View for MemberRemovedView {
 
 impl View for MembersKeptView {
     fn text(&self, _detail: Detail) -> String {
-        if self.removed.is_empty() {
+        if self.removed.is_empty() && self.demoted.is_empty() {
             let reason = if self.skipped { "" } else { ": there is no other voter" };
             return format!("removed no member{reason}");
         }
-        let done = if self.dry_run { "would remove" } else { "removed" };
+        let (done, members) = match (self.removed.is_empty(), self.dry_run) {
+            (true, _) => ("demoted", &self.demoted),
+            (false, true) => ("would remove", &self.removed),
+            (false, false) => ("removed", &self.removed),
+        };
         let line = |member: &RemovedMemberView| {
             format!("{done} member {} at {}", member_label(member.id), member.peer_address)
         };
-        self.removed.iter().map(line).collect::<Vec<_>>().join("\n")
+        members.iter().map(line).collect::<Vec<_>>().join("\n")
     }
 }
 
@@ -171,8 +177,16 @@ impl MembersKeptView {
         });
         Self {
             removed: removed.collect(),
+            demoted: Vec::new(),
             dry_run,
             skipped: false,
+        }
+    }
+
+    pub(crate) fn demoted(members: &[&Member]) -> Self {
+        Self {
+            demoted: Self::new(members, false).removed,
+            ..Self::new(&[], false)
         }
     }
 

@@ -1,6 +1,6 @@
 //! Member commands.
 
-mod keep;
+pub(super) mod keep;
 
 use std::{future::Future, time::Duration};
 

@@ -68,8 +68,8 @@ pub use keys::{
 };
 pub use limits::Limits;
 pub use liveness::{
-    BoxIo, Dial, InstanceClient, InvalidCertificates, LeaseStatus, LeaseTiming, ProbeConfig, ProbePolicy, Trust,
-    leases::CHECK_TIMER_OWNER, parse_networks,
+    BoxIo, Dial, InstanceClient, InvalidCertificates, LeaseStatus, LeaseTiming, ProbeClient, ProbeConfig, ProbePolicy,
+    Trust, leases::CHECK_TIMER_OWNER, parse_networks,
 };
 pub use lookups::{
     Watching,

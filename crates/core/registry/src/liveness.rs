@@ -8,5 +8,5 @@ pub(crate) mod prober;
 pub(crate) use lessor::Lessor;
 pub use lessor::{LeaseStatus, LeaseTiming};
 pub use quorate_prober::{
-    BoxIo, Dial, InstanceClient, InvalidCertificates, ProbeConfig, ProbePolicy, Trust, parse_networks,
+    BoxIo, Dial, InstanceClient, InvalidCertificates, ProbeClient, ProbeConfig, ProbePolicy, Trust, parse_networks,
 };

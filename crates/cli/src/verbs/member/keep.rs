@@ -4,51 +4,138 @@ use std::{cmp::Reverse, time::Duration};
 
 use quorate_client::{ClusterResponse, Member, MemberList, TargetRole};
 use quorate_model::MemberAddress;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::{Context, POLL_INTERVAL};
 use crate::{
-    args::KeepArgs,
+    args::{KeepArgs, MemberArgs, MemberVerb, OutputFormat},
     failure::Failure,
     output::{self, MembersKeptView, member_label},
 };
 
+/// A node that has been silent for this time has stopped. It exceeds the chart's delay before SIGTERM, during which a
+/// starting node with `rejoin` would undo its removal.
+const STOPPED_AFTER: Duration = Duration::from_secs(5);
+
+/// How long the search for an unfinished change delays a deployment that has no quorum.
+const SEARCH_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Prints the result of a `member keep` that needs no member, and returns whether the command is one.
+pub(in crate::verbs) fn skip(args: &MemberArgs, format: OutputFormat) -> Result<bool, Failure> {
+    let MemberVerb::Keep(args) = &args.verb else {
+        return Ok(false);
+    };
+    let kept = args.addresses()?;
+    let Some(count) = unmet_count(args, &kept).filter(|_| args.demote || args.among.is_empty()) else {
+        return Ok(false);
+    };
+    output::print_message(format_args!(
+        "the number of addresses, {}, is not below {count}: the members were not checked",
+        kept.len()
+    ));
+    output::print(&MembersKeptView::skipped(), format).map(|()| true)
+}
+
 pub(super) async fn run(context: &Context, args: &KeepArgs) -> Result<(), Failure> {
     let kept = args.addresses()?;
-    if let Some(count) = args.if_fewer_than.iter().max().filter(|count| kept.len() >= **count) {
-        output::print_message(format_args!(
-            "the number of addresses, {}, is not below {count}: the members were not checked",
-            kept.len()
-        ));
+    if unmet_count(args, &kept).is_some() && !has_unfinished_change(context, args, &kept).await {
         return context.print(&MembersKeptView::skipped());
     }
-    let first = wait_for_kept(context, &kept).await?;
+    if !args.demote && !args.among.is_empty() {
+        wait_for_stop(context, args, &kept).await?;
+    }
+    let first = wait_for_kept(context, args, &kept).await?;
     context.load_names().await;
-    let others = removal_order(&first, &kept);
+    let others = removal_order(&first, args, &kept);
     if !args.dry_run {
         for (done, member) in others.iter().enumerate() {
-            let removing = async {
+            let changing = async {
                 if done > 0 {
-                    wait_for_kept(context, &kept).await?;
+                    wait_for_kept(context, args, &kept).await?;
                 }
-                context.send(context.client.remove_member(member.id)).await
+                if args.demote {
+                    context.send(context.client.demote_member(member.id)).await.map(drop)
+                } else {
+                    context.send(context.client.remove_member(member.id)).await.map(drop)
+                }
             };
-            if let Err(failure) = removing.await {
-                let count = others.len();
-                output::print_message(format_args!("removed {done} of {count} members: repeat the command"));
+            if let Err(failure) = Box::pin(changing).await {
+                let (verb, count) = (if args.demote { "demoted" } else { "removed" }, others.len());
+                output::print_message(format_args!("{verb} {done} of {count} members: repeat the command"));
                 return Err(failure);
             }
         }
     }
+    if args.demote {
+        return context.print(&MembersKeptView::demoted(&others));
+    }
     context.print(&MembersKeptView::new(&others, args.dry_run))
 }
 
-/// The members to remove. Those that have been silent longest come first, because the others are needed for the quorum
-/// until then. The contacted member comes last, because it may be the only endpoint.
-fn removal_order<'a>(response: &'a ClusterResponse<MemberList>, kept: &[MemberAddress]) -> Vec<&'a Member> {
-    // A learner that is catching up would become a voter.
+/// The number of `--if-fewer-than`, if `kept` is not below it.
+fn unmet_count(args: &KeepArgs, kept: &[MemberAddress]) -> Option<usize> {
+    let highest = args.if_fewer_than.iter().copied().max();
+    highest.filter(|count| kept.len() >= *count)
+}
+
+/// A learner that is catching up would become a voter.
+fn is_permanent_learner(member: &Member) -> bool {
+    !member.voter && member.calling == TargetRole::Learner
+}
+
+fn is_surplus(member: &Member, args: &KeepArgs, kept: &[MemberAddress]) -> bool {
+    args.among.contains(&member.peer_address) && !kept.contains(&member.peer_address)
+}
+
+fn needs_promotion(member: &Member, args: &KeepArgs, kept: &[MemberAddress]) -> bool {
+    args.among.contains(&member.peer_address) && kept.contains(&member.peer_address) && is_permanent_learner(member)
+}
+
+/// Whether an interrupted deployment is known to have left members to promote or to remove.
+async fn has_unfinished_change(context: &Context, args: &KeepArgs, kept: &[MemberAddress]) -> bool {
+    let Ok(Ok(response)) = timeout(SEARCH_TIMEOUT, context.client.list_members()).await else {
+        output::print_message("the members cannot be listed, and were not checked");
+        return false;
+    };
+    let is_unfinished = |member: &Member| is_surplus(member, args, kept) || needs_promotion(member, args, kept);
+    response.value.members.iter().any(is_unfinished)
+}
+
+/// Waits until the surplus members have been silent for [`STOPPED_AFTER`] during this call.
+async fn wait_for_stop(context: &Context, args: &KeepArgs, kept: &[MemberAddress]) -> Result<(), Failure> {
+    let began = Instant::now();
+    loop {
+        let elapsed = began.elapsed();
+        let response = context.send(context.client.list_members()).await?;
+        let is_running = |member: &&Member| {
+            is_surplus(member, args, kept) && silence(&response, member).min(elapsed) < STOPPED_AFTER
+        };
+        let Some(running) = response.value.members.iter().find(is_running) else {
+            return Ok(());
+        };
+        if elapsed >= context.timeout.max(STOPPED_AFTER) {
+            return Err(Failure::Unavailable(format!(
+                "member {} still responds: stop its node first, or use --demote",
+                member_label(running.id.get())
+            )));
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// The members to remove or demote. Those that have been silent longest come first, because the others are needed for
+/// the quorum until then. The contacted member comes last, because it may be the only endpoint.
+fn removal_order<'a>(
+    response: &'a ClusterResponse<MemberList>,
+    args: &KeepArgs,
+    kept: &[MemberAddress],
+) -> Vec<&'a Member> {
     let is_other = |member: &&Member| {
-        (member.voter || member.calling == TargetRole::Voter) && !kept.contains(&member.peer_address)
+        if is_permanent_learner(member) {
+            !args.demote && is_surplus(member, args, kept)
+        } else {
+            !kept.contains(&member.peer_address)
+        }
     };
     let mut others: Vec<_> = response.value.members.iter().filter(is_other).collect();
     others.sort_by_key(|member| {
@@ -60,15 +147,31 @@ fn removal_order<'a>(response: &'a ClusterResponse<MemberList>, kept: &[MemberAd
     others
 }
 
-/// Waits until each of `kept` votes, and has responded to the leader since this call began.
-async fn wait_for_kept(context: &Context, kept: &[MemberAddress]) -> Result<ClusterResponse<MemberList>, Failure> {
+/// Waits until each of `kept` votes, and has responded to the leader since this call began. Promotes those of
+/// `--among`.
+async fn wait_for_kept(
+    context: &Context,
+    args: &KeepArgs,
+    kept: &[MemberAddress],
+) -> Result<ClusterResponse<MemberList>, Failure> {
     let began = Instant::now();
     loop {
         let elapsed = began.elapsed();
         let response = context.send(context.client.list_members()).await?;
         let mut problems = Vec::new();
         for address in kept {
-            problems.extend(obstacle(&response, address, elapsed)?);
+            let newest = response
+                .value
+                .members
+                .iter()
+                .rfind(|member| member.peer_address == *address);
+            if let Some(learner) = newest.filter(|member| needs_promotion(member, args, kept)) {
+                // The leader refuses until the learner has caught up.
+                let promoted = Box::pin(context.client.promote_member(learner.id)).await;
+                problems.extend(promoted.err().map(|error| error.to_string()));
+            } else {
+                problems.extend(obstacle(&response, address, elapsed)?);
+            }
         }
         if problems.is_empty() {
             return Ok(response);
@@ -102,7 +205,7 @@ fn obstacle(
         return Ok(Some(format!("no member has the peer address {address}")));
     };
     let label = member_label(member.id.get());
-    if !member.voter && member.calling == TargetRole::Learner {
+    if is_permanent_learner(member) {
         return Err(Failure::Failed(format!(
             "member {label} at {address} is a learner: promote it first, or leave it out, because learners stay"
         )));
