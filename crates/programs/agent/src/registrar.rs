@@ -14,7 +14,7 @@ use std::{
     time::Duration,
 };
 
-use quorate_client::{Client, Error, LeaseOptions, Lifetime, Reason, RegisterOptions, Write, Written};
+use quorate_client::{Client, Error, LeaseOptions, Lifetime, Reason, RegisterChange, RegisterOptions, Write, Written};
 use quorate_model::{
     Address, Availability, CheckName, CheckOutput, Consistency, Generation, Health, InstanceKey, LeaseId, Liveness,
     Propagate, ResolvedInstance, Verdict, limits,
@@ -329,6 +329,8 @@ impl Registrar {
         record.origin = Origin::Sent;
         record.reported.clear();
         self.refusals.remove(key);
+        // A new instance has no drain of a predecessor, and a late write could end that of an operator.
+        self.has_enabled |= self.role == Role::Wrapper && written.registered == Some(RegisterChange::Created);
         if written.changed {
             let mut endpoint = service.parts.endpoints.as_slice()[0].clone();
             if service.uses_host_address {
