@@ -67,7 +67,9 @@ fn damaged_newer_and_foreign_files_are_rejected_with_matching_errors() {
         match error {
             SavedSnapshotError::Foreign { .. } => assert!(!has_magic, "{len}"),
             SavedSnapshotError::Damaged { .. } => assert!(has_magic, "{len}"),
-            SavedSnapshotError::Io { .. } | SavedSnapshotError::Version { .. } => panic!("{len}: {error}"),
+            SavedSnapshotError::Io { .. } | SavedSnapshotError::Version { .. } | SavedSnapshotError::Newer { .. } => {
+                panic!("{len}: {error}")
+            }
         }
     }
     let mut longer = intact.clone();
