@@ -80,7 +80,10 @@ async fn member_that_restarts_during_a_shrink_regains_no_vote() {
     cluster.run_ok(&demote).await;
     cluster.member(2).kill();
     cluster.member(2).start();
-    cluster.member(2).wait_ready().await;
+    let restarted = cluster
+        .member(2)
+        .wait_until("is ready", READY_WITHIN, |status| status.value.ready);
+    restarted.await;
     let early = ["member", "keep", &kept, "--among", &all, "--timeout=5s"];
     cluster.run(&early).await.exited_with(4);
     cluster.member(2).kill();
