@@ -50,7 +50,7 @@ impl RetainedDrains {
     /// Adds the drain of an id that has none. Returns the drain that it evicts beyond `max`.
     pub(crate) fn insert(&mut self, drain: RetainedDrain, max: usize) -> Option<RetainedDrain> {
         self.change_service(&drain.key, |all| {
-            drop(all.insert((drain.removed_at, drain.key.clone())))
+            all.insert((drain.removed_at, drain.key.clone()));
         });
         self.by_key.insert(drain.key.clone(), drain);
         let (_, (_, evicted)) = self.evictions.get_min().filter(|_| self.len() > max)?.clone();
