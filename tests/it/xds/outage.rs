@@ -13,6 +13,10 @@ const LISTENERS: &str = "type.googleapis.com/envoy.config.listener.v3.Listener";
 /// Long enough for a backoff of more than twice the 15 s for which any restarted member is listed.
 const OUTAGE: Duration = Duration::from_secs(11);
 
+fn has_roster(member: &Member) -> bool {
+    member.data().join("snapshots/xds-rosters").exists()
+}
+
 #[tokio::test]
 #[ignore = "long: xds"]
 async fn barrier_after_an_outage_names_only_the_member_that_had_xds_clients() {
@@ -26,7 +30,8 @@ async fn barrier_after_an_outage_names_only_the_member_that_had_xds_clients() {
     let record = cluster.member(2).data().join("snapshots/xds-clients");
     eventually(SETTLED_WITHIN, "the client is recorded", async || {
         ensure(
-            std::fs::read_to_string(&record).is_ok_and(|text| text.contains("default/web")),
+            std::fs::read_to_string(&record).is_ok_and(|text| text.contains("default/web"))
+                && cluster.members().iter().all(has_roster),
             "it is not",
         )
     })
@@ -39,6 +44,19 @@ async fn barrier_after_an_outage_names_only_the_member_that_had_xds_clients() {
         member.wait_ready().await;
     }
 
+    eventually(
+        SETTLED_WITHIN,
+        "the client is missing at both other members",
+        async || {
+            for member in [1, 3] {
+                let listed = HttpApi::of(cluster.member(member)).get("/v1/xds/clients").await.ok();
+                ensure(listed["clients"][0]["nodeId"] == "edge-1", listed.to_string())?;
+            }
+            Ok::<_, String>(())
+        },
+    )
+    .await;
+    cluster.run_ok(&["xds", "dismiss", "--all"]).await;
     let drain = |timeout| ["drain", "web", "--id=80", "--wait", "--wait-timeout", timeout];
     let output = cluster.run(&drain("18s")).await.exited_with(4).stdout;
     let member = format!("\nmember {}", cluster.member(2).id());
@@ -93,8 +111,7 @@ async fn barrier_names_the_clients_of_a_removed_member_until_they_arrive_at_anot
         ads.subscribe(ENDPOINTS, &["web"]);
         let version = ads.accept().await.version;
         eventually(SETTLED_WITHIN, "the client is stored", async || {
-            let is_stored = |member: &&Member| member.data().join("snapshots/xds-rosters").exists();
-            ensure(remaining.iter().all(is_stored), "no file")
+            ensure(remaining.into_iter().all(has_roster), "no file")
         })
         .await;
         if is_orderly {
@@ -139,7 +156,7 @@ async fn removal_of_a_silent_member_warns_and_barriers_name_its_client_until_the
     ads.subscribe(ENDPOINTS, &["web"]);
     ads.accept().await;
     eventually(SETTLED_WITHIN, "the client is stored", async || {
-        ensure(leader.data().join("snapshots/xds-rosters").exists(), "no file")
+        ensure(has_roster(leader), "no file")
     })
     .await;
     removed.kill();
@@ -173,4 +190,53 @@ async fn barrier_names_a_go_client_that_has_a_listener_without_its_endpoints() {
     assert!(output.contains("client go-1"), "{output}");
     ads.unsubscribe(LISTENERS, "web");
     cluster.run_ok(&drain("30s")).await;
+}
+
+#[tokio::test]
+#[ignore = "long: xds"]
+async fn orderly_restart_leaves_only_the_client_missing_that_is_cut_off() {
+    let cluster = Cluster::start(1).await;
+    let member = cluster.member(1);
+    let (network, mut clients) = (Proxy::start(member.addresses().client), Vec::new());
+    for (name, address) in [("cut", network.address()), ("reached", member.addresses().client)] {
+        let channel = Channel::from_shared(format!("http://{address}")).unwrap();
+        let mut ads = Ads::new(channel.connect().await.unwrap(), false, node(name, &[]), None);
+        ads.subscribe(ENDPOINTS, &["web"]);
+        ads.accept().await;
+        clients.push(ads);
+    }
+    network.set_both(TrafficMode::BlackHole);
+    // Longer than the time in which data counts as a sign of life.
+    sleep(Duration::from_secs(2)).await;
+    member.terminate().await;
+    member.start();
+    member.wait_ready().await;
+    let listed = cluster.run_ok(&["xds", "clients"]).await;
+    assert!(listed.contains("cut at ") && !listed.contains("reached"), "{listed}");
+}
+
+#[tokio::test]
+#[ignore = "long: xds"]
+async fn orderly_removal_of_a_node_that_keeps_its_port_needs_no_dismissal() {
+    let mut cluster = Cluster::empty_with("rejoin = true\n");
+    let peers = [1, 2, 3].map(|number| cluster.addresses(number).peer.to_string());
+    for _ in &peers {
+        cluster.add(&[format!("--peers={}", peers.join(","))]);
+    }
+    for member in cluster.members() {
+        member.wait_ready().await;
+    }
+    let (leader, removed) = (cluster.leader().await, cluster.followers().await[0]);
+    register(&HttpApi::of(leader), "db", 80, json!({})).await;
+    let mut ads = open(leader, false, node("edge-1", &[])).await;
+    ads.subscribe(ENDPOINTS, &["web"]);
+    eventually(SETTLED_WITHIN, "the client is stored", async || {
+        ensure(cluster.members().iter().all(has_roster), "no file")
+    })
+    .await;
+    let id = removed.wait_ready().await.header.member_id;
+    leader.client().remove_member(id).await.unwrap();
+    let endpoint = format!("--endpoints={}", leader.addresses().client);
+    let drain = run(["drain", "db", "--id=80", "--wait", "--wait-timeout=60s", &endpoint]);
+    drain.await.exited_with(0);
 }

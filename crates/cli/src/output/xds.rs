@@ -1,6 +1,6 @@
 //! The output of `xds clients` and `xds dismiss`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_client::{Header, XdsClient};
 use quorate_model::{MemberId, Revision};
@@ -48,6 +48,7 @@ struct ClientView {
     last_rejection: String,
     last_rejection_ms: Option<u64>,
     problem: String,
+    missing: bool,
 }
 
 const COLUMNS: &[Column<ClientView>] = &[
@@ -57,7 +58,9 @@ const COLUMNS: &[Column<ClientView>] = &[
     Column::new("ADDRESS", |client| cell(&client.address)),
     Column::new("PROGRAM", |client| cell(&client.user_agent)),
     Column::wide("TOKEN", |client| or_dash(&client.token_id)),
-    Column::wide("CONNECTED", |client| duration_text(client.connected_ms)),
+    Column::wide("CONNECTED", |client| {
+        value_or_dash((!client.missing).then(|| duration_text(client.connected_ms)))
+    }),
     Column::brief("SERVICES", |client| client.service_count.to_string()),
     Column::wide("SERVICES", |client| names(&client.services, client.service_count)),
     Column::wide("FORBIDDEN", ClientView::forbidden),
@@ -95,6 +98,8 @@ impl XdsClientsView {
             .iter()
             .flat_map(|(member, list)| list.iter().flatten().map(|client| ClientView::new(*member, client)));
         let mut clients: Vec<_> = clients.collect();
+        let mut listed = BTreeSet::new();
+        clients.retain(|it| !it.missing || listed.insert((it.member_id, it.node_id.clone(), it.address.clone())));
         clients.sort_by(|one, other| one.node_id.cmp(&other.node_id));
         let without_xds = responses.iter().filter(|(_, list)| list.is_none());
         Self {
@@ -125,7 +130,8 @@ impl ClientView {
     fn new(member: MemberId, client: &XdsClient) -> Self {
         let rejection = client.last_rejection.as_ref();
         Self {
-            member_id: member.get(),
+            member_id: client.former_member.unwrap_or(member).get(),
+            missing: client.former_member.is_some(),
             node_id: client.node_id.clone(),
             node_cluster: client.node_cluster.clone(),
             user_agent: client.user_agent.clone(),

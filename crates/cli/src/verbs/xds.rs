@@ -63,6 +63,9 @@ async fn dismiss(context: &Context, args: &DismissArgs) -> Result<(), Failure> {
     // Each member has copies of the clients of all members.
     let dismissed = responses.values.into_values().flatten().max().unwrap_or(0);
     context.print(&XdsDismissedView { dismissed })?;
+    if dismissed == 0 {
+        output::print_message("members need up to 40 s to notice a silent client: see `quorate xds clients`");
+    }
     if responses.missing.is_empty() {
         return Ok(());
     }

@@ -43,7 +43,7 @@ pub(crate) use recall::{RecallReport, recall};
 pub use renewals::{
     LastRenewal, RenewalError, RenewalHandler, RenewalReplication, RenewalSnapshot, RenewalTable, ReplicationOutcome,
 };
-pub use rosters::{decode_rosters, encode_rosters};
+pub use rosters::{RosterResponse, decode_rosters, encode_rosters};
 pub use server::{JoinError, JoinHandler, peer_routes};
 pub use starting::{CallingMember, starting_routes};
 

@@ -5017,6 +5017,10 @@ pub struct XdsClient {
     /// The last part of its requests that is not served, such as an invalid name; empty if there was none.
     #[prost(string, tag = "17")]
     pub problem: ::prost::alloc::string::String,
+    /// The last member of a missing client; 0 for a connected one. Several members may list a missing client, with only
+    /// `node_id`, `address`, `service_count` and `problem`.
+    #[prost(uint64, tag = "18")]
+    pub former_member_id: u64,
 }
 /// Generated client implementations.
 pub mod xds_client {
@@ -5099,7 +5103,7 @@ pub mod xds_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
-        /// Lists the open xDS streams of this member. Each member knows only its own.
+        /// Lists the open xDS streams of this member, and the missing clients that it knows.
         pub async fn list_xds_clients(
             &mut self,
             request: impl tonic::IntoRequest<super::ListXdsClientsRequest>,
@@ -5165,7 +5169,7 @@ pub mod xds_server {
     /// Generated trait containing gRPC methods that should be implemented for use with XdsServer.
     #[async_trait]
     pub trait Xds: std::marker::Send + std::marker::Sync + 'static {
-        /// Lists the open xDS streams of this member. Each member knows only its own.
+        /// Lists the open xDS streams of this member, and the missing clients that it knows.
         async fn list_xds_clients(
             &self,
             request: tonic::Request<super::ListXdsClientsRequest>,

@@ -1117,6 +1117,12 @@ pub struct ReadRosterResponse {
     /// The address of the process for clients.
     #[prost(string, tag = "7")]
     pub address: ::prost::alloc::string::String,
+    /// The previous process of the member, if that has not ended its streams in order; otherwise 0.
+    #[prost(fixed64, tag = "8")]
+    pub crashed_run_id: u64,
+    /// The process accepts no further client. No other field is set.
+    #[prost(bool, tag = "9")]
+    pub stopping: bool,
 }
 /// Nested message and enum types in `ReadRosterResponse`.
 pub mod read_roster_response {
@@ -1133,7 +1139,7 @@ pub mod read_roster_response {
         #[prost(string, tag = "3")]
         pub address: ::prost::alloc::string::String,
         /// Its services in ascending order: the upper 24 bits of the XXH3 of the namespace, and the lower 40 bits of that of
-        /// the name, both in lower case.
+        /// the name, both in lower case. For unknown clients: the services for which they were dismissed.
         #[prost(fixed64, repeated, tag = "4")]
         pub services: ::prost::alloc::vec::Vec<u64>,
         /// The number of its stream.
@@ -1153,6 +1159,9 @@ pub struct StoredRosters {
     /// The clients that no member reaches.
     #[prost(message, repeated, tag = "2")]
     pub missing: ::prost::alloc::vec::Vec<read_roster_response::Client>,
+    /// The process that has written the file; 0 after its orderly stop.
+    #[prost(fixed64, tag = "3")]
+    pub open_run_id: u64,
 }
 /// Nested message and enum types in `StoredRosters`.
 pub mod stored_rosters {

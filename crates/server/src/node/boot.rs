@@ -86,8 +86,7 @@ pub(super) async fn boot(
     let instances = InstanceClient::new(probing.clone(), Arc::clone(&clock));
     let registry = start_registry(&consensus, &connector, &clock, &mut *random, probing, process, tasks);
     xds_outage::start(&disk.handle, consensus.hub(), &registry, &clock, &tasks.clients);
-    let run = (run_id, config.listeners().client().advertise().to_string());
-    xds_rosters::start(&disk.handle, &consensus, run, &tasks.clients);
+    let rosters = xds_rosters::RosterKeeper::start(&disk.handle, &consensus, run_id, &config, &tasks.clients);
     peer_server.stop().await;
     serve_peers(peer_listener, tls, &consensus, &registry, &tasks.peers);
     enter_cluster(&config, &consensus, (&disk, had_data), &mut *random, &connector, tasks).await?;
@@ -107,6 +106,7 @@ pub(super) async fn boot(
         tasks: client_ports.tasks,
         fatal,
         serving_status,
+        rosters,
         removed: registry.removed(),
         peers: config.start_mode().peers().to_vec(),
         connector,

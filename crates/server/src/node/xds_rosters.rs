@@ -1,13 +1,19 @@
 //! Exchanges the rosters of xDS clients with the other members, and keeps the copies across a restart.
 
-use std::{collections::BTreeSet, fs, io, path::Path, time::Duration};
+use std::{
+    collections::BTreeSet,
+    fs, io,
+    path::{Path, PathBuf},
+    sync::{Arc, Mutex, PoisonError},
+    time::Duration,
+};
 
 use futures::{StreamExt as _, future::join_all, stream::FuturesUnordered};
-use quorate_consensus::{Consensus, Member, MemberRole, decode_rosters, encode_rosters};
+use quorate_consensus::{Consensus, Member, MemberRole, RosterResponse, decode_rosters, encode_rosters};
 use quorate_model::{MemberId, RunId};
 use quorate_registry::{TaskPolicy, Tasks};
 use quorate_storage::replace_file;
-use quorate_watch::Rosters;
+use quorate_watch::{Rosters, StoredRosters};
 use tokio::{
     net::{TcpStream, lookup_host},
     task::spawn_blocking,
@@ -15,6 +21,7 @@ use tokio::{
 };
 
 use super::disk::DiskHandle;
+use crate::Config;
 
 /// Beside the file of [`super::xds_outage`], for the same reasons.
 const FILE: &str = "snapshots/xds-rosters";
@@ -25,33 +32,118 @@ const READ_INTERVAL: Duration = Duration::from_secs(1);
 /// Leaves the hub to the streams between two pages.
 const PAGE_PAUSE: Duration = Duration::from_millis(50);
 
-/// A member without a roster has unknown clients if its port is not closed within this time, which covers its start
-/// or its stop. Barriers wait longer than this for any removed member.
+/// A member without a roster has unknown clients if its port is not closed within this time.
 const UNOBSERVED_MAX: Duration = Duration::from_secs(3);
+
+/// The same after its removal, which a member notices within 5 s. Barriers wait 20 s for any removed member.
+const REMOVAL_NOTICED_WITHIN: Duration = Duration::from_secs(10);
 
 /// The bytes per second that the file may take from the disk of the log.
 const WRITE_RATE: usize = 256 << 10;
 
-/// Starts the task for a process with its address for clients. `tasks` must stop together with the streams.
-pub(super) fn start(disk: &DiskHandle, consensus: &Consensus, (run, address): (RunId, String), tasks: &Tasks) {
-    let DiskHandle::Directory(directory) = disk else {
-        return;
-    };
-    let (path, rosters, consensus) = (
-        directory.path().join(FILE),
-        Rosters::of(consensus.hub()),
-        consensus.clone(),
-    );
-    if let Err(error) = load(&path, &rosters) {
-        warn(&path, &error);
+/// How long a stopping member responds to the other members, and waits for its clients to confirm the end.
+const STOP_TIME: Duration = Duration::from_millis(2_500);
+
+/// The rosters of a member, with their file.
+#[derive(Clone)]
+pub(super) struct RosterKeeper {
+    rosters: Rosters,
+    address: String,
+    path: PathBuf,
+    /// The content that a write has failed to store. Locked during each write.
+    unsaved: Arc<Mutex<Option<StoredRosters>>>,
+}
+
+impl RosterKeeper {
+    /// Starts the task. `tasks` must stop together with the streams.
+    pub(super) fn start(
+        disk: &DiskHandle,
+        consensus: &Consensus,
+        run: RunId,
+        config: &Config,
+        tasks: &Tasks,
+    ) -> Option<Self> {
+        let rosters = Rosters::of(consensus.hub());
+        rosters.set_member(consensus.identity().member_id);
+        let DiskHandle::Directory(directory) = disk else {
+            return None;
+        };
+        let keeper = Self {
+            rosters,
+            address: config.listeners().client().advertise().to_string(),
+            path: directory.path().join(FILE),
+            unsaved: Arc::default(),
+        };
+        if let Err(error) = keeper.load(consensus) {
+            warn(&keeper.path, &error);
+        }
+        let (this, consensus) = (keeper.clone(), consensus.clone());
+        tasks.spawn("xds-rosters", TaskPolicy::Expendable, async move {
+            let store = async {
+                loop {
+                    let len = this.store().await;
+                    sleep(READ_INTERVAL + Duration::from_secs((len / WRITE_RATE) as u64)).await;
+                }
+            };
+            tokio::join!(
+                this.rosters.serve(run, &this.address),
+                follow_all(&consensus, &this.rosters),
+                store
+            );
+        });
+        Some(keeper)
     }
-    tasks.spawn("xds-rosters", TaskPolicy::Expendable, async move {
-        tokio::join!(
-            rosters.serve(consensus.identity().member_id, run, &address),
-            follow_all(&consensus, &rosters),
-            store(&path, &rosters),
+
+    /// Runs while the streams end.
+    pub(super) async fn stop(&self, consensus: &Consensus) {
+        let (end, is_read) = (
+            Instant::now() + STOP_TIME,
+            self.rosters.uses_xds() && has_peers(consensus),
         );
-    });
+        while (is_read || self.rosters.has_streams()) && Instant::now() < end {
+            sleep(PAGE_PAUSE).await;
+        }
+        self.rosters.close(&self.address);
+        let _has_timed_out = timeout(STOP_TIME, self.store()).await;
+    }
+
+    fn load(&self, consensus: &Consensus) -> io::Result<()> {
+        if !fs::exists(&self.path)? {
+            return Ok(());
+        }
+        let mut stored = decode_rosters(&fs::read(&self.path)?).ok_or(io::ErrorKind::InvalidData)?;
+        // Only the other members know which of the own clients have moved during the outage.
+        if has_peers(consensus) {
+            stored
+                .copies
+                .retain(|(member, _)| *member != consensus.identity().member_id);
+        }
+        self.rosters.restore(stored);
+        Ok(())
+    }
+
+    /// Writes the file if it is outdated, and returns the number of bytes.
+    async fn store(&self) -> usize {
+        let this = self.clone();
+        let writing = spawn_blocking(move || {
+            let mut unsaved = this.unsaved.lock().unwrap_or_else(PoisonError::into_inner);
+            let has_failed = unsaved.is_some();
+            let stored = this.rosters.take_changed().or(unsaved.take())?;
+            let bytes = encode_rosters(&stored);
+            if let Err(error) = replace_file(&this.path, &bytes) {
+                *unsaved = Some(stored);
+                if !has_failed {
+                    warn(&this.path, &error);
+                }
+            }
+            Some(bytes.len())
+        });
+        writing.await.ok().flatten().unwrap_or(0)
+    }
+}
+
+fn has_peers(consensus: &Consensus) -> bool {
+    (consensus.status().members.iter()).any(|member| member.id != consensus.identity().member_id)
 }
 
 /// Never returns. A member that hangs does not delay the other members.
@@ -82,42 +174,54 @@ async fn follow(consensus: &Consensus, rosters: &Rosters, mut member: Member) ->
     loop {
         let current = consensus.member(member.id);
         let is_removed = current.is_none();
+        let unobserved_max = if is_removed {
+            REMOVAL_NOTICED_WITHIN
+        } else {
+            UNOBSERVED_MAX
+        };
         member = current.unwrap_or(member);
-        if read(consensus, rosters, member.id).await {
-            (observed_at, is_closed, is_recorded) = (Instant::now(), false, false);
+        if let Some(is_stopping) = read(consensus, rosters, &member).await {
+            (observed_at, is_closed, is_recorded) = (Instant::now(), is_stopping, false);
         } else if !is_recorded {
             let address = member.info.client_address.to_string();
-            // The host of a stopped member may be switched off afterwards.
-            is_closed = is_port_closed(&address).await.unwrap_or(is_closed);
+            // A stopped voter may start again out of reach. A shrink demotes members, and then deletes their hosts.
+            let stays_closed = is_closed && member.role == MemberRole::Learner;
+            is_closed = is_port_closed(&address).await.unwrap_or(stays_closed);
             if is_closed {
                 observed_at = Instant::now();
-            } else if observed_at.elapsed() >= UNOBSERVED_MAX {
+            } else if observed_at.elapsed() >= unobserved_max {
                 is_recorded = rosters.add_unknown_clients(member.id, &address) || is_removed;
             }
         }
-        if is_removed && (is_closed || is_recorded) {
+        if is_removed && (is_closed || is_recorded || !rosters.uses_xds()) {
             return member.id;
         }
         sleep(READ_INTERVAL).await;
     }
 }
 
-/// Returns whether the member has responded. The own roster is copied too, so that it outlasts a restart.
-async fn read(consensus: &Consensus, rosters: &Rosters, member: MemberId) -> bool {
+/// Returns whether the member is stopping, if it has responded. The own roster is copied too, for the file.
+async fn read(consensus: &Consensus, rosters: &Rosters, target: &Member) -> Option<bool> {
+    let member = target.id;
     loop {
         let after = rosters.position(member);
-        let page = if member == consensus.identity().member_id {
-            rosters.page(after).await
+        let response = if member == consensus.identity().member_id {
+            rosters.page(after).await.map(RosterResponse::Page)
         } else {
-            consensus.read_roster(member, after).await
+            consensus.read_roster(target, after).await
         };
-        let has_responded = page.is_some();
+        let (page, is_stopping) = match response {
+            // A removed member that still serves has not learned of its removal.
+            Some(RosterResponse::Page(page)) if consensus.member(member).is_some() => (Some(page), Some(false)),
+            Some(RosterResponse::Stopping) => (None, Some(true)),
+            Some(RosterResponse::Page(_)) | None => (None, None),
+        };
         // A copy that has lost clients in the meantime needs the whole roster.
         let page = page.filter(|_| rosters.position(member) == after);
         let has_more = page.as_ref().is_some_and(|page| page.has_more);
         rosters.record(member, page);
         if !has_more {
-            return has_responded;
+            return is_stopping;
         }
         sleep(PAGE_PAUSE).await;
     }
@@ -133,40 +237,6 @@ async fn is_port_closed(address: &str) -> Option<bool> {
         Err(error) => (error.kind() == io::ErrorKind::ConnectionRefused).then_some(true),
     });
     is_closed.min()
-}
-
-fn load(path: &Path, rosters: &Rosters) -> io::Result<()> {
-    if fs::exists(path)? {
-        rosters.restore(decode_rosters(&fs::read(path)?).ok_or(io::ErrorKind::InvalidData)?);
-    }
-    Ok(())
-}
-
-/// Keeps the file current. Never returns.
-async fn store(path: &Path, rosters: &Rosters) {
-    let mut unsaved = None;
-    loop {
-        sleep(READ_INTERVAL).await;
-        let has_failed = unsaved.is_some();
-        let Some(copies) = rosters.take_changed().or(unsaved.take()) else {
-            continue;
-        };
-        let file = path.to_owned();
-        let writing = spawn_blocking(move || {
-            let bytes = encode_rosters(&copies);
-            (copies, bytes.len(), replace_file(&file, &bytes))
-        });
-        let Ok((copies, len, result)) = writing.await else {
-            continue;
-        };
-        if let Err(error) = result {
-            unsaved = Some(copies);
-            if !has_failed {
-                warn(path, &error);
-            }
-        }
-        sleep(Duration::from_secs((len / WRITE_RATE) as u64)).await;
-    }
 }
 
 fn warn(path: &Path, error: &io::Error) {

@@ -4,26 +4,34 @@ use std::time::Duration;
 
 use async_recursion::async_recursion as boxed;
 use prost::Message as _;
-use quorate_model::{MemberId, SessionId};
+use quorate_model::{MemberId, RunId, SessionId};
 use quorate_proto::peer as pb;
 use quorate_watch::{RosterClient, RosterPage, RosterPosition, Rosters, StoredRosters, Watcher};
 use tokio::time::timeout;
 use tonic::{Code, Status};
 
-use crate::handle::Consensus;
+use crate::{Member, handle::Consensus};
 
 /// Enough for the largest page, about 500 KiB, at 2 Mbit/s.
 const RESPONSE_TIME_MAX: Duration = Duration::from_secs(3);
 
+/// The response of a member to a request for its roster.
+#[derive(Debug)]
+pub enum RosterResponse {
+    /// A page of the roster.
+    Page(RosterPage),
+    /// The process accepts no further client.
+    Stopping,
+}
+
 impl Consensus {
-    /// Reads a page of a member's roster. `None` if the member does not respond.
+    /// Reads the roster of a current or removed member. `None` if the member does not respond.
     #[boxed]
-    pub async fn read_roster(&self, member: MemberId, after: Option<RosterPosition>) -> Option<RosterPage> {
-        let target = self.member(member)?;
-        let mut client = self.peer_channels().propagation_client(member.get(), &target.info);
+    pub async fn read_roster(&self, member: &Member, after: Option<RosterPosition>) -> Option<RosterResponse> {
+        let mut client = self.peer_channels().propagation_client(member.id.get(), &member.info);
         let (run_id, sequence) = after.map_or((0, 0), |after| (after.run.get(), after.sequence));
         let response = client.read_roster(pb::ReadRosterRequest { run_id, sequence });
-        page_from_wire(match timeout(RESPONSE_TIME_MAX, response).await.ok()? {
+        let message = match timeout(RESPONSE_TIME_MAX, response).await.ok()? {
             Ok(response) => response.into_inner(),
             // An older version counts as a process without clients, so that a downgrade lets the copy expire.
             Err(status) if status.code() == Code::Unimplemented => pb::ReadRosterResponse {
@@ -31,7 +39,11 @@ impl Consensus {
                 ..Default::default()
             },
             Err(_) => return None,
-        })
+        };
+        if message.stopping {
+            return Some(RosterResponse::Stopping);
+        }
+        page_from_wire(message).map(RosterResponse::Page)
     }
 }
 
@@ -39,8 +51,14 @@ pub(super) async fn respond(
     rosters: &Rosters,
     request: pb::ReadRosterRequest,
 ) -> Result<pb::ReadRosterResponse, Status> {
-    let page = rosters.page(position(request.run_id, request.sequence)).await;
-    (page.as_ref().map(page_to_wire)).ok_or_else(|| Status::failed_precondition("the member is starting or stopping"))
+    match rosters.page(position(request.run_id, request.sequence)).await {
+        Some(page) => Ok(page_to_wire(&page)),
+        None if rosters.is_stopping() => Ok(pb::ReadRosterResponse {
+            stopping: true,
+            ..Default::default()
+        }),
+        None => Err(Status::failed_precondition("the member is starting")),
+    }
 }
 
 /// Encodes the copies of rosters for their file.
@@ -50,14 +68,25 @@ pub fn encode_rosters(stored: &StoredRosters) -> Vec<u8> {
         roster: Some(page_to_wire(page)),
     });
     let (entries, missing) = (copies.collect(), stored.missing.iter().map(client_to_wire).collect());
-    pb::StoredRosters { entries, missing }.encode_to_vec()
+    let open_run_id = stored.open_run.map_or(0, RunId::get);
+    pb::StoredRosters {
+        entries,
+        missing,
+        open_run_id,
+    }
+    .encode_to_vec()
 }
 
 /// The inverse of [`encode_rosters`]. `None` if the bytes are damaged.
 pub fn decode_rosters(bytes: &[u8]) -> Option<StoredRosters> {
-    let pb::StoredRosters { entries, missing } = pb::StoredRosters::decode(bytes).ok()?;
+    let pb::StoredRosters {
+        entries,
+        missing,
+        open_run_id,
+    } = pb::StoredRosters::decode(bytes).ok()?;
     let copies = (entries.into_iter()).map(|it| Some((it.member_id.try_into().ok()?, page_from_wire(it.roster?)?)));
     Some(StoredRosters {
+        open_run: open_run_id.try_into().ok(),
         copies: copies.collect::<Option<_>>()?,
         missing: missing.into_iter().map(client_from_wire).collect(),
     })
@@ -83,6 +112,8 @@ fn page_to_wire(page: &RosterPage) -> pb::ReadRosterResponse {
     pb::ReadRosterResponse {
         run_id: page.position.run.get(),
         sequence: page.position.sequence,
+        crashed_run_id: page.crashed_run.map_or(0, RunId::get),
+        stopping: false,
         has_more: page.has_more,
         address: page.address.clone(),
         changed: page.changed.iter().map(client_to_wire).collect(),
@@ -107,6 +138,7 @@ fn client_from_wire(client: pb::read_roster_response::Client) -> RosterClient {
 fn page_from_wire(message: pb::ReadRosterResponse) -> Option<RosterPage> {
     Some(RosterPage {
         position: position(message.run_id, message.sequence)?,
+        crashed_run: message.crashed_run_id.try_into().ok(),
         has_more: message.has_more,
         address: message.address,
         changed: message.changed.into_iter().map(client_from_wire).collect(),
@@ -148,8 +180,14 @@ mod tests {
             });
             pb::stored_rosters::Entry { member_id, roster }
         });
-        let file = (vec(entry, 1..4), vec(client, 0..2))
-            .prop_map(|(entries, missing)| pb::StoredRosters { entries, missing }.encode_to_vec());
+        let file = (vec(entry, 1..4), vec(client, 0..2)).prop_map(|(entries, missing)| {
+            pb::StoredRosters {
+                entries,
+                missing,
+                open_run_id: 7,
+            }
+            .encode_to_vec()
+        });
         Fuzz::new("decode_rosters", file).round_trips(decode_rosters, |stored| encode_rosters(&stored));
     }
 }

@@ -7,7 +7,7 @@ use quorate_model::{
     ClusterAction, Consistency, FeatureLevel, PageRequest, Permission, ReadableServices, ResumePoint, ServiceAction,
     keys::KeyScope,
 };
-use quorate_watch::{Dismissal, ProxyAccess, Rosters};
+use quorate_watch::{Dismissal, ProxyAccess, Rosters, lower_case};
 
 use crate::{
     CallerRegistry, Error, Header, ProxyClient, ProxySession, ProxyStatus, Share, WithHeader,
@@ -75,6 +75,16 @@ impl CallerRegistry {
         let (deadline, consensus) = (self.deadline(time_left), &self.shared.consensus);
         // This member has to know a removal that the caller has just made.
         let (view, _) = (self.authorize_read(permission, Consistency::Linearizable, &deadline)).await?;
+        // Names in xDS ignore case, so the dismissal applies to all spellings.
+        if let Some(key) = &dismissal.service {
+            let spellings = view.state.services_in_any_case(&key.namespace, &key.service);
+            let mut spellings: Vec<_> = spellings.map(|service| service.key().clone()).collect();
+            spellings.extend(spellings.is_empty().then(|| lower_case(key)));
+            for spelling in spellings {
+                let permission = Permission::Service(ServiceAction::Operate, spelling);
+                self.authorize_read(permission, Consistency::Stale, &deadline).await?;
+            }
+        }
         let target = || {
             let service = dismissal.service.as_ref().map_or("*/*".to_owned(), ToString::to_string);
             [service].into_iter().chain(dismissal.address.clone()).collect()

@@ -13,6 +13,9 @@ use crate::LaggingSession;
 /// The clients of five full members. Further clients count as the unknown clients of their member.
 const CLIENTS_MAX: usize = 50_000;
 
+/// The services for which the unknown clients of a member can be dismissed one by one: as many as a stream has.
+const DISMISSED_SERVICES_MAX: usize = 10_000;
+
 /// The last member of a client, and its session. No session stands for the unknown clients of that member.
 pub(super) type MissingKey = (MemberId, Option<SessionId>);
 
@@ -44,16 +47,19 @@ impl Dismissal {
         let hash = self.service.as_ref().map(|key| service_hash(&lower_case(key)));
         clients.retain(|_, client| {
             let is_selected = self.has_address(&client.watcher.address)
-                && hash.is_none_or(|hash| client.services.binary_search(&hash).is_ok());
+                && hash.is_none_or(|hash| client.services.binary_search(&hash).is_ok() != client.is_unknown());
             let Some(member) = client.former_member.filter(|_| is_selected) else {
                 return true;
             };
+            let mut services = client.services.to_vec();
+            match hash.map(|hash| (hash, services.binary_search(&hash))) {
+                None => services.clear(),
+                Some((_, Ok(index))) => _ = services.remove(index),
+                Some((hash, Err(index))) if services.len() < DISMISSED_SERVICES_MAX => services.insert(index, hash),
+                Some(_) => return true,
+            }
             dismissed.insert((member, client.watcher.session));
-            let remaining = client
-                .services
-                .iter()
-                .filter(|it| hash.is_some_and(|hash| hash != **it));
-            client.services = remaining.copied().collect();
+            client.services = services.into();
             !client.services.is_empty()
         });
     }

@@ -53,6 +53,8 @@ pub struct RosterPage {
     pub position: RosterPosition,
     /// The address of the process for clients; empty if it is unknown.
     pub address: String,
+    /// The previous process of the member, if that has not ended its streams in order.
+    pub crashed_run: Option<RunId>,
     /// Whether there are further changes.
     pub has_more: bool,
     /// The clients whose services have changed.
@@ -72,7 +74,8 @@ pub struct RosterClient {
     pub former_member: Option<MemberId>,
     /// Its identity.
     pub watcher: Watcher,
-    /// The hashes of the services that it uses and may read, in ascending order.
+    /// The hashes of the services that it uses and may read, in ascending order. For the unknown clients of a member:
+    /// the services for which they were dismissed.
     pub services: Arc<[u64]>,
 }
 
@@ -92,14 +95,52 @@ impl Rosters {
 
     /// Answers [`Rosters::page`] until the future is dropped. Drop it before a shutdown ends the streams, so that the
     /// copies keep their clients.
-    pub async fn serve(&self, member: MemberId, run: RunId, address: &str) {
-        self.0.proxies().table().member = Some(member);
+    pub async fn serve(&self, run: RunId, address: &str) {
+        let crashed_run = self.0.proxies().copies().open_run.replace(run);
         let (sender, mut requests) = mpsc::channel(1);
         drop(self.0.proxies().page_requests.set(sender));
         while let Some((after, response)) = requests.recv().await {
             let sequence = after.filter(|after| after.run == run).map_or(0, |after| after.sequence);
             let after = RosterPosition { run, sequence };
-            drop(response.send(self.0.proxies().table().page(after, address, self.0.now())));
+            let page = self.0.proxies().table().page(after, address, self.0.now());
+            drop(response.send(RosterPage { crashed_run, ..page }));
+        }
+    }
+
+    /// Sets the id of this member.
+    pub fn set_member(&self, member: MemberId) {
+        self.0.proxies().table().member = Some(member);
+    }
+
+    /// Whether [`Rosters::serve`] has ended, so that this process accepts no further client.
+    pub fn is_stopping(&self) -> bool {
+        self.0
+            .proxies()
+            .page_requests
+            .get()
+            .is_some_and(mpsc::Sender::is_closed)
+    }
+
+    /// Whether the cluster has ever had an xDS client.
+    pub fn uses_xds(&self) -> bool {
+        self.0.proxies().copies().uses_xds
+    }
+
+    /// Whether this member has a stream, or a client that has not confirmed the end of its stream.
+    pub fn has_streams(&self) -> bool {
+        !self.0.proxies().table().open.is_empty()
+    }
+
+    /// Completes an orderly stop. The clients that have not confirmed the end of their streams are missing.
+    pub fn close(&self, address: &str) {
+        let (mut copies, table) = (self.0.proxies().copies(), self.0.proxies().table());
+        (copies.open_run, copies.has_changed) = (None, true);
+        for (number, proxy) in &table.open {
+            let client = RosterClient::of(*number, proxy, None);
+            if let Some(member) = table.member.filter(|_| !client.services.is_empty()) {
+                copies.missing.add((member, address), client);
+                copies.uses_xds = true;
+            }
         }
     }
 
@@ -223,7 +264,12 @@ impl RosterClient {
             }
         };
         let next = self.services.get(self.services.partition_point(|hash| *hash < first));
-        self.is_unknown() || next.is_some_and(|hash| hash & !ignored == first)
+        let is_listed = next.is_some_and(|hash| hash & !ignored == first);
+        if self.is_unknown() {
+            !is_listed || ignored != 0
+        } else {
+            is_listed
+        }
     }
 }
 
@@ -260,6 +306,7 @@ impl Table {
         RosterPage {
             position,
             address: address.to_owned(),
+            crashed_run: None,
             has_more: changed.len() < due.len(),
             changed,
             arrived: self.arrived(now),

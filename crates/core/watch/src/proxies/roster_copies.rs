@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use quorate_model::{MemberId, SessionId};
+use quorate_model::{MemberId, RunId, SessionId};
 
 use super::{
     Dismissal, RosterClient, RosterPage, RosterPosition,
@@ -25,8 +25,10 @@ pub(super) struct RosterCopies {
     members: BTreeMap<MemberId, MemberCopies>,
     pub(super) missing: MissingClients,
     /// Whether the cluster has ever had an xDS client.
-    uses_xds: bool,
-    has_changed: bool,
+    pub(super) uses_xds: bool,
+    /// This process, until it has ended its streams in order.
+    pub(super) open_run: Option<RunId>,
+    pub(super) has_changed: bool,
 }
 
 #[derive(Debug, Default)]
@@ -53,6 +55,8 @@ pub struct StoredRosters {
     pub copies: Vec<(MemberId, RosterPage)>,
     /// The missing clients, each with its former member.
     pub missing: Vec<RosterClient>,
+    /// The process that has stored this, unless it has ended its streams in order.
+    pub open_run: Option<RunId>,
 }
 
 // === impl RosterCopies ===
@@ -88,9 +92,10 @@ impl RosterCopies {
         self.remove_arrived(&page.arrived);
     }
 
-    /// The clients of the earlier processes are missing if they were silent, or cannot return to the new address.
+    /// The clients of the earlier processes are missing if they were silent, were not told of the end, or cannot return
+    /// to the new address.
     fn begin_run(&mut self, member: MemberId, page: &RosterPage) {
-        // Unknown clients reach a new process at their address. Their member also has them in its own file.
+        // Unknown clients reach a new process at their address.
         self.has_changed |= (self.missing).remove_if(|it| it.is_unknown() && it.watcher.address == page.address);
         for (id, copies) in &mut self.members {
             for copy in (copies.runs.iter_mut()).filter(|copy| *id == member || copy.address == page.address) {
@@ -102,7 +107,7 @@ impl RosterCopies {
             let has_moved = !page.address.is_empty() && copy.address != page.address;
             for (stream, client) in mem::take(&mut copy.clients) {
                 self.has_changed = true;
-                if has_moved || client.former_member.is_some() {
+                if has_moved || page.crashed_run == Some(copy.position.run) || client.former_member.is_some() {
                     self.missing.add((member, &copy.address), client);
                 } else {
                     copy.clients.insert(stream, client);
@@ -180,6 +185,7 @@ impl RosterCopies {
         let page = |copy: &RunCopy| RosterPage {
             position: copy.position,
             address: copy.address.clone(),
+            crashed_run: None,
             has_more: false,
             changed: copy.clients.values().cloned().collect(),
             arrived: Vec::new(),
@@ -192,11 +198,12 @@ impl RosterCopies {
         (mem::take(&mut self.has_changed) && self.uses_xds).then(|| StoredRosters {
             copies: pages.collect(),
             missing: self.missing.clients.values().cloned().collect(),
+            open_run: self.open_run,
         })
     }
 
     pub(super) fn restore(&mut self, stored: StoredRosters) {
-        self.uses_xds = true;
+        (self.uses_xds, self.open_run) = (true, stored.open_run);
         for (member, page) in stored.copies {
             let mut copy = RunCopy::new(page.position, &page.address);
             copy.clients

@@ -1,10 +1,10 @@
 //! The xDS streams as operators see them.
 
-use std::{ops::Bound, time::Duration};
+use std::{collections::BTreeMap, iter::successors, ops::Bound, time::Duration};
 
-use quorate_model::{PageRequest, Revision, ServiceKey};
+use quorate_model::{MemberId, PageRequest, ReadableServices, Revision, ServiceKey};
 
-use super::{Presence, Proxies, ProxyClient};
+use super::{Presence, Proxies, ProxyClient, RosterClient};
 use crate::Hub;
 
 /// The streams in a page, and the services that each lists: a page stays below the 4 MiB that gRPC clients accept.
@@ -18,9 +18,11 @@ pub struct ProxyCounts {
     pub streams: usize,
     /// Those whose client lacks a resource because it has rejected the response.
     pub rejecting: usize,
+    /// The missing clients that this member names in barriers.
+    pub missing: usize,
 }
 
-/// An open xDS stream.
+/// An open xDS stream, or a missing client.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ProxyStatus {
     /// Its client.
@@ -41,6 +43,8 @@ pub struct ProxyStatus {
     pub last_rejection: Option<(String, Duration)>,
     /// The last part of its requests that is not served.
     pub problem: Option<String>,
+    /// The last member of the client, if the client is missing.
+    pub former_member: Option<MemberId>,
 }
 
 // === impl Proxies ===
@@ -52,7 +56,9 @@ impl Proxies {
             .open
             .values()
             .filter(|proxy| proxy.presence == Presence::Connected);
+        let silent = table.open.values().filter(|proxy| proxy.presence == Presence::Absent);
         ProxyCounts {
+            missing: table.adopted.len() + silent.count(),
             streams: connected.clone().count(),
             rejecting: connected.filter(|proxy| proxy.is_rejecting).count(),
         }
@@ -64,16 +70,55 @@ impl Proxies {
 impl ProxyStatus {
     /// A page of the streams, the oldest first. Also returns the number of the last one, if more follow.
     pub fn list(hub: &Hub, page: &PageRequest<u64>) -> (Vec<Self>, Option<u64>) {
-        let (mut listed, mut after) = (Vec::new(), page.after.unwrap_or_default());
+        let (after, size) = (page.after.unwrap_or_default(), page.size.clamp(1, PAGE_SIZE_MAX));
         // One stream at a time, so that changes do not wait for the whole page.
-        while let Some((number, status)) = Self::first_after(hub, after) {
-            if listed.len() >= page.size.clamp(1, PAGE_SIZE_MAX) {
-                return (listed, Some(after));
+        let streams = successors(Self::first_after(hub, after), |(number, _)| {
+            Self::first_after(hub, *number)
+        });
+        let mut listed: BTreeMap<_, _> = streams.take(size + 1).collect();
+        for (_, client) in hub.proxies().table().adopted.values() {
+            let fits = listed.len() <= size || listed.last_key_value().is_some_and(|(last, _)| client.stream < *last);
+            if client.stream > after && fits {
+                listed.insert(client.stream, Self::missing(client));
+                if listed.len() > size + 1 {
+                    listed.pop_last();
+                }
             }
-            listed.push(status);
-            after = number;
         }
-        (listed, None)
+        let last = listed.keys().nth(size - 1).filter(|_| listed.len() > size).copied();
+        (listed.into_values().take(size).collect(), last)
+    }
+
+    /// A roster has only the name and the address of a client, and the number of its services.
+    fn missing(client: &RosterClient) -> Self {
+        let (count, problem) = if client.is_unknown() {
+            (0, "the removed member at this address may have unknown clients")
+        } else {
+            (client.services.len(), "the client is missing")
+        };
+        Self {
+            client: ProxyClient {
+                session: client.watcher.session,
+                node_id: client.watcher.client.clone().map(String::from).unwrap_or_default(),
+                node_cluster: String::new(),
+                user_agent: String::new(),
+                address: client.watcher.address.clone(),
+                token: None,
+                is_delta: false,
+                wildcard: ReadableServices::matching([]),
+            },
+            age: Duration::ZERO,
+            has_wildcard: false,
+            services: (Vec::new(), count),
+            forbidden: (Vec::new(), 0),
+            confirmed: Revision::ZERO,
+            is_rejecting: false,
+            last_rejection: None,
+            problem: Some(format!(
+                "{problem}, which fails --wait: see `quorate xds dismiss --help`"
+            )),
+            former_member: client.former_member,
+        }
     }
 
     fn first_after(hub: &Hub, after: u64) -> Option<(u64, Self)> {
@@ -95,6 +140,7 @@ impl ProxyStatus {
             is_rejecting: proxy.is_rejecting,
             last_rejection: (proxy.last_rejection.clone()).map(|(message, at)| (message, now.saturating_sub(at))),
             problem: proxy.problem.clone(),
+            former_member: table.member.filter(|_| proxy.presence == Presence::Absent),
         };
         Some((*number, status))
     }

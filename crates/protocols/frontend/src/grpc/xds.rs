@@ -1,6 +1,6 @@
 //! The service that lists and dismisses xDS clients.
 
-use quorate_model::{Address, MemberAddress, NamespaceName, PageRequest, ServiceKey};
+use quorate_model::{Address, MemberAddress, MemberId, NamespaceName, PageRequest, ServiceKey};
 use quorate_proto::{
     cluster::{self as pb, xds_server},
     convert::{FieldContext as _, InvalidField},
@@ -84,6 +84,7 @@ fn client(stream: ProxyStatus) -> pb::XdsClient {
         rejecting: stream.is_rejecting,
         last_rejection: last_rejection.unwrap_or_default(),
         last_rejection_ms: rejected_ago.map(response::ms),
+        former_member_id: stream.former_member.map_or(0, MemberId::get),
         problem: stream.problem.unwrap_or_default(),
     }
 }

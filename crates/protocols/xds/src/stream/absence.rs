@@ -46,11 +46,12 @@ impl Drop for Stream {
             "the client has fallen silent: --wait names the client until it returns, or `quorate xds dismiss`";
         self.session.report_problem(problem.to_owned());
         let session = Arc::clone(&self.session);
-        runtime.spawn(self.stopping.clone().run_until_cancelled_owned(async move {
+        // Also during a stop, after which the member stores the clients that are still silent.
+        runtime.spawn(async move {
             while is_silent() && !session.has_successor() && session.is_awaited() {
                 sleep(CHECK_INTERVAL).await;
             }
             drop(share);
-        }));
+        });
     }
 }

@@ -17,13 +17,17 @@ impl TestHub {
     }
 
     fn serving_at(run: u64, address: &'static str) -> Self {
-        let hub = Self::new();
-        let rosters = hub.rosters();
-        let mut serving = Box::pin(async move { rosters.serve(id(2), run.try_into().unwrap(), address).await });
+        Self::new().serve(run, address)
+    }
+
+    fn serve(self, run: u64, address: &'static str) -> Self {
+        let rosters = self.rosters();
+        rosters.set_member(id(2));
+        let mut serving = Box::pin(async move { rosters.serve(run.try_into().unwrap(), address).await });
         assert_eq!((&mut serving).now_or_never(), None);
         #[expect(clippy::disallowed_methods, reason = "the task ends with the test")]
         tokio::spawn(serving);
-        hub
+        self
     }
 
     fn rosters(&self) -> Rosters {
@@ -152,7 +156,8 @@ async fn unknown_clients_are_named_after_a_removal_unless_a_member_responds_at_t
     let replaced = removed.restarted();
     replaced.copy(1, &TestHub::serving(6)).await;
     assert_eq!(replaced.missing().len(), 0);
-    assert_eq!(removed.dismiss(Some("web"), None), 0);
+    assert_eq!((removed.dismiss(Some("web"), None), removed.missing().len()), (1, 0));
+    assert_eq!(removed.missing_in(WatchScope::Service(service("any"))), [0]);
     assert_eq!((removed.dismiss(None, Some("a")), removed.missing().len()), (1, 0));
 }
 
@@ -217,4 +222,26 @@ async fn large_roster_is_copied_once_in_pages() {
     }
     assert_eq!(own.copy(2, &removed).await, [2, 1]);
     assert_eq!(own.missing().len(), 1_001);
+}
+
+#[tokio::test]
+async fn restart_leaves_the_clients_missing_that_have_not_confirmed_the_stop() {
+    for (is_orderly, missing) in [(true, 1), (false, 2)] {
+        let own = TestHub::serving(1);
+        let [confirming, _silent] = [1, 2].map(|session| own.open_session(session, "shop/*"));
+        own.copy(2, &own).await;
+        drop(confirming);
+        if is_orderly {
+            own.rosters().close("a:1");
+        }
+        let own = own.restarted().serve(2, "a:1");
+        own.copy(2, &own).await;
+        assert_eq!(own.status(1).lagging.len(), missing);
+        own.rosters().update(&[id(2)]);
+        let _connected = own.open_session(3, "shop/*");
+        let (first, after) = ProxyStatus::list(&own.hub, &quorate_model::PageRequest::new(missing, None));
+        let (second, end) = ProxyStatus::list(&own.hub, &quorate_model::PageRequest::new(missing, after));
+        assert!(first.iter().all(|client| client.former_member == Some(id(2))));
+        assert_eq!((first.len(), second.len(), end), (missing, 1, None));
+    }
 }
