@@ -1,6 +1,10 @@
 # docs/kubernetes.md explains the procedures. The chart creates no Secrets: each `…Secret` names an existing one.
+# An empty section has its defaults. The chart ignores `global`, and `enabled`, which is for the `condition` of a parent.
 
-# The number of members: 1, 3, 5 or 7. Change it with `helm upgrade`, never with `kubectl scale`.
+# Replaces the release name in names and labels, for several aliases in one parent. Another name is another cluster.
+instance: ""
+
+# The number of members: 1, 3, 5 or 7. Change it here, never with `kubectl scale`.
 replicas: 3
 
 image:

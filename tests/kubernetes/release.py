@@ -214,6 +214,9 @@ class Release:
         assert len(by_host) == len(members), members
         return by_host
 
+    def voters(self) -> int:
+        return sum(member["voter"] for member in self.members().values())
+
     def wait_for_voters(self, count: int) -> str:
         """Waits until exactly the first `count` pods are members, vote, and are ready. Returns their cluster id."""
 

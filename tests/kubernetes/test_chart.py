@@ -134,6 +134,65 @@ class Chart(release.Namespace):
         objects = yaml.safe_load_all(self.shell(f"helm template {arguments}"))
         return [found for found in objects if found and found["kind"] == kind]
 
+    def assert_firing(self, group: dict, series: list[dict], firing: list[int]) -> None:
+        """Checks that exactly the rules of `group` with these indexes fire."""
+        alerts = [
+            {
+                "eval_time": "6m",
+                "alertname": rule["alert"],
+                "exp_alerts": [{"exp_labels": rule["labels"], "exp_annotations": rule["annotations"]}] * (n in firing),
+            }
+            for n, rule in enumerate(group["rules"])
+        ]
+        case = {"interval": "1m", "input_series": series, "alert_rule_test": alerts}
+        (self.directory / "group.json").write_text(json.dumps({"groups": [group]}))
+        (self.directory / "case.json").write_text(json.dumps({"rule_files": ["group.json"], "tests": [case]}))
+        self.shell("promtool test rules case.json")
+
+    def test_sync_alerts_when_it_is_missing_or_outdated_or_denied(self):
+        values = f"{ONLY_SYNC},serviceMonitor.enabled=true,prometheusRule.enabled=true"
+        (rendered,) = self.render(f"quorate deploy/helm --set '{values}'", "PrometheusRule")
+        (group,) = rendered["spec"]["groups"]
+        job = f'job="sync-quorate.{self.namespace}"'
+        self.assert_firing(group, [], [0])
+        for current, reason, firing in [(1, "no_ports", []), (0, "unavailable", [0]), (1, "denied", [1])]:
+            series = [
+                {"series": f"quorate_kubernetes_current{{{job}}}", "values": f"{current}x10"},
+                {"series": f'quorate_kubernetes_problems{{{job},reason="{reason}"}}', "values": "1x10"},
+            ]
+            self.assert_firing(group, series, firing)
+
+    def test_empty_sections_have_their_defaults_also_in_a_parent_with_two_aliases(self):
+        defaults = yaml.safe_load((release.CHART / "values.yaml").read_text())
+        sections = {key for key, value in defaults.items() if isinstance(value, (dict, list))}
+        empty = dict.fromkeys(sections - {"resources", "toolResources", "podSecurityContext"})
+        nested = {"dns": {"service": None}, "sync": {"import": None}, "mirrors": {"west": None}}
+        expected = self.shell("helm template quorate deploy/helm")
+        for values in (empty, nested, {"global": None, "enabled": True}):
+            (self.directory / "empty.json").write_text(json.dumps(values))
+            self.assertEqual(self.shell("helm template quorate deploy/helm -f empty.json"), expected)
+
+        self.shell("helm package deploy/helm --destination parent/charts")
+        aliases = [{"name": "quorate", "version": "*", "alias": name, "condition": f"{name}.enabled"} for name in "abc"]
+        chart = {"apiVersion": "v2", "name": "parent", "version": "1.0.0", "dependencies": aliases}
+        values = {
+            "global": {"team": "platform"},
+            "a": {"enabled": True, **empty},
+            "b": {"enabled": True, "instance": "second", **nested},
+            "c": {"enabled": False},
+        }
+        (self.directory / "parent/Chart.yaml").write_text(json.dumps(chart))
+        (self.directory / "parent/values.yaml").write_text(json.dumps(values))
+        names = [found["metadata"]["name"] for found in self.render("main parent", "StatefulSet")]
+        self.assertEqual(names, ["quorate-main", "quorate-second"])
+
+    def test_rendering_is_repeatable_and_kustomize_accepts_it(self):
+        (self.directory / "kustomization.yaml").write_text("resources: [all.yaml]")
+        for values in ("replicas=1", "restore.snapshot=newest", "sync.purge=true,mirrors.1.remove=true"):
+            render = f"helm template quorate deploy/helm -f all.json --set {values}"
+            self.assertEqual(self.shell(f"{render} | tee all.yaml"), self.shell(f"{render} --is-upgrade"))
+            self.shell("kubectl kustomize")
+
     def test_api_server_accepts_default_values_and_all_options_without_warnings(self):
         self.define_monitoring_kinds()
         dry_run = "kubectl apply --dry-run=server --validate=strict --warnings-as-errors -f -"
@@ -211,22 +270,11 @@ class Chart(release.Namespace):
             for rule in group["rules"]
             if rule["alert"] != "QuorateGuardRaised"
         ]
-        *shared, for_pods = rendered["spec"]["groups"]
+        *shared, for_pods, _ = rendered["spec"]["groups"]
         self.assertEqual([rule for group in shared for rule in group["rules"]], expected)
         for targets, firing in [(7, []), (6, [0]), (0, [0, 1])]:
             series = [{"series": f'up{{job="{job}",instance="{n}"}}', "values": "1x10"} for n in range(targets)]
-            alerts = [
-                {
-                    "eval_time": "6m",
-                    "alertname": rule["alert"],
-                    "exp_alerts": [{"exp_labels": rule["labels"], "exp_annotations": rule["annotations"]}]
-                    * (n in firing),
-                }
-                for n, rule in enumerate(for_pods["rules"])
-            ]
-            case = {"interval": "1m", "input_series": series, "alert_rule_test": alerts}
-            (self.directory / "case.json").write_text(json.dumps({"rule_files": ["rules.json"], "tests": [case]}))
-            self.shell("promtool test rules case.json")
+            self.assert_firing(for_pods, series, firing)
 
         services = [found["metadata"] for found in self.render(f"main {package} -f all.json", "Service")]
         for selecting, name in [(monitor, "members"), (of_sync, "sync"), (of_mirrors, "mirrors")]:

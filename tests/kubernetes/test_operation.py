@@ -157,19 +157,21 @@ class Operation(release.Namespace):
             self.assertEqual(self.get("statefulset/quorate")["spec"]["replicas"], 5)
             self.assertEqual(len(cluster.members()), 5)
 
-        with self.step("a removed member joins again before its pod ends", 3):
+        with self.step("members restart and lose a volume while the cluster shrinks to one", 1, restarts=True):
             # Helm waits for the status of the first Job.
             with release.node.holding("result", self.namespace, "quorate-shrink"):
-                upgrade = threading.Thread(target=self.shell, args=(f"{UPGRADE} --set replicas=3 --wait",))
+                upgrade = threading.Thread(target=self.shell, args=(f"{UPGRADE} --set replicas=1 --wait",))
                 upgrade.start()
-                eventually("the removals", lambda: len(cluster.members()) == 3)
+                eventually("the demotions", lambda: cluster.voters() == 1)
                 eventually("the end of the Job", lambda: self.newest("quorate-shrink").process.poll() == 0)
                 cluster.delete_pods(4)
-                eventually("a fourth voter", lambda: cluster.members().get(cluster.host(4), {}).get("voter"))
+                cluster.delete_pods(3, with_volumes=True)
+                eventually("both", lambda: all(cluster.request(cluster.host(n), "/readyz")[0] == 200 for n in (3, 4)))
+                self.assertEqual(eventually("the replacement", cluster.voters), 1)
             upgrade.join()
-            self.assertEqual(len(cluster.members()), 3)
+            self.assertEqual(len(cluster.members()), 1)
             self.assertIn("STATUS: deployed", self.shell("helm status quorate"))
-        self.assert_nothing_is_lost(3)
+        self.assert_nothing_is_lost(1)
 
     def newest(self, prefix: str):
         return [pod for pod in self.pods() if pod.name.startswith(prefix)][-1]

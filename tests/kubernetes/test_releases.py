@@ -161,15 +161,17 @@ class Releases(release.Namespace):
         cluster_id = cluster.wait_for_voters(3)
         shrink = "helm upgrade quorate deploy/helm --reuse-values --set replicas=1"
 
-        # The Job removes two members, and Kubernetes then refuses the StatefulSet.
+        # The Job demotes two members, and Kubernetes then refuses the StatefulSet.
         self.assertIn("Forbidden", self.refused(f"{shrink},storage.size=99Gi"))
         self.assertEqual(self.get("configmap/quorate-members")["data"]["REPLICAS"], "1")
+        self.assertEqual(cluster.voters(), 1)
         cluster.delete_pods(1, 2)
+        self.shell("helm rollback quorate --wait")
         self.assertEqual(cluster.wait_for_voters(3), cluster_id)
         self.shell(f"{shrink} --wait")
         self.assertEqual(cluster.wait_for_voters(1), cluster_id)
 
-        # Voters without pods end the quorum, as after a restart between the Job and the end of the pods.
+        # Voters without pods end the quorum.
         grow = "helm upgrade quorate deploy/helm --reuse-values --set replicas=3 --wait"
         self.shell(grow)
         cluster.wait_for_voters(3)

@@ -1,9 +1,14 @@
+{{- define "quorate.instance" -}}
+{{ .Values.instance | default .Release.Name }}
+{{- end }}
+
 {{/*
 The name of the StatefulSet, and the prefix of all other names. It is a valid name of a Service, and leaves room for the
-longest suffix, that of the token Job. A hash keeps releases apart whose names had to be changed.
+longest suffix, that of a Job. A hash keeps releases apart whose names had to be changed.
 */}}
 {{- define "quorate.name" -}}
-{{- $name := ternary .Release.Name (print "quorate-" .Release.Name) (hasPrefix "quorate" .Release.Name) -}}
+{{- $instance := include "quorate.instance" . -}}
+{{- $name := ternary $instance (print "quorate-" $instance) (hasPrefix "quorate" $instance) -}}
 {{- if or (gt (len $name) 47) (contains "." $name) -}}
 {{- $name = printf "%s-%s" ($name | replace "." "-" | trunc 38) (sha256sum $name | trunc 8) -}}
 {{- end -}}
@@ -12,7 +17,22 @@ longest suffix, that of the token Job. A hash keeps releases apart whose names h
 
 {{/* The domain of the members. It lacks the domain of the cluster, which the search list of each pod adds. */}}
 {{- define "quorate.domain" -}}
-{{ include "quorate.name" . }}-members.{{ .Release.Namespace }}.svc
+{{ include "quorate.name" . }}-members.$(POD_NAMESPACE).svc
+{{- end }}
+
+{{/* The variable that the domain needs. Kustomize can change the namespace after the rendering. */}}
+{{- define "quorate.namespaceVariable" -}}
+{name: POD_NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
+{{- end }}
+
+{{/*
+The peer addresses at the start of a container that has the variables of the ConfigMap `-members`. Kubernetes would not
+expand the namespace in a list from there. So this list has seven entries, and repeats addresses in a smaller cluster.
+*/}}
+{{- define "quorate.currentPeers" -}}
+{{- range $entry := until 7 -}}
+{{ if $entry }},{{ end }}{{ include "quorate.name" $ }}-$(ORDINAL_{{ $entry }}).{{ include "quorate.domain" $ }}:7400
+{{- end -}}
 {{- end }}
 
 {{/* Takes the root, a number of members and a port. Returns their addresses, separated by commas. */}}
@@ -27,7 +47,7 @@ longest suffix, that of the token Job. A hash keeps releases apart whose names h
 {{/* Takes the root and a component. The labels also select its pods, so they never change. */}}
 {{- define "quorate.labels" -}}
 app.kubernetes.io/name: quorate
-app.kubernetes.io/instance: {{ (index . 0).Release.Name | quote }}
+app.kubernetes.io/instance: {{ include "quorate.instance" (index . 0) | quote }}
 app.kubernetes.io/component: {{ index . 1 }}
 {{- end }}
 

@@ -28,6 +28,12 @@ imagePullSecrets:
 {{- end }}
 {{- end }}
 
+{{/* Takes the root and a suffix of the name of a service account. Returns the same fields with its credentials. */}}
+{{- define "quorate.podWithAccount" -}}
+{{ set (include "quorate.pod" (first .) | fromYaml) "automountServiceAccountToken" true | toYaml }}
+serviceAccountName: {{ include "quorate.name" (first .) }}{{ last . }}
+{{- end }}
+
 {{/* The fields that all containers share. */}}
 {{- define "quorate.container" -}}
 image: {{ printf "%s:%s" .Values.image.repository (.Values.image.tag | default .Chart.AppVersion) | quote }}
@@ -78,11 +84,9 @@ client command. The list `volumeMounts` comes last, so that the caller can add i
 {{- $secrets := index . 1 -}}
 {{ include "quorate.container" $root }}
 resources: {{ toJson $root.Values.toolResources }}
-envFrom:
-  - configMapRef: {name: {{ include "quorate.name" $root }}-members}
-  - configMapRef: {name: {{ include "quorate.name" $root }}-created, optional: true}
 env:
-  - {name: QUORATE_ENDPOINTS, value: $(ENDPOINTS)}
+  - {{ include "quorate.namespaceVariable" $root }}
+  - {name: QUORATE_ENDPOINTS, value: {{ include "quorate.addresses" (list $root $root.Values.replicas 7300) | quote }}}
   {{- if $secrets.ca }}
   - {name: QUORATE_TLS_CA_FILE, value: /etc/quorate/ca/ca.crt}
   {{- end }}
@@ -101,4 +105,12 @@ resources:
 {{- with .className }}
 storageClassName: {{ quote . }}
 {{- end }}
+{{- end }}
+
+{{/* The annotations of a claim that stays when it is no longer rendered. */}}
+{{- define "quorate.retained" -}}
+helm.sh/resource-policy: keep
+argocd.argoproj.io/sync-options: Prune=false,Delete=false
+argocd.argoproj.io/compare-options: IgnoreExtraneous
+kustomize.toolkit.fluxcd.io/prune: disabled
 {{- end }}

@@ -1,3 +1,4 @@
+{{- include "quorate.defaults" . -}}
 {{- if .Values.backup.enabled }}
 {{- $secrets := dict "ca" .Values.tls.serverSecret "client" .Values.backup.tokenSecret }}
 {{- if not .Values.backup.existingClaim -}}
@@ -6,7 +7,7 @@ kind: PersistentVolumeClaim
 metadata:
   {{- include "quorate.metadata" (list . "-backup" "backup") | nindent 2 }}
   annotations:
-    helm.sh/resource-policy: keep
+    {{- include "quorate.retained" . | nindent 4 }}
 spec:
   {{- include "quorate.claim" .Values.backup.storage | nindent 2 }}
 ---

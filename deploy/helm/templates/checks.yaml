@@ -1,3 +1,4 @@
+{{- include "quorate.defaults" . -}}
 {{- /* Rules between values. Errors of the schema could not say what to do. */ -}}
 {{- $access := .Values.access -}}
 
@@ -36,7 +37,7 @@
 {{- if .Values.sync.only -}}
 {{- $forMembers := dict "access.adminSecret" $access.adminSecret "tls.serverSecret" .Values.tls.serverSecret
     "tls.peerSecret" .Values.tls.peerSecret "restore.snapshot" .Values.restore.snapshot "mirrors" .Values.mirrors -}}
-{{- range $name, $option := omit .Values "sync" "mirrors" "serviceMonitor" "global" -}}
+{{- range $name, $option := omit .Values "sync" "mirrors" "serviceMonitor" "prometheusRule" "global" -}}
 {{- if kindIs "map" $option }}{{ $_ := set $forMembers (print $name ".enabled") $option.enabled }}{{ end -}}
 {{- end -}}
 {{- range $name, $value := $forMembers -}}

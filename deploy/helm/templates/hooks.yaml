@@ -1,92 +1,89 @@
+{{- include "quorate.defaults" . -}}
 {{- /*
-Helm stores rendered hooks and repeats them in a rollback, so the Jobs read the current numbers from ConfigMaps when they
-run. Both contact no member unless the cluster is new or shrinks: Helm can still repair a cluster without a quorum.
+Helm repeats stored hooks in a rollback, and other tools run them at each deployment or as ordinary Jobs. So the Jobs
+read the current numbers from ConfigMaps when they run. They need no quorum unless the cluster is new or shrinks.
 */ -}}
 
-{{- /* Takes the root, the addresses to keep, and the variables with previous numbers of members. */ -}}
-{{- define "quorate.keepPod" -}}
-{{- $root := index . 0 -}}
+{{- /* Argo CD runs this Job before the first deployment too, so it requires no other object. */ -}}
+{{- define "quorate.shrinkJob" -}}
+{{- $secrets := dict "ca" .Values.tls.serverSecret "client" .Values.access.adminSecret -}}
+{{- $kept := include "quorate.addresses" (list . .Values.replicas 7400) -}}
+# The Job ends before Helm's default timeout, so that it demotes no member after a failed upgrade.
+activeDeadlineSeconds: 270
+backoffLimit: 1
+template:
+  metadata:
+    {{- include "quorate.podMetadata" (list . "hook") | nindent 4 }}
+  spec:
+    {{- include "quorate.pod" . | nindent 4 }}
+    restartPolicy: Never
+    containers:
+      {{- /* A failed upgrade may have lowered REPLICAS already. */}}
+      - {{ include "quorate.keep" (list . $kept "--demote" (print "--among=" $kept)
+          "--if-fewer-than=$(REPLICAS)" "--if-fewer-than=$(COMPLETED_REPLICAS)") | indent 8 | trim }}
+    volumes:
+      {{- range include "quorate.secretVolumes" $secrets | fromYamlArray }}
+      - {{ merge . (dict "secret" (dict "optional" true)) | toJson }}
+      {{- end }}
+{{- end -}}
+
+{{- /* Takes the root, a component, a flag of `member keep`, and further entries of the record. */ -}}
+{{- define "quorate.recordJob" -}}
+{{- $root := first . -}}
+{{- $isHook := eq (index . 1) "hook" -}}
 {{- $secrets := dict "ca" $root.Values.tls.serverSecret "client" $root.Values.access.adminSecret -}}
-metadata:
-  {{- include "quorate.podMetadata" (list $root "hook") | nindent 2 }}
-spec:
-  {{- include "quorate.pod" $root | nindent 2 }}
-  restartPolicy: Never
-  containers:
-    - name: keep
-      args:
-        - member
-        - keep
-        - {{ index . 1 | quote }}
-        - --timeout=30s
-        {{- range slice . 2 }}
-        - --if-fewer-than=$({{ . }})
-        {{- end }}
-      {{- include "quorate.client" (list $root $secrets) | nindent 6 }}
-  volumes:
-    {{- include "quorate.secretVolumes" $secrets | indent 4 }}
+{{- $keep := list $root (include "quorate.currentPeers" $root) (index . 2) "--if-fewer-than=$(CONFIRMED_REPLICAS)" -}}
+{{- /* The other Job outlasts any wait for nodes, volumes or Secrets. */ -}}
+backoffLimit: {{ ternary 6 100000 $isHook }}
+template:
+  metadata:
+    {{- include "quorate.podMetadata" (slice . 0 2) | nindent 4 }}
+  spec:
+    {{- include "quorate.podWithAccount" (list $root "-record") | nindent 4 }}
+    restartPolicy: {{ ternary "Never" "OnFailure" $isHook }}
+    initContainers:
+      - {{ include "quorate.keep" $keep | indent 8 | trim }}
+    containers:
+      - {{ include "quorate.record" (prepend (slice . 3) $root) | indent 8 | trim }}
+    volumes:
+      {{- include "quorate.secretVolumes" $secrets | indent 6 }}
 {{- end -}}
 
 {{ if not .Values.sync.only -}}
-# Removes members before their pods are deleted. A failed upgrade may have lowered REPLICAS already.
-apiVersion: batch/v1
-kind: Job
+{{- $name := include "quorate.name" . -}}
+apiVersion: v1
+kind: ServiceAccount
 metadata:
-  {{- include "quorate.metadata" (list . "-shrink" "hook") | nindent 2 }}
-  annotations:
-    helm.sh/hook: pre-upgrade,pre-rollback
-    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
-spec:
-  # The Job ends before Helm's default timeout, so that it removes no member after a failed upgrade.
-  activeDeadlineSeconds: 270
-  backoffLimit: 1
-  ttlSecondsAfterFinished: 86400
-  template:
-    {{- include "quorate.keepPod" (list . (include "quorate.addresses" (list . .Values.replicas 7400)) "REPLICAS" "COMPLETED_REPLICAS") | nindent 4 }}
+  {{- include "quorate.metadata" (list . "-record" "record") | nindent 2 }}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  {{- include "quorate.metadata" (list . "-record" "record") | nindent 2 }}
+rules:
+  - {apiGroups: [""], resources: [configmaps], resourceNames: [{{ $name }}-members], verbs: [get]}
+  # Some clusters require `delete` for setting an owner.
+  - {apiGroups: [""], resources: [configmaps], resourceNames: [{{ $name }}-created], verbs: [get, create, patch, delete]}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  {{- include "quorate.metadata" (list . "-record" "record") | nindent 2 }}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ $name }}-record}
+subjects:
+  - {kind: ServiceAccount, name: {{ $name }}-record, namespace: {{ quote .Release.Namespace }}}
+---
+# Demotes members before their pods are deleted. A removed member would join as a voter if it restarted.
+{{ include "quorate.job" (list . "-shrink" (dict "helm.sh/hook" "pre-upgrade,pre-rollback") (include "quorate.shrinkJob" .)) }}
 {{- if not (include "quorate.stopped" .) }}
 ---
-# Waits until a new cluster is complete. After the cluster has shrunk, removes members that have joined again between
-# the first Job and the end of their pods.
-apiVersion: batch/v1
-kind: Job
-metadata:
-  {{- include "quorate.metadata" (list . "-confirm" "hook") | nindent 2 }}
-  annotations:
-    helm.sh/hook: post-install,post-upgrade,post-rollback
-    helm.sh/hook-weight: "-1"
-    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
-spec:
-  backoffLimit: 6
-  ttlSecondsAfterFinished: 86400
-  template:
-    {{- include "quorate.keepPod" (list . "$(PEERS)" "CONFIRMED_REPLICAS") | nindent 4 }}
-{{- end }}
-{{- if or .Values.restore.snapshot (not .Values.stopped) }}
+# Records a new cluster. It is no hook, because tools skip hooks while any pod of the release is not ready.
+{{ include "quorate.job" (list . "-record" dict (include "quorate.recordJob" (list . "record" "--dry-run"))) }}
 ---
-# Records that the cluster exists. From then on members only join, and create no empty cluster even if all volumes are
-# lost.
-apiVersion: v1
-kind: ConfigMap
-metadata:
-  {{- include "quorate.metadata" (list . "-created" "hook") | nindent 2 }}
-  annotations:
-    helm.sh/hook: post-install,post-upgrade,post-rollback
-    helm.sh/hook-delete-policy: before-hook-creation
-data:
-  {{- /* A node refuses a list that contains only its own address. */}}
-  JOIN: {{ include "quorate.addresses" (list . (max 2 .Values.replicas) 7400) }}
-  {{- if not .Values.restore.snapshot }}
-  CONFIRMED_REPLICAS: {{ quote .Values.replicas }}
-  COMPLETED_REPLICAS: {{ quote .Values.replicas }}
-  {{- end }}
+# Waits until a new cluster is complete. Removes the members whose pods have ended, or undoes an interrupted shrink.
+{{- $among := print "--among=" (include "quorate.addresses" (list . 7 7400)) }}
+{{- $spec := include "quorate.recordJob" (list . "hook" $among "CONFIRMED_REPLICAS=$(REPLICAS)" "COMPLETED_REPLICAS=$(REPLICAS)") }}
+{{- $hook := dict "helm.sh/hook" "post-install,post-upgrade,post-rollback" "helm.sh/hook-weight" "-1" }}
+{{ include "quorate.job" (list . "-confirm" $hook $spec) }}
 {{- end }}
----
-# Deletes that record together with the release: Helm deletes the object of a hook before and after it runs.
-apiVersion: v1
-kind: ConfigMap
-metadata:
-  {{- include "quorate.metadata" (list . "-created" "hook") | nindent 2 }}
-  annotations:
-    helm.sh/hook: post-delete
-    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
 {{- end }}

@@ -1,3 +1,4 @@
+{{- include "quorate.defaults" . -}}
 {{- if not .Values.sync.only }}
 {{- $name := include "quorate.name" . }}
 {{- $labels := include "quorate.labels" (list . "member") | fromYaml }}
@@ -22,8 +23,13 @@ metadata:
   {{- include "quorate.metadata" (list . "-members" "member") | nindent 2 }}
 data:
   REPLICAS: {{ quote .Values.replicas }}
-  PEERS: {{ include "quorate.addresses" (list . .Values.replicas 7400) }}
-  ENDPOINTS: {{ include "quorate.addresses" (list . .Values.replicas 7300) }}
+  {{- range until 7 }}
+  ORDINAL_{{ . }}: {{ mod . $.Values.replicas | quote }}
+  {{- end }}
+  # For the pods of the chart 0.3.0, during an upgrade or a rollback.
+  {{- range $key, $port := dict "PEERS" 7400 "ENDPOINTS" 7300 }}
+  {{ $key }}: {{ include "quorate.addresses" (list $ $.Values.replicas $port) | replace "$(POD_NAMESPACE)" $.Release.Namespace }}
+  {{- end }}
   # More than any cluster has. {{ $name }}-created overrides it once the cluster is complete.
   CONFIRMED_REPLICAS: "8"
   # Less than any cluster has, and overridden in the same way.
@@ -100,13 +106,14 @@ spec:
             - {name: dns, containerPort: 7600, protocol: UDP}
             - {name: dns-tcp, containerPort: 7600, protocol: TCP}
             {{- end }}
+          envFrom:
+            - configMapRef: {name: {{ $name }}-members}
           env:
+            - {{ include "quorate.namespaceVariable" . }}
             - name: POD_NAME
               valueFrom:
                 fieldRef: {fieldPath: metadata.name}
-            - name: QUORATE_PEERS
-              valueFrom:
-                configMapKeyRef: {name: {{ $name }}-members, key: PEERS}
+            - {name: QUORATE_PEERS, value: {{ include "quorate.currentPeers" . | quote }}}
             # Takes precedence over the peers once the cluster exists: see hooks.yaml.
             - name: QUORATE_JOIN
               valueFrom:

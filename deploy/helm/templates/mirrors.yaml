@@ -1,3 +1,4 @@
+{{- include "quorate.defaults" . -}}
 {{- /* Takes the root, a name and a last argument. Returns the spec of a pod, whose container the caller can continue. */ -}}
 {{- define "quorate.mirrorPod" -}}
 {{- $root := index . 0 -}}
@@ -77,26 +78,9 @@ spec:
             failureThreshold: 6
 {{- if $mirror.remove }}
 ---
-# As a hook, it runs after the Deployment has lost its pod, and a rollback does not repeat it.
-apiVersion: batch/v1
-kind: Job
-metadata:
-  {{- /* The name of a Job has no room for that of the mirror. */}}
-  {{- include "quorate.metadata" (list $ (print "-remove-" (sha256sum $name | trunc 8)) "hook") | nindent 2 }}
-  annotations:
-    helm.sh/hook: post-install,post-upgrade
-    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
-spec:
-  # The Job ends before Helm's default timeout, so that it removes nothing after a failed upgrade.
-  activeDeadlineSeconds: 270
-  backoffLimit: 2
-  ttlSecondsAfterFinished: 86400
-  template:
-    metadata:
-      {{- include "quorate.podMetadata" (list $ "hook") | nindent 6 }}
-    spec:
-      restartPolicy: Never
-      {{- include "quorate.mirrorPod" (list $ $name "--remove") | nindent 6 }}
+{{- /* The name of a Job has no room for that of the mirror. */}}
+{{- $suffix := print "-remove-" (sha256sum $name | trunc 8) }}
+{{ include "quorate.cleanupJob" (list $ $suffix (include "quorate.mirrorPod" (list $ $name "--remove"))) }}
 {{- end }}
 {{- end }}
 {{- if .Values.mirrors }}

@@ -1,3 +1,4 @@
+{{- include "quorate.defaults" . -}}
 {{- $job := include "quorate.prometheusJob" . }}
 {{- if and .Values.serviceMonitor.enabled (not .Values.sync.only) -}}
 apiVersion: monitoring.coreos.com/v1
@@ -52,7 +53,7 @@ spec:
 {{- $groupJob := ternary (print "mirror-" $job) $job (eq $group.name "quorate-mirrors") }}
 {{- range $group.rules }}
 {{- $unknown = without $unknown .alert }}
-{{- if not (has .alert $without) }}
+{{- if not (or (has .alert $without) $.Values.sync.only) }}
 {{- /* Each release alerts only for its own cluster. */}}
 {{- $rules = append $rules (set . "expr" (printf "(%s) and on (job) up{job=%q}" (trim .expr) $groupJob)) }}
 {{- end }}
@@ -63,22 +64,34 @@ spec:
 {{- end }}
 {{- /* A pod without an address is no target of Prometheus, so the other alerts do not see it. */}}
 {{- $targets := printf "(count(up{job=%q}) or vector(0))" $job }}
-{{- $rules := list }}
-{{- range list
-    (list "QuoratePodMissing" "warning" "5m" (printf "%s < %v" $targets .Values.replicas) "lacks a member")
-    (list "QuorateAllPodsMissing" "critical" "1m" (print $targets " == 0") "has no member") }}
-{{- $unknown = without $unknown (first .) }}
-{{- if not (or (has (first .) $without) (include "quorate.stopped" $)) }}
-{{- $texts := dict
-    "summary" (print $job " " (last .))
+{{- $ofMembers := dict "name" "quorate-pods" "isOn" (not .Values.sync.only) "job" $job
     "description" "A pod does not exist, or has no address. It may be waiting for a node or a volume."
-    "runbook" "docs/kubernetes.md#failures" }}
-{{- $labels := dict "severity" (index . 1) "job" $job }}
+    "runbook" "docs/kubernetes.md#failures"
+    "alerts" (list
+      (list "QuoratePodMissing" "warning" "5m" (printf "%s < %v" $targets .Values.replicas) "lacks a member")
+      (list "QuorateAllPodsMissing" "critical" "1m" (print $targets " == 0") "has no member")) }}
+{{- $syncJob := print "sync-" $job }}
+{{- $outdated := printf "(min(quorate_kubernetes_current{job=%q}) or vector(0)) == 0" $syncJob }}
+{{- $failing := printf "sum(quorate_kubernetes_problems{job=%q,reason=~%q}) > 0" $syncJob "denied|refused|server_error" }}
+{{- $ofSync := dict "name" "quorate-sync" "isOn" (and .Values.sync.enabled (not .Values.sync.purge)) "job" $syncJob
+    "description" "Imports or exports are outdated. The log of the sync and its path /problems have the reason."
+    "runbook" "docs/kubernetes-sync.md#problems"
+    "alerts" (list
+      (list "QuorateSyncNotCurrent" "critical" "5m" $outdated "does not know the state of both sides")
+      (list "QuorateSyncWritesFail" "critical" "5m" $failing "cannot write")) }}
+{{- range $group := list $ofMembers $ofSync }}
+{{- $rules := list }}
+{{- range $group.alerts }}
+{{- $unknown = without $unknown (first .) }}
+{{- if not (has (first .) $without) }}
+{{- $texts := set (pick $group "description" "runbook") "summary" (print $group.job " " (last .)) }}
+{{- $labels := dict "severity" (index . 1) "job" $group.job }}
 {{- $rules = append $rules (dict "alert" (first .) "for" (index . 2) "expr" (index . 3) "labels" $labels "annotations" $texts) }}
 {{- end }}
 {{- end }}
-{{- if $rules }}
-{{- $groups = append $groups (dict "name" "quorate-pods" "rules" $rules) }}
+{{- if and $rules $group.isOn (not (include "quorate.stopped" $)) }}
+{{- $groups = append $groups (dict "name" $group.name "rules" $rules) }}
+{{- end }}
 {{- end }}
 {{- if $unknown }}
 {{- fail (printf "prometheusRule.without names unknown alerts: %s" (join ", " $unknown)) }}

@@ -1,60 +1,60 @@
-{{- if .Values.restore.snapshot }}
+{{- include "quorate.defaults" . -}}
+{{- define "quorate.restoreJob" -}}
 {{- $first := print (include "quorate.name" .) "-0" }}
 {{- $host := printf "%s.%s" $first (include "quorate.domain" .) -}}
+backoffLimit: 0
+template:
+  metadata:
+    {{- include "quorate.podMetadata" (list . "hook") | nindent 4 }}
+  spec:
+    {{- include "quorate.podWithAccount" (list . "-record") | nindent 4 }}
+    restartPolicy: Never
+    # First, so that a failed restore leads to no empty cluster. The numbers are those of a new cluster.
+    initContainers:
+      - {{ include "quorate.record" (list . "CONFIRMED_REPLICAS=8" "COMPLETED_REPLICAS=0") | indent 8 | trim }}
+    containers:
+      - name: restore
+        {{- include "quorate.container" . | nindent 8 }}
+        env:
+          - {{ include "quorate.namespaceVariable" . }}
+        args:
+          - snapshot
+          - restore
+          - /var/lib/quorate-backup{{ if ne .Values.restore.snapshot "newest" }}/{{ .Values.restore.snapshot }}{{ end }}
+          - --data-dir=/var/lib/quorate/data
+          - --advertise-client={{ $host }}:7300
+          - --advertise-peer={{ $host }}:7400
+          {{- with .Values.settings.storage_engine }}
+          - --storage-engine={{ . }}
+          {{- end }}
+        # The command holds the whole state in memory, as a member does.
+        resources: {{ toJson .Values.resources }}
+        volumeMounts:
+          - {name: data, mountPath: /var/lib/quorate}
+          - {name: backup, mountPath: /var/lib/quorate-backup, readOnly: true}
+    volumes:
+      - name: data
+        persistentVolumeClaim: {claimName: data-{{ $first }}}
+      - name: backup
+        persistentVolumeClaim: {claimName: {{ include "quorate.backupClaim" . | quote }}}
+{{- end -}}
+
+{{- if .Values.restore.snapshot }}
 # The volume of the first member, under the name that the StatefulSet uses.
 apiVersion: v1
 kind: PersistentVolumeClaim
 metadata:
-  name: data-{{ $first }}
+  name: data-{{ include "quorate.name" . }}-0
   namespace: {{ quote .Release.Namespace }}
   labels:
     {{- include "quorate.labels" (list . "member") | nindent 4 }}
   annotations:
-    helm.sh/resource-policy: keep
+    {{- include "quorate.retained" . | nindent 4 }}
 spec:
   {{- include "quorate.claim" .Values.storage | nindent 2 }}
 ---
-# Runs after the record of hooks.yaml is written, so that a failed restore leads to no empty cluster. The command never
-# overwrites data.
-apiVersion: batch/v1
-kind: Job
-metadata:
-  {{- include "quorate.metadata" (list . "-restore" "hook") | nindent 2 }}
-  annotations:
-    helm.sh/hook: post-install,post-upgrade
-    helm.sh/hook-weight: "1"
-    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
-    helm.sh/hook-output-log-policy: hook-succeeded,hook-failed
-spec:
-  backoffLimit: 0
-  ttlSecondsAfterFinished: 86400
-  template:
-    metadata:
-      {{- include "quorate.podMetadata" (list . "hook") | nindent 6 }}
-    spec:
-      {{- include "quorate.pod" . | nindent 6 }}
-      restartPolicy: Never
-      containers:
-        - name: restore
-          {{- include "quorate.container" . | nindent 10 }}
-          args:
-            - snapshot
-            - restore
-            - /var/lib/quorate-backup{{ if ne .Values.restore.snapshot "newest" }}/{{ .Values.restore.snapshot }}{{ end }}
-            - --data-dir=/var/lib/quorate/data
-            - --advertise-client={{ $host }}:7300
-            - --advertise-peer={{ $host }}:7400
-            {{- with .Values.settings.storage_engine }}
-            - --storage-engine={{ . }}
-            {{- end }}
-          # The command holds the whole state in memory, as a member does.
-          resources: {{ toJson .Values.resources }}
-          volumeMounts:
-            - {name: data, mountPath: /var/lib/quorate}
-            - {name: backup, mountPath: /var/lib/quorate-backup, readOnly: true}
-      volumes:
-        - name: data
-          persistentVolumeClaim: {claimName: data-{{ $first }}}
-        - name: backup
-          persistentVolumeClaim: {claimName: {{ include "quorate.backupClaim" . | quote }}}
+# The command never overwrites data. Argo CD must not wait for the claim, which may be bound only for this pod.
+{{- $hook := dict "helm.sh/hook" "post-install,post-upgrade" "helm.sh/hook-output-log-policy" "hook-succeeded,hook-failed"
+    "argocd.argoproj.io/hook" "Sync" }}
+{{ include "quorate.job" (list . "-restore" $hook (include "quorate.restoreJob" .)) }}
 {{- end }}

@@ -1,3 +1,4 @@
+{{- include "quorate.defaults" . -}}
 {{- /* Takes the root, a suffix of the name, and `service` of the values. The caller continues the spec. */ -}}
 {{- define "quorate.service" -}}
 {{- $root := index . 0 -}}

@@ -1,3 +1,4 @@
+{{- include "quorate.defaults" . -}}
 {{- if .Values.sync.enabled }}
 {{- $sync := .Values.sync }}
 {{- $slices := dict "apiGroups" (list "discovery.k8s.io") "resources" (list "endpointslices") }}

@@ -1,11 +1,10 @@
+{{- include "quorate.defaults" . -}}
 {{- /* Takes the root and a last argument. Returns the spec of a pod, whose container the caller can continue. */ -}}
 {{- define "quorate.syncPod" -}}
 {{- $root := index . 0 -}}
 {{- $sync := $root.Values.sync -}}
-{{- $name := include "quorate.name" $root -}}
 {{- $secrets := dict "ca" ($sync.caSecret | default $root.Values.tls.serverSecret) "client" $sync.tokenSecret -}}
-{{ set (include "quorate.pod" $root | fromYaml) "automountServiceAccountToken" true | toYaml }}
-serviceAccountName: {{ $name }}-sync
+{{ include "quorate.podWithAccount" (list $root "-sync") }}
 volumes:
   {{- include "quorate.secretVolumes" $secrets | indent 2 }}
 containers:
@@ -31,12 +30,12 @@ containers:
       - {{ index . 1 | quote }}
     resources: {{ toJson $sync.resources }}
     env:
+      - {{ include "quorate.namespaceVariable" $root }}
       - name: QUORATE_ENDPOINTS
         {{- if $sync.only }}
         value: {{ join "," $sync.endpoints | quote }}
         {{- else }}
-        valueFrom:
-          configMapKeyRef: {name: {{ $name }}-members, key: ENDPOINTS}
+        value: {{ include "quorate.addresses" (list $root $root.Values.replicas 7300) | quote }}
         {{- end }}
       {{- if $secrets.ca }}
       - {name: QUORATE_TLS_CA_FILE, value: /etc/quorate/ca/ca.crt}
@@ -114,24 +113,6 @@ spec:
 {{- end }}
 {{- if .Values.sync.purge }}
 ---
-# As a hook, it runs after the Deployment has lost its pod, and a rollback does not repeat it.
-apiVersion: batch/v1
-kind: Job
-metadata:
-  {{- include "quorate.metadata" (list . "-purge" "hook") | nindent 2 }}
-  annotations:
-    helm.sh/hook: post-install,post-upgrade
-    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
-spec:
-  # The Job ends before Helm's default timeout, so that it removes nothing after a failed upgrade.
-  activeDeadlineSeconds: 270
-  backoffLimit: 2
-  ttlSecondsAfterFinished: 86400
-  template:
-    metadata:
-      {{- include "quorate.podMetadata" (list . "hook") | nindent 6 }}
-    spec:
-      restartPolicy: Never
-      {{- include "quorate.syncPod" (list . "--purge") | nindent 6 }}
+{{ include "quorate.cleanupJob" (list . "-purge" (include "quorate.syncPod" (list . "--purge"))) }}
 {{- end }}
 {{- end }}

@@ -1,3 +1,30 @@
+{{- include "quorate.defaults" . -}}
+{{- /* Takes the root, the commands, and a map of Secrets. */ -}}
+{{- define "quorate.tokensJob" -}}
+{{- $root := index . 0 -}}
+{{- $steps := index . 1 -}}
+{{- $secrets := index . 2 -}}
+# Several hours, with the delays of the kubelet.
+backoffLimit: 50
+template:
+  metadata:
+    {{- include "quorate.podMetadata" (list $root "tokens") | nindent 4 }}
+  spec:
+    {{- include "quorate.pod" $root | nindent 4 }}
+    restartPolicy: OnFailure
+    {{- /* The image has no shell, so each command is a container. */}}
+    {{- range $field, $containers := dict "initContainers" (initial $steps) "containers" (list (last $steps)) }}
+    {{ $field }}:
+      {{- range $containers }}
+      - name: {{ .name }}
+        args: {{ concat .args (list "--timeout" "60s") | toJson }}
+        {{- include "quorate.client" (list $root $secrets) | nindent 8 }}
+      {{- end }}
+    {{- end }}
+    volumes:
+      {{- include "quorate.secretVolumes" $secrets | indent 6 }}
+{{- end -}}
+
 {{- $rules := dict
     "dns" .Values.dns.rules
     "consul" .Values.consul.rules
@@ -42,31 +69,6 @@
 {{- end }}
 {{- end }}
 {{- if and $steps (not (include "quorate.stopped" .)) }}
-{{- /* A Job cannot be changed, so each revision has its own. */}}
-{{- $hash := list .Release.Revision .Chart.Version .Values | toJson | sha256sum | trunc 8 -}}
 # Stores the tokens of the Secrets in Quorate. It is not a hook, which would fail each upgrade without a quorum.
-apiVersion: batch/v1
-kind: Job
-metadata:
-  {{- include "quorate.metadata" (list . (print "-tokens-" $hash) "tokens") | nindent 2 }}
-spec:
-  # Several hours, with the delays of the kubelet.
-  backoffLimit: 50
-  template:
-    metadata:
-      {{- include "quorate.podMetadata" (list . "tokens") | nindent 6 }}
-    spec:
-      {{- include "quorate.pod" . | nindent 6 }}
-      restartPolicy: OnFailure
-      {{- /* The image has no shell, so each command is a container. */}}
-      {{- range $field, $containers := dict "initContainers" (initial $steps) "containers" (list (last $steps)) }}
-      {{ $field }}:
-        {{- range $containers }}
-        - name: {{ .name }}
-          args: {{ concat .args (list "--timeout" "60s") | toJson }}
-          {{- include "quorate.client" (list $ $secrets) | nindent 10 }}
-        {{- end }}
-      {{- end }}
-      volumes:
-        {{- include "quorate.secretVolumes" $secrets | indent 8 }}
+{{ include "quorate.job" (list . "-tokens" dict (include "quorate.tokensJob" (list . $steps $secrets))) }}
 {{- end }}

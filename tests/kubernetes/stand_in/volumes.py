@@ -79,8 +79,8 @@ class Volumes:
         for volume in self._pod["spec"].get("volumes", []):
             if source := volume.get("secret"):
                 secret = secrets.find(self._namespace, source["secretName"])
-                items = source["items"]
-                if secret is None or any(item["key"] not in secret["data"] for item in items):
+                items = [] if secret is None and source.get("optional") else source["items"]
+                if any(secret is None or item["key"] not in secret["data"] for item in items):
                     raise NotYet(f"the Secret {source['secretName']} is missing or incomplete")
                 files = {item["path"]: base64.b64decode(secret["data"][item["key"]]) for item in items}
             elif source := volume.get("downwardAPI"):

@@ -172,6 +172,9 @@ class WithoutMembers(SyncTest):
         planned = self.shell(sync.command("--dry-run", "--purge"))
         self.assertIn(f"deregister {self.shop}/web/east.web-1", planned)
         self.assertIn(f"delete Service {self.shop}/db\n", planned)
+        limited = sync.command("--dry-run", "--purge", "--only-matching").replace(f" --import={self.shop}", "")
+        self.assertRegex(self.shell(limited), rf"^delete Service {self.shop}/db\ndelete EndpointSlice .*\n$")
+        self.assertEqual(self.shell(limited.replace("/db*", "/cache")), "")
         self.assertIn("forbidden", self.refused(sync.command("--dry-run", "--import=kube-public")))
         self.assertEqual((catalog.versions(), workloads.versions(), sync.writes()), before)
 

@@ -142,6 +142,18 @@ class Failures(SyncTest):
         self.assertEqual([process.poll() for process in processes], [None] * len(syncs))
         print(f"\nFIRED: for {OUTAGE_SECONDS} s beside the sync: {'; '.join(syncs)}", flush=True)
 
+    def test_sync_is_not_ready_while_its_writes_are_denied(self):
+        sync = OnlySync(self, east(), self.start_quorate())
+        sync.install()
+        role = f"kubectl get role --namespace {self.shop} --output json"
+        sync.shell(f"{role} | sed s/create/get/ | kubectl replace -f -")
+        sync.catalog.register("db", "db-1", "192.0.2.1")
+        sync.wait_until_ready(False)
+        self.assertIn(f"export {self.shop}/db: denied", sync.get("/readyz")[1])
+        sync.shell("helm upgrade quorate deploy/helm --reuse-values --force-conflicts")
+        sync.wait_until_ready()
+        self.wait_for(lambda: sync.workloads.addresses("db"), ["192.0.2.1"])
+
     def test_lost_permissions_let_imports_lapse_and_keep_exports(self):
         sync = OnlySync(self, east(), self.start_quorate())
         workloads, catalog = sync.workloads, sync.catalog
