@@ -18,10 +18,10 @@ class Rendered(release.Namespace):
     def setUp(self) -> None:
         super().setUp()
         *self.preparation, self.installation = manual("TLS and tokens")
-        self.render, self.apply, self.demote = manual("Other tools than Helm")
+        self.render, self.delete_jobs, self.apply, self.demote = manual("Other tools than Helm")
 
     def deploy(self, values: str = "", flags: str = "") -> None:
-        self.follow([f"{self.render} {values}", f"{self.apply} {flags}", WAIT])
+        self.follow([f"{self.render} {values}", self.delete_jobs, f"{self.apply} {flags}", WAIT])
 
     def fill(self) -> None:
         self.cluster = Release(self)
@@ -55,13 +55,14 @@ class Rendered(release.Namespace):
         self.follow(self.preparation)
         self.deploy()
         self.fill()
-        self.deploy()
-        self.deploy("--set settings.log_format=json,backup.every=5s", "--server-side")
+        # Neither needs the deletion of the Jobs.
+        changed = f"{self.render} --set settings.log_format=json,backup.every=5s,podLabels.team=a"
+        self.follow([self.apply, changed, f"{self.apply} --server-side", WAIT])
         self.assert_intact()
         eventually("a snapshot", lambda: "saved " in self.shell("kubectl logs deployment/quorate-backup"))
 
         self.lose_all_volumes()
-        self.follow([f"{self.apply} --server-side"])
+        self.follow([self.delete_jobs, f"{self.apply} --server-side"])
         self.lose_all_volumes()
         self.deploy("--set stopped=true")
         self.follow([manual("Restore a backup")[1]])
@@ -115,9 +116,9 @@ class Rendered(release.Namespace):
         self.lose_all_volumes()
 
     def test_manifests_upgrade_those_of_the_released_chart(self):
-        self.follow([*self.preparation, self.with_old_chart(self.render), "kubectl apply -f quorate.yaml", WAIT])
+        self.follow([*self.preparation, self.with_old_chart(self.render), self.apply, WAIT])
         self.fill()
         self.deploy()
         self.assert_intact()
-        self.deploy(flags="--prune-allowlist core/v1/ConfigMap")
+        self.deploy(flags="--prune --selector app.kubernetes.io/instance=quorate")
         self.lose_all_volumes()
