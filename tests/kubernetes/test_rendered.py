@@ -55,9 +55,9 @@ class Rendered(release.Namespace):
         self.follow(self.preparation)
         self.deploy()
         self.fill()
-        # Neither needs the deletion of the Jobs.
+        # Neither needs the deletion of the Jobs. The change to server-side apply takes over the fields.
         changed = f"{self.render} --set settings.log_format=json,backup.every=5s,podLabels.team=a"
-        self.follow([self.apply, changed, f"{self.apply} --server-side", WAIT])
+        self.follow([self.apply, changed, f"{self.apply} --server-side --force-conflicts", WAIT])
         self.assert_intact()
         eventually("a snapshot", lambda: "saved " in self.shell("kubectl logs deployment/quorate-backup"))
 
