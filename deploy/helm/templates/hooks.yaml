@@ -63,7 +63,7 @@ metadata:
 rules:
   - {apiGroups: [""], resources: [configmaps], resourceNames: [{{ $name }}-members], verbs: [get]}
   # Some clusters require `delete` for setting an owner.
-  - {apiGroups: [""], resources: [configmaps], resourceNames: [{{ $name }}-created], verbs: [get, create, patch, delete]}
+  - {apiGroups: [""], resources: [configmaps], resourceNames: [{{ $name }}-created], verbs: [create, patch, delete]}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
