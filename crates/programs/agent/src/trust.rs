@@ -87,7 +87,7 @@ fn verify_mode(path: &Path, metadata: &Metadata) -> Result<(), String> {
         mode if mode & GROUP_WRITE != 0 => "the users of its group",
         _ => return Ok(()),
     };
-    if is_protected_by_mount(path, metadata) {
+    if is_protected_by_mount(path) {
         return Ok(());
     }
     let path = path.display();
@@ -97,13 +97,10 @@ fn verify_mode(path: &Path, metadata: &Metadata) -> Result<(), String> {
 }
 
 /// A read-only mount may show files that others can write elsewhere: `ProtectSystem` of systemd mounts everything so.
-/// It therefore counts only for a volume of Kubernetes, and outside such a sandbox for directories, whose entries
-/// are verified too.
-fn is_protected_by_mount(path: &Path, metadata: &Metadata) -> bool {
-    let is_read_only = |path: &Path| statvfs(path).is_ok_and(|it| it.f_flag.contains(StatVfsMountFlags::RDONLY));
-    is_read_only(path)
-        && ((metadata.is_dir() && !is_read_only(Path::new("/")))
-            || path.canonicalize().is_ok_and(|it| is_projected(&it)))
+/// It therefore counts only for a volume of Kubernetes.
+fn is_protected_by_mount(path: &Path) -> bool {
+    statvfs(path).is_ok_and(|it| it.f_flag.contains(StatVfsMountFlags::RDONLY))
+        && path.canonicalize().is_ok_and(|it| is_projected(&it))
 }
 
 /// Whether a path is a volume with the link `..data` of Kubernetes, or is within the target of that link.
