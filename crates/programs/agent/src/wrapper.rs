@@ -2,9 +2,9 @@
 
 use std::{process, sync::Arc, time::Duration};
 
-use quorate_client::{Error, LeaseOptions, Reason};
+use quorate_client::{Error, Laggard, LeaseOptions, Propagation, Reason};
 use quorate_model::{
-    Address, Availability, Check, CheckOptions, Endpoint, InstanceKey, LeaseTtl, Pace, PaceParts, Port, Probe,
+    Address, Availability, Check, CheckOptions, Endpoint, InstanceKey, LeaseTtl, Owner, Pace, PaceParts, Port, Probe,
     Propagate, SpecParts, Verdict, limits,
 };
 use quorate_prober::{ProbeClient, Trust};
@@ -30,6 +30,9 @@ const READY_NOTICE_DELAY: Duration = Duration::from_secs(10);
 /// The longest delay of a stop by the drain, and again by the deregistration, if no member responds. It is longer than
 /// an election.
 pub(crate) const STOP_WRITE_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The most laggards of a drain that are printed.
+const LAGGARDS_MAX: usize = 5;
 
 /// The instance of a command.
 #[derive(Debug, Clone)]
@@ -139,10 +142,13 @@ impl Wrapper {
         let barrier = client.set_availability(&key.service, &key.id, Some(generation), draining);
         let response = timeout(wait.as_duration() + STOP_WRITE_TIMEOUT, Box::pin(barrier)).await;
         let propagation = response.ok().and_then(|response| response.ok()?.value.propagation);
-        if !propagation.is_some_and(|it| it.is_complete()) {
+        if !propagation.as_ref().is_some_and(Propagation::is_complete) {
             (self.host.log)(&format!(
                 "some members or watchers have not confirmed the drain of {key} in time"
             ));
+        }
+        for laggard in propagation.iter().flat_map(|it| &it.laggards).take(LAGGARDS_MAX) {
+            (self.host.log)(&describe(laggard));
         }
         true
     }
@@ -224,4 +230,18 @@ fn on_host(check: &Check, target: &Endpoint) -> Arc<HostCheck> {
         pace: Pace::new(parts).unwrap_or(check.pace),
         timeout: check.pace.timeout(),
     })
+}
+
+fn describe(laggard: &Laggard) -> String {
+    let client = laggard.session.as_ref().map(|session| {
+        let id = session.client.as_ref().map_or("-", Owner::as_str);
+        format!("client {id} from {} at ", session.address)
+    });
+    let text = format!(
+        "{}member {}: {}",
+        client.unwrap_or_default(),
+        laggard.member,
+        laggard.problem
+    );
+    text.replace(char::is_control, " ")
 }
