@@ -359,6 +359,17 @@ async fn service_that_the_role_has_lost_lapses_without_the_others() {
     wait_for_log(&second, " is critical").await;
     set_role(&admin, "host", &["register default/*"]).await;
     wait_for_returned("other", true).await;
+
+    // The first lease is now empty.
+    stop(second).await;
+    fs::remove_file(directory.join("other.toml")).unwrap();
+    fs::remove_file(directory.join("web.toml")).unwrap();
+    let _third = agent(&cluster, "third", &directory, &flags);
+    eventually(SETTLED_WITHIN, "the instance is deregistered", async || {
+        let output = cluster.run(&["instances", "web", &reader]).await.stdout;
+        ensure(!output.contains(":80"), output)
+    })
+    .await;
 }
 
 #[tokio::test]
@@ -499,4 +510,55 @@ async fn instance_is_unchanged_by_a_second_agent_and_a_restart_and_leaves_at_a_s
     assert_eq!(instances(&cluster).await.unwrap()[0].modify_revision(), before);
     stop(second).await;
     assert!(states(&cluster).await.unwrap().is_empty());
+}
+
+#[tokio::test]
+#[ignore = "long: agent"]
+async fn empty_file_makes_only_new_services_critical() {
+    let cluster = Cluster::start(1).await;
+    let directory = new_directory(&cluster, "services");
+    let define = |name: &str| {
+        write(
+            &directory,
+            &format!("{name}.hcl"),
+            &format!("service {{ name = {name:?} }}"),
+        )
+    };
+    define("a");
+    let first = agent(&cluster, "first", &directory, "--ttl=1h");
+    let expected = ["a passing enabled", "b critical enabled", "c critical enabled"];
+    wait_for_states(&cluster, &expected[..1]).await;
+    write(&directory, "new.json", "");
+    wait_for_log(&first, "new.json: error").await;
+    define("b");
+    wait_for_states(&cluster, &expected[..2]).await;
+    stop(first).await;
+    define("c");
+    let _second = agent(&cluster, "second", &directory, "--ttl=1h");
+    wait_for_states(&cluster, &expected).await;
+    fs::remove_file(directory.join("new.json")).unwrap();
+    wait_for_states(
+        &cluster,
+        &["a passing enabled", "b passing enabled", "c passing enabled"],
+    )
+    .await;
+}
+
+#[tokio::test]
+async fn stop_fails_while_an_instance_of_an_earlier_address_stays() {
+    let cluster = Cluster::start(1).await;
+    let directory = new_directory(&cluster, "services");
+    write(&directory, "web.hcl", r#"service { name = "web", port = 1 }"#);
+    let first = agent(&cluster, "first", &directory, "--ttl=1h --address=127.0.0.2");
+    wait_for_states(&cluster, &["web passing enabled"]).await;
+    stop(first).await;
+    let mut second = agent(
+        &cluster,
+        "second",
+        &directory,
+        "--ttl=1h --address=127.0.0.3 --deregister-on-stop",
+    );
+    wait_for_log(&second, "cannot write default/web/").await;
+    second.signal(Signal::TERM);
+    assert_eq!(second.wait_for_exit(SETTLED_WITHIN).await.code(), Some(1));
 }

@@ -84,10 +84,21 @@ async fn instances_follow_a_new_address_and_stay_drained() {
     change_address(10, 20).await;
     wait_for_instance("db", &["10.77.0.20:1", "draining"]).await;
     wait_for_instance("web", &["10.77.0.20:8080", "draining"]).await;
+    eventually(
+        SETTLED_WITHIN,
+        "the instance is on a lease of the new address",
+        async || ensure(first.log().matches("at 10.77.0.20:1").count() >= 2, first.log()),
+    )
+    .await;
     first.kill();
+    write(directory.path(), "db.hcl", r#"service { name = "db", port = 2 }"#);
+    let mut restarted = start("restarted", &agent);
+    wait_for_instance("db", &["10.77.0.20:2", "draining"]).await;
+    assert!(!restarted.log().contains("cannot write"), "{}", restarted.log());
+    restarted.kill();
     change_address(20, 30).await;
     let _second = start("second", &agent);
-    wait_for_instance("db", &["10.77.0.30:1", "draining"]).await;
+    wait_for_instance("db", &["10.77.0.30:2", "draining"]).await;
 }
 
 #[tokio::test]
@@ -114,4 +125,11 @@ async fn read_only_mount_protects_only_the_files_of_a_projected_volume() {
     let output = run(check).await.stdout;
     shell(&format!("umount {path}")).await;
     assert!(output.contains("/web/") && !output.contains("/open/"), "{output}");
+
+    fs::remove_file(volume.join("..data")).unwrap();
+    set_mode(&volume.join("open.hcl"), 0o644);
+    shell(&format!("mount --bind {path} {path}; mount -o remount,bind,ro {path}")).await;
+    let output = run(check).await.stdout;
+    shell(&format!("umount {path}")).await;
+    assert_eq!(output, "", "others can add files at the source of the mount");
 }

@@ -21,7 +21,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use crate::{
     Directory, Host, exclusion,
     registrar::{Registrar, Role},
-    service::{Catalog, file_of, to_name},
+    service::{Catalog, file_of, misses_check, to_name},
     wrapper::STOP_WRITE_TIMEOUT,
 };
 
@@ -104,6 +104,7 @@ impl Agent {
                         next = host.next_address(&address) => next,
                     };
                     registrar.move_to(address.clone());
+                    registrar.replace_leases(lease_options(&identity, &address, ttl));
                 }
             };
             tokio::select! {
@@ -131,7 +132,9 @@ async fn deregister(registrar: Option<Registrar>, host: &Host) -> Result<(), Str
     let mut registrar = registrar.ok_or("the cluster has not been reached")?;
     let closed = timeout(STOP_WRITE_TIMEOUT, Box::pin(registrar.close_all())).await;
     let closed = closed.map_err(|_| format!("no response within {STOP_WRITE_TIMEOUT:?}"))?;
-    closed.map_err(|error| error.to_string())?;
+    if let Some(key) = closed.map_err(|error| error.to_string())? {
+        return Err(format!("{key} belongs to an agent with another address or directory"));
+    }
     (host.log)("deregistered all instances");
     let wait = Propagate::default();
     if timeout(wait.as_duration(), Box::pin(registrar.propagate_close(wait))).await != Ok(true) {
@@ -148,7 +151,8 @@ async fn restore_origins(directory: &mut Directory, host: &Host) {
         let mut is_reported = false;
         let file = loop {
             match client.get_instance(&key.service, &key.id).await {
-                Ok(response) => break file_of(response.value.spec()),
+                // A copy may have stood in for an invalid file.
+                Ok(response) => break file_of(response.value.spec()).filter(|_| !misses_check(&response.value)),
                 Err(Error::Refused { .. } | Error::AccessDenied { .. }) => break None,
                 Err(error) if !is_reported => (host.log)(&format!("cannot register yet, retrying: {error}")),
                 Err(_) => {}

@@ -242,11 +242,23 @@ impl Directory {
                 continue;
             }
             let metadata = fs::metadata(entry.path()).ok();
-            if !metadata.as_ref().is_some_and(Metadata::is_dir) {
+            // Docker creates a directory in place of a missing file.
+            if Format::of(&name).is_some() || !metadata.as_ref().is_some_and(Metadata::is_dir) {
                 listed.insert(name, metadata.as_ref().map(stamp));
             }
         }
         Ok(listed)
+    }
+
+    /// The path of a listed file, also if its name is not UTF-8.
+    fn path_of(&self, name: &str) -> PathBuf {
+        if name.contains(char::REPLACEMENT_CHARACTER)
+            && let Ok(entries) = fs::read_dir(&self.path)
+            && let Some(entry) = entries.flatten().find(|it| it.file_name().to_string_lossy() == name)
+        {
+            return entry.path();
+        }
+        self.path.join(name)
     }
 
     fn read(&self, name: &str) -> Result<Definitions, ReadError> {
@@ -259,16 +271,11 @@ impl Directory {
                 ..Definitions::default()
             });
         };
-        let path = self.path.join(name);
-        let (bytes, opened) = read_regular(&path).map_err(|error| {
-            // A link without a target and a special file have no content.
-            let is_void =
-                fs::metadata(&path).map_or_else(|it| it.kind() == io::ErrorKind::NotFound, |it| !it.is_file());
-            ReadError {
-                problem: unreadable(&error),
-                cause: Cause::Unreadable,
-                targets: if is_void { Vec::new() } else { vec![None] },
-            }
+        let path = self.path_of(name);
+        let (bytes, opened) = read_regular(&path).map_err(|error| ReadError {
+            problem: unreadable(&error),
+            cause: Cause::Unreadable,
+            targets: Targets::default(),
         })?;
         let malformed = |problem: Problem| ReadError {
             problem,

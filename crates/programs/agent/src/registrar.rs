@@ -17,7 +17,7 @@ use std::{
 use quorate_client::{Client, Error, LeaseOptions, Lifetime, Reason, RegisterChange, RegisterOptions, Write, Written};
 use quorate_model::{
     Address, Availability, CheckName, CheckOutput, Consistency, Generation, Health, InstanceKey, LeaseId, Liveness,
-    Propagate, ResolvedInstance, Verdict, limits,
+    Owner, Propagate, ResolvedInstance, Verdict, limits,
 };
 use quorate_prober::ProbeClient;
 use tokio::{
@@ -59,12 +59,18 @@ pub(crate) struct Registrar {
     log: Log,
     address: Address,
     leases: Arc<Leases>,
-    _renewals: JoinSet<()>,
+    renewals: JoinSet<()>,
+    /// The options and the seed of the leases that replace these after the next complete pass.
+    next_leases: Option<(LeaseOptions, String)>,
+    /// The owner of the replaced leases.
+    former_owner: Option<Owner>,
     monitors: Monitors,
     changed: Arc<Notify>,
     /// The services of the valid definitions.
     defined: Arc<Catalog>,
     unread: BTreeMap<InstanceKey, Unread>,
+    /// The services that have been compared with the cluster since they were defined.
+    inspected: BTreeSet<InstanceKey>,
     /// The services to register: `defined` combined with `unread`.
     catalog: Arc<Catalog>,
     /// The number of the last lease of each instance. After an expiry, only the same incarnation gets a drain back.
@@ -151,11 +157,14 @@ impl Registrar {
             log: host.log,
             address,
             leases,
-            _renewals: renewals,
+            renewals,
+            next_leases: None,
+            former_owner: None,
             monitors: Monitors::new(prober, Arc::clone(&changed)),
             changed,
             defined: Arc::default(),
             unread: BTreeMap::new(),
+            inspected: BTreeSet::new(),
             catalog: Arc::default(),
             homes: BTreeMap::new(),
             was_denied: false,
@@ -177,6 +186,7 @@ impl Registrar {
                 self.defined = catalog;
                 self.update_catalog();
                 self.homes.retain(|key, _| self.catalog.services.contains_key(key));
+                self.inspected.retain(|key| self.catalog.services.contains_key(key));
                 self.refusals.clear();
             }
             match Box::pin(self.pass()).await {
@@ -193,6 +203,18 @@ impl Registrar {
                     continue;
                 }
             }
+            if let Some((options, seed)) = self.next_leases.take() {
+                self.former_owner = self.leases.owner().cloned();
+                self.leases = Arc::new(Leases::new(
+                    self.client.clone(),
+                    options,
+                    seed,
+                    Arc::clone(&self.changed),
+                ));
+                self.renewals = JoinSet::new();
+                self.renewals.spawn(Arc::clone(&self.leases).renew_without_end());
+                continue;
+            }
             sleep(PASS_PAUSE).await;
             tokio::select! {
                 () = self.changed.notified() => {}
@@ -206,6 +228,12 @@ impl Registrar {
     pub(crate) fn move_to(&mut self, address: Address) {
         self.address = address;
         self.leases.set_lost(true);
+    }
+
+    /// Moves the instances to other leases. They are first registered on the current ones, which restores the drains
+    /// of expired instances.
+    pub(crate) fn replace_leases(&mut self, next: (LeaseOptions, String)) {
+        self.next_leases = Some(next);
     }
 
     /// The generation of an instance, if it is on a lease of this process.
@@ -226,12 +254,23 @@ impl Registrar {
         result
     }
 
-    /// Like `close`, and also for the leases of a predecessor that are not adopted yet.
-    pub(crate) async fn close_all(&mut self) -> Result<(), Error> {
+    /// Like `close`, and also for the leases of a predecessor that are not adopted yet. Returns an instance that stays
+    /// because it has not been taken over.
+    pub(crate) async fn close_all(&mut self) -> Result<Option<InstanceKey>, Error> {
         if self.leases.is_lost() {
             self.adopt().await?;
         }
-        self.close().await
+        self.close().await?;
+        for key in self.catalog.services.keys() {
+            if !self.records.get(key).is_some_and(Record::is_held)
+                && let Some(instance) = self.instance(key).await?
+                && instance.liveness() == Liveness::Live
+                && self.is_related(&instance)
+            {
+                return Ok(Some(key.clone()));
+            }
+        }
+        Ok(None)
     }
 
     /// Waits until all members and watchers have applied `close`. Returns whether they have.
@@ -518,7 +557,7 @@ impl Registrar {
         if earlier.is_none() {
             (self.log)(&format!("cannot write {key}, retrying: {message}"));
         }
-        let is_held = (self.records.get(key)).is_some_and(|it| it.registered.is_some() || it.origin != Origin::Sent);
+        let is_held = self.records.get(key).is_some_and(Record::is_held);
         self.was_denied |= reason == Some(Reason::PermissionDenied) && (is_held || earlier.is_none());
         // An id has to be taken over between a missed renewal and the lapse.
         let delay_max = (self.verify_interval / 6).clamp(PASS_INTERVAL, REFUSAL_DELAY_MAX);
@@ -550,6 +589,11 @@ impl Record {
             registered: None,
             reported: BTreeMap::new(),
         }
+    }
+
+    /// Whether the instance is known to be on the lease.
+    fn is_held(&self) -> bool {
+        self.registered.is_some() || self.origin != Origin::Sent
     }
 
     fn adopted(lease: LeaseId) -> Self {

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use quorate_model::{
     Address, Check, CheckName, CheckOptions, CheckOutput, Checks, Endpoint, InstanceKey, InstanceSpec, InvalidValue,
-    LeaseTtl, MetadataKey, Pace, Probe, SpecParts, Verdict, limits,
+    LeaseTtl, MetadataKey, Pace, Probe, ResolvedInstance, SpecParts, Verdict, limits,
 };
 
 /// The metadata key with the name of the file that defines an instance.
@@ -22,6 +22,8 @@ pub(crate) struct Catalog {
     pub(crate) services: BTreeMap<InstanceKey, Arc<Service>>,
     /// Files that have not been valid since the start, each with the reason.
     pub(crate) unread_files: BTreeMap<String, String>,
+    /// Services that may miss a check, each with the reason. They are critical unless they are already registered.
+    pub(crate) suspects: BTreeMap<InstanceKey, String>,
 }
 
 /// An instance to register.
@@ -64,6 +66,14 @@ pub(crate) enum CheckKind {
 pub(crate) fn file_of(spec: &InstanceSpec) -> Option<String> {
     let key: MetadataKey = FILE_KEY.parse().ok()?;
     spec.metadata().get(&key).map(ToString::to_string)
+}
+
+/// Whether an instance was registered while one of its checks could not run.
+pub(crate) fn misses_check(instance: &ResolvedInstance) -> bool {
+    instance
+        .instance
+        .checks()
+        .any(|(check, _)| check.name.as_str() == MISSING_CHECK)
 }
 
 /// Replaces the characters that names cannot contain, and shortens the text.

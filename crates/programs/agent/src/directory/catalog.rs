@@ -1,7 +1,7 @@
 //! Combines the definitions of all files.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::{BTreeMap, BTreeSet, HashSet},
     sync::Arc,
 };
 
@@ -32,6 +32,7 @@ impl Directory {
             catalog.services.insert(key.clone(), Arc::clone(&definition.service));
         }
         let (mut incomplete, mut node_checks) = (BTreeMap::<&InstanceKey, String>::new(), 0);
+        let (mut seen, mut unassigned) = (HashSet::new(), BTreeMap::<&str, String>::new());
         for (name, file) in &self.files {
             // The reason for each `service_id` with a check that cannot run.
             let mut missing = BTreeMap::<Option<&str>, String>::new();
@@ -48,8 +49,13 @@ impl Directory {
             }
             let notes = file.definitions.iter().flat_map(|it| &it.notes);
             messages.extend(notes.map(|it| self.message(name, Severity::Note, it)));
+            let lost = lost_ids(&accepted, name, file.definitions.as_ref());
             for check in file.definitions.iter().flat_map(|it| &it.checks) {
                 let id = check.service_id.as_deref();
+                // The copy of a file adds no check.
+                if lost.contains(&id) || !seen.insert((id, &check.check)) {
+                    continue;
+                }
                 let mut refuse = |text: &str| {
                     messages.insert(self.message(name, Severity::Error, &Problem::at(check.line, text)));
                     format!("{name}:{}: {text}", check.line)
@@ -72,6 +78,9 @@ impl Directory {
             for (id, reason) in missing {
                 let keys = by_id.get(&id).cloned();
                 let keys = keys.unwrap_or_else(|| probable_targets(&accepted, id.unwrap_or_default(), name));
+                if keys.is_empty() {
+                    unassigned.insert(name.as_str(), reason.clone());
+                }
                 incomplete.extend(keys.into_iter().map(|key| (key, reason.clone())));
             }
         }
@@ -80,9 +89,51 @@ impl Directory {
                 Arc::make_mut(service).set_incomplete(&reason);
             }
         }
-        let origins = accepted.into_iter().map(|(key, (name, _))| (key, name.clone()));
-        self.origins = origins.collect();
+        self.origins = self.find_suspects(&accepted, unassigned, &mut catalog);
         (catalog, messages)
+    }
+
+    /// Finds the services that may be affected by unread files, or by those with `unassigned` checks. Returns the
+    /// origins, without the ids that an unread file may claim.
+    fn find_suspects<'a>(
+        &'a self,
+        accepted: &Accepted<'_>,
+        mut unassigned: BTreeMap<&'a str, String>,
+        catalog: &mut Catalog,
+    ) -> BTreeMap<InstanceKey, String> {
+        let unread = self.files.iter().filter(|(_, file)| file.definitions.is_none());
+        let unread: Vec<_> = unread
+            .filter_map(|(name, file)| Some((name.as_str(), file.error.as_ref()?)))
+            .collect();
+        // Such a service explains an unknown `service_id`.
+        if unread.iter().any(|(_, error)| error.targets.has_service) {
+            unassigned.clear();
+        }
+        let mut origins: BTreeMap<_, _> = accepted
+            .iter()
+            .map(|(key, &(name, _))| (key.clone(), name.clone()))
+            .collect();
+        for (name, error) in unread {
+            if !error.targets.has_service && error.targets.ids.is_empty() {
+                unassigned.insert(name, error.reason(name));
+            }
+            let stem = name.rsplit_once('.').map_or(name, |(stem, _)| stem);
+            for (key, &(file, definition)) in accepted {
+                let is_copy = definition.id == stem || file.strip_prefix(stem).is_some_and(|it| it.starts_with(' '));
+                if is_copy && self.origins.get(key) != Some(file) {
+                    origins.remove(key);
+                    catalog.suspects.insert(key.clone(), error.reason(name));
+                }
+            }
+        }
+        for (key, (_, definition)) in accepted {
+            let is_unchecked = catalog.services[key].checks.is_empty();
+            let named = unassigned.iter().find(|(name, _)| mentions(name, &definition.id));
+            if let Some((_, reason)) = named.or_else(|| unassigned.first_key_value().filter(|_| is_unchecked)) {
+                catalog.suspects.insert(key.clone(), reason.clone());
+            }
+        }
+        origins
     }
 
     /// Selects one definition for each id: that of the file that has had it so far, or else that of the file with the
@@ -116,6 +167,24 @@ impl Directory {
     }
 }
 
+/// Whether the name of a file contains an id as a word.
+fn mentions(file: &str, id: &str) -> bool {
+    file.match_indices(id).any(|(at, _)| {
+        !file[..at].ends_with(char::is_alphanumeric) && !file[at + id.len()..].starts_with(char::is_alphanumeric)
+    })
+}
+
+/// The ids of the services in `file` that another file holds.
+fn lost_ids<'a>(
+    accepted: &Accepted<'_>,
+    file: &str,
+    definitions: Option<&'a Definitions>,
+) -> BTreeSet<Option<&'a str>> {
+    let services = definitions.into_iter().flat_map(|it| &it.services);
+    let lost = services.filter(|it| accepted.get(&it.key).is_none_or(|(name, _)| name.as_str() != file));
+    lost.map(|it| Some(it.id.as_str())).collect()
+}
+
 /// The services that a check in `file` may mean by a `service_id` that no service has.
 fn probable_targets<'a>(accepted: &'a Accepted<'_>, id: &str, file: &str) -> Vec<&'a InstanceKey> {
     let found = accepted.iter().filter(|(key, (name, definition))| {
@@ -127,6 +196,9 @@ fn probable_targets<'a>(accepted: &'a Accepted<'_>, id: &str, file: &str) -> Vec
 
 /// Adds a check to a service. Names that differ only in replaced characters get a number.
 fn attach(check: &Arc<HostCheck>, service: &mut Arc<Service>) -> Result<(), String> {
+    if service.checks.contains(check) {
+        return Ok(());
+    }
     if service.checks.len() == limits::CHECKS_MAX {
         return Err(format!("cannot have more than {} checks", limits::CHECKS_MAX));
     }
@@ -161,12 +233,14 @@ impl ReadError {
     /// The targets with more checks than in the last valid version, whose checks still run.
     fn added_targets(&self, valid: Option<&Definitions>) -> Vec<Option<&str>> {
         let mut counts = BTreeMap::<Option<&str>, usize>::new();
-        for target in &self.targets {
+        for target in &self.targets.ids {
             *counts.entry(target.as_deref()).or_default() += 1;
         }
         if let Some(valid) = valid {
-            // A mistake in an existing check may hide its `service_id`.
-            if self.cause == Cause::Unreadable || self.targets.len() <= valid.checks.len() {
+            // A mistake in an existing check may hide its `service_id`, or its service.
+            if (self.cause == Cause::Syntax && !valid.services.is_empty())
+                || self.targets.ids.len() <= valid.checks.len()
+            {
                 counts.remove(&None);
             }
             counts

@@ -1,6 +1,12 @@
 //! Tests of changes to a directory.
 
-use std::os::unix::fs::{PermissionsExt as _, symlink};
+use std::{
+    ffi::OsStr,
+    os::unix::{
+        ffi::OsStrExt as _,
+        fs::{PermissionsExt as _, symlink},
+    },
+};
 
 use rustix::fs::{CWD, FileType, mknodat};
 use tempfile::TempDir;
@@ -209,19 +215,22 @@ fn check_that_cannot_run_affects_only_its_services() {
         (r#"check { service_id = "h-b", TCP }"#, "b"),
         (r#"check { service_id = "deleted", TCP }"#, ""),
         (r#"check { args = ["true"], interval = "1s" }"#, "ab"),
-        (r#"checks = [{ TCP }, { service_id = "b", TCP }]"#, "b"),
+        (r#"checks = [{ TCP }, { service_id = "b", TCP, timeout = "2s" }]"#, "b"),
         (r#"checks = [{ id = "é", TCP }, { id = "ü", TCP }]"#, ""),
         (r#"{"check": {"ServiceID": "b", "tcp": "#, "b"),
         (r#"checks = [{ service_id = "b", TCP }, { TCP"#, "ab"),
         (r#"{"service": {"name": "c", "check": {"interval": "#, ""),
-        ("service {\n  name = \"c\"\ncheck { TCP }", "ab"),
+        ("service {\n  name = \"c\"\ncheck { TCP }", ""),
+        (r#"{"servce": {"meta": {}}, "check": {"interval": "1s"}}}"#, ""),
+        (r#"check { tcp = "service:80""#, "ab"),
+        (r#"health_check { service_id = "a", TCP }"#, "a"),
         ("# check {\n{", ""),
     ] {
         assert_eq!(incomplete_after("c.hcl", &[text]), expected, "{text}");
     }
     for (text, expected) in [
         ("[service]\nname = c\n[[service.checks]]\ninterval = '1s'", ""),
-        ("[service]\nname = c\n[[checks]]\ninterval = '1s'", "ab"),
+        ("[service]\nname = c\n[[checks]]\ninterval = '1s'", ""),
         ("[check]\nservice_id = 'a'\ninterval = 1s", "a"),
     ] {
         assert_eq!(incomplete_after("c.toml", &[text]), expected, "{text}");
@@ -246,5 +255,66 @@ fn copy_of_a_file_does_not_get_its_id_at_the_first_start() {
     let mut fixture = Fixture::new(false);
     fixture.write("web.hcl", &service("web", 1));
     fixture.write("web (copy).hcl", &service("web", 2));
+    assert_eq!(fixture.scan(1).0, "h-web:1/0");
+}
+
+#[test]
+fn copies_of_files_add_no_checks() {
+    let mut fixture = Fixture::new(false);
+    for (suffix, port) in [("", 1), (" (copy)", 2)] {
+        let check = format!(r#"check {{ service_id = "web", tcp = ":{port}", interval = "1s" }}"#);
+        fixture.write(&format!("web{suffix}.hcl"), &(service("web", port) + &check));
+        fixture.write(&format!("node{suffix}.hcl"), r#"check { id = "node", ttl = "9s" }"#);
+    }
+    assert_eq!(fixture.scan(1).0, "h-web:1/2");
+}
+
+/// The services that would be critical at their first registration.
+fn suspects(fixture: &mut Fixture) -> String {
+    fixture.scan(2);
+    let (catalog, _) = fixture.directory.build_catalog();
+    assert!(!catalog.services.values().any(|it| it.is_incomplete()));
+    catalog.suspects.keys().map(|key| key.service.as_str()).collect()
+}
+
+#[test]
+fn unrecognized_file_affects_new_services_without_checks_or_in_its_name() {
+    let mut fixture = Fixture::new(false);
+    fixture.write(
+        "all.hcl",
+        r#"services = [{ name = "a" }, { name = "c", check { ttl = "9s" } }]"#,
+    );
+    for (text, expected) in [
+        ("", "a"),
+        ("{”check”: {}}", "a"),
+        (r#"check { service_id = "{{ id }}", ttl = "9s" }"#, "a"),
+        ("service {", ""),
+    ] {
+        fixture.write("check.hcl", text);
+        assert_eq!(suspects(&mut fixture), expected, "{text}");
+        fs::remove_file(fixture.root.path().join("check.hcl")).unwrap();
+        assert_eq!(suspects(&mut fixture), "");
+    }
+    fs::create_dir(fixture.root.path().join("mount.json")).unwrap();
+    assert_eq!(suspects(&mut fixture), "a");
+    symlink("absent", fixture.root.path().join("c-check.json")).unwrap();
+    assert_eq!(suspects(&mut fixture), "ac");
+}
+
+#[test]
+fn copy_does_not_replace_a_file_that_is_invalid_at_the_start() {
+    let mut fixture = Fixture::new(false);
+    fixture.write("web.hcl", "service {");
+    fixture.write("web (copy).hcl", &service("web", 2));
+    assert_eq!(suspects(&mut fixture), "web");
+    fixture.write("web.hcl", &service("web", 1));
+    assert_eq!(fixture.scan(2).0, "h-web:1/0");
+}
+
+#[test]
+fn file_with_a_latin_1_name_is_read() {
+    let mut fixture = Fixture::new(false);
+    let path = fixture.root.path().join(OsStr::from_bytes(b"pr\xfcf.hcl"));
+    fs::write(path, service("web", 1)).unwrap();
     assert_eq!(fixture.scan(1).0, "h-web:1/0");
 }

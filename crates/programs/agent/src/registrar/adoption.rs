@@ -29,9 +29,8 @@ impl Registrar {
             self.client.renew(vec![id]).await?;
             ids.insert(number, id);
             (self.homes).extend(state.instances.iter().map(|key| (key.clone(), number)));
-            let is_last = state.instances.is_empty() || self.role == Role::Wrapper;
             records.extend(state.instances.into_iter().map(|key| (key, Record::adopted(id))));
-            if is_last && number >= highest {
+            if self.role == Role::Wrapper && number >= highest {
                 break;
             }
         }
@@ -66,31 +65,35 @@ impl Registrar {
         Ok(())
     }
 
-    /// The live instance with this id on another lease, if the registration depends on it: after a refusal, or for
-    /// the results of TTL checks.
+    /// The live instance with this id on another lease, if the registration depends on it: after a refusal or a move,
+    /// or for the results of TTL checks.
     pub(super) async fn predecessor(
         &self,
         key: &InstanceKey,
         service: &Service,
     ) -> Result<Option<ResolvedInstance>, Error> {
         let is_taken = (self.refusals.get(key)).is_some_and(|it| it.reason == Some(Reason::AlreadyExists));
-        if !is_taken && service.active_checks().count() == service.checks.len() {
+        if !is_taken && self.former_owner.is_none() && service.active_checks().count() == service.checks.len() {
             return Ok(None);
         }
         let instance = self.instance(key).await?;
         Ok(instance.filter(|it| it.liveness() == Liveness::Live && !self.is_own(it)))
     }
 
-    /// An owner ends with the first address of its process, so a restart after a change of the address leads to another
-    /// owner. A wrapper recognizes its predecessor by the endpoint. An agent waits for a missed renewal, because a
-    /// running host may have the same name.
+    /// Whether an instance has the owner of this process, apart from the address and the directory.
+    pub(super) fn is_related(&self, instance: &ResolvedInstance) -> bool {
+        let owners = instance.spec().holder().owner.as_ref().zip(self.leases.owner());
+        owners.is_some_and(|(it, own)| it.as_str().split(':').take(2).eq(own.as_str().split(':').take(2)))
+    }
+
+    /// An owner ends with an address, so a restart at another address leads to another owner. A wrapper recognizes its
+    /// predecessor by the endpoint. An agent waits for a missed renewal, because a running host may have the same name.
     pub(super) async fn takeover(&self, predecessor: Option<&ResolvedInstance>) -> Takeover {
-        let (Some(instance), Some(own)) = (predecessor, self.leases.owner()) else {
+        let Some(instance) = predecessor.filter(|it| self.is_related(it)) else {
             return Takeover::Forbidden;
         };
-        let owner = instance.spec().holder().owner.as_ref();
-        let is_related = owner.is_some_and(|it| it.as_str().split(':').take(2).eq(own.as_str().split(':').take(2)));
-        let is_replaced = match (self.role, instance.lease().filter(|_| is_related)) {
+        let is_replaced = match (self.role, instance.lease()) {
+            _ if instance.spec().holder().owner == self.former_owner => true,
             (_, None) => false,
             (Role::Wrapper, Some(_)) => {
                 !self.has_enabled && instance.spec().endpoints().as_slice()[0].address == self.address

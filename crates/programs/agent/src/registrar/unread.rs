@@ -1,43 +1,53 @@
-//! Makes the instances of an earlier process critical while files that may define them are invalid.
+//! Makes new instances and those of an earlier process critical while files that may define them are invalid.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use quorate_client::Error;
-use quorate_model::{Check, CheckName, CheckState, Checks, Holder, ResolvedInstance, traffic::Impairment};
+use quorate_model::{Check, CheckName, CheckState, Checks, Holder, InstanceKey, ResolvedInstance, traffic::Impairment};
 
 use super::{Origin, Registrar};
-use crate::service::{Catalog, Service, file_of};
+use crate::service::{Catalog, Service, file_of, misses_check};
 
-/// The part of an adopted instance that no valid file defines.
+/// The part of an instance that no valid file defines.
 #[derive(Debug)]
 pub(super) enum Unread {
     /// The whole service, with the name of its file.
     Service(String, Arc<Service>),
     /// Some checks, with the names of the files that may contain them.
     Checks(Vec<String>, Vec<CheckName>),
+    /// Possibly a check of a service that has had no traffic yet.
+    Suspect,
 }
 
 // === impl Registrar ===
 
 impl Registrar {
-    /// Compares newly adopted instances with the definitions.
+    /// Compares newly adopted instances, and those of new services, with the definitions.
     pub(super) async fn inspect(&mut self) -> Result<(), Error> {
         let adopted = self.records.iter().filter(|(_, it)| it.origin == Origin::Adopted);
-        let keys: Vec<_> = adopted.map(|(key, _)| key.clone()).collect();
+        let new = self
+            .defined
+            .services
+            .keys()
+            .filter(|key| !self.inspected.contains(*key));
+        let keys: BTreeSet<_> = adopted.map(|(key, _)| key).chain(new).cloned().collect();
         if keys.is_empty() {
             return Ok(());
         }
         for key in keys {
-            if !self.defined.unread_files.is_empty()
-                && !self.unread.contains_key(&key)
-                && let Some(instance) = self.own_instance(&key).await?
-                && let Some(unread) = Unread::of(&instance, &self.defined)
-            {
-                self.unread.insert(key.clone(), unread);
+            let is_suspect = self.defined.suspects.contains_key(&key);
+            if (is_suspect || !self.defined.unread_files.is_empty()) && !self.unread.contains_key(&key) {
+                let instance = self.instance(&key).await?.filter(|it| self.is_related(it));
+                let is_new = instance.as_ref().is_none_or(misses_check);
+                let unread = instance.and_then(|it| Unread::of(&it, &self.defined));
+                if let Some(unread) = unread.or_else(|| (is_suspect && is_new).then_some(Unread::Suspect)) {
+                    self.unread.insert(key.clone(), unread);
+                }
             }
-            if let Some(record) = self.records.get_mut(&key) {
+            if let Some(record) = self.records.get_mut(&key).filter(|it| it.origin == Origin::Adopted) {
                 record.origin = Origin::Inspected;
             }
+            self.inspected.insert(key);
         }
         self.update_catalog();
         Ok(())
@@ -47,7 +57,7 @@ impl Registrar {
     pub(super) fn update_catalog(&mut self) {
         let mut catalog = Arc::clone(&self.defined);
         self.unread.retain(|key, unread| {
-            let Some(service) = unread.critical_service(catalog.services.get(key), &catalog) else {
+            let Some(service) = unread.critical_service(key, &catalog) else {
                 return false;
             };
             Arc::make_mut(&mut catalog)
@@ -85,9 +95,11 @@ impl Unread {
         (!missing.is_empty()).then(|| Self::Checks(catalog.unread_files.keys().cloned().collect(), missing))
     }
 
-    fn critical_service(&self, defined: Option<&Arc<Service>>, catalog: &Catalog) -> Option<Service> {
+    fn critical_service(&self, key: &InstanceKey, catalog: &Catalog) -> Option<Service> {
+        let defined = catalog.services.get(key);
         let (service, reason) = match self {
             Self::Service(file, service) => (service, catalog.unread_files.get(file)?),
+            Self::Suspect => (defined?, catalog.suspects.get(key)?),
             Self::Checks(files, names) => (
                 defined.filter(|it| !names.iter().all(|name| it.has_check(name)))?,
                 files.iter().find_map(|file| catalog.unread_files.get(file))?,
