@@ -180,15 +180,22 @@ async fn follow(mut directory: Directory, catalogs: &watch::Sender<Arc<Catalog>>
     let mut is_unreadable = false;
     loop {
         sleep(SCAN_INTERVAL).await;
+        let host_copy = host.clone();
+        // A large catalog must not delay the renewals.
+        let scan = move || {
+            let scanned = directory.scan();
+            let catalog = scanned.map(|has_changed| has_changed.then(|| read_catalog(&mut directory, &host_copy)));
+            (catalog, directory)
+        };
         let scanned;
-        (scanned, directory) = match spawn_blocking(move || (directory.scan(), directory)).await {
+        (scanned, directory) = match spawn_blocking(scan).await {
             Ok(result) => result,
             Err(error) => return error.into(),
         };
         match &scanned {
-            Ok(true) => _ = catalogs.send_replace(read_catalog(&mut directory, host)),
+            Ok(Some(catalog)) => _ = catalogs.send_replace(Arc::clone(catalog)),
             Err(error) if !is_unreadable => (host.log)(&format!("{error}; all services stay registered")),
-            Ok(false) | Err(_) => {}
+            Ok(None) | Err(_) => {}
         }
         is_unreadable = scanned.is_err();
     }
