@@ -17,7 +17,11 @@ impl Registrar {
         let highest = self.homes.values().copied().max().unwrap_or_default();
         loop {
             let next = ids.last_key_value().map_or(0, |(number, _)| number + 1);
-            let (number, id) = Box::pin(self.leases.grant_from(next)).await?;
+            let (number, id) = match self.role {
+                Role::Agent => Box::pin(self.leases.grant_from(next)).await?,
+                // Another incarnation would end a retained drain.
+                Role::Wrapper => (next, Box::pin(self.leases.grant(next)).await?),
+            };
             let state = self.lease_state(id).await?;
             if state.instances.is_empty() && !ids.is_empty() && number > highest {
                 self.client.revoke_lease(id).await?;
@@ -30,7 +34,7 @@ impl Registrar {
             ids.insert(number, id);
             (self.homes).extend(state.instances.iter().map(|key| (key.clone(), number)));
             records.extend(state.instances.into_iter().map(|key| (key, Record::adopted(id))));
-            if self.role == Role::Wrapper && number >= highest {
+            if self.role == Role::Wrapper {
                 break;
             }
         }

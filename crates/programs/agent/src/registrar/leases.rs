@@ -71,7 +71,7 @@ impl Leases {
     }
 
     /// Returns the lease with this number, and creates it if necessary. It is renewed once it is among the `ids`.
-    async fn grant(&self, number: usize) -> Result<LeaseId, Error> {
+    pub(super) async fn grant(&self, number: usize) -> Result<LeaseId, Error> {
         let hash = xxh3_64_with_seed(self.seed.as_bytes(), number as u64);
         let incarnation = Incarnation::try_from(hash.max(1)).expect("it is not zero");
         let granted = self.client.grant_lease_as(self.options.clone(), incarnation).await?;
