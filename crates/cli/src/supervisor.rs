@@ -9,6 +9,7 @@ mod channel;
 mod descendants;
 mod exit;
 mod forwarded;
+mod stop;
 mod tree;
 
 use std::{
@@ -64,6 +65,7 @@ fn supervise(name: &str, arguments: &[OsString]) -> Result<WaitStatus, Failure> 
         let mut signals = ForwardedSignals::install()?;
         let (mut caller, stdin) = CallerChannel::open().map_err(|error| misuse(&error))?;
         caller.time_left().map_err(|reason| ended(reason, "not started"))?;
+        let stdin = descendants::distinct_input(stdin);
         let mut tree = ProcessTree::spawn_with_input(Command::new(program).args(arguments), Some(&stdin))?;
         signals.catch_ignored();
         let mut has_exited = false;
@@ -115,8 +117,9 @@ pub(crate) fn start(
         let mut tree = ProcessTree::spawn(command.arg0(name).args(words).envs(variables).stdin(socket))?;
         tree.supervisor = Some(Arc::new(channel));
         tree
-    } else if !is_linux || getpid().is_init() {
+    } else if !is_linux || (deadline.is_none() && getpid().is_init()) {
         // The kernel ends all processes of a container together with the first one.
+        // A lock still needs the supervisor, which ends the command while this process is paused.
         let (program, arguments) = words.split_first().ok_or_else(|| failed(&"no command"))?;
         ProcessTree::spawn(Command::new(program).args(arguments).envs(variables))?
     } else {

@@ -1,6 +1,15 @@
 //! Finds the descendants of this process in `/proc`.
 
+use std::{
+    fs::{self, File},
+    iter::successors,
+    os::fd::{AsRawFd as _, OwnedFd},
+    path::Path,
+};
+
 use rustix::process::{Pid, Signal};
+
+const NULL: &str = "/dev/null";
 
 /// A descendant of this process.
 pub(super) struct Descendant {
@@ -12,14 +21,29 @@ pub(super) struct Descendant {
     pub(super) is_shell: bool,
     /// Bit 0 represents signal 1.
     ignored: u64,
+    caught: u64,
+    /// Whether its standard input is unknown, or a read-only `/dev/null`, which shells give to background jobs.
+    has_no_input: bool,
+    /// With `set -m`, jobs keep the input and get a process group. `setsid` and `timeout` create theirs themselves.
+    has_job_group: bool,
     /// The inodes of its standard input, output and error, if they are pipes.
     pipes: [Option<u64>; 3],
+}
+
+/// Reopens `/dev/null` as writable, so that the input of the command differs from that of its background jobs.
+pub(super) fn distinct_input(stdin: OwnedFd) -> OwnedFd {
+    let target = fs::read_link(format!("/proc/self/fd/{}", stdin.as_raw_fd()));
+    if !target.is_ok_and(|path| path == Path::new(NULL)) {
+        return stdin;
+    }
+    let reopened = File::options().read(true).write(true).open(NULL);
+    reopened.map_or(stdin, OwnedFd::from)
 }
 
 /// The descendants, each before its children, without the `excluded` ones and theirs. Absent without `/proc`.
 #[cfg(target_os = "linux")]
 pub(super) fn list(excluded: &[Pid]) -> Option<Vec<Descendant>> {
-    use procfs::process::{FDTarget, Process, all_processes};
+    use procfs::process::{FDPermissions, FDTarget, Process, all_processes};
 
     const SHELLS: [&str; 7] = ["sh", "ash", "bash", "dash", "ksh", "zsh", "busybox"];
 
@@ -44,6 +68,7 @@ pub(super) fn list(excluded: &[Pid]) -> Option<Vec<Descendant>> {
                 let FDTarget::Pipe(inode) = target else { return None };
                 Some(inode)
             };
+            let input = Process::new(stat.pid).and_then(|it| it.fd_from_fd(0)).ok();
             parents.push((stat.pid, Some(id)));
             found.push(Descendant {
                 id,
@@ -51,6 +76,12 @@ pub(super) fn list(excluded: &[Pid]) -> Option<Vec<Descendant>> {
                 shares_group: stat.pgrp == own.pgrp,
                 is_shell: program.is_ok_and(|path| SHELLS.iter().any(|name| path.ends_with(name))),
                 ignored: stat.sigignore,
+                caught: stat.sigcatch,
+                has_job_group: stat.pgrp != own.pgrp && stat.session == own.session && stat.comm != "timeout",
+                has_no_input: input.is_none_or(|it| {
+                    matches!(&it.target, FDTarget::Path(path) if path == Path::new(NULL))
+                        && !it.mode().contains(FDPermissions::WRITE)
+                }),
                 pipes: [0, 1, 2].map(pipe),
             });
         }
@@ -66,7 +97,26 @@ pub(super) fn list(_excluded: &[Pid]) -> Option<Vec<Descendant>> {
 // === impl Descendant ===
 
 impl Descendant {
-    pub(super) fn reads_output_of(&self, other: &Self) -> bool {
+    pub(super) fn is_background_job_of(&self, shell: &Self) -> bool {
+        (self.has_no_input && !shell.has_no_input) || (shell.shares_group && self.has_job_group)
+    }
+
+    /// Whether it reads the output of a process that can stop first: neither its descendant nor its own reader.
+    pub(super) fn has_writer(&self, processes: &[Self]) -> bool {
+        processes.iter().any(|other| {
+            let mut ancestors = successors(Some(other), |child| {
+                processes.iter().find(|it| Some(it.id) == child.parent)
+            });
+            self.reads_output_of(other) && !other.reads_output_of(self) && !ancestors.any(|it| it.id == self.id)
+        })
+    }
+
+    /// Whether it has a handler for a standard signal.
+    pub(super) fn catches(&self, signal: Signal) -> bool {
+        self.caught >> (signal.as_raw() - 1) & 1 == 1
+    }
+
+    fn reads_output_of(&self, other: &Self) -> bool {
         self.pipes[0].is_some() && other.pipes[1..].contains(&self.pipes[0])
     }
 

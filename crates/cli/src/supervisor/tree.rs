@@ -11,14 +11,20 @@ use tokio::{
     time::{Instant, timeout, timeout_at},
 };
 
-use super::{ForwardedSignals, POLL_INTERVAL, SupervisorChannel, descendants, forwarded};
+use super::{
+    ForwardedSignals, POLL_INTERVAL, SupervisorChannel, descendants, forwarded,
+    stop::{PATIENCE, Stop},
+};
 use crate::{failure::Failure, output, signals};
 
 /// The time between SIGTERM and SIGKILL. It is short, because the next holder of the lock may be running already.
 const GRACE: Duration = Duration::from_secs(1);
 
 /// The time in which processes that outlive the command can exit by themselves, such as the reader in `> >(tee log)`.
-const LINGER: Duration = Duration::from_secs(1);
+pub(super) const LINGER: Duration = Duration::from_secs(1);
+
+/// The interval at which a stop reads `/proc`, because only the exits of children are reported.
+const SCAN_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The number of times that SIGKILL is sent. A process of another user, or one that waits for a disk, survives it.
 const KILLS_MAX: usize = 50;
@@ -30,24 +36,16 @@ pub(crate) struct ProcessTree {
     pub(crate) supervisor: Option<Arc<SupervisorChannel>>,
     /// Set when the child has been reaped. From then on, its id may belong to another process.
     status: Option<WaitStatus>,
-    linger_end: Option<Instant>,
+    exited_at: Option<Instant>,
     /// Descendants from before this program was executed, such as the reader in `> >(tee log)`.
     inherited: Vec<Pid>,
     exits: unix::Signal,
     last_signal: Option<Signal>,
     stop: Option<Stop>,
+    /// Set if a further stop signal has ended the wait for the orphans.
+    is_forced: bool,
     /// The signals from the terminal that the caller has not passed on yet, each at most once.
     from_terminal: Vec<Signal>,
-}
-
-/// A requested stop. Processes that outlive the child get its signal, and as much time as they need.
-struct Stop {
-    signal: Signal,
-    is_from_terminal: bool,
-    /// Many programs skip their cleanup after a second signal.
-    notified: Vec<Pid>,
-    /// Readers as in `server | tee log` get the signal [`LINGER`] after the exit of their writers, which need the pipe.
-    readers: Vec<Pid>,
 }
 
 /// Reaps the processes that the first process of a container inherits, while there is no [`ProcessTree`].
@@ -80,11 +78,12 @@ impl ProcessTree {
             child,
             supervisor: None,
             status: None,
-            linger_end: None,
+            exited_at: None,
             inherited: inherited.iter().flatten().map(|process| process.id).collect(),
             exits,
             last_signal: None,
             stop: None,
+            is_forced: false,
             from_terminal: Vec::new(),
         })
     }
@@ -117,20 +116,27 @@ impl ProcessTree {
     pub(super) async fn finished(&mut self) -> WaitStatus {
         let status = self.child_exited().await;
         let fatal = status.terminating_signal();
+        let is_first_call = self.exited_at.is_none();
+        let exited_at = *self.exited_at.get_or_insert_with(Instant::now);
         if self.last_signal.is_some_and(|signal| Some(signal.as_raw()) == fatal) {
-            self.stop.get_or_insert_with(|| Stop::new(Signal::TERM, false));
+            self.stop.get_or_insert_with(|| Stop::new(Signal::TERM, false, &[]));
         }
         if self.stop.is_some() {
-            while self.is_running() {
-                self.stop_orphans();
-                if timeout(LINGER, self.exits.recv()).await.is_err()
-                    && let Some(stop) = &mut self.stop
-                {
-                    stop.readers.clear();
+            if is_first_call && descendants::list(&self.inherited).is_none() {
+                self.signal_all(Signal::TERM);
+            }
+            while !self.is_forced && self.is_running() {
+                if let Some((stop, processes)) = self.stop.as_mut().zip(descendants::list(&self.inherited)) {
+                    // A command that has completed its own stop leaves only helpers.
+                    if fatal.is_none() && exited_at.elapsed() >= PATIENCE && !stop.escalate(&processes) {
+                        break;
+                    }
+                    stop.deliver(&processes, true);
                 }
+                let _has_timed_out = timeout(SCAN_INTERVAL, self.exits.recv()).await;
             }
         } else if fatal.is_none() && self.supervisor.is_none() {
-            let end = *self.linger_end.get_or_insert_with(|| Instant::now() + LINGER);
+            let end = exited_at + LINGER;
             if timeout_at(end, self.all_exited()).await.is_err() {
                 output::print_message("ending the processes that the command has left: run it in the foreground");
             }
@@ -146,7 +152,8 @@ impl ProcessTree {
         }
         self.last_signal = Some(signal);
         if forwarded::STOP.contains(&signal) {
-            self.stop.get_or_insert_with(|| Stop::new(signal, is_from_terminal));
+            self.stop
+                .get_or_insert_with(|| Stop::new(signal, is_from_terminal, &[]));
         }
     }
 
@@ -159,16 +166,23 @@ impl ProcessTree {
         self.from_terminal.retain(|other| *other != signal);
         self.last_signal = Some(signal);
         let is_stop = forwarded::STOP.contains(&signal);
-        if is_stop && !is_from_terminal {
-            self.stop = Some(Stop::new(signal, false));
-        }
-        let processes = || descendants::list(&self.inherited).into_iter().flatten();
+        // Before the signal, so that the commands of a trap are not included.
+        let processes = descendants::list(&self.inherited).unwrap_or_default();
         if self.status.is_none() {
-            if !(is_from_terminal && processes().any(|it| it.id == self.child && it.shares_group)) {
+            if is_stop && !is_from_terminal {
+                let stop = self.stop.insert(Stop::new(signal, false, &processes));
+                stop.record(self.child, signal, &processes);
+            }
+            if !(is_from_terminal && processes.iter().any(|it| it.id == self.child && it.shares_group)) {
                 send(self.child, signal);
             }
-        } else if !is_stop && !is_from_terminal {
-            for orphan in processes().filter(|it| it.parent.is_none()) {
+        } else if is_stop {
+            // An earlier one may be a copy of the first: `timeout` signals both its child and the group.
+            self.is_forced |= self.exited_at.is_some_and(|time| time.elapsed() >= LINGER);
+            self.stop
+                .get_or_insert_with(|| Stop::new(signal, is_from_terminal, &processes));
+        } else if !is_from_terminal {
+            for orphan in processes.iter().filter(|it| it.parent.is_none()) {
                 send(orphan.id, signal);
             }
         }
@@ -183,41 +197,6 @@ impl ProcessTree {
             }
             if timeout(patience, self.all_exited()).await.is_ok() {
                 return;
-            }
-        }
-    }
-
-    /// Sends the signal of the stop to new orphans. A server stops its workers itself, but a shell runs no trap before
-    /// its foreground command has exited, so its children get the signal too.
-    fn stop_orphans(&mut self) {
-        let Some(stop) = &mut self.stop else { return };
-        let Some(processes) = descendants::list(&self.inherited) else {
-            if stop.notified.is_empty() {
-                stop.notified.push(self.child);
-                self.signal_all(Signal::TERM);
-            }
-            return;
-        };
-        stop.notified.retain(|id| processes.iter().any(|it| it.id == *id));
-        let mut shells = Vec::new();
-        for process in &processes {
-            if stop.notified.contains(&process.id)
-                || stop.readers.contains(&process.id)
-                || process.parent.is_some_and(|id| !shells.contains(&id))
-            {
-                continue;
-            }
-            if processes.iter().any(|other| process.reads_output_of(other)) {
-                stop.readers.push(process.id);
-                continue;
-            }
-            stop.notified.push(process.id);
-            shells.extend(process.is_shell.then_some(process.id));
-            // Shells start background commands with SIGINT and SIGQUIT ignored.
-            if process.ignores(stop.signal) {
-                send(process.id, Signal::TERM);
-            } else if !(stop.is_from_terminal && process.shares_group) {
-                send(process.id, stop.signal);
             }
         }
     }
@@ -241,7 +220,12 @@ impl ProcessTree {
             if let Some(status) = self.status {
                 return status;
             }
-            self.exits.recv().await;
+            if let Some(stop) = self.stop.as_mut().filter(|stop| stop.has_pending()) {
+                stop.deliver(&descendants::list(&self.inherited).unwrap_or_default(), false);
+                let _has_timed_out = timeout(SCAN_INTERVAL, self.exits.recv()).await;
+            } else {
+                self.exits.recv().await;
+            }
         }
     }
 
@@ -272,20 +256,7 @@ impl ProcessTree {
     }
 }
 
-// === impl Stop ===
-
-impl Stop {
-    fn new(signal: Signal, is_from_terminal: bool) -> Self {
-        Self {
-            signal,
-            is_from_terminal,
-            notified: Vec::new(),
-            readers: Vec::new(),
-        }
-    }
-}
-
-fn send(process: Pid, signal: Signal) {
+pub(super) fn send(process: Pid, signal: Signal) {
     let _has_exited = kill_process(process, signal);
 }
 

@@ -14,6 +14,44 @@ const SLOW_SERVER: &str = r#"
     while :; do sleep 0.05; done
 "#;
 
+/// Prints the number of stop signals that it has received until the end of its cleanup, which takes `$1` seconds.
+const COUNTING_SERVER: &str = r#"#!/usr/bin/perl
+    $| = 1;
+    $SIG{$_} = sub { $count++ } for qw(TERM INT QUIT);
+    print "ready\n";
+    sleep 1 until $count;
+    sleep shift;
+    print "$count\n";
+"#;
+
+/// Shell, stop signal and script. `$0` is [`COUNTING_SERVER`].
+const SCRIPTS: [(&str, Signal, &str); 16] = [
+    ("bash", Signal::TERM, "set -m; trap 'kill $!; wait' TERM; $0 1 & wait"),
+    ("sh", Signal::TERM, "trap : TERM; setsid $0 1; true"),
+    ("bash", Signal::INT, "$0 1; true"),
+    ("sh", Signal::INT, "$0 1; true"),
+    ("bash", Signal::QUIT, "$0 1; true"),
+    ("bash", Signal::QUIT, "$0 1 & wait"),
+    ("sh", Signal::TERM, "trap : TERM; $0 1; true"),
+    ("bash", Signal::TERM, "trap : TERM; $0 2 | cat"),
+    ("bash", Signal::TERM, "trap 'kill $!' TERM; $0 1 & wait"),
+    ("bash", Signal::TERM, "trap 'kill $!; wait' TERM; $0 7 & wait"),
+    ("sh", Signal::TERM, "trap 'kill $!; wait' TERM; $0 7 & sleep 600"),
+    ("sh", Signal::TERM, "trap exit TERM; $0 1 & wait"),
+    ("bash", Signal::TERM, "$0 1 < <(sleep 600); true"),
+    (
+        "bash",
+        Signal::TERM,
+        "coproc cat; $0 1 <&${COPROC[0]} 2>&${COPROC[1]}; true",
+    ),
+    ("sh", Signal::TERM, "trap '' TERM; sleep 600 & exec $0 1"),
+    (
+        "sh",
+        Signal::QUIT,
+        "perl -e '$SIG{QUIT} = sub {}; sleep while 1' & exec $0 1",
+    ),
+];
+
 /// Starts one of [`WRAPPERS`] through a `launcher`.
 fn launch(cluster: &Cluster, launcher: &[&str], (name, words): (&str, &str), command: &[&str]) -> Process {
     let environment = ProcessEnvironment {
@@ -96,7 +134,7 @@ async fn killed_wrapper_and_lost_lock_end_a_graceful_stop() {
 
 #[tokio::test]
 #[ignore = "long: agent"]
-async fn first_process_of_a_container_stops_gracefully_with_any_proc() {
+async fn first_process_of_a_container_stops_gracefully_and_needs_proc_only_for_a_lock() {
     if run_program("unshare", &["-pf", "--mount-proc", "true"]).await.code() != Some(0) {
         return skip("PID namespaces are not available");
     }
@@ -114,8 +152,46 @@ async fn first_process_of_a_container_stops_gracefully_with_any_proc() {
                 &["sh", "-c", r#"sh -c "$0"; true"#, server],
             );
             let status = process.wait_for_exit(SETTLED_WITHIN).await;
+            if wrapper.0 == "lock" && mount.contains("tmpfs") {
+                assert_eq!(status.code(), Some(127));
+                assert!(process.log().contains("mount /proc"), "{}", process.log());
+                continue;
+            }
             assert_eq!(status.code(), Some(143), "{mount}: {}", process.log());
             assert_eq!(line(&process, index).await, "stopped");
         }
+    }
+}
+
+#[tokio::test]
+#[ignore = "long: agent"]
+async fn server_behind_a_script_gets_one_stop_signal_and_the_wrapper_exits() {
+    let cluster = &Cluster::start(1).await;
+    write(cluster.files(), "counting", COUNTING_SERVER);
+    let server = cluster.files().join("counting");
+    set_mode(&server, 0o755);
+    let server = server.to_str().unwrap();
+    let cases = SCRIPTS.into_iter().enumerate();
+    let stops = cases.map(|(index, (shell, signal, script))| async move {
+        let (name, words) = (format!("script-{index}"), format!("lock run job-{index}"));
+        let (launcher, command) = (["setsid", "env", "--default-signal"], [shell, "-c", script, server]);
+        let mut process = launch(cluster, &launcher, (name.as_str(), words.as_str()), &command);
+        assert_eq!(line(&process, 0).await, "ready");
+        process.signal(signal);
+        assert_eq!(line(&process, 1).await, "1", "{shell}: {script}");
+        process.wait_for_exit(SETTLED_WITHIN).await;
+    });
+    futures::future::join_all(stops).await;
+}
+
+#[tokio::test]
+#[ignore = "long: agent"]
+async fn second_stop_signal_ends_the_processes_that_outlive_the_command() {
+    let cluster = Cluster::start(1).await;
+    for wrapper in WRAPPERS {
+        let mut process = stopping_server(&cluster, wrapper).await;
+        process.signal(Signal::TERM);
+        process.wait_for_exit(SETTLED_WITHIN).await;
+        wait_for_end(&line(&process, 0).await).await;
     }
 }
