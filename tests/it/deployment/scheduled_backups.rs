@@ -179,3 +179,24 @@ async fn schedule_without_a_cluster_prunes_newer_snapshots_and_counts_no_damaged
     })
     .await;
 }
+
+#[tokio::test]
+#[ignore = "long: clusters"]
+async fn snapshots_with_a_future_date_neither_delay_nor_displace_others() {
+    let cluster = Cluster::start(1).await;
+    let future = [1, 2].map(|day| format!("quorate-2999010{day}T000000Z.snapshot"));
+    for name in &future {
+        fs::write(cluster.files().join(name), newer_snapshot()).unwrap();
+    }
+    let process = schedule(&cluster, cluster.files(), &[]);
+    eventually(READY_WITHIN, "two of three new snapshots are kept", async || {
+        let (left, log) = (snapshots(cluster.files()), process.log());
+        let saved = log.matches(": revision ").count();
+        ensure(saved >= 3 && left.len() == 4 && left.ends_with(&future), log)
+    })
+    .await;
+    let restored = cluster.files().join("restored");
+    let (from, to) = (cluster.files().to_str().unwrap(), restored.to_str().unwrap());
+    let refused = run(["snapshot", "restore", from, "--data-dir", to]).await;
+    refused.exited_with(1).assert_stderr_line(&[future[1].as_str()]);
+}

@@ -53,12 +53,19 @@ pub(super) async fn run(global: GlobalArgs, directory: &Path, schedule: Schedule
     Context::open(global.clone())?;
     // An earlier schedule may have filled the disk.
     clean_up(directory, schedule.keep);
-    for (_, path) in snapshots(directory).map_err(|error| unusable(directory, &error))? {
+    for (time, path) in snapshots(directory).map_err(|error| unusable(directory, &error))? {
         // The image has no other way to list them.
-        output::print_message(format_args!("found {}", path.display()));
+        let note = if time > now() {
+            ", which is ignored until its date: check the clock"
+        } else {
+            ""
+        };
+        output::print_message(format_args!("found {}{note}", path.display()));
     }
     loop {
-        let newest = snapshots(directory).map_err(|error| unusable(directory, &error))?.pop();
+        let newest = past_snapshots(directory)
+            .map_err(|error| unusable(directory, &error))?
+            .pop();
         let wait = newest.map_or(Duration::ZERO, |(saved, _)| until_due(saved, now(), schedule.every));
         let attempt = async {
             if !wait.is_zero() {
@@ -84,6 +91,13 @@ pub(super) async fn run(global: GlobalArgs, directory: &Path, schedule: Schedule
 /// The newest scheduled snapshot in `directory`.
 pub(super) fn newest(directory: &Path) -> Result<PathBuf, Failure> {
     let newest = snapshots(directory).map_err(|error| unusable(directory, &error))?.pop();
+    // Either that date or this clock is wrong, so any choice could restore old data.
+    if let Some((_, path)) = newest.as_ref().filter(|(time, _)| *time > now()) {
+        return Err(Failure::Failed(format!(
+            "{} is dated in the future, so the newest snapshot is unknown: name a snapshot file",
+            path.display()
+        )));
+    }
     newest.map(|(_, path)| path).ok_or_else(|| {
         Failure::Failed(format!(
             "{} is a directory without a scheduled snapshot ({NAME_PREFIX}TIME{NAME_SUFFIX}): name a snapshot file",
@@ -116,7 +130,7 @@ fn clean_up(directory: &Path, keep: usize) {
 
 /// Deletes the snapshots before the newest `keep` intact ones, so that a damaged file never displaces an intact one.
 fn prune(directory: &Path, keep: usize) -> io::Result<()> {
-    let found = snapshots(directory)?;
+    let found = past_snapshots(directory)?;
     if found.len() <= keep {
         return Ok(());
     }
@@ -134,7 +148,7 @@ fn prune(directory: &Path, keep: usize) -> io::Result<()> {
     Ok(())
 }
 
-/// The time until the next snapshot. If the clock was set back, the interval begins now.
+/// The time until the next snapshot.
 fn until_due(newest: Timestamp, now: Timestamp, every: Duration) -> Duration {
     let age = Duration::try_from(now.duration_since(newest)).unwrap_or_default();
     every.saturating_sub(age)
@@ -148,6 +162,13 @@ fn snapshots(directory: &Path) -> io::Result<Vec<(Timestamp, PathBuf)>> {
         found.extend(time_of(&entry.file_name().to_string_lossy()).map(|time| (time, entry.path())));
     }
     found.sort();
+    Ok(found)
+}
+
+/// Omits snapshots with a future date, which would delay the schedule and displace current ones.
+fn past_snapshots(directory: &Path) -> io::Result<Vec<(Timestamp, PathBuf)>> {
+    let mut found = snapshots(directory)?;
+    found.retain(|(time, _)| *time <= now());
     Ok(found)
 }
 
