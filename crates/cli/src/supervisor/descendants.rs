@@ -12,6 +12,7 @@ use rustix::process::{Pid, Signal};
 const NULL: &str = "/dev/null";
 
 /// A descendant of this process.
+#[expect(clippy::struct_excessive_bools, reason = "independent facts about a process")]
 pub(super) struct Descendant {
     pub(super) id: Pid,
     /// Absent for a child of this process.
