@@ -78,6 +78,23 @@ async fn command_that_goes_to_the_background_is_ended_with_a_message() {
 }
 
 #[tokio::test]
+async fn unconfirmed_drain_names_the_watcher() {
+    let (cluster, host) = (Cluster::start(1).await, Loopback::claim());
+    let (wrapper, _) = wrap(&cluster, &host, "web", "--stop-delay=0 --wait-timeout=300ms", SERVER).await;
+    let _listener = listen(&host);
+    wait_for_states(&cluster, ENABLED).await;
+    let client = cluster.client();
+    let mut watcher = client
+        .watch(&service("web"), Filter::default())
+        .acknowledge_by_hand()
+        .open();
+    watcher.next().await.unwrap();
+    watcher.acknowledge();
+    wrapper.signal(Signal::TERM);
+    wait_for_log(&wrapper, " at member 1: ").await;
+}
+
+#[tokio::test]
 async fn second_signal_skips_the_delay_and_the_wrapper_ends_like_its_command() {
     let (cluster, host) = (Cluster::start(1).await, Loopback::claim());
     let (mut wrapper, _) = wrap(&cluster, &host, "web", "--stop-delay=1h", "echo; exec sleep 600").await;
