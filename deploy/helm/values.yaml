@@ -1,5 +1,6 @@
 # docs/kubernetes.md explains the procedures. The chart creates no Secrets: each `…Secret` names an existing one.
-# An empty section has its defaults. The chart ignores `global`, and `enabled`, which is for the `condition` of a parent.
+# An empty section has its defaults, but null removes those of `resources`, `toolResources` and `podSecurityContext`.
+# The chart ignores `global`, and `enabled`, which is for the `condition` of a parent.
 
 # Replaces the release name in names and labels, for several aliases in one parent. Another name is another cluster.
 instance: ""

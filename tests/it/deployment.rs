@@ -2,6 +2,7 @@
 
 mod backup;
 mod bad_start;
+mod chart;
 mod data_directory;
 mod deploy;
 mod image;

@@ -25,6 +25,8 @@ metadata:
     {{- if $isHook }}
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
     {{- toYaml $annotations | nindent 4 }}
+    {{- else }}
+    argocd.argoproj.io/sync-options: Force=true,Replace=true
     {{- end }}
 spec:
   {{- if $isHook }}

@@ -1,10 +1,10 @@
 {{/*
 Gives empty sections of the values their defaults, which Helm drops. Every template begins with this, because their order
-is not defined. defaults.yaml is a link to values.yaml, which templates cannot read.
+is not defined.
 */}}
 {{- define "quorate.defaults" -}}
 {{- $defaults := .Files.Get "defaults.yaml" | fromYaml -}}
-{{- $_ := required "the chart lacks defaults.yaml, a link to values.yaml" $defaults.replicas -}}
+{{- $_ := required "the chart lacks defaults.yaml" $defaults.replicas -}}
 {{- include "quorate.fill" (list .Values $defaults) -}}
 {{- end }}
 
