@@ -3,7 +3,7 @@
 use std::sync::{Mutex as SyncMutex, MutexGuard, PoisonError};
 
 use quorate_model::{
-    Availability, Consistency, DrainTime, Generation, Incarnation, InstanceId, InstancePatch, InstanceSpec, Load,
+    Availability, Consistency, DrainTime, Generation, Holder, InstanceId, InstancePatch, InstanceSpec, Lifetime, Load,
     Propagate, ResolvedInstance, ServiceName, Takeover,
 };
 use tokio::sync::{Mutex, watch};
@@ -303,7 +303,7 @@ impl Shared {
             Err(error) => return Err(RegisterError::Retryable(error)),
         }
         let active = self
-            .register(&inner.options, holder.incarnation)
+            .register(&inner.options, Some(holder))
             .await
             .map_err(classify_error)?;
         self.set_active(inner, Some(active.clone()));
@@ -317,14 +317,20 @@ impl Shared {
     }
 
     /// With the incarnation of the previous session, the cluster keeps the drain or the disable of an operator.
-    async fn open_session(&self, previous: Option<Incarnation>) -> Result<Session, Error> {
-        if let Some(incarnation) = previous {
-            match self.client.open_session_as(self.session.clone(), incarnation).await {
-                // Another token may have taken the incarnation, which must not block the registration.
-                Err(error) if matches!(error.reason(), Some(Reason::PermissionDenied | Reason::InvalidArgument)) => {}
-                result => return result,
-            }
+    async fn open_session(&self, options: &RegisterOptions, previous: Option<&Holder>) -> Result<Session, Error> {
+        let Some((holder, incarnation)) = previous.and_then(|holder| Some((holder, holder.incarnation?))) else {
+            return self.client.open_session(self.session.clone()).await;
+        };
+        match self.client.open_session_as(self.session.clone(), incarnation).await {
+            Err(error) if matches!(error.reason(), Some(Reason::PermissionDenied | Reason::InvalidArgument)) => {}
+            result => return result,
         }
+        // Another token has a lease with the incarnation. A registration with a TTL of its own still gets the drain.
+        let options = RegisterOptions {
+            lifetime: Lifetime::Ttl(self.session.ttl),
+            ..with_holder(options, holder)?
+        };
+        self.client.register(&self.service, &self.id, options).await?;
         self.client.open_session(self.session.clone()).await
     }
 
@@ -332,15 +338,10 @@ impl Shared {
     async fn register(
         &self,
         options: &RegisterOptions,
-        previous: Option<Incarnation>,
+        previous: Option<&Holder>,
     ) -> Result<ActiveRegistration, Error> {
-        let session = self.open_session(previous).await?;
-        let mut parts = options.spec.clone().into_parts();
-        parts.holder = session.holder().clone();
-        let options = RegisterOptions {
-            spec: InstanceSpec::new(parts).map_err(Error::invalid_argument)?,
-            ..options.clone()
-        };
+        let session = Box::pin(self.open_session(options, previous)).await?;
+        let options = with_holder(options, session.holder())?;
         match session.register_with_lease(&self.service, &self.id, options).await {
             Ok(registered) => Ok(ActiveRegistration {
                 session,
@@ -456,6 +457,15 @@ impl ActiveRegistration {
         }
         LostReason::Taken { owner: owner.clone() }
     }
+}
+
+fn with_holder(options: &RegisterOptions, holder: &Holder) -> Result<RegisterOptions, Error> {
+    let mut parts = options.spec.clone().into_parts();
+    parts.holder = holder.clone();
+    Ok(RegisterOptions {
+        spec: InstanceSpec::new(parts).map_err(Error::invalid_argument)?,
+        ..options.clone()
+    })
 }
 
 /// Decides whether to try again.

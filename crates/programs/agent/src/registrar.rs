@@ -334,6 +334,10 @@ impl Registrar {
             });
             match spec {
                 Ok(spec) => {
+                    if let Err(error) = Box::pin(self.resume(key, &spec, takeover)).await {
+                        self.note_error(key, error)?;
+                        continue;
+                    }
                     let options = RegisterOptions {
                         spec,
                         takeover,

@@ -2,8 +2,8 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use quorate_client::{Error, LeaseState, Reason, Write};
-use quorate_model::{CheckOutput, InstanceKey, LeaseId, Liveness, ResolvedInstance, Takeover, Verdict};
+use quorate_client::{Error, LeaseState, Lifetime, Reason, RegisterOptions, Write};
+use quorate_model::{CheckOutput, InstanceKey, InstanceSpec, LeaseId, Liveness, ResolvedInstance, Takeover, Verdict};
 
 use super::{Record, Registrar, Role};
 use crate::service::Service;
@@ -17,11 +17,7 @@ impl Registrar {
         let highest = self.homes.values().copied().max().unwrap_or_default();
         loop {
             let next = ids.last_key_value().map_or(0, |(number, _)| number + 1);
-            let (number, id) = match self.role {
-                Role::Agent => Box::pin(self.leases.grant_from(next)).await?,
-                // Another incarnation would end a retained drain.
-                Role::Wrapper => (next, Box::pin(self.leases.grant(next)).await?),
-            };
+            let (number, id) = Box::pin(self.leases.grant_from(next)).await?;
             let state = self.lease_state(id).await?;
             if state.instances.is_empty() && !ids.is_empty() && number > highest {
                 self.client.revoke_lease(id).await?;
@@ -82,6 +78,33 @@ impl Registrar {
         }
         let instance = self.instance(key).await?;
         Ok(instance.filter(|it| it.liveness() == Liveness::Live && !self.is_own(it)))
+    }
+
+    /// If the last lease of an instance is out of use, registers the instance with that incarnation and a TTL of its own.
+    /// Only that incarnation gets a retained drain back, which then stays on the next lease.
+    pub(super) async fn resume(&self, key: &InstanceKey, spec: &InstanceSpec, takeover: Takeover) -> Result<(), Error> {
+        let Some(home) = self
+            .homes
+            .get(key)
+            .filter(|it| !self.leases.by_number().contains_key(it))
+        else {
+            return Ok(());
+        };
+        let mut parts = spec.clone().into_parts();
+        parts.holder.owner = self.leases.owner().cloned();
+        parts.holder.incarnation = Some(self.leases.incarnation(*home));
+        // The cluster reports an instance that is too long.
+        let Ok(spec) = InstanceSpec::new(parts) else {
+            return Ok(());
+        };
+        let lifetime = Lifetime::Ttl(self.leases.ttl());
+        let client = self.client.with_namespace(key.namespace.clone());
+        let options = RegisterOptions {
+            spec,
+            takeover,
+            lifetime,
+        };
+        client.register(&key.service, &key.id, options).await.map(drop)
     }
 
     /// Whether an instance has the owner of this process, apart from the address and the directory.

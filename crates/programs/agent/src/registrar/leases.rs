@@ -10,7 +10,7 @@ use std::{
 };
 
 use quorate_client::{Client, Error, LeaseOptions, Reason};
-use quorate_model::{ClusterId, Epoch, Incarnation, LeaseId, Owner, Renewal};
+use quorate_model::{ClusterId, Epoch, Incarnation, LeaseId, LeaseTtl, Owner, Renewal};
 use tokio::{
     sync::Notify,
     time::{Instant, sleep_until, timeout},
@@ -70,21 +70,33 @@ impl Leases {
         self.is_lost.store(is_lost, Ordering::Relaxed);
     }
 
-    /// Returns the lease with this number, and creates it if necessary. It is renewed once it is among the `ids`.
-    pub(super) async fn grant(&self, number: usize) -> Result<LeaseId, Error> {
+    pub(super) fn incarnation(&self, number: usize) -> Incarnation {
         let hash = xxh3_64_with_seed(self.seed.as_bytes(), number as u64);
-        let incarnation = Incarnation::try_from(hash.max(1)).expect("it is not zero");
-        let granted = self.client.grant_lease_as(self.options.clone(), incarnation).await?;
+        Incarnation::try_from(hash.max(1)).expect("it is not zero")
+    }
+
+    pub(super) fn ttl(&self) -> LeaseTtl {
+        self.options.ttl
+    }
+
+    /// Returns the lease with this number, and creates it if necessary. It is renewed once it is among the `ids`.
+    async fn grant(&self, number: usize) -> Result<LeaseId, Error> {
+        let granted = self
+            .client
+            .grant_lease_as(self.options.clone(), self.incarnation(number))
+            .await?;
         Ok(granted.value.lease)
     }
 
     /// Returns the first lease from this number on that the token may use. The others hold an instance whose results
-    /// cannot be reported, and have to lapse.
+    /// cannot be reported, and have to lapse, or another caller has taken their incarnation.
     pub(super) async fn grant_from(&self, first: usize) -> Result<(usize, LeaseId), Error> {
         let mut number = first;
         loop {
             match self.grant(number).await {
-                Err(error) if error.reason() == Some(Reason::PermissionDenied) && number < first + SKIPPED_MAX => {}
+                Err(error)
+                    if matches!(error.reason(), Some(Reason::PermissionDenied | Reason::InvalidArgument))
+                        && number < first + SKIPPED_MAX => {}
                 granted => return granted.map(|id| (number, id)),
             }
             if number == first {
