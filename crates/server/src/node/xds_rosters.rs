@@ -111,14 +111,9 @@ impl RosterKeeper {
         if !fs::exists(&self.path)? {
             return Ok(());
         }
-        let mut stored = decode_rosters(&fs::read(&self.path)?).ok_or(io::ErrorKind::InvalidData)?;
-        // Only the other members know which of the own clients have moved during the outage.
-        if has_peers(consensus) {
-            stored
-                .copies
-                .retain(|(member, _)| *member != consensus.identity().member_id);
-        }
-        self.rosters.restore(stored);
+        let stored = decode_rosters(&fs::read(&self.path)?).ok_or(io::ErrorKind::InvalidData)?;
+        self.rosters
+            .restore(stored, consensus.identity().member_id, has_peers(consensus));
         Ok(())
     }
 

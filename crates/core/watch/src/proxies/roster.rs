@@ -207,8 +207,16 @@ impl Rosters {
         self.0.proxies().copies().take_changed()
     }
 
-    /// Restores the content of an earlier process.
-    pub fn restore(&self, stored: StoredRosters) {
+    /// Restores the content of an earlier process of `member`. If it has peers, only these know which of its connected
+    /// clients have moved during the outage.
+    pub fn restore(&self, mut stored: StoredRosters, member: MemberId, has_peers: bool) {
+        for (_, page) in stored.copies.iter_mut().filter(|(id, _)| *id == member) {
+            (stored.missing).extend(
+                page.changed
+                    .extract_if(.., |client| client.former_member == Some(member)),
+            );
+            page.changed.retain(|_| !has_peers);
+        }
         self.0.proxies().copies().restore(stored);
     }
 }

@@ -18,7 +18,7 @@ use super::{
 const RUNS_MAX: usize = 4;
 
 /// The time in which the clients of a restarted member return, unless they have exited. gRPC needs up to 6 minutes.
-const RETURN_TIME: Duration = Duration::from_secs(600);
+const RETURN_TIME: Duration = Duration::from_secs(400);
 
 #[derive(Debug, Default)]
 pub(super) struct RosterCopies {
@@ -44,6 +44,8 @@ struct RunCopy {
     address: String,
     /// By the numbers of their streams.
     clients: BTreeMap<u64, RosterClient>,
+    /// When this member noticed the process.
+    began_at: Option<Duration>,
     /// When this member noticed that the process had a successor.
     ended_at: Option<Duration>,
 }
@@ -92,25 +94,18 @@ impl RosterCopies {
         self.remove_arrived(&page.arrived);
     }
 
-    /// The clients of the earlier processes are missing if they were silent, were not told of the end, or cannot return
-    /// to the new address.
+    /// The clients of the earlier processes are missing if they were not told of the end, or cannot return to the new
+    /// address.
     fn begin_run(&mut self, member: MemberId, page: &RosterPage) {
-        // Unknown clients reach a new process at their address.
-        self.has_changed |= (self.missing).remove_if(|it| it.is_unknown() && it.watcher.address == page.address);
-        for (id, copies) in &mut self.members {
-            for copy in (copies.runs.iter_mut()).filter(|copy| *id == member || copy.address == page.address) {
-                self.has_changed |= copy.clients.remove(&UNKNOWN_STREAM).is_some();
-            }
-        }
         let runs = &mut self.members.entry(member).or_default().runs;
         for copy in &mut *runs {
             let has_moved = !page.address.is_empty() && copy.address != page.address;
-            for (stream, client) in mem::take(&mut copy.clients) {
-                self.has_changed = true;
-                if has_moved || page.crashed_run == Some(copy.position.run) || client.former_member.is_some() {
+            self.has_changed |= !copy.clients.is_empty();
+            // The files of the member cover its unknown and missing clients, and are more recent.
+            (copy.clients).retain(|_, client| !client.is_unknown() && client.former_member.is_none());
+            if has_moved || page.crashed_run == Some(copy.position.run) {
+                for client in mem::take(&mut copy.clients).into_values() {
                     self.missing.add((member, &copy.address), client);
-                } else {
-                    copy.clients.insert(stream, client);
                 }
             }
         }
@@ -170,6 +165,14 @@ impl RosterCopies {
             self.has_changed |= copies.runs.len() != count;
             !copies.runs.is_empty()
         });
+        // Unknown clients reach another member at the address of their former member.
+        let responding = self.members.values_mut().filter(|copies| copies.is_responding);
+        for copy in responding.filter_map(|copies| copies.runs.last_mut()) {
+            if now >= *copy.began_at.get_or_insert(now) + RETURN_TIME {
+                self.has_changed |=
+                    (self.missing).remove_if(|it| it.is_unknown() && it.watcher.address == copy.address);
+            }
+        }
     }
 
     /// Also changes the copies, because their members may stop before they report the dismissal.
@@ -225,6 +228,7 @@ impl RunCopy {
             position,
             address: address.to_owned(),
             clients: BTreeMap::new(),
+            began_at: None,
             ended_at: None,
         }
     }

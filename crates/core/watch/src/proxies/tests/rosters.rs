@@ -63,7 +63,9 @@ impl TestHub {
 
     fn restarted(&self) -> Self {
         let restarted = Self::new();
-        restarted.rosters().restore(self.rosters().take_changed().unwrap());
+        restarted
+            .rosters()
+            .restore(self.rosters().take_changed().unwrap(), id(2), false);
         restarted
     }
 
@@ -155,6 +157,8 @@ async fn unknown_clients_are_named_after_a_removal_unless_a_member_responds_at_t
     assert_eq!(removed.missing_in(WatchScope::Service(service("any"))), [0]);
     let replaced = removed.restarted();
     replaced.copy(1, &TestHub::serving(6)).await;
+    assert_eq!(replaced.missing(), [0]);
+    replaced.pass(SECOND * 400);
     assert_eq!(replaced.missing().len(), 0);
     assert_eq!((removed.dismiss(Some("web"), None), removed.missing().len()), (1, 0));
     assert_eq!(removed.missing_in(WatchScope::Service(service("any"))), [0]);
