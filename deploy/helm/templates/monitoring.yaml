@@ -43,8 +43,8 @@ spec:
     {{- end }}
 {{- end }}
 {{- if .Values.prometheusRule.enabled }}
-{{- /* alerts.yml is a link to deploy/monitoring/alerts.yml. `helm package` includes its content. */}}
-{{- $all := (.Files.Get "alerts.yml" | fromYaml).groups | required "the chart lacks alerts.yml, a link to deploy/monitoring/alerts.yml" }}
+{{- /* alerts.yml is a copy of deploy/monitoring/alerts.yml. `helm package` includes its content. */}}
+{{- $all := (.Files.Get "alerts.yml" | fromYaml).groups | required "the chart lacks alerts.yml, a copy of deploy/monitoring/alerts.yml" }}
 {{- $without := default list .Values.prometheusRule.without }}
 {{- $unknown := $without }}
 {{- $groups := list }}

@@ -80,7 +80,7 @@ async fn command_that_goes_to_the_background_is_ended_with_a_message() {
 #[tokio::test]
 async fn unconfirmed_drain_names_the_watcher() {
     let (cluster, host) = (Cluster::start(1).await, Loopback::claim());
-    let (wrapper, _) = wrap(&cluster, &host, "web", "--stop-delay=0 --wait-timeout=300ms", SERVER).await;
+    let (mut wrapper, _) = wrap(&cluster, &host, "web", "--stop-delay=0 --wait-timeout=300ms", SERVER).await;
     let _listener = listen(&host);
     wait_for_states(&cluster, ENABLED).await;
     let client = cluster.client();
