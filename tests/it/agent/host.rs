@@ -81,6 +81,13 @@ async fn instances_follow_a_new_address_and_stay_drained() {
     wait_for_instance("web", &["10.77.0.10:8080"]).await;
     run(["drain", "--address=10.77.0.10", ENDPOINTS]).await.exited_with(0);
 
+    // The interface restarts, and another one has the route meanwhile.
+    change_address(10, 15).await;
+    wait_for_instance("web", &["10.77.0.15:8080"]).await;
+    shell("ip addr add 10.77.0.10/32 dev lo; ip route replace table local local 10.77.0.1 dev lo src 10.77.0.10").await;
+    wait_for_instance("web", &["10.77.0.10:8080"]).await;
+    wait_for_instance("db", &["10.77.0.10:1"]).await;
+
     change_address(10, 20).await;
     wait_for_instance("db", &["10.77.0.20:1", "draining"]).await;
     wait_for_instance("web", &["10.77.0.20:8080", "draining"]).await;

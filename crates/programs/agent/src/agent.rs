@@ -94,14 +94,14 @@ impl Agent {
             restore_origins(&mut directory, &host).await;
             let (sender, catalogs) = watch::channel(read_catalog(&mut directory, &host));
             let register = async {
-                let mut address = host.find_address().await;
+                let (mut address, mut lost) = (host.find_address().await, Vec::new());
                 let lease = lease_options(&identity, &address, ttl);
                 let prober = host.prober(Trust::from_der(rustls_native_certs::load_native_certs().certs));
                 let registrar = registrar.insert(Registrar::new(&host, Role::Agent, address.clone(), lease, prober));
                 loop {
                     address = tokio::select! {
                         () = registrar.run(catalogs.clone()) => break,
-                        next = host.next_address(&address) => next,
+                        next = host.next_address(&address, &mut lost) => next,
                     };
                     registrar.move_to(address.clone());
                     registrar.replace_leases(lease_options(&identity, &address, ttl));

@@ -20,6 +20,9 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// The interval between tests whether the host still has its address: a quarter of the shortest TTL.
 const FOLLOW_INTERVAL: Duration = Duration::from_millis(500);
 
+/// The earlier addresses to which a process can return: more than a host has routes to the members.
+const LOST_ADDRESSES_MAX: usize = 8;
+
 /// The longest host name on Linux.
 const NAME_LEN_MAX: usize = 64;
 
@@ -78,25 +81,43 @@ impl Host {
         }
     }
 
-    /// Waits until the host has lost a detected address, and has another one. A change of the routes alone does not
-    /// count, so a host with several addresses keeps its choice.
-    pub(crate) async fn next_address(&self, current: &Address) -> Address {
+    /// Waits until the host has lost a detected address, or has got one of the `lost` addresses back, and reaches a member
+    /// from that address. A change of the routes alone does not count, so a host with several addresses keeps its choice.
+    pub(crate) async fn next_address(&self, current: &Address, lost: &mut Vec<IpAddr>) -> Address {
         let Some(old) = current.ip().filter(|_| self.address.is_none()) else {
             return pending().await;
         };
+        // Unlike `bind`, this test also works with `ip_nonlocal_bind`.
+        let has = |ip: IpAddr| source_of_route(SocketAddr::new(ip, 1)) == Some(ip);
         loop {
             sleep(FOLLOW_INTERVAL).await;
-            // Unlike `bind`, this test also works with `ip_nonlocal_bind`.
-            if source_of_route(SocketAddr::new(old, 1)) != Some(old)
+            if (!has(old) || lost.iter().copied().any(has))
                 && let Ok(new) = self.local_ip().await
                 && new != old
-                && !new.is_loopback()
+                && (!has(old) || lost.contains(&new))
+                && self.is_usable(new).await
             {
                 (self.log)(&format!("the address of this host has changed from {old} to {new}"));
-                self.client.reconnect();
+                lost.insert(0, old);
+                lost.retain(|ip| !has(*ip));
+                lost.truncate(LOST_ADDRESSES_MAX);
                 return new.into();
             }
         }
+    }
+
+    /// Whether the route to the members has this source address, and works.
+    async fn is_usable(&self, ip: IpAddr) -> bool {
+        let is_link_local = match ip {
+            IpAddr::V4(ip) => ip.is_link_local(),
+            IpAddr::V6(ip) => ip.is_unicast_link_local(),
+        };
+        if is_link_local || ip.is_loopback() {
+            return false;
+        }
+        self.client.reconnect();
+        let responds = matches!(self.client.status().await, Ok(_) | Err(Error::AccessDenied { .. }));
+        responds && self.local_ip().await == Ok(ip)
     }
 
     async fn local_ip(&self) -> Result<IpAddr, String> {

@@ -14,7 +14,7 @@ use std::{
     time::Duration,
 };
 
-use quorate_client::{Client, Error, LeaseOptions, Lifetime, Reason, RegisterChange, RegisterOptions, Write, Written};
+use quorate_client::{Client, Error, LeaseOptions, Lifetime, Reason, RegisterOptions, Write, Written};
 use quorate_model::{
     Address, Availability, CheckName, CheckOutput, Consistency, Generation, Health, InstanceKey, LeaseId, Liveness,
     Owner, Propagate, ResolvedInstance, Verdict, limits,
@@ -86,6 +86,8 @@ pub(crate) struct Registrar {
     sends_initial_results: bool,
     /// Whether a wrapper has registered and enabled its instance once.
     has_enabled: bool,
+    /// Whether the instance of a wrapper existed before its first registration, once that is known.
+    had_predecessor: Option<bool>,
 }
 
 /// An instance that is on a lease of this process, or may be.
@@ -174,6 +176,7 @@ impl Registrar {
             verify_at: Instant::now() + verify_interval,
             sends_initial_results: true,
             has_enabled: false,
+            had_predecessor: None,
         }
     }
 
@@ -324,6 +327,9 @@ impl Registrar {
             {
                 continue;
             }
+            if self.role == Role::Wrapper && self.had_predecessor.is_none() {
+                self.had_predecessor = Some(self.instance(key).await?.is_some());
+            }
             let predecessor = self.predecessor(key, service).await?;
             let takeover = self.takeover(predecessor.as_ref()).await;
             let spec = service.spec(&self.address, |check: &HostCheck| {
@@ -372,8 +378,6 @@ impl Registrar {
         record.origin = Origin::Sent;
         record.reported.clear();
         self.refusals.remove(key);
-        // A new instance has no drain of a predecessor, and a late write could end that of an operator.
-        self.has_enabled |= self.role == Role::Wrapper && written.registered == Some(RegisterChange::Created);
         if written.changed {
             let mut endpoint = service.parts.endpoints.as_slice()[0].clone();
             if service.uses_host_address {
@@ -472,16 +476,18 @@ impl Registrar {
         failure
     }
 
-    /// Enables the instance of a wrapper once. Later drains are those of an operator.
+    /// Enables the instance of a wrapper once, if a predecessor may have drained it. Other drains are those of an operator.
     async fn enable(&mut self) -> Result<(), Error> {
         if self.role == Role::Wrapper
             && !self.has_enabled
             && let Some((key, record)) = self.records.first_key_value()
             && let Some((_, generation)) = record.registered
         {
-            let client = self.client.with_namespace(key.namespace.clone());
-            let write = client.set_availability(&key.service, &key.id, Some(generation), Availability::Enabled);
-            write.await?;
+            if self.had_predecessor == Some(true) {
+                let client = self.client.with_namespace(key.namespace.clone());
+                let write = client.set_availability(&key.service, &key.id, Some(generation), Availability::Enabled);
+                write.await?;
+            }
             self.has_enabled = true;
         }
         Ok(())

@@ -75,11 +75,11 @@ impl Wrapper {
     /// Registers the instance when the command is ready, and keeps it registered. Never returns.
     pub async fn keep_registered(&mut self) {
         let host = self.host.clone();
-        let mut address = host.find_address().await;
+        let (mut address, mut lost) = (host.find_address().await, Vec::new());
         loop {
             address = tokio::select! {
                 () = Box::pin(self.keep_registered_at(address.clone())) => return,
-                next = Box::pin(host.next_address(&address)) => next,
+                next = Box::pin(host.next_address(&address, &mut lost)) => next,
             };
             // The instance lapses unless the command is ready at the new address.
             if let Some(registrar) = &mut self.registrar {
