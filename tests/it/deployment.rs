@@ -1,6 +1,6 @@
 //! Packages, images, the start of a server, and backups.
 
-mod backup;
+pub(crate) mod backup;
 mod bad_start;
 mod chart;
 mod data_directory;

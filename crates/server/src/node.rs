@@ -31,7 +31,7 @@ mod startup_peer_server;
 mod waiting;
 mod watchdogs;
 mod xds_outage;
-mod xds_rosters;
+pub(crate) mod xds_rosters;
 
 use std::{fmt, sync::Arc};
 

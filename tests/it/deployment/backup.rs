@@ -252,7 +252,7 @@ async fn save(cluster: &Cluster, file: &Path) -> Value {
 }
 
 /// Restores into the data directory of the first member of `cluster`.
-async fn restore(cluster: &Cluster, file: &Path) -> Value {
+pub(crate) async fn restore(cluster: &Cluster, file: &Path) -> Value {
     let arguments = restore_arguments(cluster, file);
     json(&arguments.iter().map(String::as_str).collect::<Vec<_>>()).await
 }

@@ -14,7 +14,8 @@ const LISTENERS: &str = "type.googleapis.com/envoy.config.listener.v3.Listener";
 const OUTAGE: Duration = Duration::from_secs(11);
 
 fn has_roster(member: &Member) -> bool {
-    member.data().join("snapshots/xds-rosters").exists()
+    let bytes = std::fs::read(member.data().join("snapshots/xds-rosters")).unwrap_or_default();
+    String::from_utf8_lossy(&bytes).contains("edge-1")
 }
 
 #[tokio::test]
@@ -230,6 +231,7 @@ async fn orderly_removal_of_a_node_that_keeps_its_port_needs_no_dismissal() {
     register(&HttpApi::of(leader), "db", 80, json!({})).await;
     let mut ads = open(leader, false, node("edge-1", &[])).await;
     ads.subscribe(ENDPOINTS, &["web"]);
+    ads.accept().await;
     eventually(SETTLED_WITHIN, "the client is stored", async || {
         ensure(cluster.members().iter().all(has_roster), "no file")
     })
@@ -239,4 +241,33 @@ async fn orderly_removal_of_a_node_that_keeps_its_port_needs_no_dismissal() {
     let endpoint = format!("--endpoints={}", leader.addresses().client);
     let drain = run(["drain", "db", "--id=80", "--wait", "--wait-timeout=60s", &endpoint]);
     drain.await.exited_with(0);
+}
+
+#[tokio::test]
+#[ignore = "long: xds"]
+async fn barrier_after_a_restore_names_the_former_member_until_the_dismissal() {
+    let (cluster, mut restored) = (Cluster::start(1).await, Cluster::empty());
+    register(&HttpApi::of(cluster.member(1)), "web", 80, json!({})).await;
+    let revision = cluster.member(1).wait_ready().await.header.revision;
+    let mut ads = open(cluster.member(1), false, node("edge-1", &[])).await;
+    ads.subscribe(ENDPOINTS, &["web"]);
+    ads.accept().await;
+    let recorded = cluster
+        .member(1)
+        .wait_until("has recorded the use", SETTLED_WITHIN, |it| {
+            it.header.revision > revision
+        });
+    recorded.await;
+    let file = cluster.files().join("snapshot");
+    cluster.run_ok(&["snapshot", "save", file.to_str().unwrap()]).await;
+    crate::deployment::backup::restore(&restored, &file).await;
+    restored.add(&["--bootstrap".to_owned()]);
+    restored.member(1).wait_ready().await;
+
+    let address = cluster.addresses(1).client.to_string();
+    let drain = |timeout| ["drain", "web", "--id=80", "--wait", "--wait-timeout", timeout];
+    let output = restored.run(&drain("2s")).await.exited_with(4).stdout;
+    assert!(output.contains(&address), "{output}");
+    restored.run_ok(&["xds", "dismiss", "--address", &address]).await;
+    restored.run_ok(&drain("60s")).await;
 }

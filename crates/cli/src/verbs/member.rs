@@ -104,13 +104,12 @@ async fn add(context: &Context, args: &AddArgs) -> Result<(), Failure> {
 async fn remove(context: &Context, args: &MemberRefArgs) -> Result<(), Failure> {
     let id = find(context, &args.id).await?;
     let members = tokio::time::timeout(SILENCE_MAX, context.client.list_members()).await;
-    let member = (members.iter().flatten().flat_map(|members| &members.value.members)).find(|member| member.id == id);
+    let is_silent = members.iter().flatten().any(|list| {
+        let member = list.value.members.iter().find(|member| member.id == id);
+        member.is_some_and(|it| (it.voter || it.last_heard_ms.is_some()) && keep::silence(list, it) > SILENCE_MAX)
+    });
     let response = context.send(context.client.remove_member(id)).await?;
-    if member
-        .and_then(|member| member.last_heard_ms)
-        .map(Duration::from_millis)
-        > Some(SILENCE_MAX)
-    {
+    if is_silent {
         crate::output::print_message(format_args!(
             "warning: member {id} does not respond, and may not learn of its removal: stop its process, or it keeps \
              serving its old state (if --wait keeps naming the member afterwards, see `quorate xds dismiss --help`)"

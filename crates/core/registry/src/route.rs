@@ -147,6 +147,7 @@ fn is_conclusive(outcome: &Outcome) -> bool {
         | Outcome::TimePassed { .. }
         | Outcome::GuardRaised { .. }
         | Outcome::GuardDropped { .. }
+        | Outcome::XdsUseRecorded
         | Outcome::ProbersSet { .. }
         | Outcome::ChecksReported { .. }
         | Outcome::SettingsSet { .. }

@@ -23,6 +23,7 @@ mod minimum_rules;
 mod pass_time;
 mod raise_feature_level;
 mod raise_guard;
+mod record_xds_use;
 mod register;
 mod report_check;
 mod report_checks;
@@ -63,6 +64,7 @@ pub(crate) fn dispatch(
     sender: Option<Sender>,
 ) -> Applied {
     check(state, command, sender)?;
+    let leads = |by: &Leadership| *by == leadership;
     match command {
         Command::Bootstrap {
             cluster_id,
@@ -110,6 +112,7 @@ pub(crate) fn dispatch(
         // Findings of another leader have no effect.
         Command::LapseLeases { by, leases } => Ok(lapse_leases::apply(state, if_current(*by, leadership, leases))),
         Command::ReviveLeases { by, leases } => Ok(revive_leases::apply(state, if_current(*by, leadership, leases))),
+        Command::RecordXdsUse => Ok(record_xds_use::apply(state)),
         Command::PassTime => Ok(pass_time::apply(state)),
         Command::RaiseGuard { scope, lasts } => raise_guard::apply(state, scope, *lasts),
         Command::DropGuard { scope } => Ok(drop_guard::apply(state, scope)),
@@ -119,9 +122,7 @@ pub(crate) fn dispatch(
             reporter,
             items,
         } => report_checks::apply(state, *probers, *reporter, items),
-        Command::RaiseFeatureLevel { by, level } => {
-            Ok(raise_feature_level::apply(state, (*by == leadership).then_some(*level)))
-        }
+        Command::RaiseFeatureLevel { by, level } => Ok(raise_feature_level::apply(state, leads(by).then_some(*level))),
         Command::SetEnforcement { enforced } => Ok(set_enforcement::apply(state, *enforced)),
         Command::SetRole { role } => set_role::apply(state, role),
         Command::DeleteRole { name } => delete_role::apply(state, name),

@@ -210,6 +210,8 @@ pub enum Command {
     GrantUnguardedLease(LeaseGrant),
     /// Creates, replaces and removes copies of an origin. The outcome has an item for each change.
     WriteCopies(Box<CopyWrite>),
+    /// Records that the cluster has had an xDS client, so that a restored cluster waits for such clients.
+    RecordXdsUse,
 }
 
 /// Result of one check, run by a member.

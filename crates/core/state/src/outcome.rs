@@ -135,6 +135,8 @@ pub enum Outcome {
     Verbs(VerbOutcome),
     /// The command had no effect.
     Rejected(Rejection),
+    /// The use of xDS is recorded.
+    XdsUseRecorded,
 }
 
 /// Result of one item of a batch.

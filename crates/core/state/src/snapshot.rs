@@ -11,8 +11,8 @@
 //! the instances without a lease, limited drain or checks, the log time, the aging cursor if it is behind the log time,
 //! the leases, their retained outcomes, the overrides, the settings of services, the guards, the other instances, the
 //! probers, the enforcement of access unless it is the default, the roles, the tokens, the deadlines of checks, the
-//! tokens for backups, the retained drains, and the objects of the key store, in which long values are split into
-//! pieces. Objects of one kind are in the order of their keys.
+//! tokens for backups, the retained drains, the use of xDS, and the objects of the key store, in which long values are
+//! split into pieces. Objects of one kind are in the order of their keys.
 //!
 //! The trailer contains a checksum. The schema number of each envelope is its format version. A [`Decoder`] returns a
 //! state only if everything matches.

@@ -88,6 +88,7 @@ pub struct State {
     /// Number of instances with a check that members run.
     probed_count: usize,
     feature_level: FeatureLevel,
+    uses_xds: bool,
     access: Access,
     keys: KeyStore,
     /// Without the keys, which have their own.

@@ -9,7 +9,7 @@ use std::{
 };
 
 use futures::{StreamExt as _, future::join_all, stream::FuturesUnordered};
-use quorate_consensus::{Consensus, Member, MemberRole, RosterResponse, decode_rosters, encode_rosters};
+use quorate_consensus::{Consensus, Member, MemberRole, RosterResponse, SavedMember, decode_rosters, encode_rosters};
 use quorate_model::{MemberId, RunId};
 use quorate_registry::{TaskPolicy, Tasks};
 use quorate_storage::replace_file;
@@ -35,8 +35,8 @@ const PAGE_PAUSE: Duration = Duration::from_millis(50);
 /// A member without a roster has unknown clients if its port is not closed within this time.
 const UNOBSERVED_MAX: Duration = Duration::from_secs(3);
 
-/// The same after its removal, which a member notices within 5 s. Barriers wait 20 s for any removed member.
-const REMOVAL_NOTICED_WITHIN: Duration = Duration::from_secs(10);
+/// How long the stop of a removed member is awaited. A member notices its removal within 5 s.
+const REMOVAL_NOTICED_WITHIN: Duration = Duration::from_secs(15);
 
 /// The bytes per second that the file may take from the disk of the log.
 const WRITE_RATE: usize = 256 << 10;
@@ -88,6 +88,7 @@ impl RosterKeeper {
             tokio::join!(
                 this.rosters.serve(run, &this.address),
                 follow_all(&consensus, &this.rosters),
+                record_use(&consensus, &this.rosters),
                 store
             );
         });
@@ -161,38 +162,62 @@ async fn follow_all(consensus: &Consensus, rosters: &Rosters) {
     }
 }
 
-/// Copies the roster of a member. Returns after its removal, once it is clear whether the member has unknown clients.
+/// Copies the roster of a member, which may have unknown clients unless it is seen to stop. Returns after its removal.
 async fn follow(consensus: &Consensus, rosters: &Rosters, mut member: Member) -> MemberId {
+    let id = member.id;
     // A learner that has never responded may never have joined.
-    let mut is_closed = member.role == MemberRole::Learner && rosters.position(member.id).is_none();
-    let (mut observed_at, mut is_recorded) = (Instant::now(), false);
+    let mut has_stopped = member.role == MemberRole::Learner && rosters.position(id).is_none();
+    let (mut observed_at, mut listed_at, mut was_unobserved) = (Instant::now(), Instant::now(), false);
     loop {
-        let current = consensus.member(member.id);
-        let is_removed = current.is_none();
-        let unobserved_max = if is_removed {
-            REMOVAL_NOTICED_WITHIN
+        let address = member.info.client_address.to_string();
+        let is_closed = if let Some(is_stopping) = read(consensus, rosters, &member).await {
+            (observed_at, has_stopped) = (Instant::now(), is_stopping);
+            was_unobserved &= is_stopping;
+            is_stopping
+        } else if has_stopped && rosters.responds_at(&address) {
+            // The port has been that of its successor.
+            was_unobserved = false;
+            true
         } else {
-            UNOBSERVED_MAX
-        };
-        member = current.unwrap_or(member);
-        if let Some(is_stopping) = read(consensus, rosters, &member).await {
-            (observed_at, is_closed, is_recorded) = (Instant::now(), is_stopping, false);
-        } else if !is_recorded {
-            let address = member.info.client_address.to_string();
             // A stopped voter may start again out of reach. A shrink demotes members, and then deletes their hosts.
-            let stays_closed = is_closed && member.role == MemberRole::Learner;
-            is_closed = is_port_closed(&address).await.unwrap_or(stays_closed);
-            if is_closed {
-                observed_at = Instant::now();
-            } else if observed_at.elapsed() >= unobserved_max {
-                is_recorded = rosters.add_unknown_clients(member.id, &address) || is_removed;
-            }
+            let stays_closed = has_stopped && member.role == MemberRole::Learner;
+            !rosters.uses_xds() || is_port_closed(&address).await.unwrap_or(stays_closed)
+        };
+        let current = consensus.member(id);
+        if is_closed && !was_unobserved {
+            (observed_at, has_stopped) = (Instant::now(), true);
+            rosters.remove_unknown_clients(id, current.is_none());
+        } else if current.is_some() && id != consensus.identity().member_id {
+            was_unobserved |= observed_at.elapsed() >= UNOBSERVED_MAX;
+            rosters.add_unknown_clients(id, &address);
         }
-        if is_removed && (is_closed || is_recorded || !rosters.uses_xds()) {
-            return member.id;
+        match current {
+            Some(current) => (member, listed_at) = (current, Instant::now()),
+            None if is_closed || listed_at.elapsed() >= REMOVAL_NOTICED_WITHIN => return id,
+            None => {}
         }
         sleep(READ_INTERVAL).await;
     }
+}
+
+/// Returns when the replicated state has the use of xDS, for new members and for snapshots.
+async fn record_use(consensus: &Consensus, rosters: &Rosters) {
+    while !consensus.view().uses_xds() {
+        if rosters.uses_xds() {
+            consensus.propose_xds_use().await;
+        }
+        sleep(READ_INTERVAL).await;
+    }
+    rosters.set_uses_xds();
+}
+
+/// Lets the member in a restored data directory wait for the clients of the former members.
+pub(crate) fn await_former_clients(directory: &Path, members: &[SavedMember]) -> io::Result<()> {
+    let addresses = members.iter().map(|it| (it.id, it.info.client_address.to_string()));
+    replace_file(
+        &directory.join(FILE),
+        &encode_rosters(&StoredRosters::after_restore(addresses)),
+    )
 }
 
 /// Returns whether the member is stopping, if it has responded. The own roster is copied too, for the file.

@@ -218,7 +218,7 @@ fn obstacle(
 }
 
 /// The time since the leader has heard from `member`.
-fn silence(response: &ClusterResponse<MemberList>, member: &Member) -> Duration {
+pub(super) fn silence(response: &ClusterResponse<MemberList>, member: &Member) -> Duration {
     if response
         .header
         .leader

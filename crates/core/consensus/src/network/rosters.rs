@@ -6,6 +6,7 @@ use async_recursion::async_recursion as boxed;
 use prost::Message as _;
 use quorate_model::{MemberId, RunId, SessionId};
 use quorate_proto::peer as pb;
+use quorate_state::Command;
 use quorate_watch::{RosterClient, RosterPage, RosterPosition, Rosters, StoredRosters, Watcher};
 use tokio::time::timeout;
 use tonic::{Code, Status};
@@ -25,6 +26,18 @@ pub enum RosterResponse {
 }
 
 impl Consensus {
+    /// Tries to record the use of xDS in the replicated state, if this member leads.
+    #[boxed]
+    pub async fn propose_xds_use(&self) {
+        let (own, command) = (self.identity().member_id, Command::RecordXdsUse);
+        if self.leader() == Some(own)
+            && self.view().feature_level() >= command.properties().level
+            && let Ok(command) = command.encode()
+        {
+            let _is_retried = self.propose(own, command, RESPONSE_TIME_MAX).await;
+        }
+    }
+
     /// Reads the roster of a current or removed member. `None` if the member does not respond.
     #[boxed]
     pub async fn read_roster(&self, member: &Member, after: Option<RosterPosition>) -> Option<RosterResponse> {

@@ -204,6 +204,7 @@ pub(crate) fn target_of(command: &Command) -> String {
         | Command::LapseLeases { .. }
         | Command::ReviveLeases { .. }
         | Command::PassTime
+        | Command::RecordXdsUse
         | Command::SetProbers { .. }
         | Command::ReportChecks { .. }
         | Command::RaiseFeatureLevel { .. } => String::new(),

@@ -178,8 +178,8 @@ impl PropagationProgress {
         let revision = self.revision;
         if is_unknown(session) {
             format!(
-                "the member was out of reach before its removal, and may have xDS clients that no other member knows: \
-                 stop its process, restart its clients without failover, and run `quorate xds dismiss --address {}`",
+                "a former member at {0} may have xDS clients that no member knows: stop its process if it still runs, \
+                 restart its clients without failover, and run `quorate xds dismiss --address {0}`",
                 session.address
             )
         } else if session.former_member.is_some() {

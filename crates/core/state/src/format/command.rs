@@ -125,6 +125,7 @@ pub(crate) enum CommandV1 {
     GrantUnguardedLease(GrantV1, u64),
     WriteCopies(CopyWriteV1),
     SetRoleWithMirrors(RoleWithMirrorsV1),
+    RecordXdsUse,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -202,10 +203,8 @@ impl From<&Command> for CommandV1 {
             } => settings_v1(service, patch, *min_available, *reset),
             Command::ClaimMember { id, reserved, nonce } => claim_v1(*id, *reserved, *nonce),
             Command::LapseLeases { by, leases } => lapse_leases_v1(*by, leases),
-            Command::ReviveLeases { by, leases } => Self::ReviveLeases {
-                by: (*by).into(),
-                leases: leases_v1(leases),
-            },
+            Command::ReviveLeases { by, leases } => revive_leases_v1(*by, leases),
+            Command::RecordXdsUse => Self::RecordXdsUse,
             Command::PassTime => Self::PassTime,
             Command::RaiseGuard { scope, lasts } => raise_guard_v1(scope, *lasts),
             Command::DropGuard { scope } => Self::DropGuard { scope: scope.into() },
@@ -277,6 +276,7 @@ impl TryFrom<CommandV1> for Command {
                 by: by.try_into()?,
                 leases: parse_leases(leases),
             },
+            CommandV1::RecordXdsUse => Self::RecordXdsUse,
             CommandV1::PassTime => Self::PassTime,
             CommandV1::RaiseGuard { scope, lasts_ms } => parse_raise_guard(scope, lasts_ms)?,
             CommandV1::DropGuard { scope } => scope.try_into().map(|scope| Self::DropGuard { scope })?,
@@ -324,6 +324,11 @@ fn parse_bootstrap(cluster_id: u128, epoch: u64, level: u8, enforces_access: boo
         level: FeatureLevel::new(level),
         enforces_access,
     }
+}
+
+fn revive_leases_v1(by: Leadership, leases: &[(LeaseId, Revision)]) -> CommandV1 {
+    let (by, leases) = (by.into(), leases_v1(leases));
+    CommandV1::ReviveLeases { by, leases }
 }
 
 fn lapse_leases_v1(by: Leadership, leases: &[(LeaseId, Revision)]) -> CommandV1 {

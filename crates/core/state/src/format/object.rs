@@ -115,6 +115,8 @@ pub(crate) enum ObjectV1 {
     Copy(ExtendedInstanceV1, OriginV1),
     RoleWithMirrors(RoleWithMirrorsV1),
     RetainedDrain(RetainedDrainV1),
+    /// The cluster has had an xDS client.
+    XdsUse,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -190,6 +192,7 @@ pub(crate) enum Object {
     BackupToken(TokenId),
     Minimum(ServiceKey, MinAvailable),
     RetainedDrain(RetainedDrain),
+    XdsUse,
 }
 
 /// Hash of an object, which is part of the state hash.
@@ -384,6 +387,7 @@ impl TryFrom<ObjectV1> for Object {
             ObjectV1::Copy(extended, origin) => Self::Instance(extended.parse_copy(origin)?),
             ObjectV1::RoleWithMirrors(role) => Self::Role(role.try_into()?),
             ObjectV1::RetainedDrain(drain) => Self::RetainedDrain(drain.try_into()?),
+            ObjectV1::XdsUse => Self::XdsUse,
             ObjectV1::Deadlines(deadlines) => deadlines.parse()?,
             ObjectV1::Governance(object) => object.try_into()?,
             ObjectV1::Keys(object) => Self::Keys(object.try_into()?),

@@ -94,6 +94,7 @@ pub(crate) enum OutcomeV1 {
         available: u32,
         effect: EffectV1,
     },
+    XdsUseRecorded,
 }
 
 /// Separate from [`OutcomeV1`], so that neither contains itself: hostile bytes cannot nest without limit.
@@ -168,6 +169,7 @@ impl From<&Outcome> for OutcomeV1 {
                 effect: (*effect).into(),
             },
             Outcome::GuardDropped { existed } => Self::GuardDropped { existed: *existed },
+            Outcome::XdsUseRecorded => Self::XdsUseRecorded,
             Outcome::ProbersSet { effect } => Self::ProbersSet {
                 effect: (*effect).into(),
             },
@@ -264,6 +266,7 @@ impl TryFrom<OutcomeV1> for Outcome {
             OutcomeV1::TimePassed { count } => Self::TimePassed { count },
             OutcomeV1::GuardRaised { effect } => Self::GuardRaised { effect: effect.into() },
             OutcomeV1::GuardDropped { existed } => Self::GuardDropped { existed },
+            OutcomeV1::XdsUseRecorded => Self::XdsUseRecorded,
             OutcomeV1::ProbersSet { effect } => Self::ProbersSet { effect: effect.into() },
             OutcomeV1::ChecksReported { count } => Self::ChecksReported { count },
             OutcomeV1::CheckReported(changed) => of_item(ItemOutcomeV1::CheckReported(changed))?,

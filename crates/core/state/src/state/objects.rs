@@ -82,6 +82,15 @@ impl State {
 
     // --- the cluster and its members ---
 
+    /// Returns whether the use was not recorded before.
+    pub(crate) fn record_xds_use(&mut self) -> bool {
+        let is_new = !std::mem::replace(&mut self.uses_xds, true);
+        if is_new {
+            self.add_to_hash(&ObjectV1::XdsUse);
+        }
+        is_new
+    }
+
     pub(crate) fn bootstrap(&mut self, cluster: Cluster, last_member: MemberId) {
         let cluster = BootstrappedCluster {
             cluster,

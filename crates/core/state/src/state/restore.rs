@@ -64,6 +64,7 @@ impl State {
             .chain(minimums.map(|(service, minimum)| ObjectV1::minimum(&service, minimum)))
             .chain(overrides_of_versions.map(|current| ObjectV1::from(&*current)))
             .chain(drains.map(|drain| ObjectV1::from(&drain)))
+            .chain(self.uses_xds.then_some(ObjectV1::XdsUse))
             .chain(self.keys.clone().into_objects())
     }
 
@@ -91,6 +92,7 @@ impl State {
             + self.check_deadlines.len()
             + self.access.backup_tokens().len()
             + self.retained_drains.len()
+            + usize::from(self.uses_xds)
             + self.keys.object_count()
     }
 
@@ -105,14 +107,7 @@ impl State {
                 }
                 absent
             }
-            Object::LogTime(time) => {
-                let comes_first = self.log_time == LogTime::ZERO && self.lease_count() == 0;
-                let is_valid = comes_first && time > LogTime::ZERO;
-                if is_valid {
-                    self.move_log_time(time);
-                }
-                is_valid
-            }
+            Object::LogTime(time) => self.restore_log_time(time),
             // Must come before all objects that require it.
             Object::FeatureLevel(level) => {
                 let comes_first = self.feature_level == FeatureLevel::ZERO && self.instance_count() == 0;
@@ -155,6 +150,7 @@ impl State {
             Object::BackupToken(id) => self.feature_level >= FeatureLevel::KEYS && self.add_backup_token(id),
             Object::Minimum(service, minimum) => self.restore_minimum(&service, minimum),
             Object::RetainedDrain(drain) => self.put_retained_drain(drain),
+            Object::XdsUse => self.feature_level >= FeatureLevel::TRAFFIC && self.record_xds_use(),
             Object::Keys(object) => self.restore_key_object(object),
             Object::Deadlines(check, deadlines) => self.restore_deadlines(&check, deadlines),
             Object::Lease(record) => self.bootstrapped.is_some() && self.restore_lease(record),
@@ -166,6 +162,14 @@ impl State {
             }
             Object::ServiceSettings { service, settings } => self.restore_settings(&service, settings),
         }
+    }
+
+    fn restore_log_time(&mut self, time: LogTime) -> bool {
+        let is_valid = self.log_time == LogTime::ZERO && self.lease_count() == 0 && time > LogTime::ZERO;
+        if is_valid {
+            self.move_log_time(time);
+        }
+        is_valid
     }
 
     fn supports_access(&self) -> bool {

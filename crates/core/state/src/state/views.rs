@@ -55,6 +55,11 @@ impl State {
             .fold(StateHash::default(), |sum, object| sum.plus(object_hash(&object)))
     }
 
+    /// Whether the cluster has recorded that it has had an xDS client.
+    pub fn uses_xds(&self) -> bool {
+        self.uses_xds
+    }
+
     /// The identity of the cluster, once it is bootstrapped.
     pub fn cluster(&self) -> Option<Cluster> {
         self.bootstrapped.as_ref().map(|cluster| cluster.cluster)

@@ -223,3 +223,14 @@ fn snapshot_with_an_unsupported_level_is_rejected() {
         Err(snapshot::Error::Unreadable(DecodeError::FeatureLevel(newer)))
     );
 }
+
+#[test]
+fn use_of_xds_is_recorded_from_level_4_on() {
+    for level in [3, 4] {
+        let mut node = Node::at_level(FeatureLevel::new(level));
+        let command = Command::decode(&Command::RecordXdsUse.encode().unwrap()).unwrap();
+        node.apply(&command);
+        node.apply(&command);
+        assert_eq!(snapshot_round_trip(&node.state).uses_xds(), level == 4);
+    }
+}

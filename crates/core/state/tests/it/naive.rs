@@ -162,6 +162,7 @@ impl Naive {
             | Command::GrantStrictLease(..)
             | Command::Consul(_)
             | Command::WriteCopies(_)
+            | Command::RecordXdsUse
             | Command::SetStoreSize(_) => unreachable!("handled by `apply`, or never generated"),
             Command::AllocateMember { nonce } => self.allocate(nonce.get()),
             Command::ClaimMember { id, reserved, nonce } => self.claim(*id, reserved.get(), nonce.get()),
@@ -303,6 +304,7 @@ fn required_level(command: &Command) -> u8 {
         | Command::PassTime
         | Command::RaiseGuard { .. }
         | Command::DropGuard { .. }
+        | Command::RecordXdsUse
         | Command::SetProbers { .. }
         | Command::RaiseFeatureLevel { .. } => vec![],
         Command::SetEnforcement { .. }

@@ -54,6 +54,11 @@ impl DataDirDraft {
         self.dir.open(identity, clock, on_fatal)
     }
 
+    /// The path of the directory until it is published.
+    pub fn path(&self) -> &Path {
+        &self.draft
+    }
+
     /// Renames the directory to its final path. Everything that was opened in it must be closed.
     pub fn publish(mut self) -> Result<(), DataDirError> {
         let failed = |error| DataDirError::unwritable(&self.target, error);

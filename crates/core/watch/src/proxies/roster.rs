@@ -164,10 +164,25 @@ impl Rosters {
         self.0.proxies().copies().record(member, page);
     }
 
-    /// Records that clients may have connected to a member that does not respond. They are missing once the member is
-    /// removed. Returns false if the cluster has never had an xDS client, or another member responds at the address.
-    pub fn add_unknown_clients(&self, member: MemberId, address: &str) -> bool {
-        self.0.proxies().copies().add_unknown_clients(member, address)
+    /// Records that a member may have clients that its roster lacks. They are missing once the member is removed. Has no
+    /// effect in a cluster that has never had an xDS client.
+    pub fn add_unknown_clients(&self, member: MemberId, address: &str) {
+        self.0.proxies().copies().add_unknown_clients(member, address);
+    }
+
+    /// Records that a member has stopped without further clients.
+    pub fn remove_unknown_clients(&self, member: MemberId, is_removed: bool) {
+        self.0.proxies().copies().remove_unknown_clients(member, is_removed);
+    }
+
+    /// Whether a member with this address for clients sends its roster.
+    pub fn responds_at(&self, address: &str) -> bool {
+        self.0.proxies().copies().responds_at(address)
+    }
+
+    /// Records that the cluster has had an xDS client.
+    pub fn set_uses_xds(&self) {
+        self.0.proxies().copies().uses_xds = true;
     }
 
     /// Sets the current members.

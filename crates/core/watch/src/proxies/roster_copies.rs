@@ -81,7 +81,8 @@ impl RosterCopies {
         };
         copy.position = page.position;
         let (open, count) = (page.streams.iter().collect::<BTreeSet<_>>(), copy.clients.len());
-        copy.clients.retain(|stream, _| open.contains(stream));
+        copy.clients
+            .retain(|stream, _| open.contains(stream) || *stream == UNKNOWN_STREAM);
         self.has_changed |= copy.clients.len() != count;
         for client in page.changed {
             if client.services.is_empty() && client.former_member.is_none() {
@@ -117,17 +118,26 @@ impl RosterCopies {
     }
 
     /// See [`super::Rosters::add_unknown_clients`].
-    pub(super) fn add_unknown_clients(&mut self, member: MemberId, address: &str) -> bool {
-        let mut responding = self.members.values().filter(|copies| copies.is_responding);
-        if !self.uses_xds || responding.any(|it| it.runs.last().is_some_and(|copy| copy.address == address)) {
-            return false;
+    pub(super) fn add_unknown_clients(&mut self, member: MemberId, address: &str) {
+        if self.uses_xds {
+            let runs = &mut self.members.entry(member).or_default().runs;
+            let mut copy = (runs.pop()).unwrap_or_else(|| RunCopy::new(RosterPosition::of_unknown_run(), address));
+            self.has_changed |= (copy.clients.insert(UNKNOWN_STREAM, RosterClient::unknown(address))).is_none();
+            runs.push(copy);
         }
-        let runs = &mut self.members.entry(member).or_default().runs;
-        let mut copy = (runs.pop()).unwrap_or_else(|| RunCopy::new(RosterPosition::of_unknown_run(), address));
-        copy.clients.insert(UNKNOWN_STREAM, RosterClient::unknown(address));
-        runs.push(copy);
-        self.has_changed = true;
-        true
+    }
+
+    /// See [`super::Rosters::remove_unknown_clients`].
+    pub(super) fn remove_unknown_clients(&mut self, member: MemberId, is_removed: bool) {
+        if let Some(copy) = self.members.get_mut(&member).and_then(|it| it.runs.last_mut()) {
+            self.has_changed |= copy.clients.remove(&UNKNOWN_STREAM).is_some();
+        }
+        self.has_changed |= is_removed && self.missing.clients.remove(&(member, None)).is_some();
+    }
+
+    pub(super) fn responds_at(&self, address: &str) -> bool {
+        let mut responding = self.members.values().filter(|copies| copies.is_responding);
+        responding.any(|it| it.runs.last().is_some_and(|copy| copy.address == address))
     }
 
     /// Removes clients from the missing clients, and from the copies that their members no longer update.
@@ -217,6 +227,22 @@ impl RosterCopies {
         self.missing
             .clients
             .extend(stored.missing.into_iter().filter_map(keyed));
+    }
+}
+
+// === impl StoredRosters ===
+
+impl StoredRosters {
+    /// The content for a restored cluster, which knows no client of the former members with these addresses.
+    pub fn after_restore(members: impl Iterator<Item = (MemberId, String)>) -> Self {
+        let unknown = members.map(|(member, address)| RosterClient {
+            former_member: Some(member),
+            ..RosterClient::unknown(&address)
+        });
+        Self {
+            missing: unknown.collect(),
+            ..Self::default()
+        }
     }
 }
 

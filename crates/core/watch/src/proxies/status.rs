@@ -92,7 +92,7 @@ impl ProxyStatus {
     /// A roster has only the name and the address of a client, and the number of its services.
     fn missing(client: &RosterClient) -> Self {
         let (count, problem) = if client.is_unknown() {
-            (0, "the removed member at this address may have unknown clients")
+            (0, "the former member at this address may have unknown clients")
         } else {
             (client.services.len(), "the client is missing")
         };
