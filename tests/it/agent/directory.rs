@@ -522,7 +522,7 @@ async fn empty_file_makes_only_new_services_critical() {
             &directory,
             &format!("{name}.hcl"),
             &format!("service {{ name = {name:?} }}"),
-        )
+        );
     };
     define("a");
     let first = agent(&cluster, "first", &directory, "--ttl=1h");
