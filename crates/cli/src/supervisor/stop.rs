@@ -2,7 +2,8 @@
 //!
 //! Each process should get it once, because many programs skip their cleanup after a second signal. So it goes only to
 //! processes whose parent cannot pass it on: orphans, and the children of a shell. The exception is a background job of
-//! a shell with a trap. A foreground command gets the signal, because the trap does not run before its exit.
+//! a shell with a trap. A foreground command gets the signal, because the trap does not run before its exit, unless
+//! the command itself traps a first SIGTERM.
 
 use std::{
     collections::{HashMap, HashSet},
@@ -50,6 +51,11 @@ impl Stop {
 
     pub(super) fn has_pending(&self) -> bool {
         !self.pending.is_empty()
+    }
+
+    /// The children of the command then get the signal only as orphans.
+    pub(super) fn clear_pending(&mut self) {
+        self.pending.clear();
     }
 
     /// Continues with SIGTERM, because a helper may survive another signal. Returns whether waiting can still succeed.

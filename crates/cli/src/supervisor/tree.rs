@@ -170,8 +170,15 @@ impl ProcessTree {
         let processes = descendants::list(&self.inherited).unwrap_or_default();
         if self.status.is_none() {
             if is_stop && !is_from_terminal {
+                // A script may trap SIGTERM to let its current step complete. Shells catch SIGINT without a trap too.
+                let has_trap =
+                    signal == Signal::TERM && processes.iter().any(|it| it.id == self.child && it.catches(signal));
+                let is_first = self.stop.is_none();
                 let stop = self.stop.insert(Stop::new(signal, false, &processes));
                 stop.record(self.child, signal, &processes);
+                if has_trap && is_first {
+                    stop.clear_pending();
+                }
             }
             if !(is_from_terminal && processes.iter().any(|it| it.id == self.child && it.shares_group)) {
                 send(self.child, signal);

@@ -27,16 +27,16 @@ const COUNTING_SERVER: &str = r#"#!/usr/bin/perl
 /// Shell, stop signal and script. `$0` is [`COUNTING_SERVER`].
 const SCRIPTS: [(&str, Signal, &str); 16] = [
     ("bash", Signal::TERM, "set -m; trap 'kill $!; wait' TERM; $0 1 & wait"),
-    ("sh", Signal::TERM, "trap : TERM; setsid $0 1; true"),
+    ("sh", Signal::TERM, "setsid $0 1; true"),
     ("bash", Signal::INT, "$0 1; true"),
     ("sh", Signal::INT, "$0 1; true"),
     ("bash", Signal::QUIT, "$0 1; true"),
     ("bash", Signal::QUIT, "$0 1 & wait"),
-    ("sh", Signal::TERM, "trap : TERM; $0 1; true"),
-    ("bash", Signal::TERM, "trap : TERM; $0 2 | cat"),
+    ("bash", Signal::TERM, "trap : EXIT; $0 1; true"),
+    ("bash", Signal::TERM, "$0 2 | cat"),
     ("bash", Signal::TERM, "trap 'kill $!' TERM; $0 1 & wait"),
     ("bash", Signal::TERM, "trap 'kill $!; wait' TERM; $0 7 & wait"),
-    ("sh", Signal::TERM, "trap 'kill $!; wait' TERM; $0 7 & sleep 600"),
+    ("sh", Signal::TERM, "trap 'kill $!; wait' TERM; $0 7 & wait"),
     ("sh", Signal::TERM, "trap exit TERM; $0 1 & wait"),
     ("bash", Signal::TERM, "$0 1 < <(sleep 600); true"),
     (
@@ -193,5 +193,18 @@ async fn second_stop_signal_ends_the_processes_that_outlive_the_command() {
         process.signal(Signal::TERM);
         process.wait_for_exit(SETTLED_WITHIN).await;
         wait_for_end(&line(&process, 0).await).await;
+    }
+}
+
+#[tokio::test]
+#[ignore = "long: agent"]
+async fn trap_protects_the_current_step_of_a_script_from_the_first_signal_only() {
+    let cluster = Cluster::start(1).await;
+    let script = "trap : TERM; sh -c 'echo; exec sleep 3'; echo $?; sh -c 'echo; exec sleep 600'; echo $?";
+    let mut process = launch(&cluster, &[], WRAPPERS[1], &["sh", "-c", script]);
+    for (started, status) in [(0, "0"), (2, "143")] {
+        line(&process, started).await;
+        process.signal(Signal::TERM);
+        assert_eq!(line(&process, started + 1).await, status);
     }
 }
