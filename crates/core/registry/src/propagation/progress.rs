@@ -178,8 +178,9 @@ impl PropagationProgress {
         let revision = self.revision;
         if is_unknown(session) {
             format!(
-                "a former member at {0} may have xDS clients that no member knows: stop its process if it still runs, \
-                 restart its clients without failover, and run `quorate xds dismiss --address {0}`",
+                "a removed member, or one from before a restore, had the address {0}, and may have left xDS clients that \
+                 no member knows: once that earlier process has ended and its clients have moved, run `quorate xds \
+                 dismiss --address {0}`",
                 session.address
             )
         } else if session.former_member.is_some() {

@@ -16,6 +16,9 @@ const CLIENTS_MAX: usize = 50_000;
 /// The services for which the unknown clients of a member can be dismissed one by one: as many as a stream has.
 const DISMISSED_SERVICES_MAX: usize = 10_000;
 
+/// The removed members whose stop is remembered. Other rosters are outdated only for seconds.
+const STOPPED_MAX: usize = 64;
+
 /// The last member of a client, and its session. No session stands for the unknown clients of that member.
 pub(super) type MissingKey = (MemberId, Option<SessionId>);
 
@@ -31,6 +34,8 @@ pub struct Dismissal {
 #[derive(Debug, Default)]
 pub(super) struct MissingClients {
     pub(super) clients: BTreeMap<MissingKey, RosterClient>,
+    /// Removed members without unknown clients, the latest first. The roster of another member may still have these.
+    stopped: Vec<MemberId>,
 }
 
 // === impl Dismissal ===
@@ -71,6 +76,9 @@ impl MissingClients {
     /// Adds a client of the roster of a member at this address.
     pub(super) fn add(&mut self, (member, address): (MemberId, &str), mut client: RosterClient) {
         let member = client.former_member.unwrap_or(member);
+        if client.is_unknown() && self.stopped.contains(&member) {
+            return;
+        }
         if let Some(earlier) = self.clients.get(&(member, client.watcher.session)) {
             let services: BTreeSet<_> = earlier.services.iter().chain(&*client.services).copied().collect();
             client.services = services.into_iter().collect();
@@ -79,6 +87,13 @@ impl MissingClients {
         }
         client.former_member = Some(member);
         self.clients.insert((member, client.watcher.session), client);
+    }
+
+    /// Records that a removed member has stopped. Returns whether it had unknown clients until now.
+    pub(super) fn note_stopped(&mut self, member: MemberId) -> bool {
+        self.stopped.insert(0, member);
+        self.stopped.truncate(STOPPED_MAX);
+        self.clients.remove(&(member, None)).is_some()
     }
 
     /// Returns whether any client was removed.

@@ -132,7 +132,7 @@ impl RosterCopies {
         if let Some(copy) = self.members.get_mut(&member).and_then(|it| it.runs.last_mut()) {
             self.has_changed |= copy.clients.remove(&UNKNOWN_STREAM).is_some();
         }
-        self.has_changed |= is_removed && self.missing.clients.remove(&(member, None)).is_some();
+        self.has_changed |= is_removed && self.missing.note_stopped(member);
     }
 
     pub(super) fn responds_at(&self, address: &str) -> bool {

@@ -250,3 +250,14 @@ async fn restart_leaves_the_clients_missing_that_have_not_confirmed_the_stop() {
         assert_eq!((first.len(), second.len(), end), (missing, 1, None));
     }
 }
+
+#[tokio::test]
+async fn stop_of_a_removed_member_outweighs_the_roster_of_the_next_removed_member() {
+    let (own, next) = (TestHub::new(), TestHub::serving(1));
+    next.rosters().set_uses_xds();
+    next.rosters().add_unknown_clients(id(2), "b:1");
+    assert_eq!(next.missing(), [0]);
+    own.copy(4, &next).await;
+    own.rosters().remove_unknown_clients(id(2), true);
+    assert_eq!(own.missing().len(), 0);
+}
