@@ -528,15 +528,15 @@ async fn empty_file_makes_only_new_services_critical() {
     let first = agent(&cluster, "first", &directory, "--ttl=1h");
     let expected = ["a passing enabled", "b critical enabled", "c critical enabled"];
     wait_for_states(&cluster, &expected[..1]).await;
-    write(&directory, "new.json", "");
-    wait_for_log(&first, "new.json: error").await;
+    write(&directory, "checks.json", "");
+    wait_for_log(&first, "checks.json: error").await;
     define("b");
     wait_for_states(&cluster, &expected[..2]).await;
     stop(first).await;
     define("c");
     let _second = agent(&cluster, "second", &directory, "--ttl=1h");
     wait_for_states(&cluster, &expected).await;
-    fs::remove_file(directory.join("new.json")).unwrap();
+    fs::remove_file(directory.join("checks.json")).unwrap();
     wait_for_states(
         &cluster,
         &["a passing enabled", "b passing enabled", "c passing enabled"],

@@ -34,13 +34,15 @@ async fn shell(script: &str) {
     assert!(status.success(), "{script}");
 }
 
-/// Makes `10.77.0.NEW` the source of the route to the member, and removes `10.77.0.OLD`.
-async fn change_address(old: u8, new: u8) {
+/// Makes `10.77.0.NEW` the source of the route to the member.
+async fn add_address(new: u8) {
     let route = format!("ip route replace table local local 10.77.0.1 dev lo src 10.77.0.{new}");
-    shell(&format!(
-        "ip addr add 10.77.0.{new}/32 dev lo; {route}; ip addr del 10.77.0.{old}/32 dev lo"
-    ))
-    .await;
+    shell(&format!("ip addr add 10.77.0.{new}/32 dev lo; {route}")).await;
+}
+
+async fn change_address(old: u8, new: u8) {
+    add_address(new).await;
+    shell(&format!("ip addr del 10.77.0.{old}/32 dev lo")).await;
 }
 
 async fn wait_for_instance(service: &str, words: &[&str]) {
@@ -58,17 +60,20 @@ async fn instances_follow_a_new_address_and_stay_drained() {
         return;
     }
     shell("ip addr add 10.77.0.1/32 dev lo; ip addr add 10.77.0.2/32 dev lo").await;
-    change_address(2, 10).await;
+    change_address(2, 5).await;
     let (files, directory) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let start = |name: &str, line: &str| Process::start(files.path(), name, line.split(' '));
+    write(directory.path(), "db.hcl", r#"service { name = "db", port = 1 }"#);
+    let agent = format!("agent --ttl=6s {ENDPOINTS} {}", directory.path().display());
+    let mut first = start("first", &agent);
+    // The route to the member appears after the start of the agent.
+    wait_for_log(&first, "retrying").await;
+    add_address(10).await;
     let server = "server --bootstrap --listen-client=10.77.0.1:7301 --listen-peer=10.77.0.1:7302";
     let _member = start(
         "member",
         &format!("{server} --data-dir={}/data", files.path().display()),
     );
-    write(directory.path(), "db.hcl", r#"service { name = "db", port = 1 }"#);
-    let agent = format!("agent --ttl=6s {ENDPOINTS} {}", directory.path().display());
-    let mut first = start("first", &agent);
     let flags = "--service=web --port=8080 --check-tcp";
     write(files.path(), "server", "echo started >&2; exec sleep 600");
     let wrapper = start(
@@ -84,7 +89,7 @@ async fn instances_follow_a_new_address_and_stay_drained() {
     // The interface restarts, and another one has the route meanwhile.
     change_address(10, 15).await;
     wait_for_instance("web", &["10.77.0.15:8080"]).await;
-    shell("ip addr add 10.77.0.10/32 dev lo; ip route replace table local local 10.77.0.1 dev lo src 10.77.0.10").await;
+    add_address(10).await;
     wait_for_instance("web", &["10.77.0.10:8080"]).await;
     wait_for_instance("db", &["10.77.0.10:1"]).await;
 

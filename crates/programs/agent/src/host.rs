@@ -89,12 +89,16 @@ impl Host {
         };
         // Unlike `bind`, this test also works with `ip_nonlocal_bind`.
         let has = |ip: IpAddr| source_of_route(SocketAddr::new(ip, 1)) == Some(ip);
+        // At the start of a host, the route to the members may appear after the default route.
+        let mut has_worked = false;
         loop {
+            has_worked = has_worked || self.works_from(old).await;
             sleep(FOLLOW_INTERVAL).await;
-            if (!has(old) || lost.iter().copied().any(has))
+            let is_lost = !has_worked || !has(old);
+            if (is_lost || lost.iter().copied().any(has))
                 && let Ok(new) = self.local_ip().await
                 && new != old
-                && (!has(old) || lost.contains(&new))
+                && (is_lost || lost.contains(&new))
                 && self.is_usable(new).await
             {
                 (self.log)(&format!("the address of this host has changed from {old} to {new}"));
@@ -106,7 +110,7 @@ impl Host {
         }
     }
 
-    /// Whether the route to the members has this source address, and works.
+    /// Whether other hosts can use this address.
     async fn is_usable(&self, ip: IpAddr) -> bool {
         let is_link_local = match ip {
             IpAddr::V4(ip) => ip.is_link_local(),
@@ -116,6 +120,11 @@ impl Host {
             return false;
         }
         self.client.reconnect();
+        self.works_from(ip).await
+    }
+
+    /// Whether the route to the members has this source address, and works.
+    async fn works_from(&self, ip: IpAddr) -> bool {
         let responds = matches!(self.client.status().await, Ok(_) | Err(Error::AccessDenied { .. }));
         responds && self.local_ip().await == Ok(ip)
     }

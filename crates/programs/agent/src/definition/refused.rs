@@ -11,6 +11,14 @@ pub(crate) struct Targets {
     /// The `service_id` of each separate check. `None` stands for all services.
     pub(crate) ids: Vec<Option<String>>,
     pub(crate) has_service: bool,
+    /// Whether the text was read, and does not mention a check.
+    pub(crate) is_unrelated: bool,
+}
+
+/// Whether a text or the name of a file suggests a check.
+pub(crate) fn mentions_check(text: &str) -> bool {
+    let text = text.to_ascii_lowercase();
+    ["check", "health", "interval"].iter().any(|word| text.contains(word))
 }
 
 /// The targets in a file, unless its syntax is invalid.
@@ -32,7 +40,11 @@ pub(crate) fn targets(text: &str, format: Format) -> Option<Targets> {
             ids.extend(found.filter(|it| it.is_some() || !is_bare));
         }
     }
-    Some(Targets { ids, has_service })
+    Some(Targets {
+        ids,
+        has_service,
+        is_unrelated: !mentions_check(text),
+    })
 }
 
 /// The targets in a file with invalid syntax, by its keys. Its nesting is unreliable, so a check without a
@@ -70,7 +82,11 @@ pub(crate) fn estimate_targets(text: &str, format: Format) -> Targets {
     } else {
         ids.resize(blocks.max(intervals).max(ids.len()), None);
     }
-    Targets { ids, has_service }
+    Targets {
+        ids,
+        has_service,
+        is_unrelated: !mentions_check(text),
+    }
 }
 
 fn quoted_value(text: &str) -> Option<String> {

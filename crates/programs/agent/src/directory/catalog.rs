@@ -9,7 +9,7 @@ use quorate_model::{InstanceKey, limits};
 
 use super::{Cause, Directory, Message, ReadError, Severity};
 use crate::{
-    definition::{Definitions, Problem, ServiceDefinition},
+    definition::{Definitions, Problem, ServiceDefinition, refused::mentions_check},
     service::{Catalog, HostCheck, Service},
 };
 
@@ -126,10 +126,18 @@ impl Directory {
                 }
             }
         }
+        let is_stray = |name: &str| {
+            !mentions_check(name)
+                && self.files[name]
+                    .error
+                    .as_ref()
+                    .is_some_and(|it| it.targets.is_unrelated)
+        };
+        let with_check = unassigned.iter().find(|(name, _)| !is_stray(name));
         for (key, (_, definition)) in accepted {
             let is_unchecked = catalog.services[key].checks.is_empty();
             let named = unassigned.iter().find(|(name, _)| mentions(name, &definition.id));
-            if let Some((_, reason)) = named.or_else(|| unassigned.first_key_value().filter(|_| is_unchecked)) {
+            if let Some((_, reason)) = named.or_else(|| with_check.filter(|_| is_unchecked)) {
                 catalog.suspects.insert(key.clone(), reason.clone());
             }
         }

@@ -295,6 +295,10 @@ fn unrecognized_file_affects_new_services_without_checks_or_in_its_name() {
         fs::remove_file(fixture.root.path().join("check.hcl")).unwrap();
         assert_eq!(suspects(&mut fixture), "");
     }
+    for (text, expected) in [("{”check”: {}}", "a"), ("{ not json", ""), ("", "")] {
+        fixture.write("stray.json", text);
+        assert_eq!(suspects(&mut fixture), expected, "{text}");
+    }
     fs::create_dir(fixture.root.path().join("mount.json")).unwrap();
     assert_eq!(suspects(&mut fixture), "a");
     symlink("absent", fixture.root.path().join("c-check.json")).unwrap();
