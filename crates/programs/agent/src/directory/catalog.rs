@@ -16,6 +16,9 @@ use crate::{
 /// The most services of an agent: 16 leases. It bounds the memory and the work of a pass.
 const SERVICES_MAX: usize = 4_096;
 
+/// The words in the name of a file that mark it as the check of a service.
+const CHECK_WORDS: [&str; 4] = ["check", "checks", "health", "healthcheck"];
+
 /// The accepted definitions, each with the name of its file.
 type Accepted<'a> = BTreeMap<InstanceKey, (&'a String, &'a ServiceDefinition)>;
 
@@ -137,6 +140,17 @@ impl Directory {
         for (key, (_, definition)) in accepted {
             let is_unchecked = catalog.services[key].checks.is_empty();
             let named = unassigned.iter().find(|(name, _)| mentions(name, &definition.id));
+            let is_own_check = |name: &str| {
+                mentions(name, &definition.id)
+                    && name
+                        .split(|it: char| !it.is_alphanumeric())
+                        .any(|word| !mentions(&definition.id, word) && CHECK_WORDS.contains(&word))
+            };
+            if let Some((_, reason)) = unassigned.iter().find(|(name, _)| is_own_check(name))
+                && let Some(service) = catalog.services.get_mut(key)
+            {
+                Arc::make_mut(service).set_incomplete(reason);
+            }
             if let Some((_, reason)) = named.or_else(|| with_check.filter(|_| is_unchecked)) {
                 catalog.suspects.insert(key.clone(), reason.clone());
             }

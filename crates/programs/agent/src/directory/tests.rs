@@ -301,8 +301,28 @@ fn unrecognized_file_affects_new_services_without_checks_or_in_its_name() {
     }
     fs::create_dir(fixture.root.path().join("mount.json")).unwrap();
     assert_eq!(suspects(&mut fixture), "a");
-    symlink("absent", fixture.root.path().join("c-check.json")).unwrap();
+    symlink("absent", fixture.root.path().join("c-more.json")).unwrap();
     assert_eq!(suspects(&mut fixture), "ac");
+}
+
+#[test]
+fn unrecognized_file_with_the_name_of_a_check_makes_its_running_service_critical() {
+    for (file, expected) in [("a-check.json", "a"), ("health.c.hcl", "c"), ("checkout-2.json", "")] {
+        let mut fixture = Fixture::new(false);
+        fixture.write(
+            "all.hcl",
+            r#"services = [{ name = "a" }, { name = "c" }, { name = "checkout" }]"#,
+        );
+        fixture.scan(1);
+        symlink("absent", fixture.root.path().join(file)).unwrap();
+        fixture.scan(2);
+        let (catalog, _) = fixture.directory.build_catalog();
+        let critical = catalog.services.iter().filter(|(_, it)| it.is_incomplete());
+        assert_eq!(
+            critical.map(|(key, _)| key.service.as_str()).collect::<String>(),
+            expected
+        );
+    }
 }
 
 #[test]
