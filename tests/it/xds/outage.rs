@@ -195,11 +195,15 @@ async fn barrier_names_a_go_client_that_has_a_listener_without_its_endpoints() {
 
 #[tokio::test]
 #[ignore = "long: xds"]
-async fn orderly_restart_leaves_only_the_client_missing_that_is_cut_off() {
+async fn orderly_restart_leaves_each_client_missing_that_has_not_exited_before() {
     let cluster = Cluster::start(1).await;
     let member = cluster.member(1);
     let (network, mut clients) = (Proxy::start(member.addresses().client), Vec::new());
-    for (name, address) in [("cut", network.address()), ("reached", member.addresses().client)] {
+    for (name, address) in [
+        ("cut", network.address()),
+        ("reached", member.addresses().client),
+        ("exited", member.addresses().client),
+    ] {
         let channel = Channel::from_shared(format!("http://{address}")).unwrap();
         let mut ads = Ads::new(channel.connect().await.unwrap(), false, node(name, &[]), None);
         ads.subscribe(ENDPOINTS, &["web"]);
@@ -209,11 +213,20 @@ async fn orderly_restart_leaves_only_the_client_missing_that_is_cut_off() {
     network.set_both(TrafficMode::BlackHole);
     // Longer than the time in which data counts as a sign of life.
     sleep(Duration::from_secs(2)).await;
+    let wait_for_list = async || {
+        eventually(SETTLED_WITHIN, "two clients are listed", async || {
+            let listed = cluster.run_ok(&["xds", "clients"]).await;
+            let found = ["cut at ", "reached at ", "exited at "].map(|name| listed.contains(name));
+            ensure(found == [true, true, false], listed)
+        })
+        .await;
+    };
+    drop(clients.pop());
+    wait_for_list().await;
     member.terminate().await;
     member.start();
     member.wait_ready().await;
-    let listed = cluster.run_ok(&["xds", "clients"]).await;
-    assert!(listed.contains("cut at ") && !listed.contains("reached"), "{listed}");
+    wait_for_list().await;
 }
 
 #[tokio::test]

@@ -29,7 +29,7 @@ use crate::{AckStatus, LaggingSession, Limits, Watcher, disconnected::Disconnect
 
 pub use missing::Dismissal;
 pub use presence::{ProxyPresence, UsedServices};
-pub use roster::{RosterClient, RosterPage, RosterPosition, Rosters};
+pub use roster::{LastStreams, RosterClient, RosterPage, RosterPosition, Rosters};
 pub use roster_copies::StoredRosters;
 pub use session::{ProxyAccess, ProxyClient, ProxySession};
 pub use status::{ProxyCounts, ProxyStatus};
@@ -57,6 +57,7 @@ pub(crate) struct Proxies {
     /// Never locked across an await, or after the table.
     copies: Mutex<RosterCopies>,
     page_requests: OnceLock<mpsc::Sender<PageRequest>>,
+    last_streams: OnceLock<LastStreams>,
 }
 
 #[derive(Debug)]
@@ -159,6 +160,7 @@ impl Proxies {
             subscribed: Notify::new(),
             copies: Mutex::default(),
             page_requests: OnceLock::new(),
+            last_streams: OnceLock::new(),
         }
     }
 

@@ -1117,10 +1117,7 @@ pub struct ReadRosterResponse {
     /// The address of the process for clients.
     #[prost(string, tag = "7")]
     pub address: ::prost::alloc::string::String,
-    /// The previous process of the member, if that has not ended its streams in order; otherwise 0.
-    #[prost(fixed64, tag = "8")]
-    pub crashed_run_id: u64,
-    /// The process accepts no further client. No other field is set.
+    /// The process accepts no further client. Only `run_id` and `streams` are set, as at the beginning of the stop.
     #[prost(bool, tag = "9")]
     pub stopping: bool,
 }
@@ -1153,15 +1150,12 @@ pub mod read_roster_response {
 /// The file in which a member keeps the xDS clients of all members.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct StoredRosters {
-    /// For each member, the earlier processes come first.
+    /// The latest process of each member.
     #[prost(message, repeated, tag = "1")]
     pub entries: ::prost::alloc::vec::Vec<stored_rosters::Entry>,
     /// The clients that no member reaches.
     #[prost(message, repeated, tag = "2")]
     pub missing: ::prost::alloc::vec::Vec<read_roster_response::Client>,
-    /// The process that has written the file; 0 after its orderly stop.
-    #[prost(fixed64, tag = "3")]
-    pub open_run_id: u64,
 }
 /// Nested message and enum types in `StoredRosters`.
 pub mod stored_rosters {

@@ -129,6 +129,7 @@ impl RunningNode {
             rosters,
             ..
         } = self;
+        rosters.iter().for_each(RosterKeeper::begin_stop);
         serving_status.stop();
         let rosters = OptionFuture::from(rosters.as_ref().map(|rosters| rosters.stop(&consensus)));
         let (drained, (), _) = join!(

@@ -48,6 +48,7 @@ const STOP_TIME: Duration = Duration::from_millis(2_500);
 #[derive(Clone)]
 pub(super) struct RosterKeeper {
     rosters: Rosters,
+    run: RunId,
     address: String,
     path: PathBuf,
     /// The content that a write has failed to store. Locked during each write.
@@ -70,6 +71,7 @@ impl RosterKeeper {
         };
         let keeper = Self {
             rosters,
+            run,
             address: config.listeners().client().advertise().to_string(),
             path: directory.path().join(FILE),
             unsaved: Arc::default(),
@@ -93,6 +95,11 @@ impl RosterKeeper {
             );
         });
         Some(keeper)
+    }
+
+    /// Call it before the streams end.
+    pub(super) fn begin_stop(&self) {
+        self.rosters.begin_stop(self.run);
     }
 
     /// Runs while the streams end.
@@ -233,7 +240,10 @@ async fn read(consensus: &Consensus, rosters: &Rosters, target: &Member) -> Opti
         let (page, is_stopping) = match response {
             // A removed member that still serves has not learned of its removal.
             Some(RosterResponse::Page(page)) if consensus.member(member).is_some() => (Some(page), Some(false)),
-            Some(RosterResponse::Stopping) => (None, Some(true)),
+            Some(RosterResponse::Stopping(last)) => {
+                rosters.record_stop(member, &last);
+                (None, Some(true))
+            }
             Some(RosterResponse::Page(_)) | None => (None, None),
         };
         // A copy that has lost clients in the meantime needs the whole roster.

@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use async_recursion::async_recursion as boxed;
 use prost::Message as _;
-use quorate_model::{MemberId, RunId, SessionId};
+use quorate_model::{MemberId, SessionId};
 use quorate_proto::peer as pb;
 use quorate_state::Command;
-use quorate_watch::{RosterClient, RosterPage, RosterPosition, Rosters, StoredRosters, Watcher};
+use quorate_watch::{LastStreams, RosterClient, RosterPage, RosterPosition, Rosters, StoredRosters, Watcher};
 use tokio::time::timeout;
 use tonic::{Code, Status};
 
@@ -22,7 +22,7 @@ pub enum RosterResponse {
     /// A page of the roster.
     Page(RosterPage),
     /// The process accepts no further client.
-    Stopping,
+    Stopping(LastStreams),
 }
 
 impl Consensus {
@@ -54,7 +54,8 @@ impl Consensus {
             Err(_) => return None,
         };
         if message.stopping {
-            return Some(RosterResponse::Stopping);
+            let (run, numbers) = (message.run_id.try_into().ok()?, message.streams);
+            return Some(RosterResponse::Stopping(LastStreams { run, numbers }));
         }
         page_from_wire(message).map(RosterResponse::Page)
     }
@@ -64,13 +65,17 @@ pub(super) async fn respond(
     rosters: &Rosters,
     request: pb::ReadRosterRequest,
 ) -> Result<pb::ReadRosterResponse, Status> {
-    match rosters.page(position(request.run_id, request.sequence)).await {
-        Some(page) => Ok(page_to_wire(&page)),
-        None if rosters.is_stopping() => Ok(pb::ReadRosterResponse {
+    let page = rosters.page(position(request.run_id, request.sequence)).await;
+    // A page from after the beginning of the stop lacks the clients whose streams the member has ended.
+    match (rosters.last_streams(), page) {
+        (Some(last), _) => Ok(pb::ReadRosterResponse {
             stopping: true,
+            run_id: last.run.get(),
+            streams: last.numbers.clone(),
             ..Default::default()
         }),
-        None => Err(Status::failed_precondition("the member is starting")),
+        (None, Some(page)) => Ok(page_to_wire(&page)),
+        (None, None) => Err(Status::failed_precondition("the member is starting")),
     }
 }
 
@@ -81,25 +86,14 @@ pub fn encode_rosters(stored: &StoredRosters) -> Vec<u8> {
         roster: Some(page_to_wire(page)),
     });
     let (entries, missing) = (copies.collect(), stored.missing.iter().map(client_to_wire).collect());
-    let open_run_id = stored.open_run.map_or(0, RunId::get);
-    pb::StoredRosters {
-        entries,
-        missing,
-        open_run_id,
-    }
-    .encode_to_vec()
+    pb::StoredRosters { entries, missing }.encode_to_vec()
 }
 
 /// The inverse of [`encode_rosters`]. `None` if the bytes are damaged.
 pub fn decode_rosters(bytes: &[u8]) -> Option<StoredRosters> {
-    let pb::StoredRosters {
-        entries,
-        missing,
-        open_run_id,
-    } = pb::StoredRosters::decode(bytes).ok()?;
+    let pb::StoredRosters { entries, missing } = pb::StoredRosters::decode(bytes).ok()?;
     let copies = (entries.into_iter()).map(|it| Some((it.member_id.try_into().ok()?, page_from_wire(it.roster?)?)));
     Some(StoredRosters {
-        open_run: open_run_id.try_into().ok(),
         copies: copies.collect::<Option<_>>()?,
         missing: missing.into_iter().map(client_from_wire).collect(),
     })
@@ -125,7 +119,6 @@ fn page_to_wire(page: &RosterPage) -> pb::ReadRosterResponse {
     pb::ReadRosterResponse {
         run_id: page.position.run.get(),
         sequence: page.position.sequence,
-        crashed_run_id: page.crashed_run.map_or(0, RunId::get),
         stopping: false,
         has_more: page.has_more,
         address: page.address.clone(),
@@ -151,7 +144,6 @@ fn client_from_wire(client: pb::read_roster_response::Client) -> RosterClient {
 fn page_from_wire(message: pb::ReadRosterResponse) -> Option<RosterPage> {
     Some(RosterPage {
         position: position(message.run_id, message.sequence)?,
-        crashed_run: message.crashed_run_id.try_into().ok(),
         has_more: message.has_more,
         address: message.address,
         changed: message.changed.into_iter().map(client_from_wire).collect(),
@@ -193,14 +185,8 @@ mod tests {
             });
             pb::stored_rosters::Entry { member_id, roster }
         });
-        let file = (vec(entry, 1..4), vec(client, 0..2)).prop_map(|(entries, missing)| {
-            pb::StoredRosters {
-                entries,
-                missing,
-                open_run_id: 7,
-            }
-            .encode_to_vec()
-        });
+        let file = (vec(entry, 1..4), vec(client, 0..2))
+            .prop_map(|(entries, missing)| pb::StoredRosters { entries, missing }.encode_to_vec());
         Fuzz::new("decode_rosters", file).round_trips(decode_rosters, |stored| encode_rosters(&stored));
     }
 }

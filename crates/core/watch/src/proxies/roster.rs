@@ -1,7 +1,6 @@
 //! The roster of a member: its xDS clients, with their services.
 //!
-//! All members copy the roster, so that barriers can still name the clients after the removal of the member, or a change
-//! of its address.
+//! All members copy the roster, so that barriers can still name the clients after a restart or the removal of the member.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -53,8 +52,6 @@ pub struct RosterPage {
     pub position: RosterPosition,
     /// The address of the process for clients; empty if it is unknown.
     pub address: String,
-    /// The previous process of the member, if that has not ended its streams in order.
-    pub crashed_run: Option<RunId>,
     /// Whether there are further changes.
     pub has_more: bool,
     /// The clients whose services have changed.
@@ -63,6 +60,15 @@ pub struct RosterPage {
     pub arrived: Vec<SessionId>,
     /// The numbers of all streams, including those of silent clients.
     pub streams: Vec<u64>,
+}
+
+/// The streams of a process at the beginning of its orderly stop.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct LastStreams {
+    /// The process of the member.
+    pub run: RunId,
+    /// As in [`RosterPage::streams`].
+    pub numbers: Vec<u64>,
 }
 
 /// An xDS client of a member.
@@ -96,14 +102,13 @@ impl Rosters {
     /// Answers [`Rosters::page`] until the future is dropped. Drop it before a shutdown ends the streams, so that the
     /// copies keep their clients.
     pub async fn serve(&self, run: RunId, address: &str) {
-        let crashed_run = self.0.proxies().copies().open_run.replace(run);
         let (sender, mut requests) = mpsc::channel(1);
         drop(self.0.proxies().page_requests.set(sender));
         while let Some((after, response)) = requests.recv().await {
             let sequence = after.filter(|after| after.run == run).map_or(0, |after| after.sequence);
             let after = RosterPosition { run, sequence };
             let page = self.0.proxies().table().page(after, address, self.0.now());
-            drop(response.send(RosterPage { crashed_run, ..page }));
+            drop(response.send(page));
         }
     }
 
@@ -112,13 +117,27 @@ impl Rosters {
         self.0.proxies().table().member = Some(member);
     }
 
-    /// Whether [`Rosters::serve`] has ended, so that this process accepts no further client.
-    pub fn is_stopping(&self) -> bool {
-        self.0
-            .proxies()
-            .page_requests
-            .get()
-            .is_some_and(mpsc::Sender::is_closed)
+    /// Begins an orderly stop, before the streams end. Clients that have already left are not missing afterwards.
+    pub fn begin_stop(&self, run: RunId) {
+        let (mut copies, table) = (self.0.proxies().copies(), self.0.proxies().table());
+        let last = LastStreams {
+            run,
+            numbers: table.stream_numbers(),
+        };
+        if let Some(member) = table.member {
+            copies.retain_streams(member, last.run, &last.numbers);
+        }
+        drop(self.0.proxies().last_streams.set(last));
+    }
+
+    /// The streams at [`Rosters::begin_stop`], after which this process accepts no further client.
+    pub fn last_streams(&self) -> Option<&LastStreams> {
+        self.0.proxies().last_streams.get()
+    }
+
+    /// Records the response of a member that is stopping.
+    pub fn record_stop(&self, member: MemberId, last: &LastStreams) {
+        (self.0.proxies().copies()).retain_streams(member, last.run, &last.numbers);
     }
 
     /// Whether the cluster has ever had an xDS client.
@@ -131,10 +150,10 @@ impl Rosters {
         !self.0.proxies().table().open.is_empty()
     }
 
-    /// Completes an orderly stop. The clients that have not confirmed the end of their streams are missing.
+    /// Completes an orderly stop. Stores the clients that are still silent, which the copies may lack.
     pub fn close(&self, address: &str) {
         let (mut copies, table) = (self.0.proxies().copies(), self.0.proxies().table());
-        (copies.open_run, copies.has_changed) = (None, true);
+        copies.has_changed = true;
         for (number, proxy) in &table.open {
             let client = RosterClient::of(*number, proxy, None);
             if let Some(member) = table.member.filter(|_| !client.services.is_empty()) {
@@ -325,16 +344,19 @@ impl Table {
                 break;
             }
         }
-        let adopted = self.adopted.values().map(|(_, client)| client.stream);
         RosterPage {
             position,
             address: address.to_owned(),
-            crashed_run: None,
             has_more: changed.len() < due.len(),
             changed,
             arrived: self.arrived(now),
-            streams: self.open.keys().copied().chain(adopted).collect(),
+            streams: self.stream_numbers(),
         }
+    }
+
+    fn stream_numbers(&self) -> Vec<u64> {
+        let adopted = self.adopted.values().map(|(_, client)| client.stream);
+        self.open.keys().copied().chain(adopted).collect()
     }
 
     fn adopt(&mut self, missing: &BTreeMap<MissingKey, RosterClient>) {

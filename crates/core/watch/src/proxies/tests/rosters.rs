@@ -136,10 +136,10 @@ async fn silent_client_is_named_after_a_restart_of_its_member_unless_it_has_arri
         restarted.copy(2, &TestHub::serving(2)).await;
         restarted.status(1).lagging.len()
     };
-    assert_eq!(named_after_restart().await, 1);
+    assert_eq!(named_after_restart().await, 2);
     assert_eq!(own.dismiss(None, None), 1);
     assert_eq!(streams.each_ref().map(ProxySession::is_awaited), [false, false, true]);
-    assert_eq!(named_after_restart().await, 0);
+    assert_eq!(named_after_restart().await, 1, "the connected client");
 }
 
 #[tokio::test]
@@ -193,14 +193,18 @@ async fn closed_stream_leaves_the_copy_and_keeps_another_stream_of_its_session()
 }
 
 #[tokio::test]
-async fn clients_are_missing_only_after_a_restart_at_another_address() {
-    for (address, missing) in [("a:1", 0), ("b:1", 1)] {
-        let (own, earlier) = (TestHub::new(), TestHub::serving(1));
-        let _stream = earlier.open_session(1, "shop/*");
-        own.copy(2, &earlier).await;
-        own.copy(2, &TestHub::serving_at(2, address)).await;
-        assert_eq!(own.status(1).lagging.len(), missing);
-    }
+async fn client_of_a_stopped_member_is_missing_unless_it_has_left_before_the_stop() {
+    let (own, earlier) = (TestHub::new(), TestHub::serving(1));
+    let [exited, interrupted] = [1, 2].map(|session| earlier.open_session(session, "shop/*"));
+    own.copy(2, &earlier).await;
+    drop(exited);
+    earlier.rosters().begin_stop(1.try_into().unwrap());
+    drop(interrupted);
+    own.rosters()
+        .record_stop(id(2), earlier.rosters().last_streams().unwrap());
+    own.copy(2, &TestHub::serving(2)).await;
+    assert_eq!(own.status(1).lagging.len(), 1);
+    assert_eq!(own.missing(), [2]);
 }
 
 #[tokio::test]
@@ -230,13 +234,15 @@ async fn large_roster_is_copied_once_in_pages() {
 }
 
 #[tokio::test]
-async fn restart_leaves_the_clients_missing_that_have_not_confirmed_the_stop() {
+async fn restart_leaves_the_clients_missing_that_were_connected_at_the_stop() {
     for (is_orderly, missing) in [(true, 1), (false, 2)] {
         let own = TestHub::serving(1);
-        let [confirming, _silent] = [1, 2].map(|session| own.open_session(session, "shop/*"));
+        let [exited, interrupted] = [1, 2].map(|session| own.open_session(session, "shop/*"));
         own.copy(2, &own).await;
-        drop(confirming);
+        drop(exited);
         if is_orderly {
+            own.rosters().begin_stop(1.try_into().unwrap());
+            drop(interrupted);
             own.rosters().close("a:1");
         }
         let own = own.restarted().serve(2, "a:1");
