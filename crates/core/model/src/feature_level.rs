@@ -32,6 +32,7 @@ impl FeatureLevel {
     /// | 3 | unguarded leases |
     /// | 3 | copies of instances, and rules for mirrors |
     /// | 4 | nodes, weights for warnings and `Meta.version` affect all APIs; the minimum judges cleared overrides |
+    /// | 4 | shares of tokens; ending a lease of locks needs permission for all its keys |
     pub const NEWEST: Self = Self(4);
 
     /// The level from which access can be controlled.
@@ -63,6 +64,9 @@ impl FeatureLevel {
 
     /// The level from which a drain or a disable outlasts the expiry of its instance.
     pub const RETAINED_DRAINS: Self = Self(4);
+
+    /// The level from which objects without a name count towards the token that created them.
+    pub const TOKEN_SHARES: Self = Self(4);
 
     /// The level with this number, which may be higher than this version supports.
     pub const fn new(level: u8) -> Self {

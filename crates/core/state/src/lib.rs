@@ -49,6 +49,7 @@ mod rejection;
 mod retained_drains;
 mod spelling;
 mod state;
+mod token_shares;
 mod traffic;
 
 pub mod snapshot;
@@ -77,3 +78,4 @@ pub use probers::Probers;
 pub use quorate_model::{InstancePatch, StateHash, Takeover};
 pub use rejection::{Limit, Rejection};
 pub use state::{Cluster, State};
+pub use token_shares::{Counted, TokenUsage};

@@ -2,7 +2,7 @@
 
 use quorate_model::{ClusterId, Generation, InvalidValue, Owner, RoleName, Sequence, keys, limits};
 
-use crate::{KeyRejection, Shortfall, apply::EXAMINED_KEYS_MAX, consul};
+use crate::{Counted, KeyRejection, Shortfall, apply::EXAMINED_KEYS_MAX, consul};
 
 /// Why a command has no effect.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -110,6 +110,20 @@ pub enum Rejection {
         services: Vec<Shortfall>,
         /// The number of further affected services.
         more: u32,
+    },
+    /// A token has used its share of a limit.
+    #[error(
+        "over the limit of {} {}; this token has {own} of the {total} that exist, and the rest is reserved for other tokens",
+        counted.limit(),
+        counted.advice()
+    )]
+    ShareExhausted {
+        /// The kind of object.
+        counted: Counted,
+        /// The number of the token.
+        own: u64,
+        /// The number of all tokens.
+        total: u64,
     },
 }
 

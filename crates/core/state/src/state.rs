@@ -13,7 +13,7 @@ use std::ops::Range;
 use imbl::{OrdMap, OrdSet};
 use quorate_model::{
     ClusterId, Epoch, FeatureLevel, InstanceKey, LogIndex, LogTime, MemberId, MinAvailable, Revision, ServiceKey,
-    ServiceSettings, StateHash, envelope::DecodeError,
+    ServiceSettings, StateHash, TokenId, envelope::DecodeError,
 };
 
 use crate::{
@@ -91,6 +91,8 @@ pub struct State {
     uses_xds: bool,
     access: Access,
     keys: KeyStore,
+    /// See [`State::sender_token`]. Absent between entries.
+    sender_token: Option<TokenId>,
     /// Without the keys, which have their own.
     hash: StateHash,
 }
@@ -135,7 +137,13 @@ impl State {
     ) -> (Outcome, Vec<Event>) {
         self.begin_entry(at);
         let sender = sender.filter(|_| self.feature_level >= FeatureLevel::SENDERS);
-        match apply::dispatch(self, at.leadership, command, sender) {
+        self.sender_token = match sender {
+            Some(Sender::Token(id)) if self.feature_level >= FeatureLevel::TOKEN_SHARES => Some(id),
+            Some(Sender::Token(_) | Sender::Administrator) | None => None,
+        };
+        let applied = apply::dispatch(self, at.leadership, command, sender);
+        self.sender_token = None;
+        match applied {
             Ok((outcome, mut events)) => {
                 apply::end_failed_sessions(self, command, &mut events);
                 self.settle_traffic(&mut events);
@@ -201,6 +209,11 @@ impl State {
         self.applied = LogIndex::ZERO;
         self.break_all_locks();
         self
+    }
+
+    /// The token towards which the objects count that the current entry creates.
+    pub(crate) fn sender_token(&self) -> Option<TokenId> {
+        self.sender_token
     }
 
     fn begin_entry(&mut self, at: EntryPosition) {

@@ -9,7 +9,7 @@ use super::{
     mirror::mirror,
     value::{Text, optional_text, parse_optional},
 };
-use crate::{Limit, Rejection};
+use crate::{Counted, Limit, Rejection};
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum RejectionV1 {
@@ -35,6 +35,7 @@ pub(crate) enum RejectionV1 {
     Aborted,
     Keys(KeyRejectionV1),
     BelowMinimum { services: Vec<ShortfallV1>, more: u32 },
+    ShareExhausted { counted: CountedV1, own: u64, total: u64 },
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -67,6 +68,20 @@ pub(crate) enum LimitV1 {
     DependentLocks,
     Read,
     ReadWithWrites,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum CountedV1 {
+    Leases,
+    Sessions,
+    EndlessSessions,
+    DependentSessions,
+    DependentLocks,
+    LockDelays,
+    Overrides,
+    ServiceSettings,
+    Minimums,
+    Origins,
 }
 
 // === impl RejectionV1 ===
@@ -106,6 +121,11 @@ impl From<&Rejection> for RejectionV1 {
             Rejection::BelowMinimum { services, more } => Self::BelowMinimum {
                 services: services.iter().map(ShortfallV1::from).collect(),
                 more: *more,
+            },
+            Rejection::ShareExhausted { counted, own, total } => Self::ShareExhausted {
+                counted: (*counted).into(),
+                own: *own,
+                total: *total,
             },
             Rejection::Aborted => Self::Aborted,
             Rejection::Keys(rejection) => Self::Keys(rejection.into()),
@@ -153,6 +173,11 @@ impl TryFrom<RejectionV1> for Rejection {
                 services: services.into_iter().map(ShortfallV1::parse).collect::<Result<_, _>>()?,
                 more,
             },
+            RejectionV1::ShareExhausted { counted, own, total } => Self::ShareExhausted {
+                counted: counted.into(),
+                own,
+                total,
+            },
             RejectionV1::Aborted => Self::Aborted,
             RejectionV1::Keys(rejection) => Self::Keys(rejection.into()),
         })
@@ -191,4 +216,20 @@ mirror!(
     DependentLocks,
     Read,
     ReadWithWrites
+);
+
+// === impl CountedV1 ===
+
+mirror!(
+    Counted,
+    CountedV1: Leases,
+    Sessions,
+    EndlessSessions,
+    DependentSessions,
+    DependentLocks,
+    LockDelays,
+    Overrides,
+    ServiceSettings,
+    Minimums,
+    Origins
 );

@@ -1,0 +1,230 @@
+//! Limits that are counted by token. See docs/adr/0051-shares-of-tokens.md.
+//!
+//! With a limit `L`, a token may add one more object while `own + total < 2 * L`. A single token reaches `L`, a second
+//! one then `L / 2`, and a third one `L / 4`.
+//!
+//! Objects without a token share one count: those of administrators and anonymous callers, and all that were created
+//! below [`FeatureLevel::TOKEN_SHARES`](quorate_model::FeatureLevel::TOKEN_SHARES).
+
+use imbl::OrdMap;
+use quorate_model::{TokenId, limits::ORIGINS_MAX};
+
+use crate::{Limit, Rejection, State};
+
+/// A kind of object that is counted by token.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum Counted {
+    /// Leases of all kinds, including sessions and the timers of checks.
+    Leases,
+    /// Sessions of the Consul API.
+    Sessions,
+    /// Such sessions with neither a TTL nor checks.
+    EndlessSessions,
+    /// Such sessions with checks.
+    DependentSessions,
+    /// Their keys beyond the first one of each.
+    DependentLocks,
+    /// Keys with a lock delay.
+    LockDelays,
+    /// Overrides.
+    Overrides,
+    /// Services with custom settings.
+    ServiceSettings,
+    /// Services with a minimum of available instances.
+    Minimums,
+    /// Pairs of a namespace and an origin with copies.
+    Origins,
+}
+
+/// The number of objects of one kind that count towards one token.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct TokenUsage {
+    /// The kind.
+    pub counted: Counted,
+    /// The token, which may have been revoked. Absent for the objects without one.
+    pub token: Option<TokenId>,
+    /// The number, at least 1.
+    pub count: usize,
+}
+
+/// The numbers of objects of one kind, by token. They are derived from the objects, and not stored.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct TokenShares {
+    /// Contains no zeros.
+    counts: OrdMap<Option<TokenId>, usize>,
+    total: usize,
+}
+
+// === impl Counted ===
+
+impl Counted {
+    /// The number that a single token can reach. All tokens together reach at most twice as many.
+    pub fn limit(self) -> usize {
+        let max = self.cluster_limit().map(Limit::max);
+        max.map_or(ORIGINS_MAX, |max| usize::try_from(max).unwrap_or(usize::MAX))
+    }
+
+    /// The name in the API and in metrics.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Leases => "leases",
+            Self::Sessions => "sessions",
+            Self::EndlessSessions => "endless_sessions",
+            Self::DependentSessions => "sessions_with_checks",
+            Self::DependentLocks => "locks_with_checks",
+            Self::LockDelays => "lock_delays",
+            Self::Overrides => "overrides",
+            Self::ServiceSettings => "service_settings",
+            Self::Minimums => "minimums",
+            Self::Origins => "origins",
+        }
+    }
+
+    const fn cluster_limit(self) -> Option<Limit> {
+        Some(match self {
+            Self::Leases => Limit::Leases,
+            Self::Sessions => Limit::Sessions,
+            Self::EndlessSessions => Limit::EndlessSessions,
+            Self::DependentSessions => Limit::DependentSessions,
+            Self::DependentLocks => Limit::DependentLocks,
+            Self::LockDelays => Limit::LockDelays,
+            Self::Overrides => Limit::Overrides,
+            Self::ServiceSettings | Self::Minimums => Limit::ServiceSettings,
+            Self::Origins => return None,
+        })
+    }
+
+    /// The objects, and what to do at their limit.
+    pub(crate) fn advice(self) -> String {
+        let text = match self {
+            Self::Leases => "leases of the cluster: revoke those that are not needed",
+            Self::Overrides => "overrides of the cluster: clear those that are not needed",
+            Self::ServiceSettings => "services with custom settings: reset those that are not needed",
+            Self::Minimums => "services with a minimum: reset those that are not needed",
+            Self::Origins => "origins of copies: remove the mirrors that are not needed",
+            Self::Sessions | Self::EndlessSessions | Self::DependentSessions | Self::DependentLocks | Self::LockDelays => {
+                return self.cluster_limit().map(|limit| limit.to_string()).unwrap_or_default();
+            }
+        };
+        text.to_owned()
+    }
+}
+
+// === impl TokenShares ===
+
+impl TokenShares {
+    pub(crate) fn total(&self) -> usize {
+        self.total
+    }
+
+    pub(crate) fn of(&self, token: Option<TokenId>) -> usize {
+        self.counts.get(&token).copied().unwrap_or(0)
+    }
+
+    pub(crate) fn add(&mut self, token: Option<TokenId>, count: usize) {
+        if count > 0 {
+            *self.counts.entry(token).or_default() += count;
+            self.total += count;
+        }
+    }
+
+    pub(crate) fn remove(&mut self, token: Option<TokenId>, count: usize) {
+        if count > 0 {
+            let own = self.of(token);
+            self.total -= count.min(own);
+            match own.saturating_sub(count) {
+                0 => self.counts.remove(&token),
+                left => self.counts.insert(token, left),
+            };
+        }
+    }
+
+    /// Rejects `more` further objects of a token, unless all of them fit.
+    ///
+    /// If no token is involved, the result is that of feature level 3, [`Rejection::LimitExceeded`], so callers need not
+    /// check the level. The exception is [`Counted::Origins`], which has no [`Limit`].
+    pub(crate) fn check(&self, counted: Counted, token: Option<TokenId>, more: usize) -> Result<(), Rejection> {
+        self.check_against(counted.limit(), counted, token, more)
+    }
+
+    /// The same with another limit.
+    pub(crate) fn check_against(
+        &self,
+        limit: usize,
+        counted: Counted,
+        token: Option<TokenId>,
+        more: usize,
+    ) -> Result<(), Rejection> {
+        let own = self.of(token);
+        if more == 0 || has_room(limit, own + more - 1, self.total + more - 1) {
+            return Ok(());
+        }
+        Err(match counted.cluster_limit() {
+            Some(limit) if token.is_none() && own == self.total => Rejection::LimitExceeded { limit },
+            Some(_) | None => Rejection::ShareExhausted {
+                counted,
+                own: own as u64,
+                total: self.total as u64,
+            },
+        })
+    }
+}
+
+/// The reserve rule: whether a token with `own` of `total` objects may add one.
+pub(crate) fn has_room(limit: usize, own: usize, total: usize) -> bool {
+    own + total < 2 * limit
+}
+
+// === impl State ===
+
+impl State {
+    /// All counts, ordered by kind and token.
+    pub fn token_usage(&self) -> impl Iterator<Item = TokenUsage> {
+        self.token_shares().flat_map(|(counted, shares)| {
+            (shares.counts.iter()).map(move |(&token, &count)| TokenUsage { counted, token, count })
+        })
+    }
+
+    fn token_shares(&self) -> impl Iterator<Item = (Counted, &TokenShares)> {
+        let sessions = self.leases().sessions();
+        [
+            (Counted::Leases, self.leases().shares()),
+            (Counted::Sessions, &sessions.all),
+            (Counted::EndlessSessions, &sessions.endless),
+            (Counted::DependentSessions, &sessions.dependent),
+            (Counted::DependentLocks, &sessions.dependent_locks),
+            (Counted::LockDelays, self.keys().delay_shares()),
+        ]
+        .into_iter()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_further_token_gets_half_as_many() {
+        let mut shares = TokenShares::default();
+        for (id, own, total) in [(1, 1_024, 1_024), (2, 512, 1_536), (3, 256, 1_792)] {
+            let (counted, token) = (Counted::Origins, Some(TokenId::from_random(id)));
+            while shares.check(counted, token, 1).is_ok() {
+                shares.add(token, 1);
+            }
+            let refusal = Rejection::ShareExhausted { counted, own, total };
+            assert_eq!(shares.check(counted, token, 1), Err(refusal));
+            assert_eq!(shares.check(counted, token, 0), Ok(()));
+        }
+    }
+
+    #[test]
+    fn without_tokens_the_limit_and_its_rejection_are_those_of_level_3() {
+        let mut shares = TokenShares::default();
+        shares.add(None, 9_997);
+        assert_eq!(shares.check(Counted::Overrides, None, 3), Ok(()));
+        let limit = Limit::Overrides;
+        assert_eq!(shares.check(Counted::Overrides, None, 4), Err(Rejection::LimitExceeded { limit }));
+        shares.remove(None, 9_997);
+        assert_eq!(shares, TokenShares::default());
+    }
+}
