@@ -14,6 +14,7 @@ mod malformed;
 mod observer;
 mod orders;
 mod programs;
+mod recognized_errors;
 mod script;
 mod services;
 pub(crate) mod sessions;

@@ -230,7 +230,7 @@ async fn bad_input_is_refused_and_changes_nothing() {
         ("PUT", "a%00", "", 400, ""),
         ("PUT", "a%zz", "", 400, "400 Bad Request"),
         ("PUT", long_key.as_str(), "", 400, ""),
-        ("PUT", "/a", "", 301, ""),
+        ("PUT", "/a", "", 308, "Nothing was changed"),
         ("POST", "a", "", 405, "method POST not allowed"),
     ] {
         let reply = api.send(method, &format!("/v1/kv/{target}"), body.to_owned()).await;

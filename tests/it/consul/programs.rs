@@ -12,6 +12,7 @@ mod lock;
 mod nomad;
 mod patroni;
 mod site;
+mod tofu;
 mod traefik;
 mod vault;
 

@@ -127,6 +127,18 @@ async fn exit_code_of_the_command_is_returned_and_the_lock_released() {
 }
 
 #[tokio::test]
+async fn lock_of_consul_with_the_same_name_causes_a_warning() {
+    let cluster = Cluster::start(1).await;
+    let runner = Runner::new(&cluster);
+    cluster.run_ok(&["key", "put", "job/.lockinfo", "x"]).await;
+    assert_eq!(runner.run("--no-wait", "true").await.exited_with(0).stderr, "");
+    cluster.run_ok(&["key", "put", "job/.lock", "x"]).await;
+    let warned = runner.run("--no-wait", "exit 42").await.exited_with(42).stderr;
+    let expected = r#"warning: the key "job/.lock" of `consul lock` exists"#;
+    assert!(warned.contains(expected), "{warned}");
+}
+
+#[tokio::test]
 async fn held_lock_keeps_others_out_and_signals_reach_the_command() {
     let cluster = Cluster::start(1).await;
     let runner = Runner::new(&cluster);

@@ -6,9 +6,13 @@ use std::{
     time::Duration,
 };
 
-use quorate_client::keys::{Lock, LockOptions};
-use quorate_model::{Owner, keys::KeySelection};
+use quorate_client::keys::{Keys, Lock, LockOptions};
+use quorate_model::{
+    NamespaceName, Owner, PageRequest,
+    keys::{KeyName, KeyPrefix, KeySelection},
+};
 use quorate_server::SystemClock;
+use tokio::time::timeout;
 
 use super::Context;
 use crate::{
@@ -17,6 +21,9 @@ use crate::{
     output::{self, KeyChange, KeysView, KeysWrittenView},
     supervisor::{self, ForwardedSignals},
 };
+
+/// How long the search for the lock of `consul lock` may delay the command.
+const CONSUL_LOCK_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub(super) async fn run(context: &Context, args: &LockArgs) -> Result<ExitCode, Failure> {
     match &args.verb {
@@ -39,6 +46,15 @@ async fn run_command(context: &Context, args: &LockRunArgs) -> Result<ExitCode, 
         signal = signals.next_fatal() => return Ok(supervisor::signal_code(signal.as_raw())),
         never = supervisor::reap_orphans() => match never {},
     };
+    // The Consul API has only this namespace.
+    if context.namespace == NamespaceName::default()
+        && let Some(other) = find_consul_lock(&keys, &args.key).await
+    {
+        output::print_message(format_args!(
+            "warning: the key {other:?} of `consul lock` exists, and that lock does not exclude this one: use the same \
+             command on all hosts, and then delete the key"
+        ));
+    }
     let result = run_while_held(&lock, args, &mut signals).await;
     // Also after a loss: the lease may not have lapsed yet. A signal skips the release.
     let is_held = lock.is_held();
@@ -49,6 +65,17 @@ async fn run_command(context: &Context, args: &LockRunArgs) -> Result<ExitCode, 
         _ = signals.next_fatal() => {}
     }
     result
+}
+
+/// The key of `consul lock` for this name, if it exists. It need not be held: that of a semaphore never is.
+async fn find_consul_lock(keys: &Keys, name: &KeyName) -> Option<String> {
+    let key = format!("{}/.lock", name.as_str().trim_matches('/'));
+    let prefix: KeyPrefix = key.parse().ok()?;
+    // A list omits a key that the token may not read. A refused read would be recorded in the audit at each run.
+    let first = PageRequest::new(1, None);
+    let listing = Box::pin(keys.list_page(&prefix, KeySelection::All, false, &first));
+    let page = timeout(CONSUL_LOCK_TIMEOUT, listing).await.ok()?.ok()?.value;
+    (page.entries.first()?.key.name.as_str() == key).then_some(key)
 }
 
 fn options(args: &LockRunArgs) -> LockOptions {

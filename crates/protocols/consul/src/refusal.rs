@@ -78,6 +78,12 @@ impl Refusal {
         self
     }
 
+    /// Adds a sentence to the text.
+    pub(crate) fn followed_by(mut self, sentence: &str) -> Self {
+        self.text = format!("{}. {sentence}", self.text.trim_end_matches('.'));
+        self
+    }
+
     /// A lock of the native API protects the key.
     pub(crate) fn locked(text: String) -> Self {
         Self {
@@ -138,6 +144,10 @@ impl From<Error> for Refusal {
             Self::new(StatusCode::FORBIDDEN, format!("ACL not found: {message} ({advice})"))
         } else if reason == Reason::PermissionDenied {
             Self::new(StatusCode::FORBIDDEN, format!("Permission denied: {message}"))
+        } else if reason == Reason::RequestTooLarge {
+            // Terraform splits its state only after "too large", and Vault looks for "is too large".
+            let text = format!("Request is too large: {message}");
+            Self::new(StatusCode::PAYLOAD_TOO_LARGE, text)
         } else {
             let code = StatusCode::from_u16(reason.row().http).expect("a test checks the codes of the table");
             Self::new(code, message)
@@ -177,5 +187,30 @@ impl IntoResponse for Refusal {
         // Required with this status (RFC 9110, section 15.5.2).
         let challenge = (self.code == StatusCode::UNAUTHORIZED).then_some([(http::header::WWW_AUTHENTICATE, "Bearer")]);
         (self.code, [(CONTENT_TYPE, TEXT)], headers, challenge, Body::from(text)).into_response()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn errors_of_keys_have_the_status_and_the_words_that_programs_recognize() {
+        for (reason, code, beginning) in [
+            (Reason::RequestTooLarge, 413, "Request is too large"),
+            (Reason::Unauthenticated, 403, "ACL not found"),
+            (Reason::PermissionDenied, 403, "Permission denied"),
+            (Reason::NoLeader, 500, "No cluster leader"),
+            (Reason::NoQuorum, 500, "No cluster leader"),
+            (Reason::Overloaded, 500, "message"),
+            (Reason::Stopping, 500, "message"),
+            (Reason::DeadlineExceeded, 500, "message"),
+            // Neither a retry nor smaller pieces help.
+            (Reason::LimitExceeded, 422, "message"),
+        ] {
+            let refusal = Refusal::from(Error::new(reason, "message")).for_lock_holders(false);
+            assert_eq!(refusal.code.as_u16(), code, "{refusal:?}");
+            assert!(refusal.text.starts_with(beginning), "{refusal:?}");
+        }
     }
 }

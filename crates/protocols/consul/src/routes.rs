@@ -14,7 +14,10 @@ use http::{
     request::Parts,
 };
 use quorate_gateway::{Class, Credentials, Effect, Operation, Protocol, ReadBody, RequestBody, Requirement};
-use quorate_model::{ServiceAction, keys::KeyAction};
+use quorate_model::{
+    ServiceAction,
+    keys::{KeyAction, limits::VALUE_LEN_MAX},
+};
 
 use super::{
     Shared,
@@ -36,8 +39,11 @@ const REGISTER: Requirement = Requirement::Service(ServiceAction::Register);
 const KEY_READ: Requirement = Requirement::Keys(KeyAction::Read);
 const KEY_WRITE: Requirement = Requirement::Keys(KeyAction::Write);
 
+/// The beginning of the path of a key.
+pub(crate) const KEYS: &str = "/v1/kv/";
+
 /// The beginnings of the paths that the holders of locks use.
-const OF_LOCKS: [&str; 3] = ["/v1/kv/", "/v1/session/", "/v1/txn"];
+const OF_LOCKS: [&str; 3] = [KEYS, "/v1/session/", "/v1/txn"];
 
 /// The beginnings of the paths whose reads can name an origin.
 const OF_CATALOG: [&str; 2] = ["/v1/catalog/", "/v1/health/"];
@@ -157,6 +163,11 @@ pub fn routes() -> impl Iterator<Item = (Method, &'static str, Operation)> {
         .map(|route| (route.method.clone(), route.path, route.operation()))
 }
 
+/// Whether the argument of a route follows this beginning of a path, which ends with a slash.
+pub(crate) fn takes_argument(beginning: &str) -> bool {
+    ROUTES.iter().any(|route| route.path == beginning)
+}
+
 /// Responds to a request.
 pub(crate) async fn respond(shared: Arc<Shared>, request: Request<Body>) -> Response {
     let mut response = route(shared, request).await;
@@ -173,10 +184,11 @@ async fn route(shared: Arc<Shared>, request: Request<Body>) -> Response {
     let Some(path) = decoded_path(&head.uri) else {
         return Refusal::bad_request("The path is not valid UTF-8").into_response();
     };
-    if path.starts_with("/v1/kv/") && has_stray_percent_sign(head.uri.path()) {
+    let redirect = redirect::to_clean_path(&head, &path);
+    if (path.starts_with(KEYS) || redirect.is_some()) && has_stray_percent_sign(head.uri.path()) {
         return Refusal::bad_request("400 Bad Request").into_response();
     }
-    if let Some(redirect) = redirect::to_clean_path(&head, &path) {
+    if let Some(redirect) = redirect {
         return redirect;
     }
     let matching = ROUTES.iter().filter_map(|route| Some((route, route.argument(&path)?)));
@@ -190,6 +202,11 @@ async fn route(shared: Arc<Shared>, request: Request<Body>) -> Response {
     }
     match route.respond(shared, head, argument.to_owned(), body).await {
         Ok(response) => response,
+        // Vault recognizes these words. Both the gateway and the handler refuse long values.
+        Err(refusal) if route.path == KEYS && refusal.code() == StatusCode::PAYLOAD_TOO_LARGE => {
+            let words = format!("Value exceeds {VALUE_LEN_MAX} byte limit: split it.");
+            refusal.followed_by(&words).into_response()
+        }
         Err(refusal) if route.is_of_locks() => refusal.for_lock_holders(route.method == Method::GET).into_response(),
         Err(refusal) => refusal.into_response(),
     }
@@ -246,6 +263,10 @@ fn unknown(path: &str) -> Response {
     }
     if ACCESS.iter().any(|prefix| path.starts_with(prefix)) {
         return Refusal::new(StatusCode::UNAUTHORIZED, "ACL support disabled").into_response();
+    }
+    // consul-template recognizes these words.
+    if path.starts_with("/v1/partition") {
+        return Refusal::not_found("Invalid URL path: Quorate has no partitions").into_response();
     }
     match UNSUPPORTED.iter().find(|(prefix, _)| path.starts_with(prefix)) {
         Some((_, feature)) => Refusal::unsupported(feature).into_response(),

@@ -14,7 +14,7 @@ use quorate_tests::{Network, ProcessEnvironment, Program, SETTLED_WITHIN};
 use crate::{architecture::tree, http::client::HttpApi};
 
 /// The directories of `target` in which `.ci/long consul` installs programs.
-const INSTALLED: [&str; 4] = ["consul-programs", "nomad", "traefik", "vault"];
+const INSTALLED: [&str; 5] = ["consul-programs", "nomad", "tofu", "traefik", "vault"];
 
 /// Runs a program as an ordinary user, which `PostgreSQL` requires, and kills its children with it.
 const ISOLATION: [&str; 7] = [

@@ -158,7 +158,7 @@ impl Api {
                 refusal: Some(problem),
             },
             401 | 403 => self.side.denied(problem).into(),
-            301 | 400 | 404 | 413 | 414 => self.refusal(&problem),
+            301 | 308 | 400 | 404 | 413 | 414 => self.refusal(&problem),
             _ => self.side.unavailable(problem).into(),
         })
     }

@@ -21,7 +21,7 @@ pub(crate) async fn put(call: Arc<Call>) -> Result<Response, Refusal> {
     let (flags, cas) = (number(&call, "flags")?.unwrap_or(0), number(&call, "cas")?);
     let len = call.body().len();
     if len > VALUE_LEN_MAX {
-        let text = format!("Request body({len} bytes) too large, max size: {VALUE_LEN_MAX} bytes. Split the value.");
+        let text = format!("Request body({len} bytes) too large, max size: {VALUE_LEN_MAX} bytes");
         return Err(Refusal::new(StatusCode::PAYLOAD_TOO_LARGE, text));
     }
     let value = Value::new(Bytes::copy_from_slice(call.body()))?;

@@ -130,7 +130,9 @@ async fn find(plan: &Plan<'_>) -> Result<Vec<ResolvedInstance>, Refusal> {
     let id = plan.call.required("Missing check ID")?;
     let found = lookup::check_to_change(plan.call, &plan.view, id).await?;
     if found.is_empty() {
-        return Err(Refusal::unknown_id("check", id));
+        // Programs for Consul before 1.11 register again, or retry, only after these words.
+        let words = format!("CheckID {id:?} does not have associated TTL");
+        return Err(Refusal::unknown_id("check", id).followed_by(&words));
     }
     Ok(found)
 }
