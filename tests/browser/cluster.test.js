@@ -46,6 +46,7 @@ export async function token_that_may_only_read_sees_unknown_values_and_no_action
     locks: "Only the keys that",
     overrides: "Only the overrides",
     guards: "unknown",
+    usage: "may not read the totals",
     members: "TLS for clients\nunknown",
     access: "needs the rule access-manage",
   };

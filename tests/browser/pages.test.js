@@ -17,6 +17,7 @@ export async function every_empty_page_is_accessible({ start, open }) {
     "locks",
     "overrides",
     "guards",
+    "usage",
     "members",
     "access",
     "search",
@@ -57,6 +58,7 @@ export async function every_page_shows_markup_and_control_characters_as_text_and
     locks: SHOWN,
     overrides: SHOWN,
     guards: service,
+    usage: SHOWN,
     access: SHOWN,
   };
   for (const [page, text] of Object.entries(pages)) {

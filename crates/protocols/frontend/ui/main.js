@@ -17,6 +17,7 @@ import { overviewPage } from "./pages/overview.js";
 import { searchPage } from "./pages/search.js";
 import { servicePage } from "./pages/service.js";
 import { servicesPage } from "./pages/services.js";
+import { usagePage } from "./pages/usage.js";
 import { empty, heading, link, loaded } from "./view/components.js";
 import { onRedraw, redraw, render, visible } from "./view/dom.js";
 import { href, readRoute, route } from "./view/route.js";
@@ -38,6 +39,7 @@ const PAGES = new Map([
   ["locks", ["Locks", locksPage]],
   ["overrides", ["Overrides", overridesPage]],
   ["guards", ["Guards", guardsPage]],
+  ["usage", ["Usage", usagePage]],
   ["members", ["Members", membersPage]],
   ["access", ["Access", accessPage]],
   ["search", ["Search", searchPage]],

@@ -134,6 +134,21 @@ type OverrideTarget = {
   versionWeight?: { version: string } | null;
 };
 type Override = { target: OverrideTarget; weight: number; reason: string; setAtMs: number; remainingMs: number | null };
+type Usage = { instances: number; keys: number; bytes: number };
+type NamedUsage = { name: string; usage: Usage };
+type QuotaLimit = "maxInstances" | "maxKeys" | "maxBytes";
+type Quota = { pattern: string; usage: Usage } & Record<QuotaLimit, number | null>;
+type LimitUsage = { name: string; used: number; limit: number };
+type TokenUsage = LimitUsage & { tokenId: string };
+type UsageReport = {
+  limits: LimitUsage[];
+  total: Usage;
+  namespaces: NamedUsage[];
+  services: NamedUsage[];
+  prefixes: NamedUsage[];
+  tokens: TokenUsage[];
+  truncated: boolean;
+};
 type TimelineEvent = { atMs: number; revision: number; id: string; kind: string; explanation: string };
 type Timeline = { events: TimelineEvent[]; sinceMs: number };
 type Caller = {

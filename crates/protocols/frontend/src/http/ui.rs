@@ -30,9 +30,11 @@ const FILES: &[(&str, &str, &str)] = &files! {
     "index.html" "text/html; charset=utf-8";
     "icon.svg" "image/svg+xml";
     "actions/access.js" JAVASCRIPT;
+    "actions/conflicts.js" JAVASCRIPT;
     "actions/instances.js" JAVASCRIPT;
     "actions/keys.js" JAVASCRIPT;
     "actions/overrides.js" JAVASCRIPT;
+    "actions/quotas.js" JAVASCRIPT;
     "api.js" JAVASCRIPT;
     "catalog/catalog.js" JAVASCRIPT;
     "catalog/client.js" JAVASCRIPT;
@@ -59,6 +61,7 @@ const FILES: &[(&str, &str, &str)] = &files! {
     "pages/service.js" JAVASCRIPT;
     "pages/services.js" JAVASCRIPT;
     "pages/timeline.js" JAVASCRIPT;
+    "pages/usage.js" JAVASCRIPT;
     "style/components.css" CSS;
     "style/forms.css" CSS;
     "style/layout.css" CSS;

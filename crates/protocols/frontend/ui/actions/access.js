@@ -1,10 +1,10 @@
 // Changes of tokens and roles.
 
-import { send, url, write } from "../api.js";
+import { problemOf, write } from "../api.js";
 import { callout } from "../view/components.js";
 import { ask, choice, field } from "../view/dialog.js";
-import { difference } from "../view/difference.js";
 import { h } from "../view/dom.js";
+import { conflicts, readNow } from "./conflicts.js";
 
 const scope = "In all namespaces";
 
@@ -88,15 +88,38 @@ const textOf = (role) => (role ? rulesOf(role).join("\n") : null);
 
 /** Reads a role linearizably. @param {string} name @returns {Promise<Role | undefined>} */
 async function latest(name) {
-  const { roles } = JSON.parse(await send("GET", url("roles")));
+  const { roles } = await readNow("roles");
   return roles.find((/** @type {Role} */ role) => role.name === name);
 }
 
+/** The request that replaces all rules of `current`. @param {string} name @param {string} text @param {Role} [current] */
+function replacement(name, text, current) {
+  const lines = text
+    .split("\n")
+    .map((line) => line.trim())
+    .filter(Boolean);
+  const forKeys = lines.filter((line) => line.startsWith("key-"));
+  const forMirrors = lines.filter((line) => line.startsWith("mirror"));
+  // Without their field, a role keeps its rules for keys or for mirrors.
+  const keyRules = forKeys.length || current?.keyRules ? { rules: forKeys } : undefined;
+  const mirrorRules = forMirrors.length || current?.mirrorRules ? { rules: forMirrors } : undefined;
+  const rules = lines.filter((line) => !forKeys.includes(line) && !forMirrors.includes(line));
+  return { name, rules, keyRules, mirrorRules };
+}
+
+/** Whether the cluster is below feature level 4. Behind a balancer, an older member may respond. @param {Problem} problem */
+const lacksConditions = ({ reason, message }) =>
+  reason === "UPGRADE_PENDING" || (reason === "INVALID_ARGUMENT" && message.startsWith("condition:"));
+
 /** Edits a role, or creates one. @param {Role} [role] */
 export function editRole(role) {
-  let seen = textOf(role);
-  /** What another writer has changed since the editor was opened. @type {Child} */
-  let conflict = null;
+  const conflict = conflicts("role", textOf(role));
+  const unchanged = async (/** @type {string} */ name) => {
+    const current = await latest(name);
+    if (!role && current) throw new Error("A role with this name exists: edit that role.");
+    conflict.check(textOf(current));
+    return current;
+  };
   const placeholder =
     "read default/*\noperate default/payments\nkey-read default/shop/*\nmirror east default/*\ncluster-read";
   return ask({
@@ -105,47 +128,46 @@ export function editRole(role) {
     content: () => [
       h("p", {}, "The rules apply at once to all tokens with this role."),
       !role && field("Name", { name: "name", required: true }),
-      conflict,
+      conflict.view(),
       field("Rules, one on each line", { name: "text", rows: 8, placeholder, value: textOf(role) ?? "" }, "textarea"),
     ],
     confirm: "Save",
     done: "The role is saved.",
     submit: async ({ name = role?.name ?? "", text }) => {
-      // The API has no condition for roles, so a change between this read and the write is still overwritten.
-      const current = await latest(name);
-      if (!role && current) throw new Error("A role with this name exists: edit that role.");
-      if (textOf(current) !== seen) {
-        conflict = difference(seen, textOf(current), "Changes of the other writer");
-        seen = textOf(current);
-        throw new Error(
-          `Another writer has ${current ? "changed" : "deleted"} this role meanwhile. Nothing was written. ` +
-            "Add the changes that you want to keep to your rules, and save again.",
-        );
+      const current = await unchanged(name);
+      const request = replacement(name, text, current);
+      const condition = current ? { rules: rulesOf(current) } : { absent: true };
+      try {
+        await write("PUT", "roles/_", { ...request, condition });
+      } catch (error) {
+        const problem = problemOf(error);
+        if (problem.reason === "STALE_GENERATION" || lacksConditions(problem)) await unchanged(name);
+        if (!lacksConditions(problem)) throw error;
+        await write("PUT", "roles/_", request);
       }
-      const lines = text
-        .split("\n")
-        .map((line) => line.trim())
-        .filter(Boolean);
-      const forKeys = lines.filter((line) => line.startsWith("key-"));
-      const forMirrors = lines.filter((line) => line.startsWith("mirror"));
-      // Without their field, a role keeps its rules for keys or for mirrors.
-      const keyRules = forKeys.length || current?.keyRules ? { rules: forKeys } : undefined;
-      const mirrorRules = forMirrors.length || current?.mirrorRules ? { rules: forMirrors } : undefined;
-      const rules = lines.filter((line) => !forKeys.includes(line) && !forMirrors.includes(line));
-      await write("PUT", "roles/_", { name, rules, keyRules, mirrorRules });
     },
   });
 }
 
 /** @param {Role} role */
-export function deleteRole({ name }) {
+export function deleteRole(role) {
+  const { name } = role;
+  const conflict = conflicts("role", textOf(role));
   return ask({
     title: `Delete the role ${name}?`,
     scope,
-    content: () => h("p", {}, "Its rules are lost. The cluster refuses this while a token has the role."),
+    content: () => [
+      h("p", {}, "Its rules are lost. The cluster refuses this while a token has the role."),
+      conflict.view(),
+    ],
     confirm: "Delete",
     isDangerous: true,
     done: "The role is deleted.",
-    submit: () => write("DELETE", "roles/_", { name }),
+    submit: async () => {
+      const current = await latest(name);
+      if (!current) return;
+      conflict.check(textOf(current));
+      await write("DELETE", "roles/_", { name });
+    },
   });
 }

@@ -4,6 +4,7 @@ import { namespace, write } from "../api.js";
 import { ask, field } from "../view/dialog.js";
 import { h } from "../view/dom.js";
 import { count, some } from "../view/format.js";
+import { conflicts, readNow } from "./conflicts.js";
 
 /**
  * Offers to repeat a change with `force` if the minimum of available instances refuses it.
@@ -75,6 +76,7 @@ export function deregister({ namespace: space, service, id }) {
 
 /** @param {string} service @param {number} current */
 export function setMinimum(service, current) {
+  const conflict = conflicts("minimum", String(current));
   return ask({
     title: `Set the minimum of ${service}`,
     content: () => [
@@ -83,6 +85,7 @@ export function setMinimum(service, current) {
         {},
         "The cluster refuses drains and overrides that leave fewer available instances. A minimum as high as the number of instances blocks every drain.",
       ),
+      conflict.view(),
       field("Available instances (0: no minimum)", {
         name: "minimum",
         type: "number",
@@ -93,7 +96,11 @@ export function setMinimum(service, current) {
     ],
     confirm: "Set",
     done: `The minimum of ${service} is set.`,
-    submit: ({ minimum }) =>
-      write("PATCH", "services/_/settings", { namespace: namespace(), service, minAvailable: Number(minimum) }),
+    submit: async ({ minimum }) => {
+      const names = { namespace: namespace(), service };
+      const { settings } = await readNow("services/_/settings", { ...names, consistency: "linearizable" });
+      conflict.check(String(settings.minAvailable ?? 0));
+      await write("PATCH", "services/_/settings", { ...names, minAvailable: Number(minimum) });
+    },
   });
 }

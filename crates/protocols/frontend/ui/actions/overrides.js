@@ -3,6 +3,7 @@
 import { namespace, write } from "../api.js";
 import { ask, choice, field } from "../view/dialog.js";
 import { h } from "../view/dom.js";
+import { conflicts, readNow } from "./conflicts.js";
 import { forcible } from "./instances.js";
 
 /** The kinds of overrides: their label, the field of their target, and its label. @type {Record<string, [string, string, string]>} */
@@ -14,7 +15,7 @@ const KINDS = {
   zoneOut: ["No calls to a zone", "zone", "Zone"],
 };
 
-/** @param {Override} override */
+/** @param {Pick<Override, "target" | "weight">} override */
 export function overrideEffect({ target, weight }) {
   if (target.disable) return `no calls to ${target.disable.id}`;
   if (target.zoneOut) return `no calls to zone ${target.zoneOut.zone}`;
@@ -22,15 +23,35 @@ export function overrideEffect({ target, weight }) {
   return `weight ${weight} for ${target.versionWeight ? `version ${target.versionWeight.version}` : target.weight?.id}`;
 }
 
+/** @param {Override} override */
+const textOf = (override) =>
+  `${override.target.service || "all services"}: ${overrideEffect(override)}\n${override.reason}`;
+
+/** Identifies a target within its namespace. @param {OverrideTarget} target */
+const keyOf = (target) => `${target.service} ${overrideEffect({ target, weight: 0 })}`;
+
+/** Reads the override of a target linearizably. @param {OverrideTarget} target @returns {Promise<Override | undefined>} */
+async function latest(target) {
+  const params = { namespace: target.namespace, service: target.service, consistency: "linearizable" };
+  for (let pageToken = ""; ; ) {
+    const page = await readNow("overrides", { ...params, pageToken });
+    const found = [...page.overrides, ...page.versionOverrides].find((it) => keyOf(it.target) === keyOf(target));
+    pageToken = page.nextPageToken;
+    if (found || !pageToken) return found;
+  }
+}
+
 /** Asks for an override. The service and the instance provide the first values. @param {Instance} [instance] */
 export function setOverride(service = "", instance = undefined) {
   /** @type {Record<string, string | undefined>} */
   const suggested = { id: instance?.id, version: instance?.version, zone: instance?.zone };
+  const conflict = conflicts("override", null);
   const hasWeight = (/** @type {string} */ kind) => kind === "weight" || kind === "versionWeight";
   return ask({
     title: "Set an override",
     content: ({ kind = "disable" }) => [
       h("p", {}, "An override stays until it is cleared or expires, also for instances that register again or later."),
+      conflict.view(),
       choice(
         "Effect",
         "kind",
@@ -62,31 +83,42 @@ export function setOverride(service = "", instance = undefined) {
     ],
     confirm: "Set",
     done: "The override is set.",
-    ...forcible(({ kind, service: name, subject, weight, reason, hours }, force) =>
-      write("PUT", "overrides", {
-        target: { namespace: namespace(), service: name.trim(), [kind]: { [KINDS[kind][1]]: subject.trim() } },
+    ...forcible(async ({ kind, service: name, subject, weight, reason, hours }, force) => {
+      const target = { namespace: namespace(), service: name.trim(), [kind]: { [KINDS[kind][1]]: subject.trim() } };
+      const current = await latest(target);
+      if (current) conflict.check(textOf(current));
+      await write("PUT", "overrides", {
+        target,
         weight: hasWeight(kind) ? Number(weight) : undefined,
         reason,
         expiresAfterMs: Number(hours) * 3_600_000,
         force,
-      }),
-    ),
+      });
+    }),
   });
 }
 
 /** @param {Override} override */
 export function clearOverride(override) {
+  const conflict = conflicts("override", textOf(override));
   return ask({
     title: "Clear this override?",
-    content: () =>
+    content: () => [
       h(
         "p",
         {},
         `For ${override.target.service || "all services"}, this ends the override “${overrideEffect(override)}”.`,
       ),
+      conflict.view(),
+    ],
     confirm: "Clear",
     done: "The override is cleared.",
-    submit: () => write("DELETE", "overrides", { target: override.target }),
+    submit: async () => {
+      const current = await latest(override.target);
+      if (!current) return;
+      conflict.check(textOf(current));
+      await write("DELETE", "overrides", { target: override.target });
+    },
   });
 }
 

@@ -17,6 +17,7 @@ const NAVIGATION = [
   "Locks",
   "Overrides",
   "Guards",
+  "Usage",
   "Members",
   "Access",
 ];
