@@ -8,7 +8,7 @@ mod consul_keys;
 mod dns_clients;
 mod from_creation;
 mod matrix;
-mod mirrors;
+pub(super) mod mirrors;
 mod revoked;
 mod rights;
 pub(crate) mod setup;

@@ -22,6 +22,7 @@ use tempfile::TempDir;
 use tokio::task::JoinSet;
 use tonic::{Code, Request};
 
+use super::access::{mirrors::write_copies, setup};
 use crate::grpc_api::wire;
 
 const ADMIN_TOKEN: &str = "0123456789abcdef0123456789abcdef";
@@ -154,6 +155,80 @@ async fn forced_changes_are_marked() {
 }
 
 #[tokio::test]
+async fn texts_of_users_add_no_objects_or_words_to_targets() {
+    let audited = AuditedMember::start().await;
+    let cluster = &audited.cluster;
+    cluster.run_ok(&["key", "put", "a,delete default/b", "1"]).await;
+    cluster
+        .run_ok(&[
+            "override",
+            "set",
+            "web",
+            "--version=1,default/db/a",
+            "--disable",
+            "--reason=a,b",
+        ])
+        .await;
+    let grant = pb::GrantLeaseRequest {
+        owner: "force default/web/a".to_owned(),
+        incarnation: 1,
+        ttl_ms: 60_000,
+        ..pb::GrantLeaseRequest::default()
+    };
+    let mut leases = pb::leases_client::LeasesClient::new(wire::channel(cluster.member(1)).await);
+    leases.grant_lease(grant).await.unwrap();
+    cluster.member(1).terminate().await;
+    let records = records(&audited.audit_file());
+    for expected in [
+        r"put default/a\u{2c}delete\u{20}default/b",
+        r"version-disable default/web/1\u{2c}default/db/a",
+        r"force\u{20}default/web/a",
+    ] {
+        assert!(
+            records.iter().any(|it| it["target"] == expected),
+            "{expected}: {records:?}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn only_the_audit_names_an_unreadable_service_that_causes_a_refusal() {
+    let audited = AuditedMember::start().await;
+    write_copies(&audited.cluster, "east", "Secret", 1).await;
+    let admin = setup::enforce(&audited.cluster).await;
+    let narrow = setup::caller(&admin, "narrow", &["mirror east default/api", "operate default/secret"]).await;
+    let list = access::ListCopiesRequest {
+        origin: "east".to_owned(),
+        ..access::ListCopiesRequest::default()
+    };
+    let renew = access::RenewCopiesRequest {
+        origin: "east".to_owned(),
+        namespace: String::new(),
+    };
+    let dismiss = access::DismissXdsClientsRequest {
+        namespace: String::new(),
+        service: "secret".to_owned(),
+        address: "*".to_owned(),
+    };
+    let listed = narrow.ask::<()>("cluster.v1.Mirrors/ListCopies", &list).await;
+    let renewed = narrow.ask::<()>("cluster.v1.Mirrors/RenewCopies", &renew).await;
+    let dismissed = narrow.ask::<()>("cluster.v1.Xds/DismissXdsClients", &dismiss).await;
+    audited.cluster.member(1).terminate().await;
+    let records = records(&audited.audit_file());
+    for (result, method, action) in [
+        (listed, "Mirrors.ListCopies", "mirror east"),
+        (renewed, "Mirrors.RenewCopies", "mirror east"),
+        (dismissed, "Xds.DismissXdsClients", "operate"),
+    ] {
+        let expected = format!("the token lacks the permission `{action} default/*`: add it to a role of the token");
+        assert_eq!(result.unwrap_err().message(), expected);
+        let own = records.iter().filter(|it| it["method"] == method);
+        let own: Vec<Value> = own.map(|it| json!([it["target"], it["result"]])).collect();
+        assert_eq!(own, [json!([format!("{action} default/Secret"), "PERMISSION_DENIED"])]);
+    }
+}
+
+#[tokio::test]
 async fn writes_items_of_batches_and_refusals_are_recorded() {
     let audited = AuditedMember::start().await;
     let member = audited.cluster.member(1);
@@ -176,7 +251,10 @@ async fn writes_items_of_batches_and_refusals_are_recorded() {
         key_rules: None,
         mirror_rules: None,
     };
-    let role = access::SetRoleRequest { role: Some(role) };
+    let role = access::SetRoleRequest {
+        role: Some(role),
+        condition: None,
+    };
     admin.set_role(with_token(ADMIN_TOKEN, role)).await.unwrap();
     let token = access::CreateTokenRequest {
         roles: vec!["reader".to_owned()],

@@ -7,7 +7,7 @@ use quorate_tests::Cluster;
 use super::setup::{caller, enforce};
 use crate::grpc_api::wire::reason;
 
-async fn write_copies(cluster: &Cluster, origin: &str, service: &str, count: usize) {
+pub(crate) async fn write_copies(cluster: &Cluster, origin: &str, service: &str, count: usize) {
     let endpoint = Endpoint {
         address: "10.1.0.1".parse().unwrap(),
         port: "80".parse().unwrap(),

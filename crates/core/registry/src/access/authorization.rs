@@ -4,12 +4,12 @@ use std::{future, slice, sync::Arc, time::Duration};
 
 use async_recursion::async_recursion as boxed;
 use quorate_consensus::ClusterView;
-use quorate_model::{Clock, Consistency, Epoch, ErasedArc, FeatureLevel, LeaseId, Revision};
+use quorate_model::{AnyPermission, Clock, Consistency, Epoch, ErasedArc, FeatureLevel, LeaseId, Revision, ServiceKey};
 use quorate_state::{Authorization, State};
 
 use crate::{
     CallerKey, Error, Header, Leader, Registry,
-    access::{Caller, Grants, Judge, Needs, Refusal, TokenProblem},
+    access::{Caller, Grants, Judge, Needs, Refusal, TokenProblem, needs::target_of_refusal},
     deadline::Deadline,
     read::ReadView,
     registry::Shared,
@@ -113,6 +113,37 @@ impl CallerRegistry {
         match judged.refusals.into_iter().flatten().next() {
             Some(refusal) => Err(refusal.into()),
             None => Ok((view, judged.grants)),
+        }
+    }
+
+    /// Requires a permission for each of some services that come from the state, and not from the request. If the caller
+    /// may not read the refused service, only the audit names it, and the error names the permission `covering`.
+    #[boxed]
+    pub(crate) async fn authorize_found(
+        &self,
+        found: Vec<(ServiceKey, AnyPermission)>,
+        covering: AnyPermission,
+        deadline: &Deadline,
+    ) -> Result<(), Error> {
+        let readable = self.grants(&self.shared.consensus.view()).readable();
+        let (mut visible, mut hidden) = (Needs::default(), Needs::default());
+        for (service, permission) in found {
+            let needs = if readable.contains(&service) {
+                &mut visible
+            } else {
+                &mut hidden
+            };
+            needs.permissions.push(permission);
+        }
+        if !visible.permissions.is_empty() {
+            self.authorize_read(visible, Consistency::Stale, deadline).await?;
+        }
+        if hidden.permissions.is_empty() {
+            return Ok(());
+        }
+        match self.authorize_read(hidden, Consistency::Stale, deadline).await {
+            Err(Error::PermissionDenied { .. }) => Err(Refusal::Permission(covering).into()),
+            authorized => authorized.map(drop),
         }
     }
 
@@ -261,7 +292,12 @@ impl CallerRegistry {
             self.note_refusal(needs, refusal);
         }
         let Shared { audit, clock, .. } = &*self.shared;
-        let targets = || refused.iter().map(|(needs, refusal)| refusal.describe(needs)).collect();
+        let targets = || {
+            refused
+                .iter()
+                .map(|(needs, refusal)| target_of_refusal(needs, refusal))
+                .collect()
+        };
         let audit = audit.begin(&self.caller, clock.wall_ms(), targets, deadline).await?;
         audit.finish_each(|index| Err(refused[index].1.clone().into()));
         Ok(())

@@ -1,12 +1,13 @@
 //! The permissions that commands need.
 
 use quorate_model::{
-    AnyPermission, CopyChange, Incarnation, LeaseId, MirrorPermission, Owner, Permission, ServiceAction, ServiceKey,
+    AnyOverrideTarget, AnyPermission, CopyChange, Incarnation, LeaseId, MirrorPermission, Owner, Permission,
+    ServiceAction, ServiceKey,
     keys::{KeyAction, KeyPermission, KeyScope, Operation, TransactionParts},
 };
 use quorate_state::{Command, ConsulCommand, CopyWrite, Mutation, Requirement, Verbs};
 
-use super::aliases;
+use super::{Refusal, aliases};
 
 /// The length in bytes after which the audit only counts the operations of a transaction. With its escapes, a list of all
 /// keys could have megabytes.
@@ -160,10 +161,10 @@ pub(crate) fn target_of(command: &Command) -> String {
             keys.join(",")
         }
         Command::RevokeLease { id } => format!("lease {id}"),
-        Command::SetOverride { spec, force: true, .. } => format!("force {}", spec.target()),
-        Command::SetOverride { spec, .. } => spec.target().to_string(),
-        Command::ClearOverride { target, force: true } => format!("force {target}"),
-        Command::ClearOverride { target, .. } => target.to_string(),
+        Command::SetOverride { spec, force: true, .. } => format!("force {}", target_of_override(spec.target())),
+        Command::SetOverride { spec, .. } => target_of_override(spec.target()),
+        Command::ClearOverride { target, force: true } => format!("force {}", target_of_override(target)),
+        Command::ClearOverride { target, .. } => target_of_override(target),
         Command::SetServiceSettings {
             service,
             min_available: Some(minimum),
@@ -172,13 +173,13 @@ pub(crate) fn target_of(command: &Command) -> String {
         Command::SetServiceSettings { service, .. } => service.to_string(),
         Command::RaiseGuard { scope, .. } | Command::DropGuard { scope } => scope.to_string(),
         Command::SetEnforcement { enforced } => format!("enforced={enforced}"),
-        Command::SetRole { role } => format!("role {}", role.name()),
+        Command::SetRole { role } | Command::SetRoleIf(role, _) => format!("role {}", role.name()),
         Command::DeleteRole { name } => format!("role {name}"),
         Command::CreateToken { token } => format!("token {}", token.id),
         Command::RevokeToken { id } => format!("token {id}"),
-        Command::GrantLease { owner, .. } => owner.as_ref().map(ToString::to_string).unwrap_or_default(),
+        Command::GrantLease { owner, .. } => owner.as_ref().map(escaped).unwrap_or_default(),
         Command::GrantStrictLease(grant, _) | Command::GrantUnguardedLease(grant) => {
-            grant.owner.as_ref().map(ToString::to_string).unwrap_or_default()
+            grant.owner.as_ref().map(escaped).unwrap_or_default()
         }
         Command::WriteKeys(write) => target_of_transaction(&write.transaction),
         Command::Consul(command) => match &**command {
@@ -189,7 +190,7 @@ pub(crate) fn target_of(command: &Command) -> String {
                     .filter_map(|verb| Some((verb.change()?, verb.scope())));
                 target_of_changes("", changes)
             }
-            ConsulCommand::CreateSession(grant) => format!("session on node {:?}", grant.session.node),
+            ConsulCommand::CreateSession(grant) => format!("session on node \"{}\"", escaped(&grant.session.node)),
             ConsulCommand::DestroySession(id) => format!("session {id}"),
         },
         Command::WriteCopies(write) => {
@@ -217,6 +218,36 @@ pub(crate) fn target_of_mutation(mutation: &Mutation) -> String {
     format!("{force}{}", mutation.key())
 }
 
+/// The permission that a refused request needed, for the audit.
+pub(super) fn target_of_refusal(needs: &Needs, refusal: &Refusal) -> String {
+    if let Some(AnyPermission::Keys(KeyPermission::Scope(action, scope))) = refusal.missing(needs).permissions.first() {
+        return format!("{} {}", action.as_str(), target_of_keys(scope));
+    }
+    refusal.describe(needs)
+}
+
+/// A user's text as one word of a target: commas separate the objects of a target, and spaces their words.
+fn escaped(text: impl AsRef<str>) -> String {
+    let text = text.as_ref().escape_debug().to_string();
+    text.replace(',', r"\u{2c}").replace(' ', r"\u{20}")
+}
+
+/// Only a prefix ends with a star.
+fn target_of_keys(scope: &KeyScope) -> String {
+    let name = escaped(scope.range.as_str()).replace('*', r"\u{2a}");
+    let star = if scope.range.is_prefix() { "*" } else { "" };
+    format!("{}/{name}{star}", scope.namespace)
+}
+
+fn target_of_override(target: &AnyOverrideTarget) -> String {
+    match target {
+        AnyOverrideTarget::InstanceOrZone(target) => target.to_string(),
+        AnyOverrideTarget::Version(target) => {
+            format!("{} {}/{}", target.effect, target.service, escaped(&target.version))
+        }
+    }
+}
+
 fn target_of_transaction(transaction: &TransactionParts) -> String {
     let force = if transaction.force { "force " } else { "" };
     let operations = transaction.operations.iter().map(Operation::as_str);
@@ -230,7 +261,7 @@ fn target_of_changes(force: &str, mut changes: impl Iterator<Item = (&'static st
             targets.push(format!("and {} more", 1 + changes.count()));
             break;
         }
-        let target = format!("{force}{operation} {scope}");
+        let target = format!("{force}{operation} {}", target_of_keys(&scope));
         len += target.len();
         targets.push(target);
     }
@@ -245,6 +276,24 @@ mod tests {
     };
 
     use super::*;
+
+    #[test]
+    fn key_is_one_word_in_the_targets_of_writes_and_refusals() {
+        for (key, expected) in [
+            ("shop/größe-1.json", "shop/größe-1.json"),
+            ("a,delete default/b", r"a\u{2c}delete\u{20}default/b"),
+            ("shop/*", r"shop/\u{2a}"),
+            (r"\u{2c}", r"\\u{2c}"),
+            ("\"\n\u{2028}\u{a0}", r#"\"\n\u{2028}\u{a0}"#),
+        ] {
+            let name: KeyName = key.parse().unwrap();
+            let parts = Transaction::new(NamespaceName::default()).delete(name).into_parts();
+            assert_eq!(target_of_transaction(&parts), format!("delete default/{expected}"));
+            let refusal = Refusal::Permission(parts.permissions().next().unwrap().into());
+            let refused = target_of_refusal(&Needs::default(), &refusal);
+            assert_eq!(refused, format!("key-write default/{expected}"));
+        }
+    }
 
     #[test]
     fn target_of_a_long_transaction_counts_the_remaining_operations() {

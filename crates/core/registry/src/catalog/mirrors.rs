@@ -10,9 +10,7 @@ use quorate_model::{
 use quorate_state::{Command, CopyWrite, OriginCopies, Outcome, State};
 
 use crate::{
-    CallerRegistry, Error, FoundInstances, Header, WithHeader,
-    access::{Grants, Needs, Refusal},
-    registry::Shared,
+    CallerRegistry, Error, FoundInstances, Header, WithHeader, access::Needs, deadline::Deadline, registry::Shared,
     route::Retry,
 };
 
@@ -100,11 +98,11 @@ impl CallerRegistry {
         let deadline = self.deadline(time_left);
         self.check_level(FeatureLevel::MIRRORS, &deadline).await?;
         let permission = MirrorPermission::InNamespace(origin.clone(), namespace.clone());
-        let (view, grants) = (self.authorize_read(permission, Consistency::Linearizable, &deadline)).await?;
+        let (view, _) = (self.authorize_read(permission, Consistency::Linearizable, &deadline)).await?;
         let value = copies_after(&view.state, origin, namespace, after);
         let mut services: Vec<&ServiceName> = value.instances.iter().map(|copy| &copy.key().service).collect();
         services.dedup();
-        check_services(&grants, origin, namespace, services)?;
+        self.authorize_copies(origin, namespace, services, &deadline).await?;
         let header = self.header(&view);
         Ok(WithHeader { header, value })
     }
@@ -119,10 +117,11 @@ impl CallerRegistry {
         let deadline = self.deadline(time_left);
         let permission = MirrorPermission::InNamespace(origin.clone(), namespace.clone());
         // A member that lags behind would omit the newest leases.
-        let (view, grants) = (self.authorize_read(permission, Consistency::Linearizable, &deadline)).await?;
+        let (view, _) = (self.authorize_read(permission, Consistency::Linearizable, &deadline)).await?;
         let mut leases = Vec::new();
         if let Some(copies) = view.state.origin(namespace, origin) {
-            check_services(&grants, origin, namespace, copies.services_from(ServiceName::lowest()))?;
+            let services = copies.services_from(ServiceName::lowest()).collect();
+            self.authorize_copies(origin, namespace, services, &deadline).await?;
             leases.extend(copies.leases().map(|id| (id, None)));
         }
         let header = self.header(&view);
@@ -132,6 +131,23 @@ impl CallerRegistry {
             self.shared.lessor.renew(chunk.to_vec(), &deadline).await?;
         }
         Ok(header)
+    }
+
+    /// Refuses a caller that may not mirror one of these services.
+    async fn authorize_copies(
+        &self,
+        origin: &OriginName,
+        namespace: &NamespaceName,
+        services: Vec<&ServiceName>,
+        deadline: &Deadline,
+    ) -> Result<(), Error> {
+        let found = services
+            .into_iter()
+            .map(|service| service_key(namespace, service))
+            .map(|key| (key.clone(), MirrorPermission::Service(origin.clone(), key).into()))
+            .collect();
+        let covering = MirrorPermission::InNamespace(origin.clone(), namespace.clone());
+        self.authorize_found(found, covering.into(), deadline).await
     }
 
     /// Checks that the caller may wait for the propagation of copies, and that the cluster has reached the position of
@@ -179,19 +195,6 @@ impl Shared {
         };
         state.origins().map(status).collect()
     }
-}
-
-/// Refuses a caller that may not mirror one of these services.
-fn check_services<'a>(
-    grants: &Grants,
-    origin: &OriginName,
-    namespace: &NamespaceName,
-    services: impl IntoIterator<Item = &'a ServiceName>,
-) -> Result<(), Refusal> {
-    let permission = |service: &ServiceName| MirrorPermission::Service(origin.clone(), service_key(namespace, service));
-    let mut permissions = services.into_iter().map(permission).map(Into::into);
-    let missing = permissions.find(|permission| !grants.allows(permission));
-    missing.map_or(Ok(()), |missing| Err(Refusal::Permission(missing)))
 }
 
 fn service_key(namespace: &NamespaceName, service: &ServiceName) -> ServiceKey {

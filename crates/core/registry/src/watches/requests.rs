@@ -80,10 +80,12 @@ impl CallerRegistry {
             let spellings = view.state.services_in_any_case(&key.namespace, &key.service);
             let mut spellings: Vec<_> = spellings.map(|service| service.key().clone()).collect();
             spellings.extend(spellings.is_empty().then(|| lower_case(key)));
-            for spelling in spellings {
-                let permission = Permission::Service(ServiceAction::Operate, spelling);
-                self.authorize_read(permission, Consistency::Stale, &deadline).await?;
-            }
+            let found = spellings
+                .into_iter()
+                .map(|key| (key.clone(), Permission::Service(ServiceAction::Operate, key).into()))
+                .collect();
+            let covering = Permission::Namespace(ServiceAction::Operate, key.namespace.clone());
+            self.authorize_found(found, covering.into(), &deadline).await?;
         }
         let target = || {
             let service = dismissal.service.as_ref().map_or("*/*".to_owned(), ToString::to_string);
