@@ -71,12 +71,13 @@ async fn standby_copy_is_shown_selected_by_origin_and_skipped_by_a_host_drain() 
 }
 
 #[tokio::test]
-async fn role_keeps_its_mirror_rules_until_they_are_removed() {
+async fn role_set_removes_the_mirror_rules_that_it_omits() {
     let cluster = Cluster::start(1).await;
     let rule = "mirror east default/*";
     for (arguments, code, expected) in [
         (&[rule][..], 0, json!([rule])),
-        (&["cluster-read"], 0, json!([rule])),
+        (&["cluster-read"], 0, json!([])),
+        (&[rule], 0, json!([rule])),
         (&[rule, "--no-mirror-rules"], 2, json!([rule])),
         (&["mirror default/*"], 2, json!([rule])),
         (&["cluster-read", "--no-mirror-rules"], 0, json!([])),

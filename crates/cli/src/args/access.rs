@@ -79,16 +79,17 @@ pub(crate) struct RoleArgs {
 /// The role command to run.
 #[derive(Debug, Subcommand)]
 pub(crate) enum RoleVerb {
-    /// Create a role, or replace its rules.
+    /// Create a role, or replace all its rules.
     ///
     /// A rule is an action with a pattern of services, such as "read default/*". `register` and `operate` include
     /// `read`. The rules `cluster-read`, `cluster-manage` and `access-manage` have no pattern.
     ///
-    /// `key-read` and `key-write` have a pattern of keys, such as "key-write default/shop/*". Without any of them, the
-    /// role keeps the rules for keys that it has.
+    /// `key-read` and `key-write` have a pattern of keys, such as "key-write default/shop/*".
     ///
     /// `mirror` has an origin and a pattern of services, such as "mirror east default/*". It allows a mirror to write
-    /// the copies of this origin. Without any of them, the role keeps the rules for mirrors that it has.
+    /// the copies of this origin.
+    ///
+    /// The role loses each rule that is not given, and the output lists these rules.
     Set(RoleSetArgs),
     /// List the roles with their rules.
     List,
@@ -106,10 +107,10 @@ pub(crate) struct RoleSetArgs {
     /// The rules, each as one argument, such as "read default/*".
     #[arg(required = true, value_name = "RULE")]
     rules: Vec<AnyRule>,
-    /// Remove the rules for keys that the role has.
+    /// Fail if a rule for keys is given. Version 0.3.0 needs this flag to remove the last one.
     #[arg(long)]
     no_key_rules: bool,
-    /// Remove the rules for mirrors that the role has.
+    /// Fail if a rule for mirrors is given. Version 0.3.0 needs this flag to remove the last one.
     #[arg(long)]
     no_mirror_rules: bool,
 }

@@ -1,7 +1,7 @@
 //! Access control: its state, roles and tokens.
 
 use quorate_client::{
-    AccessStatus, ClusterResponse, EnforcementSet, PeerSecurity, RefusedCaller, RefusedCallers, RoleDeleted, RoleSet,
+    AccessStatus, ClusterResponse, EnforcementSet, Header, PeerSecurity, RefusedCaller, RefusedCallers, RoleDeleted,
     SetEnforcement, TokenCreated, TokenRevoked, TokenState, TokenStored, model::Role,
 };
 use quorate_model::{MirrorRule, TokenId, keys::KeyRule};
@@ -77,6 +77,7 @@ pub(crate) struct EnforcementView {
 pub(crate) struct RoleSetView {
     header: HeaderView,
     changed: bool,
+    removed_rules: Vec<String>,
 }
 
 /// The output of `role list`.
@@ -218,7 +219,9 @@ impl View for EnforcementView {
 impl View for RoleSetView {
     fn text(&self, _detail: Detail) -> String {
         let change = if self.changed { "set" } else { "unchanged" };
-        format!("{change}; {}", self.header.line())
+        let mut lines = vec![format!("{change}; {}", self.header.line())];
+        lines.extend(self.removed_rules.iter().map(|rule| format!("removed: {rule}")));
+        lines.join("\n")
     }
 }
 
@@ -361,11 +364,12 @@ impl EnforcementView {
 
 // === impl RoleSetView ===
 
-impl From<&ClusterResponse<RoleSet>> for RoleSetView {
-    fn from(response: &ClusterResponse<RoleSet>) -> Self {
+impl RoleSetView {
+    pub(crate) fn new(header: &Header, changed: bool, removed_rules: Vec<String>) -> Self {
         Self {
-            header: (&response.header).into(),
-            changed: response.value.changed,
+            header: header.into(),
+            changed,
+            removed_rules,
         }
     }
 }

@@ -93,8 +93,8 @@ pub(super) async fn role(context: &Context, args: &RoleArgs) -> Result<(), Failu
             if role.sets_key_rules() || role.sets_mirror_rules() {
                 require_atomic_level(context).await?;
             }
-            let response = context.send(context.client.put_role(role)).await?;
-            context.print(&RoleSetView::from(&response))
+            let ClusterResponse { header, value } = context.send(Box::pin(context.client.replace_role(role))).await?;
+            context.print(&RoleSetView::new(&header, value.changed, value.removed_rules))
         }
         RoleVerb::List => {
             let response = context.send(context.client.list_roles()).await?;

@@ -4,7 +4,9 @@
 
 use std::{num::NonZeroU64, time::Duration};
 
-use quorate_model::{InvalidValue, PageRequest, RoleName, Rule, TokenDescription, TokenId, TokenText};
+use quorate_model::{
+    InvalidValue, PageRequest, RoleCondition, RoleName, Rule, RuleKind, TokenDescription, TokenId, TokenText,
+};
 use quorate_proto::{
     cluster::{self as pb, access_client::AccessClient},
     request::{CreateToken, DeleteRole, ListTokens, RevokeToken, SetEnforcement, SetRole},
@@ -12,9 +14,12 @@ use quorate_proto::{
 
 use super::Client;
 use crate::{
-    AccessReport, AccessStatus, ClusterResponse, EnforcementSet, Error, Reason, RefusedCallers, RoleDeleted, RoleSet,
-    TokenCreated, TokenRevoked, TokenState, TokenStored, model::Role, rpc::RequestKind,
+    AccessReport, AccessStatus, ClusterResponse, EnforcementSet, Error, Reason, RefusedCallers, RoleDeleted,
+    RoleReplaced, RoleSet, TokenCreated, TokenRevoked, TokenState, TokenStored, model::Role, rpc::RequestKind,
 };
+
+/// The attempts to replace a role. One of its concurrent writers succeeds in each round, so this many all succeed.
+const REPLACE_ATTEMPTS_MAX: usize = 32;
 
 // === impl Client ===
 
@@ -76,7 +81,53 @@ impl Client {
     /// Like [`set_role`](Self::set_role). Also replaces the rules for keys and for mirrors, if
     /// [`Role::with_key_rules`] or [`Role::with_mirror_rules`] has set them.
     pub async fn put_role(&self, role: Role) -> Result<ClusterResponse<RoleSet>, Error> {
-        let request = pb::SetRoleRequest::from(SetRole { role: role.inner });
+        self.send_role(role.inner, None).await
+    }
+
+    /// Creates a role, or replaces all its rules, including those for keys and for mirrors. Returns the removed rules.
+    ///
+    /// It reads the role first. Below feature level 4, it can miss a rule that another writer adds at the same moment.
+    ///
+    /// # Errors
+    ///
+    /// As [`set_role`](Self::set_role), and `STALE_GENERATION` if other writers change the role during each attempt.
+    pub async fn replace_role(&self, role: Role) -> Result<ClusterResponse<RoleReplaced>, Error> {
+        for _ in 1..REPLACE_ATTEMPTS_MAX {
+            match self.try_replace_role(&role).await {
+                Err(error) if error.reason() == Some(Reason::StaleGeneration) => {}
+                result => return result,
+            }
+        }
+        self.try_replace_role(&role).await
+    }
+
+    async fn try_replace_role(&self, role: &Role) -> Result<ClusterResponse<RoleReplaced>, Error> {
+        let listed = self.list_roles().await?.value;
+        let current = listed
+            .iter()
+            .find(|it| it.name() == role.name() && *it.name() != RoleName::admin());
+        let current = current.map(|it| &it.inner);
+        // Even an empty list of a kind needs the feature level of that kind.
+        let without_condition = clearing(role, |kind| current.is_some_and(|it| it.sets(kind)))?;
+        let complete = clearing(role, |_| true)?;
+        let response = match self.send_role(complete, Some(RoleCondition::of(current))).await {
+            Err(error) if error.reason() == Some(Reason::UpgradePending) => {
+                self.send_role(without_condition, None).await?
+            }
+            result => result?,
+        };
+        let previous = current.into_iter().flat_map(quorate_model::Role::rules);
+        let removed = previous.filter(|rule| response.value.changed && !role.inner.rules().contains(rule));
+        let removed_rules = removed.map(ToString::to_string).collect();
+        Ok(response.map(|RoleSet { changed }| RoleReplaced { changed, removed_rules }))
+    }
+
+    async fn send_role(
+        &self,
+        role: quorate_model::Role,
+        condition: Option<RoleCondition>,
+    ) -> Result<ClusterResponse<RoleSet>, Error> {
+        let request = pb::SetRoleRequest::from(SetRole { role, condition });
         let send = |channel, request| async move { AccessClient::new(channel).set_role(request).await };
         self.rpc.call(RequestKind::Write, request, send).await
     }
@@ -158,6 +209,15 @@ impl Client {
         let send = |channel, request| async move { AccessClient::new(channel).revoke_token(request).await };
         self.rpc.call(RequestKind::Write, request, send).await
     }
+}
+
+/// The role with an empty list for each selected kind of rules that it does not set.
+fn clearing(role: &Role, is_selected: impl Fn(RuleKind) -> bool) -> Result<quorate_model::Role, Error> {
+    let mut kinds = RuleKind::ALL
+        .into_iter()
+        .filter(|kind| !role.inner.sets(*kind) && is_selected(*kind));
+    let cleared = kinds.try_fold(role.inner.clone(), |role, kind| role.with_rules(kind, Vec::new()));
+    cleared.map_err(Error::invalid_argument)
 }
 
 fn token_request(

@@ -93,6 +93,16 @@ pub struct RoleSet {
     pub changed: bool,
 }
 
+/// The result of replacing all rules of a role.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct RoleReplaced {
+    /// Whether anything changed.
+    pub changed: bool,
+    /// The rules that the role has lost, such as `key-write default/shop/*`.
+    pub removed_rules: Vec<String>,
+}
+
 /// The result of deleting a role.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RoleDeleted {

@@ -2,7 +2,10 @@
 
 use std::{collections::BTreeSet, num::NonZeroU64};
 
-use quorate_model::{InvalidValue, PageRequest, Role, RoleName, Token, TokenDescription, TokenId, TokenText};
+use quorate_model::{
+    AnyRule, InvalidValue, PageRequest, Role, RoleCondition, RoleName, RuleKind, Token, TokenDescription, TokenId,
+    TokenText, limits::RULES_PER_ROLE_MAX,
+};
 
 use crate::{
     cluster as pb,
@@ -33,6 +36,8 @@ pub enum SetEnforcement {
 pub struct SetRole {
     /// The role.
     pub role: Role,
+    /// The state that the role must have.
+    pub condition: Option<RoleCondition>,
 }
 
 /// See `Access.DeleteRole`.
@@ -111,6 +116,7 @@ impl TryFrom<pb::SetRoleRequest> for SetRole {
         let role = message.role.ok_or_else(|| InvalidField::missing("role", "a role"))?;
         Ok(Self {
             role: role.try_into().map_err(|error: InvalidField| error.within("role"))?,
+            condition: message.condition.as_ref().map(condition_from_wire).transpose()?,
         })
     }
 }
@@ -119,8 +125,32 @@ impl From<SetRole> for pb::SetRoleRequest {
     fn from(request: SetRole) -> Self {
         Self {
             role: Some((&request.role).into()),
+            condition: request.condition.as_ref().map(condition_to_wire),
         }
     }
+}
+
+fn condition_from_wire(message: &pb::RoleCondition) -> Result<RoleCondition, InvalidField> {
+    let count_max = RuleKind::ALL.len() * RULES_PER_ROLE_MAX;
+    let invalid = |problem: String| Err(InvalidValue::new("condition", problem));
+    let condition: Result<RoleCondition, InvalidValue> = match (message.absent, message.rules.len()) {
+        (true, 0) => Ok(RoleCondition::Absent),
+        (true, _) => invalid("an absent role has no rules".to_owned()),
+        (false, count) if count > count_max => invalid(format!("it has {count} rules; allowed are {count_max}")),
+        (false, _) => {
+            let rules = message.rules.iter().map(|rule| rule.parse::<AnyRule>());
+            rules.collect::<Result<_, _>>().map(RoleCondition::Rules)
+        }
+    };
+    condition.field("condition.rules")
+}
+
+fn condition_to_wire(condition: &RoleCondition) -> pb::RoleCondition {
+    let (absent, rules) = match condition {
+        RoleCondition::Absent => (true, Vec::new()),
+        RoleCondition::Rules(rules) => (false, rules.iter().map(ToString::to_string).collect()),
+    };
+    pb::RoleCondition { absent, rules }
 }
 
 // === impl DeleteRole ===

@@ -50,7 +50,10 @@ pub(crate) async fn set_role(admin: &Api, name: &str, rules: &[&str]) {
         key_rules: Some(pb::KeyRules { rules: for_keys }),
         mirror_rules: (!for_mirrors.is_empty()).then_some(pb::MirrorRules { rules: for_mirrors }),
     };
-    let request = pb::SetRoleRequest { role: Some(role) };
+    let request = pb::SetRoleRequest {
+        role: Some(role),
+        condition: None,
+    };
     let set: Result<pb::SetRoleResponse, _> = admin.ask("cluster.v1.Access/SetRole", &request).await;
     set.unwrap_or_else(|status| panic!("{rules:?} are valid: {status}"));
 }

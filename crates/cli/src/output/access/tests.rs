@@ -87,7 +87,8 @@ fn enforcement_and_role_commands_print_their_result() {
     check("access-enforce", &EnforcementView::new(&changed, enforce));
     let unchanged = response(EnforcementSet { changed: false });
     check("access-open", &EnforcementView::new(&unchanged, SetEnforcement::Open));
-    check("role-set", &RoleSetView::from(&response(RoleSet { changed: true })));
+    let removed = vec!["key-write default/shop/*".to_owned()];
+    check("role-set", &RoleSetView::new(&response(()).header, true, removed));
     check(
         "role-delete",
         &RoleDeletedView::from(&response(RoleDeleted { existed: true })),

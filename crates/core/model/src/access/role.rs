@@ -1,6 +1,8 @@
 //! Roles.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
+
+use xxhash_rust::xxh3::xxh3_128;
 
 use super::{
     AnyPermission, AnyRule, ClusterAction, KeyAction, KeyPattern, KeyRule, MirrorRule, Rule, RuleAction, RuleKind,
@@ -16,6 +18,17 @@ pub struct Role {
     /// For each kind, whether the role [sets](Self::sets) its rules.
     sets: [bool; RuleKind::ALL.len()],
 }
+
+/// The state of a role that a conditional write expects.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum RoleCondition {
+    /// The role does not exist.
+    Absent,
+    /// The role has exactly these rules.
+    Rules(BTreeSet<AnyRule>),
+}
+
+// === impl Role ===
 
 impl Role {
     /// Creates a role. The rules are sorted, and duplicates removed.
@@ -104,5 +117,24 @@ impl Role {
             AnyRule::Keys(rule) => (rule.action() >= action).then_some(rule.pattern()),
             AnyRule::Base(_) | AnyRule::Mirror(_) => None,
         })
+    }
+}
+
+// === impl RoleCondition ===
+
+impl RoleCondition {
+    /// The condition that holds for `current`.
+    pub fn of(current: Option<&Role>) -> Self {
+        current.map_or(Self::Absent, |role| Self::Rules(role.rules().iter().cloned().collect()))
+    }
+
+    /// The hash of the rules; none for an absent role. Log entries contain it, because the rules of two large roles
+    /// exceed the size of an entry. So its computation must never change.
+    pub fn digest(&self) -> Option<u128> {
+        let Self::Rules(rules) = self else { return None };
+        let mut texts: Vec<String> = rules.iter().map(ToString::to_string).collect();
+        texts.sort();
+        // No rule contains a control character.
+        Some(xxh3_128(texts.join("\n").as_bytes()))
     }
 }

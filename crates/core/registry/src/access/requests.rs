@@ -3,15 +3,15 @@
 use std::{collections::BTreeSet, num::NonZeroU64, sync::PoisonError, time::Duration};
 
 use quorate_model::{
-    AnyRule, ClusterAction, Consistency, MemberId, PageRequest, Permission, Role, RoleName, Token, TokenDescription,
-    TokenId, TokenText,
+    AnyRule, ClusterAction, Consistency, MemberId, PageRequest, Permission, Role, RoleCondition, RoleName, Token,
+    TokenDescription, TokenId, TokenText,
 };
 use quorate_state::{Command, Effect, Outcome, Rejection};
 use rand::RngExt as _;
 
 use crate::{
     CallerRegistry, Error, RefusedCallerList, Registry, WithHeader,
-    access::{Caller, Credential, Grants, RequestSource, hash_secret},
+    access::{Caller, Credential, Grants, RequestSource, hash_secret, target_of},
     registry::Shared,
     route::Retry,
 };
@@ -133,16 +133,24 @@ impl CallerRegistry {
                     .refuse(&manage_access.to_string(), refused(reason), time_left)
                     .await);
             }
-            if !peer_network_is_private {
-                self.check_peer_ports().await?;
+            if !peer_network_is_private && let Err(error) = self.check_peer_ports().await {
+                return Err(self.refuse(&target_of(&command), error, time_left).await);
             }
         }
         self.write(&command, Retry::Idempotent, &deadline, changed).await
     }
 
-    /// Creates a role, or replaces its rules. Returns whether anything changed.
-    pub async fn set_role(&self, role: Role, time_left: Duration) -> Result<WithHeader<Effect>, Error> {
-        let command = Command::SetRole { role };
+    /// Creates a role, or replaces its rules, if the condition holds. Returns whether anything changed.
+    pub async fn set_role(
+        &self,
+        role: Role,
+        condition: Option<RoleCondition>,
+        time_left: Duration,
+    ) -> Result<WithHeader<Effect>, Error> {
+        let command = match condition {
+            Some(condition) => Command::SetRoleIf(role, condition.digest()),
+            None => Command::SetRole { role },
+        };
         let deadline = self.shared.deadline(time_left);
         self.write(&command, Retry::Idempotent, &deadline, changed).await
     }

@@ -1,6 +1,6 @@
-//! `SetRole`: creates a role, or replaces its rules.
+//! `SetRole` and `SetRoleIf`: create a role, or replace its rules.
 
-use quorate_model::{Role, RoleName, RuleKind};
+use quorate_model::{Role, RoleCondition, RoleName, RuleKind};
 
 use super::Applied;
 use crate::{Effect, Outcome, Rejection, State};
@@ -29,4 +29,14 @@ pub(super) fn apply(state: &mut State, role: &Role) -> Applied {
     }
     let effect = Effect::Changed;
     Ok((Outcome::AccessChanged { effect }, Vec::new()))
+}
+
+/// A write that changes nothing succeeds regardless of its condition, so that a member can propose it again.
+pub(super) fn apply_if(state: &mut State, role: &Role, expected: Option<u128>) -> Applied {
+    let current = state.access().role(role.name());
+    let changes_role = *role.name() != RoleName::admin() && current != Some(role.replacing(current.as_ref()));
+    if changes_role && RoleCondition::of(current.as_ref()).digest() != expected {
+        return Err(Rejection::ConditionFailed { index: 0 });
+    }
+    apply(state, role)
 }

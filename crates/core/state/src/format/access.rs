@@ -6,7 +6,7 @@ use quorate_model::{InvalidValue, Role, RoleName, RuleKind, Token, TokenHash, To
 use serde::{Deserialize, Serialize};
 
 use super::value::Text;
-use crate::Sender;
+use crate::{Command, Sender};
 
 /// Rules are stored as text, in the form in which they are parsed.
 #[derive(Debug, Serialize, Deserialize)]
@@ -20,6 +20,14 @@ pub(crate) struct RoleWithMirrorsV1 {
     role: RoleV1,
     key_rules: Option<Vec<Text>>,
     mirror_rules: Vec<Text>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct SetRoleIfV1 {
+    role: RoleV1,
+    key_rules: Option<Vec<Text>>,
+    mirror_rules: Option<Vec<Text>>,
+    expected: Option<u128>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -100,6 +108,29 @@ impl TryFrom<RoleWithMirrorsV1> for Role {
             None => stored.role.try_into()?,
         };
         with_rules(role, RuleKind::Mirror, &stored.mirror_rules)
+    }
+}
+
+// === impl SetRoleIfV1 ===
+
+impl SetRoleIfV1 {
+    pub(super) fn new(role: &Role, expected: Option<u128>) -> Self {
+        Self {
+            role: role.into(),
+            key_rules: key_rules_v1(role),
+            mirror_rules: role.sets(RuleKind::Mirror).then(|| rules_v1(role, RuleKind::Mirror)),
+            expected,
+        }
+    }
+
+    pub(super) fn parse(self) -> Result<Command, InvalidValue> {
+        let mut role = Role::try_from(self.role)?;
+        for (kind, texts) in [(RuleKind::Keys, self.key_rules), (RuleKind::Mirror, self.mirror_rules)] {
+            if let Some(texts) = texts {
+                role = with_rules(role, kind, &texts)?;
+            }
+        }
+        Ok(Command::SetRoleIf(role, self.expected))
     }
 }
 

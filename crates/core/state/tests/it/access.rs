@@ -1,7 +1,7 @@
 //! Access control: roles, tokens, their limits, and the rejection of commands that must be authorized again.
 
 use quorate_model::{
-    ClusterId, Epoch, FeatureLevel, Revision, Role, Token, TokenHash, TokenId,
+    ClusterId, Epoch, FeatureLevel, Revision, Role, RoleCondition, RuleKind, Token, TokenHash, TokenId,
     limits::{ROLES_MAX, ROLES_PER_TOKEN_MAX, RULES_PER_ROLE_MAX, SNAPSHOT_CHUNK_LEN_MAX, TOKENS_MAX},
 };
 use quorate_state::{Command, Effect, Limit, Outcome, Rejection, State};
@@ -167,6 +167,46 @@ fn rejected_write_with_a_request_key_takes_effect_once_it_is_authorized_again() 
     let first = apply_bytes(&mut node.state, &authorized);
     assert!(matches!(&first, Outcome::Batch(items) if items[0].is_ok()), "{first:?}");
     assert_eq!(apply_bytes(&mut node.state, &authorized), first);
+}
+
+/// Sets the role `app` if it has the rules `seen`. The command has passed through its stored format.
+fn set_role_if(rules: &[&str], seen: Option<&[&str]>) -> Command {
+    let expected = RoleCondition::of(seen.map(|rules| role("app", rules)).as_ref());
+    let wanted = role("app", rules).with_rules(RuleKind::Mirror, Vec::new());
+    let command = Command::SetRoleIf(wanted.expect("few rules"), expected.digest());
+    let decoded = Command::decode(&command.encode().expect("a short command")).expect("its own bytes");
+    assert_eq!(decoded, command);
+    decoded
+}
+
+#[test]
+fn conditional_write_of_a_role_fails_after_a_concurrent_creation_edit_or_deletion() {
+    let mut node = Node::at_level(FeatureLevel::ROLE_CONDITIONS);
+    let failed = rejected(Rejection::ConditionFailed { index: 0 });
+    let own = ["cluster-read"];
+    assert_eq!(node.apply(&set_role_if(&[], None)).0, CHANGED);
+    assert_eq!(node.apply_unchanged(&set_role_if(&own, None)), failed);
+
+    let foreign = ["mirror east default/*", "key-read default/a"];
+    node.apply(&set_role("app", &foreign));
+    for seen in [&foreign[..0], &foreign[..1], &foreign[1..]] {
+        assert_eq!(node.apply_unchanged(&set_role_if(&own, Some(seen))), failed);
+    }
+    let current = set_role_if(&own, Some(&foreign));
+    assert_eq!(node.apply(&current).0, CHANGED);
+    assert_eq!(node.apply_unchanged(&current), UNCHANGED);
+    let stored = node.state.access().role(&role_name("app"));
+    assert_eq!(stored, Some(role("app", &["cluster-read", "key-read default/a"])));
+
+    node.apply(&delete_role("app"));
+    assert_eq!(node.apply_unchanged(&set_role_if(&own, Some(&[]))), failed);
+}
+
+#[test]
+fn conditional_write_of_a_role_needs_level_4() {
+    let outcome = Node::at_level(FeatureLevel::KEYS).apply_unchanged(&set_role_if(&[], None));
+    let reason = "it needs feature level 4: run `quorate upgrade finish`".to_owned();
+    assert_eq!(outcome, rejected(Rejection::Invalid { reason }));
 }
 
 #[test]

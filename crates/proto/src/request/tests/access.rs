@@ -6,7 +6,7 @@ use proptest::{
     collection::{btree_set, vec},
     option,
 };
-use quorate_model::{Role, RoleName, TokenId};
+use quorate_model::{Role, RoleCondition, RoleName, TokenId};
 
 use super::*;
 use crate::cluster;
@@ -15,10 +15,15 @@ pub(super) fn role_name() -> impl Strategy<Value = RoleName> {
     "[a-z0-9-]{1,20}".prop_map(|name| name.parse().unwrap())
 }
 
-pub(super) fn role() -> impl Strategy<Value = Role> {
+fn role() -> impl Strategy<Value = Role> {
     let rule = "((read|register|operate|key-write|mirror east) [a-z]{1,5}\\*?/([a-z]{1,5}\\*?|\\*)|cluster-read|access-manage)";
     let rule = rule.prop_map(|text| text.parse().unwrap());
     (role_name(), vec(rule, 0..8)).prop_map(|(name, rules)| Role::new(name, rules).unwrap())
+}
+
+pub(super) fn set_role() -> impl Strategy<Value = SetRole> {
+    let condition = option::of(role()).prop_map(|seen| RoleCondition::of(seen.as_ref()));
+    (role(), option::of(condition)).prop_map(|(role, condition)| SetRole { role, condition })
 }
 
 pub(super) fn token_id() -> impl Strategy<Value = TokenId> {
@@ -47,10 +52,9 @@ pub(super) fn set_enforcement() -> impl Strategy<Value = SetEnforcement> {
 
 proptest! {
     #[test]
-    fn requests_about_roles_survive_the_conversion(role in role(), enforcement in set_enforcement()) {
-        let delete = DeleteRole { name: role.name().clone() };
+    fn requests_about_roles_survive_the_conversion(set in set_role(), enforcement in set_enforcement()) {
+        let delete = DeleteRole { name: set.role.name().clone() };
         prop_assert_eq!(round_trip::<_, cluster::DeleteRoleRequest>(delete.clone()), delete);
-        let set = SetRole { role };
         prop_assert_eq!(round_trip::<_, cluster::SetRoleRequest>(set.clone()), set);
         prop_assert_eq!(round_trip::<_, cluster::SetEnforcementRequest>(enforcement), enforcement);
     }
@@ -64,6 +68,22 @@ proptest! {
 }
 
 #[test]
+fn contradictory_oversized_or_malformed_condition_of_a_role_is_invalid() {
+    for (absent, rule, count) in [
+        (true, "cluster-read", 1),
+        (false, "cluster-read", 151),
+        (false, "write", 1),
+    ] {
+        let rules = vec![rule.to_owned(); count];
+        let message = cluster::SetRoleRequest {
+            role: Some((&Role::admin()).into()),
+            condition: Some(cluster::RoleCondition { absent, rules }),
+        };
+        assert_eq!(SetRole::try_from(message).unwrap_err().field(), "condition.rules");
+    }
+}
+
+#[test]
 fn errors_name_the_invalid_field_of_a_role() {
     let refused = |name: &str, rules: &[&str]| {
         let role = cluster::AccessRole {
@@ -72,7 +92,10 @@ fn errors_name_the_invalid_field_of_a_role() {
             key_rules: None,
             mirror_rules: None,
         };
-        let message = cluster::SetRoleRequest { role: Some(role) };
+        let message = cluster::SetRoleRequest {
+            role: Some(role),
+            condition: None,
+        };
         SetRole::try_from(message).unwrap_err().field().to_owned()
     };
     assert_eq!(refused("a b", &[]), "role.name");
@@ -80,7 +103,7 @@ fn errors_name_the_invalid_field_of_a_role() {
     let many: Vec<String> = (0..51).map(|index| format!("read default/a{index}")).collect();
     let many: Vec<&str> = many.iter().map(String::as_str).collect();
     assert_eq!(refused("a", &many), "role.rules");
-    let nothing = cluster::SetRoleRequest { role: None };
+    let nothing = cluster::SetRoleRequest::default();
     assert_eq!(SetRole::try_from(nothing).unwrap_err().field(), "role");
 }
 

@@ -80,8 +80,8 @@ impl access_server::Access for AccessService {
 
     async fn set_role(&self, request: Request<pb::SetRoleRequest>) -> Result<Response<pb::SetRoleResponse>, Status> {
         let (registry, message, time_left) = accept(request);
-        let SetRole { role } = message.try_into()?;
-        let result = registry.set_role(role, time_left).await.map_err(status)?;
+        let SetRole { role, condition } = message.try_into()?;
+        let result = registry.set_role(role, condition, time_left).await.map_err(status)?;
         Ok(Response::new(pb::SetRoleResponse {
             header: Some(response::header(result.header)),
             changed: response::changed(result.value),
