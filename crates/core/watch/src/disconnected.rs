@@ -1,13 +1,20 @@
 //! Sessions that have not acknowledged a revision, including those that disconnected recently.
 
 use std::{
-    collections::{BTreeMap, VecDeque},
+    collections::{BTreeMap, HashMap, VecDeque},
+    hash::Hash,
     time::Duration,
 };
 
 use quorate_model::{MemberId, Owner, Revision, SessionId, limits::SUBSCRIPTIONS_PER_STREAM_MAX};
 
 use crate::session::Watcher;
+
+/// The scopes that are remembered without their sessions. Each check of a barrier reads all of them.
+const UNRECORDED_SCOPES_MAX: usize = 20_000;
+
+/// The interval at which expired ones are removed.
+const CLEANUP_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Which sessions have acknowledged a revision in a scope.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -64,6 +71,9 @@ pub(crate) struct DisconnectedSessions<S> {
     sessions_max: usize,
     /// Until then, other sessions may have disconnected recently without being recorded here.
     incomplete_until: Option<Duration>,
+    /// The same for single scopes, so that a client that keeps reconnecting delays only the writes that it watches.
+    unrecorded_until: HashMap<S, Duration>,
+    cleaned_at: Duration,
 }
 
 /// The lagging sessions that receive nothing from this member.
@@ -134,7 +144,7 @@ impl AckStatus {
 
 // === impl DisconnectedSessions ===
 
-impl<S: PartialEq> DisconnectedSessions<S> {
+impl<S: Eq + Hash> DisconnectedSessions<S> {
     pub(crate) fn new(retention: Duration, sessions_max: usize) -> Self {
         Self {
             sessions: VecDeque::new(),
@@ -142,6 +152,8 @@ impl<S: PartialEq> DisconnectedSessions<S> {
             retention,
             sessions_max,
             incomplete_until: None,
+            unrecorded_until: HashMap::new(),
+            cleaned_at: Duration::ZERO,
         }
     }
 
@@ -150,12 +162,24 @@ impl<S: PartialEq> DisconnectedSessions<S> {
         self.incomplete_until = Some(now + self.retention);
     }
 
+    /// The same for a session that watched `scope` until `at`.
+    fn mark_unrecorded(&mut self, scope: S, at: Duration) {
+        let until = if self.unrecorded_until.len() < UNRECORDED_SCOPES_MAX {
+            self.unrecorded_until.entry(scope).or_default()
+        } else {
+            self.incomplete_until.get_or_insert_default()
+        };
+        *until = (at + self.retention).max(*until);
+    }
+
     pub(crate) fn add(&mut self, session: DisconnectedSession<S>) {
         self.drop_expired(session.at);
         if self.sessions.len() >= self.sessions_max
             && let Some(oldest) = self.sessions.pop_front()
         {
-            self.incomplete_until = self.incomplete_until.max(Some(oldest.at + self.retention));
+            for (scope, _) in oldest.watched {
+                self.mark_unrecorded(scope, oldest.at);
+            }
         }
         self.sessions.push_back(session);
     }
@@ -177,7 +201,8 @@ impl<S: PartialEq> DisconnectedSessions<S> {
         if refused.watched.len() < SUBSCRIPTIONS_PER_STREAM_MAX {
             refused.watched.push(subscription);
         } else {
-            self.mark_incomplete(now);
+            self.drop_expired(now);
+            self.mark_unrecorded(subscription.0, now);
         }
         refused.at = now;
         self.refused.insert(session_number, refused);
@@ -207,11 +232,16 @@ impl<S: PartialEq> DisconnectedSessions<S> {
         Absent {
             disconnected: self.sessions.iter().filter_map(lagging).collect(),
             refused: refused.filter_map(lagging).collect(),
-            may_be_incomplete: self.incomplete_until.is_some_and(|until| now <= until),
+            may_be_incomplete: self.incomplete_until.is_some_and(|until| now <= until)
+                || (self.unrecorded_until.iter()).any(|(scope, until)| now <= *until && is_affected(scope)),
         }
     }
 
     fn drop_expired(&mut self, now: Duration) {
+        if now >= self.cleaned_at + CLEANUP_INTERVAL {
+            self.cleaned_at = now;
+            self.unrecorded_until.retain(|_, until| now <= *until);
+        }
         let is_over = |session: &DisconnectedSession<S>| session.is_expired(now, self.retention);
         while self.sessions.front().is_some_and(is_over) {
             self.sessions.pop_front();

@@ -173,6 +173,11 @@ impl Hub {
         }
     }
 
+    /// The limit of topics.
+    pub fn topics_max(&self) -> usize {
+        self.shared.limits.topics_max
+    }
+
     /// The limit of open sessions.
     pub fn sessions_max(&self) -> usize {
         self.shared.limits.sessions_max

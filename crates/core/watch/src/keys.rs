@@ -35,6 +35,9 @@ pub use watcher::{KeyPart, KeyUpdate};
 /// The versions that all watchers together may have waiting, at 16 bytes each: sixteen times a full store.
 const WAITING_MAX: usize = 8 << 20;
 
+/// States of up to this many keys are always sent: even one for each stream only about doubles the memory.
+const SMALL_STATE_MAX: usize = 1_024;
+
 /// How long a watcher may read nothing of what it has waiting. It retains old values meanwhile.
 const STALLED_AFTER: Duration = Duration::from_secs(30);
 
@@ -161,7 +164,10 @@ impl KeyWatches {
         now: Duration,
     ) -> AckStatus {
         let is_affected = |watched: &KeyScope| overlaps(watched, scopes);
-        let connected = self.watchers.values().filter(|it| is_affected(&it.target.scope));
+        let connected = self
+            .watchers
+            .values()
+            .filter(|it| it.target.visible.iter().any(is_affected));
         let connected = connected.map(|watcher| (&watcher.client, watcher.acknowledged));
         let absent = self.disconnected.lagging(is_affected, revision, now);
         AckStatus::new(connected, absent, revision, lagging_elsewhere)
@@ -190,8 +196,9 @@ impl KeyWatches {
         };
         self.index.remove(&watcher.target.visible, number);
         if let Some(at) = disconnected_at {
+            let visible = watcher.target.visible.iter();
             self.disconnected.add(DisconnectedSession {
-                watched: vec![(watcher.target.scope.clone(), watcher.acknowledged)],
+                watched: visible.map(|scope| (scope.clone(), watcher.acknowledged)).collect(),
                 watcher: watcher.client,
                 at,
             });
@@ -203,7 +210,7 @@ impl KeyWatches {
         if self.waiting + len > WAITING_MAX {
             self.reset_stalled(now);
         }
-        let fits = self.waiting + len <= WAITING_MAX;
+        let fits = len <= SMALL_STATE_MAX || self.waiting + len <= WAITING_MAX;
         self.waiting += if fits { len } else { 0 };
         fits
     }

@@ -17,7 +17,7 @@ pub struct Limits {
     /// Subscriptions of one stream. A client that needs more can watch prefixes or the namespace.
     pub subscriptions_max: usize,
     /// Distinct combinations of scope and filter. Each stores its filter, which is at most 8 KiB, and evaluates every
-    /// change of its services.
+    /// change of its services. One caller gets three quarters of them: 50,000.
     pub topics_max: usize,
     /// How long a disconnected session delays propagation barriers: within that time a client has resumed elsewhere or
     /// has stopped.
@@ -42,7 +42,7 @@ impl Default for Limits {
             key_bytes_max: 32 << 20,
             sessions_max: 10_000,
             subscriptions_max: quorate_model::limits::SUBSCRIPTIONS_PER_STREAM_MAX,
-            topics_max: 50_000,
+            topics_max: 66_666,
             reconnect_timeout: Duration::from_secs(15),
         }
     }

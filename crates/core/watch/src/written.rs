@@ -1,7 +1,7 @@
 //! The scope of a write, for the wait for its propagation.
 
 use quorate_model::{
-    OriginFilter, ServiceKey, VisibleTarget, WatchScope,
+    OriginFilter, ReadableServices, ServiceKey, VisibleTarget, WatchScope,
     keys::{KeyPrefix, KeyScope, TransactionParts},
 };
 
@@ -17,9 +17,10 @@ pub enum WrittenScope {
 }
 
 /// The properties of a subscription that decide whether a write waits for it.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug, PartialEq, Eq, Hash)]
 pub(crate) struct WatchedScope {
     pub(crate) scope: WatchScope,
+    readable: ReadableServices,
     excludes_copies: bool,
 }
 
@@ -27,6 +28,7 @@ impl From<&VisibleTarget> for WatchedScope {
     fn from(target: &VisibleTarget) -> Self {
         Self {
             scope: target.scope.clone(),
+            readable: target.readable.clone(),
             excludes_copies: target.filter.origin() == Some(&OriginFilter::Local),
         }
     }
@@ -47,7 +49,11 @@ impl WrittenScope {
 
     /// Whether the write can be visible in a subscription to its services.
     pub(crate) fn concerns(&self, watched: &WatchedScope) -> bool {
-        !(watched.excludes_copies && matches!(self, Self::Copies(_)))
+        match self {
+            Self::Services(scope) => watched.readable.within(scope).reaches(scope.namespace()),
+            Self::Copies(service) => !watched.excludes_copies && watched.readable.contains(service),
+            Self::Keys(_) => false,
+        }
     }
 }
 

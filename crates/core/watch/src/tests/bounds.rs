@@ -349,3 +349,26 @@ fn unread_snapshot_is_dropped_when_memory_is_needed() {
     hub.inner.drop_stalled_snapshots();
     assert_eq!((number(&stalled), number(&read)), (None, Some(2)));
 }
+
+#[test]
+fn watcher_that_may_not_read_a_service_never_delays_its_writes() {
+    let hub = TestHub::new(Limits {
+        sessions_max: 2,
+        ..Limits::default()
+    });
+    let mut target = watched(WatchScope::Namespace("shop".parse().unwrap()));
+    target.readable = ReadableServices::matching(["shop/web".parse().unwrap()]);
+    // More sessions disconnect than can be recorded, and one stalls.
+    for _ in 0..3 {
+        drop(subscribe(&hub, &target));
+    }
+    let _stalled = subscribe(&hub, &target);
+    for (name, is_delayed) in [("web", true), ("billing", false)] {
+        let scope = WatchScope::Service(service(name)).into();
+        let status = hub.inner.ack_status(&scope, revision(1_000), &[]);
+        assert_eq!(
+            (!status.lagging.is_empty(), status.may_be_incomplete),
+            (is_delayed, is_delayed)
+        );
+    }
+}
