@@ -5,7 +5,6 @@ use std::sync::Arc;
 use bytes::Bytes;
 use quorate_model::{InstanceSpec, envelope::EncodeError, keys::limits::TRANSACTION_LEN_MAX};
 use quorate_state::{Authorization, Command, Rejection, Verbs};
-use tokio::sync::{Semaphore, SemaphorePermit};
 
 use crate::{Admission, CallerKey, Error, FairQueue, Limits, Trust, deadline::Deadline};
 
@@ -22,9 +21,9 @@ pub(crate) struct Gate {
     limits: Limits,
     writes: Arc<FairQueue>,
     /// Bytes of commands of batches in flight.
-    batches: Arc<Semaphore>,
-    rollbacks: Arc<Semaphore>,
-    reading_writes: Arc<Semaphore>,
+    batches: Arc<FairQueue>,
+    rollbacks: Arc<FairQueue>,
+    reading_writes: Arc<FairQueue>,
 }
 
 /// Permission for a write to have log entries in flight, until it is dropped.
@@ -38,15 +37,16 @@ pub(crate) struct Permit {
 
 impl Gate {
     pub(crate) fn new(limits: Limits) -> Self {
+        let in_turn = |capacity| Arc::new(FairQueue::new(capacity, capacity));
         Self {
             limits,
             writes: Arc::new(FairQueue::new(
                 limits.writes_in_flight_max,
                 limits.caller_writes_busy_max,
             )),
-            batches: Arc::new(Semaphore::new(limits.batches_in_flight_len_max)),
-            rollbacks: Arc::new(Semaphore::new(1)),
-            reading_writes: Arc::new(Semaphore::new(READING_WRITES_MAX)),
+            batches: in_turn(limits.batches_in_flight_len_max),
+            rollbacks: in_turn(1),
+            reading_writes: in_turn(READING_WRITES_MAX),
         }
     }
 
@@ -62,16 +62,15 @@ impl Gate {
     /// write waits for all earlier log entries.
     pub(crate) async fn enter_batch(
         &self,
+        caller: CallerKey,
         command: &Bytes,
         deadline: &Deadline,
-    ) -> Result<Option<SemaphorePermit<'_>>, Error> {
+    ) -> Result<Option<Admission>, Error> {
         if command.len() < LONG_COMMAND_LEN_MIN {
             return Ok(None);
         }
-        let len = command.len().min(self.limits.batches_in_flight_len_max);
-        let acquired = self.batches.acquire_many(u32::try_from(len).unwrap_or(u32::MAX));
-        let permit = deadline.wait_for(acquired).await?;
-        Ok(Some(permit.expect("the semaphore is never closed")))
+        let entering = self.batches.enter(caller, command.len());
+        Ok(Some(deadline.wait_for(entering).await?))
     }
 
     /// Waits until no other rollback of a prefix is in flight, if the command is one. A short one can examine 200,000 keys,
@@ -79,9 +78,10 @@ impl Gate {
     /// Also limits the commands with long outcomes.
     pub(crate) async fn enter_costly(
         &self,
+        caller: CallerKey,
         command: &Command,
         deadline: &Deadline,
-    ) -> Result<Option<SemaphorePermit<'_>>, Error> {
+    ) -> Result<Option<Admission>, Error> {
         let rolls_back = matches!(command, Command::WriteKeys(write) if write.transaction.rolls_prefix_back());
         let turns = if rolls_back || command.verbs().is_some_and(Verbs::deletes_tree) {
             &self.rollbacks
@@ -90,8 +90,7 @@ impl Gate {
         } else {
             return Ok(None);
         };
-        let permit = deadline.wait_for(turns.acquire()).await?;
-        Ok(Some(permit.expect("the semaphore is never closed")))
+        Ok(Some(deadline.wait_for(turns.enter(caller, 1)).await?))
     }
 
     /// The maximum length of a command, in bytes.

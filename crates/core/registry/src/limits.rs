@@ -24,7 +24,7 @@ pub struct Limits {
     pub command_len_max: usize,
     /// Linearizable reads that wait for the next read index. They share it, and each costs only memory.
     pub reads_waiting_max: usize,
-    /// Writes that wait for their propagation: each checks all watch sessions whenever some of them acknowledge.
+    /// Writes of a caller that wait for their propagation: each checks the watch sessions whenever some acknowledge.
     pub propagating_writes_max: usize,
     /// Concurrent snapshot streams: each retains an old state in memory while the catalog changes.
     pub snapshot_streams_max: usize,

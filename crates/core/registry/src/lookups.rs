@@ -241,14 +241,23 @@ fn add_total(totals: &mut HashMap<ServiceKey, u64>, lookup: &Lookup, count: u64)
 
 impl Table {
     /// Drops the least recently used records if the table has `max`. Returns whether it has dropped any.
+    /// If one caller has most of the records, only its own are dropped.
     fn make_room(&mut self, max: usize, now: Duration) -> bool {
         if self.records.len() < max {
             return false;
         }
         let rank = |record: &Record| (record.is_watching(), record.last_used(now), record.number);
-        let mut ranks: Vec<_> = self.records.values().map(rank).collect();
+        let mut counts = HashMap::<CallerKey, usize>::new();
+        for lookup in self.records.keys() {
+            *counts.entry(lookup.caller()).or_default() += 1;
+        }
+        let largest = counts.into_iter().find(|(_, count)| *count > max / 2);
+        let is_spared = |lookup: &Lookup| largest.is_some_and(|(caller, _)| caller != lookup.caller());
+        let candidates = self.records.iter().filter(|(lookup, _)| !is_spared(lookup));
+        let mut ranks: Vec<_> = candidates.map(|(_, record)| rank(record)).collect();
         let (_, &mut last, _) = ranks.select_nth_unstable(max / DROPPED_FRACTION);
-        self.records.retain(|_, record| rank(record) > last);
+        self.records
+            .retain(|lookup, record| is_spared(lookup) || rank(record) > last);
         self.dropped_until = self.dropped_until.max(Some(last.1));
         true
     }
@@ -263,6 +272,10 @@ impl Lookup {
             WatchScope::Service(service) => Some(service),
             WatchScope::Prefix(..) | WatchScope::Namespace(_) => None,
         }
+    }
+
+    fn caller(&self) -> CallerKey {
+        self.token.map_or_else(|| self.address.into(), CallerKey::Token)
     }
 
     fn is_labelled(&self) -> bool {

@@ -110,6 +110,12 @@ impl Shares {
 
 // === impl Share ===
 
+impl Share {
+    pub(crate) fn caller(&self) -> CallerKey {
+        self.caller
+    }
+}
+
 impl Drop for Share {
     fn drop(&mut self) {
         if self.amount == 0 {

@@ -6,7 +6,7 @@ mod requests;
 mod tests;
 
 use std::{
-    collections::{BTreeMap, HashMap, VecDeque},
+    collections::{BTreeMap, BTreeSet, HashMap, VecDeque},
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
@@ -21,6 +21,9 @@ const EVENTS_MAX: usize = 100_000;
 
 /// The events of one service, so that a flapping one does not displace the others.
 const EVENTS_PER_SERVICE_MAX: usize = 1_000;
+
+/// A full history first shortens the longest lists, down to this length, so that many flapping services do not either.
+const EVENTS_PER_SERVICE_MIN: usize = 100;
 
 /// The events that concern many services: gaps, and guards of namespaces and of the cluster. They are rare.
 const WIDE_EVENTS_MAX: usize = 1_000;
@@ -52,6 +55,8 @@ struct History {
     services: HashMap<ServiceKey, Events>,
     /// Each service by the number of its oldest event.
     oldest: BTreeMap<u64, ServiceKey>,
+    /// The services with more than [`EVENTS_PER_SERVICE_MIN`] events, by their number of events.
+    longest: BTreeSet<(usize, ServiceKey)>,
     wide: VecDeque<(u64, Resync, ServiceEvent)>,
     /// The time of the last event that was dropped for the limits of all services.
     dropped_ms: Option<u64>,
@@ -161,9 +166,14 @@ impl History {
             }
         });
         events.numbered.push_back((self.last_number, event));
-        if events.numbered.len() > EVENTS_PER_SERVICE_MAX {
+        let count = events.numbered.len();
+        self.note_count(service, count - 1, count);
+        if (count > EVENTS_PER_SERVICE_MAX || self.len > EVENTS_MAX)
+            && let Some((_, longest)) = self.longest.last().cloned()
+            && let Some(events) = self.services.get_mut(&longest)
+        {
             events.dropped_ms = events.numbered.front().map(|(_, event)| event.at_ms);
-            self.drop_oldest(service);
+            self.drop_oldest(&longest);
         } else if self.len > EVENTS_MAX
             && let Some(service) = self.oldest.values().next().cloned()
         {
@@ -180,14 +190,30 @@ impl History {
         if events.len() < events.capacity() / 4 {
             events.shrink_to_fit();
         }
+        let count = events.len();
         match events.front() {
             Some((next, _)) => drop(self.oldest.insert(*next, service.clone())),
             None => drop(self.services.remove(service)),
         }
+        self.note_count(service, count + 1, count);
         Some(dropped.at_ms)
     }
 
+    /// Updates `longest` after the number of events of a service has changed.
+    fn note_count(&mut self, service: &ServiceKey, before: usize, count: usize) {
+        if before > EVENTS_PER_SERVICE_MIN {
+            self.longest.remove(&(before, service.clone()));
+        }
+        if count > EVENTS_PER_SERVICE_MIN {
+            self.longest.insert((count, service.clone()));
+        }
+    }
+
     fn add_wide(&mut self, scope: Resync, event: ServiceEvent) {
+        if let Resync::Scope(WatchScope::Service(service)) = &scope {
+            self.add(service, event);
+            return;
+        }
         self.last_number += 1;
         self.wide.push_back((self.last_number, scope, event));
         if self.wide.len() > WIDE_EVENTS_MAX {

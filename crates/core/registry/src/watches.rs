@@ -8,6 +8,7 @@ mod pending;
 mod requests;
 #[cfg(test)]
 mod tests;
+mod topic_shares;
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -33,6 +34,7 @@ pub use keys::{KeyWatch, KeyWatchUpdate};
 pub(crate) use loads::LoadTopics;
 pub use loads::{LoadChange, LoadChanges};
 pub use quorate_watch::Watcher;
+pub(crate) use topic_shares::TopicShares;
 
 /// The retry delay when there is no capacity for a state snapshot: about as long as the transfer of a large one takes.
 const STATE_RETRY_AFTER: Duration = Duration::from_secs(1);
@@ -82,8 +84,8 @@ pub struct WatchStream {
     /// The freshness of the member when progress markers were requested last.
     freshness_mark: FreshnessMark,
     access: WatchAccess,
-    /// Keeps the client among the present callers of each subscription.
-    watching: BTreeMap<SubscriptionId, Watching>,
+    /// Keeps the client among the present callers of each subscription, and retains the share of its topic.
+    watching: BTreeMap<SubscriptionId, (Option<Watching>, Arc<Share>)>,
     /// Subscriptions that have ended because the watcher lost permissions.
     narrowed: VecDeque<(SubscriptionId, Error)>,
     /// Whether the client sends no more requests, but still receives updates.
@@ -162,10 +164,16 @@ impl WatchStream {
         let watched = self.access.authorize(watched).await?;
         let load_target = with_loads.then(|| watched.clone());
         let (scope, version) = (watched.scope.clone(), watched.filter.version.clone());
+        let caller = self.access.caller();
+        let topic = caller.shared.watch_topics.acquire(caller.caller_key(), &watched);
+        let topic = topic.map_err(|reached| Error::Overloaded {
+            what: reached.to_string(),
+            retry_after: TOPIC_RETRY_AFTER,
+        })?;
         self.start_subscription(id, watched, from)?;
         let client = self.session.watcher().client.as_ref();
         let watching = self.access.caller().count_watch(scope, version.as_ref(), client);
-        self.watching.extend(watching.map(|watching| (id, watching)));
+        self.watching.insert(id, (watching, topic));
         if let Some(watched) = load_target {
             self.loads.add(id, watched);
         }

@@ -12,8 +12,10 @@ use quorate_model::TokenId;
 use quorate_state::State;
 
 use super::{Caller, Judge, Needs, Refusal};
+use crate::CallerKey;
 
-/// The maximum number of records: a caller with each of its missing permissions. They take less than 1 MiB.
+/// The records of one caller, one for each missing permission. They take less than 1 MiB. As many are reserved for other
+/// callers, of which each gets half of what is left.
 const RECORDS_MAX: usize = 4_096;
 
 /// The callers that lack permissions, since the start of this member.
@@ -27,6 +29,7 @@ pub(crate) struct RefusedCallers {
 struct Records {
     /// By the hash of caller and refusal, so that repeated refusals need no allocation.
     by_hash: HashMap<u64, Record>,
+    counts: HashMap<CallerKey, usize>,
     is_incomplete: bool,
 }
 
@@ -80,7 +83,8 @@ impl RefusedCallers {
             record.last = now;
             return;
         }
-        if records.by_hash.len() >= RECORDS_MAX {
+        let own = records.counts.get(&caller.key()).copied().unwrap_or_default();
+        if own + records.by_hash.len() >= 2 * RECORDS_MAX {
             records.is_incomplete = true;
             return;
         }
@@ -103,6 +107,7 @@ impl RefusedCallers {
             missing: refusal.missing(needs),
         };
         records.by_hash.insert(hash, record);
+        records.counts.insert(caller.key(), own + 1);
     }
 
     /// The records at `now`, without callers that have received the permission since. `now_ms` is the wall-clock time.
@@ -130,5 +135,29 @@ impl RefusedCallers {
 
     fn records(&self) -> MutexGuard<'_, Records> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_model::LeaseId;
+
+    use super::*;
+    use crate::access::{Credential, RequestSource};
+
+    #[test]
+    fn caller_with_many_refusals_leaves_records_to_others() {
+        let refused = RefusedCallers::default();
+        for (address, total) in [("10.0.0.1:1", RECORDS_MAX), ("10.0.0.2:1", RECORDS_MAX * 3 / 2)] {
+            let source = RequestSource {
+                address: address.parse().ok(),
+                ..RequestSource::default()
+            };
+            let caller = Caller::new(Credential::None, source);
+            for lease in (1..5_000).map(LeaseId::new) {
+                refused.note(&caller, &Needs::of_lease(lease), &Refusal::Lease(lease), Duration::ZERO);
+            }
+            assert_eq!(refused.records().by_hash.len(), total);
+        }
     }
 }

@@ -112,10 +112,10 @@ async fn short_command_passes_while_long_ones_of_batches_wait() {
     });
     let limit = deadline(LONG);
     let (long, short) = (Bytes::from(vec![0; 64 << 10]), Bytes::from(vec![0; 4 << 10]));
-    let first = gate.enter_batch(&long, &limit).await.unwrap();
-    let mut second = pin!(gate.enter_batch(&long, &limit));
+    let first = gate.enter_batch(CALLER, &long, &limit).await.unwrap();
+    let mut second = pin!(gate.enter_batch(CALLER, &long, &limit));
     assert!(second.as_mut().now_or_never().is_none());
-    let passed = gate.enter_batch(&short, &limit).now_or_never();
+    let passed = gate.enter_batch(CALLER, &short, &limit).now_or_never();
     assert!(passed.expect("it must not wait").unwrap().is_none());
     drop(first);
     assert!(second.await.unwrap().is_some());
@@ -131,10 +131,10 @@ async fn rollbacks_of_prefixes_are_admitted_one_at_a_time() {
         step: None,
         written_at_ms: 0,
     }));
-    let first = gate.enter_costly(&rollback, &limit).await.unwrap();
-    let mut second = pin!(gate.enter_costly(&rollback, &limit));
+    let first = gate.enter_costly(CALLER, &rollback, &limit).await.unwrap();
+    let mut second = pin!(gate.enter_costly(CALLER, &rollback, &limit));
     assert!(second.as_mut().now_or_never().is_none());
-    assert!(gate.enter_costly(&register(0), &limit).await.unwrap().is_none());
+    assert!(gate.enter_costly(CALLER, &register(0), &limit).await.unwrap().is_none());
     drop(first);
     assert!(second.await.unwrap().is_some());
 }
@@ -150,7 +150,7 @@ async fn verbs_on_trees_are_admitted_few_at_a_time() {
             is_transaction: true,
             written_at_ms: 0,
         })));
-        let attempts = (0..9).filter_map(|_| gate.enter_costly(&command, &limit).now_or_never());
+        let attempts = (0..9).filter_map(|_| gate.enter_costly(CALLER, &command, &limit).now_or_never());
         let permits: Vec<_> = attempts.collect();
         assert_eq!(permits.len(), count);
     }
@@ -172,4 +172,22 @@ fn command_length_limit_is_exact() {
         gate(max).encode(&command, Authorization::default()),
         Err(Error::TooLarge { len, max })
     );
+}
+
+#[tokio::test(start_paused = true)]
+async fn costly_command_overtakes_the_backlog_of_another_caller() {
+    use quorate_state::{ConsulCommand, Verb};
+
+    let (gate, limit) = (Gate::new(Limits::default()), deadline(LONG));
+    let command = Command::Consul(Box::new(ConsulCommand::Write(Verbs {
+        verbs: vec![Verb::DeleteTree(KeyPrefix::default())],
+        is_transaction: true,
+        written_at_ms: 0,
+    })));
+    let running = gate.enter_costly(CALLER, &command, &limit).await.unwrap();
+    let mut backlog = pin!(gate.enter_costly(CALLER, &command, &limit));
+    let mut other = pin!(gate.enter_costly(CallerKey::Administrator, &command, &limit));
+    assert!(backlog.as_mut().now_or_never().is_none() && other.as_mut().now_or_never().is_none());
+    drop(running);
+    assert!(other.await.unwrap().is_some());
 }

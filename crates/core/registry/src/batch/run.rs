@@ -7,7 +7,7 @@ use quorate_state::{Authorization, Command, ItemOutcome, Outcome, Rejection};
 
 use super::{BatchOutcomes, Done, Entry, PackedBatch};
 use crate::{
-    Error,
+    CallerKey, Error,
     admission::Gate,
     consensus_api::ConsensusApi,
     deadline::Deadline,
@@ -45,6 +45,7 @@ pub(crate) struct AuthorizedItems {
 pub(crate) struct BatchContext<'a, Q, A> {
     pub(crate) route: &'a Route<Q>,
     pub(crate) gate: &'a Gate,
+    pub(crate) caller: CallerKey,
     pub(crate) authorizer: &'a A,
     pub(crate) request_key: Option<RequestKey>,
     pub(crate) deadline: &'a Deadline,
@@ -159,7 +160,7 @@ impl<Q: ConsensusApi, A: AuthorizeItems> BatchContext<'_, Q, A> {
 
     async fn propose_command(&self, command: &Command, access: Authorization) -> Result<Applied, Error> {
         let command = self.gate.encode(command, access)?;
-        let _permit = self.gate.enter_batch(&command, self.deadline).await?;
+        let _permit = self.gate.enter_batch(self.caller, &command, self.deadline).await?;
         let retry = self.request_key.map_or(Retry::NotIdempotent, |_| Retry::Idempotent);
         self.route.propose(command, retry, self.deadline).await
     }

@@ -13,7 +13,7 @@ use quorate_state::{Authorization, Command, Mutation, Outcome};
 
 use super::*;
 use crate::{
-    Limits,
+    CallerKey, Limits,
     admission::Gate,
     route::Route,
     testing::{ScriptedConsensus, deadline},
@@ -218,6 +218,7 @@ async fn run_with(
     let context = BatchContext {
         route: &Route::new(script.clone()),
         gate,
+        caller: CallerKey::Unknown,
         authorizer: &RefuseEven,
         request_key,
         deadline: &deadline(Duration::from_secs(1)),
@@ -261,7 +262,7 @@ async fn batch_is_not_started_while_others_use_the_whole_limit() {
     let gate = Gate::new(Limits::default());
     let limit = deadline(Duration::from_secs(1));
     let others = Bytes::from(vec![0; Limits::default().batches_in_flight_len_max]);
-    let _permit = gate.enter_batch(&others, &limit).await.unwrap();
+    let _permit = gate.enter_batch(CallerKey::Unknown, &others, &limit).await.unwrap();
     let BatchRun { outcomes, .. } = run_with(&gate, &script, two_waves(), None).await;
     assert!(
         outcomes

@@ -44,7 +44,7 @@ use tokio::{
     time::{Instant, MissedTickBehavior, interval, sleep, timeout_at},
 };
 
-use crate::{Error, TaskPolicy, Tasks, deadline::Deadline, read::Reader};
+use crate::{Error, Share, TaskPolicy, Tasks, deadline::Deadline, read::Reader};
 use renewal_batcher::RenewalBatcher;
 use table::{ClassifiedLeases, LeaseTable};
 
@@ -159,11 +159,14 @@ impl Lessor {
     pub(crate) async fn renew(
         &self,
         leases: Vec<(LeaseId, Option<Load>)>,
+        share: &Arc<Share>,
         deadline: &Deadline,
     ) -> Result<Vec<(LeaseId, Renewal)>, Error> {
         self.shared.renewals.add(leases.len());
         let received_at = self.shared.clock.now();
-        deadline.wait_for(self.batcher.renew(leases, received_at)).await?
+        deadline
+            .wait_for(self.batcher.renew(leases, share, received_at))
+            .await?
     }
 
     /// Returns when a live lease was renewed and how long it remains valid, according to the renewals that this member

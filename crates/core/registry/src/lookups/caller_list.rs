@@ -99,7 +99,8 @@ impl CallerRegistry {
         let (view, grants) = self.authorize_read(permission, Consistency::Stale, &deadline).await?;
         // Half of the time remains for the members, so that an overload here does not report them as silent.
         let waiting = deadline.at_most(time_left / 2);
-        let permit = waiting.wait_for(self.shared.caller_lists.merges.acquire()).await;
+        let entering = self.shared.caller_lists.merges.enter(self.caller_key(), 1);
+        let permit = waiting.wait_for(entering).await;
         let _permit = permit.map_err(|_| Error::Overloaded {
             what: format!("{MERGES_MAX} lists of callers"),
             retry_after: MEMBER_TIMEOUT,

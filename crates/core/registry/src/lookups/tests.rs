@@ -138,3 +138,18 @@ fn position_of_a_caller_is_the_same_in_all_releases() {
     lookups.count(lookup("real", Some("shop")), is_real);
     assert_eq!(page(&lookups, 1, None).records[0].position, 0xecc3_66ff_5515_2382);
 }
+
+#[test]
+fn caller_that_fills_a_table_displaces_only_its_own_records() {
+    let (lookups, _) = start();
+    let other = Lookup {
+        token: Some(TokenId::from_random(1)),
+        ..lookup("gone", None)
+    };
+    lookups.count(other.clone(), is_real);
+    for number in 0..2 * MISSING_MAX {
+        lookups.count(lookup(&format!("n{number}"), None), is_real);
+    }
+    assert_eq!(find(&lookups, &other).unwrap().count, 1);
+    assert!(find(&lookups, &lookup("n0", None)).is_none());
+}

@@ -6,16 +6,13 @@ use futures::future::join_all;
 use quorate_consensus::{PropagationQuery, PropagationStatus};
 use quorate_model::{Clock, MemberId};
 use quorate_net::Backoff;
-use tokio::{
-    sync::Semaphore,
-    time::{sleep, timeout},
-};
+use tokio::time::{sleep, timeout};
 
 use super::{
     ConsensusApi, Deadline, LocalProgress, Propagation, PropagationPeers, WatchSessions, progress::PropagationProgress,
     recent_members::RecentMembers,
 };
-use crate::{TaskPolicy, Tasks};
+use crate::{CallerKey, FairQueue, TaskPolicy, Tasks};
 
 /// The time for which a member waits in the first round. It doubles with each round: most writes propagate at once, and
 /// a hanging member or session does not need frequent queries.
@@ -45,21 +42,21 @@ pub(crate) struct PropagationBarrier<P, Q, S> {
     peers: P,
     local: LocalProgress<Q, S>,
     clock: Arc<dyn Clock>,
-    /// Limits the concurrent rounds. It is never closed.
-    permits: Arc<Semaphore>,
+    /// Limits the concurrent rounds.
+    rounds: Arc<FairQueue>,
     recent_members: Arc<RecentMembers>,
 }
 
 // === impl PropagationBarrier ===
 
 impl<P: PropagationPeers, Q: ConsensusApi, S: WatchSessions> PropagationBarrier<P, Q, S> {
-    /// At most `writes_max` writes query the members at a time.
+    /// At most `writes_max` writes of a caller query the members at a time.
     pub(crate) fn new(peers: P, local: LocalProgress<Q, S>, clock: Arc<dyn Clock>, writes_max: usize) -> Self {
         Self {
             peers,
             local,
             clock,
-            permits: Arc::new(Semaphore::new(writes_max)),
+            rounds: Arc::new(FairQueue::with_reserve_above(writes_max)),
             recent_members: Arc::default(),
         }
     }
@@ -86,7 +83,13 @@ impl<P: PropagationPeers, Q: ConsensusApi, S: WatchSessions> PropagationBarrier<
     }
 
     /// Waits for the propagation of a write, for `wait` at most, and returns before `time_left` is over.
-    pub(crate) async fn wait(&self, write: &PropagationQuery, wait: Duration, time_left: Duration) -> Propagation {
+    pub(crate) async fn wait(
+        &self,
+        caller: CallerKey,
+        write: &PropagationQuery,
+        wait: Duration,
+        time_left: Duration,
+    ) -> Propagation {
         let margin = (time_left / MARGIN_SHARE).min(MARGIN_MAX);
         let deadline = Deadline::after(Arc::clone(&self.clock), wait.min(time_left.saturating_sub(margin)));
         let mut progress = PropagationProgress::new(write.revision);
@@ -98,7 +101,7 @@ impl<P: PropagationPeers, Q: ConsensusApi, S: WatchSessions> PropagationBarrier<
         let mut round_times = Backoff::new(ROUND_TIME_MIN, ROUND_TIME_MAX);
         let mut pauses = Backoff::new(ROUND_TIME_MIN / 8, ROUND_TIME_MIN);
         // A permit is for one round, so that writes with a lasting laggard take turns with the other writes.
-        while let Ok(permit) = deadline.wait_for(self.permits.acquire()).await
+        while let Ok(permit) = deadline.wait_for(self.rounds.enter(caller, 1)).await
             && let Ok(left) = deadline.left()
         {
             self.run_round(write, &mut progress, round_times.next_delay(), left)

@@ -39,6 +39,9 @@ impl CallerRegistry {
             revision: written.revision,
             waiting_elsewhere: Vec::new(),
         };
-        self.shared.propagation.wait(&write, wait, time_left).await
+        self.shared
+            .propagation
+            .wait(self.caller_key(), &write, wait, time_left)
+            .await
     }
 }

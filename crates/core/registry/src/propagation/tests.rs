@@ -14,10 +14,11 @@ use tokio::time::{Instant, sleep};
 
 use super::*;
 use crate::{
-    Tasks,
+    CallerKey, Tasks,
     testing::{ScriptedConsensus, TokioClock, member},
 };
 
+const CALLER: CallerKey = CallerKey::Unknown;
 const EPOCH: u64 = 5;
 const REVISION: u64 = 42;
 const WAIT: Duration = Duration::from_secs(10);
@@ -195,7 +196,7 @@ impl FakePeers {
     /// Waits for the propagation of the write, and returns its duration too.
     async fn wait(&self, wait: Duration, time_left: Duration) -> (Propagation, Duration) {
         let started_at = Instant::now();
-        let propagation = self.barrier(1).wait(&query(), wait, time_left).await;
+        let propagation = self.barrier(1).wait(CALLER, &query(), wait, time_left).await;
         (propagation, started_at.elapsed())
     }
 
@@ -477,13 +478,13 @@ async fn member_that_joins_during_the_wait_is_queried() {
 async fn removed_member_is_listed_until_its_watchers_must_have_noticed() {
     let peers = FakePeers::new(3);
     let barrier = peers.barrier(1);
-    assert_eq!(barrier.wait(&query(), WAIT, LONG).await, Propagation::default());
+    assert_eq!(barrier.wait(CALLER, &query(), WAIT, LONG).await, Propagation::default());
     peers.leave(3);
-    let propagation = barrier.wait(&query(), WAIT, LONG).await;
+    let propagation = barrier.wait(CALLER, &query(), WAIT, LONG).await;
     assert_eq!(laggards_of(&propagation), [(3, 0)]);
     assert!(propagation.laggards[0].problem.contains("was removed"));
     let started_at = Instant::now();
-    let propagation = barrier.wait(&query(), LONG, LONG).await;
+    let propagation = barrier.wait(CALLER, &query(), LONG, LONG).await;
     assert_eq!(laggards_of(&propagation), []);
     assert!(
         (5..15).contains(&started_at.elapsed().as_secs()),
@@ -517,14 +518,20 @@ async fn all_members_are_listed_when_too_many_writes_wait() {
     let barrier = peers.barrier(1);
     peers.sessions(1).watch(1);
     let (query, brief) = (query(), Duration::from_millis(200));
-    let (first, second) = tokio::join!(barrier.wait(&query, WAIT, LONG), barrier.wait(&query, brief, LONG));
+    let (first, second) = tokio::join!(
+        barrier.wait(CALLER, &query, WAIT, LONG),
+        barrier.wait(CALLER, &query, brief, LONG)
+    );
     assert_eq!(laggards_of(&first), [(1, 1)]);
     assert_eq!(laggards_of(&second), [(1, 0), (2, 0)]);
     assert!(second.laggards[0].problem.contains("too many writes"));
 
     let scope = WrittenScope::from(WatchScope::Namespace("other".parse().unwrap()));
     let other = PropagationQuery { scope, ..query.clone() };
-    let (_, second) = tokio::join!(barrier.wait(&query, WAIT, LONG), barrier.wait(&other, WAIT / 2, LONG));
+    let (_, second) = tokio::join!(
+        barrier.wait(CALLER, &query, WAIT, LONG),
+        barrier.wait(CALLER, &other, WAIT / 2, LONG)
+    );
     assert_eq!(laggards_of(&second), [], "a longer wait gets its turn");
 }
 
@@ -601,4 +608,23 @@ fn sessions_are_not_checked_on_the_raft_runtime() {
     let status = main.block_on(response);
     assert_eq!(local.sessions.checks.load(Ordering::Relaxed), 1);
     assert_eq!((status.applied, status.acknowledged), (true, 1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn thousands_of_stalled_waits_do_not_delay_another_caller() {
+    let peers = FakePeers::new(2);
+    peers.sessions(2).watch(1);
+    let (barrier, stalled) = (peers.barrier(64), query());
+    let flood = futures::future::join_all((0..3_000).map(|_| barrier.wait(CALLER, &stalled, WAIT, LONG)));
+    let other = async {
+        sleep(Duration::from_millis(100)).await;
+        assert_eq!(peers.sessions(2).progress_requests.lock().unwrap().len(), 64);
+        let scope = WrittenScope::from(WatchScope::Namespace("other".parse().unwrap()));
+        let (write, brief) = (PropagationQuery { scope, ..query() }, Duration::from_millis(10));
+        barrier.wait(CallerKey::Administrator, &write, brief, LONG).await
+    };
+    tokio::select! {
+        _ = flood => panic!("the stalled waits have ended first"),
+        propagation = other => assert_eq!(propagation, Propagation::default()),
+    }
 }

@@ -80,6 +80,11 @@ impl FairQueue {
         Self::with_share(capacity, CallerShare::OfFree)
     }
 
+    /// The same with a reserve above `caller_max`, which a single caller can use in full.
+    pub fn with_reserve_above(caller_max: usize) -> Self {
+        Self::with_reserve(caller_max + caller_max.div_ceil(FREE_MULTIPLE))
+    }
+
     fn with_share(capacity: usize, share: CallerShare) -> Self {
         let state = State {
             free: capacity,

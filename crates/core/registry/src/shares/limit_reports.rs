@@ -36,6 +36,8 @@ pub enum CallerLimit {
     Renewals,
     /// Bytes of the names to which xDS streams have subscribed.
     XdsNames,
+    /// Distinct combinations of scope and filter in watches.
+    WatchTopics,
 }
 
 /// The callers that have reached their share of a limit, for the log and the metrics.
@@ -54,7 +56,7 @@ struct LimitReport {
 
 impl CallerLimit {
     /// All limits, in the order of their declaration.
-    const ALL: [Self; 9] = [
+    const ALL: [Self; 10] = [
         Self::Requests,
         Self::UnreadResponses,
         Self::RenewalStreams,
@@ -64,6 +66,7 @@ impl CallerLimit {
         Self::RequestMemory,
         Self::Renewals,
         Self::XdsNames,
+        Self::WatchTopics,
     ];
 
     /// The name in metrics and logs.
@@ -78,6 +81,7 @@ impl CallerLimit {
             Self::RequestMemory => "request_memory",
             Self::Renewals => "renewals",
             Self::XdsNames => "xds_names",
+            Self::WatchTopics => "watch_topics",
         }
     }
 
@@ -93,6 +97,7 @@ impl CallerLimit {
             Self::RequestMemory => "bytes of long renewals, stream messages and filters of watches",
             Self::Renewals => "renewals in progress",
             Self::XdsNames => "bytes of names in xDS streams",
+            Self::WatchTopics => "different watch topics",
         }
     }
 }

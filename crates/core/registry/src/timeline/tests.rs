@@ -50,3 +50,16 @@ fn gaps_appear_in_order_for_the_services_in_their_scope() {
     assert_eq!(history.list(&service(0)).events, [1, 2, 4].map(event));
     assert_eq!(history.list(&service(1)).events, [2, 3].map(event));
 }
+
+#[test]
+fn many_flapping_services_and_their_gaps_displace_no_event_of_a_quiet_one() {
+    let mut history = History::default();
+    history.add(&service(0), event(1));
+    (2..EVENTS_MAX + 10).for_each(|at| history.add(&service(1 + at % 200), event(at)));
+    for _ in 0..=WIDE_EVENTS_MAX {
+        history.add_wide(Resync::Scope(WatchScope::Service(service(1))), event(2 * EVENTS_MAX));
+    }
+    let quiet = history.list(&service(0));
+    assert_eq!((quiet.events.len(), quiet.has_dropped), (1, false));
+    assert_eq!((history.len, history.list(&service(1)).has_dropped), (EVENTS_MAX, true));
+}

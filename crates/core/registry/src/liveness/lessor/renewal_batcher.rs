@@ -1,17 +1,23 @@
 //! Batches renewals of clients and sends them to the leader.
 
-use std::{collections::VecDeque, sync::Arc, task::Poll, time::Duration};
+use std::{
+    collections::{BTreeSet, HashMap, VecDeque},
+    sync::Arc,
+    task::Poll,
+    time::Duration,
+};
 
 use futures::{StreamExt as _, stream::FuturesUnordered};
 use quorate_consensus::RenewalError;
 use quorate_model::{LeaseId, Load, MemberId, Renewal};
 use tokio::{
-    sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot},
+    sync::{mpsc, oneshot},
+    task::yield_now,
     time::{Instant, sleep, timeout},
 };
 
 use super::{Shared, index_of};
-use crate::{Error, TaskPolicy, Tasks, backoff::LEADER_RETRY, gather::gather};
+use crate::{CallerKey, Error, Share, TaskPolicy, Tasks, backoff::LEADER_RETRY, gather::gather};
 
 /// Requests that wait for a batch: some for each connection of a busy member.
 const QUEUED_REQUESTS_MAX: usize = 16_384;
@@ -23,9 +29,6 @@ const BATCHES_MAX: usize = 4;
 /// do other work between batches.
 const BATCH_LEASES_MAX: usize = 8_192;
 
-/// Leases that wait for a response: as many as a cluster may have, renewed once. Some 8 MiB.
-const QUEUED_LEASES_MAX: usize = 1 << 20;
-
 /// How long a batch is retried, with any leader: as long as clients wait for one renewal attempt with the default TTL.
 const BATCH_TIMEOUT: Duration = Duration::from_millis(2_500);
 
@@ -36,8 +39,6 @@ const ATTEMPT_TIMEOUT: Duration = Duration::from_millis(1_500);
 #[derive(Debug, Clone)]
 pub(super) struct RenewalBatcher {
     messages: mpsc::Sender<BatcherMessage>,
-    /// Permits for the leases that wait for a response.
-    capacity: Arc<Semaphore>,
 }
 
 type RenewalResult = Result<Vec<(LeaseId, Renewal)>, Error>;
@@ -56,10 +57,25 @@ struct RenewalRequest {
     leases: Vec<(LeaseId, Option<Load>)>,
     received_at: Duration,
     response: oneshot::Sender<RenewalResult>,
-    _permit: OwnedSemaphorePermit,
+    /// Limits the backlog. A request counts until it leaves, also if its client has stopped waiting.
+    share: Arc<Share>,
+}
+
+/// The requests that wait for a batch. Callers take turns.
+#[derive(Debug, Default)]
+struct Backlog {
+    /// The numbered requests of each caller in `turns`.
+    by_caller: HashMap<CallerKey, VecDeque<(u64, RenewalRequest)>>,
+    turns: VecDeque<CallerKey>,
+    /// The numbers of all waiting requests.
+    numbers: BTreeSet<u64>,
+    last_number: u64,
+    /// Each flush with the number of the last request before it.
+    flushes: VecDeque<(u64, oneshot::Sender<()>)>,
 }
 
 /// Requests that are sent to the leader together.
+#[derive(Default)]
 struct RenewalBatch {
     requests: Vec<RenewalRequest>,
     /// The leases of all requests, in ascending order without duplicates, each with the load that was reported last.
@@ -72,26 +88,26 @@ struct RenewalBatch {
 pub(super) fn start(shared: Arc<Shared>, tasks: &Tasks) -> RenewalBatcher {
     let (sender, messages) = mpsc::channel(QUEUED_REQUESTS_MAX);
     tasks.spawn("renewals", TaskPolicy::Essential, run(shared, messages));
-    RenewalBatcher {
-        messages: sender,
-        capacity: Arc::new(Semaphore::new(QUEUED_LEASES_MAX)),
-    }
+    RenewalBatcher { messages: sender }
 }
 
 // === impl RenewalBatcher ===
 
 impl RenewalBatcher {
     /// Renews leases. Returns the result for each lease in the order of their ids.
-    pub(super) async fn renew(&self, mut leases: Vec<(LeaseId, Option<Load>)>, received_at: Duration) -> RenewalResult {
+    pub(super) async fn renew(
+        &self,
+        mut leases: Vec<(LeaseId, Option<Load>)>,
+        share: &Arc<Share>,
+        received_at: Duration,
+    ) -> RenewalResult {
         sort_and_dedup(&mut leases);
         let (response, result) = oneshot::channel();
-        let count = u32::try_from(leases.len()).unwrap_or(u32::MAX);
-        let permit = Arc::clone(&self.capacity).try_acquire_many_owned(count);
         let request = RenewalRequest {
             leases,
             received_at,
             response,
-            _permit: permit.map_err(|_| overloaded(format!("renewals of {QUEUED_LEASES_MAX} leases")))?,
+            share: Arc::clone(share),
         };
         let sent = self.messages.try_send(BatcherMessage::Renew(request));
         sent.map_err(|error| match error {
@@ -131,14 +147,15 @@ fn overloaded(what: String) -> Error {
 
 async fn run(shared: Arc<Shared>, mut messages: mpsc::Receiver<BatcherMessage>) {
     let mut in_flight = FuturesUnordered::new();
-    let mut flushes: VecDeque<oneshot::Sender<()>> = VecDeque::new();
     let mut received = Vec::new();
-    let mut waiting: VecDeque<RenewalBatch> = VecDeque::new();
+    let mut backlog = Backlog::default();
     loop {
-        let can_receive = in_flight.len() < BATCHES_MAX && waiting.is_empty();
+        let can_receive = in_flight.len() < BATCHES_MAX;
         tokio::select! {
             biased;
             Some(()) = in_flight.next() => {}
+            // Batches that complete in their first poll leave a backlog with nothing in flight.
+            () = yield_now(), if can_receive && !backlog.turns.is_empty() => {}
             count = messages.recv_many(&mut received, QUEUED_REQUESTS_MAX), if can_receive => {
                 if count == 0 {
                     return;
@@ -146,11 +163,15 @@ async fn run(shared: Arc<Shared>, mut messages: mpsc::Receiver<BatcherMessage>) 
                 gather(&mut messages, &mut received, QUEUED_REQUESTS_MAX).await;
             }
         }
-        let (requests, new_flushes) = split(std::mem::take(&mut received));
-        waiting.extend(RenewalBatch::from_requests(requests));
-        flushes.extend(new_flushes);
+        if !backlog.turns.is_empty() {
+            // New callers get their turn before the rest of the backlog.
+            gather(&mut messages, &mut received, QUEUED_REQUESTS_MAX).await;
+        }
+        for message in std::mem::take(&mut received) {
+            backlog.add(message);
+        }
         while in_flight.len() < BATCHES_MAX
-            && let Some(batch) = waiting.pop_front()
+            && let Some(batch) = backlog.next_batch()
         {
             in_flight.push(batch.deliver(&shared));
         }
@@ -160,49 +181,65 @@ async fn run(shared: Arc<Shared>, mut messages: mpsc::Receiver<BatcherMessage>) 
             Poll::Ready(())
         })
         .await;
-        if waiting.is_empty() {
-            for flush in flushes.drain(..) {
-                let _gone = flush.send(());
-            }
-        }
+        backlog.complete_flushes();
     }
 }
 
-fn split(messages: Vec<BatcherMessage>) -> (Vec<RenewalRequest>, Vec<oneshot::Sender<()>>) {
-    let (mut requests, mut flushes) = (Vec::new(), Vec::new());
-    for message in messages {
+// === impl Backlog ===
+
+impl Backlog {
+    fn add(&mut self, message: BatcherMessage) {
         match message {
-            BatcherMessage::Renew(request) => requests.push(request),
-            BatcherMessage::Flush(flush) => flushes.push(flush),
+            BatcherMessage::Flush(flush) => self.flushes.push_back((self.last_number, flush)),
+            BatcherMessage::Renew(request) => {
+                let caller = request.share.caller();
+                let requests = self.by_caller.entry(caller).or_default();
+                if requests.is_empty() {
+                    self.turns.push_back(caller);
+                }
+                self.last_number += 1;
+                self.numbers.insert(self.last_number);
+                requests.push_back((self.last_number, request));
+            }
         }
     }
-    (requests, flushes)
+
+    /// Takes one request of each caller in turn, until the next one does not fit.
+    fn next_batch(&mut self) -> Option<RenewalBatch> {
+        let mut batch = RenewalBatch::default();
+        while let Some(&caller) = self.turns.front()
+            && let Some(requests) = self.by_caller.get_mut(&caller)
+            && requests.front().is_some_and(|(_, request)| batch.has_room_for(request))
+            && let Some((number, request)) = requests.pop_front()
+        {
+            batch.add(request);
+            self.numbers.remove(&number);
+            self.turns.pop_front();
+            if requests.is_empty() {
+                self.by_caller.remove(&caller);
+            } else {
+                self.turns.push_back(caller);
+            }
+        }
+        sort_and_dedup(&mut batch.leases);
+        (!batch.requests.is_empty()).then_some(batch)
+    }
+
+    /// Completes the flushes that no earlier request waits before.
+    fn complete_flushes(&mut self) {
+        let oldest = self.numbers.first().copied().unwrap_or(u64::MAX);
+        let count = self.flushes.partition_point(|(number, _)| *number < oldest);
+        for (_, flush) in self.flushes.drain(..count) {
+            let _gone = flush.send(());
+        }
+    }
 }
 
 // === impl RenewalBatch ===
 
 impl RenewalBatch {
-    /// Combines requests into as few batches as the limit allows.
-    fn from_requests(requests: Vec<RenewalRequest>) -> Vec<Self> {
-        let mut batches: Vec<Self> = Vec::new();
-        for request in requests {
-            let fits = |last: &&mut Self| last.leases.len() + request.leases.len() <= BATCH_LEASES_MAX;
-            if let Some(last) = batches.last_mut().filter(fits) {
-                last.add(request);
-                continue;
-            }
-            let mut batch = Self {
-                requests: Vec::new(),
-                leases: Vec::new(),
-                received_at: Duration::ZERO,
-            };
-            batch.add(request);
-            batches.push(batch);
-        }
-        for batch in &mut batches {
-            sort_and_dedup(&mut batch.leases);
-        }
-        batches
+    fn has_room_for(&self, request: &RenewalRequest) -> bool {
+        self.requests.is_empty() || self.leases.len() + request.leases.len() <= BATCH_LEASES_MAX
     }
 
     fn add(&mut self, request: RenewalRequest) {
@@ -272,6 +309,19 @@ impl RenewalBatch {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::{CallerLimit, Shares};
+
+    fn limit() -> Arc<Shares> {
+        Arc::new(Shares::new(CallerLimit::Renewals, 3, Arc::default()))
+    }
+
+    fn batches_of(requests: Vec<RenewalRequest>) -> Vec<RenewalBatch> {
+        let mut backlog = Backlog::default();
+        for request in requests {
+            backlog.add(BatcherMessage::Renew(request));
+        }
+        std::iter::from_fn(|| backlog.next_batch()).collect()
+    }
 
     fn without_loads(leases: &[u64]) -> Vec<(LeaseId, Option<Load>)> {
         leases.iter().map(|id| (LeaseId::new(*id), None)).collect()
@@ -282,13 +332,13 @@ mod tests {
             leases: without_loads(leases),
             received_at: Duration::from_millis(received_ms),
             response: oneshot::channel().0,
-            _permit: Arc::new(Semaphore::new(1)).try_acquire_many_owned(0).unwrap(),
+            share: Arc::new(limit().acquire(CallerKey::Unknown, 0).unwrap()),
         }
     }
 
     #[test]
     fn batch_combines_requests_without_duplicates_and_has_the_latest_time() {
-        let batches = RenewalBatch::from_requests(vec![request(&[3, 9], 5), request(&[1, 3], 8), request(&[9], 6)]);
+        let batches = batches_of(vec![request(&[3, 9], 5), request(&[1, 3], 8), request(&[9], 6)]);
         let [batch] = &*batches else {
             panic!("expected a single batch");
         };
@@ -313,7 +363,7 @@ mod tests {
             leases,
             ..request(&[], 0)
         });
-        let batches = RenewalBatch::from_requests(requests.into());
+        let batches = batches_of(requests.into());
         assert_eq!(
             batches[0].leases,
             with_loads(&[(1, Some(4)), (3, Some(2)), (9, Some(7))])
@@ -324,31 +374,43 @@ mod tests {
     fn batches_are_limited_in_size() {
         let many: Vec<u64> = (0..BATCH_LEASES_MAX as u64).collect();
         assert_eq!(
-            RenewalBatch::from_requests(vec![request(&many, 1), request(&[1], 1), request(&[2], 1)]).len(),
+            batches_of(vec![request(&many, 1), request(&[1], 1), request(&[2], 1)]).len(),
             2
         );
     }
 
+    #[test]
+    fn renewal_overtakes_the_backlog_of_another_caller_but_a_flush_does_not() {
+        let (mut backlog, (flush, mut flushed)) = (Backlog::default(), oneshot::channel());
+        let many: Vec<u64> = (0..BATCH_LEASES_MAX as u64).collect();
+        for _ in 0..3 {
+            backlog.add(BatcherMessage::Renew(request(&many, 1)));
+        }
+        backlog.add(BatcherMessage::Flush(flush));
+        backlog.add(BatcherMessage::Renew(request(&many, 2)));
+        backlog.add(BatcherMessage::Renew(RenewalRequest {
+            share: Arc::new(limit().acquire(CallerKey::Administrator, 0).unwrap()),
+            ..request(&[1], 2)
+        }));
+        for expected in [(many.len(), false), (1, false), (many.len(), false), (many.len(), true)] {
+            let batch = backlog.next_batch().unwrap();
+            backlog.complete_flushes();
+            assert_eq!((batch.leases.len(), flushed.try_recv().is_ok()), expected);
+        }
+    }
+
     #[tokio::test]
-    async fn renewals_beyond_the_capacity_are_refused() {
+    async fn cancelled_renewals_count_until_they_leave_the_queue() {
         let (messages, mut received) = mpsc::channel(9);
-        let capacity = Arc::new(Semaphore::new(3));
-        let batcher = RenewalBatcher { messages, capacity };
-        let mut first = Box::pin(batcher.renew(without_loads(&[1, 2]), Duration::ZERO));
-        assert!(futures::poll!(&mut first).is_pending());
-        let refused = batcher.renew(without_loads(&[3, 4]), Duration::ZERO).await;
-        assert!(matches!(refused, Err(Error::Overloaded { .. })), "{refused:?}");
-        let Some(BatcherMessage::Renew(RenewalRequest {
-            response,
-            _permit: permit,
-            ..
-        })) = received.recv().await
-        else {
-            panic!("expected a renewal request");
-        };
-        response.send(Ok(Vec::new())).unwrap();
-        assert_eq!(first.await.unwrap(), []);
-        drop(permit);
-        assert!(futures::poll!(Box::pin(batcher.renew(without_loads(&[3, 4]), Duration::ZERO))).is_pending());
+        let (batcher, limit) = (RenewalBatcher { messages }, limit());
+        let share = Arc::new(limit.acquire(CallerKey::Unknown, 2).unwrap());
+        let mut renewing = Box::pin(batcher.renew(without_loads(&[1, 2]), &share, Duration::ZERO));
+        assert!(futures::poll!(&mut renewing).is_pending());
+        drop(renewing);
+        drop(share);
+        let refused = limit.acquire(CallerKey::Unknown, 2).unwrap_err();
+        assert_eq!(refused.to_string(), "3 renewals in progress");
+        drop(received.recv().await);
+        limit.acquire(CallerKey::Unknown, 2).unwrap();
     }
 }
