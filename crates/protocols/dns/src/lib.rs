@@ -7,6 +7,7 @@ mod directory;
 mod hosts;
 mod message;
 mod name;
+mod read_queues;
 mod reader;
 mod records;
 mod resolver;

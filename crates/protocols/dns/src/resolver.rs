@@ -17,7 +17,7 @@ use quorate_gateway::{
     ResponseCache,
 };
 use quorate_model::{Address, Consistency, NamespaceName, Permission, Revision, ServiceAction, ServiceKey};
-use quorate_registry::{CallerRegistry, ReadableCatalog, domain_name::Selection};
+use quorate_registry::{CallerKey, CallerLimit, CallerRegistry, ReadableCatalog, Shares, domain_name::Selection};
 use rand::{Rng as _, SeedableRng as _, rngs::SmallRng};
 use tokio::time::Instant;
 
@@ -27,8 +27,10 @@ use super::{
     hosts::Hosts,
     message::{Answer, Request},
     name::{self, Domain, Subject},
+    read_queues::ReadQueues,
     reader::{self, Endpoint, LONG_BUDGET, Reader, SHORT_BUDGET, Sources},
     records::{self, Records},
+    server::CONCURRENT_QUERIES,
 };
 
 /// A query for a name. The names of the members need no token, and the registry judges those of services.
@@ -57,6 +59,9 @@ const CACHE_LEN_MAX: usize = 16 << 20;
 /// How long the records of host names and of nodes are cached. Their versions cover neither lookups nor the directory.
 const UNVERSIONED_AGE_MAX: Duration = Duration::from_secs(1);
 
+/// The instances that a query reads without queueing: about a tenth of a millisecond.
+const UNQUEUED_INSTANCES_MAX: usize = 100;
+
 /// Answers questions.
 #[derive(Debug)]
 pub(crate) struct Resolver {
@@ -68,6 +73,10 @@ pub(crate) struct Resolver {
     cache: ResponseCache<Vec<u8>, Version, (Domain, Arc<Records>)>,
     hosts: Hosts,
     directory: Directory,
+    /// The queries over UDP in progress.
+    pub(crate) datagrams: Arc<Shares>,
+    /// By caller, services, and whether the name has a filter.
+    reads: ReadQueues<(CallerKey, Vec<ServiceKey>, bool)>,
 }
 
 /// The conditions under which cached records are the answer.
@@ -99,6 +108,8 @@ type Found = Option<Arc<Records>>;
 impl Resolver {
     pub(crate) fn new(mut parts: Parts, hosts: Hosts) -> Self {
         Self {
+            datagrams: parts.gateway.new_limit(CallerLimit::Requests, CONCURRENT_QUERIES),
+            reads: ReadQueues::new(),
             gateway: parts.gateway,
             ttl: parts.ttl,
             datacenter: parts.datacenter,
@@ -262,13 +273,26 @@ impl Resolver {
     ) -> Result<Found, Error> {
         let registry = call.registry();
         (registry.authorize(permission.clone(), Consistency::Stale, call.time_left())).await?;
-        let catalog = registry.catalog_with(permission.clone())?;
+        let mut catalog = registry.catalog_with(permission.clone())?;
         question.services = services_of(&catalog, &permission);
         count_lookups(registry, &question.services);
+        let instances: usize = question.services.iter().map(|key| catalog.instance_count(key)).sum();
+        let turn = if instances > UNQUEUED_INSTANCES_MAX {
+            let queue = (call.caller(), question.services.clone(), has_filter(&question.subject));
+            let turn = self.reads.enter(queue).await?;
+            if let Some((_, records)) = self.cached(registry, &question.key, Some(catalog.revision())) {
+                return Ok(Some(records));
+            }
+            catalog = registry.catalog_with(permission.clone())?;
+            Some(turn)
+        } else {
+            None
+        };
         let mut reader = Reader::new(registry, &catalog, &self.datacenter, SHORT_BUDGET);
         reader.needs_instances = question.kind == RecordType::SRV || asks_for_hosts(question.kind);
         let endpoints = reader.read(question.domain, &question.subject);
         if reader.is_complete() {
+            drop(turn);
             let Some(endpoints) = endpoints else {
                 return Ok(None);
             };
@@ -434,6 +458,16 @@ fn services_of(catalog: &ReadableCatalog, permission: &Permission) -> Vec<Servic
     };
     let others = catalog.services_in_any_case(&key.namespace, &key.service);
     others.filter(|other| *other != key).chain([key]).cloned().collect()
+}
+
+/// Whether a name may select only some instances of its service.
+fn has_filter(subject: &Subject) -> bool {
+    let Subject::Service { selections, origin, .. } = subject else {
+        return false;
+    };
+    let filters =
+        |it: &Selection| !it.tags.is_empty() || it.version.is_some() || it.zone.is_some() || it.protocol.is_some();
+    origin.is_some() || selections.iter().any(filters)
 }
 
 fn count_lookups(registry: &CallerRegistry, services: &[ServiceKey]) {

@@ -19,9 +19,9 @@ use super::{
     message::{Rejected, Request, Transport},
 };
 
-/// Queries over UDP that are answered at the same time. Further ones wait in the buffer of the socket, which drops them
-/// when it is full.
-pub(crate) const CONCURRENT_QUERIES: usize = 256;
+/// Queries over UDP that are answered at the same time. Those beyond the share of their address are dropped: in the
+/// buffer of the socket, they would delay the queries of others.
+pub(crate) const CONCURRENT_QUERIES: usize = 2_048;
 
 /// The time without a query after which a connection is closed, and the time for sending a response.
 const IDLE_MAX: Duration = Duration::from_secs(10);
@@ -42,6 +42,7 @@ pub struct Datagram {
 /// The caller must not wait for a client between two responses: other queries are in progress meanwhile.
 pub fn answer_datagrams<'a>(dns: &'a Dns, queries: BoxStream<'a, Datagram>) -> BoxStream<'a, Datagram> {
     let responses = queries.map(move |query| async move {
+        let _share = dns.0.datagrams.acquire(query.client.ip().into(), 1).ok()?;
         let bytes = dns.respond(&query.bytes, Transport::Udp, query.client).await?;
         Some(Datagram { bytes, ..query })
     });

@@ -139,6 +139,15 @@ impl Gateway {
         RequestBody::new(body, self.shared.drain.clone())
     }
 
+    /// Creates a limit of a front end, which callers share.
+    pub fn new_limit(&self, limit: CallerLimit, max: usize) -> Arc<Shares> {
+        Arc::new(Shares::new(
+            limit,
+            max,
+            Arc::clone(self.shared.registry.limit_reports()),
+        ))
+    }
+
     /// The requests of all protocols since the start.
     pub fn request_counts(&self) -> Vec<MethodCounts> {
         self.shared.metrics.counts()

@@ -1,0 +1,67 @@
+//! Queues for the queries that read all instances of a large service.
+//!
+//! Each invented tag causes such a read. One address may stand for all clients of a forwarder, so turns by caller alone
+//! would leave their other queries behind these reads.
+
+use std::{
+    collections::HashMap,
+    hash::Hash,
+    sync::{Arc, Mutex, PoisonError},
+};
+
+use quorate_gateway::{Error, Reason};
+use tokio::{sync::OwnedMutexGuard, task::yield_now};
+
+use super::server::CONCURRENT_QUERIES;
+
+/// The queries of one queue: a third of what an address may have in progress.
+const QUEUED_MAX: usize = CONCURRENT_QUERIES / 4;
+
+/// One queue for each key. The number of queries in progress limits their number.
+#[derive(Debug)]
+pub(crate) struct ReadQueues<K>(Mutex<HashMap<K, Arc<tokio::sync::Mutex<()>>>>);
+
+impl<K: Eq + Hash> ReadQueues<K> {
+    pub(crate) fn new() -> Self {
+        Self(Mutex::default())
+    }
+
+    /// Waits for the earlier queries with this key. The next one follows when the result is dropped.
+    pub(crate) async fn enter(&self, key: K) -> Result<OwnedMutexGuard<()>, Error> {
+        let queue = self.queue(key);
+        // The map has one more reference.
+        if Arc::strong_count(&queue) > QUEUED_MAX + 1 {
+            return Err(Error::new(Reason::Overloaded, "too many queries wait for this service"));
+        }
+        let turn = queue.lock_owned().await;
+        // A read need not wait for anything: without this, the queries would run one after the other and never queue.
+        yield_now().await;
+        Ok(turn)
+    }
+
+    fn queue(&self, key: K) -> Arc<tokio::sync::Mutex<()>> {
+        let mut queues = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if queues.len() == queues.capacity() {
+            queues.retain(|_, queue| Arc::strong_count(queue) > 1);
+        }
+        Arc::clone(queues.entry(key).or_default())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt as _;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn full_queue_refuses_its_own_queries_and_delays_no_others() {
+        let queues = ReadQueues::new();
+        let mut flood: Vec<_> = (0..QUEUED_MAX).map(|_| Box::pin(queues.enter("web"))).collect();
+        assert!(flood.iter_mut().all(|query| query.now_or_never().is_none()));
+        assert_eq!(queues.enter("web").await.unwrap_err().reason(), Reason::Overloaded);
+        drop(queues.enter("db").await.unwrap());
+        drop(flood);
+        drop(queues.enter("web").await.unwrap());
+    }
+}
