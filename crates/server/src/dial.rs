@@ -12,13 +12,20 @@ use quorate_registry::{BoxIo, Dial};
 use tokio::net::TcpStream;
 
 /// Resolves host names as the operating system does, and connects over TCP.
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone)]
 pub struct TcpDial {
     /// Separate from the resolver for connections to members, so that slow lookups for instances do not delay those.
     resolver: Arc<Resolver>,
 }
 
 // === impl TcpDial ===
+
+impl Default for TcpDial {
+    fn default() -> Self {
+        let resolver = Arc::new(Resolver::with_pools());
+        Self { resolver }
+    }
+}
 
 impl Dial for TcpDial {
     fn resolve(&self, host: &str) -> BoxFuture<'static, io::Result<Vec<IpAddr>>> {

@@ -14,12 +14,13 @@ use crate::{
     CheckTransition, Peers, ProbeConfig, ProberHost, TargetList,
     confirm::{self, ReachedBy},
     probe::{Contact, ProbeClient, ProbeResult},
-    schedule::{Due, Schedule, TargetId},
+    schedule::{Due, Schedule, Slot, TargetId},
     slots::{LastProbe, ProbeSlots, SlotClass},
     targets::{RunningProbe, Stage, TargetState, Targets},
 };
 
-/// The maximum number of concurrent probes. Each needs a file descriptor and the memory for one response.
+/// The maximum number of concurrent probes, beside a small reserve. Each needs a file descriptor and the memory for one
+/// response.
 pub const PROBES_MAX: usize = 256;
 
 /// The maximum number of concurrent retries, which test whether this member reaches the target of a moved check again.
@@ -42,8 +43,8 @@ const REPORT_RETRY_AFTER: Duration = Duration::from_secs(5);
 /// Returns a random delay shorter than its argument. Injected, so that simulations are reproducible.
 pub type RandomDelay = Box<dyn FnMut(Duration) -> Duration + Send>;
 
-/// A finished probe: its target, the class of its slot, and its result, which is absent if the probe was aborted.
-type FinishedProbe = (TargetId, SlotClass, Option<(ProbeResult, ReachedBy)>);
+/// A finished probe: its target, its slot, and its result, which is absent if the probe was aborted.
+type FinishedProbe = (TargetId, Slot, Option<(ProbeResult, ReachedBy)>);
 
 struct Engine<H> {
     target_lists: watch::Receiver<Arc<TargetList>>,
@@ -122,9 +123,10 @@ impl<H: ProberHost> Engine<H> {
         }
         for (id, mut target) in changes.removed {
             set_reached_by(&*self.peers, &mut target, ReachedBy::Own);
+            let service = target.target().instance.key().service_key();
             match target.stage {
                 Stage::Idle => {}
-                Stage::Waiting(due) => self.schedule.remove(due, id),
+                Stage::Waiting(due) => self.schedule.remove(due, id, &service),
                 // The aborted probe finishes at once, which releases its slot.
                 Stage::Running(probe) => probe.abort.abort(),
             }
@@ -142,10 +144,10 @@ impl<H: ProberHost> Engine<H> {
 
     fn start_due_probes(&mut self) {
         let now = self.clock.now();
-        while let Some((due, id)) = self.schedule.start_next(now) {
+        while let Some((due, id, slot)) = self.schedule.start_next(now) {
             let Some(target) = self.targets.get_mut(id) else {
                 // Unreachable, because removed targets leave the schedule. The slot is released anyway.
-                self.schedule.release_slot(due.class);
+                self.schedule.release_slot(&slot);
                 continue;
             };
             let (abort, registration) = AbortHandle::new_pair();
@@ -165,7 +167,7 @@ impl<H: ProberHost> Engine<H> {
             }
             let probe = async move { confirm::probe(&client, peers.as_deref(), &service[index], last).await };
             let probe = Abortable::new(probe, registration);
-            let finished = async move { (id, due.class, probe.await.ok()) };
+            let finished = async move { (id, slot, probe.await.ok()) };
             self.running.push(Box::pin(finished));
         }
     }
@@ -194,8 +196,8 @@ impl<H: ProberHost> Engine<H> {
         }
     }
 
-    fn finish_probe(&mut self, (id, class, result): FinishedProbe) {
-        self.schedule.release_slot(class);
+    fn finish_probe(&mut self, (id, slot, result): FinishedProbe) {
+        self.schedule.release_slot(&slot);
         // A target that was removed in the meantime is no longer found.
         let (Some(target), Some((result, reached_by))) = (self.targets.get_mut(id), result) else {
             return;
@@ -268,7 +270,7 @@ fn schedule_probe(schedule: &mut Schedule, id: TargetId, target: &mut TargetStat
     let class = SlotClass::of(target.last, target.target().timeout());
     let due = Due { at, class };
     target.stage = Stage::Waiting(due);
-    schedule.add(due, id);
+    schedule.add(due, id, target.target().instance.key().service_key());
 }
 
 /// Adds a probe result to the target, and returns the change to report, if there is one.

@@ -1,8 +1,16 @@
 //! The schedule: when each target is due, and which due target may start.
 
-use std::{collections::BTreeSet, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
+
+use quorate_model::ServiceKey;
 
 use crate::slots::{ProbeSlots, SlotClass};
+
+/// Further slots for services without a running probe: the probes of others may hold all regular slots for an hour.
+const RESERVED_SLOTS: usize = 64;
 
 /// Identifies a target while it is on the list. Ids are never reused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -20,10 +28,28 @@ pub(crate) struct Due {
 #[derive(Debug)]
 pub(crate) struct Schedule {
     /// Targets that are not due yet.
-    waiting: BTreeSet<(Due, TargetId)>,
+    waiting: BTreeMap<(Due, TargetId), ServiceKey>,
+    /// The services with due or running probes.
+    services: BTreeMap<ServiceKey, ServiceProbes>,
+    /// For each class, the first due target of each service, ordered by the number of its running probes.
+    next: [BTreeMap<(usize, Due, TargetId), ServiceKey>; SlotClass::ALL.len()],
+    slots: ProbeSlots,
+    reserve: ProbeSlots,
+}
+
+#[derive(Debug, Default)]
+struct ServiceProbes {
+    running: usize,
     /// Targets that are due but have no slot yet: one set for each class, ordered by due time.
     ready: [BTreeSet<(Due, TargetId)>; SlotClass::ALL.len()],
-    slots: ProbeSlots,
+}
+
+/// The slot of a running probe.
+#[derive(Debug)]
+pub(crate) struct Slot {
+    service: ServiceKey,
+    class: SlotClass,
+    is_reserved: bool,
 }
 
 // === impl Schedule ===
@@ -31,58 +57,95 @@ pub(crate) struct Schedule {
 impl Schedule {
     pub(crate) fn new(slots: ProbeSlots) -> Self {
         Self {
-            waiting: BTreeSet::new(),
-            ready: Default::default(),
+            waiting: BTreeMap::new(),
+            services: BTreeMap::new(),
+            next: Default::default(),
             slots,
+            reserve: ProbeSlots::new(RESERVED_SLOTS),
         }
     }
 
     /// Adds a target.
-    pub(crate) fn add(&mut self, due: Due, id: TargetId) {
-        self.waiting.insert((due, id));
+    pub(crate) fn add(&mut self, due: Due, id: TargetId, service: ServiceKey) {
+        self.waiting.insert((due, id), service);
     }
 
     /// Removes a target that was added with `due` and has not started.
-    pub(crate) fn remove(&mut self, due: Due, id: TargetId) {
-        if !self.waiting.remove(&(due, id)) {
-            self.ready[due.class.index()].remove(&(due, id));
+    pub(crate) fn remove(&mut self, due: Due, id: TargetId, service: &ServiceKey) {
+        if self.waiting.remove(&(due, id)).is_none() {
+            self.change(service, |probes| {
+                probes.ready[due.class.index()].remove(&(due, id));
+            });
         }
     }
 
-    /// Removes and returns the target that has been due for the longest time among those with a free slot. It occupies
-    /// the slot until [`Schedule::release_slot`].
-    pub(crate) fn start_next(&mut self, now: Duration) -> Option<(Due, TargetId)> {
-        while let Some((due, id)) = self.waiting.pop_first() {
-            if due.at > now {
-                self.waiting.insert((due, id));
-                break;
-            }
-            self.ready[due.class.index()].insert((due, id));
+    /// Removes and returns a due target with a free slot: among the services with the fewest running probes, the one
+    /// that has been due for the longest time. It occupies the slot until [`Schedule::release_slot`].
+    pub(crate) fn start_next(&mut self, now: Duration) -> Option<(Due, TargetId, Slot)> {
+        while self.next_due_at().is_some_and(|at| at <= now)
+            && let Some(((due, id), service)) = self.waiting.pop_first()
+        {
+            self.change(&service, |probes| {
+                probes.ready[due.class.index()].insert((due, id));
+            });
         }
-        let with_slots = SlotClass::ALL.into_iter().filter(|class| self.slots.has_free(*class));
-        let oldest = with_slots
-            .filter_map(|class| self.ready[class.index()].first().copied())
-            .min();
-        let (due, id) = oldest?;
-        self.ready[due.class.index()].remove(&(due, id));
-        self.slots.acquire(due.class);
-        Some((due, id))
+        let candidates = self.next.iter().filter_map(BTreeMap::first_key_value);
+        let with_slots = candidates.filter(|((running, due, _), _)| {
+            self.slots.has_free(due.class) || (*running == 0 && self.reserve.has_free(due.class))
+        });
+        let (&(_, due, id), service) = with_slots.min()?;
+        let slot = Slot {
+            service: service.clone(),
+            class: due.class,
+            is_reserved: !self.slots.has_free(due.class),
+        };
+        self.slots_of(&slot).acquire(slot.class);
+        self.change(&slot.service, |probes| {
+            probes.ready[due.class.index()].remove(&(due, id));
+            probes.running += 1;
+        });
+        Some((due, id, slot))
     }
 
-    /// Releases the slot of a probe that started with this class.
-    pub(crate) fn release_slot(&mut self, class: SlotClass) {
-        self.slots.release(class);
+    /// Releases the slot of a probe.
+    pub(crate) fn release_slot(&mut self, slot: &Slot) {
+        self.slots_of(slot).release(slot.class);
+        self.change(&slot.service, |probes| probes.running -= 1);
     }
 
     /// When the next target becomes due. Targets that are already due and wait for a slot do not count.
     pub(crate) fn next_due_at(&self) -> Option<Duration> {
-        self.waiting.first().map(|(due, _)| due.at)
+        self.waiting.first_key_value().map(|((due, _), _)| due.at)
+    }
+
+    fn slots_of(&mut self, slot: &Slot) -> &mut ProbeSlots {
+        if slot.is_reserved {
+            &mut self.reserve
+        } else {
+            &mut self.slots
+        }
+    }
+
+    /// Changes the probes of a service, and updates its entries in `next`.
+    fn change(&mut self, service: &ServiceKey, change: impl FnOnce(&mut ServiceProbes)) {
+        let probes = self.services.entry(service.clone()).or_default();
+        for &(due, id) in probes.ready.iter().filter_map(BTreeSet::first) {
+            self.next[due.class.index()].remove(&(probes.running, due, id));
+        }
+        change(probes);
+        for &(due, id) in probes.ready.iter().filter_map(BTreeSet::first) {
+            self.next[due.class.index()].insert((probes.running, due, id), service.clone());
+        }
+        if probes.running == 0 && probes.ready.iter().all(BTreeSet::is_empty) {
+            self.services.remove(service);
+        }
     }
 
     /// The number of targets that wait for their due time or for a slot.
     #[cfg(test)]
     pub(crate) fn len(&self) -> usize {
-        self.waiting.len() + self.ready.iter().map(BTreeSet::len).sum::<usize>()
+        let ready = self.services.values().flat_map(|probes| &probes.ready);
+        self.waiting.len() + ready.map(BTreeSet::len).sum::<usize>()
     }
 }
 
@@ -95,21 +158,36 @@ mod tests {
         Due { at, class }
     }
 
+    fn service(name: &str) -> ServiceKey {
+        ServiceKey {
+            namespace: "default".parse().unwrap(),
+            service: name.parse().unwrap(),
+        }
+    }
+
+    fn slow_slot() -> Slot {
+        Slot {
+            service: service("web"),
+            class: SlotClass::Slow,
+            is_reserved: false,
+        }
+    }
+
     fn schedule(slots: usize) -> Schedule {
         Schedule::new(ProbeSlots::new(slots))
     }
 
     fn started(schedule: &mut Schedule, now_ms: u64) -> Vec<u64> {
         let now = Duration::from_millis(now_ms);
-        std::iter::from_fn(|| schedule.start_next(now).map(|(_, TargetId(id))| id)).collect()
+        std::iter::from_fn(|| schedule.start_next(now).map(|(_, TargetId(id), _)| id)).collect()
     }
 
     #[test]
     fn due_targets_start_in_order() {
         let mut schedule = schedule(16);
-        schedule.add(due(30, SlotClass::Fast), TargetId(1));
-        schedule.add(due(10, SlotClass::Fast), TargetId(2));
-        schedule.add(due(20, SlotClass::New), TargetId(3));
+        schedule.add(due(30, SlotClass::Fast), TargetId(1), service("web"));
+        schedule.add(due(10, SlotClass::Fast), TargetId(2), service("web"));
+        schedule.add(due(20, SlotClass::New), TargetId(3), service("web"));
         assert_eq!(started(&mut schedule, 9), []);
         assert_eq!(schedule.next_due_at(), Some(Duration::from_millis(10)));
         assert_eq!(started(&mut schedule, 20), [2, 3]);
@@ -121,11 +199,11 @@ mod tests {
     fn targets_with_a_free_slot_overtake_those_without() {
         let mut schedule = schedule(4);
         for id in 0..4 {
-            schedule.add(due(id, SlotClass::Slow), TargetId(id));
+            schedule.add(due(id, SlotClass::Slow), TargetId(id), service("web"));
         }
-        schedule.add(due(9, SlotClass::Fast), TargetId(9));
+        schedule.add(due(9, SlotClass::Fast), TargetId(9), service("web"));
         assert_eq!(started(&mut schedule, 9), [0, 1, 9]);
-        schedule.release_slot(SlotClass::Slow);
+        schedule.release_slot(&slow_slot());
         assert_eq!(started(&mut schedule, 9), [2]);
         assert_eq!(schedule.next_due_at(), None, "the last target waits for a slot only");
     }
@@ -134,13 +212,28 @@ mod tests {
     fn removed_targets_do_not_start() {
         let mut schedule = schedule(4);
         for id in 0..5 {
-            schedule.add(due(id, SlotClass::Slow), TargetId(id));
+            schedule.add(due(id, SlotClass::Slow), TargetId(id), service("web"));
         }
         assert_eq!(started(&mut schedule, 3), [0, 1]);
-        schedule.remove(due(2, SlotClass::Slow), TargetId(2));
-        schedule.remove(due(4, SlotClass::Slow), TargetId(4));
-        schedule.release_slot(SlotClass::Slow);
-        schedule.release_slot(SlotClass::Slow);
+        schedule.remove(due(2, SlotClass::Slow), TargetId(2), &service("web"));
+        schedule.remove(due(4, SlotClass::Slow), TargetId(4), &service("web"));
+        schedule.release_slot(&slow_slot());
+        schedule.release_slot(&slow_slot());
         assert_eq!(started(&mut schedule, 9), [3]);
+    }
+
+    #[test]
+    fn service_gets_a_reserved_slot_and_overtakes_the_backlog_of_another() {
+        let mut schedule = schedule(8);
+        for id in 0..100 {
+            schedule.add(due(0, SlotClass::Slow), TargetId(id), service("web"));
+        }
+        assert_eq!(started(&mut schedule, 0), [0, 1, 2, 3]);
+        for id in [100, 101] {
+            schedule.add(due(1, SlotClass::Slow), TargetId(id), service("db"));
+        }
+        assert_eq!(started(&mut schedule, 1), [100]);
+        schedule.release_slot(&slow_slot());
+        assert_eq!(started(&mut schedule, 1), [101]);
     }
 }

@@ -1,5 +1,7 @@
 //! Lookups of host names by the operating system.
 
+mod pools;
+
 use std::{
     collections::HashMap,
     fmt, io,
@@ -8,7 +10,12 @@ use std::{
     thread,
 };
 
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
+use tokio::{
+    sync::{OwnedSemaphorePermit, Semaphore, watch},
+    time::Instant,
+};
+
+use pools::Pools;
 
 /// Maximum number of concurrent lookups. Each needs a thread until the operating system gives up, which can take
 /// minutes if no DNS server responds.
@@ -27,6 +34,8 @@ type Pending = watch::Receiver<Option<Result<Vec<IpAddr>, Arc<io::Error>>>>;
 pub struct Resolver {
     lookup: Arc<Lookup>,
     slots: Arc<Semaphore>,
+    /// Used in place of `slots`, if present.
+    pools: Option<Arc<Pools>>,
     pending: Mutex<HashMap<String, Pending>>,
 }
 
@@ -37,6 +46,7 @@ impl Resolver {
         Self {
             lookup,
             slots: Arc::new(Semaphore::new(LOOKUPS_MAX)),
+            pools: None,
             pending: Mutex::default(),
         }
     }
@@ -49,12 +59,23 @@ impl Resolver {
         }
     }
 
+    /// A resolver for the names of many owners. Names whose server does not respond leave threads to the others.
+    pub fn with_pools() -> Self {
+        Self {
+            pools: Some(Arc::default()),
+            ..Self::default()
+        }
+    }
+
     /// Returns the IP addresses of `host`, the preferred ones first. May take minutes: callers set a timeout.
     pub async fn resolve(&self, host: &str) -> io::Result<Vec<IpAddr>> {
         let mut pending = if let Some(pending) = find(&mut self.pending(), host) {
             pending
         } else {
-            let slot = Arc::clone(&self.slots).acquire_owned().await;
+            let slot = match &self.pools {
+                Some(pools) => Box::pin(pools.acquire(host)).await,
+                None => Arc::clone(&self.slots).acquire_owned().await.map(|slot| vec![slot]),
+            };
             self.start(host, slot.map_err(io::Error::other)?)?
         };
         match pending.wait_for(Option::is_some).await.as_deref() {
@@ -64,18 +85,23 @@ impl Resolver {
         }
     }
 
-    fn start(&self, host: &str, slot: OwnedSemaphorePermit) -> io::Result<Pending> {
+    fn start(&self, host: &str, slot: Vec<OwnedSemaphorePermit>) -> io::Result<Pending> {
         let mut all = self.pending();
         // Another caller may have started it during the wait for the slot.
         if let Some(pending) = find(&mut all, host) {
             return Ok(pending);
         }
         let (result, pending) = watch::channel(None);
-        let (lookup, name) = (Arc::clone(&self.lookup), host.to_owned());
+        let (lookup, name, pools) = (Arc::clone(&self.lookup), host.to_owned(), self.pools.clone());
         thread::Builder::new().name("resolver".to_owned()).spawn(move || {
             // Released when the operating system returns, even if no caller waits any more.
             let _slot = slot;
-            result.send_replace(Some(lookup(&name).map_err(Arc::new)));
+            let started = Instant::now();
+            let found = lookup(&name);
+            if let Some(pools) = pools {
+                pools.record(name, started.elapsed());
+            }
+            result.send_replace(Some(found.map_err(Arc::new)));
         })?;
         all.insert(host.to_owned(), pending.clone());
         Ok(pending)
