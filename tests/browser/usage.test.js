@@ -51,6 +51,8 @@ export async function narrow_token_sees_only_its_own_usage_and_quotas({ start, o
   await tab.seesRows("Quotas", ["default/shop/*"]);
   await tab.seesRows("Largest prefixes", ["default/shop/*"]);
   assert.deepEqual(await tab.page.locator("main .actions button:enabled").allInnerTexts(), []);
+  await tab.go("#/locks");
+  await tab.sees("shop/job", token.id);
 }
 
 /** @param {Fixture} fixture */
