@@ -69,7 +69,7 @@ pub(crate) use hold_figures::{FindMaxView, HoldFiguresView};
 pub(crate) use key::{
     DiffView, KeyChange, KeyStoreView, KeyView, KeyWatchView, KeysView, KeysWrittenView, VersionsView,
 };
-pub(crate) use lease::{KeepAliveView, LeaseView, LeasesView};
+pub(crate) use lease::{KeepAliveView, LeaseView, LeasesView, SessionsEndedView};
 pub(crate) use load_figures::LoadFiguresView;
 pub(crate) use member_names::{has_member_names, member_label, set_member_names};
 pub(crate) use members::{

@@ -256,7 +256,7 @@ pub use response::{
     PeerSecurity, Picked, Problem, ProcessStatus, Propagation, RefusedCaller, RefusedCallers, RefusedCopy,
     RegisterChange, Registered, Renewed, Role, RoleDeleted, RoleSet, SecurityStatus, ServiceConfig, ServiceConfigured,
     ServiceEvent, ServiceMetrics, ServiceSummary, SettingsSet, SettingsState, SilentMember, Status, StatusReport,
-    TargetRole, Timeline, TokenCreated, TokenRevoked, TokenState, TokenStored, UpgradeFinished, UpgradeReport,
+    TargetRole, Timeline, TokenCreated, RevocationReport, SessionsEnded, TokenRevoked, TokenState, TokenStored, UpgradeFinished, UpgradeReport,
     UpgradeStatus, Verdict, VersionOverrideState, XdsClient, XdsRejection,
 };
 pub use service_cache::{CacheBuilder, CacheState, ServiceCache};

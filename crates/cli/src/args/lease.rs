@@ -29,6 +29,10 @@ pub(crate) struct LeaseListArgs {
     /// List only lapsed leases.
     #[arg(long)]
     pub(crate) lapsed: bool,
+    /// List only the leases that the token with this id has created.
+    // A text, because the parser repeats invalid values in its error: this one may be a whole token.
+    #[arg(long, value_name = "ID")]
+    pub(crate) token_id: Option<String>,
     #[command(flatten)]
     pub(crate) read: ReadArgs,
 }

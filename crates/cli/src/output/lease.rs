@@ -1,6 +1,6 @@
 //! Leases and their instances.
 
-use quorate_client::{ClusterResponse, LeaseReport, LeaseState};
+use quorate_client::{ClusterResponse, LeaseReport, LeaseState, SessionsEnded};
 use quorate_model::{Generation, InstanceId, LeaseId, LeaseKind, NamespaceName, Owner, ServiceName};
 use serde::Serialize;
 
@@ -46,6 +46,13 @@ pub(crate) struct LeasesView {
     leases: Vec<LeaseStateView>,
 }
 
+/// The output of `token end-sessions`.
+#[derive(Debug, Serialize)]
+pub(crate) struct SessionsEndedView {
+    header: HeaderView,
+    ended: u64,
+}
+
 /// A lease.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -69,10 +76,13 @@ struct LeaseStateView {
     locks: u32,
     never_lapses: bool,
     unguarded: bool,
+    token_id: String,
 }
 
 const ID: Column<LeaseStateView> = Column::new("LEASE", |lease| lease.id.to_string());
 const OWNER: Column<LeaseStateView> = Column::new("OWNER", |lease| or_dash(&lease.owner));
+const TOKEN: Column<LeaseStateView> =
+    Column::optional("TOKEN", |lease| !lease.token_id.is_empty(), |lease| or_dash(&lease.token_id));
 const TTL: Column<LeaseStateView> = Column::new("TTL", |lease| {
     value_or_dash((!lease.never_lapses).then(|| duration_text(lease.ttl_ms)))
 });
@@ -87,6 +97,7 @@ const LAPSES_IN: Column<LeaseStateView> = Column::new("LAPSES IN", |lease| {
 const LEASE_COLUMNS: &[Column<LeaseStateView>] = &[
     ID,
     OWNER,
+    TOKEN,
     Column::wide("INCARNATION", |lease| lease.incarnation.to_string()),
     TTL,
     STATE,
@@ -100,6 +111,7 @@ const LEASE_COLUMNS: &[Column<LeaseStateView>] = &[
 const LIST_COLUMNS: &[Column<LeaseStateView>] = &[
     ID,
     OWNER,
+    TOKEN,
     TTL,
     STATE,
     Column::wide("RENEWED", LeaseStateView::renewed_text),
@@ -168,6 +180,23 @@ impl View for LeasesView {
     }
 }
 
+// === impl SessionsEndedView ===
+
+impl View for SessionsEndedView {
+    fn text(&self, _detail: Detail) -> String {
+        format!("ended {}; {}", count_text(self.ended, "lease"), self.header.line())
+    }
+}
+
+impl From<&ClusterResponse<SessionsEnded>> for SessionsEndedView {
+    fn from(response: &ClusterResponse<SessionsEnded>) -> Self {
+        Self {
+            header: (&response.header).into(),
+            ended: response.value.ended,
+        }
+    }
+}
+
 // === impl LeaseStateView ===
 
 impl LeaseStateView {
@@ -219,6 +248,7 @@ impl From<&LeaseReport> for LeaseStateView {
             locks: report.locks,
             never_lapses: report.never_lapses,
             unguarded: report.unguarded,
+            token_id: report.token.as_ref().map(ToString::to_string).unwrap_or_default(),
             ..(&report.state).into()
         }
     }
@@ -246,6 +276,7 @@ impl From<&LeaseState> for LeaseStateView {
             locks: 0,
             never_lapses: false,
             unguarded: false,
+            token_id: String::new(),
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Lease requests.
 
-use quorate_model::{Incarnation, LeaseId, LeaseTtl, Load, Owner, PageRequest, RemoveAfter};
+use quorate_model::{Incarnation, LeaseId, LeaseTtl, Load, Owner, PageRequest, RemoveAfter, TokenId};
 use quorate_proto::{
     registry as pb,
     request::{GetLease, GrantLease, ListLeases, Renew, Renewals, RevokeLease},
@@ -154,10 +154,31 @@ impl Client {
 
     /// Like [`list_leases`](Self::list_leases), with the kind of each lease, and the number of its locks.
     pub async fn list_lease_reports(&self, lapsed_only: bool) -> Result<ClusterResponse<Vec<LeaseReport>>, Error> {
+        self.lease_pages(lapsed_only, None).await
+    }
+
+    /// Like [`list_lease_reports`](Self::list_lease_reports), for the leases that one token has created.
+    pub async fn list_leases_of_token(
+        &self,
+        token: TokenId,
+        lapsed_only: bool,
+    ) -> Result<ClusterResponse<Vec<LeaseReport>>, Error> {
+        let mut response = self.lease_pages(lapsed_only, Some(token)).await?;
+        // Members before version 0.4.0 ignore the filter.
+        response.value.retain(|report| report.token == Some(token));
+        Ok(response)
+    }
+
+    async fn lease_pages(
+        &self,
+        lapsed_only: bool,
+        token: Option<TokenId>,
+    ) -> Result<ClusterResponse<Vec<LeaseReport>>, Error> {
         let request = |consistency, page_token| pb::ListLeasesRequest {
             page_token,
             ..ListLeases {
                 lapsed_only,
+                token,
                 consistency,
                 page: PageRequest::default(),
             }

@@ -511,6 +511,8 @@ fn access_responses_reject_damaged_messages() {
     fuzz::<ClusterResponse<ResponsePage<Vec<TokenState>>>, _>("ListTokensResponse, Token", tokens);
     let revoked = messages!(cluster::RevokeTokenResponse { existed: true });
     fuzz::<ClusterResponse<TokenRevoked>, _>("RevokeTokenResponse", revoked);
+    let ended = messages!(cluster::EndSessionsResponse { ended: 3 });
+    fuzz::<ClusterResponse<crate::SessionsEnded>, _>("EndSessionsResponse", ended);
 }
 
 #[test]

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use quorate_model::{
     InstanceKey, InvalidValue, Lease, LeaseId, LeaseKind, LeaseTtl, NamespaceName, RemoveAfter, Renewal, Revision,
-    Sequence,
+    Sequence, TokenId,
 };
 use quorate_proto::{
     convert::{self, FieldContext as _, InvalidField},
@@ -49,6 +49,8 @@ pub struct LeaseReport {
     pub never_lapses: bool,
     /// Whether guards neither count nor keep its instances.
     pub unguarded: bool,
+    /// The token that created it, if that is recorded and the client may see it.
+    pub token: Option<TokenId>,
 }
 
 /// A lease that was granted, by this request or an earlier attempt of it.
@@ -169,6 +171,10 @@ impl TryFrom<pb::Lease> for LeaseReport {
     fn try_from(message: pb::Lease) -> Result<Self, InvalidField> {
         let (strict, locks, never_lapses) = (message.strict, message.locks, message.never_lapses);
         let unguarded = message.unguarded;
+        let token = match message.token_id.as_str() {
+            "" => None,
+            id => Some(id.parse().field("token_id")?),
+        };
         let state = message.try_into()?;
         Ok(Self {
             state,
@@ -176,6 +182,7 @@ impl TryFrom<pb::Lease> for LeaseReport {
             locks,
             never_lapses,
             unguarded,
+            token,
         })
     }
 }

@@ -4,6 +4,7 @@ mod guards;
 pub(crate) mod leases;
 mod lessor;
 pub(crate) mod prober;
+mod token_sessions;
 
 pub(crate) use lessor::Lessor;
 pub use lessor::{LeaseStatus, LeaseTiming};

@@ -148,6 +148,7 @@ fn is_conclusive(outcome: &Outcome) -> bool {
         | Outcome::GuardRaised { .. }
         | Outcome::GuardDropped { .. }
         | Outcome::XdsUseRecorded
+        | Outcome::LeasesEnded(_)
         | Outcome::ProbersSet { .. }
         | Outcome::ChecksReported { .. }
         | Outcome::SettingsSet { .. }
@@ -164,6 +165,7 @@ fn is_conclusive(outcome: &Outcome) -> bool {
 fn is_final_rejection(rejection: &Rejection) -> bool {
     match rejection {
         Rejection::LeaseNotFound | Rejection::SequenceTooOld { .. } | Rejection::AccessNarrowed => false,
+        Rejection::ShareExhausted { counted, .. } => *counted != quorate_state::Counted::Leases,
         Rejection::LimitExceeded { limit } => match limit {
             Limit::Leases | Limit::RetainedOutcomesPerLease | Limit::RetainedOutcomes | Limit::InstancesPerLease => {
                 false
@@ -206,6 +208,8 @@ fn is_final_rejection(rejection: &Rejection) -> bool {
         | Rejection::RoleNotFound { .. }
         | Rejection::RoleInUse { .. }
         | Rejection::BuiltInRole
+        | Rejection::ForeignKeys { .. }
+        | Rejection::BeyondGrantor { .. }
         | Rejection::ConditionFailed { .. }
         | Rejection::Aborted
         | Rejection::BelowMinimum { .. }

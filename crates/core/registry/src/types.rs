@@ -199,6 +199,8 @@ pub struct Renewed {
 pub struct LeaseView {
     /// The replicated record of the lease.
     pub record: LeaseRecord,
+    /// The token that created it, if that is the caller, or the caller may read the cluster.
+    pub token: Option<quorate_model::TokenId>,
     /// The instances of the lease. A list contains only the first ones.
     pub instances: Vec<InstanceKey>,
     /// The renewal times that this member has received; absent if it has none.

@@ -13,6 +13,7 @@ mod create_token;
 mod delete_role;
 mod deregister;
 mod drop_guard;
+mod end_leases;
 mod expire_overrides;
 mod grant_lease;
 mod guard_rules;
@@ -45,6 +46,7 @@ use quorate_model::{FeatureLevel, Generation, Instance, InstanceKey, InstancePar
 
 use crate::{Command, Event, LeaseGrant, Mutation, MutationOutcome, Outcome, Rejection, Sender, State};
 
+pub use end_leases::{EndLeases, LeasesEnded};
 use grant_lease::Guarding;
 pub(crate) use keys::{
     EXAMINED_MAX as EXAMINED_KEYS_MAX, LeaseEnd, end_failed_sessions, end_lease as end_strict_lease,
@@ -93,6 +95,7 @@ pub(crate) fn dispatch(
             grant_lease::apply(state, &grant, Guarding::Guarded, sender)
         }
         Command::GrantUnguardedLease(grant) => grant_lease::apply(state, grant, Guarding::Unguarded, sender),
+        Command::EndLeases(request) => Ok(end_leases::apply(state, request)),
         Command::RevokeLease { id } => revoke_lease::apply(state, *id),
         Command::SetOverride {
             spec,

@@ -212,6 +212,8 @@ pub enum Command {
     WriteCopies(Box<CopyWrite>),
     /// Records that the cluster has had an xDS client, so that a restored cluster waits for such clients.
     RecordXdsUse,
+    /// Ends as many leases of a token as fit into one entry.
+    EndLeases(crate::EndLeases),
 }
 
 /// Result of one check, run by a member.

@@ -10,17 +10,18 @@ mod grantor;
 mod record;
 mod sessions;
 mod strict;
+mod tokens;
 
 use std::{ops::Bound, sync::Arc};
 
 use imbl::{OrdMap, OrdSet, ordmap::DiffItem};
 use quorate_model::{
     Incarnation, InstanceKey, Lapse, Lease, LeaseId, LeaseKind, LogTime, Owner, RequestKey, Revision, Sequence,
-    keys::Key, limits,
+    TokenId, keys::Key, limits,
 };
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use crate::{ItemOutcome, Limit, Rejection, guards::AgingCursor, is_timer};
+use crate::{Counted, ItemOutcome, Limit, Rejection, guards::AgingCursor, is_timer, token_shares::TokenShares};
 
 pub use grantor::Grantor;
 pub(crate) use grantor::may_register;
@@ -62,6 +63,11 @@ pub(crate) struct Leases {
     /// The strict leases, including those that have ended.
     strict: OrdSet<LeaseId>,
     sessions: Sessions,
+    shares: TokenShares,
+    /// The keys that the leases hold.
+    held: TokenShares,
+    /// The leases that have a token, without timers.
+    by_token: OrdSet<(TokenId, LeaseId)>,
     limits: LeaseLimits,
 }
 
@@ -120,18 +126,39 @@ impl Leases {
 
     /// Records whether a strict lease holds a key.
     pub(crate) fn set_held(&mut self, id: LeaseId, key: &Key, is_held: bool) {
-        self.sessions.dependent_locks -= self.get(id).map_or(0, dependent_locks);
+        let counts = |record: &LeaseRecord| (record.token(), record.key_count(), dependent_locks(record));
+        let (token, held, dependent) = self.get(id).map(counts).unwrap_or_default();
+        self.held.remove(token, held);
+        self.sessions.dependent_locks.remove(token, dependent);
         match self.strict_mut(id) {
             Some(strict) if is_held => drop(strict.keys.insert(key.clone())),
             Some(strict) => drop(strict.keys.remove(key)),
             None => {}
         }
-        self.sessions.dependent_locks += self.get(id).map_or(0, dependent_locks);
+        let (token, held, dependent) = self.get(id).map(counts).unwrap_or_default();
+        self.held.add(token, held);
+        self.sessions.dependent_locks.add(token, dependent);
     }
 
-    /// Whether so many more leases can be inserted.
-    pub(crate) fn has_capacity(&self, count: usize) -> bool {
-        self.records.len() + count <= self.limits.leases
+    pub(crate) fn shares(&self) -> &TokenShares {
+        &self.shares
+    }
+
+    /// The number of keys that the leases of a token hold.
+    pub(crate) fn held_by(&self, token: Option<TokenId>) -> usize {
+        self.held.of(token)
+    }
+
+    /// Rejects `count` further leases of a token, unless they fit into its share.
+    pub(crate) fn check_capacity(&self, token: Option<TokenId>, count: usize) -> Result<(), Rejection> {
+        self.shares.check_against(self.limits.leases, Counted::Leases, token, count)
+    }
+
+    /// The leases of a token with ids after `after`, in order and without timers.
+    pub(crate) fn of_token(&self, token: TokenId, after: Option<LeaseId>) -> impl Iterator<Item = &LeaseRecord> {
+        let start = Bound::Excluded((token, after.unwrap_or(LeaseId::new(0))));
+        let rest = self.by_token.range((start, Bound::Unbounded));
+        rest.take_while(move |(other, _)| *other == token).filter_map(|(_, id)| self.get(*id))
     }
 
     pub(crate) fn get_shared(&self, id: LeaseId) -> Option<&Arc<LeaseRecord>> {
@@ -142,13 +169,18 @@ impl Leases {
         self.records.get_mut(&id).map(Arc::make_mut)
     }
 
-    /// The lease of this incarnation of the owner.
+    /// The oldest lease of this incarnation of the owner.
     pub(crate) fn find_by_holder(&self, owner: Option<&Owner>, incarnation: Incarnation) -> Option<&LeaseRecord> {
+        self.of_holder(owner, incarnation).next()
+    }
+
+    /// All of them: at most one for each token.
+    fn of_holder(&self, owner: Option<&Owner>, incarnation: Incarnation) -> impl Iterator<Item = &LeaseRecord> {
         let digest = holder_digest(owner, incarnation);
         let first = (digest, LeaseId::new(0));
-        let candidates = self.by_holder.range(first..).take_while(|(other, _)| *other == digest);
-        let mut records = candidates.filter_map(|(_, id)| self.get(*id));
-        records.find(|record| record.lease().owner.as_ref() == owner && record.lease().incarnation == incarnation)
+        let candidates = self.by_holder.range(first..).take_while(move |(other, _)| *other == digest);
+        let records = candidates.filter_map(|(_, id)| self.get(*id));
+        records.filter(move |record| record.lease().owner.as_ref() == owner && record.lease().incarnation == incarnation)
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -159,15 +191,15 @@ impl Leases {
         self.outcomes.len()
     }
 
-    /// Inserts a new lease. Rejected if a limit is reached, or if the id or the holder already has a lease.
+    /// Inserts a new lease. Rejected if the id is taken, or if the holder already has a lease of the same token.
     pub(crate) fn insert(&mut self, record: LeaseRecord) -> Result<(), Rejection> {
         let lease = record.lease();
         let (id, key) = (lease.id, holder_index_key(lease));
         // Lease ids are revisions. One can exist already only if revisions have reached their maximum, or if one entry
         // creates two leases.
         let taken = self.records.contains_key(&id)
-            || key.is_some() && self.find_by_holder(lease.owner.as_ref(), lease.incarnation).is_some();
-        if taken || self.records.len() >= self.limits.leases {
+            || key.is_some() && self.of_holder(lease.owner.as_ref(), lease.incarnation).any(|other| other.token() == record.token());
+        if taken {
             let limit = Limit::Leases;
             return Err(Rejection::LimitExceeded { limit });
         }
@@ -180,6 +212,10 @@ impl Leases {
         }
         self.strict.extend(record.strict().map(|_| id));
         self.sessions.insert(&record);
+        self.shares.add(record.token(), 1);
+        if let Some(token) = record.token().filter(|_| !is_timer(id)) {
+            self.by_token.insert((token, id));
+        }
         self.records.insert(id, Arc::new(record));
         Ok(())
     }
@@ -192,6 +228,10 @@ impl Leases {
         }
         self.strict.remove(&id);
         self.sessions.remove(&record);
+        self.shares.remove(record.token(), 1);
+        if let Some(token) = record.token() {
+            self.by_token.remove(&(token, id));
+        }
         self.remove_lapse(id, record.lapsed());
         Some(record)
     }

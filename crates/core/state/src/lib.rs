@@ -55,6 +55,7 @@ mod traffic;
 pub mod snapshot;
 
 pub use access::{Access, Authorization, Sender};
+pub use apply::{EndLeases, LeasesEnded};
 pub use atomic::{AtomicBatch, Condition, InstanceSet, LeaseGrant, Operation};
 pub use catalog::Service;
 pub use changes::KeyChanges;

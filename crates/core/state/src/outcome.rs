@@ -137,6 +137,8 @@ pub enum Outcome {
     Rejected(Rejection),
     /// The use of xDS is recorded.
     XdsUseRecorded,
+    /// Leases of a token were ended.
+    LeasesEnded(crate::LeasesEnded),
 }
 
 /// Result of one item of a batch.

@@ -1,6 +1,6 @@
 //! Rejections: why a command has no effect.
 
-use quorate_model::{ClusterId, Generation, InvalidValue, Owner, RoleName, Sequence, keys, limits};
+use quorate_model::{ClusterId, Generation, InvalidValue, LeaseId, Owner, RoleName, Sequence, keys, limits};
 
 use crate::{Counted, KeyRejection, Shortfall, apply::EXAMINED_KEYS_MAX, consul};
 
@@ -124,6 +124,24 @@ pub enum Rejection {
         own: u64,
         /// The number of all tokens.
         total: u64,
+    },
+    /// The write would end a lease with a key that its sender may not write.
+    #[error(
+        "breaking the lock would end lease {lease}, which also holds keys that this token may not write, nothing was \
+         done: use a token with key-write for all keys of the lease"
+    )]
+    ForeignKeys {
+        /// The lease.
+        lease: LeaseId,
+    },
+    /// The creator of the lease may not write the key that it would acquire.
+    #[error(
+        "the token that created lease {lease} may not write this key, and could no longer renew the lease, nothing was \
+         done: create a new session or strict lease"
+    )]
+    BeyondGrantor {
+        /// The lease.
+        lease: LeaseId,
     },
 }
 

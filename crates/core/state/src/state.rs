@@ -123,6 +123,19 @@ impl State {
         }
     }
 
+    /// Creates a state with a lower limit of leases, for the same purpose.
+    #[doc(hidden)]
+    pub fn with_leases_max(leases: usize) -> Self {
+        let lease_limits = LeaseLimits {
+            leases,
+            ..LeaseLimits::default()
+        };
+        Self {
+            leases: Leases::with_limits(lease_limits),
+            ..Self::default()
+        }
+    }
+
     /// Applies the command of the log entry at `at`. A timestamp below the log time does not change it.
     pub fn apply(&mut self, at: EntryPosition, command: &Command) -> (Outcome, Vec<Event>) {
         self.apply_from(at, command, None)

@@ -159,6 +159,11 @@ impl TokenShares {
         if more == 0 || has_room(limit, own + more - 1, self.total + more - 1) {
             return Ok(());
         }
+        // Lock delays and the timers of reported checks are never refused. Their excess must not use up the reserve.
+        let within_limits = || self.counts.values().map(|count| limit.min(*count)).sum::<usize>();
+        if own + more <= limit && has_room(limit, own + more - 1, within_limits() + more - 1) {
+            return Ok(());
+        }
         Err(match counted.cluster_limit() {
             Some(limit) if token.is_none() && own == self.total => Rejection::LimitExceeded { limit },
             Some(_) | None => Rejection::ShareExhausted {
@@ -215,6 +220,15 @@ mod tests {
             assert_eq!(shares.check(counted, token, 1), Err(refusal));
             assert_eq!(shares.check(counted, token, 0), Ok(()));
         }
+    }
+
+    #[test]
+    fn excess_of_one_token_leaves_the_reserve_to_others() {
+        let [careless, other] = [1, 2].map(|id| Some(TokenId::from_random(id)));
+        let mut shares = TokenShares::default();
+        shares.add(careless, 900_000);
+        let fits = |token, more| shares.check(Counted::LockDelays, token, more).is_ok();
+        assert_eq!([fits(careless, 1), fits(other, 50_000), fits(other, 50_001)], [false, true, false]);
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! Requests about leases.
 
 use quorate_model::{
-    Consistency, Incarnation, InvalidValue, LeaseId, LeaseTtl, Load, Owner, PageRequest, RemoveAfter, limits,
+    Consistency, Incarnation, InvalidValue, LeaseId, LeaseTtl, Load, Owner, PageRequest, RemoveAfter, TokenId, limits,
 };
 
 use crate::{
@@ -71,6 +71,8 @@ pub struct GetLease {
 pub struct ListLeases {
     /// Whether to return only lapsed leases.
     pub lapsed_only: bool,
+    /// The token whose leases to return; all, if absent.
+    pub token: Option<TokenId>,
     /// The required consistency of the read.
     pub consistency: Consistency,
     /// The requested page.
@@ -272,6 +274,10 @@ impl TryFrom<pb::ListLeasesRequest> for ListLeases {
         };
         Ok(Self {
             lapsed_only: message.lapsed_only,
+            token: match message.token_id.as_str() {
+                "" => None,
+                id => Some(id.parse().field("token_id")?),
+            },
             consistency: convert::consistency(message.consistency)?,
             page: PageRequest::new(page_size_from_wire(message.page_size), after),
         })
@@ -282,6 +288,7 @@ impl From<ListLeases> for pb::ListLeasesRequest {
     fn from(request: ListLeases) -> Self {
         Self {
             lapsed_only: request.lapsed_only,
+            token_id: optional_to_wire(request.token.as_ref()),
             consistency: Some(convert::consistency_to_wire(request.consistency)),
             page_size: page_size_to_wire(&request.page),
             page_token: optional_to_wire(request.page.after.as_ref()),

@@ -91,3 +91,21 @@ async fn lists_and_indexes_show_nothing_of_other_keys_and_sessions() {
     let refused = put(owner, "/v1/session/create", json!({ "Checks": ["service:web"] })).await;
     assert_eq!(refused, (500, "Missing check 'service:web' registration".to_owned()));
 }
+
+#[tokio::test]
+async fn operator_finds_and_ends_the_sessions_of_a_revoked_token() {
+    let cluster = consul::start(1, "").await;
+    let secret = cluster.run_ok(&["token", "create", "--role=admin"]).await;
+    let (api, id) = (consul::api(&cluster, 1), secret.split('_').nth(1).unwrap());
+    create(&api, json!({})).await;
+    create(&api.with("x-consul-token", secret.trim()), json!({})).await;
+    let listed = cluster.run_ok(&["lease", "list", "--token-id", id]).await;
+    assert!(listed.contains(id) && listed.contains("\n1 lease;"), "{listed}");
+
+    let (revoked, advice) = (cluster.run(&["token", "revoke", id]).await, format!("token end-sessions {id}"));
+    revoked.exited_with(0).assert_stderr_line(&["(1)", advice.as_str()]);
+    let ended = cluster.run_ok(&["token", "end-sessions", id]).await;
+    assert!(ended.starts_with("ended 1 lease;"), "{ended}");
+    let listed = cluster.run_ok(&["lease", "list"]).await;
+    assert!(!listed.contains(id) && listed.contains("\n1 lease;"), "{listed}");
+}

@@ -117,6 +117,11 @@ fn shows(text: &'static str) -> Effect {
     reads(move |message| message.to_string().contains(text))
 }
 
+/// The response has a new lease.
+fn grants_new_lease() -> Effect {
+    reads(|message| message["created"] == true)
+}
+
 /// There is a response.
 fn responds() -> Effect {
     reads(|message| *message != json!({}))

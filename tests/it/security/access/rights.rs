@@ -114,8 +114,8 @@ async fn lease_without_instances_is_only_for_callers_that_overlap_its_grantor() 
     )));
     let items = vec![reg::write_batch_request::Item { write }];
     let revoke = reg::RevokeLeaseRequest { lease_id };
+    assert_ne!(grant(&other).await, lease_id);
     for result in [
-        call(&other, "registry.v1.Leases/GrantLease", &grant_request()).await,
         call(
             &other,
             "registry.v1.Registry/Register",
@@ -360,4 +360,18 @@ async fn enforcing_again_without_a_token_is_an_ordinary_refusal() {
     let anonymous = Api::of(cluster.member(1)).await;
     let refused = call(&anonymous, "cluster.v1.Access/SetEnforcement", &request).await;
     assert_eq!(refused, Err("UNAUTHENTICATED".to_owned()));
+}
+
+#[tokio::test]
+async fn lease_shows_its_token_only_to_that_token_and_to_readers_of_the_cluster() {
+    let cluster = Cluster::start(1).await;
+    let admin = enforce(&cluster).await;
+    let owner = caller(&admin, "owner", &["register default/payments"]).await;
+    let team = caller(&admin, "team", &["register default/pay*"]).await;
+    let (lease_id, consistency) = (grant(&owner).await, None);
+    let get = reg::GetLeaseRequest { lease_id, consistency };
+    for (api, len) in [(&owner, 12), (&admin, 12), (&team, 0)] {
+        let found: reg::GetLeaseResponse = api.ask("registry.v1.Leases/GetLease", &get).await.unwrap();
+        assert_eq!(found.lease.unwrap().token_id.len(), len);
+    }
 }

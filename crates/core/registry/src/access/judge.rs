@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, fmt};
 
 use quorate_model::{
-    AnyPermission, LeaseId, Permission,
+    AnyPermission, LeaseId, Permission, TokenId,
     keys::{KeyAction, KeyPermission},
 };
 use quorate_state::State;
@@ -15,6 +15,7 @@ use crate::Error;
 pub(crate) struct Judge<'a> {
     state: &'a State,
     grants: Result<Grants, TokenProblem>,
+    token: Option<TokenId>,
     /// The verdicts about leases, each of which may have many instances.
     leases: BTreeMap<LeaseId, bool>,
 }
@@ -68,6 +69,7 @@ impl<'a> Judge<'a> {
         Self {
             state,
             grants: caller.grants(state.access(), now_ms),
+            token: caller.token_id(),
             leases: BTreeMap::new(),
         }
     }
@@ -85,7 +87,7 @@ impl<'a> Judge<'a> {
             return Err(Refusal::Permission(missing.clone()));
         }
         let holder = needs.holder.as_ref();
-        let granted = holder.and_then(|(owner, incarnation)| state.lease_used_by_grant(owner.as_ref(), *incarnation));
+        let granted = holder.and_then(|(owner, incarnation)| state.lease_used_by_grant(owner.as_ref(), *incarnation, self.token));
         for lease in needs.leases.iter().copied().chain(granted) {
             let may_use = || state.lease(lease).is_none_or(|record| grants.may_use(record));
             if !*self.leases.entry(lease).or_insert_with(may_use) {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use quorate_model::{
     ClusterAction, Consistency, Incarnation, LeaseId, LeaseTtl, Load, Owner, PageRequest, Permission, RemoveAfter,
-    Renewal,
+    Renewal, TokenId,
 };
 use quorate_state::{Command, Effect, LeaseGrant, LeaseRecord, Outcome, Rejection, State, is_timer};
 use tokio::sync::watch;
@@ -59,7 +59,7 @@ impl CallerRegistry {
         self.check_owner(owner.as_ref(), time_left).await?;
         let needs = Needs::of_grant(owner.as_ref(), incarnation);
         let (view, _) = self.authorize_read(needs, Consistency::Linearizable, &deadline).await?;
-        let existing = view.state.lease_of_holder(owner.as_ref(), incarnation);
+        let existing = view.state.lease_for_grant(owner.as_ref(), incarnation, self.caller.token_id());
         if let Some(lease) = existing.filter(|record| record.is_unguarded()).map(LeaseRecord::lease) {
             let value = Granted {
                 id: lease.id,
@@ -260,8 +260,11 @@ impl CallerRegistry {
                     .lease_instances(id)
                     .all(|key| readable.contains(&key.service_key()))
             };
-            let is_visible = may_read || grants.allows(&Permission::Cluster(ClusterAction::Read).into());
-            is_visible.then(|| self.lease_view(state, record, usize::MAX))
+            let sees_all = grants.allows(&Permission::Cluster(ClusterAction::Read).into());
+            (may_read || sees_all).then(|| LeaseView {
+                token: record.token().filter(|id| sees_all || self.caller.token_id() == Some(*id)),
+                ..self.lease_view(state, record, usize::MAX)
+            })
         };
         let result = self.read(Permission::Token, consistency, time_left, read_lease).await;
         let WithHeader { header, value } = result?;
@@ -269,10 +272,11 @@ impl CallerRegistry {
         Ok(WithHeader { header, value })
     }
 
-    /// Lists leases by id: all, or lapsed ones only.
+    /// Lists leases by id: all or only the lapsed ones, of all tokens or of one.
     pub async fn list_leases(
         &self,
         lapsed_only: bool,
+        token: Option<TokenId>,
         page: &PageRequest<LeaseId>,
         consistency: Consistency,
         time_left: Duration,
@@ -281,7 +285,10 @@ impl CallerRegistry {
         let permission = Permission::Cluster(ClusterAction::Read);
         self.read(permission, consistency, time_left, |state, _| {
             let matching: Box<dyn Iterator<Item = &LeaseRecord>> = if lapsed_only {
-                Box::new(state.lapsed_leases_after(page.after))
+                let lapsed = state.lapsed_leases_after(page.after);
+                Box::new(lapsed.filter(|record| token.is_none() || record.token() == token))
+            } else if let Some(token) = token {
+                Box::new(state.leases_of_token(token, page.after))
             } else {
                 Box::new(state.leases_after(page.after))
             };
@@ -304,6 +311,7 @@ impl CallerRegistry {
         let id = record.lease().id;
         LeaseView {
             record: record.clone(),
+            token: record.token(),
             instances: state.lease_instances(id).take(instances_max).cloned().collect(),
             timing: self.shared.lessor.timing(id),
         }

@@ -2,26 +2,25 @@
 //! critical removes its instance. Neither happens under a guard.
 
 use quorate_model::{
-    CheckName, CheckOptions, CheckOutput, CheckState, Checks, Health, Incarnation, Instance, Lease, LeaseId, LeaseKind,
+    CheckName, CheckOptions, CheckOutput, CheckState, Checks, FeatureLevel, Health, Incarnation, Instance, Lease, LeaseId, LeaseKind,
     LeaseTtl, LogTime, RemoveAfter, Sequence, Verdict, limits,
 };
 
 use super::update_instance;
 use crate::{
-    Event, LeaseRecord, Limit, Rejection, State,
+    Event, LeaseRecord, Rejection, State,
     check_deadlines::{CheckKey, Deadlines},
 };
 
 /// Rejects a write that may start timers if there is no capacity for them and for a lease of the instance.
-pub(super) fn check_capacity(state: &State, checks: &Checks) -> Result<(), Rejection> {
-    let timers = (0..checks.len())
-        .filter(|index| checks.options(*index).ttl.is_some())
-        .count();
-    if timers == 0 || state.leases().has_capacity(timers + 1) {
-        return Ok(());
+/// From [`FeatureLevel::TOKEN_SHARES`] on, only the checks count that it adds to the `current` instance.
+pub(super) fn check_capacity(state: &State, checks: &Checks, current: Option<&Instance>) -> Result<(), Rejection> {
+    let timers = |checks: &Checks| (0..checks.len()).filter(|index| checks.options(*index).ttl.is_some()).count();
+    let current = current.filter(|_| state.feature_level() >= FeatureLevel::TOKEN_SHARES);
+    match timers(checks).saturating_sub(current.map_or(0, |it| timers(it.spec().checks()))) {
+        0 => Ok(()),
+        added => state.leases().check_capacity(state.sender_token(), added + 1),
     }
-    let limit = Limit::Leases;
-    Err(Rejection::LimitExceeded { limit })
 }
 
 /// Sets the initial health of the checks without a result. `states` may lack those at the end.
@@ -93,7 +92,13 @@ fn start_timer(state: &mut State, ttl: LeaseTtl) -> Option<LeaseId> {
         granted_at_ms: 0,
     };
     let record = LeaseRecord::new(lease, Sequence::FIRST, state.revision());
-    state.insert_lease(record).ok().map(|()| id)
+    // Without its timer, a check would pass for ever.
+    let inserted = if state.feature_level() >= FeatureLevel::TOKEN_SHARES {
+        state.put_lease(record.with_token(state.sender_token()))
+    } else {
+        state.insert_lease(record)
+    };
+    inserted.ok().map(|()| id)
 }
 
 /// Makes the check of a lapsed timer critical, which ends the timer. Under a guard, it is examined again after its TTL.

@@ -32,7 +32,8 @@ pub(super) fn grant(
     guarding: Guarding,
     sender: Option<Sender>,
 ) -> Result<(Lease, Effect), Rejection> {
-    if let Some(record) = state.lease_of_holder(requested.owner.as_ref(), requested.incarnation) {
+    let existing = state.lease_for_grant(requested.owner.as_ref(), requested.incarnation, state.sender_token());
+    if let Some(record) = existing {
         // Retained outcomes contain these texts, so they must never change.
         let kind = match (record.strict(), record.is_unguarded(), guarding) {
             (Some(_), ..) => "a strict lease",

@@ -76,6 +76,7 @@ fn execute(state: &mut State, write: &KeyWrite, sender: Option<Sender>, events: 
     let stamp = stamp(state, write.written_at_ms, sender, write.transaction.comment.clone());
     locks::remove_past_delays(state);
     let plan = operations::plan(state, write, stamp)?;
+    plan.check_ended_leases(state, sender)?;
     Ok(MutationOutcome::Transacted(plan.commit(state, events)))
 }
 

@@ -30,7 +30,7 @@ fn leases_of(state: &State, requirement: &Requirement<'_>) -> BTreeSet<LeaseId> 
         Requirement::Keys(write) => write.leases().collect(),
         Requirement::Verbs(verbs) => verbs.leases().collect(),
         Requirement::Grant(owner, incarnation) | Requirement::StrictGrant(owner, incarnation) => {
-            state.lease_used_by_grant(owner, incarnation).into_iter().collect()
+            state.lease_used_by_grant(owner, incarnation, state.sender_token()).into_iter().collect()
         }
         Requirement::Lease(lease) => [lease].into(),
         Requirement::Mutation(mutation) => mutation.lease().into_iter().collect(),

@@ -40,7 +40,7 @@ enum Claim {
 pub(super) fn apply(state: &mut State, key: &InstanceKey, request: &RegisterRequest<'_>) -> MutationApplied {
     let current = state.instance(key);
     let spec = request.spec_with_lease_holder(state)?;
-    check_rules::check_capacity(state, spec.checks())?;
+    check_rules::check_capacity(state, spec.checks(), current.as_deref())?;
     match current {
         None => create(state, key, request, spec),
         Some(current) => replace(state, &current, request, spec),

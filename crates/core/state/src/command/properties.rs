@@ -112,6 +112,7 @@ impl Command {
             Self::SetRole { role } if role.sets(RuleKind::Keys) => access().growing().at(FeatureLevel::KEYS),
             Self::SetRole { .. } | Self::CreateToken { .. } => access().growing(),
             Self::SetEnforcement { .. } | Self::DeleteRole { .. } | Self::RevokeToken { .. } => access(),
+            Self::EndLeases(_) => access().at(FeatureLevel::TOKEN_SHARES),
             Self::RecordXdsUse => member().at(FeatureLevel::TRAFFIC),
             Self::ExpireOverrides | Self::LapseLeases { .. } | Self::PassTime => member().affecting_others(),
             Self::ReportChecks { items, .. } => {

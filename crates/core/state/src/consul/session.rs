@@ -6,7 +6,7 @@ use quorate_model::{
     CheckName, Incarnation, InstanceKey, InvalidValue, LeaseTtl, Owner, keys::LockDelay, limits::LEASE_TTL_MS_MAX,
 };
 
-/// Maximum number of sessions. Their list fits into one response.
+/// Maximum number of sessions of a token, see [`Counted`](crate::Counted). Their list fits into one response.
 pub(crate) const SESSIONS_MAX: usize = 50_000;
 
 /// Maximum number of sessions with neither a TTL nor a dependency. A program that leaks them leaves the rest to others.
@@ -74,7 +74,7 @@ impl ConsulSession {
     /// Maximum number of checks of a session: those of two instances.
     pub const CHECKS_MAX: usize = 16;
 
-    /// Maximum length of the node and the description together, in bytes. All sessions then take 50 MiB.
+    /// Maximum length of the node and the description together, in bytes. The sessions of a token then take 50 MiB.
     pub const TEXT_LEN_MAX: usize = 1 << 10;
 
     /// Whether only a request can end the session.

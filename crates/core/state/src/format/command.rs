@@ -126,6 +126,7 @@ pub(crate) enum CommandV1 {
     WriteCopies(CopyWriteV1),
     SetRoleWithMirrors(RoleWithMirrorsV1),
     RecordXdsUse,
+    EndLeases(super::lease::EndLeasesV1),
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -186,6 +187,7 @@ impl From<&Command> for CommandV1 {
                 };
                 grant.into_command(*ttl, *remove_after)
             }
+            Command::EndLeases(request) => Self::EndLeases(request.into()),
             Command::RevokeLease { id } => Self::RevokeLease { id: id.get() },
             Command::SetOverride {
                 spec,
@@ -262,6 +264,7 @@ impl TryFrom<CommandV1> for Command {
             },
             CommandV1::GrantLease(grant) => grant.parse(None)?,
             CommandV1::GrantLeaseRemoveAfter { grant, remove_after_ms } => grant.parse(Some(remove_after_ms))?,
+            CommandV1::EndLeases(request) => Self::EndLeases(request.try_into()?),
             CommandV1::RevokeLease { id } => Self::RevokeLease { id: LeaseId::new(id) },
             CommandV1::SetOverride(set) => set.parse(false)?,
             CommandV1::ClearOverride { target } => parse_clearing(target, false)?,

@@ -7,9 +7,10 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     ObjectV1,
+    keys::StrictLeaseV1,
     value::{Text, optional_text, parse_optional},
 };
-use crate::{Grantor, LapseState, LeaseRecord};
+use crate::{EndLeases, Grantor, LapseState, LeaseRecord};
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct ExtendedLeaseV1 {
@@ -18,6 +19,16 @@ pub(crate) struct ExtendedLeaseV1 {
     own: bool,
     changed: u64,
     lapsed: Option<LapseStateV1>,
+}
+
+/// A lease of any kind with the token that created it.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct LeaseOfTokenV1 {
+    lease: ExtendedLeaseV1,
+    patterns: Vec<Text>,
+    is_unguarded: bool,
+    strict: Option<StrictLeaseV1>,
+    token: u64,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -44,16 +55,24 @@ pub(crate) struct LeaseV1 {
     last_used: u64,
 }
 
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct EndLeasesV1 {
+    token: u64,
+    all: bool,
+    after: Option<u64>,
+}
+
 impl From<&LeaseRecord> for ObjectV1 {
     fn from(record: &LeaseRecord) -> Self {
         let lease = record.lease();
         let own = lease.kind == LeaseKind::Own;
         let changed = record.changed_at().get();
         let v1 = LeaseV1::from(record);
-        if let Some(strict) = record.strict() {
+        if let Some(strict) = record.strict().filter(|_| record.token().is_none()) {
             return Self::StrictLease(v1, strict.into());
         }
         if !own
+            && record.token().is_none()
             && !record.is_unguarded()
             && changed == v1.id
             && record.lapsed().is_none()
@@ -71,6 +90,15 @@ impl From<&LeaseRecord> for ObjectV1 {
         };
         let patterns = record.grantor().map(Grantor::patterns).unwrap_or_default();
         let patterns: Vec<Text> = patterns.iter().map(|pattern| pattern.to_string().into()).collect();
+        if let Some(token) = record.token() {
+            return Self::LeaseOfToken(LeaseOfTokenV1 {
+                lease: extended,
+                patterns,
+                is_unguarded: record.is_unguarded(),
+                strict: record.strict().map(StrictLeaseV1::from),
+                token: token.get(),
+            });
+        }
         match (record.is_unguarded(), patterns.is_empty()) {
             (true, _) => Self::UnguardedLease(extended, patterns),
             (false, true) => Self::ExtendedLease(extended),
@@ -90,6 +118,19 @@ fn parse_grantor(patterns: &[Text]) -> Result<Grantor, InvalidValue> {
             "there are none or too many, or they are not in order",
         )
     })
+}
+
+// === impl LeaseOfTokenV1 ===
+
+impl LeaseOfTokenV1 {
+    pub(super) fn parse(self) -> Result<LeaseRecord, InvalidValue> {
+        let record = self.lease.parse_unguarded(&self.patterns)?;
+        let record = record.with_unguarded(self.is_unguarded).with_token(Some(self.token.try_into()?));
+        Ok(match self.strict {
+            Some(strict) => record.with_strict(strict.try_into()?),
+            None => record,
+        })
+    }
 }
 
 // === impl LeaseV1, ExtendedLeaseV1 ===
@@ -127,6 +168,10 @@ impl From<&LeaseRecord> for LeaseV1 {
 }
 
 impl LeaseV1 {
+    pub(super) fn parse_strict(self, strict: StrictLeaseV1) -> Result<LeaseRecord, InvalidValue> {
+        Ok(self.parse(None, false)?.with_strict(strict.try_into()?))
+    }
+
     /// Converts the lease. `remove_after` is twice the TTL, if absent.
     pub(super) fn parse(self, remove_after_ms: Option<u64>, own: bool) -> Result<LeaseRecord, InvalidValue> {
         let (window_start, last_used) = (self.window_start.try_into()?, Revision::new(self.last_used));
@@ -182,5 +227,29 @@ impl From<LapseStateV1> for LapseState {
             lapse: lapsed.lapse.into(),
             expires_at: LogTime::from_ms(lapsed.expires_at_ms),
         }
+    }
+}
+
+// === impl EndLeasesV1 ===
+
+impl From<&EndLeases> for EndLeasesV1 {
+    fn from(request: &EndLeases) -> Self {
+        Self {
+            token: request.token.get(),
+            all: request.all,
+            after: request.after.map(LeaseId::get),
+        }
+    }
+}
+
+impl TryFrom<EndLeasesV1> for EndLeases {
+    type Error = InvalidValue;
+
+    fn try_from(request: EndLeasesV1) -> Result<Self, InvalidValue> {
+        Ok(Self {
+            token: request.token.try_into()?,
+            all: request.all,
+            after: request.after.map(LeaseId::new),
+        })
     }
 }

@@ -16,7 +16,7 @@ use super::{
     governance::GovernanceObjectV1,
     guard::{GuardScopeV1, GuardStateV1},
     keys::{KeyObjectV1, StrictLeaseV1},
-    lease::{ExtendedLeaseV1, LapseV1, LeaseV1},
+    lease::{ExtendedLeaseV1, LapseV1, LeaseOfTokenV1, LeaseV1},
     outcome::ItemOutcomeV1,
     overrides::{OverrideTargetV1, OverrideV1},
     retained_drain::RetainedDrainV1,
@@ -117,6 +117,7 @@ pub(crate) enum ObjectV1 {
     RetainedDrain(RetainedDrainV1),
     /// The cluster has had an xDS client.
     XdsUse,
+    LeaseOfToken(LeaseOfTokenV1),
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -391,9 +392,8 @@ impl TryFrom<ObjectV1> for Object {
             ObjectV1::Deadlines(deadlines) => deadlines.parse()?,
             ObjectV1::Governance(object) => object.try_into()?,
             ObjectV1::Keys(object) => Self::Keys(object.try_into()?),
-            ObjectV1::StrictLease(lease, strict) => {
-                Self::Lease(lease.parse(None, false)?.with_strict(strict.try_into()?))
-            }
+            ObjectV1::StrictLease(lease, strict) => Self::Lease(lease.parse_strict(strict)?),
+            ObjectV1::LeaseOfToken(lease) => Self::Lease(lease.parse()?),
             ObjectV1::RoleWithKeys(role, rules) => Self::Role(role.with_key_rules(&rules)?),
             ObjectV1::BackupToken { id } => Self::BackupToken(id.try_into()?),
             ObjectV1::Probers { revision, members } => Self::Probers(parse_probers(revision, members)?),

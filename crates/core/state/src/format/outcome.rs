@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use super::{
     consul::VerbOutcomeV1, keys::TransactionOutcomeV1, mirror::mirror, rejection::RejectionV1, settings::SettingsV1,
 };
-use crate::{Effect, ItemOutcome, MutationOutcome, Outcome, RegistrationChange};
+use crate::{Effect, ItemOutcome, LeasesEnded, MutationOutcome, Outcome, RegistrationChange};
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum OutcomeV1 {
@@ -95,6 +95,8 @@ pub(crate) enum OutcomeV1 {
         effect: EffectV1,
     },
     XdsUseRecorded,
+    /// Their number, and the last one that was examined.
+    LeasesEnded(u64, Option<u64>),
 }
 
 /// Separate from [`OutcomeV1`], so that neither contains itself: hostile bytes cannot nest without limit.
@@ -169,6 +171,7 @@ impl From<&Outcome> for OutcomeV1 {
                 effect: (*effect).into(),
             },
             Outcome::GuardDropped { existed } => Self::GuardDropped { existed: *existed },
+            Outcome::LeasesEnded(ended) => Self::LeasesEnded(ended.count, ended.next.map(LeaseId::get)),
             Outcome::XdsUseRecorded => Self::XdsUseRecorded,
             Outcome::ProbersSet { effect } => Self::ProbersSet {
                 effect: (*effect).into(),
@@ -266,6 +269,10 @@ impl TryFrom<OutcomeV1> for Outcome {
             OutcomeV1::TimePassed { count } => Self::TimePassed { count },
             OutcomeV1::GuardRaised { effect } => Self::GuardRaised { effect: effect.into() },
             OutcomeV1::GuardDropped { existed } => Self::GuardDropped { existed },
+            OutcomeV1::LeasesEnded(count, next) => Self::LeasesEnded(LeasesEnded {
+                count,
+                next: next.map(LeaseId::new),
+            }),
             OutcomeV1::XdsUseRecorded => Self::XdsUseRecorded,
             OutcomeV1::ProbersSet { effect } => Self::ProbersSet { effect: effect.into() },
             OutcomeV1::ChecksReported { count } => Self::ChecksReported { count },

@@ -1,6 +1,6 @@
 //! Stored format of rejections.
 
-use quorate_model::{ClusterId, Generation, InvalidValue};
+use quorate_model::{ClusterId, Generation, InvalidValue, LeaseId};
 use serde::{Deserialize, Serialize};
 
 use super::{
@@ -36,6 +36,8 @@ pub(crate) enum RejectionV1 {
     Keys(KeyRejectionV1),
     BelowMinimum { services: Vec<ShortfallV1>, more: u32 },
     ShareExhausted { counted: CountedV1, own: u64, total: u64 },
+    ForeignKeys(u64),
+    BeyondGrantor(u64),
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -127,6 +129,8 @@ impl From<&Rejection> for RejectionV1 {
                 own: *own,
                 total: *total,
             },
+            Rejection::ForeignKeys { lease } => Self::ForeignKeys(lease.get()),
+            Rejection::BeyondGrantor { lease } => Self::BeyondGrantor(lease.get()),
             Rejection::Aborted => Self::Aborted,
             Rejection::Keys(rejection) => Self::Keys(rejection.into()),
         }
@@ -178,6 +182,8 @@ impl TryFrom<RejectionV1> for Rejection {
                 own,
                 total,
             },
+            RejectionV1::ForeignKeys(id) => Self::ForeignKeys { lease: LeaseId::new(id) },
+            RejectionV1::BeyondGrantor(id) => Self::BeyondGrantor { lease: LeaseId::new(id) },
             RejectionV1::Aborted => Self::Aborted,
             RejectionV1::Keys(rejection) => Self::Keys(rejection.into()),
         })

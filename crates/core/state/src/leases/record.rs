@@ -3,7 +3,7 @@
 use std::{num::NonZeroU32, sync::Arc};
 
 use quorate_model::{
-    Lapse, Lease, LeaseKind, LogTime, Revision, Sequence,
+    Lapse, Lease, LeaseKind, LogTime, Revision, Sequence, TokenId,
     keys::{ConsulSessionId, limits::LOCK_TTL_MS_MAX},
 };
 
@@ -20,6 +20,7 @@ pub struct LeaseRecord {
     /// Boxed as well. Absent until an outcome is retained or the window moves.
     window: Option<Box<OutcomeWindow>>,
     grantor: Option<Grantor>,
+    token: Option<TokenId>,
     is_unguarded: bool,
     pub(super) strict: Option<Arc<StrictLease>>,
     pub(super) instances: AttachedInstances,
@@ -62,6 +63,7 @@ impl LeaseRecord {
             lapsed: None,
             window: (window != OutcomeWindow::unused(granted)).then(|| Box::new(window)),
             grantor: None,
+            token: None,
             is_unguarded: false,
             strict: None,
             instances: AttachedInstances::default(),
@@ -71,6 +73,11 @@ impl LeaseRecord {
     #[must_use]
     pub(crate) fn with_grantor(self, grantor: Option<Grantor>) -> Self {
         Self { grantor, ..self }
+    }
+
+    #[must_use]
+    pub(crate) fn with_token(self, token: Option<TokenId>) -> Self {
+        Self { token, ..self }
     }
 
     #[must_use]
@@ -189,6 +196,11 @@ impl LeaseRecord {
     /// access was open. The lease of a single registration needs none, because it ends with its last instance.
     pub fn grantor(&self) -> Option<&Grantor> {
         self.grantor.as_ref()
+    }
+
+    /// The token that created the lease, and towards which it counts. It may have been revoked.
+    pub fn token(&self) -> Option<TokenId> {
+        self.token
     }
 
     /// The lowest sequence that is still accepted.

@@ -4,16 +4,18 @@ use imbl::OrdSet;
 use quorate_model::{InstanceKey, LeaseId};
 
 use super::LeaseRecord;
+use crate::token_shares::TokenShares;
 
 /// The sessions, by their ids and by the instances that they depend on. It is derived from the leases.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Sessions {
     ids: OrdSet<LeaseId>,
     by_dependency: OrdSet<(InstanceKey, LeaseId)>,
-    endless: usize,
-    dependent: usize,
+    pub(crate) all: TokenShares,
+    pub(crate) endless: TokenShares,
+    pub(crate) dependent: TokenShares,
     /// The keys of the sessions with dependencies, beyond the first one of each.
-    pub(super) dependent_locks: usize,
+    pub(crate) dependent_locks: TokenShares,
 }
 
 impl Sessions {
@@ -23,16 +25,12 @@ impl Sessions {
 
     /// The number of sessions that never end.
     pub(crate) fn endless(&self) -> usize {
-        self.endless
+        self.endless.total()
     }
 
     /// The number of sessions with dependencies.
     pub(crate) fn dependent(&self) -> usize {
-        self.dependent
-    }
-
-    pub(crate) fn dependent_locks(&self) -> usize {
-        self.dependent_locks
+        self.dependent.total()
     }
 
     /// The sessions that depend on an instance, in order.
@@ -43,11 +41,12 @@ impl Sessions {
 
     pub(super) fn insert(&mut self, record: &LeaseRecord) {
         let Some(session) = record.session() else { return };
-        let id = record.lease().id;
+        let (id, token) = (record.lease().id, record.token());
         self.ids.insert(id);
-        self.endless += usize::from(session.never_ends());
-        self.dependent += usize::from(!session.dependencies.is_empty());
-        self.dependent_locks += dependent_locks(record);
+        self.all.add(token, 1);
+        self.endless.add(token, usize::from(session.never_ends()));
+        self.dependent.add(token, usize::from(!session.dependencies.is_empty()));
+        self.dependent_locks.add(token, dependent_locks(record));
         for dependency in &session.dependencies {
             self.by_dependency.insert((dependency.instance.clone(), id));
         }
@@ -55,11 +54,12 @@ impl Sessions {
 
     pub(super) fn remove(&mut self, record: &LeaseRecord) {
         let Some(session) = record.session() else { return };
-        let id = record.lease().id;
+        let (id, token) = (record.lease().id, record.token());
         self.ids.remove(&id);
-        self.endless -= usize::from(session.never_ends());
-        self.dependent -= usize::from(!session.dependencies.is_empty());
-        self.dependent_locks -= dependent_locks(record);
+        self.all.remove(token, 1);
+        self.endless.remove(token, usize::from(session.never_ends()));
+        self.dependent.remove(token, usize::from(!session.dependencies.is_empty()));
+        self.dependent_locks.remove(token, dependent_locks(record));
         for dependency in &session.dependencies {
             self.by_dependency.remove(&(dependency.instance.clone(), id));
         }

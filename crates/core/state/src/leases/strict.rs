@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use quorate_model::{
     Role,
-    keys::{Key, KeyAction, KeyPattern, KeyPermission, LockDelay},
+    keys::{Key, KeyAction, KeyPattern, KeyPermission, KeyScope, LockDelay},
     limits::PATTERNS_PER_LEASE_MAX,
 };
 
@@ -43,6 +43,17 @@ impl StrictLease {
     /// The keys that the lease holds, in order.
     pub fn keys(&self) -> impl ExactSizeIterator<Item = &Key> {
         self.keys.iter()
+    }
+
+    /// Whether the grantor may write a key: by its current roles if they are known, or else by the recorded patterns.
+    /// A record that is empty or may be incomplete allows all keys.
+    pub(crate) fn grantor_may_write(&self, key: &Key, roles: Option<&[Role]>) -> bool {
+        let scope = KeyScope::from(key.clone());
+        let allows = |pattern: &KeyPattern| pattern.restrict(&scope).is_some();
+        match roles {
+            Some(roles) => write_patterns(roles).any(allows),
+            None => !(1..PATTERNS_PER_LEASE_MAX).contains(&self.grantor.len()) || self.grantor.iter().any(allows),
+        }
     }
 
     /// Whether a caller with these roles may use the lease. It must be allowed to write all its keys. While there are

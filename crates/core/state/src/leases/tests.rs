@@ -50,15 +50,17 @@ fn default_limit_is_a_million_leases() {
 }
 
 #[test]
-fn insert_rejects_leases_over_the_limit() {
+fn leases_over_the_limit_of_their_token_are_rejected() {
     let mut leases = Leases::with_limits(LeaseLimits {
         leases: 2,
         ..LeaseLimits::default()
     });
     assert_eq!(leases.insert(lease(1)), Ok(()));
     assert_eq!(leases.insert(lease(2)), Ok(()));
-    assert_eq!(leases.insert(lease(3)), over(Limit::Leases));
+    assert_eq!(leases.check_capacity(None, 1), over(Limit::Leases));
+    assert_eq!(leases.check_capacity(Some(TokenId::from_random(1)), 1), Ok(()));
     assert!(leases.remove(LeaseId::new(1)).is_some());
+    assert_eq!(leases.check_capacity(None, 1), Ok(()));
     assert_eq!(leases.insert(lease(3)), Ok(()));
     assert_eq!(leases.len(), 2);
 }

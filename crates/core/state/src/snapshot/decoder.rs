@@ -26,7 +26,8 @@ use crate::{
 const OBJECTS_MAX: u64 = (6
     + JOIN_NONCES_MAX
     + INSTANCES_PER_CLUSTER_MAX
-    + LEASES_MAX
+    + 2 * LEASES_MAX
+    + CHECK_OBJECTS_MAX
     + RETAINED_OUTCOMES_MAX
     + OVERRIDES_MAX
     + SERVICE_SETTINGS_MAX
@@ -38,6 +39,9 @@ const OBJECTS_MAX: u64 = (6
 
 /// The keys, deletions, delays and pieces of values, and a history of the smallest versions, with ample reserve.
 const KEY_OBJECTS_MAX: usize = 4 << 20;
+
+/// The deadlines and the timer of each check. A reported result starts a timer also at the limit of leases.
+const CHECK_OBJECTS_MAX: usize = 2 * quorate_model::limits::CHECKS_MAX * INSTANCES_PER_CLUSTER_MAX;
 
 /// Decodes a snapshot chunk by chunk. Needs little more memory than the decoded state, whose size is limited.
 #[derive(Debug, Default)]

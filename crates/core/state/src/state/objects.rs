@@ -284,7 +284,14 @@ impl State {
 
     // --- leases ---
 
+    /// Creates a lease, which counts towards the share of the sender.
     pub(crate) fn insert_lease(&mut self, record: LeaseRecord) -> Result<(), Rejection> {
+        self.leases.check_capacity(self.sender_token(), 1)?;
+        self.put_lease(record.with_token(self.sender_token()))
+    }
+
+    /// Adds a lease regardless of the limit.
+    pub(crate) fn put_lease(&mut self, record: LeaseRecord) -> Result<(), Rejection> {
         let object = ObjectV1::from(&record);
         self.leases.insert(record)?;
         self.add_to_hash(&object);

@@ -158,13 +158,6 @@ impl State {
         self.leases.get_shared(id)
     }
 
-    /// The existing lease that a grant for this holder would return, if that counts as a use of the lease. Any caller
-    /// that may register gets a lease again whose grantor is not recorded.
-    pub fn lease_used_by_grant(&self, owner: Option<&Owner>, incarnation: Incarnation) -> Option<LeaseId> {
-        let record = self.lease_of_holder(owner, incarnation)?;
-        (record.grantor().is_some() || record.strict().is_some()).then(|| record.lease().id)
-    }
-
     /// The lease that was granted to an incarnation of an owner.
     pub fn lease_of_holder(&self, owner: Option<&Owner>, incarnation: Incarnation) -> Option<&LeaseRecord> {
         self.leases.find_by_holder(owner, incarnation)

@@ -77,6 +77,7 @@ impl Step {
             | Command::PassTime
             | Command::RaiseGuard { .. }
             | Command::DropGuard { .. }
+            | Command::EndLeases(_)
             | Command::RecordXdsUse
             | Command::SetProbers { .. }
             | Command::RaiseFeatureLevel { .. }

@@ -173,12 +173,14 @@ fn lease(record: &NaiveLease) -> Canonical {
     let is_own = lease.kind == LeaseKind::Own;
     let has_grantor = !record.patterns.is_empty();
     let uses_first_format = !is_own
+        && record.token.is_none()
         && !has_grantor
         && !record.is_unguarded
         && record.lapsed.is_none()
         && record.changed == lease.id.get()
         && lease.remove_after.as_ms() == 2 * lease.ttl.as_ms();
     let kind = match (uses_first_format, has_grantor) {
+        _ if record.token.is_some() => 31,
         _ if record.is_unguarded => 26,
         (true, _) => 4,
         (false, false) => 9,
@@ -202,12 +204,16 @@ fn lease(record: &NaiveLease) -> Canonical {
         .optional(record.lapsed, |bytes, lapsed| {
             bytes.lapse(&lapsed.lapse).number(lapsed.expires_at.as_ms())
         });
-    if !has_grantor && !record.is_unguarded {
+    if !has_grantor && !record.is_unguarded && record.token.is_none() {
         return bytes;
     }
     let bytes = bytes.number(record.patterns.len() as u64);
     let patterns = record.patterns.iter();
-    patterns.fold(bytes, |bytes, pattern| bytes.text(&pattern.to_string()))
+    let bytes = patterns.fold(bytes, |bytes, pattern| bytes.text(&pattern.to_string()));
+    match record.token {
+        Some(token) => bytes.raw(&[u8::from(record.is_unguarded), 0]).number(token.get()),
+        None => bytes,
+    }
 }
 
 fn guard(current: &NaiveGuard) -> Canonical {
@@ -541,6 +547,9 @@ impl Canonical {
             | Rejection::RoleNotFound { .. }
             | Rejection::RoleInUse { .. }
             | Rejection::BuiltInRole
+            | Rejection::ShareExhausted { .. }
+            | Rejection::ForeignKeys { .. }
+            | Rejection::BeyondGrantor { .. }
             | Rejection::ConditionFailed { .. }
             | Rejection::Aborted
             | Rejection::BelowMinimum { .. }

@@ -23,6 +23,8 @@ pub(crate) struct Naive {
     /// Maximum number of retained outcomes.
     pub(crate) outcomes_max: usize,
     pub(crate) level: u8,
+    /// The token that has sent the current command, from level 4 on.
+    pub(crate) sender_token: Option<TokenId>,
     pub(crate) bootstrapped: Option<(ClusterId, Epoch)>,
     pub(crate) log_time_ms: u64,
     /// How far lapses are aged: until when the last aged one was recent, and its revision.
@@ -62,6 +64,7 @@ pub(crate) struct NaiveLease {
     /// The `register` patterns of its grantor; empty if they are not recorded.
     pub(crate) patterns: Vec<ServicePattern>,
     pub(crate) is_unguarded: bool,
+    pub(crate) token: Option<TokenId>,
 }
 
 #[derive(Debug, Clone)]
@@ -105,6 +108,7 @@ impl Naive {
             outcomes_max,
             bootstrapped: None,
             level: 0,
+            sender_token: None,
             log_time_ms: 0,
             aging_cursor: (0, u64::MAX),
             last_member: 0,
@@ -162,6 +166,7 @@ impl Naive {
             | Command::GrantStrictLease(..)
             | Command::Consul(_)
             | Command::WriteCopies(_)
+            | Command::EndLeases(_)
             | Command::RecordXdsUse
             | Command::SetStoreSize(_) => unreachable!("handled by `apply`, or never generated"),
             Command::AllocateMember { nonce } => self.allocate(nonce.get()),
@@ -304,6 +309,7 @@ fn required_level(command: &Command) -> u8 {
         | Command::PassTime
         | Command::RaiseGuard { .. }
         | Command::DropGuard { .. }
+        | Command::EndLeases(_)
         | Command::RecordXdsUse
         | Command::SetProbers { .. }
         | Command::RaiseFeatureLevel { .. } => vec![],

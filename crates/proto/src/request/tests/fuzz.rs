@@ -159,6 +159,8 @@ fn damaged_access_requests_do_not_panic() {
     fuzz::<_, cluster::DeleteRoleRequest>("DeleteRoleRequest", role_name().prop_map(|name| DeleteRole { name }));
     fuzz::<_, cluster::CreateTokenRequest>("CreateTokenRequest", create_token());
     fuzz::<_, cluster::ListTokensRequest>("ListTokensRequest", list_tokens());
+    let ends = token_id().prop_map(|id| EndSessions { id, all_leases: true });
+    fuzz::<_, cluster::EndSessionsRequest>("EndSessionsRequest", ends);
     fuzz::<_, cluster::RevokeTokenRequest>("RevokeTokenRequest", token_id().prop_map(|id| RevokeToken { id }));
 }
 

@@ -40,9 +40,11 @@ pub(super) fn list() -> impl Strategy<Value = ListLeases> {
         strategies::consistency(),
         any::<usize>(),
         option::of(id()),
+        option::of(super::access::token_id()),
     );
-    parts.prop_map(|(lapsed_only, consistency, size, after)| ListLeases {
+    parts.prop_map(|(lapsed_only, consistency, size, after, token)| ListLeases {
         lapsed_only,
+        token,
         consistency,
         page: PageRequest::new(size, after),
     })

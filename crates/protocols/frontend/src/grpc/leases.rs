@@ -94,10 +94,11 @@ impl leases_server::Leases for LeasesService {
         let (registry, message, time_left) = accept(request);
         let ListLeases {
             lapsed_only,
+            token,
             consistency,
             page,
         } = message.try_into()?;
-        let call = registry.list_leases(lapsed_only, &page, consistency, time_left);
+        let call = registry.list_leases(lapsed_only, token, &page, consistency, time_left);
         let result = call.await.map_err(status)?;
         Ok(Response::new(pb::ListLeasesResponse {
             header: Some(response::header(result.header)),
@@ -144,6 +145,7 @@ pub(super) fn granted(WithHeader { header, value }: WithHeader<Granted>) -> Resp
 fn lease(view: &LeaseView) -> pb::Lease {
     let LeaseView {
         record,
+        token,
         instances,
         timing,
     } = view;
@@ -177,6 +179,7 @@ fn lease(view: &LeaseView) -> pb::Lease {
         locks: response::count(record.key_count()),
         never_lapses: record.lapses_after_ms().is_none(),
         unguarded: record.is_unguarded(),
+        token_id: token.as_ref().map(ToString::to_string).unwrap_or_default(),
     }
 }
 

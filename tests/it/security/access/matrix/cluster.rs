@@ -343,6 +343,7 @@ pub(super) fn access_rows(objects: &Objects) -> Vec<Row> {
                 id: objects.doomed_token.clone(),
             },
         ),
+        end_sessions_row(objects),
         // The last one, because it opens access.
         row(
             "cluster.v1.Access/SetEnforcement",
@@ -355,4 +356,12 @@ pub(super) fn access_rows(objects: &Objects) -> Vec<Row> {
             },
         ),
     ]
+}
+
+fn end_sessions_row(objects: &Objects) -> Row {
+    let request = cl::EndSessionsRequest {
+        id: objects.doomed_token.clone(),
+        all_leases: false,
+    };
+    row("cluster.v1.Access/EndSessions", &["access-manage"], ".......x", Effect::Writes, request)
 }

@@ -192,9 +192,9 @@ pub(super) fn lease_rows(objects: &Objects) -> Vec<Row> {
         row(
             "registry.v1.Leases/GrantLease",
             register,
-            // The first caller that may register gets the lease, and the others have no pattern in common with it.
-            "....x...",
-            responds(),
+            // The callers have no pattern in common, so none gets the lease of another.
+            "....xx.x",
+            super::grants_new_lease(),
             reg::GrantLeaseRequest {
                 incarnation: 2,
                 ttl_ms: 86_400_000,
@@ -205,8 +205,8 @@ pub(super) fn lease_rows(objects: &Objects) -> Vec<Row> {
             "registry.v1.Leases/GrantUnguardedLease",
             register,
             // The same holds although a repeated request is no log entry.
-            "....x...",
-            responds(),
+            "....xx.x",
+            super::grants_new_lease(),
             reg::GrantLeaseRequest {
                 incarnation: 3,
                 ttl_ms: 86_400_000,

@@ -1,18 +1,18 @@
 //! The rules of locks and of their strict leases. See docs/adr/0035-locks.md.
 
 use quorate_model::{
-    Lease, LeaseId, LeaseKind, Revision, Sequence,
+    FeatureLevel, Lease, LeaseId, LeaseKind, Revision, Sequence,
     keys::{
         Key, KeyEntry, KeyHolder, LockDelay, Stamp, Value,
-        limits::{DELAYS_MAX, KEYS_PER_LEASE_MAX, LOCK_TTL_MS_MAX, LOCKS_PER_GROUP_MAX},
+        limits::{KEYS_PER_LEASE_MAX, LOCK_TTL_MS_MAX, LOCKS_PER_GROUP_MAX},
     },
     limits::EVENTS_PER_ENTRY_MAX,
 };
 
 use super::plan::Plan;
 use crate::{
-    Effect, Event, KeyRejection, LeaseGrant, LeaseRecord, Limit, Outcome, Rejection, Sender, State, StrictLease,
-    apply::Applied, keys::Delay,
+    Counted, Effect, Event, KeyRejection, LeaseGrant, LeaseRecord, Limit, Outcome, Rejection, Sender, State, StrictLease,
+    apply::Applied, keys::Delay, token_shares::has_room,
 };
 
 /// Why a strict lease ends.
@@ -36,7 +36,8 @@ pub(in crate::apply) fn grant(
     (requested, lock_delay): (&LeaseGrant, LockDelay),
     sender: Option<Sender>,
 ) -> Applied {
-    let (lease, effect) = if let Some(record) = state.lease_of_holder(requested.owner.as_ref(), requested.incarnation) {
+    let existing = state.lease_for_grant(requested.owner.as_ref(), requested.incarnation, state.sender_token());
+    let (lease, effect) = if let Some(record) = existing {
         if state.strict_lease(record.lease().id).is_none() || record.session().is_some() {
             let reason =
                 "the owner and the incarnation were used for another lease: choose another incarnation".to_owned();
@@ -149,9 +150,13 @@ impl Plan {
             let key = KeyRejection::name(key.name.as_str());
             return Err(KeyRejection::Delayed { key, remaining_ms }.into());
         }
-        let limit = if state.keys().delay_count() >= DELAYS_MAX {
-            Limit::LockDelays
-        } else if state.keys().locks_beside(key) >= LOCKS_PER_GROUP_MAX {
+        check_grantor(state, key, lease)?;
+        let (token, delays) = (state.lease(lease).and_then(LeaseRecord::token), state.keys().delay_shares());
+        delays.check(Counted::LockDelays, token, 1)?;
+        // Tokens may share a top-level prefix. All locks of this one count as if they were below it.
+        let beside = state.keys().locks_beside(key);
+        let own = beside.min(state.leases().held_by(token) + delays.of(token));
+        let limit = if !has_room(LOCKS_PER_GROUP_MAX, own, beside) {
             Limit::LocksPerGroup
         } else if self.keys_of(state, lease).len() >= KEYS_PER_LEASE_MAX {
             Limit::KeysPerLease
@@ -159,6 +164,17 @@ impl Plan {
             return Ok(());
         };
         Err(Rejection::LimitExceeded { limit })
+    }
+
+    /// Rejects the plan if it ends a lease with a key that the sender may not write.
+    pub(super) fn check_ended_leases(&self, state: &State, sender: Option<Sender>) -> Result<(), Rejection> {
+        let Some(sender) = sender.filter(|_| !self.ended.is_empty() && protects_leases(state)) else {
+            return Ok(());
+        };
+        let roles = state.access().roles_of(sender);
+        let is_foreign = |id: &LeaseId| state.lease(*id).is_some_and(|record| !record.may_be_used_by(&roles));
+        let foreign = self.ended.iter().copied().find(is_foreign);
+        foreign.map_or(Ok(()), |lease| Err(Rejection::ForeignKeys { lease }))
     }
 
     /// Frees a key that is held with this token. The holder is not notified, so the caller has to name its lease.
@@ -203,10 +219,11 @@ impl Plan {
         } else {
             (Some(id), record.break_delay_ms())
         };
+        let token = record.token();
         let until = state.log_time().plus_ms(delay_ms);
         for key in self.keys_of(state, id) {
             if delay_ms > 0 {
-                self.delays.insert(key.clone(), Delay { until, lease });
+                self.delays.insert(key.clone(), Delay { until, lease, token });
             }
             if record.session().is_some_and(|session| session.deletes_keys) {
                 self.set(state, key, None);
@@ -216,6 +233,22 @@ impl Plan {
         }
         self.ended.insert(id);
     }
+}
+
+fn protects_leases(state: &State) -> bool {
+    state.access().is_enforced() && state.feature_level() >= FeatureLevel::TOKEN_SHARES
+}
+
+/// Rejects a key that the creator of the lease may not write: it could then neither renew nor end its lease.
+fn check_grantor(state: &State, key: &Key, lease: LeaseId) -> Result<(), Rejection> {
+    let Some(strict) = state.strict_lease(lease).filter(|_| protects_leases(state)) else {
+        return Ok(());
+    };
+    let token = state.lease(lease).and_then(LeaseRecord::token);
+    let token = token.filter(|id| state.access().token(*id).is_some());
+    let roles = token.map(|id| state.access().roles_of(Sender::Token(id)));
+    let is_allowed = strict.grantor_may_write(key, roles.as_deref());
+    is_allowed.then_some(()).ok_or(Rejection::BeyondGrantor { lease })
 }
 
 /// The rejection of a write to a held key.

@@ -6,10 +6,10 @@ use quorate_model::{Health, InstanceKey, Lease, LeaseId, LeaseKind, RemoveAfter,
 
 use super::{LeaseEnd, end_lease};
 use crate::{
-    Command, ConsulSession, Dependency, Effect, Event, LeaseRecord, Limit, Outcome, Rejection, Sender, SessionGrant,
+    Command, ConsulSession, Counted, Dependency, Effect, Event, LeaseRecord, Outcome, Rejection, Sender, SessionGrant,
     State, StrictLease,
     apply::Applied,
-    consul::{DEPENDENT_SESSIONS_MAX, ENDLESS_SESSIONS_MAX, SESSION_OWNER, SESSIONS_MAX},
+    consul::SESSION_OWNER,
 };
 
 /// Idempotent: the same nonce gets its existing session. A dependency that does not hold is a failed condition.
@@ -20,7 +20,7 @@ pub(super) fn create(state: &mut State, grant: &SessionGrant, sender: Option<Sen
         remove_after: lease.remove_after,
         effect,
     };
-    if let Some(record) = state.lease_of_holder(Some(&SESSION_OWNER), grant.nonce) {
+    if let Some(record) = state.lease_for_grant(Some(&SESSION_OWNER), grant.nonce, state.sender_token()) {
         if record.session() != Some(&grant.session) {
             let reason = "the id of the session belongs to another lease: retry".to_owned();
             return Err(Rejection::Invalid { reason });
@@ -55,16 +55,11 @@ fn check_new(state: &State, session: &ConsulSession) -> Result<(), Rejection> {
         return Err(Rejection::ConditionFailed { index });
     }
     let sessions = state.leases().sessions();
-    let limit = if sessions.ids().len() >= SESSIONS_MAX {
-        Limit::Sessions
-    } else if session.never_ends() && sessions.endless() >= ENDLESS_SESSIONS_MAX {
-        Limit::EndlessSessions
-    } else if !session.dependencies.is_empty() && sessions.dependent() >= DEPENDENT_SESSIONS_MAX {
-        Limit::DependentSessions
-    } else {
-        return Ok(());
-    };
-    Err(Rejection::LimitExceeded { limit })
+    let token = state.sender_token();
+    let (is_endless, is_dependent) = (session.never_ends(), !session.dependencies.is_empty());
+    sessions.all.check(Counted::Sessions, token, 1)?;
+    sessions.endless.check(Counted::EndlessSessions, token, is_endless.into())?;
+    sessions.dependent.check(Counted::DependentSessions, token, is_dependent.into())
 }
 
 pub(super) fn destroy(state: &mut State, id: ConsulSessionId) -> (Outcome, Vec<Event>) {

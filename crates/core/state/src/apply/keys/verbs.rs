@@ -12,8 +12,7 @@ use super::{
     plan::Plan,
 };
 use crate::{
-    ConsulEntry, Content, KeyRejection, KeyVerb, Limit, Rejection, State, Verb, VerbFailure, VerbOutcome, Verbs,
-    consul::DEPENDENT_LOCKS_MAX,
+    ConsulEntry, Content, Counted, KeyRejection, KeyVerb, Limit, Rejection, State, Verb, VerbFailure, VerbOutcome, Verbs,
 };
 
 /// What a key that is read counts beside its name and its value: the other fields of its JSON.
@@ -169,9 +168,8 @@ impl Planner<'_> {
         // The first key always passes, so that other programs cannot stop an election.
         if !session.dependencies.is_empty() && !self.plan.keys_of(state, id.lease()).is_empty() {
             self.dependent_locks += 1;
-            if state.leases().sessions().dependent_locks() + self.dependent_locks > DEPENDENT_LOCKS_MAX {
-                return Err(Limit::DependentLocks.into());
-            }
+            let shares = &state.leases().sessions().dependent_locks;
+            shares.check(Counted::DependentLocks, record.token(), self.dependent_locks)?;
         }
         let holder = KeyHolder::new(id.lease(), self.plan.stamp.revision, false);
         let holder = holder.of_session(record.lease().incarnation, session.never_ends());

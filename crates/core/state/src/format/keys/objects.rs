@@ -54,6 +54,8 @@ pub(crate) enum KeyObjectV1 {
         name: Text,
         revision: u64,
     },
+    /// The namespace, the name, the end in milliseconds, the lease and the token.
+    DelayOfToken(Text, Text, u64, Option<u64>, u64),
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -109,6 +111,14 @@ fn parse_key(namespace: Text, name: Text) -> Result<Key, InvalidValue> {
     Ok(Key::new(namespace.try_into()?, name.try_into()?))
 }
 
+fn parse_delay(until_ms: u64, lease: Option<u64>, token: Option<u64>) -> Result<Delay, InvalidValue> {
+    Ok(Delay {
+        until: LogTime::from_ms(until_ms),
+        lease: lease.map(LeaseId::new),
+        token: token.map(TryInto::try_into).transpose()?,
+    })
+}
+
 // === impl KeyObjectV1 ===
 
 impl KeyObjectV1 {
@@ -124,6 +134,7 @@ impl KeyObjectV1 {
             | Self::Depth { .. }
             | Self::Version(_)
             | Self::Delay { .. }
+            | Self::DelayOfToken(..)
             | Self::Mark { .. } => {}
         }
         if let Some(value) = self.value_mut().filter(|_| !pieces.is_empty()) {
@@ -162,12 +173,14 @@ impl From<KeyObject> for KeyObjectV1 {
                 name: key.name.into(),
                 revision: revision.get(),
             },
-            KeyObject::Delay(key, delay) => Self::Delay {
-                namespace: key.namespace.into(),
-                name: key.name.into(),
-                until_ms: delay.until.as_ms(),
-                lease: delay.lease.map(LeaseId::get),
-            },
+            KeyObject::Delay(key, delay) => {
+                let (namespace, name) = (key.namespace.into(), key.name.into());
+                let (until_ms, lease) = (delay.until.as_ms(), delay.lease.map(LeaseId::get));
+                match delay.token {
+                    Some(token) => Self::DelayOfToken(namespace, name, until_ms, lease, token.get()),
+                    None => Self::Delay { namespace, name, until_ms, lease },
+                }
+            }
         }
     }
 }
@@ -214,9 +227,9 @@ impl TryFrom<KeyObjectV1> for KeyObject {
                 name,
                 until_ms,
                 lease,
-            } => {
-                let (until, lease) = (LogTime::from_ms(until_ms), lease.map(LeaseId::new));
-                Self::Delay(parse_key(namespace, name)?, Delay { until, lease })
+            } => Self::Delay(parse_key(namespace, name)?, parse_delay(until_ms, lease, None)?),
+            KeyObjectV1::DelayOfToken(namespace, name, until_ms, lease, token) => {
+                Self::Delay(parse_key(namespace, name)?, parse_delay(until_ms, lease, Some(token))?)
             }
         })
     }

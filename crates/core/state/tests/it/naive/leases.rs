@@ -47,17 +47,13 @@ impl Naive {
             kind: LeaseKind::Granted,
             granted_at_ms: grant.granted_at_ms,
         };
-        let same = |record: &&NaiveLease| {
-            record.lease.kind == LeaseKind::Granted
-                && (&record.lease.owner, record.lease.incarnation) == (&lease.owner, lease.incarnation)
-        };
         let granted = |lease: &Lease, effect| Outcome::LeaseGranted {
             id: lease.id,
             ttl: lease.ttl,
             remove_after: lease.remove_after,
             effect,
         };
-        if let Some(record) = self.leases.iter().find(same) {
+        if let Some(record) = self.lease_for_grant(lease.owner.as_ref(), lease.incarnation) {
             if record.is_unguarded != is_unguarded {
                 let kind = if record.is_unguarded { "unguarded" } else { "ordinary" };
                 let reason =
@@ -81,6 +77,7 @@ impl Naive {
             window_start: 1,
             lapsed: None,
             patterns: vec![],
+            token: self.sender_token,
             is_unguarded: false,
         });
     }

@@ -1,6 +1,6 @@
 //! The senders of commands, and their use of leases, in the naive model.
 
-use quorate_model::{LeaseId, LeaseKind, Lifetime, ServiceKey, ServicePattern};
+use quorate_model::{Incarnation, LeaseId, LeaseKind, Lifetime, Owner, ServiceKey, ServicePattern};
 use quorate_state::{Command, LeaseGrant, Mutation, Rejection, Sender};
 
 use super::{Applied, Naive, NaiveLease, rejected};
@@ -23,13 +23,13 @@ fn attaches(mutation: &Mutation, id: LeaseId) -> bool {
     matches!(mutation, Mutation::Register { lifetime, .. } if *lifetime == Lifetime::Lease(id))
 }
 
-fn uses(command: &Command, record: &NaiveLease) -> bool {
+fn uses(naive: &Naive, command: &Command, record: &NaiveLease) -> bool {
     let lease = &record.lease;
     let is_granted_again = lease.kind == LeaseKind::Granted
         && !record.patterns.is_empty()
         && matches!(command, Command::GrantLease { owner, incarnation, .. }
             | Command::GrantUnguardedLease(LeaseGrant { owner, incarnation, .. })
-            if (owner, *incarnation) == (&lease.owner, lease.incarnation));
+            if naive.lease_for_grant(owner.as_ref(), *incarnation).is_some_and(|it| it.lease.id == lease.id));
     is_granted_again
         || *command == Command::RevokeLease { id: lease.id }
         || matches!(command, Command::Mutate(mutation) if attaches(mutation, lease.id))
@@ -42,8 +42,12 @@ impl Naive {
         if self.level < 3 {
             return self.apply(revision, stamp_ms, command);
         }
+        self.sender_token = match sender {
+            Sender::Token(id) => (self.level >= 4).then_some(id),
+            Sender::Administrator => None,
+        };
         let patterns = self.register_patterns(sender);
-        let is_refused = |record: &NaiveLease| uses(command, record) && !self.may_use(&patterns, record);
+        let is_refused = |record: &NaiveLease| uses(self, command, record) && !self.may_use(&patterns, record);
         if self.enforced && self.leases.iter().any(is_refused) {
             self.log_time_ms = self.log_time_ms.max(stamp_ms);
             self.age_lapses();
@@ -57,6 +61,17 @@ impl Naive {
             record.patterns = patterns;
         }
         applied
+    }
+
+    /// The lease of the same token, or else the first one that the sender may get.
+    pub(super) fn lease_for_grant(&self, owner: Option<&Owner>, incarnation: Incarnation) -> Option<&NaiveLease> {
+        let patterns = self.sender_token.filter(|_| self.enforced);
+        let patterns = patterns.map(|id| self.register_patterns(Sender::Token(id)));
+        let mut same = self.leases.iter().filter(|it| {
+            (it.lease.kind, it.lease.owner.as_ref(), it.lease.incarnation) == (LeaseKind::Granted, owner, incarnation)
+        });
+        let own = same.clone().find(|it| it.token == self.sender_token);
+        own.or_else(|| same.find(|it| it.patterns.is_empty() || patterns.as_ref().is_none_or(|all| self.may_use(all, it))))
     }
 
     fn register_patterns(&self, sender: Sender) -> Vec<ServicePattern> {

@@ -1,0 +1,66 @@
+//! `EndLeases`: one step of ending the sessions or the leases of a token.
+
+use quorate_model::{LeaseId, TokenId, limits::EVENTS_PER_ENTRY_MAX};
+
+use super::{LeaseEnd, end_strict_lease, guard_rules};
+use crate::{Event, Outcome, State};
+
+/// The leases that a step examines. Skipping one is only a lookup.
+const EXAMINED_MAX: usize = 16 * EVENTS_PER_ENTRY_MAX;
+
+/// Removing so many retained outcomes counts as one event. A step then removes no more than one lease can have.
+const OUTCOMES_PER_EVENT: usize = 32;
+
+/// Selects leases of a token. The timers of checks and the leases of copies are never among them.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct EndLeases {
+    /// The token, which may have been revoked.
+    pub token: TokenId,
+    /// Whether the leases of registrations end too, and not only sessions and other strict leases.
+    pub all: bool,
+    /// The last lease that an earlier step has examined.
+    pub after: Option<LeaseId>,
+}
+
+/// The result of a step.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct LeasesEnded {
+    /// The number of leases that it has ended.
+    pub count: u64,
+    /// The last lease that it has examined, if more follow.
+    pub next: Option<LeaseId>,
+}
+
+/// Each lease ends as by its revocation, so that its keys get the delay of a break.
+pub(super) fn apply(state: &mut State, request: &EndLeases) -> (Outcome, Vec<Event>) {
+    let (selected, next) = select(state, request);
+    let (count, mut events) = (selected.len() as u64, Vec::new());
+    for id in selected {
+        events.extend(if state.is_strict(id) {
+            end_strict_lease(state, id, LeaseEnd::Revocation)
+        } else {
+            state.end_lease(id)
+        });
+    }
+    guard_rules::drop_recovered(state, &mut events);
+    (Outcome::LeasesEnded(LeasesEnded { count, next }), events)
+}
+
+/// The leases of this step, and [`LeasesEnded::next`].
+fn select(state: &State, request: &EndLeases) -> (Vec<LeaseId>, Option<LeaseId>) {
+    let (mut selected, mut cost, mut last) = (Vec::new(), 0, None);
+    for (examined, record) in state.leases_of_token(request.token, request.after).enumerate() {
+        let id = record.lease().id;
+        let ends = record.strict().map_or(request.all && !record.holds_copies(), |strict| !strict.has_ended);
+        if ends {
+            cost += 1 + record.instance_count() + record.key_count();
+            cost += record.retained_outcome_count() / OUTCOMES_PER_EVENT;
+        }
+        if examined == EXAMINED_MAX || (cost > EVENTS_PER_ENTRY_MAX && !selected.is_empty()) {
+            return (selected, last);
+        }
+        selected.extend(ends.then_some(id));
+        last = Some(id);
+    }
+    (selected, None)
+}

@@ -1,0 +1,53 @@
+//! Lookups of leases that depend on a token.
+
+use quorate_model::{FeatureLevel, Incarnation, LeaseId, Owner, TokenId};
+
+use crate::{LeaseRecord, Sender, State};
+
+impl State {
+    /// The leases that a token has created, with ids after `after`, in order and without timers.
+    pub fn leases_of_token(&self, token: TokenId, after: Option<LeaseId>) -> impl Iterator<Item = &LeaseRecord> {
+        self.leases().of_token(token, after)
+    }
+
+    /// The number of sessions of the Consul API that a token has created.
+    pub fn session_count_of(&self, token: TokenId) -> usize {
+        self.leases().sessions().all.of(Some(token))
+    }
+
+    /// The existing lease that a grant for this holder returns to a token: its own, or else the oldest that it may use.
+    /// It ignores the others, so that no token can take an incarnation from another.
+    pub fn lease_for_grant(
+        &self,
+        owner: Option<&Owner>,
+        incarnation: Incarnation,
+        token: Option<TokenId>,
+    ) -> Option<&LeaseRecord> {
+        let candidates = || self.leases().of_holder(owner, incarnation);
+        let is_judged = self.access().is_enforced() && self.feature_level() >= FeatureLevel::TOKEN_SHARES;
+        let oldest = candidates().next()?;
+        candidates().find(|record| record.token() == token).or_else(|| {
+            let Some(token) = token.filter(|_| is_judged) else {
+                return Some(oldest);
+            };
+            let roles = self.access().roles_of(Sender::Token(token));
+            candidates().find(|record| !is_protected(record) || record.may_be_used_by(&roles))
+        })
+    }
+
+    /// The same, if that counts as a use of the lease.
+    pub fn lease_used_by_grant(
+        &self,
+        owner: Option<&Owner>,
+        incarnation: Incarnation,
+        token: Option<TokenId>,
+    ) -> Option<LeaseId> {
+        let record = self.lease_for_grant(owner, incarnation, token)?;
+        is_protected(record).then(|| record.lease().id)
+    }
+}
+
+/// Any caller that may register gets a lease again whose grantor is not recorded.
+fn is_protected(record: &LeaseRecord) -> bool {
+    record.grantor().is_some() || record.strict().is_some()
+}
