@@ -81,7 +81,7 @@ impl EffectiveStates {
             && (self.tier, self.scale) == (other.tier, other.scale)
     }
 
-    /// Whether no override affects the service, no guard is raised, and the service has no standby copies.
+    /// Whether no override or guard can affect the service, and the service has no standby copies.
     pub(crate) fn is_unaffected(&self) -> bool {
         self.overrides.is_empty() && self.guards.is_empty() && self.tier.is_none()
     }
@@ -101,16 +101,12 @@ impl EffectiveStates {
     }
 
     fn without_failover(&self, instance: &Instance) -> EffectiveState {
-        let zone = instance.spec().locality().zone.as_ref();
         let mut state = self.overrides.effective_state(instance).scaled(self.scale, instance);
         state.drain_remaining_ms = instance.drains_until().map(|at| at.ms_since(self.now));
-        match instance.lapse() {
-            Some(lapse) if self.guards.covers(zone, lapse) => EffectiveState {
-                liveness: Liveness::Suspect,
-                ..state
-            },
-            Some(_) | None => state,
+        if self.guards.covering(instance).is_some() {
+            state.liveness = Liveness::Suspect;
         }
+        state
     }
 
     /// The override that disables an instance of the service, if there is one.
@@ -121,8 +117,7 @@ impl EffectiveStates {
     /// The guard that covers the lapse of an instance of the service, if there is one. It keeps the instance suspect,
     /// unless standby copies serve the service.
     pub fn covering_guard(&self, instance: &Instance) -> Option<Guard> {
-        let zone = instance.spec().locality().zone.as_ref();
-        self.guards.covering(zone, instance.lapse()?)
+        self.guards.covering(instance)
     }
 }
 

@@ -5,11 +5,19 @@
 //! of the scope is raised, as long as that guard keeps it suspect. This depends on the state alone, so that the tallies
 //! can be rebuilt from the instances. The instances of unguarded leases are in no tally, and no guard covers their
 //! lapses, which are never recent.
+//!
+//! If the leases of one token alone raise the guard of a zone, a namespace or the cluster, the guard is *confined* to
+//! that token. Otherwise one team could keep the dead instances of all teams in responses.
 
 mod tally;
 
+use std::ops::Bound;
+
 use imbl::{OrdMap, OrdSet};
-use quorate_model::{GuardCause, GuardScope, Instance, Lapse, LogTime, Revision, ServiceKey, ZoneName, limits};
+use quorate_model::{
+    GuardCause, GuardScope, Instance, InstanceKey, Lapse, LogTime, NamespaceName, ReadableServices, Revision,
+    ServiceKey, TokenId, ZoneName, limits,
+};
 
 pub(crate) use tally::{Tally, UsableInstances};
 
@@ -57,16 +65,35 @@ pub(crate) struct Guards {
     /// When the state of each guard expires: a raised guard drops, the record of a dropped one is deleted.
     deadlines: OrdSet<(LogTime, GuardScope)>,
     raised: usize,
-    tallies: OrdMap<GuardScope, Tally>,
+    /// The services with a raised guard of their own.
+    services: OrdSet<ServiceKey>,
+    /// The raised guards of zones.
+    zones: OrdMap<ZoneName, Guard>,
+    /// The tokens of the confined guards.
+    confined: OrdMap<GuardScope, TokenId>,
+    /// The tokens of the leases of lapsed instances.
+    lapsed_tokens: OrdMap<InstanceKey, TokenId>,
+    /// The tally of each whole scope, followed by the part of each token. The parts of a service count only lapsed
+    /// instances.
+    tallies: OrdMap<(GuardScope, Option<TokenId>), Tally>,
 }
 
 /// The guards that affect the instances of one service. Immutable and cheap to clone.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct ServiceGuards {
     /// The guards of the service, its namespace and the cluster.
-    wide: Vec<Guard>,
-    /// All guards, to look up those of zones. Absent if no guard is raised.
-    all: Option<OrdMap<GuardScope, GuardState>>,
+    wide: Vec<(GuardScope, Guard)>,
+    /// The guards of all zones. Absent if there are none.
+    zones: Option<OrdMap<ZoneName, Guard>>,
+    /// Absent unless one of these guards may be confined.
+    tokens: Option<GuardTokens>,
+}
+
+/// The tokens of confined guards and of lapsed instances.
+#[derive(Debug, Clone, PartialEq, Eq)]
+struct GuardTokens {
+    confined: OrdMap<GuardScope, TokenId>,
+    lapsed: OrdMap<InstanceKey, TokenId>,
 }
 
 /// Position in the sequence of lapses, ordered by when they stop being recent. Lapses up to the cursor have been aged:
@@ -184,10 +211,43 @@ impl Guards {
         states.filter_map(|(scope, state)| Some(self.with_tally(scope, *state.raised()?)))
     }
 
-    /// The scopes of all raised guards, in order.
-    pub(crate) fn raised_scopes(&self) -> impl Iterator<Item = &GuardScope> {
-        let states = self.states.iter();
-        states.filter_map(|(scope, state)| state.raised().map(|_| scope))
+    /// The scopes of the raised guards that a caller may see, in order. Skips the guards of other services.
+    pub(crate) fn visible_scopes<'a>(&'a self, readable: &'a ReadableServices) -> impl Iterator<Item = GuardScope> {
+        let next = move |from: Bound<ServiceKey>| {
+            self.services
+                .range::<_, ServiceKey>((from, Bound::Unbounded))
+                .next()
+                .cloned()
+        };
+        let services = readable.select(next).map(GuardScope::Service);
+        let zones = self.zones.keys().cloned().map(GuardScope::Zone);
+        let wider = self.states.range(GuardScope::Namespace(NamespaceName::lowest())..);
+        let wider = wider.filter_map(|(scope, state)| state.raised().map(|_| scope.clone()));
+        services.chain(zones.chain(wider).filter(move |scope| readable.shows_guard(scope)))
+    }
+
+    /// Confines an automatic guard that is wider than a service to a token, or to none.
+    pub(crate) fn confine(&mut self, scope: &GuardScope, token: Option<TokenId>) {
+        let is_automatic = self
+            .raised(scope)
+            .is_some_and(|guard| guard.cause != GuardCause::Operator);
+        match token.filter(|_| is_automatic && !matches!(scope, GuardScope::Service(_))) {
+            Some(token) => self.confined.insert(scope.clone(), token),
+            None => self.confined.remove(scope),
+        };
+    }
+
+    pub(crate) fn confined_to(&self, scope: &GuardScope) -> Option<TokenId> {
+        self.confined.get(scope).copied()
+    }
+
+    pub(crate) fn has_confined(&self) -> bool {
+        !self.confined.is_empty()
+    }
+
+    /// Whether the guard of a scope is raised, and applies to the leases of a token.
+    pub(crate) fn protects(&self, scope: &GuardScope, token: Option<TokenId>) -> bool {
+        self.raised(scope).is_some() && self.confined_to(scope).is_none_or(|only| Some(only) == token)
     }
 
     /// The guard of a scope with its tally, if it is raised.
@@ -196,7 +256,7 @@ impl Guards {
     }
 
     fn with_tally(&self, scope: &GuardScope, guard: Guard) -> RaisedGuard {
-        let tally = self.tally(scope);
+        let tally = self.protected_tally(scope);
         RaisedGuard {
             scope: scope.clone(),
             guard,
@@ -211,7 +271,31 @@ impl Guards {
     }
 
     pub(crate) fn tally(&self, scope: &GuardScope) -> Tally {
-        self.tallies.get(scope).copied().unwrap_or_default()
+        self.tally_of(scope, None)
+    }
+
+    /// The part of a token in the tally of a scope, or else the whole tally.
+    pub(crate) fn tally_of(&self, scope: &GuardScope, token: Option<TokenId>) -> Tally {
+        self.tallies.get(&(scope.clone(), token)).copied().unwrap_or_default()
+    }
+
+    /// The tally of the instances to which the guard of a scope applies.
+    pub(crate) fn protected_tally(&self, scope: &GuardScope) -> Tally {
+        self.tally_of(scope, self.confined_to(scope))
+    }
+
+    /// The token that has more than half of the lapses that count in a scope.
+    pub(crate) fn majority_token(&self, scope: &GuardScope) -> Option<TokenId> {
+        let all = self.tally(scope).counted;
+        self.counted_in(scope)
+            .find_map(|(token, counted)| token.filter(|_| 2 * counted > all))
+    }
+
+    /// The lapses that count in the whole scope, and then those of each token that has some.
+    fn counted_in<'a>(&'a self, scope: &'a GuardScope) -> impl Iterator<Item = (Option<TokenId>, usize)> {
+        let tallies = self.tallies.range((scope.clone(), None::<TokenId>)..);
+        let tallies = tallies.take_while(move |((other, _), _)| other == scope);
+        tallies.filter_map(|((_, token), tally)| (tally.counted > 0).then_some((*token, tally.counted)))
     }
 
     /// Whether no instance is counted yet.
@@ -237,7 +321,10 @@ impl Guards {
         let previous = self.states.insert(scope.clone(), state);
         self.reindex(scope, previous.as_ref(), Some(&state));
         if matches!(state, GuardState::Dropped { .. }) {
-            self.change_tally(scope, |tally| tally.counted = 0);
+            let parts: Vec<_> = self.counted_in(scope).collect();
+            for (token, _) in parts {
+                self.change_tally(&(scope.clone(), token), |tally| tally.counted = 0);
+            }
         }
         previous
     }
@@ -250,6 +337,14 @@ impl Guards {
     }
 
     fn reindex(&mut self, scope: &GuardScope, from: Option<&GuardState>, to: Option<&GuardState>) {
+        self.confined.remove(scope);
+        match (scope, to.and_then(GuardState::raised)) {
+            (GuardScope::Service(key), Some(_)) => drop(self.services.insert(key.clone())),
+            (GuardScope::Service(key), None) => drop(self.services.remove(key)),
+            (GuardScope::Zone(zone), Some(guard)) => drop(self.zones.insert(zone.clone(), *guard)),
+            (GuardScope::Zone(zone), None) => drop(self.zones.remove(zone)),
+            (GuardScope::Namespace(_) | GuardScope::Cluster, _) => {}
+        }
         if let Some(from) = from {
             self.deadlines.remove(&(from.deadline(), scope.clone()));
             self.raised -= usize::from(from.raised().is_some());
@@ -272,29 +367,43 @@ impl Guards {
         }
     }
 
-    /// Adds an instance to the tallies of its scopes if it is attached to a lease.
-    pub(crate) fn add(&mut self, instance: &Instance, cursor: AgingCursor) {
-        self.update_tallies(instance, cursor, Tally::add);
+    /// Adds an instance to the tallies of its scopes if it is attached to a lease. `token` is that of the lease.
+    pub(crate) fn add(&mut self, instance: &Instance, token: Option<TokenId>, cursor: AgingCursor) {
+        self.update_tallies(instance, token, cursor, Tally::add);
+        if let Some(token) = instance.lapse().and(token) {
+            self.lapsed_tokens.insert(instance.key().clone(), token);
+        }
     }
 
     /// Removes an instance from the tallies of its scopes.
-    pub(crate) fn remove(&mut self, instance: &Instance, cursor: AgingCursor) {
-        self.update_tallies(instance, cursor, Tally::remove);
+    pub(crate) fn remove(&mut self, instance: &Instance, token: Option<TokenId>, cursor: AgingCursor) {
+        self.update_tallies(instance, token, cursor, Tally::remove);
+        if instance.lapse().and(token).is_some() {
+            self.lapsed_tokens.remove(instance.key());
+        }
     }
 
-    fn update_tallies(&mut self, instance: &Instance, cursor: AgingCursor, change: impl Fn(&mut Tally, bool, bool)) {
+    fn update_tallies(
+        &mut self,
+        instance: &Instance,
+        token: Option<TokenId>,
+        cursor: AgingCursor,
+        change: impl Fn(&mut Tally, bool, bool),
+    ) {
         if instance.lease().is_none() {
             return;
         }
         for scope in scopes_of(instance) {
             let counted = instance.lapse().is_some_and(|lapse| self.counts(&scope, lapse, cursor));
-            self.change_tally(&scope, |tally| change(tally, instance.lapse().is_some(), counted));
+            let token = token.filter(|_| instance.lapse().is_some() || !matches!(scope, GuardScope::Service(_)));
+            self.change_tallies(scope, token, |tally| change(tally, instance.lapse().is_some(), counted));
         }
     }
 
     /// Updates the tallies when the lapse of an instance stops being recent: from then on it counts only where a guard
     /// covers it.
     pub(crate) fn age(&mut self, instance: &Instance, lapse: &Lapse) {
+        let token = self.lapsed_tokens.get(instance.key()).copied();
         for scope in scopes_of(instance) {
             let counted_as_recent = match self.states.get(&scope) {
                 Some(GuardState::Raised(guard)) => guard.lapsed_after_last_drop(lapse) && !guard.was_recent(lapse),
@@ -302,19 +411,27 @@ impl Guards {
                 None => true,
             };
             if counted_as_recent {
-                self.change_tally(&scope, |tally| tally.counted -= 1);
+                self.change_tallies(scope, token, |tally| tally.counted -= 1);
             }
         }
     }
 
-    fn change_tally(&mut self, scope: &GuardScope, change: impl FnOnce(&mut Tally)) {
-        let tally = match self.tallies.get_mut(scope) {
+    /// Changes the tally of a scope, and the part of a token in it.
+    fn change_tallies(&mut self, scope: GuardScope, token: Option<TokenId>, change: impl Fn(&mut Tally)) {
+        if token.is_some() {
+            self.change_tally(&(scope.clone(), token), &change);
+        }
+        self.change_tally(&(scope, None), change);
+    }
+
+    fn change_tally(&mut self, key: &(GuardScope, Option<TokenId>), change: impl FnOnce(&mut Tally)) {
+        let tally = match self.tallies.get_mut(key) {
             Some(tally) => tally,
-            None => self.tallies.entry(scope.clone()).or_default(),
+            None => self.tallies.entry(key.clone()).or_default(),
         };
         change(tally);
         if *tally == Tally::default() {
-            self.tallies.remove(scope);
+            self.tallies.remove(key);
         }
     }
 
@@ -323,32 +440,41 @@ impl Guards {
         if self.raised == 0 {
             return ServiceGuards::default();
         }
-        let wide = scopes_of_service(key);
-        ServiceGuards {
-            wide: wide.iter().filter_map(|scope| self.raised(scope).copied()).collect(),
-            all: Some(self.states.clone()),
-        }
+        let scopes = scopes_of_service(key).into_iter();
+        let mut guards = ServiceGuards {
+            wide: scopes
+                .filter_map(|scope| self.raised(&scope).copied().map(|guard| (scope, guard)))
+                .collect(),
+            zones: (!self.zones.is_empty()).then(|| self.zones.clone()),
+            tokens: None,
+        };
+        guards.tokens = (self.has_confined() && !guards.is_empty()).then(|| GuardTokens {
+            confined: self.confined.clone(),
+            lapsed: self.lapsed_tokens.clone(),
+        });
+        guards
     }
 }
 
 // === impl ServiceGuards ===
 
 impl ServiceGuards {
-    /// Whether no guard is raised, in any scope.
+    /// Whether no guard is raised for the service, its namespace, the cluster or any zone.
     pub(crate) fn is_empty(&self) -> bool {
-        self.all.is_none()
+        self.wide.is_empty() && self.zones.is_none()
     }
 
-    /// Whether a lapsed instance of the service is suspect.
-    pub(crate) fn covers(&self, zone: Option<&ZoneName>, lapse: &Lapse) -> bool {
-        self.covering(zone, lapse).is_some()
-    }
-
-    /// The guard that keeps a lapsed instance of the service suspect, if there is one.
-    pub(crate) fn covering(&self, zone: Option<&ZoneName>, lapse: &Lapse) -> Option<Guard> {
-        let all = self.all.as_ref()?;
-        let of_zone = zone.and_then(|zone| all.get(&GuardScope::Zone(zone.clone()))?.raised());
-        let mut guards = self.wide.iter().chain(of_zone);
-        guards.find(|guard| guard.covers(lapse)).copied()
+    /// The guard that keeps an instance of the service suspect, if there is one.
+    pub(crate) fn covering(&self, instance: &Instance) -> Option<Guard> {
+        let (lapse, zone) = (instance.lapse()?, instance.spec().locality().zone.as_ref());
+        let of_zone = zone.and_then(|zone| Some((GuardScope::Zone(zone.clone()), *self.zones.as_ref()?.get(zone)?)));
+        let applies = |scope: &GuardScope| {
+            self.tokens.as_ref().is_none_or(|tokens| {
+                let only = tokens.confined.get(scope);
+                only.is_none() || only == tokens.lapsed.get(instance.key())
+            })
+        };
+        let mut guards = self.wide.iter().chain(&of_zone);
+        guards.find_map(|(scope, guard)| (guard.covers(lapse) && applies(scope)).then_some(*guard))
     }
 }

@@ -1,15 +1,13 @@
 //! Overrides, indexed by target.
 
-use std::sync::Arc;
+use std::{ops::Bound, sync::Arc};
 
 use imbl::{OrdMap, OrdSet};
 use quorate_model::{
     AnyOverrideTarget::{self, InstanceOrZone},
-    EffectiveState, Instance, InstanceId, LogTime, NamespaceName, Override, OverrideKind, OverrideTarget, ServiceKey,
-    ServiceName, Version, VersionEffect, ZoneName, limits,
+    EffectiveState, Instance, InstanceId, LogTime, NamespaceName, Override, OverrideKind, OverrideTarget,
+    ReadableServices, ServiceKey, ServiceName, Version, VersionEffect, ZoneName,
 };
-
-use crate::{Limit, Rejection};
 
 /// All overrides.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -52,15 +50,6 @@ impl Overrides {
 
     pub(crate) fn get(&self, target: &AnyOverrideTarget) -> Option<&Arc<Override>> {
         self.scopes.get(&Scope::of(target))?.get(target)
-    }
-
-    /// Rejects a new override if the limit is reached.
-    pub(crate) fn check_capacity(&self) -> Result<(), Rejection> {
-        if self.len < limits::OVERRIDES_MAX {
-            return Ok(());
-        }
-        let limit = Limit::Overrides;
-        Err(Rejection::LimitExceeded { limit })
     }
 
     /// Inserts an override. Returns the one that it replaced.
@@ -133,29 +122,52 @@ impl Overrides {
     }
 
     /// The overrides of a namespace in the order of their targets: all, or those that affect one service. Skips most
-    /// overrides before `after`.
+    /// overrides before `after`, and those of services that are not readable.
     pub(crate) fn iter_in<'a>(
         &'a self,
         namespace: &NamespaceName,
         service: Option<&'a ServiceName>,
         after: Option<&AnyOverrideTarget>,
+        readable: &'a ReadableServices,
     ) -> impl Iterator<Item = &'a Arc<Override>> + use<'a> {
-        let scopes_from = |after: Option<&AnyOverrideTarget>| {
-            let namespace = namespace.clone();
-            let first = Scope {
-                namespace: namespace.clone(),
-                service: None,
-            };
-            self.scopes
-                .range(after.map(Scope::of).map_or(first.clone(), |after| after.max(first))..)
-                .take_while(move |(scope, _)| scope.namespace == namespace)
-                .filter(move |(scope, _)| scope.touches(service))
+        let versions = self.scopes_in(namespace, service, after.filter(|after| after.is_version()), readable);
+        let versions = versions.flat_map(|overrides| overrides.versions.values());
+        let scopes = self.scopes_in(namespace, service, after, readable);
+        scopes.flat_map(|overrides| overrides.iter()).chain(versions)
+    }
+
+    fn scopes_in<'a>(
+        &'a self,
+        namespace: &NamespaceName,
+        service: Option<&'a ServiceName>,
+        after: Option<&AnyOverrideTarget>,
+        readable: &'a ReadableServices,
+    ) -> impl Iterator<Item = &'a Arc<ScopeOverrides>> + use<'a> {
+        let scope = |service| Scope {
+            namespace: namespace.clone(),
+            service,
         };
-        let versions = scopes_from(after.filter(|after| after.is_version()));
-        let versions = versions.flat_map(|(_, overrides)| overrides.versions.values());
-        scopes_from(after)
-            .flat_map(|(_, overrides)| overrides.iter())
-            .chain(versions)
+        let (whole, after) = (scope(None), after.map(Scope::of));
+        // An override of a whole namespace affects each of its services.
+        let has_whole = readable.reaches(namespace) && after.as_ref().is_none_or(|after| *after <= whole);
+        let of_namespace = self.scopes.get(&whole).filter(|_| has_whole);
+        let first = scope(Some(service.cloned().unwrap_or_else(ServiceName::lowest)));
+        let first = after.into_iter().fold(first, Ord::max);
+        let next = move |from: Bound<ServiceKey>| {
+            let from = from.map(Scope::of_service);
+            let is_later = matches!(&from, Bound::Included(it) | Bound::Excluded(it) if *it >= first);
+            let from = if is_later { from } else { Bound::Included(first.clone()) };
+            let (found, _) = self.scopes.range::<_, Scope>((from, Bound::Unbounded)).next()?;
+            let key = ServiceKey {
+                namespace: found.namespace.clone(),
+                service: found.service.clone()?,
+            };
+            (key.namespace == whole.namespace && service.is_none_or(|only| *only == key.service)).then_some(key)
+        };
+        let of_services = readable
+            .select(next)
+            .filter_map(move |key| self.scopes.get(&Scope::of_service(key)));
+        of_namespace.into_iter().chain(of_services)
     }
 
     /// All overrides by their scopes, without borrowing.
@@ -177,11 +189,10 @@ impl Scope {
         }
     }
 
-    /// Whether the scope includes `service`. True for every scope if `service` is absent.
-    fn touches(&self, service: Option<&ServiceName>) -> bool {
-        match (&self.service, service) {
-            (None, _) | (_, None) => true,
-            (Some(own), Some(requested)) => own == requested,
+    fn of_service(key: ServiceKey) -> Self {
+        Self {
+            namespace: key.namespace,
+            service: Some(key.service),
         }
     }
 }

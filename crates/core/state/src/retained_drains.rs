@@ -6,7 +6,9 @@
 use std::cmp::Reverse;
 
 use imbl::{OrdMap, OrdSet};
-use quorate_model::{Availability, Holder, InstanceKey, LogTime, Revision, ServiceKey};
+use quorate_model::{Availability, Holder, InstanceKey, LogTime, Revision, ServiceKey, TokenId};
+
+use crate::largest_holder::RankedShares;
 
 /// The drains in a cluster, about 20 MiB. Most processes never return, and no time tells which.
 pub(crate) const RETAINED_DRAINS_MAX: usize = 50_000;
@@ -19,19 +21,25 @@ pub(crate) struct RetainedDrain {
     pub(crate) availability: Availability,
     pub(crate) drains_until: Option<LogTime>,
     pub(crate) removed_at: Revision,
+    /// The token of the lease of the instance.
+    pub(crate) token: Option<TokenId>,
 }
 
 /// The drains of a service, the oldest first.
 type ServiceDrains = OrdSet<(Revision, InstanceKey)>;
 
+/// The oldest drain of each service, the service with the most drains first.
+type Evictions = OrdSet<(Reverse<usize>, (Revision, InstanceKey))>;
+
 /// All retained drains.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct RetainedDrains {
     by_key: OrdMap<InstanceKey, RetainedDrain>,
-    by_service: OrdMap<ServiceKey, ServiceDrains>,
-    /// The oldest drain of each service, the service with the most drains first. So a service with ever new ids evicts
-    /// only its own drains.
-    evictions: OrdSet<(Reverse<usize>, (Revision, InstanceKey))>,
+    by_service: OrdMap<(Option<TokenId>, ServiceKey), ServiceDrains>,
+    /// The token with the most drains loses one. So a token with ever new services, or a service with ever new ids,
+    /// evicts only its own drains.
+    evictions: OrdMap<Option<TokenId>, Evictions>,
+    shares: RankedShares,
 }
 
 impl RetainedDrains {
@@ -49,32 +57,39 @@ impl RetainedDrains {
 
     /// Adds the drain of an id that has none. Returns the drain that it evicts beyond `max`.
     pub(crate) fn insert(&mut self, drain: RetainedDrain, max: usize) -> Option<RetainedDrain> {
-        self.change_service(&drain.key, |all| {
+        self.shares.add(drain.token);
+        self.change_service(drain.token, &drain.key, |all| {
             all.insert((drain.removed_at, drain.key.clone()));
         });
         self.by_key.insert(drain.key.clone(), drain);
-        let (_, (_, evicted)) = self.evictions.get_min().filter(|_| self.len() > max)?.clone();
+        let evictions = self.evictions.get(&self.shares.largest())?;
+        let (_, (_, evicted)) = evictions.get_min().filter(|_| self.len() > max)?.clone();
         self.remove(&evicted)
     }
 
     pub(crate) fn remove(&mut self, key: &InstanceKey) -> Option<RetainedDrain> {
         // A removal copies shared nodes of the map even if the key is absent, as for most registrations.
-        let entry = (self.by_key.get(key)?.removed_at, key.clone());
-        self.change_service(key, |all| drop(all.remove(&entry)));
+        let drain = self.by_key.get(key)?;
+        let (token, entry) = (drain.token, (drain.removed_at, key.clone()));
+        self.shares.remove(token);
+        self.change_service(token, key, |all| drop(all.remove(&entry)));
         self.by_key.remove(key)
     }
 
-    fn change_service(&mut self, key: &InstanceKey, change: impl FnOnce(&mut ServiceDrains)) {
+    fn change_service(&mut self, token: Option<TokenId>, key: &InstanceKey, change: impl FnOnce(&mut ServiceDrains)) {
         let eviction = |all: &ServiceDrains| Some((Reverse(all.len()), all.get_min()?.clone()));
-        let service = key.service_key();
+        let service = (token, key.service_key());
+        let evictions = self.evictions.entry(token).or_default();
         let mut all = self.by_service.remove(&service).unwrap_or_default();
         if let Some(before) = eviction(&all) {
-            self.evictions.remove(&before);
+            evictions.remove(&before);
         }
         change(&mut all);
         if let Some(after) = eviction(&all) {
-            self.evictions.insert(after);
+            evictions.insert(after);
             self.by_service.insert(service, all);
+        } else if evictions.is_empty() {
+            self.evictions.remove(&token);
         }
     }
 }
@@ -83,28 +98,50 @@ impl RetainedDrains {
 mod tests {
     use super::*;
 
+    fn drain(revision: u64, token: Option<u64>, service: &str) -> RetainedDrain {
+        RetainedDrain {
+            key: InstanceKey {
+                namespace: "shop".parse().unwrap(),
+                service: service.parse().unwrap(),
+                id: format!("id-{}", 9 - revision).parse().unwrap(),
+            },
+            holder: Holder::default(),
+            availability: Availability::Disabled,
+            drains_until: None,
+            removed_at: Revision::new(revision),
+            token: token.map(TokenId::from_random),
+        }
+    }
+
     #[test]
     fn limit_evicts_the_oldest_drain_of_the_service_with_the_most_drains() {
         let mut drains = RetainedDrains::default();
         let services = (1..).zip(["db", "job", "job", "job", "job", "web", "api"]);
-        let evicted = services.filter_map(|(revision, service)| {
-            let drain = RetainedDrain {
-                key: InstanceKey {
-                    namespace: "shop".parse().unwrap(),
-                    service: service.parse().unwrap(),
-                    id: format!("id-{}", 9 - revision).parse().unwrap(),
-                },
-                holder: Holder::default(),
-                availability: Availability::Disabled,
-                drains_until: None,
-                removed_at: Revision::new(revision),
-            };
-            Some(drains.insert(drain, 3)?.removed_at.get())
-        });
+        let evicted = services
+            .filter_map(|(revision, service)| Some(drains.insert(drain(revision, None, service), 3)?.removed_at.get()));
         assert_eq!(evicted.collect::<Vec<_>>(), [2, 3, 4, 1]);
         assert_eq!(
-            (drains.len(), drains.by_service.len(), drains.evictions.len()),
+            (
+                drains.len(),
+                drains.by_service.len(),
+                drains.evictions.values().flatten().count()
+            ),
             (3, 3, 3)
         );
+    }
+
+    #[test]
+    fn token_with_ever_new_services_evicts_only_its_own_drains() {
+        let mut drains = RetainedDrains::default();
+        let services = (1..).zip([(2, "db"), (2, "db"), (1, "a"), (1, "b"), (1, "c"), (1, "d"), (1, "e")]);
+        let evicted = services.filter_map(|(revision, (token, service))| {
+            Some(
+                drains
+                    .insert(drain(revision, Some(token), service), 5)?
+                    .removed_at
+                    .get(),
+            )
+        });
+        assert_eq!(evicted.collect::<Vec<_>>(), [3, 4]);
     }
 }

@@ -1,6 +1,6 @@
 //! The services that a watcher may read.
 
-use std::sync::Arc;
+use std::{iter, ops::Bound, sync::Arc};
 
 use super::ServicePattern;
 use crate::{Filter, GuardScope, NamespaceName, ServiceKey, WatchScope, WatchTarget};
@@ -43,6 +43,35 @@ impl ReadableServices {
     /// Whether a service is readable.
     pub fn contains(&self, service: &ServiceKey) -> bool {
         self.any(|pattern| pattern.matches(service))
+    }
+
+    /// The readable services of a sorted collection, of which `next` returns the first one within a lower bound. Skips
+    /// whole ranges of other services, so that their number does not affect the cost.
+    #[doc(hidden)]
+    pub fn select(
+        &self,
+        mut next: impl FnMut(Bound<ServiceKey>) -> Option<ServiceKey>,
+    ) -> impl Iterator<Item = ServiceKey> {
+        let mut from = Some(Bound::Unbounded);
+        iter::from_fn(move || {
+            loop {
+                let key = next(from.take()?)?;
+                match self {
+                    Self::Matching(patterns) if !self.contains(&key) => {
+                        let start = patterns.iter().filter_map(|pattern| pattern.next_start(&key)).min()?;
+                        from = Some(if start > key {
+                            Bound::Included(start)
+                        } else {
+                            Bound::Excluded(key)
+                        });
+                    }
+                    Self::Matching(_) | Self::All => {
+                        from = Some(Bound::Excluded(key.clone()));
+                        return Some(key);
+                    }
+                }
+            }
+        })
     }
 
     /// Whether any service of a namespace is readable, or would be if it existed.

@@ -49,7 +49,7 @@ impl CallerRegistry {
     ) -> Result<WithHeader<AvailableInstances>, Error> {
         self.read(read_service(key), consistency, time_left, |state, grants| {
             self.count_lookup(key, None);
-            let service = state.service(key).filter(|_| state.raised_guard_count() == 0);
+            let service = state.service(key).filter(|_| !state.may_be_guarded(key));
             if let Some(service) = service {
                 return AvailableInstances::Cacheable(ServiceState {
                     service,

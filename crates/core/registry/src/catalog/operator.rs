@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use quorate_model::{
     AnyOverrideTarget, Consistency, ExpiresAfter, FeatureLevel, MinAvailable, NamespaceName, OverrideSpec, PageRequest,
-    Permission, ServiceKey, ServiceName, ServiceSettings, SettingsPatch, WatchScope,
+    Permission, ServiceKey, ServiceName, ServiceSettings, SettingsPatch,
 };
 use quorate_state::{Command, Effect, Outcome};
 
@@ -73,12 +73,7 @@ impl CallerRegistry {
         });
         self.read(permission, consistency, time_left, |state, grants| {
             let readable = grants.readable();
-            let all = state.overrides_in(namespace, service, page.after.as_ref());
-            // An override of a whole namespace affects each of its services.
-            let all = all.filter(|current| match WatchScope::from(current.spec.target()) {
-                WatchScope::Service(service) => readable.contains(&service),
-                WatchScope::Prefix(..) | WatchScope::Namespace(_) => readable.reaches(namespace),
-            });
+            let all = state.readable_overrides_in(namespace, service, page.after.as_ref(), &readable);
             let (found, next) = page.paginate(size_max, all, |current| current.spec.target());
             OverridePage {
                 overrides: found.into_iter().map(Arc::clone).collect(),

@@ -16,8 +16,9 @@ impl CallerRegistry {
     ) -> Result<WithHeader<GuardList>, Error> {
         let consensus = &self.shared.consensus;
         self.read(Permission::Token, consistency, time_left, |state, grants| {
+            let readable = grants.readable_for_guards();
             GuardList {
-                guards: grants.visible_guards(state.raised_guards()),
+                guards: grants.visible_guards(state.visible_guards(&readable)),
                 // The last entry may be old, and the leader knows the current log time.
                 now: consensus.log_time().max(state.log_time()),
             }
@@ -35,10 +36,7 @@ impl CallerRegistry {
         if readable == ReadableServices::All {
             return all;
         }
-        state
-            .raised_guard_scopes()
-            .filter(|scope| readable.shows_guard(scope))
-            .count()
+        state.visible_guard_count(&readable)
     }
 
     /// Raises a guard manually. Returns whether anything changed.

@@ -3,36 +3,75 @@
 use std::collections::BTreeSet;
 
 use quorate_model::{
-    EffectiveState, FeatureLevel, Filter, GuardCause, GuardScope, GuardTime, Liveness, Revision, ServiceKey, limits,
+    EffectiveState, FeatureLevel, Filter, GuardCause, GuardScope, GuardTime, Liveness, Revision, ServiceKey, TokenId,
+    limits,
 };
 
 use crate::{
-    Event, Guard, State,
+    Counted, Event, Guard, Rejection, State,
     guards::{GuardState, UsableInstances, scopes_of},
+    state::Created,
 };
 
 /// Raises the guard of a scope in which a lease has just lapsed, if the lapses exceed its limits.
 pub(super) fn raise_if_needed(state: &mut State, scope: &GuardScope) -> Option<Event> {
+    let lasts = GuardTime::default();
     if state.guards().raised(scope).is_some() {
-        return None;
+        let token = state.guards().confined_to(scope)?;
+        return affects_other_tokens(state, scope, token).then(|| raise(state, scope, GuardCause::Share, lasts, None));
     }
     let cause = cause_to_raise(state, scope)?;
-    if has_capacity(state, scope) || matches!(scope, GuardScope::Cluster) {
-        return Some(raise(state, scope, cause, GuardTime::default()));
+    let token = causing_token(state, scope);
+    if check_capacity(state, scope, token).is_ok() || matches!(scope, GuardScope::Cluster) {
+        return Some(raise(state, scope, cause, lasts, token));
     }
-    // No more guards can be stored: guard the whole cluster instead.
+    // No more guards can be stored for the token: guard its leases in the whole cluster instead.
     let cluster = GuardScope::Cluster;
-    let is_raised = state.guards().raised(&cluster).is_some();
-    (!is_raised).then(|| raise(state, &cluster, cause, GuardTime::default()))
+    if state.guards().protects(&cluster, token) {
+        return None;
+    }
+    let token = token.filter(|_| state.guards().raised(&cluster).is_none());
+    Some(raise(state, &cluster, cause, lasts, token))
 }
 
-/// Whether the guard of a scope can be stored.
-pub(super) fn has_capacity(state: &State, scope: &GuardScope) -> bool {
-    state.guards().state(scope).is_some() || state.guards().len() < limits::GUARDS_MAX
+/// The token whose lapses raise the guard of a scope, unless they are those of several tokens.
+fn causing_token(state: &State, scope: &GuardScope) -> Option<TokenId> {
+    state.guards().majority_token(scope).filter(|token| {
+        let has_enough = state.guards().tally_of(scope, Some(*token)).counted >= limits::GUARD_LAPSES_MIN;
+        matches!(scope, GuardScope::Service(_)) || (has_enough && !affects_other_tokens(state, scope, *token))
+    })
 }
 
-/// Raises the guard of a scope for the given time from now on. A guard that is already raised keeps its start.
-pub(super) fn raise(state: &mut State, scope: &GuardScope, cause: GuardCause, lasts: GuardTime) -> Event {
+fn affects_other_tokens(state: &State, scope: &GuardScope, token: TokenId) -> bool {
+    let guards = state.guards();
+    guards
+        .tally(scope)
+        .is_exceeded_without(guards.tally_of(scope, Some(token)))
+}
+
+/// Rejects the guard of a scope if it cannot be stored for a token.
+pub(super) fn check_capacity(state: &State, scope: &GuardScope, token: Option<TokenId>) -> Result<(), Rejection> {
+    match state.guards().state(scope) {
+        Some(_) => Ok(()),
+        None => state.check_creation(Counted::Guards, token),
+    }
+}
+
+/// Whether the token of a guard can store no further guards.
+fn has_used_share(state: &State, scope: &GuardScope) -> bool {
+    let token = state.creator(&Created::Guard(scope.clone()));
+    state.check_creation(Counted::Guards, token).is_err()
+}
+
+/// Raises the guard of a scope for the given time from now on, and counts it towards `token`. A guard that is already
+/// raised keeps its start.
+pub(super) fn raise(
+    state: &mut State,
+    scope: &GuardScope,
+    cause: GuardCause,
+    lasts: GuardTime,
+    token: Option<TokenId>,
+) -> Event {
     let now = state.log_time();
     let (raised_at, revision, counts_from) = match state.guards().state(scope) {
         Some(GuardState::Raised(guard)) => (guard.raised_at, guard.revision, guard.counts_from),
@@ -47,6 +86,7 @@ pub(super) fn raise(state: &mut State, scope: &GuardScope, cause: GuardCause, la
         counts_from,
     };
     state.put_guard(scope, GuardState::Raised(guard));
+    state.set_creator(&Created::Guard(scope.clone()), token);
     Event::GuardRaised {
         scope: scope.clone(),
         guard,
@@ -155,12 +195,12 @@ fn can_drop(state: &State, scope: &GuardScope) -> bool {
     let Some(guard) = state.guards().raised(scope) else {
         return false;
     };
-    let tally = state.guards().tally(scope);
+    let tally = state.guards().protected_tally(scope);
     match (guard.cause, scope) {
         (GuardCause::Operator, _) => false,
         // This guard may replace guards of narrower scopes that cannot be stored. The share of the whole cluster is
         // irrelevant for them.
-        (GuardCause::Share | GuardCause::Floor, GuardScope::Cluster) if state.guards().len() >= limits::GUARDS_MAX => {
+        (GuardCause::Share | GuardCause::Floor, GuardScope::Cluster) if has_used_share(state, scope) => {
             tally.counted == 0
         }
         // Only the minimum has raised this guard. By the stricter rule below, a service of two instances would keep

@@ -1,6 +1,8 @@
 //! `PassTime`: performs the changes that are due by the log time.
 
-use quorate_model::{Availability, GuardScope, InstanceKey, LeaseId, LogTime, limits};
+use std::collections::BTreeSet;
+
+use quorate_model::{Availability, FeatureLevel, GuardScope, InstanceKey, LeaseId, LogTime, TokenId, limits};
 
 use super::{check_rules, guard_rules, update_instance};
 use crate::{
@@ -30,6 +32,19 @@ fn remaining_events(events: &[Event]) -> usize {
     limits::EVENTS_PER_ENTRY_MAX.saturating_sub(events.len())
 }
 
+/// Whether the due changes of one kind cost more than `max`, so that they have to share entries with later ones.
+fn has_backlog(state: &State, mut costs: impl Iterator<Item = usize>, max: usize) -> bool {
+    state.feature_level() >= FeatureLevel::TOKEN_SHARES && costs.try_fold(max, usize::checked_sub).is_none()
+}
+
+/// Alternates between the oldest and the newest due changes, so that a burst of one caller does not delay the changes
+/// that become due after it. Returns as many as `oldest` has.
+fn from_both_ends<T: Ord + Clone>(oldest: Vec<T>, mut newest: impl Iterator<Item = T>) -> Vec<T> {
+    let (count, mut seen) = (oldest.len(), BTreeSet::new());
+    let both = oldest.into_iter().flat_map(|old| [Some(old), newest.next()]).flatten();
+    both.filter(|item| seen.insert(item.clone())).take(count).collect()
+}
+
 fn expire_overrides(state: &mut State, now: LogTime, events: &mut Vec<Event>) -> usize {
     let expired = state.remove_expired_overrides(now, remaining_events(events));
     let count = expired.len();
@@ -39,7 +54,13 @@ fn expire_overrides(state: &mut State, now: LogTime, events: &mut Vec<Event>) ->
 
 fn disable_drained(state: &mut State, now: LogTime, events: &mut Vec<Event>) -> usize {
     let drained = state.drained(now).take(remaining_events(events));
-    let keys: Vec<InstanceKey> = drained.cloned().collect();
+    let mut keys: Vec<InstanceKey> = drained.cloned().collect();
+    // The other half remains for guards and leases.
+    let half = remaining_events(events) / 2;
+    if has_backlog(state, keys.iter().map(|_| 1), half) {
+        keys.truncate(half);
+        keys = from_both_ends(keys, state.last_drained(now).cloned());
+    }
     for key in &keys {
         let Some(instance) = state.instance(key) else {
             continue;
@@ -70,7 +91,15 @@ fn drop_guards(state: &mut State, now: LogTime, events: &mut Vec<Event>) -> usiz
 }
 
 fn expire_leases(state: &mut State, now: LogTime, events: &mut Vec<Event>) -> usize {
-    let due: Vec<LeaseId> = state.leases().due(now).take(limits::EVENTS_PER_ENTRY_MAX).collect();
+    let mut due: Vec<LeaseId> = state.leases().due(now).take(limits::EVENTS_PER_ENTRY_MAX).collect();
+    let records = state.leases().due(now).filter_map(|id| state.leases().get(id));
+    if has_backlog(
+        state,
+        records.map(|it| it.instance_count().max(1)),
+        remaining_events(events),
+    ) {
+        due = from_both_ends(due, state.leases().last_due(now));
+    }
     let (mut count, mut examined) = (0, 0);
     for id in due {
         let Some(record) = state.leases().get(id) else {
@@ -111,16 +140,22 @@ fn postponed_expiry(state: &State, record: &LeaseRecord, now: LogTime) -> Option
     let instances = state.guarded_instances_of(record);
     let scopes = instances.iter().flat_map(|instance| scopes_of(instance));
     let until = scopes
-        .filter_map(|scope| expiry_restart(state, &scope, lapsed, now))
+        .filter_map(|scope| expiry_restart(state, &scope, record.token(), lapsed, now))
         .max()?
         .plus_ms(remove_after_ms);
     (until > now).then_some(until)
 }
 
 /// Returns the log time at which the time until the expiry of a lease restarts because of the guard of a scope.
-fn expiry_restart(state: &State, scope: &GuardScope, lapsed: &LapseState, now: LogTime) -> Option<LogTime> {
+fn expiry_restart(
+    state: &State,
+    scope: &GuardScope,
+    token: Option<TokenId>,
+    lapsed: &LapseState,
+    now: LogTime,
+) -> Option<LogTime> {
     match state.guards().state(scope)? {
-        GuardState::Raised(_) => Some(now),
+        GuardState::Raised(_) => state.guards().protects(scope, token).then_some(now),
         GuardState::Dropped { revision, at } => (lapsed.lapse.revision <= *revision).then_some(*at),
     }
 }

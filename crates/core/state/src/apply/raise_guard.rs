@@ -3,7 +3,7 @@
 use quorate_model::{GuardCause, GuardScope, GuardTime};
 
 use super::{Applied, guard_rules};
-use crate::{Effect, Limit, Outcome, Rejection, State};
+use crate::{Effect, Outcome, State};
 
 /// Raises the guard. If it is already raised, sets its new end.
 pub(super) fn apply(state: &mut State, scope: &GuardScope, lasts: GuardTime) -> Applied {
@@ -13,11 +13,9 @@ pub(super) fn apply(state: &mut State, scope: &GuardScope, lasts: GuardTime) -> 
         let effect = Effect::Unchanged;
         return Ok((Outcome::GuardRaised { effect }, Vec::new()));
     }
-    if !guard_rules::has_capacity(state, scope) {
-        let limit = Limit::Guards;
-        return Err(Rejection::LimitExceeded { limit });
-    }
-    let event = guard_rules::raise(state, scope, GuardCause::Operator, lasts);
+    let token = state.sender_token();
+    guard_rules::check_capacity(state, scope, token)?;
+    let event = guard_rules::raise(state, scope, GuardCause::Operator, lasts, token);
     let effect = Effect::Changed;
     Ok((Outcome::GuardRaised { effect }, vec![event]))
 }

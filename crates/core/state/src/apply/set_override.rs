@@ -3,7 +3,7 @@
 use quorate_model::{ExpiresAfter, Override, OverrideSpec};
 
 use super::{Applied, minimum_rules};
-use crate::{Effect, Outcome, State};
+use crate::{Counted, Effect, Outcome, State};
 
 /// Sets the override, unless a service would have fewer available instances than its minimum. Another
 /// `set_at_ms` alone does not count as a change, another expiry does.
@@ -24,7 +24,7 @@ pub(super) fn apply(
             return Ok((Outcome::OverrideSet { revision, effect }, Vec::new()));
         }
         Some(_) => {}
-        None => state.overrides().check_capacity()?,
+        None => state.check_creation(Counted::Overrides, state.sender_token())?,
     }
     let revision = state.revision();
     let event = state.put_override(Override::new(spec.clone(), revision, set_at_ms, expires_at));

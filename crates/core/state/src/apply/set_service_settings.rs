@@ -1,9 +1,9 @@
 //! `SetServiceSettings`: changes the guard settings, the default TTL and the minimum of a service.
 
-use quorate_model::{MinAvailable, ServiceKey, ServiceSettings, SettingsPatch, limits};
+use quorate_model::{MinAvailable, ServiceKey, ServiceSettings, SettingsPatch};
 
 use super::Applied;
-use crate::{Effect, Limit, Outcome, Rejection, State};
+use crate::{Counted, Effect, Outcome, State};
 
 /// Changes the settings. Settings that equal the defaults are not stored.
 pub(super) fn apply(
@@ -19,12 +19,11 @@ pub(super) fn apply(
         current
     };
     let (settings, min_available) = (start.0.patched(patch), new_minimum.unwrap_or(start.1));
-    let is_full = |count| count >= limits::SERVICE_SETTINGS_MAX;
-    if (settings.is_customized() && !current.0.is_customized() && is_full(state.settings_count()))
-        || (min_available.is_set() && !current.1.is_set() && is_full(state.minimum_count()))
-    {
-        let limit = Limit::ServiceSettings;
-        return Err(Rejection::LimitExceeded { limit });
+    if settings.is_customized() && !current.0.is_customized() {
+        state.check_creation(Counted::ServiceSettings, state.sender_token())?;
+    }
+    if min_available.is_set() && !current.1.is_set() {
+        state.check_creation(Counted::Minimums, state.sender_token())?;
     }
     let effect = if (settings, min_available) == current {
         Effect::Unchanged

@@ -1,17 +1,19 @@
-//! Stored format of minimums of available instances, and of the overrides that the first release lacks.
+//! Stored format of minimums of available instances, of the overrides that the first release lacks, and of the tokens
+//! that have created objects.
 
-use quorate_model::{InvalidValue, MinAvailable, ServiceKey, SettingsPatch};
+use quorate_model::{AnyOverrideTarget, InvalidValue, MinAvailable, ServiceKey, SettingsPatch, TokenId};
 use serde::{Deserialize, Serialize};
 
 use super::{
     Object, ObjectV1,
     command::CommandV1,
+    guard::GuardScopeV1,
     mirror::mirror,
-    overrides::{OverrideTargetV1, OverrideV1, SetOverrideV1, VersionTargetV1, parse_clearing},
+    overrides::{OverrideTargetV1, OverrideV1, SetOverrideV1, TargetV1 as _, VersionTargetV1, parse_clearing},
     settings::SettingsPatchV1,
-    value::ServiceKeyV1,
+    value::{ServiceKeyV1, Text, text},
 };
-use crate::{Command, Exemption, Shortfall};
+use crate::{Command, Exemption, Shortfall, state::Created};
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum GovernanceCommandV1 {
@@ -35,6 +37,17 @@ pub(crate) enum GovernanceCommandV1 {
 pub(crate) enum GovernanceObjectV1 {
     Minimum(ServiceKeyV1, u32),
     VersionOverride(OverrideV1<VersionTargetV1>),
+    Creator(CreatedV1, u64),
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum CreatedV1 {
+    Override(OverrideTargetV1),
+    VersionOverride(VersionTargetV1),
+    Settings(ServiceKeyV1),
+    Minimum(ServiceKeyV1),
+    Origin(Text, Text),
+    Guard(GuardScopeV1),
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -110,6 +123,18 @@ impl TryFrom<GovernanceCommandV1> for Command {
 // === impl GovernanceObjectV1 ===
 
 impl ObjectV1 {
+    pub(crate) fn creator(object: &Created, token: TokenId) -> Self {
+        let object = match object {
+            Created::Override(AnyOverrideTarget::InstanceOrZone(target)) => CreatedV1::Override(target.into()),
+            Created::Override(AnyOverrideTarget::Version(target)) => CreatedV1::VersionOverride(target.into()),
+            Created::Settings(service) => CreatedV1::Settings(service.into()),
+            Created::Minimum(service) => CreatedV1::Minimum(service.into()),
+            Created::Origin(namespace, name) => CreatedV1::Origin(text(namespace), name.as_str().into()),
+            Created::Guard(scope) => CreatedV1::Guard(scope.into()),
+        };
+        Self::Governance(GovernanceObjectV1::Creator(object, token.get()))
+    }
+
     pub(crate) fn minimum(service: &ServiceKey, minimum: MinAvailable) -> Self {
         Self::Governance(GovernanceObjectV1::Minimum(service.into(), minimum.get().into()))
     }
@@ -122,6 +147,22 @@ impl TryFrom<GovernanceObjectV1> for Object {
         Ok(match object {
             GovernanceObjectV1::Minimum(service, minimum) => Self::Minimum(service.try_into()?, minimum.try_into()?),
             GovernanceObjectV1::VersionOverride(current) => Self::Override(current.parse()?),
+            GovernanceObjectV1::Creator(object, token) => Self::Creator(object.parse()?, token.try_into()?),
+        })
+    }
+}
+
+// === impl CreatedV1 ===
+
+impl CreatedV1 {
+    fn parse(self) -> Result<Created, InvalidValue> {
+        Ok(match self {
+            Self::Override(target) => Created::Override(target.parse()?),
+            Self::VersionOverride(target) => Created::Override(target.parse()?),
+            Self::Settings(service) => Created::Settings(service.try_into()?),
+            Self::Minimum(service) => Created::Minimum(service.try_into()?),
+            Self::Origin(namespace, name) => Created::Origin(namespace.try_into()?, name.parse()?),
+            Self::Guard(scope) => Created::Guard(scope.try_into()?),
         })
     }
 }

@@ -1,6 +1,6 @@
 //! Stored format of a retained drain.
 
-use quorate_model::{Holder, Incarnation, InvalidValue, LogTime, Revision};
+use quorate_model::{Holder, Incarnation, InvalidValue, LogTime, Revision, TokenId};
 use serde::{Deserialize, Serialize};
 
 use super::{
@@ -17,6 +17,7 @@ pub(crate) struct RetainedDrainV1 {
     availability: AvailabilityV1,
     drains_until_ms: Option<u64>,
     removed_at: u64,
+    token: Option<u64>,
 }
 
 impl From<&RetainedDrain> for ObjectV1 {
@@ -28,6 +29,7 @@ impl From<&RetainedDrain> for ObjectV1 {
             availability: drain.availability.into(),
             drains_until_ms: drain.drains_until.map(LogTime::as_ms),
             removed_at: drain.removed_at.get(),
+            token: drain.token.map(TokenId::get),
         })
     }
 }
@@ -45,6 +47,7 @@ impl TryFrom<RetainedDrainV1> for RetainedDrain {
             availability: drain.availability.into(),
             drains_until: drain.drains_until_ms.map(LogTime::from_ms),
             removed_at: Revision::new(drain.removed_at),
+            token: drain.token.map(TokenId::try_from).transpose()?,
         })
     }
 }

@@ -2,9 +2,11 @@
 
 use std::iter;
 
-use quorate_model::{AnyOverrideTarget, FeatureLevel, LogTime, MinAvailable, NamespaceName, ServiceKey, limits};
+use quorate_model::{
+    AnyOverrideTarget, FeatureLevel, LogTime, MinAvailable, NamespaceName, ServiceKey, ServiceName, limits,
+};
 
-use super::State;
+use super::{Created, State};
 use crate::{Event, format::ObjectV1};
 
 impl State {
@@ -46,10 +48,12 @@ impl State {
         &'a self,
         namespace: &'a NamespaceName,
     ) -> impl Iterator<Item = (&'a ServiceKey, MinAvailable)> {
-        let minimums = self.minimums.iter().map(|(key, minimum)| (key, *minimum));
-        minimums
-            .skip_while(move |(key, _)| key.namespace < *namespace)
-            .take_while(move |(key, _)| key.namespace == *namespace)
+        let first = ServiceKey {
+            namespace: namespace.clone(),
+            service: ServiceName::lowest(),
+        };
+        let minimums = self.minimums.range(first..).map(|(key, minimum)| (key, *minimum));
+        minimums.take_while(move |(key, _)| key.namespace == *namespace)
     }
 
     /// The services from `first` on that have settings or a minimum, in the order of their keys.
@@ -82,6 +86,7 @@ impl State {
         } else {
             self.minimums.remove(service)
         };
+        self.count_created(&Created::Minimum(service.clone()), previous.is_some());
         if let Some(previous) = previous {
             self.remove_from_hash(&ObjectV1::minimum(service, previous));
         }
@@ -98,7 +103,8 @@ impl State {
 
     /// Rejects a minimum that exists already, exceeds the limit, or needs a higher feature level.
     pub(super) fn restore_minimum(&mut self, service: &ServiceKey, minimum: MinAvailable) -> bool {
-        let fits = !self.minimums.contains_key(service) && self.minimums.len() < limits::SERVICE_SETTINGS_MAX;
+        let fits = !self.minimums.contains_key(service)
+            && self.minimums.len() < self.with_reserve(limits::SERVICE_SETTINGS_MAX);
         let is_valid = fits && minimum.is_set() && self.feature_level >= FeatureLevel::GOVERNANCE;
         if is_valid {
             self.put_minimum(service, minimum);

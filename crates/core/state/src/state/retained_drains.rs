@@ -19,6 +19,7 @@ impl State {
                 availability: instance.availability(),
                 drains_until: instance.drains_until(),
                 removed_at: self.revision(),
+                token: self.lease_token_of(instance),
             });
         }
     }

@@ -2,7 +2,7 @@
 
 use quorate_model::{
     Availability, CheckState, GuardCause, GuardScope, GuardTime, Health, InstanceParts, Lapse, Liveness, LogTime,
-    Revision, ServiceKey, ServiceSettings,
+    Revision, ServiceKey, ServiceSettings, TokenId,
 };
 use quorate_state::{Effect, Event, Guard, Outcome};
 
@@ -67,9 +67,45 @@ impl Naive {
         }
     }
 
+    fn token_of(&self, instance: &InstanceParts) -> Option<TokenId> {
+        self.find_lease(instance.lease?)?.token
+    }
+
+    fn guard_token(&self, scope: &GuardScope) -> Option<TokenId> {
+        self.guards.iter().find(|stored| stored.scope == *scope)?.token
+    }
+
+    fn confined_to(&self, scope: &GuardScope) -> Option<TokenId> {
+        let is_automatic = self.raised(scope)?.cause != GuardCause::Operator;
+        self.guard_token(scope)
+            .filter(|_| is_automatic && !matches!(scope, GuardScope::Service(_)))
+    }
+
+    fn applies_to(&self, scope: &GuardScope, instance: &InstanceParts) -> bool {
+        self.confined_to(scope)
+            .is_none_or(|only| self.token_of(instance) == Some(only))
+    }
+
+    fn affects_other_tokens(&self, scope: &GuardScope, token: TokenId) -> bool {
+        let Counted { leased, counted } = self.counted_of(scope, &|it| self.token_of(it) != Some(token));
+        (counted >= 5 && counted * 100 > leased * 15) || (counted >= 2 && counted == leased)
+    }
+
+    fn causing_token(&self, scope: &GuardScope) -> Option<TokenId> {
+        self.leases.iter().filter_map(|record| record.token).find(|token| {
+            let own = self.counted_of(scope, &|it| self.token_of(it) == Some(*token)).counted;
+            let is_alone = own >= 5 && !self.affects_other_tokens(scope, *token);
+            2 * own > self.counted(scope).counted && (is_alone || matches!(scope, GuardScope::Service(_)))
+        })
+    }
+
     pub(crate) fn counted(&self, scope: &GuardScope) -> Counted {
+        self.counted_of(scope, &|instance| self.applies_to(scope, instance))
+    }
+
+    fn counted_of(&self, scope: &GuardScope, includes: &dyn Fn(&InstanceParts) -> bool) -> Counted {
         let leased = self.instances.iter().filter(|instance| instance.lease.is_some());
-        let leased = leased.filter(|instance| self.is_known_to_guards(instance));
+        let leased = leased.filter(|instance| self.is_known_to_guards(instance) && includes(instance));
         let in_scope = leased.filter(|instance| scopes_of(instance).contains(scope));
         let counts = |instance: &&InstanceParts| instance.lapse.is_some_and(|lapse| self.counts(scope, &lapse));
         Counted {
@@ -87,7 +123,10 @@ impl Naive {
                 Liveness::Persistent
             };
         };
-        let mut guards = scopes_of(instance).into_iter().filter_map(|scope| self.raised(&scope));
+        let scopes = scopes_of(instance)
+            .into_iter()
+            .filter(|scope| self.applies_to(scope, instance));
+        let mut guards = scopes.filter_map(|scope| self.raised(&scope));
         if self.is_known_to_guards(instance) && guards.any(|guard| is_suspect_by(&guard, &lapse)) {
             Liveness::Suspect
         } else {
@@ -133,7 +172,8 @@ impl Naive {
     /// The sequences of these tests are too short to reach the limit of guards.
     pub(super) fn raise_if_needed(&mut self, now: Revision, scope: &GuardScope) -> Option<Event> {
         if self.raised(scope).is_some() {
-            return None;
+            let is_widened = self.affects_other_tokens(scope, self.confined_to(scope)?);
+            return is_widened.then(|| self.raise(now, scope, GuardCause::Share, GuardTime::default(), None));
         }
         let Counted { leased, counted } = self.counted(scope);
         let cause = if counted >= 5 && counted * 100 > leased * self.share_percent(scope) {
@@ -143,10 +183,17 @@ impl Naive {
         } else {
             return None;
         };
-        Some(self.raise(now, scope, cause, GuardTime::default()))
+        Some(self.raise(now, scope, cause, GuardTime::default(), self.causing_token(scope)))
     }
 
-    fn raise(&mut self, now: Revision, scope: &GuardScope, cause: GuardCause, lasts: GuardTime) -> Event {
+    fn raise(
+        &mut self,
+        now: Revision,
+        scope: &GuardScope,
+        cause: GuardCause,
+        lasts: GuardTime,
+        token: Option<TokenId>,
+    ) -> Event {
         let mut guard = Guard {
             revision: now,
             raised_at: self.log_time(),
@@ -165,17 +212,18 @@ impl Naive {
                 };
             }
         }
-        self.put_guard(scope, Some(NaiveGuardState::Raised(guard)));
+        self.put_guard(scope, Some(NaiveGuardState::Raised(guard)), token);
         Event::GuardRaised {
             scope: scope.clone(),
             guard,
         }
     }
 
-    fn put_guard(&mut self, scope: &GuardScope, state: Option<NaiveGuardState>) {
+    fn put_guard(&mut self, scope: &GuardScope, state: Option<NaiveGuardState>, token: Option<TokenId>) {
         self.guards.retain(|stored| stored.scope != *scope);
         let scope = scope.clone();
-        self.guards.extend(state.map(|state| NaiveGuard { scope, state }));
+        self.guards
+            .extend(state.map(|state| NaiveGuard { scope, state, token }));
     }
 
     fn drop_raised(&mut self, now: Revision, scope: &GuardScope) -> Event {
@@ -183,7 +231,7 @@ impl Naive {
             revision: now.get(),
             at_ms: self.log_time_ms,
         };
-        self.put_guard(scope, Some(dropped));
+        self.put_guard(scope, Some(dropped), self.guard_token(scope));
         Event::GuardDropped { scope: scope.clone() }
     }
 
@@ -194,7 +242,7 @@ impl Naive {
             let effect = Effect::Unchanged;
             return (Outcome::GuardRaised { effect }, vec![]);
         }
-        let event = self.raise(now, scope, GuardCause::Operator, lasts);
+        let event = self.raise(now, scope, GuardCause::Operator, lasts, self.sender_token);
         let effect = Effect::Changed;
         (Outcome::GuardRaised { effect }, vec![event])
     }
@@ -260,7 +308,7 @@ impl Naive {
         for stored in &due {
             match stored.state {
                 NaiveGuardState::Raised(_) => events.push(self.drop_raised(now, &stored.scope)),
-                NaiveGuardState::Dropped { .. } => self.put_guard(&stored.scope, None),
+                NaiveGuardState::Dropped { .. } => self.put_guard(&stored.scope, None, None),
             }
         }
         due.len()
@@ -269,7 +317,11 @@ impl Naive {
     /// From when the time until expiry restarts for a lease with these instances that lapsed at `revision`.
     pub(super) fn expiry_restart(&self, instances: &[&InstanceParts], revision: Revision) -> Option<LogTime> {
         let instances = instances.iter().filter(|instance| self.is_known_to_guards(instance));
-        let scopes = instances.flat_map(|instance| scopes_of(instance));
+        let scopes = instances.flat_map(|it| {
+            scopes_of(it)
+                .into_iter()
+                .filter(move |scope| self.applies_to(scope, it))
+        });
         let restarts = scopes.filter_map(|scope| match self.guard(&scope)? {
             NaiveGuardState::Raised(_) => Some(self.log_time()),
             NaiveGuardState::Dropped {

@@ -90,12 +90,14 @@ impl Naive {
                 .map(|start| start.plus_ms(remove_after.as_ms()))
                 .filter(|until| *until > time);
             if until.is_none() && self.level >= 4 && !record.is_unguarded {
+                let token = record.token;
                 let drained = self.instances.iter().filter(|it| {
                     keys.contains(&it.key)
                         && it.availability != Availability::Enabled
                         && it.spec.holder().incarnation.is_some()
                 });
-                self.retained_drains.extend(drained.map(|it| (it.clone(), now)));
+                self.retained_drains
+                    .extend(drained.map(|it| (it.clone(), (now, token))));
             }
             match until {
                 Some(until) => self.postpone(*id, until),

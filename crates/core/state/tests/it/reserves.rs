@@ -1,0 +1,277 @@
+//! Limits and guards that several tokens share: one token cannot use them up for another.
+
+use std::{collections::BTreeSet, ops::Bound};
+
+use quorate_model::{
+    Availability, CopyChange, FeatureLevel, GuardScope, LeaseId, Lifetime, Liveness, MinAvailable, Origin,
+    ReadableServices, ServiceKey, limits,
+};
+use quorate_state::{Command, CopyWrite, Counted, Mutation, Outcome, Rejection, State, Takeover};
+
+use crate::{
+    guards::{Fleet, service, share},
+    samples::{
+        Node, batch, bearer, bootstrap_at, clear_override, deregister, disable_target, drain, grant,
+        grant_with_remove_after, key, lapse, minimum_patch, namespace_scope, parts, position, raise_guard, register,
+        register_with_lease, revoke, set_override, snapshot_round_trip, spec, ttl, web,
+    },
+};
+
+const CARELESS: u64 = 1;
+const OTHER: u64 = 2;
+
+fn send(node: &mut Node, token: u64, command: &Command) -> Outcome {
+    let at = position(node.state.applied().get() + 1);
+    node.state.apply_from(at, command, Some(bearer(token))).0
+}
+
+fn rejection(outcome: Outcome) -> Option<Rejection> {
+    if let Outcome::Batch(items) = outcome {
+        return items.into_iter().find_map(Result::err);
+    }
+    let Outcome::Rejected(rejection) = outcome else {
+        return None;
+    };
+    Some(rejection)
+}
+
+fn service_key(namespace: &str, service: &str) -> ServiceKey {
+    ServiceKey {
+        namespace: namespace.parse().expect("valid"),
+        service: service.parse().expect("valid"),
+    }
+}
+
+/// Uses up the share of one token, and checks the reserve of another one after a snapshot.
+fn exhaust(counted: Counted, create: impl Fn(&str) -> Command) -> Node {
+    let mut node = Node::at_level(FeatureLevel::TOKEN_SHARES);
+    for number in 0..counted.limit() {
+        assert_eq!(
+            rejection(send(&mut node, CARELESS, &create(&format!("n{number}")))),
+            None
+        );
+    }
+    assert_eq!(rejection(send(&mut node, OTHER, &create("other"))), None);
+    let state = snapshot_round_trip(&node.state);
+    assert_eq!(state, node.state);
+    let (own, total) = (counted.limit() as u64, counted.limit() as u64 + 1);
+    let refused = rejection(send(&mut node, CARELESS, &create("more")));
+    assert_eq!(refused, Some(Rejection::ShareExhausted { counted, own, total }));
+    assert_eq!(node.state.hash(), state.hash());
+    assert_eq!(rejection(send(&mut node, CARELESS, &create("n0"))), None);
+    node
+}
+
+fn counts(node: &Node, counted: Counted) -> Vec<usize> {
+    let usage = node.state.token_usage().filter(|usage| usage.counted == counted);
+    usage.map(|usage| usage.count).collect()
+}
+
+fn settings(name: &str, protected: u32, min_available: u32) -> Command {
+    Command::SetServiceSettings {
+        service: service_key("default", name),
+        patch: minimum_patch(protected),
+        min_available: Some(MinAvailable::try_from(min_available).expect("valid")),
+        reset: false,
+    }
+}
+
+#[test]
+fn overrides_of_one_token_leave_a_reserve() {
+    let mut node = exhaust(Counted::Overrides, |id| set_override(disable_target(id), 0));
+    send(&mut node, OTHER, &clear_override(disable_target("n0")));
+    assert_eq!(counts(&node, Counted::Overrides), [9_999, 1]);
+}
+
+#[test]
+fn settings_of_one_token_leave_a_reserve() {
+    let mut node = exhaust(Counted::ServiceSettings, |name| settings(name, 2, 0));
+    node.apply(&settings("other", 0, 0));
+    assert_eq!(counts(&node, Counted::ServiceSettings), [10_000]);
+}
+
+#[test]
+fn minimums_of_one_token_leave_a_reserve() {
+    exhaust(Counted::Minimums, |name| settings(name, 0, 2));
+}
+
+#[test]
+fn origins_of_one_token_leave_a_reserve() {
+    exhaust(Counted::Origins, |name| {
+        Command::WriteCopies(Box::new(CopyWrite {
+            origin: Origin::new(name.parse().expect("valid"), false),
+            namespace: web().namespace,
+            changes: vec![CopyChange::put(
+                web().service,
+                key(&format!("{name}.a")).id,
+                spec(parts(80)),
+            )],
+            written_at_ms: 0,
+        }))
+    });
+}
+
+/// Registers instances of a service, each with its own lease.
+fn add(fleet: &mut Fleet, token: u64, service: &str, numbers: impl IntoIterator<Item = usize>) {
+    for number in numbers {
+        let mut key = key(&format!("i{number}"));
+        key.service = service.parse().expect("valid");
+        let register = Mutation::Register {
+            key: key.clone(),
+            spec: spec(parts(80)),
+            takeover: Takeover::Forbidden,
+            lifetime: Lifetime::Ttl(ttl(10_000)),
+            registered_at_ms: 0,
+        };
+        send(&mut fleet.node, token, &Command::Mutate(register));
+        fleet.members.push((key, fleet.node.state.revision().get()));
+    }
+}
+
+#[test]
+fn guards_of_one_token_leave_a_reserve_and_guard_no_other_token() {
+    let node = exhaust(Counted::Guards, |name| raise_guard(service(name), 86_400_000));
+    let mut fleet = Fleet { node, members: vec![] };
+    add(&mut fleet, CARELESS, "jobs", 0..5);
+    add(&mut fleet, OTHER, "web", 5..15);
+    add(&mut fleet, OTHER, "large", 15..100);
+    assert_eq!(fleet.lapse(1_000, 0..6), [share(GuardScope::Cluster)]);
+    assert_eq!(
+        (fleet.liveness(0), fleet.liveness(5)),
+        (Liveness::Suspect, Liveness::Lapsed)
+    );
+    assert_eq!(fleet.lapse(1_000, 6..10), [share(service("web"))]);
+    let readable = ReadableServices::matching(["default/w*".parse().unwrap()]);
+    assert_eq!(fleet.node.state.visible_guard_count(&readable), 2);
+}
+
+/// The instances 0 to 19 of one token have lapsed, and the instance 20 of the ten of another token.
+fn after_mass_lapse(level: u8) -> Fleet {
+    let mut fleet = Fleet::at_level(level, 0);
+    for number in 0..30 {
+        let token = if number < 20 { CARELESS } else { OTHER };
+        add(&mut fleet, token, &format!("s{number}"), [number]);
+    }
+    assert_eq!(
+        fleet.lapse(1_000, 0..21),
+        [namespace_scope(), GuardScope::Cluster].map(share)
+    );
+    assert_eq!(snapshot_round_trip(&fleet.node.state), fleet.node.state);
+    fleet
+}
+
+#[test]
+fn mass_lapse_of_one_token_keeps_no_dead_instance_of_another_from_level_4_on() {
+    for (level, liveness, remaining) in [(3, Liveness::Suspect, 30), (4, Liveness::Lapsed, 29)] {
+        let mut fleet = after_mass_lapse(level);
+        assert_eq!((fleet.liveness(0), fleet.liveness(20)), (Liveness::Suspect, liveness));
+        fleet.pass_time(30_000);
+        assert_eq!(fleet.node.state.instance_count(), remaining);
+        assert_eq!(snapshot_round_trip(&fleet.node.state), fleet.node.state);
+    }
+}
+
+#[test]
+fn confined_guard_is_widened_by_the_lapses_of_other_tokens_or_by_an_operator() {
+    let mut fleet = after_mass_lapse(4);
+    assert_eq!(fleet.lapse(2_000, 21..24), vec![]);
+    assert_eq!(
+        fleet.lapse(2_000, [24]),
+        [namespace_scope(), GuardScope::Cluster].map(share)
+    );
+    assert_eq!(fleet.liveness(20), Liveness::Suspect);
+
+    let mut fleet = after_mass_lapse(4);
+    send(&mut fleet.node, CARELESS, &raise_guard(namespace_scope(), 1_000));
+    assert_eq!(fleet.liveness(20), Liveness::Suspect);
+}
+
+#[test]
+fn watchers_see_that_an_instance_was_suspect_under_a_confined_guard() {
+    let Fleet { mut node, members } = after_mass_lapse(4);
+    let (at, bytes) = (
+        position(node.state.applied().get() + 1),
+        revoke(members[0].1).encode().unwrap(),
+    );
+    let (_, changes, _) = node.state.apply_with_changes(at, &bytes).unwrap();
+    assert_eq!(
+        changes.instances[0].before.as_ref().unwrap().standing.liveness,
+        Liveness::Suspect
+    );
+}
+
+/// Grants a lease, and retains so many outcomes for it. The lease has an instance.
+fn write(node: &mut Node, token: u64, sequence: u64, count: usize) -> LeaseId {
+    let lease = node.state.revision().get() + 1;
+    send(node, token, &grant("pod", lease));
+    send(node, token, &register_with_lease(&format!("i{lease}"), lease));
+    let command = batch(Some((lease, sequence)), vec![deregister("none", None); count]);
+    assert_eq!(rejection(send(node, token, &command)), None);
+    LeaseId::new(lease)
+}
+
+fn with_eight_outcomes_max() -> Node {
+    let state = State::with_retained_outcomes_max(8);
+    let mut node = Node { state };
+    node.apply(&bootstrap_at(FeatureLevel::TOKEN_SHARES));
+    node
+}
+
+#[test]
+fn outcomes_are_evicted_from_the_token_with_the_most() {
+    let mut node = with_eight_outcomes_max();
+    let idle = write(&mut node, OTHER, 1, 2);
+    for _ in 0..10 {
+        write(&mut node, CARELESS, 1, 2);
+    }
+    assert_eq!(node.state.lease(idle).unwrap().retained_outcome_count(), 2);
+    assert_eq!(node.state.retained_outcome_count(), 8);
+}
+
+#[test]
+fn outcomes_that_cannot_be_evicted_leave_a_reserve() {
+    let mut node = with_eight_outcomes_max();
+    write(&mut node, CARELESS, u64::MAX, 8);
+    for _ in 0..10 {
+        write(&mut node, OTHER, 1, 2);
+    }
+    assert_eq!(node.state.retained_outcome_count(), 12);
+}
+
+#[test]
+fn burst_of_due_changes_does_not_delay_later_ones_from_level_4_on() {
+    for level in [3, 4] {
+        let mut node = Node::at_level(FeatureLevel::new(level));
+        let (mut id, mut lease) = (String::new(), 0);
+        for ms in (1_000..).take(limits::EVENTS_PER_ENTRY_MAX + 1) {
+            id = format!("i{ms}");
+            node.apply(&register(&id, spec(parts(80))));
+            node.apply(&drain(&id, ms));
+            node.apply(&grant_with_remove_after(&id, ms));
+            lease = node.state.revision().get();
+            node.apply(&lapse(&[(lease, lease)]));
+        }
+        node.apply_stamped(5_000, &Command::PassTime);
+        let availability = node.state.instance(&key(&id)).unwrap().availability();
+        assert_eq!(availability == Availability::Disabled, level == 4);
+        assert_eq!(node.state.lease(LeaseId::new(lease)).is_none(), level == 4);
+    }
+}
+
+#[test]
+fn listings_skip_the_services_that_are_not_readable() {
+    let names = (0..100).flat_map(|number| [format!("a{number}"), format!("z{number}")]);
+    let names = names.chain(["web", "web-2"].map(String::from));
+    let all = names.flat_map(|name| ["ads", "shop", "shop-2"].map(|namespace| service_key(namespace, &name)));
+    let all: BTreeSet<ServiceKey> = all.collect();
+    for patterns in [["shop/web", "none/*"], ["*/web", "shop/w*"], ["sh*/web*", "ads/z9*"]] {
+        let (readable, mut lookups) = (ReadableServices::matching(patterns.map(|it| it.parse().unwrap())), 0);
+        let next = |from: Bound<ServiceKey>| {
+            lookups += 1;
+            all.range::<ServiceKey, _>((from, Bound::Unbounded)).next().cloned()
+        };
+        let found: Vec<ServiceKey> = readable.select(next).collect();
+        assert!(all.iter().filter(|key| readable.contains(key)).eq(&found), "{found:?}");
+        assert!(lookups <= found.len() + 7, "{lookups} lookups for {patterns:?}");
+    }
+}
