@@ -190,7 +190,7 @@ fn reason_of_rejection(rejection: &Rejection) -> Reason {
             }
             KeyRejection::Full(_) => Reason::LimitExceeded,
         },
-        Rejection::ShareExhausted { .. } | Rejection::LimitExceeded { .. } => Reason::LimitExceeded,
+        Rejection::LimitExceeded { .. } | Rejection::ShareExhausted { .. } => Reason::LimitExceeded,
         Rejection::ForeignKeys { .. } | Rejection::BeyondGrantor { .. } => Reason::PermissionDenied,
         Rejection::LeaseNotFound => Reason::LeaseNotFound,
         Rejection::LeaseLapsed => Reason::LeaseLapsed,
