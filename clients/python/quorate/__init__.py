@@ -6,7 +6,7 @@ from pkgutil import extend_path
 from .aio import AsyncKeyCache, AsyncKeys, AsyncKeyWatch, AsyncLock, AsyncQuorate, AsyncRegistration, AsyncServiceCache, AsyncWatch
 from .cache import CachedInstances, ServiceCache
 from .client import Quorate
-from .entry import Holder, KeyEntry, Written
+from .entry import Holder, KeyEntry, RollbackPreview, Written
 from .errors import (
     AccessDeniedError,
     ConditionFailedError,
@@ -57,6 +57,7 @@ __all__ = [
     "Quorate",
     "QuorateError",
     "Registration",
+    "RollbackPreview",
     "ServiceCache",
     "Transaction",
     "UnavailableError",

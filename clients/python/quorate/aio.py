@@ -375,6 +375,7 @@ class AsyncKeys:
     delete_prefix = _coroutine(Keys.delete_prefix, pooled=True)
     transact = _coroutine(Keys.transact, pooled=True)
     rollback = _coroutine(Keys.rollback, pooled=True)
+    preview_rollback = _coroutine(Keys.preview_rollback, pooled=True)
     purge = _coroutine(Keys.purge, pooled=True)
     break_lock = _coroutine(Keys.break_lock, pooled=True)
     watch = _delegate(Keys.watch, lambda create: AsyncKeyWatch(create()))

@@ -67,4 +67,37 @@ class Written:
     changed: int
     """The number of changed keys, or of purged versions."""
     skipped: int
-    """The number of keys that a rollback has skipped, because they are held or have no history."""
+    """The number of keys that a rollback has skipped, because they are locks or have no history."""
+    deleted: int | None = field(default=None, compare=False)
+    """The number of keys that a rollback has deleted. None for other writes, and below feature level 4."""
+
+
+@dataclass(frozen=True)
+class RollbackPreview:
+    """The changes that a rollback would make. Each list of names has the first 1,000."""
+
+    matched: int
+    """The number of selected keys that exist, or whose deletion is remembered."""
+    changed: int
+    """The number of keys that would be written or deleted."""
+    deleted: int
+    skipped: int
+    neighbours: int
+    """For a prefix such as `shop`, if `shop/` has keys: the number of changed keys beside those."""
+    written_keys: tuple[str, ...]
+    deleted_keys: tuple[str, ...]
+    skipped_keys: tuple[str, ...]
+
+    @classmethod
+    def from_json(cls, fields: dict[str, Any]) -> RollbackPreview:
+        """Parses a response of the HTTP API."""
+        return cls(
+            matched=fields["matched"],
+            changed=fields["changed"],
+            deleted=fields["deleted"],
+            skipped=fields["skipped"],
+            neighbours=fields["neighbours"],
+            written_keys=tuple(fields["writtenKeys"]),
+            deleted_keys=tuple(fields["deletedKeys"]),
+            skipped_keys=tuple(fields["skippedKeys"]),
+        )

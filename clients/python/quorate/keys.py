@@ -8,7 +8,7 @@ from collections.abc import Callable
 from typing import Any, final
 
 from .cluster import Cluster, Query
-from .entry import KeyEntry, Written
+from .entry import KeyEntry, RollbackPreview, Written
 from .errors import ConditionFailedError, LockHeldError, NotPropagatedError, QuorateError, invalid
 from .key_cache import KeyCache
 from .key_watch import KeyWatch
@@ -141,13 +141,18 @@ class Keys:
     ) -> Written:
         """Writes a key, or all keys with a prefix, as they were at a revision. Keys created since are deleted.
 
-        It skips held keys, and below a prefix those without history. If the history no longer has another needed
+        It skips locks, and below a prefix the keys without history. If the history no longer has another needed
         version, it raises an error with the reason NOT_FOUND.
 
         any_prefix: accept the empty prefix, which means all keys of the namespace.
         """
         fields = {**_range(key, prefix), "anyPrefix": any_prefix, "revision": revision, "comment": comment}
         return self._write("POST", "/v1/rollback", fields, wait)
+
+    def preview_rollback(self, key: str | None = None, *, prefix: str | None = None, revision: int) -> RollbackPreview:
+        """Returns what `rollback` would change now, and changes nothing. It needs a member of version 0.4.0."""
+        query: Query = [("namespace", self._namespace), *_range(key, prefix).items(), ("revision", str(revision))]
+        return RollbackPreview.from_json(self._cluster.request("GET", "/v1/rollback/preview", query=query))
 
     def purge(self, key: str | None = None, *, prefix: str | None = None, any_prefix: bool = False) -> Written:
         """Erases the earlier versions of a key, or of all keys with a prefix. The empty one needs `any_prefix`."""
@@ -239,7 +244,8 @@ class Keys:
                     raise
                 if hold:
                     self._propagate(method, path, body, hold)
-                return Written(int(response["revision"]), response["changed"], response["skipped"])
+                deleted: int | None = response.get("deleted")
+                return Written(int(response["revision"]), response["changed"], response["skipped"], deleted)
 
     def _propagate(self, method: str, path: str, body: dict[str, Any], hold: float) -> None:
         """Repeats a write with its request key and a barrier. The first request must leave a silent member quickly."""

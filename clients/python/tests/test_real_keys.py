@@ -96,6 +96,12 @@ class Calls(TestCase):
         self.assertEqual(keys.transact(Transaction().require("a", revision=first).delete("a").put("b", "2")).changed, 2)
         self.assertEqual((keys.delete("b").changed, keys.delete("b").changed, keys.get("b")), (1, 0, None))
 
+    def test_preview_names_the_key_that_the_rollback_deletes(self) -> None:
+        before = self.keys.put("app/a", "1").revision
+        self.keys.put("app/b", "2")
+        self.assertEqual(self.keys.preview_rollback(prefix="app/", revision=before).deleted_keys, ("app/b",))
+        self.assertEqual(self.keys.rollback(prefix="app/", revision=before).deleted, 1)
+
     def test_rollback_undoes_the_deletion_of_a_prefix_until_a_purge(self):
         keys = self.keys
         before = keys.transact(Transaction().put("app/a", "1").put("app/b", "2").put("apple", "3")).revision

@@ -58,7 +58,7 @@ pub(crate) use governance::{CallersArgs, EventsArgs};
 pub(crate) use guard::{GuardArgs, GuardDropArgs, GuardRaiseArgs, GuardVerb};
 pub(crate) use key::{
     KeyArgs, KeyDeleteArgs, KeyDiffArgs, KeyEditArgs, KeyExportArgs, KeyGetArgs, KeyImportArgs, KeyListArgs,
-    KeyPutArgs, KeyStoreArgs, KeyVerb, KeyWatchArgs, KeyWriteArgs,
+    KeyPutArgs, KeyRollbackArgs, KeyStoreArgs, KeyVerb, KeyWatchArgs, KeyWriteArgs,
 };
 pub(crate) use lease::{LeaseArgs, LeaseListArgs, LeaseShowArgs, LeaseVerb};
 pub(crate) use lock::{LockArgs, LockBreakArgs, LockListArgs, LockRunArgs, LockVerb};

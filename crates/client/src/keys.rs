@@ -34,7 +34,7 @@ mod writes;
 pub use cache::KeyCache;
 pub use lock::{Lock, LockOptions};
 pub(crate) use request_lease::RequestLeases;
-pub use response::{KeyPage, KeyStore, Written};
+pub use response::{KeyPage, KeyStore, RollbackPreview, Written};
 pub use watcher::{KeyEvent, KeyWatcher};
 
 /// The keys of one namespace. Created by [`Client::keys`], and cheap to clone.

@@ -90,6 +90,33 @@ async fn conditional_writes_change_nothing_if_the_key_has_changed() {
 }
 
 #[tokio::test]
+async fn rollback_has_a_dry_run_spares_neighbours_and_warns_of_unknown_keys() {
+    let cluster = Cluster::start(1).await;
+    let good = write(&cluster, "key put shop/pool 20").await;
+    let rollback = format!("key rollback --prefix shop --to {good}");
+    ok(&cluster, "key put shop/pool 50").await;
+    assert_eq!(json(&cluster, &rollback).await["changed"], 1);
+
+    ok(&cluster, "key put shopping/host db").await;
+    let refused = quorate(&cluster, &rollback).await.exited_with(2);
+    refused.assert_stderr_line(&["outside of \"shop/\"", "--any-prefix"]);
+    let listed = ok(&cluster, &format!("{rollback} --dry-run")).await;
+    let expected = "delete  shopping/host\ndry run: would roll back 1 key (1 deleted);";
+    assert!(listed.starts_with(expected), "{listed}");
+    assert_eq!(json(&cluster, &format!("{rollback} --any-prefix")).await["deleted"], 1);
+
+    for (line, warns) in [
+        ("key purge shop/pol", true),
+        ("key purge --prefix shp/", true),
+        ("key rollback shop/pol --to 1", true),
+        ("key rollback shopping/host --to 1", false),
+    ] {
+        let stderr = quorate(&cluster, line).await.exited_with(0).stderr;
+        assert_eq!(stderr.contains("warning: no key"), warns, "{line}: {stderr}");
+    }
+}
+
+#[tokio::test]
 async fn recursive_deletion_shows_in_history_and_diff_and_is_rolled_back() {
     let cluster = Cluster::start(1).await;
     ok(&cluster, "key put apple 1").await;

@@ -205,6 +205,12 @@ pub(crate) struct KeyRollbackArgs {
     /// The revision to return to.
     #[arg(long, value_name = "R", value_parser = past_revision)]
     pub(crate) to: Revision,
+    /// List the keys that would be written, deleted and skipped, and change nothing.
+    #[arg(long)]
+    pub(crate) dry_run: bool,
+    /// Let a prefix such as `shop` change the keys of `shopping/` as well as those of `shop/`.
+    #[arg(long, conflicts_with = "key")]
+    pub(crate) any_prefix: bool,
     #[command(flatten)]
     pub(crate) write: KeyWriteArgs,
 }

@@ -1,6 +1,7 @@
 //! Keys, their versions and their locks.
 
 mod diff;
+mod preview;
 mod store;
 mod watch;
 
@@ -21,6 +22,7 @@ use super::{
     view::{Detail, View},
 };
 pub(crate) use diff::DiffView;
+pub(crate) use preview::RollbackPreviewView;
 pub(crate) use store::KeyStoreView;
 pub(crate) use watch::KeyWatchView;
 
@@ -67,6 +69,7 @@ pub(crate) struct KeysWrittenView {
     skipped: u32,
     token: u64,
     propagation: Option<PropagationView>,
+    deleted: Option<u32>,
     #[serde(skip)]
     change: KeyChange,
 }
@@ -245,6 +248,7 @@ impl KeysWrittenView {
             skipped: written.skipped,
             token: written.token.unwrap_or_default().get(),
             propagation: written.propagation.as_ref().map(PropagationView::from),
+            deleted: written.deleted,
             change,
         }
     }
@@ -263,14 +267,8 @@ impl View for KeysWrittenView {
             0 => "unchanged".to_owned(),
             changed => format!("{verb} {}", count_text(changed.into(), noun)),
         };
-        let skipped = match self.skipped {
-            0 => String::new(),
-            skipped => format!(
-                ", skipped {} (held, or without history)",
-                count_text(skipped.into(), "key")
-            ),
-        };
-        let result = format!("{change}{skipped}; {}", self.header.line());
+        let details = rollback_details(self.deleted.unwrap_or(0), self.skipped);
+        let result = format!("{change}{details}; {}", self.header.line());
         append_propagation(result, self.propagation.as_ref())
     }
 }
@@ -340,6 +338,14 @@ impl From<&Arc<KeyEntry>> for EntryView {
     fn from(entry: &Arc<KeyEntry>) -> Self {
         (&KeyVersion::Put(Arc::clone(entry))).into()
     }
+}
+
+/// The text that follows the number of changed keys.
+fn rollback_details(deleted: u32, skipped: u32) -> String {
+    let deleted = (deleted > 0).then(|| format!(" ({deleted} deleted)"));
+    let count = count_text(skipped.into(), "key");
+    let skipped = (skipped > 0).then(|| format!(", skipped {count} (locks, or without history)"));
+    deleted.into_iter().chain(skipped).collect()
 }
 
 /// The value, unless it is binary.

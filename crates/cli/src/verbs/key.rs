@@ -5,6 +5,7 @@ mod diff;
 mod directory;
 mod edit;
 mod transfer;
+mod undo;
 
 use std::{
     fs::File,
@@ -52,17 +53,8 @@ pub(super) async fn run(context: &Context, args: &KeyArgs) -> Result<(), Failure
             context.print(&VersionsView::from(&response))
         }
         KeyVerb::Diff(args) => diff::run(context, args).await,
-        KeyVerb::Rollback(args) => {
-            let keys = writer(context, &args.write);
-            let response = context
-                .send_write(&args.write.wait, keys.rollback(args.keys.written_range()?, args.to))
-                .await?;
-            print_written(context, &response, KeyChange::RolledBack)
-        }
-        KeyVerb::Purge(args) => {
-            let response = context.send(context.keys().purge(args.written_range()?)).await?;
-            print_written(context, &response, KeyChange::Purged)
-        }
+        KeyVerb::Rollback(args) => undo::rollback(context, args).await,
+        KeyVerb::Purge(args) => undo::purge(context, args.written_range()?).await,
         KeyVerb::Edit(args) => edit::run(context, args).await,
         KeyVerb::Import(args) => transfer::import(context, args).await,
         KeyVerb::Export(args) => transfer::export(context, args).await,

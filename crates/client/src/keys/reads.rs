@@ -4,12 +4,15 @@ use std::sync::Arc;
 
 use quorate_model::{
     Consistency, NamespaceName, PageRequest, Revision,
-    keys::{KeyEntry, KeyName, KeyPrefix, KeySelection, KeyVersion},
+    keys::{KeyEntry, KeyName, KeyPrefix, KeyRange, KeySelection, KeyVersion},
 };
-use quorate_proto::{convert::consistency_to_wire, registry as pb};
+use quorate_proto::{
+    convert::{consistency_to_wire, key_range_to_wire},
+    registry as pb,
+};
 use tonic::{Response, Status};
 
-use super::{KeyPage, KeyStore, Keys};
+use super::{KeyPage, KeyStore, Keys, RollbackPreview};
 use crate::{
     ClusterResponse, Error, Reason,
     rpc::{RequestKind, keys_client},
@@ -116,6 +119,27 @@ impl Keys {
         let send =
             |channel, request| async move { self.in_namespace(keys_client(channel).list_versions(request).await) };
         self.client.read_pages(request, send).await
+    }
+
+    /// Returns what [`rollback`](Self::rollback) would change now, and changes nothing.
+    ///
+    /// # Errors
+    ///
+    /// Those of the rollback, and [`Error::Refused`] with `UNIMPLEMENTED` from a member before version 0.4.0.
+    pub async fn preview_rollback(
+        &self,
+        range: KeyRange,
+        to: Revision,
+    ) -> Result<ClusterResponse<RollbackPreview>, Error> {
+        let (key, prefix) = key_range_to_wire(range);
+        let request = pb::PreviewRollbackRequest {
+            namespace: self.namespace().to_string(),
+            key,
+            prefix,
+            revision: to.get(),
+        };
+        let send = |channel, request| async move { keys_client(channel).preview_rollback(request).await };
+        self.client.rpc.call(RequestKind::Lookup, request, send).await
     }
 
     /// Returns the size and the settings of the store.

@@ -36,12 +36,36 @@ pub struct Written {
     pub revision: Revision,
     /// The number of changed keys and settings, and of purged versions.
     pub changed: u32,
-    /// The number of keys that a rollback has skipped, because they are held or have no history.
+    /// The number of keys that a rollback has skipped, because they are locks or have no history.
     pub skipped: u32,
+    /// The number of keys that a rollback has deleted. Absent for other writes, and below feature level 4.
+    pub deleted: Option<u32>,
     /// The fencing token of the last lock that the write acquired.
     pub token: Option<Revision>,
     /// The propagation of the change, if the write waited for it: see [`Keys::propagate`](super::Keys::propagate).
     pub propagation: Option<Propagation>,
+}
+
+/// The changes that a rollback would make.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct RollbackPreview {
+    /// The number of selected keys that exist, or whose deletion is remembered.
+    pub matched: u32,
+    /// The number of keys that would be written or deleted.
+    pub changed: u32,
+    /// The number of keys that would be deleted.
+    pub deleted: u32,
+    /// The number of keys that would be skipped.
+    pub skipped: u32,
+    /// For a prefix such as `shop`, if `shop/` has keys: the number of changed keys beside those, as in `shopping/`.
+    pub neighbours: u32,
+    /// The first 1,000 keys that would be written.
+    pub written_keys: Vec<KeyName>,
+    /// The first 1,000 keys that would be deleted.
+    pub deleted_keys: Vec<KeyName>,
+    /// The first 1,000 keys that would be skipped, as far as their names are remembered.
+    pub skipped_keys: Vec<KeyName>,
 }
 
 /// The size and the settings of the store, for all namespaces.
@@ -127,10 +151,30 @@ impl TryFrom<pb::WriteKeysResponse> for ClusterResponse<Written> {
             revision: Revision::new(message.revision),
             changed: message.changed,
             skipped: message.skipped,
+            deleted: message.deleted,
             token: (message.token != 0).then(|| Revision::new(message.token)),
             propagation: parse_optional("propagation", message.propagation)?,
         };
         Self::new(message.header, written)
+    }
+}
+
+impl TryFrom<pb::PreviewRollbackResponse> for ClusterResponse<RollbackPreview> {
+    type Error = InvalidField;
+
+    fn try_from(message: pb::PreviewRollbackResponse) -> Result<Self, InvalidField> {
+        let parse = |names: Vec<String>| names.into_iter().map(KeyName::try_from).collect::<Result<Vec<_>, _>>();
+        let preview = RollbackPreview {
+            matched: message.matched,
+            changed: message.changed,
+            deleted: message.deleted,
+            skipped: message.skipped,
+            neighbours: message.neighbours,
+            written_keys: parse(message.written_keys).field("written_keys")?,
+            deleted_keys: parse(message.deleted_keys).field("deleted_keys")?,
+            skipped_keys: parse(message.skipped_keys).field("skipped_keys")?,
+        };
+        Self::new(message.header, preview)
     }
 }
 

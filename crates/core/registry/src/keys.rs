@@ -14,8 +14,8 @@ use quorate_model::{
     },
 };
 use quorate_state::{
-    Command, KeyCounts, KeyRejection, KeyStore, KeyWrite, MutationOutcome, Outcome, PastVersion, Rejection, State,
-    TransactionOutcome,
+    Command, KeyCounts, KeyRejection, KeyStore, KeyWrite, MutationOutcome, Outcome, PastVersion, Rejection,
+    RollbackPreview, State, TransactionOutcome,
 };
 
 use crate::{
@@ -87,7 +87,7 @@ impl CallerRegistry {
             match selection {
                 KeySelection::All => page_of(visible.flat_map(|it| store.list(it, after)).map(found), limits),
                 KeySelection::Held => page_of(visible.flat_map(|it| store.list_held(it, after)).map(found), limits),
-                KeySelection::At(revision) if store.knows_keys_at(revision) => {
+                KeySelection::At(revision) if visible.clone().all(|it| store.knows_keys_at(it, revision)) => {
                     let names = visible.flat_map(|scope| store.names(scope, after));
                     page_of(names.map(|key| Ok((key, entry_at(store, key, revision)?))), limits)
                 }
@@ -124,6 +124,24 @@ impl CallerRegistry {
         let needs = Needs::to_list(&key.clone().into());
         self.read_keys(needs, (KeySelection::All, consistency), time_left, query)
             .await
+    }
+
+    /// Returns a function that computes what a rollback would change now. It may examine 200,000 keys, so it belongs on a
+    /// worker.
+    pub async fn preview_rollback(
+        &self,
+        scope: KeyScope,
+        to: Revision,
+        time_left: Duration,
+    ) -> Result<impl FnOnce() -> Result<WithHeader<RollbackPreview>, Error> + Send + use<>, Error> {
+        let needs = KeyPermission::Scope(KeyAction::Read, scope.clone()).into();
+        let mode = (KeySelection::All, Consistency::Linearizable);
+        let query = |state: &State, _: &Grants| Ok(Box::new(state.clone()));
+        let WithHeader { header, value: state } = self.read_keys(needs, mode, time_left, query).await?;
+        Ok(move || -> Result<WithHeader<RollbackPreview>, Error> {
+            let value = state.preview_rollback(&scope, to)?;
+            Ok(WithHeader { header, value })
+        })
     }
 
     /// Returns the size and the settings of the store.
@@ -181,6 +199,7 @@ impl CallerRegistry {
                 problem: format!("{changed} changes were made before a step failed ({error}); repeat it for the rest"),
             })?;
             next.value.changed = next.value.changed.saturating_add(changed);
+            next.value.deleted = (next.value.deleted.zip(done.value.deleted)).map(|(new, old)| new.saturating_add(old));
             next.value.revision = next.value.revision.max(done.value.revision);
             done = next;
         }

@@ -2,10 +2,13 @@
 //!
 //! See docs/adr/0034-keys.md.
 
+mod gaps;
 mod group;
 mod history;
 mod last_change;
 mod objects;
+mod rollback;
+mod weights;
 mod write;
 
 use std::{ops::Bound, sync::Arc};
@@ -16,10 +19,14 @@ use quorate_model::{
     keys::{Deletion, HistoryDepth, Key, KeyEntry, KeyName, KeyScope, KeyVersion, LockDelay, StoreSize},
 };
 
+use gaps::Gaps;
+pub(crate) use gaps::{Gap, GapKind};
 pub(crate) use group::Group;
-use group::Usage;
+use group::{EvictionQueue, Usage};
 pub use history::PastVersion;
 pub(crate) use objects::{KeyObject, Place};
+pub use rollback::RollbackPreview;
+pub(crate) use rollback::Undo;
 pub use write::{KeyRejection, KeyWrite, TransactionOutcome};
 
 /// All keys. A clone costs O(1).
@@ -31,15 +38,19 @@ pub struct KeyStore {
     entries: OrdMap<Key, Latest<KeyEntry>>,
     held: OrdSet<Key>,
     deletions: OrdMap<Key, Latest<Deletion>>,
-    deletions_by_age: OrdSet<(Revision, Key)>,
+    /// In each group, those of locks (`false`) come first.
+    deletions_by_age: EvictionQueue<(bool, Revision, Key)>,
+    /// The gaps of each [`GapKind`].
+    lost: Gaps,
+    skipped: Gaps,
+    /// Whether the rules of [`FeatureLevel::UNDO`](quorate_model::FeatureLevel::UNDO) apply.
+    isolates_prefixes: bool,
     /// When ephemeral keys of the default namespace were last deleted.
     marks: OrdMap<Key, Revision>,
     /// By key and revision, each with the revision that replaced it.
     history: OrdMap<(Key, Revision), (KeyVersion, Revision)>,
     /// For each group, by the revision that replaced them: an old value is needed most just after it was overwritten.
-    history_by_age: OrdMap<Group, OrdSet<(Revision, Key, Revision)>>,
-    /// The bytes of the history.
-    history_usage: Usage,
+    history_by_age: EvictionQueue<(Revision, Key, Revision)>,
     /// The held and the delayed keys.
     lock_usage: Usage,
     delays: OrdMap<Key, Delay>,
@@ -60,6 +71,8 @@ struct Latest<T> {
     /// The revision of the first version without a holder, whether or not the history still has it. While there was
     /// none, the revision of this version.
     since: Revision,
+    /// Whether this version has replaced a held one, or is the deletion of a lock.
+    is_lock: bool,
 }
 
 /// Why a free key cannot be acquired yet.
@@ -74,13 +87,13 @@ pub(crate) struct Delay {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Settings {
     pub(crate) size_max: StoreSize,
-    /// The revision of the last deletion that was forgotten. Which keys existed before it is unknown.
+    /// The last deletion that was forgotten below feature level 4. Which keys existed before it is unknown.
     pub(crate) floor: Revision,
     /// The longest time for which a break could have delayed a key, if a lease ever exceeded that of the default TTL.
     pub(crate) longest_delay_ms: u64,
     /// No lock is acquired before this time, because a holder of the cluster before a restore may rely on it.
     pub(crate) locks_from: LogTime,
-    /// No deletion or mark that was forgotten is later than this revision.
+    /// No deletion or mark that was forgotten without a gap is later than this revision.
     pub(crate) change_floor: Revision,
     pub(crate) sessions_changed_at: Revision,
     /// The size of the store when its limit was lowered below that; otherwise 0.
@@ -149,7 +162,8 @@ impl KeyStore {
 
     /// Whether the store contains no key, and no trace of one.
     pub fn is_empty(&self) -> bool {
-        self.entries.is_empty() && self.deletions.is_empty() && self.history.is_empty()
+        let has_no_gaps = self.lost.is_empty() && self.skipped.is_empty();
+        self.entries.is_empty() && self.deletions.is_empty() && self.history.is_empty() && has_no_gaps
     }
 
     /// Returns whether the limit has changed.
@@ -200,7 +214,7 @@ impl KeyStore {
 
     /// The number of held and of delayed keys in the group of a key.
     pub(crate) fn locks_beside(&self, key: &Key) -> usize {
-        self.lock_usage.get(Group::of(key))
+        self.lock_usage.get(&self.group_of(key))
     }
 
     pub(crate) fn depth_rule(&self, scope: &KeyScope) -> Option<HistoryDepth> {

@@ -20,7 +20,7 @@ use crate::{
     convert::{
         InvalidField, consistency,
         field::{FieldContext as _, namespace, text},
-        keys::{key_range, required_revision, required_token},
+        keys::{key_range, required_revision, required_token, rollback_revision},
     },
     registry::{
         self as pb,
@@ -52,6 +52,15 @@ pub struct ListKeys {
     pub consistency: Consistency,
     /// The requested page.
     pub page: PageRequest<KeyName>,
+}
+
+/// See `Keys.PreviewRollback`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct PreviewRollback {
+    /// The keys.
+    pub scope: KeyScope,
+    /// The revision to return to.
+    pub to: Revision,
 }
 
 /// See `Keys.ListVersions`.
@@ -159,6 +168,17 @@ impl TryFrom<pb::ListVersionsRequest> for ListVersions {
             key: Key::new(namespace(message.namespace)?, text("key", message.key)?),
             consistency: consistency(message.consistency)?,
             page: PageRequest::new(page_size_from_wire(message.page_size), after),
+        })
+    }
+}
+
+impl TryFrom<pb::PreviewRollbackRequest> for PreviewRollback {
+    type Error = InvalidField;
+
+    fn try_from(message: pb::PreviewRollbackRequest) -> Result<Self, InvalidField> {
+        Ok(Self {
+            scope: KeyScope::new(namespace(message.namespace)?, key_range(message.key, message.prefix)?),
+            to: rollback_revision(message.revision)?,
         })
     }
 }

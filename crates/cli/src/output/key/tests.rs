@@ -80,6 +80,7 @@ fn writes_and_the_store_print_their_counts() {
         skipped: 1,
         token: 0,
         propagation: None,
+        deleted: Some(2),
         change: KeyChange::RolledBack,
     };
     check("key-rollback", &written);

@@ -314,6 +314,7 @@ impl From<TransactionOutcomeV1> for TransactionOutcome {
             revision: Revision::new(outcome.revision),
             changed: outcome.changed,
             skipped: outcome.skipped,
+            deleted: None,
             token: Revision::new(outcome.token),
             has_more: outcome.has_more,
         }

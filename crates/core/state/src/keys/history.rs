@@ -2,7 +2,6 @@
 
 use std::{cmp::Ordering, iter, sync::Arc};
 
-use imbl::OrdSet;
 use quorate_model::{
     NamespaceName, Revision,
     keys::{
@@ -11,7 +10,7 @@ use quorate_model::{
     },
 };
 
-use super::{KeyStore, Settings, within};
+use super::{Gap, GapKind, KeyStore, Settings, rollback::has_lock_flags, within};
 
 /// Vault stores its keyrings here. Old ones must disappear when it rotates them.
 const WITHOUT_HISTORY: &str = "vault/";
@@ -52,16 +51,25 @@ impl KeyStore {
                 PastVersion::Held(version.entry())
             };
         }
-        let since = deletion.map(|it| it.since).or(entry.map(|it| it.since));
-        if since.is_some_and(|since| since <= revision) || !self.knows_keys_at(revision) {
+        if self.since(key).is_some_and(|since| since <= revision)
+            || revision < self.settings.floor
+            || self.lost.covers(key, revision)
+            || self.skipped.covers(key, revision)
+        {
             return PastVersion::Gone;
         }
         PastVersion::Known(None)
     }
 
-    /// Whether [`KeyStore::names`] contains all keys that existed at a revision.
-    pub fn knows_keys_at(&self, revision: Revision) -> bool {
-        revision >= self.settings.floor
+    /// The revision of the first version of a key that exists, or whose deletion is remembered.
+    pub(super) fn since(&self, key: &Key) -> Option<Revision> {
+        let deleted = self.deletions.get(key).map(|latest| latest.since);
+        deleted.or_else(|| self.entries.get(key).map(|latest| latest.since))
+    }
+
+    /// Whether [`KeyStore::names`] contains all keys that a scope had at a revision.
+    pub fn knows_keys_at(&self, scope: &KeyScope, revision: Revision) -> bool {
+        !self.has_lost_keys(scope, revision) && self.skipped_gaps(scope, revision) == 0
     }
 
     /// The existing and the deleted keys of a scope that follow `after`, in order.
@@ -108,6 +116,10 @@ impl KeyStore {
         }
         let replaced = replaced.filter(|old| !old.version.is_ephemeral());
         let is_lasting = entry.as_ref().is_some_and(|entry| !entry.is_ephemeral());
+        let is_lock = self.isolates_prefixes
+            && replaced.as_ref().is_some_and(|old| {
+                old.version.holder.is_some() || !is_lasting && (old.is_lock || has_lock_flags(&old.version))
+            });
         let previous = match replaced {
             Some(old) => Some((KeyVersion::Put(old.version), old.since)),
             None if is_lasting => (self.remove_deletion(key)).map(|old| (KeyVersion::Deleted(old.version), old.since)),
@@ -128,37 +140,64 @@ impl KeyStore {
             self.add_to_history(key, version, now);
             if is_lasting {
                 since = first;
+            } else if self.isolates_prefixes && self.depth_of(key) == HistoryDepth::NONE {
+                self.record_gap(
+                    GapKind::Skipped,
+                    key,
+                    Gap {
+                        since: first,
+                        until: now,
+                    },
+                );
             } else {
-                self.insert_deletion(deletion(), first);
+                self.insert_deletion(deletion(), first, is_lock);
             }
         }
         let Some(entry) = entry else {
             return KeyVersion::Deleted(deletion());
         };
-        self.insert_entry(Arc::clone(&entry), since);
+        self.insert_entry(Arc::clone(&entry), since, is_lock);
         KeyVersion::Put(entry)
     }
 
-    /// Drops the oldest deletions, and the oldest versions of the largest group, while they exceed their limits. The work
+    /// Drops the oldest deletions and the oldest versions of the heaviest group, while they exceed their limits. The work
     /// is limited to twice what a transaction can add, and the next transactions continue it.
     pub(crate) fn enforce_history_limits(&mut self) {
         let mut dropped = 0;
         while dropped < 2 * CHANGES_MAX
             && self.deletions.len() > DELETIONS_MAX
-            && let Some((floor, key)) = self.deletions_by_age.get_min().cloned()
+            && let Some((_, until, key)) = self.deletions_by_age.get(0).cloned()
         {
-            self.cover_deletion(floor);
+            self.record_loss(&key, until);
             self.remove_deletion(&key);
             dropped += 1 + self.trim_history(&key, HistoryDepth::NONE);
-            self.set_settings(Settings { floor, ..self.settings });
+        }
+        if self.isolates_prefixes {
+            // Otherwise the deletions of one prefix could leave the history overfull for the next writer.
+            dropped = 0;
         }
         while dropped < 2 * CHANGES_MAX
             && self.history_len > HISTORY_LEN_MAX
-            && let Some(group) = self.history_usage.largest()
-            && let Some((_, key, revision)) = self.history_by_age.get(&group).and_then(OrdSet::get_min).cloned()
+            && let Some((_, key, revision)) = self.history_by_age.get(0).cloned()
         {
             self.remove_version(&(key, revision));
             dropped += 1;
+        }
+    }
+
+    /// Before the deletion of a key at the revision `until` is forgotten.
+    fn record_loss(&mut self, key: &Key, until: Revision) {
+        if self.isolates_prefixes {
+            let is_skipped = self.is_lock(key) || self.depth_of(key) == HistoryDepth::NONE;
+            let kind = if is_skipped { GapKind::Skipped } else { GapKind::Lost };
+            let since = self.since(key).unwrap_or_default();
+            self.record_gap(kind, key, Gap { since, until });
+        } else {
+            self.cover_deletion(until);
+            self.set_settings(Settings {
+                floor: until,
+                ..self.settings
+            });
         }
     }
 
@@ -186,7 +225,7 @@ impl KeyStore {
         excess.len()
     }
 
-    fn earlier_versions(
+    pub(super) fn earlier_versions(
         &self,
         key: &Key,
     ) -> impl DoubleEndedIterator<Item = (&(Key, Revision), &(KeyVersion, Revision))> + use<'_> {

@@ -23,7 +23,8 @@ impl KeyStore {
         let written = self.list(scope, None).map(|entry| entry.revision());
         let deleted = within(&self.deletions, scope, None).map(|(_, latest)| latest.version.stamp.revision);
         let marked = within(&self.marks, scope, None).map(|(_, revision)| *revision);
-        let mut all = written.chain(deleted).chain(marked);
+        let gaps = self.lost.of_scope(scope).chain(self.skipped.of_scope(scope));
+        let mut all = written.chain(deleted).chain(marked).chain(gaps.map(|gap| gap.until));
         let last = (all.by_ref().take(examined_max)).fold(self.settings.change_floor, Revision::max);
         all.next().is_none().then_some(last)
     }
@@ -56,12 +57,12 @@ impl KeyStore {
         }
     }
 
-    /// Before a deletion is forgotten. The floor covers half of all deletions at once, because each rise is a change for
-    /// all clients of older prefixes.
+    /// Before a deletion is forgotten without a gap. The floor covers half of all deletions at once, because each rise is
+    /// a change for all clients of older prefixes.
     pub(super) fn cover_deletion(&mut self, revision: Revision) {
         if revision > self.settings.change_floor {
-            let middle = self.deletions_by_age.iter().nth(self.deletions_by_age.len() / 2);
-            self.raise_change_floor(middle.map_or(revision, |(middle, _)| *middle));
+            let middle = self.deletions_by_age.get(self.deletions.len() / 2);
+            self.raise_change_floor(middle.map_or(revision, |(_, middle, _)| *middle));
         }
     }
 

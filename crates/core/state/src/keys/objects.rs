@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use quorate_model::{
     Revision,
     keys::{
@@ -10,7 +11,7 @@ use quorate_model::{
     },
 };
 
-use super::{Delay, Group, KeyStore, Latest, Settings, last_change::MARKS_MAX};
+use super::{Delay, EvictionQueue, Gap, GapKind, KeyStore, Latest, Settings, Usage, last_change::MARKS_MAX};
 use crate::format::{ObjectV1, key_objects, object_hash};
 
 /// A part of the store.
@@ -21,12 +22,13 @@ pub(crate) enum KeyObject {
     Version(KeyVersion, Place),
     Delay(Key, Delay),
     Mark(Key, Revision),
+    Gap(GapKind, Bytes, Gap),
 }
 
 /// The place of a version among those of its key.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Place {
-    Latest { since: Revision },
+    Latest { since: Revision, is_lock: bool },
     Replaced { at: Revision },
 }
 
@@ -58,6 +60,8 @@ impl KeyStore {
         let delays = self.delays.into_iter().map(|(key, delay)| KeyObject::Delay(key, delay));
         let marks = self.marks.into_iter().map(|(key, at)| KeyObject::Mark(key, at));
         let all = settings.into_iter().chain(depths).chain(entries).chain(deletions);
+        let all = all.chain(self.lost.into_objects(GapKind::Lost));
+        let all = all.chain(self.skipped.into_objects(GapKind::Skipped));
         all.chain(history).chain(delays).chain(marks).flat_map(key_objects)
     }
 
@@ -71,9 +75,14 @@ impl KeyStore {
             KeyObject::Mark(key, at) if !self.marks.contains_key(&key) && at <= now && self.marks.len() < MARKS_MAX => {
                 self.set_mark(&key, Some(at));
             }
+            KeyObject::Gap(kind, path, gap) => {
+                return self.isolates_prefixes && gap.until <= now && self.restore_gap(kind, path, gap);
+            }
             KeyObject::Version(version, place) if self.is_free(&version, place, now) => match (version, place) {
-                (KeyVersion::Put(entry), Place::Latest { since }) => self.insert_entry(entry, since),
-                (KeyVersion::Deleted(deletion), Place::Latest { since }) => self.insert_deletion(deletion, since),
+                (KeyVersion::Put(entry), Place::Latest { since, is_lock }) => self.insert_entry(entry, since, is_lock),
+                (KeyVersion::Deleted(deletion), Place::Latest { since, is_lock }) => {
+                    self.insert_deletion(deletion, since, is_lock);
+                }
                 (version, Place::Replaced { at }) => self.insert_version(version, at),
             },
             KeyObject::Settings(_)
@@ -88,6 +97,25 @@ impl KeyStore {
         self.depths.len() <= DEPTH_RULES_MAX && self.len + self.history_len <= 2 * STORE_LEN_MAX
     }
 
+    /// Switches to the rules of feature level 4, and counts everything in its new group.
+    pub(crate) fn isolate_prefixes(&mut self) {
+        self.isolates_prefixes = true;
+        self.lock_usage = Usage::default();
+        for key in self.held.iter().chain(self.delays.keys()) {
+            let group = self.group_of(key);
+            self.lock_usage.add(group, 1);
+        }
+        self.deletions_by_age = EvictionQueue::default();
+        for (key, latest) in &self.deletions {
+            self.deletions_by_age.insert(self.deletion_group(key), latest.age(), 1);
+        }
+        self.history_by_age = EvictionQueue::default();
+        for ((key, revision), (version, at)) in &self.history {
+            let (group, age) = (self.history_group(key), (*at, key.clone(), *revision));
+            self.history_by_age.insert(group, age, version.size());
+        }
+    }
+
     fn is_free(&self, version: &KeyVersion, place: Place, now: Revision) -> bool {
         let (key, revision) = (version.key(), version.stamp().revision);
         let exists = match (version, place) {
@@ -98,14 +126,18 @@ impl KeyStore {
         !exists && revision <= now
     }
 
-    pub(super) fn insert_entry(&mut self, version: Arc<KeyEntry>, since: Revision) {
+    pub(super) fn insert_entry(&mut self, version: Arc<KeyEntry>, since: Revision, is_lock: bool) {
         let key = version.key.clone();
         self.len += version.size() as u64;
         if version.holder.is_some() {
             self.held.insert(key.clone());
-            self.lock_usage.add(Group::of(&key), 1);
+            self.lock_usage.add(self.group_of(&key), 1);
         }
-        let latest = Latest { version, since };
+        let latest = Latest {
+            version,
+            since,
+            is_lock,
+        };
         self.add(latest.object(KeyVersion::Put));
         self.entries.insert(key, latest);
     }
@@ -115,16 +147,20 @@ impl KeyStore {
         self.len -= latest.version.size() as u64;
         if latest.version.holder.is_some() {
             self.held.remove(key);
-            self.lock_usage.subtract(Group::of(key), 1);
+            self.lock_usage.subtract(self.group_of(key), 1);
         }
         self.subtract(latest.object(KeyVersion::Put));
         Some(latest)
     }
 
-    pub(super) fn insert_deletion(&mut self, version: Arc<Deletion>, since: Revision) {
+    pub(super) fn insert_deletion(&mut self, version: Arc<Deletion>, since: Revision, is_lock: bool) {
         let key = version.key.clone();
-        self.deletions_by_age.insert((version.stamp.revision, key.clone()));
-        let latest = Latest { version, since };
+        let latest = Latest {
+            version,
+            since,
+            is_lock,
+        };
+        self.deletions_by_age.insert(self.deletion_group(&key), latest.age(), 1);
         self.add(latest.object(KeyVersion::Deleted));
         if let Some(replaced) = self.deletions.insert(key, latest) {
             self.forget_deletion(&replaced);
@@ -138,8 +174,8 @@ impl KeyStore {
     }
 
     fn forget_deletion(&mut self, latest: &Latest<Deletion>) {
-        let Deletion { key, stamp } = &*latest.version;
-        self.deletions_by_age.remove(&(stamp.revision, key.clone()));
+        let group = self.deletion_group(&latest.version.key);
+        self.deletions_by_age.remove(group, latest.age(), 1);
         self.subtract(latest.object(KeyVersion::Deleted));
     }
 
@@ -148,12 +184,9 @@ impl KeyStore {
         // Only a damaged snapshot can contain the version already.
         self.remove_version(&id);
         self.history_len += version.size() as u64;
-        let group = Group::of(&id.0);
-        self.history_usage.add(group, version.size());
+        let group = self.history_group(&id.0);
         self.history_by_age
-            .entry(group)
-            .or_default()
-            .insert((at, id.0.clone(), id.1));
+            .insert(group, (at, id.0.clone(), id.1), version.size());
         self.add(KeyObject::Version(version.clone(), Place::Replaced { at }));
         self.history.insert(id, (version, at));
     }
@@ -161,13 +194,9 @@ impl KeyStore {
     pub(crate) fn remove_version(&mut self, id: &(Key, Revision)) {
         if let Some((version, at)) = self.history.remove(id) {
             self.history_len -= version.size() as u64;
-            let group = Group::of(&id.0);
-            self.history_usage.subtract(group, version.size());
-            let by_age = self.history_by_age.entry(group).or_default();
-            by_age.remove(&(at, id.0.clone(), id.1));
-            if by_age.is_empty() {
-                self.history_by_age.remove(&group);
-            }
+            let group = self.history_group(&id.0);
+            self.history_by_age
+                .remove(group, (at, id.0.clone(), id.1), version.size());
             self.subtract(KeyObject::Version(version, Place::Replaced { at }));
         }
     }
@@ -175,13 +204,13 @@ impl KeyStore {
     pub(crate) fn set_delay(&mut self, key: &Key, delay: Option<Delay>) {
         if let Some(previous) = self.delays.remove(key) {
             self.delays_by_end.remove(&(previous.until, key.clone()));
-            self.lock_usage.subtract(Group::of(key), 1);
+            self.lock_usage.subtract(self.group_of(key), 1);
             self.subtract(KeyObject::Delay(key.clone(), previous));
         }
         if let Some(delay) = delay {
             self.delays.insert(key.clone(), delay);
             self.delays_by_end.insert((delay.until, key.clone()));
-            self.lock_usage.add(Group::of(key), 1);
+            self.lock_usage.add(self.group_of(key), 1);
             self.add(KeyObject::Delay(key.clone(), delay));
         }
     }
@@ -216,14 +245,14 @@ impl KeyStore {
         }
     }
 
-    fn add(&mut self, object: KeyObject) {
+    pub(super) fn add(&mut self, object: KeyObject) {
         for stored in key_objects(object) {
             self.hash = self.hash.wrapping_add(object_hash(&stored));
             self.object_count += 1;
         }
     }
 
-    fn subtract(&mut self, object: KeyObject) {
+    pub(super) fn subtract(&mut self, object: KeyObject) {
         for stored in key_objects(object) {
             self.hash = self.hash.wrapping_sub(object_hash(&stored));
             self.object_count -= 1;
@@ -233,6 +262,13 @@ impl KeyStore {
 
 impl<T> Latest<T> {
     fn object(&self, wrap: fn(Arc<T>) -> KeyVersion) -> KeyObject {
-        KeyObject::Version(wrap(Arc::clone(&self.version)), Place::Latest { since: self.since })
+        let (since, is_lock) = (self.since, self.is_lock);
+        KeyObject::Version(wrap(Arc::clone(&self.version)), Place::Latest { since, is_lock })
+    }
+}
+
+impl Latest<Deletion> {
+    fn age(&self) -> (bool, Revision, Key) {
+        (!self.is_lock, self.version.stamp.revision, self.version.key.clone())
     }
 }

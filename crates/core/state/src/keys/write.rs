@@ -29,8 +29,10 @@ pub struct TransactionOutcome {
     pub revision: Revision,
     /// The number of keys and settings that it changed, and of versions that it purged.
     pub changed: u32,
-    /// The number of keys that a rollback skipped, because they are held or have no history.
+    /// The number of keys that a rollback skipped, because they are locks or have no history.
     pub skipped: u32,
+    /// The number of keys that a rollback deleted. Absent without a rollback, and below feature level 4.
+    pub deleted: Option<u32>,
     /// The fencing token of its last acquisition; 0 without one.
     pub token: Revision,
     /// Whether another step has to follow.
@@ -75,7 +77,7 @@ pub enum KeyRejection {
         remaining_ms: u64,
     },
     /// The history does not reach back to the revision.
-    #[error("the history of {0:?} does not reach back to that revision: use a later one, or a longer prefix")]
+    #[error("the history of {0:?} does not reach back to that revision: use a later one, or select other keys")]
     VersionGone(Box<str>),
     /// The store is full.
     #[error("the keys would exceed their limit of {0} bytes, nothing was done: delete keys, or raise the limit")]

@@ -11,6 +11,7 @@ mod locks;
 mod naive;
 pub(crate) mod properties;
 mod transactions;
+mod undo;
 
 use std::sync::Arc;
 
@@ -151,6 +152,13 @@ impl Store {
             state: Node::at_level(FeatureLevel::KEYS).state,
             now_ms: 0,
             changes: Vec::new(),
+        }
+    }
+
+    fn at_level(level: FeatureLevel) -> Self {
+        Self {
+            state: Node::at_level(level).state,
+            ..Self::new()
         }
     }
 

@@ -7,7 +7,7 @@ use quorate_model::keys::{KeyEntry, StoreSize};
 use quorate_proto::{
     convert::{FieldContext as _, InvalidField},
     registry::{self as pb, keys_server},
-    request::{GetKey, ListKeys, ListVersions, WriteKeys},
+    request::{GetKey, ListKeys, ListVersions, PreviewRollback, WriteKeys},
 };
 use quorate_registry::{KeyStoreStatus, WithHeader, WrittenScope};
 use quorate_state::TransactionOutcome;
@@ -77,6 +77,28 @@ impl keys_server::Keys for KeysService {
 
     async fn rollback(&self, request: Request<pb::RollbackRequest>) -> Written {
         write(request).await
+    }
+
+    async fn preview_rollback(
+        &self,
+        request: Request<pb::PreviewRollbackRequest>,
+    ) -> Result<Response<pb::PreviewRollbackResponse>, Status> {
+        let (call, message) = accept_call(request);
+        let PreviewRollback { scope, to } = message.try_into()?;
+        let preview = call.registry().preview_rollback(scope, to, call.time_left()).await;
+        let (preview, worker) = (preview.map_err(status)?, call.worker().await?);
+        let WithHeader { header, value } = worker.run(preview).await?.map_err(status)?;
+        Ok(Response::new(pb::PreviewRollbackResponse {
+            header: Some(response::header(header)),
+            matched: value.matched,
+            changed: value.changed,
+            deleted: value.deleted,
+            skipped: value.skipped,
+            neighbours: value.neighbours,
+            written_keys: value.written_keys.into_iter().map(String::from).collect(),
+            deleted_keys: value.deleted_keys.into_iter().map(String::from).collect(),
+            skipped_keys: value.skipped_keys.into_iter().map(String::from).collect(),
+        }))
     }
 
     async fn purge(&self, request: Request<pb::PurgeRequest>) -> Written {
@@ -170,6 +192,7 @@ pub(super) fn written(
         revision: value.revision.get(),
         changed: value.changed,
         skipped: value.skipped,
+        deleted: value.deleted,
         token: value.token.get(),
         propagation,
     })

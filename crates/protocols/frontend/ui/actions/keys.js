@@ -111,7 +111,7 @@ export function rollBack(current, version) {
         write("POST", "transaction", { namespace: namespace(), conditions, operations, comment }),
       );
       if (/** @type {{ skipped: number }} */ (result).skipped)
-        throw new Error("The key is held as a lock. Nothing was written.");
+        throw new Error("The key is used as a lock. Nothing was written.");
     },
   });
 }

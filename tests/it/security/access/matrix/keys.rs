@@ -66,6 +66,17 @@ pub(super) fn key_rows() -> Vec<Row> {
             },
         ),
         read("registry.v1.Keys/ListKeys", reg::ListKeysRequest::default()),
+        row(
+            "registry.v1.Keys/PreviewRollback",
+            READ,
+            "......xx",
+            shows(KEY),
+            reg::PreviewRollbackRequest {
+                key: key.clone(),
+                revision: 1,
+                ..Default::default()
+            },
+        ),
         read(
             "registry.v1.Keys/ListVersions",
             reg::ListVersionsRequest {

@@ -3,15 +3,18 @@
 use std::collections::BTreeSet;
 
 use quorate_model::{
-    Revision,
+    FeatureLevel, Revision,
     keys::{
-        HistoryDepth, Key, KeyEntry, KeyName, KeyScope, Operation, Requires, Stamp, TransactionParts, Value,
+        Comment, Key, KeyEntry, KeyName, KeyScope, Operation, Requires, Stamp, TransactionParts, Value,
         limits::{CHANGES_MAX, DEPTH_RULES_MAX, DEPTH_RULES_PER_GROUP_MAX},
     },
 };
 
 use super::{locks::held, plan::Plan};
-use crate::{KeyRejection, KeyWrite, Limit, PastVersion, Rejection, State, keys::Group};
+use crate::{
+    KeyRejection, KeyWrite, Limit, Rejection, RollbackPreview, State,
+    keys::{Group, Undo},
+};
 
 /// The keys that a step of an operation on a prefix may examine. A value counts once more for each
 /// [`COMPARED_LEN_PER_KEY`] bytes.
@@ -52,6 +55,26 @@ pub(super) fn plan(state: &State, write: &KeyWrite, stamp: Stamp) -> Result<Plan
     }
     planner.check_capacity()?;
     Ok(planner.plan)
+}
+
+impl State {
+    /// The changes that a rollback would make from the next entry on, or the rejection of its first step.
+    pub fn preview_rollback(&self, scope: &KeyScope, to: Revision) -> Result<RollbackPreview, Rejection> {
+        let range = scope.range.clone();
+        let write = KeyWrite {
+            transaction: TransactionParts {
+                namespace: scope.namespace.clone(),
+                operations: vec![Operation::Rollback { range, to }],
+                ..TransactionParts::default()
+            },
+            key: None,
+            step: Some(0),
+            written_at_ms: 0,
+        };
+        let next = Revision::new(self.revision().get().saturating_add(1));
+        let first_step = plan(self, &write, Stamp::new(next, None, None, Comment::default()))?;
+        Ok(self.keys().preview(scope, to, first_step.outcome.skipped)?)
+    }
 }
 
 impl Planner<'_> {
@@ -163,9 +186,12 @@ impl Planner<'_> {
             let reason = format!("the cluster has not reached revision {to}: choose one from the history");
             return Err(Rejection::Invalid { reason });
         }
-        let gone = |text: &str| Rejection::from(KeyRejection::VersionGone(KeyRejection::name(text)));
-        if scope.range.is_prefix() && !store.knows_keys_at(to) {
-            return Err(gone(scope.range.as_str()));
+        let (mut forgotten, mut deleted) = (0, self.plan.outcome.deleted.unwrap_or(0));
+        if scope.range.is_prefix() {
+            if store.has_lost_keys(scope, to) {
+                return Err(KeyRejection::VersionGone(KeyRejection::name(scope.range.as_str())).into());
+            }
+            forgotten = store.skipped_gaps(scope, to);
         }
         let mut others = self.plan.planned_in(scope);
         others.extend((!scope.range.is_prefix()).then(|| scope.first()));
@@ -173,27 +199,21 @@ impl Planner<'_> {
         for key in others.iter().chain(stored) {
             let current = self.plan.get(self.state, key);
             self.examine(current.as_ref().map_or(0, |entry| entry.value.len()))?;
-            if current.as_ref().is_some_and(|entry| entry.holder.is_some()) {
-                self.plan.outcome.skipped += 1;
-                continue;
+            if forgotten > 0 && store.has_skipped_gap(key, to) {
+                forgotten -= 1;
             }
-            let (PastVersion::Known(wanted) | PastVersion::Held(wanted)) = store.get_at(key, to) else {
-                if scope.range.is_prefix() && store.depth_of(key) == HistoryDepth::NONE {
-                    self.plan.outcome.skipped += 1;
-                    continue;
+            match store.undo((scope, to), key, current.as_deref())? {
+                Undo::Skip => self.plan.outcome.skipped += 1,
+                Undo::Write(wanted) if !self.must_stop()? => self.put(key.clone(), &wanted.value, wanted.flags),
+                Undo::Delete if !self.must_stop()? => {
+                    deleted += 1;
+                    self.plan.set(self.state, key.clone(), None);
                 }
-                return Err(gone(key.name.as_str()));
-            };
-            let wanted = wanted.filter(|entry| !entry.is_ephemeral());
-            let is_current = current.as_ref().map(|it| (it.flags, &it.value)) == wanted.map(|it| (it.flags, &it.value));
-            if is_current || self.must_stop()? {
-                continue;
-            }
-            match wanted {
-                Some(wanted) => self.put(key.clone(), &wanted.value, wanted.flags),
-                None => self.plan.set(self.state, key.clone(), None),
+                Undo::Keep | Undo::Write(_) | Undo::Delete => {}
             }
         }
+        self.plan.outcome.skipped += u32::try_from(forgotten).expect("the number of gaps is limited");
+        self.plan.outcome.deleted = (self.state.feature_level() >= FeatureLevel::UNDO).then_some(deleted);
         Ok(())
     }
 
@@ -249,7 +269,7 @@ impl Planner<'_> {
 
     fn check_depth_rules(&self) -> Result<(), Rejection> {
         let store = self.state.keys();
-        let group = |scope: &KeyScope| Group::new(&scope.namespace, scope.range.as_str());
+        let group = |scope: &KeyScope| store.group(&scope.namespace, scope.range.as_str());
         let new =
             (self.plan.depths.iter()).filter(|(scope, depth)| depth.is_some() && store.depth_rule(scope).is_none());
         let new: Vec<Group> = new.map(|(scope, _)| group(scope)).collect();
@@ -259,7 +279,7 @@ impl Planner<'_> {
         let all: Vec<Group> = store
             .depths()
             .map(|(scope, _)| group(scope))
-            .chain(new.iter().copied())
+            .chain(new.iter().cloned())
             .collect();
         let is_full = |own: &Group| all.iter().filter(|other| *other == own).count() > DEPTH_RULES_PER_GROUP_MAX;
         let limit = if all.len() > DEPTH_RULES_MAX {

@@ -67,6 +67,7 @@ pub(super) fn outcomes() -> Vec<Outcome> {
         revision: Revision::new(300),
         changed: 5,
         skipped: 6,
+        deleted: None,
         token: Revision::new(7),
         has_more: true,
     });

@@ -13,7 +13,7 @@ use super::{Store, depth, key, name, prefix, put, text_of, transaction, value};
 
 impl Store {
     /// The value of a key at a revision, or the reason why there is none.
-    fn text_at(&self, name: &str, revision: Revision) -> &str {
+    pub(super) fn text_at(&self, name: &str, revision: Revision) -> &str {
         match self.state.keys().get_at(&key(name), revision) {
             PastVersion::Known(entry) => entry.map_or("absent", |entry| text_of(entry)),
             PastVersion::Held(_) => "held",
@@ -30,7 +30,7 @@ impl Store {
     }
 }
 
-fn gone(name: &str) -> Rejection {
+pub(super) fn gone(name: &str) -> Rejection {
     KeyRejection::VersionGone(name.into()).into()
 }
 

@@ -1,9 +1,9 @@
-//! A naive model of the keys of one namespace. A transaction changes a copy, and no version is ever removed.
+//! A naive model of the keys of one namespace. A transaction changes a copy, and dropped versions stay known.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{collections::BTreeMap, ops::Range, sync::Arc};
 
 use quorate_model::{
-    LeaseId, Revision,
+    FeatureLevel, LeaseId, Revision,
     keys::{
         Comment, Deletion, HistoryDepth, KeyEntry, KeyHolder, KeyName, KeyPrefix, KeyRange, KeyVersion, Operation,
         Requires, Stamp, TransactionParts, Value,
@@ -23,6 +23,9 @@ pub(super) struct Naive {
     pub(super) entries: Entries,
     /// All versions of each key, the oldest first, each with whether it was dropped. An ephemeral key counts as absent.
     versions: BTreeMap<KeyName, Vec<(KeyVersion, bool)>>,
+    /// When the keys may have existed that were deleted without a history.
+    gaps: BTreeMap<KeyName, Range<Revision>>,
+    level: FeatureLevel,
     depths: BTreeMap<KeyPrefix, HistoryDepth>,
     /// All leases that ever existed.
     pub(super) leases: BTreeMap<LeaseId, NaiveLease>,
@@ -58,6 +61,13 @@ fn is_held(version: &KeyVersion) -> bool {
 // === impl Naive ===
 
 impl Naive {
+    pub(super) fn new(level: FeatureLevel) -> Self {
+        Self {
+            level,
+            ..Self::default()
+        }
+    }
+
     /// Replaces the placeholders of the command for the entry at `now`.
     pub(super) fn resolve(&self, command: &Command, now: Revision) -> Command {
         let lease = |id: LeaseId| {
@@ -177,11 +187,29 @@ impl Naive {
             .peekable();
         let was_held = until.peek().is_some_and(|(version, _)| is_held(version));
         match until.find(|(version, _)| !is_held(version)) {
+            None if self.is_in_gap(name, revision) => PastVersion::Gone,
             None => PastVersion::Known(None),
             Some((_, true)) => PastVersion::Gone,
             Some((version, false)) if was_held => PastVersion::Held(version.entry()),
             Some((version, false)) => PastVersion::Known(version.entry()),
         }
+    }
+
+    fn is_in_gap(&self, name: &KeyName, revision: Revision) -> bool {
+        self.gaps.get(name).is_some_and(|gap| gap.contains(&revision))
+    }
+
+    /// Whether the key is held, or one of its last two versions was, apart from a final deletion.
+    fn is_lock(&self, name: &KeyName) -> bool {
+        let versions = self.all_versions(name).iter().rev().map(|(version, _)| version);
+        self.holder(name).is_some() || versions.skip_while(|it| it.entry().is_none()).take(2).any(is_held)
+    }
+
+    /// Replaces the versions of a deleted key by a gap.
+    fn forget(&mut self, name: &KeyName, now: Revision) {
+        let versions = self.versions.remove(name).unwrap();
+        let (first, _) = versions.iter().find(|(version, _)| !is_held(version)).unwrap();
+        self.gaps.entry(name.clone()).or_insert(first.stamp().revision..now).end = now;
     }
 
     fn depth_of(&self, name: &KeyName) -> usize {
@@ -312,13 +340,16 @@ impl Change<'_> {
 
     fn rollback(&mut self, range: &KeyRange, to: Revision) -> Result<(), Refusal> {
         (to < self.stamp.revision).then_some(()).ok_or("invalid")?;
+        let is_level_4 = self.before.level >= FeatureLevel::UNDO;
+        let mut deleted = self.outcome.deleted.unwrap_or(0);
         for name in names().filter(|name| range.contains(name)) {
             if self.after.holder(&name).is_some() {
                 self.outcome.skipped += 1;
                 continue;
             }
             let (PastVersion::Known(wanted) | PastVersion::Held(wanted)) = self.before.get_at(&name, to) else {
-                if range.is_prefix() && self.before.depth_of(&name) == 0 {
+                let is_exempt = is_level_4 && (self.before.is_lock(&name) || self.before.is_in_gap(&name, to));
+                if range.is_prefix() && (is_exempt || self.before.depth_of(&name) == 0) {
                     self.outcome.skipped += 1;
                     continue;
                 }
@@ -328,9 +359,10 @@ impl Change<'_> {
                 Some(old) => self.update(&name, |entry| {
                     (entry.value, entry.flags) = (old.value.clone(), old.flags);
                 }),
-                None => drop(self.after.entries.remove(&name)),
+                None => deleted += u32::from(self.after.entries.remove(&name).is_some()),
             }
         }
+        self.outcome.deleted = is_level_4.then_some(deleted);
         Ok(())
     }
 
@@ -403,9 +435,13 @@ impl Change<'_> {
             }
             let lasting = new.filter(|entry| !entry.is_ephemeral());
             if old.filter(|entry| !entry.is_ephemeral()) != lasting.as_ref() {
+                let is_forgotten = after.level >= FeatureLevel::UNDO && lasting.is_none() && after.depth_of(&name) == 0;
                 let versions = after.versions.entry(name.clone()).or_default();
                 versions.push((lasting.map_or(deletion, KeyVersion::Put), false));
                 after.trim(&name, after.depth_of(&name));
+                if is_forgotten {
+                    after.forget(&name, self.stamp.revision);
+                }
             }
             if self.purged.iter().any(|range| range.contains(&name)) {
                 outcome.changed += after.trim(&name, 0);

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use proptest::{prelude::*, strategy::ValueTree as _, test_runner::TestRunner};
 use quorate_model::{
-    NamespaceName, Revision,
+    FeatureLevel, NamespaceName, Revision,
     keys::{KeyScope, Transaction},
 };
 use quorate_state::{Command, KeyRejection, Outcome, PastVersion, Rejection, State};
@@ -23,7 +23,7 @@ const NEIGHBOURS: [&str; 2] = ["aaa", "other"];
 /// States, each with the outcomes of the commands that led to it.
 pub(crate) fn states() -> impl Strategy<Value = (State, Vec<Outcome>)> {
     steps().prop_map(|steps| {
-        let mut run = Run::new();
+        let mut run = Run::new(FeatureLevel::UNDO);
         let outcomes = steps.iter().map(|step| run.apply(step)).collect();
         (run.store.state, outcomes)
     })
@@ -56,12 +56,12 @@ struct Run {
 }
 
 impl Run {
-    fn new() -> Self {
-        let mut store = Store::new();
+    fn new(level: FeatureLevel) -> Self {
+        let mut store = Store::at_level(level);
         for namespace in NEIGHBOURS {
             store.run(Transaction::new(namespace.parse().unwrap()).put(name("a"), value("")));
         }
-        let (naive, past) = (Naive::default(), vec![(store.state.revision(), Entries::new())]);
+        let (naive, past) = (Naive::new(level), vec![(store.state.revision(), Entries::new())]);
         Self { store, naive, past }
     }
 
@@ -146,8 +146,8 @@ impl Run {
 
 proptest! {
     #[test]
-    fn keys_match_the_naive_model_after_every_entry(steps in steps()) {
-        let mut run = Run::new();
+    fn keys_match_the_naive_model_after_every_entry(steps in steps(), level in 3..=4_u8) {
+        let mut run = Run::new(FeatureLevel::new(level));
         for step in &steps {
             run.apply(step);
             run.check_keys();
@@ -164,7 +164,7 @@ fn generated_steps_reach_all_cases() {
     let mut runner = TestRunner::deterministic();
     let mut seen = BTreeMap::<&str, usize>::new();
     for _ in 0..64 {
-        let mut run = Run::new();
+        let mut run = Run::new(FeatureLevel::UNDO);
         for step in steps().new_tree(&mut runner).unwrap().current() {
             let outcome = run.apply(&step);
             let (state, has_changed) = (&run.store.state, !run.store.changes.is_empty());

@@ -1,0 +1,145 @@
+//! What a rollback does with a key.
+
+use quorate_model::{
+    Revision,
+    keys::{HistoryDepth, Key, KeyEntry, KeyName, KeyScope},
+};
+
+use super::{KeyRejection, KeyStore, PastVersion};
+
+/// The flags with which Consul's clients mark the keys of their locks, and those of their semaphores.
+const LOCK_FLAGS: [u64; 2] = [0x2ddc_cbc0_58a5_0c18, 0xe0f6_9a2b_aa41_4de0];
+
+/// The keys in each list of a preview. With the longest names, it is below 4 MiB, the default limit of gRPC clients.
+const LISTED_MAX: usize = 1_000;
+
+/// The effect of a rollback on a key.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Undo<'a> {
+    Keep,
+    Skip,
+    Write(&'a KeyEntry),
+    Delete,
+}
+
+/// The changes that a rollback would make. Each list has its first 1,000 keys.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct RollbackPreview {
+    /// The existing and the deleted keys in the scope.
+    pub matched: u32,
+    /// The keys that would be written or deleted.
+    pub changed: u32,
+    /// The keys that would be deleted.
+    pub deleted: u32,
+    /// The keys that would be skipped.
+    pub skipped: u32,
+    /// For a prefix such as `shop`, if `shop/` has keys: the changed keys beside those, as in `shopping/`.
+    pub neighbours: u32,
+    /// The names of the keys that would be written.
+    pub written_keys: Vec<KeyName>,
+    /// The names of the keys that would be deleted.
+    pub deleted_keys: Vec<KeyName>,
+    /// The names of the skipped keys, as far as the store remembers them.
+    pub skipped_keys: Vec<KeyName>,
+}
+
+pub(super) fn has_lock_flags(entry: &KeyEntry) -> bool {
+    LOCK_FLAGS.contains(&entry.flags)
+}
+
+impl KeyStore {
+    /// Decides what the rollback of a scope does with one of its keys, which has the entry `current`.
+    pub(crate) fn undo(
+        &self,
+        (scope, to): (&KeyScope, Revision),
+        key: &Key,
+        current: Option<&KeyEntry>,
+    ) -> Result<Undo<'_>, KeyRejection> {
+        if current.is_some_and(|entry| entry.holder.is_some()) {
+            return Ok(Undo::Skip);
+        }
+        let (PastVersion::Known(wanted) | PastVersion::Held(wanted)) = self.get_at(key, to) else {
+            if scope.range.is_prefix() && self.may_skip(key, to) {
+                return Ok(Undo::Skip);
+            }
+            return Err(KeyRejection::VersionGone(KeyRejection::name(key.name.as_str())));
+        };
+        let wanted = wanted.map(|entry| &**entry).filter(|entry| !entry.is_ephemeral());
+        if current.map(|it| (it.flags, &it.value)) == wanted.map(|it| (it.flags, &it.value)) {
+            return Ok(Undo::Keep);
+        }
+        // A semaphore lists its holders in a key that is not held. An earlier list would admit too many.
+        if self.isolates_prefixes && current.or(wanted).is_some_and(has_lock_flags) {
+            return Ok(Undo::Skip);
+        }
+        Ok(wanted.map_or(Undo::Delete, Undo::Write))
+    }
+
+    /// Lists the changes of a rollback whose plan has skipped so many keys.
+    pub(crate) fn preview(
+        &self,
+        scope: &KeyScope,
+        to: Revision,
+        skipped: u32,
+    ) -> Result<RollbackPreview, KeyRejection> {
+        let mut preview = RollbackPreview {
+            skipped,
+            ..RollbackPreview::default()
+        };
+        let (prefix, mut has_folder, mut beside) = (scope.range.as_str(), false, 0);
+        for key in self.names(scope, None) {
+            let next = key.name.as_str().as_bytes().get(prefix.len()).copied();
+            has_folder |= next == Some(b'/');
+            preview.matched += 1;
+            let (list, changed) = match self.undo((scope, to), key, self.get(key).map(|entry| &**entry))? {
+                Undo::Keep => continue,
+                Undo::Skip => (&mut preview.skipped_keys, 0),
+                Undo::Write(_) => (&mut preview.written_keys, 1),
+                Undo::Delete => {
+                    preview.deleted += 1;
+                    (&mut preview.deleted_keys, 1)
+                }
+            };
+            if list.len() < LISTED_MAX {
+                list.push(key.name.clone());
+            }
+            preview.changed += changed;
+            if next.is_some_and(|next| next != b'/') {
+                beside += changed;
+            }
+        }
+        if has_folder && !prefix.is_empty() && !prefix.ends_with('/') {
+            preview.neighbours = beside;
+        }
+        Ok(preview)
+    }
+
+    /// Whether a key is held, was last changed by a release, has the flags of a lock, or was deleted in such a state.
+    ///
+    /// Versions from before feature level 4 have no marker, but a holder has left a hole in their history.
+    pub(super) fn is_lock(&self, key: &Key) -> bool {
+        let mut earlier = self.earlier_versions(key).rev().map(|(_, replaced)| replaced);
+        let last = if let Some(entry) = self.entries.get(key) {
+            if entry.is_lock || entry.version.holder.is_some() {
+                return true;
+            }
+            Some(&entry.version)
+        } else if let Some(deletion) = self.deletions.get(key) {
+            let deleted = earlier.next();
+            if deletion.is_lock || deleted.is_some_and(|(_, at)| *at != deletion.version.stamp.revision) {
+                return true;
+            }
+            deleted.and_then(|(version, _)| version.entry())
+        } else {
+            None
+        };
+        last.is_some_and(|last| has_lock_flags(last) || earlier.next().is_some_and(|(_, at)| *at != last.revision()))
+    }
+
+    /// Whether the rollback of a prefix that has lost no keys continues although the version of this key is gone.
+    fn may_skip(&self, key: &Key, to: Revision) -> bool {
+        // Before its first version, only a gap makes a key unknown.
+        let is_in_gap = self.since(key).is_none_or(|since| since > to);
+        self.depth_of(key) == HistoryDepth::NONE || self.isolates_prefixes && (is_in_gap || self.is_lock(key))
+    }
+}

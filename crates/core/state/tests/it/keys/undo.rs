@@ -1,0 +1,202 @@
+//! Rollbacks beside locks and busy neighbours, and their previews.
+
+use quorate_model::{
+    FeatureLevel, NamespaceName, Revision,
+    keys::{
+        KeyScope, Transaction, Value,
+        limits::{DELETIONS_MAX, DEPTH_RULES_PER_GROUP_MAX, HISTORY_LEN_MAX, VALUE_LEN_MAX},
+    },
+};
+use quorate_state::{Command, RollbackPreview};
+
+use super::{Store, depth, history::gone, keyed, name, prefix, put, transacted, transaction, value};
+use crate::samples::LEADERSHIP;
+
+const LOCK_FLAGS: u64 = 3_304_740_253_564_472_344;
+const SEMAPHORE_FLAGS: u64 = 16_210_313_421_097_356_768;
+
+fn scope(text: &str) -> KeyScope {
+    KeyScope::new(NamespaceName::default(), prefix(text))
+}
+
+fn rollback(text: &str, to: Revision) -> Transaction {
+    transaction().rollback(prefix(text), to)
+}
+
+fn index(store: &Store, text: &str) -> Revision {
+    store.state.keys().last_change(&scope(text), usize::MAX).unwrap()
+}
+
+/// Creates and deletes keys with ever new names, and checks their indexes. Returns the revision of the first keys.
+fn churn(store: &mut Store, start: &str, count: usize, flags: u64) -> Revision {
+    let (mut first, mut oldest_index) = (None, Revision::ZERO);
+    for batch in 0..count / 1_000 {
+        let names = (0..1_000).map(|number| name(&format!("{start}{batch}-{number}/k")));
+        let created = store.run(names.fold(transaction(), |all, name| all.put_with_flags(name, value(""), flags)));
+        first = first.or(Some(created.revision));
+        let deleted = store.run(transaction().delete(prefix(start))).revision;
+        assert_eq!((store.changes.len(), index(store, start)), (1_000, deleted));
+        let now = index(store, &format!("{start}0-999/"));
+        assert!(now >= oldest_index, "batch {batch}: {now} after {oldest_index}");
+        oldest_index = now;
+    }
+    first.unwrap()
+}
+
+#[test]
+fn released_and_deleted_locks_block_a_rollback_only_below_level_4() {
+    let mut store = Store::new();
+    let lease = store.lease(0);
+    let jobs = |store: &mut Store| {
+        for key in ["shop/kept", "shop/deleted"].repeat(12) {
+            let token = store.run(transaction().acquire(name(key), lease, None, true)).token;
+            store.run(transaction().release(name(key), lease, token));
+        }
+        store.run(transaction().delete(name("shop/deleted")));
+    };
+    jobs(&mut store);
+    let good = store.put("shop/pool", "20");
+    store.put("shop/pool", "9999");
+    jobs(&mut store);
+    assert_eq!(store.reject(rollback("shop/", good)), gone("shop/deleted"));
+    store.apply(&Command::RaiseFeatureLevel {
+        by: LEADERSHIP,
+        level: FeatureLevel::UNDO,
+    });
+    store.verify();
+    assert_eq!(store.run(rollback("shop/", good)).skipped, 2);
+    assert_eq!(store.changed(), ["shop/pool=20"]);
+    jobs(&mut store);
+    store.run(transaction().purge(name("shop/kept")).purge(name("shop/deleted")));
+    assert_eq!(store.run(rollback("shop/", good)).skipped, 2);
+    assert_eq!(
+        store.reject(transaction().rollback(name("shop/kept"), good)),
+        gone("shop/kept")
+    );
+    store.verify();
+}
+
+#[test]
+fn rollback_leaves_the_holders_of_a_semaphore_unchanged() {
+    let mut store = Store::at_level(FeatureLevel::UNDO);
+    let holders = |text: &str| transaction().put_with_flags(name("shop/.lock"), value(text), SEMAPHORE_FLAGS);
+    let before = store.run(holders("none")).revision;
+    for number in 0..12 {
+        store.run(holders(&number.to_string()));
+        let outcome = store.run(rollback("shop/", before));
+        assert_eq!((outcome.changed, outcome.skipped), (0, 1), "{number}");
+    }
+}
+
+#[test]
+fn deleted_keys_without_history_leave_a_limited_trace_that_affects_no_other_prefix() {
+    let mut store = Store::at_level(FeatureLevel::UNDO);
+    store.run(transaction().set_history_depth(prefix("a"), Some(depth(0))));
+    let good = store.put("b/k", "good");
+    let first = churn(&mut store, "a", 6_000, 0);
+    assert_eq!(store.state.keys().names(&scope("a"), None).count(), 0);
+    assert_eq!(
+        store.state.keys().last_change(&scope("a"), 5_000),
+        Some(store.state.revision())
+    );
+    assert_eq!(
+        (index(&store, "b/"), store.run(rollback("b/", first)).skipped),
+        (good, 0)
+    );
+    // The key existed then, so the rollback may not delete it, even with another depth.
+    store.run(put("a0-7/k", "again").set_history_depth(prefix("a"), None));
+    let outcome = store.run(rollback("a", first));
+    assert!(outcome.changed == 0 && outcome.skipped > 1, "{outcome:?}");
+    assert_eq!(
+        store.reject(transaction().rollback(name("a0-8/k"), first)),
+        gone("a0-8/k")
+    );
+    store.verify();
+}
+
+#[test]
+#[ignore = "long: routes"]
+fn deletions_of_invented_prefixes_and_of_locks_end_no_other_undo() {
+    for (start, flags) in [("a", 0), ("b/locks/", LOCK_FLAGS)] {
+        let mut store = Store::at_level(FeatureLevel::UNDO);
+        let good = store.run(put("b/1", "1").put(name("b/2"), value("2"))).revision;
+        store.run(transaction().delete(prefix("b/")));
+        let first = churn(&mut store, start, DELETIONS_MAX + 20_000, flags);
+        assert_eq!(store.state.keys().names(&scope(""), None).count(), DELETIONS_MAX);
+        assert_eq!(store.run(rollback("b/1", first)).changed, 0);
+        store.step(&rollback("b/", good), 0);
+        assert_eq!(store.changed(), ["b/1=1", "b/2=2"]);
+        store.verify();
+    }
+}
+
+#[test]
+#[ignore = "long: routes"]
+fn prefix_that_has_lost_deletions_is_not_rolled_back() {
+    let mut store = Store::at_level(FeatureLevel::UNDO);
+    let first = churn(&mut store, "a/", DELETIONS_MAX + 1_000, 0);
+    assert_eq!(store.reject(rollback("a/0-", first)), gone("a/0-"));
+    assert_eq!(store.state.preview_rollback(&scope(""), first), Err(gone("")));
+    assert_eq!(store.text_at("a/0-7/k", first), "gone");
+}
+
+#[test]
+fn history_of_invented_prefixes_and_namespaces_does_not_evict_a_larger_prefix() {
+    let mut store = Store::at_level(FeatureLevel::UNDO);
+    let long = Value::new(vec![b'x'; VALUE_LEN_MAX]).unwrap();
+    for flags in 0..3 {
+        store.run(transaction().put_with_flags(name("b/k"), long.clone(), flags));
+    }
+    for number in 0..HISTORY_LEN_MAX / VALUE_LEN_MAX as u64 + 4 {
+        let (empty, key) = if number < 70 {
+            (transaction(), name(&format!("a{number}/k")))
+        } else {
+            (Transaction::new(format!("ci-{number}").parse().unwrap()), name("k"))
+        };
+        store.run(empty.clone().put(key.clone(), long.clone()));
+        store.run(empty.delete(key));
+    }
+    assert!(store.state.keys().counts().history_bytes <= HISTORY_LEN_MAX);
+    assert_eq!(store.versions("b/k").len(), 3);
+}
+
+#[test]
+fn prefixes_share_a_limit_by_chance_only_below_level_4() {
+    let refusals = [FeatureLevel::KEYS, FeatureLevel::UNDO].map(|level| {
+        let mut store = Store::at_level(level);
+        let set = |text: &str| transaction().set_history_depth(prefix(text), Some(depth(1)));
+        for number in 0..DEPTH_RULES_PER_GROUP_MAX {
+            store.run(set(&format!("full/{number}")));
+        }
+        (0..2_000).any(|number| store.clone().try_run(set(&format!("{number}/"))).is_err())
+    });
+    assert_eq!(refusals, [true, false]);
+}
+
+#[test]
+fn preview_lists_the_changes_that_the_rollback_and_its_repetition_count() {
+    let mut store = Store::at_level(FeatureLevel::UNDO);
+    let lease = store.lease(0);
+    let good = store
+        .run(put("shop/pool", "20").put(name("shop/same"), value("")))
+        .revision;
+    store.run(put("shop/pool", "50").put(name("shopping/host"), value("")));
+    store.lock("shop/lock", lease);
+    let expected = RollbackPreview {
+        matched: 4,
+        changed: 2,
+        deleted: 1,
+        skipped: 1,
+        neighbours: 1,
+        written_keys: vec![name("shop/pool")],
+        deleted_keys: vec![name("shopping/host")],
+        skipped_keys: vec![name("shop/lock")],
+    };
+    assert_eq!(store.state.preview_rollback(&scope("shop"), good), Ok(expected));
+    assert_eq!(store.state.preview_rollback(&scope("sho"), good).unwrap().neighbours, 0);
+    for _ in 0..2 {
+        let outcome = transacted(store.apply(&keyed(rollback("shop", good), lease, 1))).unwrap();
+        assert_eq!((outcome.changed, outcome.deleted, outcome.skipped), (2, Some(1), 1));
+        store.verify();
+    }
+}
