@@ -109,7 +109,7 @@ pub(crate) fn required_revision(revision: u64) -> Requires {
 }
 
 /// Parses the revision of a rollback. A forgotten one must not delete all keys.
-pub(crate) pub(crate) fn rollback_revision(revision: u64) -> Result<Revision, InvalidField> {
+pub(crate) fn rollback_revision(revision: u64) -> Result<Revision, InvalidField> {
     let given = (revision != 0).then(|| Revision::new(revision));
     given.ok_or_else(|| InvalidField::missing("revision", "the revision to return to"))
 }
