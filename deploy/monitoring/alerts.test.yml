@@ -582,3 +582,43 @@ tests:
         exp_samples:
           - labels: '{alertname="QuorateMirrorWithholdsRemovals", origin="stopped"}'
             value: 1
+
+  - name: quotas, the key store and shares are above 90 percent
+    interval: 1m
+    input_series:
+      - series: quorate_quota_used_ratio{job="quorate-full", instance="1", pattern="a/*", resource="keys"}
+        values: 0.95x7
+      - series: quorate_token_share_used_ratio{job="quorate-full", instance="1", limit="sessions"}
+        values: 0.95x7
+      - series: quorate_key_bytes{job="quorate-full", instance="1"}
+        values: 95x7
+      - series: quorate_key_bytes_limit{job="quorate-full", instance="1"}
+        values: 100x7
+      - series: quorate_keys{job="quorate-full", instance="1"}
+        values: 95x7
+      - series: quorate_keys_limit{job="quorate-full", instance="1"}
+        values: 100x7
+      - series: quorate_quota_used_ratio{job="quorate-roomy", instance="1", pattern="a/*", resource="keys"}
+        values: 0.85x7
+      - series: quorate_token_share_used_ratio{job="quorate-roomy", instance="1", limit="sessions"}
+        values: 0.85x7
+      - series: quorate_key_bytes{job="quorate-roomy", instance="1"}
+        values: 85x7
+      - series: quorate_key_bytes_limit{job="quorate-roomy", instance="1"}
+        values: 100x7
+      - series: quorate_keys{job="quorate-roomy", instance="1"}
+        values: 85x7
+      - series: quorate_keys_limit{job="quorate-roomy", instance="1"}
+        values: 100x7
+    promql_expr_test:
+      - expr: count by (alertname, job) (ALERTS{alertstate="firing"})
+        eval_time: 6m
+        exp_samples:
+          - labels: '{alertname="QuorateQuotaAlmostFull", job="quorate-full"}'
+            value: 1
+          - labels: '{alertname="QuorateKeyStoreAlmostFull", job="quorate-full"}'
+            value: 1
+          - labels: '{alertname="QuorateTooManyKeys", job="quorate-full"}'
+            value: 1
+          - labels: '{alertname="QuorateTokenShareAlmostFull", job="quorate-full"}'
+            value: 1

@@ -274,6 +274,48 @@ groups:
           description: The clients of {{ $value }} streams may call instances that are gone. `quorate xds clients` shows their messages.
           runbook: docs/troubleshooting.md#an-xds-client-rejects-responses
 
+  - name: quorate-usage
+    rules:
+      - alert: QuorateQuotaAlmostFull
+        expr: max by (job, pattern, resource) (quorate_quota_used_ratio) > 0.9
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: The quota {{ $labels.pattern }} in {{ $labels.job }} is almost out of {{ $labels.resource }}
+          description: It is at {{ $value | humanizePercentage }}. A full quota refuses new instances or keys of its team.
+          runbook: docs/teams.md#a-quota-is-full
+
+      - alert: QuorateKeyStoreAlmostFull
+        expr: max by (job) (quorate_key_bytes / quorate_key_bytes_limit) > 0.9
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: The key store of {{ $labels.job }} is almost full
+          description: It is at {{ $value | humanizePercentage }}. A full store refuses the writes of all teams. `quorate usage` lists the largest prefixes.
+          runbook: docs/teams.md#the-key-store-is-full
+
+      - alert: QuorateTooManyKeys
+        expr: max by (job) (quorate_keys / quorate_keys_limit) > 0.9
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: The number of keys in {{ $labels.job }} is near its limit
+          description: It is at {{ $value | humanizePercentage }}. At the limit, no team can add a key. `quorate usage` lists the largest prefixes.
+          runbook: docs/teams.md#the-key-store-is-full
+
+      - alert: QuorateTokenShareAlmostFull
+        expr: max by (job, limit) (quorate_token_share_used_ratio) > 0.9
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: A token in {{ $labels.job }} is near its share of {{ $labels.limit }}
+          description: It is at {{ $value | humanizePercentage }}. `quorate usage` names the token.
+          runbook: docs/teams.md#a-token-is-near-its-share
+
   - name: quorate-copies
     rules:
       - alert: QuorateCopiesSuspect

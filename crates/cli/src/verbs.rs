@@ -15,6 +15,7 @@ mod lock;
 mod member;
 mod mirror;
 mod operator;
+mod quota;
 mod read;
 mod run;
 mod server;
@@ -175,6 +176,8 @@ impl Context {
             ClientVerb::Callers(args) => Box::pin(governance::callers(self, &args)).await,
             ClientVerb::Events(args) => governance::events(self, &args).await,
             ClientVerb::Lease(args) => lease::run(self, &args).await,
+            ClientVerb::Usage(args) => Box::pin(quota::usage(self, &args)).await,
+            ClientVerb::Quota(args) => Box::pin(quota::run(self, &args)).await,
             ClientVerb::Guard(args) => guard::run(self, &args).await,
             ClientVerb::Key(args) => Box::pin(key::run(self, &args)).await,
             ClientVerb::Lock(args) => return Box::pin(lock::run(self, &args)).await,

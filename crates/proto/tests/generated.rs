@@ -17,7 +17,7 @@ use prost_types::FileDescriptorSet;
 #[path = "generated/elements.rs"]
 mod elements;
 
-const FILES: [&str; 13] = [
+const FILES: [&str; 14] = [
     "quorate/registry/v1/registry.proto",
     "quorate/registry/v1/lease.proto",
     "quorate/registry/v1/watch.proto",
@@ -29,6 +29,7 @@ const FILES: [&str; 13] = [
     "quorate/cluster/v1/governance.proto",
     "quorate/cluster/v1/xds.proto",
     "quorate/cluster/v1/mirrors.proto",
+    "quorate/cluster/v1/quotas.proto",
     "quorate/peer/v1/peer.proto",
     "quorate/peer/v1/probes.proto",
 ];

@@ -17,6 +17,7 @@ const CLUSTER: &str = "quorate.cluster.v1.Cluster";
 const OPERATOR: &str = "quorate.cluster.v1.Operator";
 const ACCESS: &str = "quorate.cluster.v1.Access";
 const GOVERNANCE: &str = "quorate.cluster.v1.Governance";
+const QUOTAS: &str = "quorate.cluster.v1.Quotas";
 const XDS: &str = "quorate.cluster.v1.Xds";
 const MIRRORS: &str = "quorate.cluster.v1.Mirrors";
 
@@ -86,6 +87,7 @@ async fn reflection_lists_the_services_in_both_versions() {
                 GOVERNANCE,
                 MIRRORS,
                 OPERATOR,
+                QUOTAS,
                 XDS,
                 KEYS,
                 LEASES,
@@ -102,7 +104,7 @@ async fn reflection_lists_the_services_in_both_versions() {
 async fn member_is_serving_only_while_it_is_ready() {
     let cluster = Cluster::start(3).await;
     for service in [
-        "", REGISTRY, LEASES, WATCHES, KEYS, LOCKS, CLUSTER, OPERATOR, ACCESS, GOVERNANCE, MIRRORS, XDS,
+        "", REGISTRY, LEASES, WATCHES, KEYS, LOCKS, CLUSTER, OPERATOR, ACCESS, GOVERNANCE, MIRRORS, QUOTAS, XDS,
     ] {
         assert_eq!(
             health(cluster.member(1), service).await,

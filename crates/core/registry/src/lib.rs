@@ -32,6 +32,7 @@ mod liveness;
 mod lookups;
 mod membership;
 mod propagation;
+mod quotas;
 mod read;
 mod readiness;
 mod registry;
@@ -83,6 +84,7 @@ pub use quorate_consensus::{
 };
 pub use quorate_tls::TlsMode;
 pub use quorate_watch::{Awaited, Dismissal, ProxyClient, ProxySession, ProxyStatus, Waiter, WrittenScope, lower_case};
+pub use quotas::{ReadableUsage, TokenCount, UsageReport};
 pub use registry::{Parts, Registry};
 pub use shares::{Admission, CallerLimit, FairQueue, LimitReached, LimitReports, Share, Shares};
 pub use snapshot::SnapshotStream;

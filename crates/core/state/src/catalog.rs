@@ -10,7 +10,7 @@ use quorate_model::{
     EffectiveState, Instance, InstanceId, InstanceKey, NamespaceName, ServiceKey, ServiceName, limits,
 };
 
-use crate::{Limit, Rejection, spelling};
+use crate::{Limit, Rejection, Usage, spelling};
 
 /// A service and its instances at one revision. Immutable and never empty.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -27,6 +27,7 @@ pub struct Service {
     standby: usize,
     /// The standby copies that have a port.
     standby_with_port: usize,
+    usage: Usage,
 }
 
 /// All services that have instances.
@@ -61,6 +62,7 @@ impl Service {
             local_with_port: 0,
             standby: 0,
             standby_with_port: 0,
+            usage: Usage::default(),
         }
     }
 
@@ -99,6 +101,10 @@ impl Service {
         self.instances.len()
     }
 
+    pub(crate) fn usage(&self) -> Usage {
+        self.usage
+    }
+
     pub(crate) fn available(&self) -> usize {
         self.available
     }
@@ -122,6 +128,12 @@ impl Service {
 
     /// Adds an instance to the counts, or subtracts it.
     fn count(&mut self, instance: &Instance, sign: isize) {
+        let usage = Usage::of_instance(instance);
+        self.usage = if sign > 0 {
+            self.usage + usage
+        } else {
+            self.usage - usage
+        };
         let add = |count: &mut usize, applies: bool| *count = count.saturating_add_signed(sign * isize::from(applies));
         let (state, has_port) = (EffectiveState::of(instance), instance.main_endpoint().is_some());
         let is_local_and_live = !instance.is_standby() && instance.lapse().is_none();

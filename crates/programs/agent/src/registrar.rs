@@ -563,7 +563,9 @@ impl Registrar {
     }
 
     fn refuse(&mut self, key: &InstanceKey, reason: Option<Reason>, message: String) {
-        let earlier = self.refusals.get(key).filter(|earlier| earlier.message == message);
+        // The refusal by a quota contains the usage, which changes between attempts.
+        let is_same_limit = |earlier: &Refusal| reason == Some(Reason::LimitExceeded) && earlier.reason == reason;
+        let earlier = (self.refusals.get(key)).filter(|earlier| earlier.message == message || is_same_limit(earlier));
         if earlier.is_none() {
             (self.log)(&format!("cannot write {key}, retrying: {message}"));
         }

@@ -15,6 +15,7 @@ mod mirrors;
 mod operator;
 mod plain_text;
 mod propagation;
+mod quotas;
 mod reflection;
 mod registry;
 mod response;
@@ -24,7 +25,8 @@ mod xds;
 use quorate_proto::{
     cluster::{
         access_server::AccessServer, cluster_server::ClusterServer, governance_server::GovernanceServer,
-        mirrors_server::MirrorsServer, operator_server::OperatorServer, xds_server::XdsServer,
+        mirrors_server::MirrorsServer, operator_server::OperatorServer, quotas_server::QuotasServer,
+        xds_server::XdsServer,
     },
     registry::{
         keys_server::KeysServer, leases_server::LeasesServer, locks_server::LocksServer,
@@ -45,6 +47,7 @@ use limits::Limits;
 use locks::LocksService;
 use mirrors::MirrorsService;
 use operator::OperatorService;
+use quotas::QuotasService;
 use registry::{RESOLVE_PATH, RegistryService, ResolveService};
 use watches::{WATCH_PATH, WatchService};
 use xds::XdsService;
@@ -79,6 +82,7 @@ pub fn services(registry: &Registry, serving: watch::Receiver<bool>, stopping: &
         .add_service(AccessServer::new(AccessService).max_decoding_message_size(len_max))
         .add_service(GovernanceServer::new(GovernanceService).max_decoding_message_size(len_max))
         .add_service(MirrorsServer::new(MirrorsService { limits }).max_decoding_message_size(len_max))
+        .add_service(QuotasServer::new(QuotasService).max_decoding_message_size(len_max))
         .add_service(XdsServer::new(XdsService).max_decoding_message_size(len_max))
         .add_service(health::service(serving, stopping.clone()).max_decoding_message_size(limits.name_request_len_max));
     // These two encode their responses without the generated code.

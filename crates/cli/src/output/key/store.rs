@@ -19,6 +19,9 @@ pub(crate) struct KeyStoreView {
     pub(super) versions: u64,
     pub(super) history_bytes: u64,
     pub(super) depths: Vec<DepthView>,
+    /// The table of the largest prefixes. Programs get them from `usage`.
+    #[serde(skip)]
+    pub(crate) prefixes: Option<String>,
 }
 
 /// A prefix with a depth of its own.
@@ -47,6 +50,7 @@ impl From<&ClusterResponse<KeyStore>> for KeyStoreView {
             versions: store.versions,
             history_bytes: store.history_bytes,
             depths: store.depths.iter().map(DepthView::from).collect(),
+            prefixes: None,
         }
     }
 }
@@ -68,7 +72,7 @@ impl View for KeyStoreView {
         let [bytes, max_bytes, history_bytes] = [self.bytes, self.max_bytes, self.history_bytes].map(ByteSize::b);
         let sizes = format!("{keys} ({locks} held): {bytes} of {max_bytes}\n{versions}: {history_bytes}");
         let depths = (!self.depths.is_empty()).then(|| table(COLUMNS, &self.depths, detail));
-        let parts = [Some(sizes), depths, Some(self.header.line())];
+        let parts = [Some(sizes), self.prefixes.clone(), depths, Some(self.header.line())];
         parts.into_iter().flatten().collect::<Vec<_>>().join("\n\n")
     }
 }

@@ -62,6 +62,12 @@ impl KeyAction {
 // === impl KeyPattern ===
 
 impl KeyPattern {
+    /// The namespace and the name, each with whether it is a prefix.
+    #[doc(hidden)]
+    pub fn parts(&self) -> [(&str, bool); 2] {
+        [self.namespace.part(), (self.range.as_str(), self.range.is_prefix())]
+    }
+
     /// The keys of `scope` that the pattern includes, if there can be any.
     pub fn restrict(&self, scope: &KeyScope) -> Option<KeyScope> {
         if !self.namespace.matches(scope.namespace.as_str()) {

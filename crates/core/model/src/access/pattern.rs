@@ -131,6 +131,10 @@ impl NamePattern {
         })
     }
 
+    pub(super) fn part(&self) -> (&str, bool) {
+        (self.text.as_str(), self.is_prefix)
+    }
+
     pub(super) fn matches(&self, name: &str) -> bool {
         if self.is_prefix {
             name.starts_with(self.text.as_str())

@@ -2,7 +2,7 @@
 
 use quorate_model::{LeaseId, Lifetime, RequestKey, Revision, Role, limits};
 
-use super::{Applied, Guarding, grant_lease, guard_rules, minimum_rules::AvailableCounts, mutate};
+use super::{Applied, Guarding, grant_lease, guard_rules, minimum_rules::AvailableCounts, mutate, quota_rules};
 use crate::{
     AtomicBatch, Condition, Event, InstanceSet, ItemOutcome, Limit, Mutation, Operation, Outcome, Rejection, Sender,
     State,
@@ -66,7 +66,11 @@ fn retained(state: &State, key: &RequestKey, digest: u64, count: usize) -> Optio
 
 fn execute_or_undo(state: &mut State, batch: &AtomicBatch, sender: Option<Sender>) -> (Vec<ItemOutcome>, Vec<Event>) {
     let before = state.clone();
-    execute(state, batch, sender).unwrap_or_else(|(position, rejection)| {
+    let executed = execute(state, batch, sender).and_then(|done| {
+        let checked = quota_rules::check_batch(&before, state, batch);
+        checked.map(|()| done).map_err(|rejection| (None, rejection))
+    });
+    executed.unwrap_or_else(|(position, rejection)| {
         *state = before;
         let outcomes = (0..batch.mutations().count()).map(|item| match position {
             Some(position) if position != item => Err(Rejection::Aborted),

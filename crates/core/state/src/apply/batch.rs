@@ -2,7 +2,7 @@
 
 use quorate_model::{RequestKey, limits};
 
-use super::{Applied, MutationApplied, guard_rules, minimum_rules::AvailableCounts, mutate};
+use super::{Applied, MutationApplied, guard_rules, minimum_rules::AvailableCounts, quota_rules::mutate};
 use crate::{
     Event, ItemOutcome, Limit, Mutation, Outcome, Rejection, State,
     leases::{OutcomeKey, RetainedOutcome},

@@ -5,7 +5,7 @@ use quorate_model::{
     RemoveAfter, Sequence, limits,
 };
 
-use super::{Applied, MutationApplied, update_instance};
+use super::{Applied, MutationApplied, quota_rules, update_instance};
 use crate::{
     CopyWrite, Effect, Event, LeaseRecord, Mutation, MutationOutcome, OriginCopies, Outcome, RegistrationChange,
     Rejection, State,
@@ -24,7 +24,9 @@ pub(super) fn apply(state: &mut State, write: &CopyWrite) -> Applied {
             id: change.id.clone(),
         };
         let applied = match &change.spec {
-            Some(spec) => put(state, write, key, spec, &mut last_lease),
+            Some(spec) => quota_rules::write_instance(state, &key, |state| {
+                put(state, write, key.clone(), spec, &mut last_lease)
+            }),
             None => Ok(remove(state, write, &key)),
         };
         outcomes.push(applied.map(|(outcome, event)| {

@@ -75,6 +75,8 @@ impl State {
 
     /// Writes or deletes a key, and records which lease holds it.
     pub(crate) fn write_key(&mut self, key: &Key, entry: Option<Arc<KeyEntry>>, stamp: &Stamp) -> Event {
+        self.quotas
+            .count_key(self.keys.get(key).map(Arc::as_ref), entry.as_deref());
         let lease_of = |entry: Option<&Arc<KeyEntry>>| Some(entry?.holder?.lease);
         let (old, new) = (lease_of(self.keys.get(key)), lease_of(entry.as_ref()));
         if let Some(id) = old.filter(|_| old != new) {
@@ -111,6 +113,9 @@ impl State {
 
     /// Rejects a held key if its lease does not exist or has too many keys.
     pub(super) fn restore_key_object(&mut self, object: KeyObject) -> bool {
+        if let KeyObject::Version(KeyVersion::Put(entry), Place::Latest { .. }) = &object {
+            self.quotas.count_key(None, Some(entry.as_ref()));
+        }
         if let KeyObject::Version(KeyVersion::Put(entry), Place::Latest { .. }) = &object
             && let Some(holder) = entry.holder
         {

@@ -25,6 +25,7 @@ mod membership;
 mod naive;
 mod operator;
 mod properties;
+mod quotas;
 mod restored;
 mod samples;
 mod snapshots;

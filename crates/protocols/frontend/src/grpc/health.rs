@@ -5,7 +5,9 @@ use futures::{
     stream::{self, BoxStream},
 };
 use quorate_proto::{
-    cluster::{access_server, cluster_server, governance_server, mirrors_server, operator_server, xds_server},
+    cluster::{
+        access_server, cluster_server, governance_server, mirrors_server, operator_server, quotas_server, xds_server,
+    },
     registry::{keys_server, leases_server, locks_server, registry_server, watches_server},
     status::Reason,
 };
@@ -32,6 +34,7 @@ pub(super) const SERVICES: &[&str] = &[
     governance_server::SERVICE_NAME,
     xds_server::SERVICE_NAME,
     mirrors_server::SERVICE_NAME,
+    quotas_server::SERVICE_NAME,
 ];
 
 /// The health of a member: all its services have the same status.

@@ -130,6 +130,10 @@ const CLUSTER: &[Method] = methods! {
     Access.RevokeToken          one    Unary  ACCESS_MANAGE  Changes;
     Xds.ListXdsClients          one    Unary  CLUSTER_READ   Reads;
     Xds.DismissXdsClients       one    Unary  OPERATE        Changes;
+    Quotas.GetUsage             one    Unary  TOKEN          Reads;
+    Quotas.ListQuotas           one    Unary  TOKEN          Reads;
+    Quotas.SetQuota             one    Unary  CLUSTER_MANAGE Changes;
+    Quotas.ClearQuota           one    Unary  CLUSTER_MANAGE Changes;
 };
 
 const GOVERNANCE: &[Method] = methods! {

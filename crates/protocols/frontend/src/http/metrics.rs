@@ -8,6 +8,7 @@
 
 mod histograms;
 pub(crate) mod services;
+mod usage;
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -19,7 +20,7 @@ use http::{
 use metrics::{counter, describe_counter, describe_gauge, gauge, with_local_recorder};
 use metrics_exporter_prometheus::PrometheusBuilder;
 use quorate_gateway::{Error, MethodCounts, Requirement, TokenFileStatus};
-use quorate_model::{ClusterAction, GuardScope, NamespaceName};
+use quorate_model::{ClusterAction, Consistency, GuardScope, NamespaceName};
 use quorate_registry::{
     AuditStatus, CallerLimit, Header, LeaseStatus, Measurements, MemberMetrics, NamespaceCounts, NodeStatus, Problem,
     ProblemKind, ProcessUsage, Role, SecurityStatus, Traffic,
@@ -57,6 +58,8 @@ async fn scrape(request: HttpRequest) -> Result<Response, Failure> {
     let (metrics, methods) = (metrics.map_err(Error::from)?, request.gateway().request_counts());
     let token_files = request.gateway().token_files();
     let text = render(&metrics, &methods, &token_files) + &histograms::render(&metrics.consensus, &methods);
+    let view = request.call().registry().usage(Consistency::Stale, READ_TIMEOUT).await;
+    let text = text + &usage::render(&view.map_err(Error::from)?.value);
     let headers = [
         (CONTENT_TYPE, TEXT_FORMAT.to_owned()),
         (CONTENT_LENGTH, text.len().to_string()),

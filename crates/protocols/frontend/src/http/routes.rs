@@ -162,9 +162,25 @@ const ACCESS: [Route; 9] = [
     delete("/v1/tokens/{id}", "cluster.v1.Access/RevokeToken"),
 ];
 
+const QUOTAS: [Route; 4] = [
+    get("/v1/usage", "cluster.v1.Quotas/GetUsage"),
+    get("/v1/quotas", "cluster.v1.Quotas/ListQuotas"),
+    put("/v1/quotas", "cluster.v1.Quotas/SetQuota"),
+    delete("/v1/quotas", "cluster.v1.Quotas/ClearQuota"),
+];
+
 /// All routes.
 pub(super) fn routes() -> impl Iterator<Item = Route> {
-    let tables: [&[Route]; 7] = [&REGISTRY, &LEASES, &KEYS, &OPERATOR, &GOVERNANCE, &CLUSTER, &ACCESS];
+    let tables: [&[Route]; 8] = [
+        &REGISTRY,
+        &LEASES,
+        &KEYS,
+        &OPERATOR,
+        &GOVERNANCE,
+        &CLUSTER,
+        &ACCESS,
+        &QUOTAS,
+    ];
     tables.into_iter().flatten().copied()
 }
 

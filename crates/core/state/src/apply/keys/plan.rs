@@ -99,6 +99,7 @@ impl Plan {
     /// Rejects changes that leave the store above a limit, and larger than before. Changes that acquire locks have
     /// `reserve_above`: the reserve for small locks begins there, or at the limit if that is higher.
     pub(super) fn check_size(&self, state: &State, grows: bool, reserve_above: Option<u64>) -> Result<(), Rejection> {
+        crate::apply::quota_rules::check_keys(state, &self.writes)?;
         let store = state.keys();
         let before = store.counts();
         let (mut keys, mut bytes) = (before.keys, before.bytes);

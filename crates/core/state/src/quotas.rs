@@ -1,0 +1,236 @@
+//! Quotas: limits for the instances and keys that match a pattern. See docs/adr/0050-quotas.md.
+
+mod index;
+mod usage;
+
+use std::{collections::BTreeMap, fmt};
+
+use imbl::OrdMap;
+use quorate_model::{
+    Instance, InstanceKey,
+    keys::{Key, KeyEntry, KeyPattern},
+};
+
+use crate::Rejection;
+
+pub use index::{PatternIndex, part_matches};
+pub use usage::{Resource, Usage};
+
+/// Maximum number of quotas. They fit into one response, and each has up to three time series.
+pub const QUOTAS_MAX: usize = 2_000;
+
+/// The limits of a quota. The default has none, and stands for no quota.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct QuotaLimits {
+    /// The maximum number of instances.
+    pub instances: Option<u64>,
+    /// The maximum number of keys.
+    pub keys: Option<u64>,
+    /// The maximum bytes of both.
+    pub bytes: Option<u64>,
+}
+
+/// The quota of a pattern.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Quota {
+    /// The limits.
+    pub limits: QuotaLimits,
+    /// The usage, which may be above the limits. It is derived, and not stored.
+    pub usage: Usage,
+}
+
+/// The result of setting or clearing a quota.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct QuotaOutcome {
+    /// Whether the limits differ from the earlier ones.
+    pub changed: bool,
+    /// The usage of the quota.
+    pub usage: Usage,
+}
+
+/// Why the rules of quotas reject a command.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum QuotaRejection {
+    /// The write would exceed a quota.
+    #[error(
+        "the quota {pattern} allows {limit} {}, {used} are in use, and the write adds {added}; nothing was done: remove \
+         unneeded instances or keys, or ask an administrator to raise the quota",
+        .resource.name()
+    )]
+    Exceeded {
+        /// The pattern. It matches a name in the write, so it reveals no other name.
+        pattern: KeyPattern,
+        /// The exceeded resource.
+        resource: Resource,
+        /// Its limit.
+        limit: u64,
+        /// Its usage before the write.
+        used: u64,
+        /// The net growth by the write.
+        added: u64,
+    },
+    /// No further quota fits.
+    #[error(
+        "the cluster has {} quotas, which is the limit: clear one, or use wider patterns",
+        QUOTAS_MAX
+    )]
+    TooMany,
+}
+
+/// All quotas. A clone costs O(1).
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct Quotas {
+    all: OrdMap<KeyPattern, Quota>,
+    index: PatternIndex,
+}
+
+/// The change of the usage of one instance or key.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct UsageChange<'a> {
+    namespace: &'a str,
+    name: &'a str,
+    before: Usage,
+    after: Usage,
+}
+
+// === impl QuotaLimits ===
+
+impl QuotaLimits {
+    /// Whether no limit is set.
+    pub fn is_empty(self) -> bool {
+        self == Self::default()
+    }
+
+    /// The limits that are set.
+    pub fn each(self) -> impl Iterator<Item = (Resource, u64)> {
+        let limits = Resource::ALL.into_iter().zip([self.instances, self.keys, self.bytes]);
+        limits.filter_map(|(resource, limit)| Some((resource, limit?)))
+    }
+}
+
+impl fmt::Display for QuotaLimits {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.is_empty() {
+            return f.write_str("none");
+        }
+        let texts = self
+            .each()
+            .map(|(resource, limit)| format!("{}={limit}", resource.name()));
+        f.write_str(&texts.collect::<Vec<_>>().join(" "))
+    }
+}
+
+// === impl QuotaRejection ===
+
+impl From<QuotaRejection> for Rejection {
+    fn from(rejection: QuotaRejection) -> Self {
+        Self::Quota(Box::new(rejection))
+    }
+}
+
+// === impl UsageChange ===
+
+impl<'a> UsageChange<'a> {
+    pub(crate) fn of_instance(key: &'a InstanceKey, before: Option<&Instance>, after: Option<&Instance>) -> Self {
+        Self {
+            namespace: key.namespace.as_str(),
+            name: key.service.as_str(),
+            before: before.map(Usage::of_instance).unwrap_or_default(),
+            after: after.map(Usage::of_instance).unwrap_or_default(),
+        }
+    }
+
+    pub(crate) fn of_key(key: &'a Key, before: Option<&KeyEntry>, after: Option<&KeyEntry>) -> Self {
+        Self {
+            namespace: key.namespace.as_str(),
+            name: key.name.as_str(),
+            before: before.map(Usage::of_key).unwrap_or_default(),
+            after: after.map(Usage::of_key).unwrap_or_default(),
+        }
+    }
+
+    pub(crate) fn added_bytes(&self) -> u64 {
+        (self.after - self.before).bytes
+    }
+}
+
+// === impl Quotas ===
+
+impl Quotas {
+    pub(crate) fn all(&self) -> &OrdMap<KeyPattern, Quota> {
+        &self.all
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.all.is_empty()
+    }
+
+    /// Sets a quota, or removes it if it has no limits.
+    pub(crate) fn set(&mut self, pattern: &KeyPattern, quota: Quota) {
+        self.index.set(pattern, !quota.limits.is_empty());
+        if quota.limits.is_empty() {
+            self.all.remove(pattern);
+        } else {
+            self.all.insert(pattern.clone(), quota);
+        }
+    }
+
+    pub(crate) fn count_instance(&mut self, before: Option<&Instance>, after: Option<&Instance>) {
+        if let Some(instance) = before.or(after).filter(|_| !self.is_empty()) {
+            self.count(UsageChange::of_instance(instance.key(), before, after));
+        }
+    }
+
+    pub(crate) fn count_key(&mut self, before: Option<&KeyEntry>, after: Option<&KeyEntry>) {
+        if let Some(entry) = before.or(after).filter(|_| !self.is_empty()) {
+            self.count(UsageChange::of_key(&entry.key, before, after));
+        }
+    }
+
+    fn count(&mut self, change: UsageChange<'_>) {
+        if change.before == change.after {
+            return;
+        }
+        for pattern in self.index.matching(change.namespace, change.name) {
+            if let Some(quota) = self.all.get_mut(pattern) {
+                quota.usage = quota.usage + change.after - change.before;
+            }
+        }
+    }
+
+    /// Whether all quotas of an instance have room for `added`.
+    pub(crate) fn has_room(&self, key: &InstanceKey, added: Usage) -> bool {
+        let mut patterns = self.index.matching(key.namespace.as_str(), key.service.as_str());
+        patterns.all(|pattern| self.excess(pattern, added).is_none())
+    }
+
+    /// Rejects changes that together leave a quota above a limit, and higher than before.
+    pub(crate) fn check<'a>(&self, changes: impl Iterator<Item = UsageChange<'a>>) -> Result<(), Rejection> {
+        if self.is_empty() {
+            return Ok(());
+        }
+        let mut sums: BTreeMap<&KeyPattern, (Usage, Usage)> = BTreeMap::new();
+        for change in changes.filter(|change| change.before != change.after) {
+            for pattern in self.index.matching(change.namespace, change.name) {
+                let sum = sums.entry(pattern).or_default();
+                *sum = (sum.0 + change.before, sum.1 + change.after);
+            }
+        }
+        let excess = (sums.into_iter()).find_map(|(pattern, (before, after))| self.excess(pattern, after - before));
+        excess.map_or(Ok(()), |rejection| Err(rejection.into()))
+    }
+
+    fn excess(&self, pattern: &KeyPattern, added: Usage) -> Option<QuotaRejection> {
+        let quota = self.all.get(pattern)?;
+        quota.limits.each().find_map(|(resource, limit)| {
+            let (used, added) = (quota.usage.get(resource), added.get(resource));
+            (added > limit.saturating_sub(used)).then(|| QuotaRejection::Exceeded {
+                pattern: pattern.clone(),
+                resource,
+                limit,
+                used,
+                added,
+            })
+        })
+    }
+}
