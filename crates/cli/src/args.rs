@@ -32,6 +32,7 @@ mod mirror;
 mod operator;
 mod paths;
 mod pick;
+mod quota;
 mod read;
 mod register;
 mod run;
@@ -72,6 +73,7 @@ pub(crate) use operator::{
 };
 pub(crate) use paths::with_home_in_paths;
 pub(crate) use pick::PickArgs;
+pub(crate) use quota::{QuotaArgs, QuotaSetArgs, QuotaVerb, UsageArgs};
 pub(crate) use read::{InstancesArgs, ReadArgs, ResolveArgs, ServicesArgs};
 pub(crate) use register::RegisterArgs;
 pub(crate) use run::RunArgs;
@@ -269,6 +271,12 @@ pub(crate) enum ClientVerb {
     ///
     /// A guard keeps instances available when many leases lapse at once.
     Guard(GuardArgs),
+    /// Show which names and tokens use the limits of the cluster.
+    ///
+    /// It covers all namespaces, as far as the token may read them.
+    Usage(UsageArgs),
+    /// Limit the instances, keys and bytes of a team.
+    Quota(QuotaArgs),
     /// Read and write configuration keys, and their history.
     Key(Box<KeyArgs>),
     /// Run a command under a lock, or list or break locks.

@@ -36,6 +36,7 @@ mod mirror;
 mod operator;
 mod progress;
 mod propagation;
+mod quota;
 mod search;
 mod security;
 mod snapshot;
@@ -67,7 +68,8 @@ pub(crate) use format::{count_text, shell_word};
 pub(crate) use guard::{GuardDroppedView, GuardRaisedView, GuardsView};
 pub(crate) use hold_figures::{FindMaxView, HoldFiguresView};
 pub(crate) use key::{
-    DiffView, KeyChange, KeyStoreView, KeyView, KeyWatchView, KeysView, KeysWrittenView, VersionsView,
+    DiffView, KeyChange, KeyStoreView, KeyView, KeyWatchView, KeysView, KeysWrittenView, RollbackPreviewView,
+    VersionsView,
 };
 pub(crate) use lease::{KeepAliveView, LeaseView, LeasesView, SessionsEndedView};
 pub(crate) use load_figures::LoadFiguresView;
@@ -79,6 +81,7 @@ pub(crate) use metrics::MetricsView;
 pub(crate) use mirror::OriginsView;
 pub(crate) use operator::{OverrideClearedView, OverrideSetView, OverridesView, SettingsSetView, SettingsView};
 pub(crate) use progress::ProgressLine;
+pub(crate) use quota::{QuotaClearedView, QuotaSetView, QuotasView, UsageReportView, prefix_table};
 pub(crate) use search::{FoundView, HostChangedView, NamespacesView};
 pub(crate) use snapshot::{NewerSnapshotView, SnapshotView};
 pub(crate) use status::StatusView;

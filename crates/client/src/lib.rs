@@ -251,13 +251,15 @@ pub use response::{
     AccessReport, AccessStatus, Caller, CallerEdge, Callers, CheckReported, ClusterResponse, Deregistered,
     EnforcementSet, EventKind, Explained, GuardDropped, GuardRaised, GuardState, Header, InstanceUpdated, Instances,
     Laggard, LaggingSession, Leader, LeaderTransferred, LeaseGranted, LeaseReport, LeaseRevoked, LeaseState,
-    LeaseStatus, ListenerSecurity, Member, MemberAdded, MemberList, MemberObservation, MemberRemoved, MemberVersion,
-    NameSource, NamespaceSummary, Observation, OriginStatus, OverrideCleared, OverrideSet, OverrideState, Overrides,
-    PeerSecurity, Picked, Problem, ProcessStatus, Propagation, RefusedCaller, RefusedCallers, RefusedCopy,
-    RegisterChange, Registered, Renewed, Role, RoleDeleted, RoleSet, SecurityStatus, ServiceConfig, ServiceConfigured,
-    ServiceEvent, ServiceMetrics, ServiceSummary, SettingsSet, SettingsState, SilentMember, Status, StatusReport,
-    TargetRole, Timeline, TokenCreated, RevocationReport, SessionsEnded, TokenRevoked, TokenState, TokenStored, UpgradeFinished, UpgradeReport,
-    UpgradeStatus, Verdict, VersionOverrideState, XdsClient, XdsRejection,
+    LeaseStatus, LimitUsage, ListenerSecurity, Member, MemberAdded, MemberList, MemberObservation, MemberRemoved,
+    MemberVersion, NameSource, NamedUsage, NamespaceSummary, Observation, OriginStatus, OverrideCleared, OverrideSet,
+    OverrideState, Overrides, PeerSecurity, Picked, Problem, ProcessStatus, Propagation, Quota, QuotaCleared,
+    QuotaLimits, QuotaSet, RefusedCaller, RefusedCallers, RefusedCopy, RegisterChange, Registered, Renewed,
+    RevocationReport, Role, RoleDeleted, RoleReplaced, RoleSet, SecurityStatus, ServiceConfig, ServiceConfigured,
+    ServiceEvent, ServiceMetrics, ServiceSummary, SessionsEnded, SettingsSet, SettingsState, SilentMember, Status,
+    StatusReport, TargetRole, Timeline, TokenCreated, TokenRevoked, TokenState, TokenStored, TokenUsage,
+    UpgradeFinished, UpgradeReport, UpgradeStatus, Usage, UsageReport, Verdict, VersionOverrideState, XdsClient,
+    XdsRejection,
 };
 pub use service_cache::{CacheBuilder, CacheState, ServiceCache};
 pub use service_channel::{ChannelBuilder, INSTANCE_WAIT_DEFAULT, ServiceChannel, ServiceUri};

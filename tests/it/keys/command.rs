@@ -333,7 +333,7 @@ async fn export_to_a_directory_writes_all_keys_or_none() {
 }
 
 #[tokio::test]
-async fn role_keeps_its_rules_for_keys_unless_they_are_replaced_or_removed() {
+async fn role_set_removes_and_lists_the_rules_for_keys_that_it_omits() {
     let cluster = Cluster::start(1).await;
     let set = async |arguments: &[&str]| {
         cluster.run_ok(&[&["role", "set", "shop"], arguments].concat()).await;
@@ -342,7 +342,12 @@ async fn role_keeps_its_rules_for_keys_unless_they_are_replaced_or_removed() {
     };
     let rule = "key-write default/my shop/*";
     assert_eq!(set(&[rule]).await, json!([[], [rule]]));
-    assert_eq!(set(&["cluster-read"]).await, json!([["cluster-read"], [rule]]));
+    for (changed, removed) in [(true, json!([rule])), (false, json!([]))] {
+        let replaced = json(&cluster, "role set shop cluster-read").await;
+        assert_eq!(replaced["changed"], changed);
+        assert_eq!(replaced["removedRules"], removed);
+    }
+    assert_eq!(set(&["cluster-read", rule]).await, json!([["cluster-read"], [rule]]));
     let token = file(&cluster, "token", ok(&cluster, "token create --role shop").await);
     let permissions = ok(&cluster, &format!("access check --token-file {token}")).await;
     assert!(permissions.contains(rule), "{permissions}");

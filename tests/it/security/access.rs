@@ -9,6 +9,7 @@ mod dns_clients;
 mod from_creation;
 mod matrix;
 pub(super) mod mirrors;
+mod quotas;
 mod revoked;
 mod rights;
 pub(crate) mod setup;

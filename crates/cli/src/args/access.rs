@@ -29,6 +29,21 @@ pub(crate) enum TokenVerb {
     ///
     /// Exits with 3 if the token does not exist.
     Revoke(TokenRevokeArgs),
+    /// End the sessions and strict leases of a token, also of a revoked one.
+    ///
+    /// Their keys become free after the delay of `lock break`.
+    EndSessions(EndSessionsArgs),
+}
+
+/// See [`TokenVerb::EndSessions`].
+#[derive(Debug, Args)]
+pub(crate) struct EndSessionsArgs {
+    /// The id of the token, see `quorate lease list`.
+    // A text, as that of `revoke`.
+    pub(crate) id: String,
+    /// Also revoke the leases of its registrations, which deregisters their instances.
+    #[arg(long)]
+    pub(crate) all_leases: bool,
 }
 
 /// See [`TokenVerb::Create`].

@@ -157,6 +157,7 @@ struct TokenView {
 pub(crate) struct TokenRevokedView {
     header: HeaderView,
     existed: bool,
+    sessions: u64,
 }
 
 const CALLER_COLUMNS: &[Column<RefusedCallerView>] = &[
@@ -499,11 +500,18 @@ impl From<&TokenState> for TokenView {
 
 // === impl TokenRevokedView ===
 
+impl TokenRevokedView {
+    pub(crate) fn with_sessions(self, sessions: u64) -> Self {
+        Self { sessions, ..self }
+    }
+}
+
 impl From<&ClusterResponse<TokenRevoked>> for TokenRevokedView {
     fn from(response: &ClusterResponse<TokenRevoked>) -> Self {
         Self {
             header: (&response.header).into(),
             existed: response.value.existed,
+            sessions: 0,
         }
     }
 }

@@ -81,8 +81,11 @@ struct LeaseStateView {
 
 const ID: Column<LeaseStateView> = Column::new("LEASE", |lease| lease.id.to_string());
 const OWNER: Column<LeaseStateView> = Column::new("OWNER", |lease| or_dash(&lease.owner));
-const TOKEN: Column<LeaseStateView> =
-    Column::optional("TOKEN", |lease| !lease.token_id.is_empty(), |lease| or_dash(&lease.token_id));
+const TOKEN: Column<LeaseStateView> = Column::optional(
+    "TOKEN",
+    |lease| !lease.token_id.is_empty(),
+    |lease| or_dash(&lease.token_id),
+);
 const TTL: Column<LeaseStateView> = Column::new("TTL", |lease| {
     value_or_dash((!lease.never_lapses).then(|| duration_text(lease.ttl_ms)))
 });

@@ -32,6 +32,7 @@ pub(super) async fn token(context: &Context, args: &TokenArgs) -> Result<(), Fai
             context.print(&TokensView::from(&response))
         }
         TokenVerb::Revoke(args) => revoke_token(context, args).await,
+        TokenVerb::EndSessions(args) => super::lease::end_sessions(context, &args.id, args.all_leases).await,
     }
 }
 
@@ -68,8 +69,19 @@ async fn store_token(context: &Context, args: &TokenCreateArgs, file: &Path) -> 
 
 async fn revoke_token(context: &Context, args: &TokenRevokeArgs) -> Result<(), Failure> {
     let id = args.id()?;
-    let response = context.send(context.client.revoke_token(id)).await?;
-    context.print(&TokenRevokedView::from(&response))?;
+    let response = context.send(context.client.revoke_token_with_report(id)).await?;
+    let sessions = response.value.sessions;
+    let response = ClusterResponse {
+        header: response.header,
+        value: response.value.revoked,
+    };
+    context.print(&TokenRevokedView::from(&response).with_sessions(sessions))?;
+    if sessions > 0 {
+        output::print_message(format!(
+            "sessions of this token remain ({sessions}); unless a program still uses them with a new token, end them: \
+             quorate token end-sessions {id}"
+        ));
+    }
     if !response.value.existed {
         return Err(Failure::NotFound(format!("token {id} not found")));
     }

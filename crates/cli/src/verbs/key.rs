@@ -175,7 +175,14 @@ async fn store(context: &Context, args: &KeyStoreArgs) -> Result<(), Failure> {
         let transaction = keys.transaction().set_history_depth(prefix.clone(), depth.0);
         context.send(keys.transact(transaction)).await?;
     }
-    context.print(&KeyStoreView::from(&context.send(keys.store()).await?))
+    let mut view = KeyStoreView::from(&context.send(keys.store()).await?);
+    // Members before 0.4.0 report no usage, and its absence must not fail a change that has succeeded.
+    if context.output != OutputFormat::Json
+        && let Ok(usage) = context.client.usage(None, 0).await
+    {
+        view.prefixes = output::prefix_table(&usage.value.prefixes);
+    }
+    context.print(&view)
 }
 
 /// The keys of the namespace, for writes with these options.

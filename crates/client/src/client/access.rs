@@ -9,13 +9,14 @@ use quorate_model::{
 };
 use quorate_proto::{
     cluster::{self as pb, access_client::AccessClient},
-    request::{CreateToken, DeleteRole, ListTokens, RevokeToken, SetEnforcement, SetRole},
+    request::{CreateToken, DeleteRole, EndSessions, ListTokens, RevokeToken, SetEnforcement, SetRole},
 };
 
 use super::Client;
 use crate::{
-    AccessReport, AccessStatus, ClusterResponse, EnforcementSet, Error, Reason, RefusedCallers, RoleDeleted,
-    RoleReplaced, RoleSet, TokenCreated, TokenRevoked, TokenState, TokenStored, model::Role, rpc::RequestKind,
+    AccessReport, AccessStatus, ClusterResponse, EnforcementSet, Error, Reason, RefusedCallers, RevocationReport,
+    RoleDeleted, RoleReplaced, RoleSet, SessionsEnded, TokenCreated, TokenRevoked, TokenState, TokenStored,
+    model::Role, rpc::RequestKind,
 };
 
 /// The attempts to replace a role. One of its concurrent writers succeeds in each round, so this many all succeed.
@@ -205,6 +206,23 @@ impl Client {
     /// Revokes a token. Succeeds if it does not exist. A member refuses the token once it has applied the revision of
     /// the response.
     pub async fn revoke_token(&self, id: TokenId) -> Result<ClusterResponse<TokenRevoked>, Error> {
+        Ok(self.revoke_token_with_report(id).await?.map(|report| report.revoked))
+    }
+
+    /// Ends the sessions of the Consul API and the strict leases that a token has created, also after its revocation.
+    /// Their keys get the delay of a broken lock. `all_leases` also revokes the leases of its registrations.
+    ///
+    /// # Errors
+    ///
+    /// After [`Error::OutcomeUnknown`], some of them may remain. It is safe to retry.
+    pub async fn end_sessions(&self, id: TokenId, all_leases: bool) -> Result<ClusterResponse<SessionsEnded>, Error> {
+        let request = pb::EndSessionsRequest::from(EndSessions { id, all_leases });
+        let send = |channel, request| async move { AccessClient::new(channel).end_sessions(request).await };
+        self.rpc.call(RequestKind::Write, request, send).await
+    }
+
+    /// Like [`revoke_token`](Self::revoke_token), with the number of the sessions that remain.
+    pub async fn revoke_token_with_report(&self, id: TokenId) -> Result<ClusterResponse<RevocationReport>, Error> {
         let request = pb::RevokeTokenRequest::from(RevokeToken { id });
         let send = |channel, request| async move { AccessClient::new(channel).revoke_token(request).await };
         self.rpc.call(RequestKind::Write, request, send).await

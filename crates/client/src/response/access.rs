@@ -153,6 +153,24 @@ pub struct TokenRevoked {
     pub existed: bool,
 }
 
+/// The result of revoking a token, with the sessions that remain.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct RevocationReport {
+    /// The revocation.
+    pub revoked: TokenRevoked,
+    /// The number of the token's sessions of the Consul API.
+    pub sessions: u64,
+}
+
+/// The result of ending the sessions of a token.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct SessionsEnded {
+    /// The number of sessions and other leases.
+    pub ended: u64,
+}
+
 pub(super) fn present(text: String) -> Option<String> {
     Some(text).filter(|text| !text.is_empty())
 }
@@ -341,6 +359,23 @@ impl TryFrom<pb::ListTokensResponse> for ClusterResponse<ResponsePage<Vec<TokenS
         let items = parse_list("tokens", message.tokens)?;
         let next_page_token = message.next_page_token;
         Self::new(message.header, ResponsePage { items, next_page_token })
+    }
+}
+
+impl TryFrom<pb::EndSessionsResponse> for ClusterResponse<SessionsEnded> {
+    type Error = InvalidField;
+
+    fn try_from(message: pb::EndSessionsResponse) -> Result<Self, InvalidField> {
+        Self::new(message.header, SessionsEnded { ended: message.ended })
+    }
+}
+
+impl TryFrom<pb::RevokeTokenResponse> for ClusterResponse<RevocationReport> {
+    type Error = InvalidField;
+
+    fn try_from(message: pb::RevokeTokenResponse) -> Result<Self, InvalidField> {
+        let sessions = message.sessions;
+        Ok(ClusterResponse::<TokenRevoked>::try_from(message)?.map(|revoked| RevocationReport { revoked, sessions }))
     }
 }
 

@@ -401,6 +401,10 @@ fn key_responses_reject_damaged_messages() {
         propagation: Some(propagation())
     });
     fuzz::<ClusterResponse<Written>, _>("WriteKeysResponse", written);
+    let preview = messages!(pb::PreviewRollbackResponse {
+        deleted_keys: vec!["app/port".to_owned(); 3]
+    });
+    fuzz::<ClusterResponse<crate::keys::RollbackPreview>, _>("PreviewRollbackResponse", preview);
     let depth = pb::get_key_store_response::Depth {
         namespace: "shop".to_owned(),
         prefix: "app/".to_owned(),
@@ -447,6 +451,18 @@ fn reports_on_services_reject_damaged_messages() {
         services: vec![cluster::ServiceMetrics::default(); 3]
     });
     fuzz::<ClusterResponse<ResponsePage<Vec<ServiceMetrics>>>, _>("ListServiceMetricsResponse", metrics);
+}
+
+#[test]
+fn quota_responses_reject_damaged_messages() {
+    let usage = messages!(cluster::GetUsageResponse {
+        prefixes: vec![cluster::NamedUsage::default(); 3]
+    });
+    fuzz::<ClusterResponse<super::UsageReport>, _>("GetUsageResponse", usage);
+    let set = messages!(cluster::SetQuotaResponse {
+        quota: Some(cluster::Quota::default())
+    });
+    fuzz::<ClusterResponse<super::QuotaSet>, _>("SetQuotaResponse", set);
 }
 
 #[test]

@@ -15,7 +15,7 @@ pub use mirror_rule::{MirrorPermission, MirrorRule};
 pub use pattern::ServicePattern;
 pub use permission::{ClusterAction, Permission, ServiceAction};
 pub use readable::{ReadableServices, VisibleTarget};
-pub use role::Role;
+pub use role::{Role, RoleCondition};
 pub use rule::{AnyPermission, AnyRule, RuleKind};
 pub use service_rule::{Rule, RuleAction};
 pub use token::{TOKEN_PREFIX, Token, TokenHash, TokenId, TokenText};

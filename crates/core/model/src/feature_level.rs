@@ -33,6 +33,9 @@ impl FeatureLevel {
     /// | 3 | copies of instances, and rules for mirrors |
     /// | 4 | nodes, weights for warnings and `Meta.version` affect all APIs; the minimum judges cleared overrides |
     /// | 4 | shares of tokens; ending a lease of locks needs permission for all its keys |
+    /// | 4 | conditions for the writes of roles |
+    /// | 4 | quotas |
+    /// | 4 | prefixes of keys share no limit by a hash, and neither locks nor other prefixes block a rollback |
     pub const NEWEST: Self = Self(4);
 
     /// The level from which access can be controlled.
@@ -65,8 +68,17 @@ impl FeatureLevel {
     /// The level from which a drain or a disable outlasts the expiry of its instance.
     pub const RETAINED_DRAINS: Self = Self(4);
 
+    /// The level from which neither locks nor the deletions of other prefixes block a rollback.
+    pub const UNDO: Self = Self(4);
+
     /// The level from which objects without a name count towards the token that created them.
     pub const TOKEN_SHARES: Self = Self(4);
+
+    /// The level from which the write of a role can have a condition.
+    pub const ROLE_CONDITIONS: Self = Self(4);
+
+    /// The level from which there are quotas.
+    pub const QUOTAS: Self = Self(4);
 
     /// The level with this number, which may be higher than this version supports.
     pub const fn new(level: u8) -> Self {

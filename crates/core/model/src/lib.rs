@@ -53,9 +53,9 @@ pub mod keys;
 pub mod limits;
 
 pub use access::{
-    AnyPermission, AnyRule, ClusterAction, MirrorPermission, MirrorRule, Permission, ReadableServices, Role, Rule,
-    RuleAction, RuleKind, ServiceAction, ServicePattern, TOKEN_PREFIX, Token, TokenHash, TokenId, TokenText,
-    VisibleTarget,
+    AnyPermission, AnyRule, ClusterAction, MirrorPermission, MirrorRule, Permission, ReadableServices, Role,
+    RoleCondition, Rule, RuleAction, RuleKind, ServiceAction, ServicePattern, TOKEN_PREFIX, Token, TokenHash, TokenId,
+    TokenText, VisibleTarget,
 };
 pub use address::{Address, AddressKind};
 pub use change::{Changes, GuardChange, GuardNotice, InstanceChange, Resync};

@@ -27,13 +27,13 @@ use crate::{
     readiness::Readiness,
     route::Route,
     timeline::Timeline,
-    watches::LoadTopics,
+    watches::{LoadTopics, TopicShares},
 };
 
 /// The maximum time that is reserved for the response: enough for any distance on earth.
 const RESPONSE_TIME_MAX: Duration = Duration::from_millis(200);
 
-/// Renewals in progress, which callers share: as many as the lessor queues.
+/// Renewals in progress, which callers share: as many as a cluster may have leases.
 const RENEWALS_MAX: usize = 1 << 20;
 
 /// The dependencies of a registry.
@@ -108,6 +108,7 @@ pub(crate) struct Shared {
     /// The callers that have reached their share of a limit.
     pub(crate) limit_reports: Arc<LimitReports>,
     pub(crate) watch_streams: Arc<Shares>,
+    pub(crate) watch_topics: TopicShares,
     pub(crate) renewals: Arc<Shares>,
     pub(crate) secrets: Mutex<StdRng>,
     /// Whether this member had any state when it started. A new member first has to catch up.
@@ -161,17 +162,17 @@ impl Registry {
             // Not the seed of the picks.
             seed: seed.rotate_left(u64::BITS / 2),
         };
-        let propagation = start_propagation(&consensus, &clock, limits, &tasks);
         let new_limit = |limit, max| Arc::new(Shares::new(limit, max, Arc::clone(&limit_reports)));
         let shared = Shared {
+            propagation: start_propagation(&consensus, &clock, limits, &tasks),
             confirmations: prober::start(prober_parts, &tasks),
             lookups: Lookups::new(Arc::clone(&clock)),
             caller_lists: CallerListPermits::default(),
             timeline: start_timeline(&consensus, &clock, &readiness, &tasks),
             watch_streams: new_limit(CallerLimit::WatchStreams, consensus.hub().sessions_max()),
             renewals: new_limit(CallerLimit::Renewals, RENEWALS_MAX),
+            watch_topics: TopicShares::new(new_limit(CallerLimit::WatchTopics, consensus.hub().topics_max())),
             limit_reports,
-            propagation,
             gate: Gate::new(limits),
             snapshot_permits: Arc::new(Semaphore::new(limits.snapshot_streams_max)),
             free_disk_bytes: watch::Sender::default(),

@@ -147,6 +147,7 @@ fn is_conclusive(outcome: &Outcome) -> bool {
         | Outcome::TimePassed { .. }
         | Outcome::GuardRaised { .. }
         | Outcome::GuardDropped { .. }
+        | Outcome::QuotaSet(_)
         | Outcome::XdsUseRecorded
         | Outcome::LeasesEnded(_)
         | Outcome::ProbersSet { .. }
@@ -213,6 +214,7 @@ fn is_final_rejection(rejection: &Rejection) -> bool {
         | Rejection::ConditionFailed { .. }
         | Rejection::Aborted
         | Rejection::BelowMinimum { .. }
+        | Rejection::Quota(_)
         | Rejection::Keys(_)
         | Rejection::TokenExists => true,
     }

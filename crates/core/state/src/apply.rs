@@ -22,6 +22,7 @@ mod lapse_leases;
 mod lease_rules;
 mod minimum_rules;
 mod pass_time;
+mod quota_rules;
 mod raise_feature_level;
 mod raise_guard;
 mod record_xds_use;
@@ -128,11 +129,13 @@ pub(crate) fn dispatch(
         Command::RaiseFeatureLevel { by, level } => Ok(raise_feature_level::apply(state, leads(by).then_some(*level))),
         Command::SetEnforcement { enforced } => Ok(set_enforcement::apply(state, *enforced)),
         Command::SetRole { role } => set_role::apply(state, role),
+        Command::SetRoleIf(role, expected) => set_role::apply_if(state, role, *expected),
         Command::DeleteRole { name } => delete_role::apply(state, name),
         Command::CreateToken { token } => create_token::apply(state, token),
         Command::RevokeToken { id } => Ok(revoke_token::apply(state, *id)),
         Command::WriteKeys(write) => keys::apply(state, write, sender),
         Command::GrantStrictLease(grant, lock_delay) => keys::grant(state, (grant, *lock_delay), sender),
+        Command::SetQuota(pattern, limits) => quota_rules::set(state, pattern, *limits),
         Command::SetStoreSize(size) => Ok(keys::set_store_size(state, *size)),
         Command::Consul(command) => keys::apply_consul(state, command, sender),
         Command::WriteCopies(write) => write_copies::apply(state, write),
@@ -168,7 +171,7 @@ fn if_current(by: Leadership, leadership: Leadership, leases: &[(LeaseId, Revisi
 
 fn mutate_alone(state: &mut State, mutation: &Mutation) -> Applied {
     minimum_rules::AvailableCounts::default().check(state, mutation, &[])?;
-    let (mutated, event) = mutate(state, mutation)?;
+    let (mutated, event) = quota_rules::mutate(state, mutation)?;
     let mut events: Vec<Event> = event.into_iter().collect();
     guard_rules::drop_recovered(state, &mut events);
     Ok((Outcome::Mutated(mutated), events))

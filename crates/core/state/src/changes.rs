@@ -98,13 +98,14 @@ impl State {
 }
 
 /// Computes what changed between two states. Needs `before` only if overrides, guards or scales have changed, or if
-/// there are standby copies.
+/// there are standby copies or confined guards.
 fn changes(before: Option<&State>, after: &State, events: &[Event]) -> Changes {
     let is_of_instance = |event: &Event| event.instance_key().is_some();
     let mut changes = match before {
         Some(before)
             if before.has_standby()
                 || after.has_standby()
+                || before.guards().has_confined()
                 || before.scales() != after.scales()
                 || !events.iter().all(is_of_instance) =>
         {
@@ -205,7 +206,7 @@ fn services_of(keys: &[InstanceKey]) -> Vec<ServiceKey> {
 }
 
 fn guard_notice(after: &State, scope: &GuardScope, guard: &Guard) -> GuardNotice {
-    let tally = after.guards().tally(scope);
+    let tally = after.guards().protected_tally(scope);
     GuardNotice {
         revision: guard.revision,
         cause: guard.cause,

@@ -9,11 +9,11 @@ use quorate_model::{
     MinAvailable, OverrideSpec, Owner, RemoveAfter, RequestKey, Revision, Role, RoleName, ServiceKey, SettingsPatch,
     Token, TokenId, Verdict,
     envelope::{self, DecodeError, EncodeError, Kind},
-    keys::{LockDelay, StoreSize},
+    keys::{KeyPattern, LockDelay, StoreSize},
 };
 
 use crate::{
-    AtomicBatch, Authorization, ConsulCommand, CopyWrite, KeyWrite, LeaseGrant, Mutation, Verbs,
+    AtomicBatch, Authorization, ConsulCommand, CopyWrite, KeyWrite, LeaseGrant, Mutation, QuotaLimits, Verbs,
     format::{CommandV1, SCHEMA, SCHEMA_AUTHORIZED, SCHEMA_WITH_SENDER, SenderV1},
 };
 
@@ -183,6 +183,8 @@ pub enum Command {
         /// The role.
         role: Role,
     },
+    /// Like `SetRole`, if the current role has this [digest](quorate_model::RoleCondition::digest).
+    SetRoleIf(Role, Option<u128>),
     /// Deletes a role that no token has.
     DeleteRole {
         /// Its name.
@@ -204,6 +206,8 @@ pub enum Command {
     GrantStrictLease(LeaseGrant, LockDelay),
     /// Sets the limit for the size of all keys.
     SetStoreSize(StoreSize),
+    /// Replaces the quota of a pattern. Without limits, removes it.
+    SetQuota(KeyPattern, QuotaLimits),
     /// Changes keys or sessions by the rules of the Consul API.
     Consul(Box<ConsulCommand>),
     /// Grants a lease whose instances guards neither count nor keep.

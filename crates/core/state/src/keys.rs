@@ -15,10 +15,11 @@ use std::{ops::Bound, sync::Arc};
 
 use imbl::{OrdMap, OrdSet};
 use quorate_model::{
-    LeaseId, LeaseTtl, LogTime, Revision,
+    LeaseId, LeaseTtl, LogTime, Revision, TokenId,
     keys::{Deletion, HistoryDepth, Key, KeyEntry, KeyName, KeyScope, KeyVersion, LockDelay, StoreSize},
 };
 
+use crate::token_shares::TokenShares;
 use gaps::Gaps;
 pub(crate) use gaps::{Gap, GapKind};
 pub(crate) use group::Group;
@@ -55,6 +56,7 @@ pub struct KeyStore {
     lock_usage: Usage,
     delays: OrdMap<Key, Delay>,
     delays_by_end: OrdSet<(LogTime, Key)>,
+    delay_shares: TokenShares,
     depths: OrdMap<KeyScope, HistoryDepth>,
     settings: Settings,
     len: u64,
@@ -81,6 +83,8 @@ pub(crate) struct Delay {
     pub(crate) until: LogTime,
     /// The lease of a holder that did not release the key. The delay also lasts until that lease has lapsed.
     pub(crate) lease: Option<LeaseId>,
+    /// The token of the last holder, towards which the delay counts.
+    pub(crate) token: Option<TokenId>,
 }
 
 /// The values that exist once. The default is not stored.
@@ -141,6 +145,11 @@ impl KeyStore {
         let held = self.held.range::<_, Key>((start(scope, after), Bound::Unbounded));
         held.take_while(|key| scope.contains(key))
             .filter_map(|key| self.get(key))
+    }
+
+    /// The keys of all namespaces from `first` on, in order.
+    pub(crate) fn entries_from(&self, first: Key) -> impl Iterator<Item = &Arc<KeyEntry>> {
+        self.entries.range::<_, Key>(first..).map(|(_, latest)| &latest.version)
     }
 
     /// The prefixes with a depth of their own, in order.
@@ -225,8 +234,8 @@ impl KeyStore {
         self.delays.get(key).copied()
     }
 
-    pub(crate) fn delay_count(&self) -> usize {
-        self.delays.len()
+    pub(crate) fn delay_shares(&self) -> &TokenShares {
+        &self.delay_shares
     }
 
     /// The delays whose time is over at `now`, the oldest first.

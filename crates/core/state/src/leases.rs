@@ -21,13 +21,22 @@ use quorate_model::{
 };
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use crate::{Counted, ItemOutcome, Limit, Rejection, guards::AgingCursor, is_timer, token_shares::TokenShares};
+use crate::{
+    Counted, ItemOutcome, Limit, Rejection,
+    guards::AgingCursor,
+    is_timer,
+    largest_holder::RankedShares,
+    token_shares::{TokenShares, has_room},
+};
 
 pub use grantor::Grantor;
 pub(crate) use grantor::may_register;
 pub use record::{LapseState, LeaseRecord};
 use sessions::{Sessions, dependent_locks};
 pub use strict::StrictLease;
+
+/// The leases of a token that one write examines for an eviction. Only leases at the highest sequence are skipped.
+const EVICTION_CANDIDATES_MAX: usize = 64;
 
 /// Key of a retained outcome.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -52,8 +61,9 @@ pub(crate) struct Leases {
     /// Granted leases by the hash of their holder, see [`holder_index_key`].
     by_holder: OrdSet<(u64, LeaseId)>,
     outcomes: OrdMap<OutcomeKey, RetainedOutcome>,
-    /// The leases with retained outcomes, the least recently used first.
-    by_use: OrdSet<(Revision, LeaseId)>,
+    /// The leases with retained outcomes by token, the least recently used first.
+    by_use: OrdSet<(Option<TokenId>, Revision, LeaseId)>,
+    outcome_shares: RankedShares,
     /// The leases with a recent lapse, in the order of aging.
     recent: OrdSet<(AgingCursor, LeaseId)>,
     /// The lapsed leases.
@@ -151,14 +161,16 @@ impl Leases {
 
     /// Rejects `count` further leases of a token, unless they fit into its share.
     pub(crate) fn check_capacity(&self, token: Option<TokenId>, count: usize) -> Result<(), Rejection> {
-        self.shares.check_against(self.limits.leases, Counted::Leases, token, count)
+        self.shares
+            .check_against(self.limits.leases, Counted::Leases, token, count)
     }
 
     /// The leases of a token with ids after `after`, in order and without timers.
     pub(crate) fn of_token(&self, token: TokenId, after: Option<LeaseId>) -> impl Iterator<Item = &LeaseRecord> {
         let start = Bound::Excluded((token, after.unwrap_or(LeaseId::new(0))));
         let rest = self.by_token.range((start, Bound::Unbounded));
-        rest.take_while(move |(other, _)| *other == token).filter_map(|(_, id)| self.get(*id))
+        rest.take_while(move |(other, _)| *other == token)
+            .filter_map(|(_, id)| self.get(*id))
     }
 
     pub(crate) fn get_shared(&self, id: LeaseId) -> Option<&Arc<LeaseRecord>> {
@@ -178,9 +190,13 @@ impl Leases {
     fn of_holder(&self, owner: Option<&Owner>, incarnation: Incarnation) -> impl Iterator<Item = &LeaseRecord> {
         let digest = holder_digest(owner, incarnation);
         let first = (digest, LeaseId::new(0));
-        let candidates = self.by_holder.range(first..).take_while(move |(other, _)| *other == digest);
+        let candidates = self
+            .by_holder
+            .range(first..)
+            .take_while(move |(other, _)| *other == digest);
         let records = candidates.filter_map(|(_, id)| self.get(*id));
-        records.filter(move |record| record.lease().owner.as_ref() == owner && record.lease().incarnation == incarnation)
+        records
+            .filter(move |record| record.lease().owner.as_ref() == owner && record.lease().incarnation == incarnation)
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -198,7 +214,10 @@ impl Leases {
         // Lease ids are revisions. One can exist already only if revisions have reached their maximum, or if one entry
         // creates two leases.
         let taken = self.records.contains_key(&id)
-            || key.is_some() && self.of_holder(lease.owner.as_ref(), lease.incarnation).any(|other| other.token() == record.token());
+            || key.is_some()
+                && self
+                    .of_holder(lease.owner.as_ref(), lease.incarnation)
+                    .any(|other| other.token() == record.token());
         if taken {
             let limit = Limit::Leases;
             return Err(Rejection::LimitExceeded { limit });
@@ -296,6 +315,14 @@ impl Leases {
         due.map(|(_, id)| *id)
     }
 
+    /// The same, the newest first.
+    pub(crate) fn last_due(&self, now: LogTime) -> impl Iterator<Item = LeaseId> {
+        self.expiries
+            .range(..=(now, LeaseId::new(u64::MAX)))
+            .rev()
+            .map(|(_, id)| *id)
+    }
+
     /// Number of lapsed leases.
     pub(crate) fn lapsed_len(&self) -> usize {
         self.lapsed.len()
@@ -379,14 +406,32 @@ impl Leases {
             return;
         };
         let before = std::mem::replace(&mut record.window_mut().last_used, at);
-        if self.by_use.remove(&(before, id)).is_some() {
-            self.by_use.insert((at, id));
+        let token = record.token();
+        if self.by_use.remove(&(token, before, id)).is_some() {
+            self.by_use.insert((token, at, id));
         }
     }
 
-    /// The least recently used lease, other than `id`, that allows evicting all its outcomes.
-    pub(crate) fn least_recently_used_except(&self, id: LeaseId) -> Option<LeaseId> {
-        let mut idle = self.by_use.iter().map(|(_, idle)| *idle);
+    /// The lease whose outcomes make room for another outcome of `id`, if the cluster is at its limit. It belongs to the
+    /// token with the most outcomes. If that has none to evict, `id` uses the reserve, and then evicts from its own token.
+    pub(crate) fn lease_to_evict(&self, id: LeaseId) -> Option<LeaseId> {
+        if self.outcomes.len() < self.limits.outcomes || self.is_window_full(id) {
+            return None;
+        }
+        match self.least_recently_used_except(self.outcome_shares.largest(), id) {
+            None if self.check_outcome_capacity(id).is_err() => {
+                self.least_recently_used_except(self.get(id)?.token(), id)
+            }
+            idle => idle,
+        }
+    }
+
+    /// The least recently used lease of a token, other than `id`, that allows evicting all its outcomes.
+    fn least_recently_used_except(&self, token: Option<TokenId>, id: LeaseId) -> Option<LeaseId> {
+        let idle = self.by_use.range((token, Revision::ZERO, LeaseId::new(0))..);
+        let idle = idle.map_while(|(other, _, idle)| (*other == token).then_some(*idle));
+        // Feature level 3 has no tokens of leases, and no such limit.
+        let mut idle = idle.take(token.map_or(usize::MAX, |_| EVICTION_CANDIDATES_MAX));
         idle.find(|idle| *idle != id && self.can_evict(*idle))
     }
 
@@ -402,15 +447,20 @@ impl Leases {
         self.outcomes.get(key)
     }
 
+    /// Whether a lease has as many outcomes as one lease may have.
+    pub(crate) fn is_window_full(&self, id: LeaseId) -> bool {
+        self.get(id).map_or(0, LeaseRecord::retained_outcome_count) >= self.limits.outcomes_per_lease
+    }
+
     /// Rejects another outcome of a lease if a limit is reached.
     pub(crate) fn check_outcome_capacity(&self, id: LeaseId) -> Result<(), Rejection> {
-        let count = self.get(id).map_or(0, LeaseRecord::retained_outcome_count);
-        let limit = if count >= self.limits.outcomes_per_lease {
+        let own = self.outcome_shares.of(self.get(id).and_then(LeaseRecord::token));
+        let limit = if self.is_window_full(id) {
             Limit::RetainedOutcomesPerLease
-        } else if self.outcomes.len() >= self.limits.outcomes {
-            Limit::RetainedOutcomes
-        } else {
+        } else if has_room(self.limits.outcomes, own, self.outcomes.len()) {
             return Ok(());
+        } else {
+            Limit::RetainedOutcomes
         };
         Err(Rejection::LimitExceeded { limit })
     }
@@ -424,8 +474,9 @@ impl Leases {
         if key.sequence < record.window_start() || self.outcomes.contains_key(&key) {
             return false;
         }
-        let used = (record.last_used(), key.lease);
-        self.by_use.insert(used);
+        let (token, last_used) = (record.token(), record.last_used());
+        self.by_use.insert((token, last_used, key.lease));
+        self.outcome_shares.add(token);
         self.outcomes.insert(key, outcome);
         if let Some(record) = self.get_mut(key.lease) {
             record.window_mut().outcome_count += 1;
@@ -462,13 +513,15 @@ impl Leases {
     /// Removes a retained outcome.
     pub(crate) fn remove_outcome(&mut self, key: &OutcomeKey) -> Option<RetainedOutcome> {
         let outcome = self.outcomes.remove(key)?;
+        let token = self.get(key.lease).and_then(LeaseRecord::token);
+        self.outcome_shares.remove(token);
         let used_up = self.get_mut(key.lease).and_then(|record| {
             let window = record.window_mut();
             window.outcome_count -= 1;
             (window.outcome_count == 0).then_some(window.last_used)
         });
         if let Some(last_used) = used_up {
-            self.by_use.remove(&(last_used, key.lease));
+            self.by_use.remove(&(token, last_used, key.lease));
         }
         Some(outcome)
     }

@@ -37,6 +37,7 @@ mod format;
 mod governance;
 mod guards;
 mod keys;
+mod largest_holder;
 mod leases;
 mod member_ids;
 mod mutation;
@@ -45,6 +46,7 @@ mod outcome;
 mod overrides;
 mod position;
 mod probers;
+mod quotas;
 mod rejection;
 mod retained_drains;
 mod spelling;
@@ -69,7 +71,7 @@ pub use effective_states::EffectiveStates;
 pub use event::Event;
 pub use governance::{Exemption, Shortfall};
 pub use guards::{Guard, RaisedGuard};
-pub use keys::{KeyCounts, KeyRejection, KeyStore, KeyWrite, PastVersion, TransactionOutcome};
+pub use keys::{KeyCounts, KeyRejection, KeyStore, KeyWrite, PastVersion, RollbackPreview, TransactionOutcome};
 pub use leases::{Grantor, LapseState, LeaseRecord, StrictLease};
 pub use mutation::Mutation;
 pub use origins::{CopyWrite, OriginCopies};
@@ -77,6 +79,9 @@ pub use outcome::{Effect, ItemOutcome, MutationOutcome, Outcome, RegistrationCha
 pub use position::EntryPosition;
 pub use probers::Probers;
 pub use quorate_model::{InstancePatch, StateHash, Takeover};
+pub use quotas::{
+    PatternIndex, QUOTAS_MAX, Quota, QuotaLimits, QuotaOutcome, QuotaRejection, Resource, Usage, part_matches,
+};
 pub use rejection::{Limit, Rejection};
-pub use state::{Cluster, State};
+pub use state::{Cluster, NamedUsage, State};
 pub use token_shares::{Counted, TokenUsage};

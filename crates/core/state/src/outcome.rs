@@ -8,7 +8,7 @@ use quorate_model::{
 };
 
 use crate::{
-    Rejection, TransactionOutcome, VerbOutcome,
+    QuotaOutcome, Rejection, TransactionOutcome, VerbOutcome,
     format::{OutcomeV1, SCHEMA},
 };
 
@@ -137,6 +137,8 @@ pub enum Outcome {
     Rejected(Rejection),
     /// The use of xDS is recorded.
     XdsUseRecorded,
+    /// A quota is set or cleared.
+    QuotaSet(QuotaOutcome),
     /// Leases of a token were ended.
     LeasesEnded(crate::LeasesEnded),
 }

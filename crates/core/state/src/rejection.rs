@@ -2,7 +2,7 @@
 
 use quorate_model::{ClusterId, Generation, InvalidValue, LeaseId, Owner, RoleName, Sequence, keys, limits};
 
-use crate::{Counted, KeyRejection, Shortfall, apply::EXAMINED_KEYS_MAX, consul};
+use crate::{Counted, KeyRejection, QuotaRejection, Shortfall, apply::EXAMINED_KEYS_MAX, consul};
 
 /// Why a command has no effect.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -143,6 +143,9 @@ pub enum Rejection {
         /// The lease.
         lease: LeaseId,
     },
+    /// A quota does not allow the command.
+    #[error(transparent)]
+    Quota(Box<QuotaRejection>),
 }
 
 /// A limit of the state.
@@ -284,7 +287,9 @@ impl std::fmt::Display for Limit {
             Self::Guards => "guards",
             Self::Roles => "roles",
             Self::Tokens => "tokens: revoke those that are not needed",
-            Self::Keys => "keys of the cluster: delete those that are not needed",
+            Self::Keys => {
+                "keys of the cluster: delete those that are not needed; `quorate usage` lists the largest prefixes"
+            }
             Self::KeysPerTransaction => "changes in one transaction: send the operation on the prefix alone",
             Self::ExaminedKeys => "examined keys (a tenth of that in a transaction): use longer prefixes",
             Self::KeysPerLease => "locks of one lease: use another lease",

@@ -1,8 +1,10 @@
 //! The replicated state, and how log entries change it.
 
+mod creators;
 mod governance;
 mod keys;
 mod objects;
+mod quotas;
 mod restore;
 mod retained_drains;
 mod traffic;
@@ -26,9 +28,15 @@ use crate::{
     origins::Origins,
     overrides::Overrides,
     probers::Probers,
+    quotas::Quotas,
     retained_drains::RetainedDrains,
     traffic::TrafficIndex,
 };
+
+pub use quotas::NamedUsage;
+
+pub(crate) use creators::Created;
+use creators::Creators;
 
 /// The wall-clock times in microseconds that a restore accepts as its revision: the years 2005 to 2112. As many revisions
 /// again remain exact in a JSON number.
@@ -79,6 +87,7 @@ pub struct State {
     origins: Origins,
     traffic: TrafficIndex,
     overrides: Overrides,
+    creators: Creators,
     /// Settings that differ from the defaults.
     settings: OrdMap<ServiceKey, ServiceSettings>,
     /// The minimums of available instances that are set.
@@ -91,6 +100,7 @@ pub struct State {
     uses_xds: bool,
     access: Access,
     keys: KeyStore,
+    quotas: Quotas,
     /// See [`State::sender_token`]. Absent between entries.
     sender_token: Option<TokenId>,
     /// Without the keys, which have their own.

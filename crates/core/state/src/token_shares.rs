@@ -34,6 +34,8 @@ pub enum Counted {
     Minimums,
     /// Pairs of a namespace and an origin with copies.
     Origins,
+    /// Guards that are raised or were dropped recently.
+    Guards,
 }
 
 /// The number of objects of one kind that count towards one token.
@@ -77,6 +79,7 @@ impl Counted {
             Self::ServiceSettings => "service_settings",
             Self::Minimums => "minimums",
             Self::Origins => "origins",
+            Self::Guards => "guards",
         }
     }
 
@@ -90,6 +93,7 @@ impl Counted {
             Self::LockDelays => Limit::LockDelays,
             Self::Overrides => Limit::Overrides,
             Self::ServiceSettings | Self::Minimums => Limit::ServiceSettings,
+            Self::Guards => Limit::Guards,
             Self::Origins => return None,
         })
     }
@@ -101,8 +105,13 @@ impl Counted {
             Self::Overrides => "overrides of the cluster: clear those that are not needed",
             Self::ServiceSettings => "services with custom settings: reset those that are not needed",
             Self::Minimums => "services with a minimum: reset those that are not needed",
+            Self::Guards => "guards, which count until 48 hours after their end: reuse a scope, or wait",
             Self::Origins => "origins of copies: remove the mirrors that are not needed",
-            Self::Sessions | Self::EndlessSessions | Self::DependentSessions | Self::DependentLocks | Self::LockDelays => {
+            Self::Sessions
+            | Self::EndlessSessions
+            | Self::DependentSessions
+            | Self::DependentLocks
+            | Self::LockDelays => {
                 return self.cluster_limit().map(|limit| limit.to_string()).unwrap_or_default();
             }
         };
@@ -177,7 +186,7 @@ impl TokenShares {
 
 /// The reserve rule: whether a token with `own` of `total` objects may add one.
 pub(crate) fn has_room(limit: usize, own: usize, total: usize) -> bool {
-    own + total < 2 * limit
+    own + total < limit.saturating_mul(2)
 }
 
 // === impl State ===
@@ -201,6 +210,7 @@ impl State {
             (Counted::LockDelays, self.keys().delay_shares()),
         ]
         .into_iter()
+        .chain(self.creator_shares())
     }
 }
 
@@ -228,7 +238,10 @@ mod tests {
         let mut shares = TokenShares::default();
         shares.add(careless, 900_000);
         let fits = |token, more| shares.check(Counted::LockDelays, token, more).is_ok();
-        assert_eq!([fits(careless, 1), fits(other, 50_000), fits(other, 50_001)], [false, true, false]);
+        assert_eq!(
+            [fits(careless, 1), fits(other, 50_000), fits(other, 50_001)],
+            [false, true, false]
+        );
     }
 
     #[test]
@@ -237,7 +250,10 @@ mod tests {
         shares.add(None, 9_997);
         assert_eq!(shares.check(Counted::Overrides, None, 3), Ok(()));
         let limit = Limit::Overrides;
-        assert_eq!(shares.check(Counted::Overrides, None, 4), Err(Rejection::LimitExceeded { limit }));
+        assert_eq!(
+            shares.check(Counted::Overrides, None, 4),
+            Err(Rejection::LimitExceeded { limit })
+        );
         shares.remove(None, 9_997);
         assert_eq!(shares, TokenShares::default());
     }

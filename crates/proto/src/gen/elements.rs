@@ -40,8 +40,12 @@ const CLUSTER_V1_KEY_RULES: &[Field] = &[
 const CLUSTER_V1_MIRROR_RULES: &[Field] = &[
     Field::repeated::<String>(1, &[]),
 ];
+const CLUSTER_V1_ROLE_CONDITION: &[Field] = &[
+    Field::repeated::<String>(2, &[]),
+];
 const CLUSTER_V1_SET_ROLE_REQUEST: &[Field] = &[
     Field::single(1, CLUSTER_V1_ACCESS_ROLE),
+    Field::single(2, CLUSTER_V1_ROLE_CONDITION),
 ];
 const CLUSTER_V1_WRITE_COPIES_REQUEST: &[Field] = &[
     Field::repeated::<crate::generated::cluster::v1::CopyChange>(4, CLUSTER_V1_COPY_CHANGE),

@@ -3157,6 +3157,10 @@ pub struct Lease {
     /// Whether guards neither count nor keep its instances: see `Leases.GrantUnguardedLease`.
     #[prost(bool, tag = "18")]
     pub unguarded: bool,
+    /// The public id of the token that created it. Empty if that is not recorded, and for another token without
+    /// `cluster-read`.
+    #[prost(string, tag = "19")]
+    pub token_id: ::prost::alloc::string::String,
 }
 /// Nested message and enum types in `Lease`.
 pub mod lease {
@@ -3189,6 +3193,9 @@ pub struct ListLeasesRequest {
     /// `next_page_token` of the previous page; empty for the first page.
     #[prost(string, tag = "4")]
     pub page_token: ::prost::alloc::string::String,
+    /// Return only the leases that the token with this public id has created. Members before version 0.4.0 ignore it.
+    #[prost(string, tag = "5")]
+    pub token_id: ::prost::alloc::string::String,
 }
 /// See `Leases.ListLeases`.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -3342,8 +3349,8 @@ pub mod leases_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
-        /// Grants a lease. A repeated request with the same owner and incarnation returns the same lease, or
-        /// PERMISSION_DENIED if the caller may not use it.
+        /// Grants a lease. A repeated request with the same owner and incarnation returns the same lease. Another token
+        /// that may not use it gets a lease of its own, or PERMISSION_DENIED below feature level 4.
         pub async fn grant_lease(
             &mut self,
             request: impl tonic::IntoRequest<super::GrantLeaseRequest>,
@@ -3537,8 +3544,8 @@ pub mod leases_server {
     /// Generated trait containing gRPC methods that should be implemented for use with LeasesServer.
     #[async_trait]
     pub trait Leases: std::marker::Send + std::marker::Sync + 'static {
-        /// Grants a lease. A repeated request with the same owner and incarnation returns the same lease, or
-        /// PERMISSION_DENIED if the caller may not use it.
+        /// Grants a lease. A repeated request with the same owner and incarnation returns the same lease. Another token
+        /// that may not use it gets a lease of its own, or PERMISSION_DENIED below feature level 4.
         async fn grant_lease(
             &self,
             request: tonic::Request<super::GrantLeaseRequest>,
@@ -4799,7 +4806,7 @@ pub struct WriteKeysResponse {
     /// The number of changed keys and settings, and of purged versions.
     #[prost(uint32, tag = "3")]
     pub changed: u32,
-    /// The number of keys that a rollback has skipped, because they are held or have no history.
+    /// The number of keys that a rollback has skipped, because they are locks or have no history.
     #[prost(uint32, tag = "4")]
     pub skipped: u32,
     /// The fencing token of the last lock that the request acquired; 0 without one.
@@ -4808,6 +4815,9 @@ pub struct WriteKeysResponse {
     /// The result of `propagate`, if that was set.
     #[prost(message, optional, tag = "6")]
     pub propagation: ::core::option::Option<Propagation>,
+    /// The number of keys that a rollback has deleted. Absent for other writes, and below feature level 4.
+    #[prost(uint32, optional, tag = "7")]
+    pub deleted: ::core::option::Option<u32>,
 }
 /// See `Keys.GetKey`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -5206,6 +5216,53 @@ pub struct RollbackRequest {
     /// Accepts the empty prefix, which means all keys of the namespace.
     #[prost(bool, tag = "8")]
     pub any_prefix: bool,
+}
+/// See `Keys.PreviewRollback`. It has either a key or a prefix.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PreviewRollbackRequest {
+    /// The namespace; empty means "default".
+    #[prost(string, tag = "1")]
+    pub namespace: ::prost::alloc::string::String,
+    /// One key.
+    #[prost(string, tag = "2")]
+    pub key: ::prost::alloc::string::String,
+    /// The beginning of the keys; empty means all keys.
+    #[prost(string, optional, tag = "3")]
+    pub prefix: ::core::option::Option<::prost::alloc::string::String>,
+    /// The revision to return to.
+    #[prost(uint64, tag = "4")]
+    pub revision: u64,
+}
+/// See `Keys.PreviewRollback`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PreviewRollbackResponse {
+    /// Response header.
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    /// The number of selected keys that exist, or whose deletion is remembered.
+    #[prost(uint32, tag = "2")]
+    pub matched: u32,
+    /// The number of keys that would be written or deleted.
+    #[prost(uint32, tag = "3")]
+    pub changed: u32,
+    /// The number of keys that would be deleted.
+    #[prost(uint32, tag = "4")]
+    pub deleted: u32,
+    /// The number of keys that would be skipped.
+    #[prost(uint32, tag = "5")]
+    pub skipped: u32,
+    /// For a prefix such as `shop`, if `shop/` has keys: the number of changed keys beside those, as in `shopping/`.
+    #[prost(uint32, tag = "6")]
+    pub neighbours: u32,
+    /// The first 1,000 keys that would be written.
+    #[prost(string, repeated, tag = "7")]
+    pub written_keys: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The first 1,000 keys that would be deleted.
+    #[prost(string, repeated, tag = "8")]
+    pub deleted_keys: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The first 1,000 keys that would be skipped, as far as their names are remembered.
+    #[prost(string, repeated, tag = "9")]
+    pub skipped_keys: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// See `Keys.Purge`. It has either a key or a prefix.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -5637,8 +5694,8 @@ pub mod keys_client {
             self.inner.unary(req, path, codec).await
         }
         /// Writes a key or all keys with a prefix as they were at a revision, as a new version. Skips held keys, and below a
-        /// prefix those with the depth 0 that have changed. NOT_FOUND if the history no longer has another needed version.
-        /// More than 10,000 keys are changed in steps.
+        /// prefix the locks and the keys with the depth 0 whose version is gone. NOT_FOUND if the history no longer has another
+        /// needed version. More than 10,000 keys are changed in steps.
         pub async fn rollback(
             &mut self,
             request: impl tonic::IntoRequest<super::RollbackRequest>,
@@ -5661,6 +5718,32 @@ pub mod keys_client {
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("quorate.registry.v1.Keys", "Rollback"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Returns what `Rollback` would change now, or its error, and changes nothing. It is linearizable, and needs `key-read`
+        /// for all of the prefix. Members before 0.4.0 respond with UNIMPLEMENTED.
+        pub async fn preview_rollback(
+            &mut self,
+            request: impl tonic::IntoRequest<super::PreviewRollbackRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::PreviewRollbackResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::MessageCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/quorate.registry.v1.Keys/PreviewRollback",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("quorate.registry.v1.Keys", "PreviewRollback"));
             self.inner.unary(req, path, codec).await
         }
         /// Erases the earlier versions of a key or of all keys with a prefix.
@@ -5836,13 +5919,22 @@ pub mod keys_server {
             tonic::Status,
         >;
         /// Writes a key or all keys with a prefix as they were at a revision, as a new version. Skips held keys, and below a
-        /// prefix those with the depth 0 that have changed. NOT_FOUND if the history no longer has another needed version.
-        /// More than 10,000 keys are changed in steps.
+        /// prefix the locks and the keys with the depth 0 whose version is gone. NOT_FOUND if the history no longer has another
+        /// needed version. More than 10,000 keys are changed in steps.
         async fn rollback(
             &self,
             request: tonic::Request<super::RollbackRequest>,
         ) -> std::result::Result<
             tonic::Response<super::WriteKeysResponse>,
+            tonic::Status,
+        >;
+        /// Returns what `Rollback` would change now, or its error, and changes nothing. It is linearizable, and needs `key-read`
+        /// for all of the prefix. Members before 0.4.0 respond with UNIMPLEMENTED.
+        async fn preview_rollback(
+            &self,
+            request: tonic::Request<super::PreviewRollbackRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::PreviewRollbackResponse>,
             tonic::Status,
         >;
         /// Erases the earlier versions of a key or of all keys with a prefix.
@@ -6297,6 +6389,51 @@ pub mod keys_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = RollbackSvc(inner);
+                        let codec = crate::codec::MessageCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/quorate.registry.v1.Keys/PreviewRollback" => {
+                    #[allow(non_camel_case_types)]
+                    struct PreviewRollbackSvc<T: Keys>(pub Arc<T>);
+                    impl<
+                        T: Keys,
+                    > tonic::server::UnaryService<super::PreviewRollbackRequest>
+                    for PreviewRollbackSvc<T> {
+                        type Response = super::PreviewRollbackResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::PreviewRollbackRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Keys>::preview_rollback(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = PreviewRollbackSvc(inner);
                         let codec = crate::codec::MessageCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -65,6 +65,15 @@ pub struct ListTokens {
     pub page: PageRequest<TokenId>,
 }
 
+/// See `Access.EndSessions`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct EndSessions {
+    /// The id of the token.
+    pub id: TokenId,
+    /// Whether the leases of its registrations end too.
+    pub all_leases: bool,
+}
+
 /// See `Access.RevokeToken`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RevokeToken {
@@ -259,6 +268,28 @@ impl From<ListTokens> for pb::ListTokensRequest {
         Self {
             page_size: page_size_to_wire(&request.page),
             page_token: optional_to_wire(request.page.after.as_ref()),
+        }
+    }
+}
+
+// === impl EndSessions ===
+
+impl TryFrom<pb::EndSessionsRequest> for EndSessions {
+    type Error = InvalidField;
+
+    fn try_from(message: pb::EndSessionsRequest) -> Result<Self, InvalidField> {
+        Ok(Self {
+            id: message.id.parse().field("id")?,
+            all_leases: message.all_leases,
+        })
+    }
+}
+
+impl From<EndSessions> for pb::EndSessionsRequest {
+    fn from(request: EndSessions) -> Self {
+        Self {
+            id: request.id.to_string(),
+            all_leases: request.all_leases,
         }
     }
 }

@@ -190,7 +190,9 @@ fn reason_of_rejection(rejection: &Rejection) -> Reason {
             }
             KeyRejection::Full(_) => Reason::LimitExceeded,
         },
-        Rejection::LimitExceeded { .. } | Rejection::ShareExhausted { .. } => Reason::LimitExceeded,
+        Rejection::Quota(_) | Rejection::LimitExceeded { .. } | Rejection::ShareExhausted { .. } => {
+            Reason::LimitExceeded
+        }
         Rejection::ForeignKeys { .. } | Rejection::BeyondGrantor { .. } => Reason::PermissionDenied,
         Rejection::LeaseNotFound => Reason::LeaseNotFound,
         Rejection::LeaseLapsed => Reason::LeaseLapsed,

@@ -102,7 +102,10 @@ async fn operator_finds_and_ends_the_sessions_of_a_revoked_token() {
     let listed = cluster.run_ok(&["lease", "list", "--token-id", id]).await;
     assert!(listed.contains(id) && listed.contains("\n1 lease;"), "{listed}");
 
-    let (revoked, advice) = (cluster.run(&["token", "revoke", id]).await, format!("token end-sessions {id}"));
+    let (revoked, advice) = (
+        cluster.run(&["token", "revoke", id]).await,
+        format!("token end-sessions {id}"),
+    );
     revoked.exited_with(0).assert_stderr_line(&["(1)", advice.as_str()]);
     let ended = cluster.run_ok(&["token", "end-sessions", id]).await;
     assert!(ended.starts_with("ended 1 lease;"), "{ended}");

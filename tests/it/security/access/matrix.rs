@@ -6,6 +6,7 @@ mod interface;
 mod keys;
 mod mirrors;
 mod objects;
+mod quotas;
 mod registry;
 
 use std::collections::BTreeSet;
@@ -214,6 +215,7 @@ async fn check_all_methods(interface: Interface) {
     rows.extend(operator_rows());
     rows.extend(governance_rows());
     rows.extend(mirror_rows());
+    rows.extend(quotas::rows());
     rows.extend(cluster_rows(&objects, unused));
     rows.extend(access_rows(&objects));
     let tested: BTreeSet<String> = rows.iter().map(|row| row.method.to_owned()).collect();

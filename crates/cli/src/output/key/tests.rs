@@ -86,6 +86,7 @@ fn writes_and_the_store_print_their_counts() {
     check("key-rollback", &written);
     let scope = KeyScope::new(NamespaceName::default(), "shop/".parse::<KeyPrefix>().unwrap());
     let store = KeyStoreView {
+        prefixes: None,
         header: header(),
         keys: 12,
         locks: 1,

@@ -53,6 +53,23 @@ impl ServicePattern {
         self.namespace.matches(key.namespace.as_str()) && self.service.matches(key.service.as_str())
     }
 
+    /// A lower bound of the included services after `key`, which is not included itself. Absent if there are none.
+    pub(super) fn next_start(&self, key: &ServiceKey) -> Option<ServiceKey> {
+        let namespace = if key.namespace.as_str() < self.namespace.text.as_str() {
+            self.namespace.text.parse().ok()?
+        } else if !self.reaches(&key.namespace) {
+            return None;
+        } else if key.service.as_str() < self.service.text.as_str() {
+            key.namespace.clone()
+        } else {
+            // The next possible name. A name of the maximum length cannot be extended, and skips nothing.
+            let next = format!("{}{}", key.namespace, NamespaceName::lowest());
+            next.parse().unwrap_or_else(|_| key.namespace.clone())
+        };
+        let service = self.service.text.parse().unwrap_or_else(|_| ServiceName::lowest());
+        Some(ServiceKey { namespace, service })
+    }
+
     /// Whether the pattern includes services of a namespace.
     pub fn reaches(&self, namespace: &NamespaceName) -> bool {
         self.namespace.matches(namespace.as_str())

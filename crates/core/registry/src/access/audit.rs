@@ -1,6 +1,6 @@
 //! The audit: a record of each write and each refusal.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use quorate_model::{Counters, MemberId, Revision, TokenId};
 use tokio::sync::{
@@ -9,11 +9,14 @@ use tokio::sync::{
 };
 
 use super::{Caller, RequestSource};
-use crate::{Error, deadline::Deadline};
+use crate::{Error, FairQueue, deadline::Deadline};
 
 /// How long a request waits for the audit log: longer than the interval at which a failed write is retried, so that a
 /// short failure has no effect. After a longer wait, the client could not use another member in time.
 const SPACE_TIMEOUT: Duration = Duration::from_millis(1_500);
+
+/// Requests that are next for the space in a full log: those of a few writes to its file. The others take turns by caller.
+const NEXT_FOR_SPACE_MAX: usize = 256;
 
 /// Receives the events of a member. Requests wait while it is full or fails, so that no event is lost.
 #[derive(Debug, Clone)]
@@ -64,6 +67,7 @@ pub struct AuditRecord {
 pub(crate) struct Audit {
     member: MemberId,
     log: Option<AuditLog>,
+    turns: Arc<FairQueue>,
 }
 
 /// Space for the event of a request. If the request is cancelled, the event is recorded with an unknown outcome.
@@ -88,7 +92,8 @@ impl Audit {
         if let Some(log) = &log {
             counters.include(&log.counters);
         }
-        Self { member, log }
+        let turns = Arc::new(FairQueue::with_reserve(NEXT_FOR_SPACE_MAX));
+        Self { member, log, turns }
     }
 
     /// Whether the member has an audit log.
@@ -116,7 +121,14 @@ impl Audit {
         if targets.is_empty() {
             return Ok(PendingAudit(None));
         }
-        let reserved = deadline.at_most(SPACE_TIMEOUT).wait_for(log.reserve()).await;
+        let reserving = async {
+            let _turn = match log.events.capacity() {
+                0 => Some(Box::pin(self.turns.enter(caller.key(), 1)).await),
+                _ => None,
+            };
+            log.reserve().await
+        };
+        let reserved = deadline.at_most(SPACE_TIMEOUT).wait_for(reserving).await;
         let permit = reserved.ok().flatten().ok_or(Error::AuditUnavailable)?;
         let unknown = || Error::OutcomeUnknown {
             problem: "the client cancelled the request".to_owned(),
@@ -225,6 +237,30 @@ mod tests {
         assert_eq!((event.member, event.at_ms), (member(2), 7));
         for result in results(event) {
             assert!(matches!(result, Err(Error::OutcomeUnknown { .. })), "{result:?}");
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn request_overtakes_the_backlog_of_another_caller_at_a_slow_log() {
+        let (audit, mut received, _status) = audit();
+        let flood = futures::future::join_all((0..2_000).map(|_| async { drop(begin(&audit, &["a"]).await) }));
+        let slow_log = async {
+            while received.recv().await.is_some() {
+                tokio::time::sleep(Duration::from_millis(2)).await;
+            }
+        };
+        let source = RequestSource {
+            address: "10.0.0.1:1".parse().ok(),
+            ..RequestSource::default()
+        };
+        let (caller, limit) = (Caller::new(Credential::None, source), deadline(SPACE_TIMEOUT / 2));
+        let other = async {
+            tokio::time::sleep(Duration::from_millis(1)).await;
+            audit.begin(&caller, 7, || vec!["b".to_owned()], &limit).await
+        };
+        tokio::select! {
+            _ = futures::future::join(flood, slow_log) => panic!("the log has closed"),
+            begun = other => drop(begun.unwrap()),
         }
     }
 

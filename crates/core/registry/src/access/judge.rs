@@ -87,7 +87,8 @@ impl<'a> Judge<'a> {
             return Err(Refusal::Permission(missing.clone()));
         }
         let holder = needs.holder.as_ref();
-        let granted = holder.and_then(|(owner, incarnation)| state.lease_used_by_grant(owner.as_ref(), *incarnation, self.token));
+        let granted =
+            holder.and_then(|(owner, incarnation)| state.lease_used_by_grant(owner.as_ref(), *incarnation, self.token));
         for lease in needs.leases.iter().copied().chain(granted) {
             let may_use = || state.lease(lease).is_none_or(|record| grants.may_use(record));
             if !*self.leases.entry(lease).or_insert_with(may_use) {

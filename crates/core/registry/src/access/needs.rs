@@ -176,6 +176,8 @@ pub(crate) fn target_of(command: &Command) -> String {
         Command::SetRole { role } | Command::SetRoleIf(role, _) => format!("role {}", role.name()),
         Command::DeleteRole { name } => format!("role {name}"),
         Command::CreateToken { token } => format!("token {}", token.id),
+        Command::EndLeases(request) if request.all => format!("leases of token {}", request.token),
+        Command::EndLeases(request) => format!("sessions of token {}", request.token),
         Command::RevokeToken { id } => format!("token {id}"),
         Command::GrantLease { owner, .. } => owner.as_ref().map(escaped).unwrap_or_default(),
         Command::GrantStrictLease(grant, _) | Command::GrantUnguardedLease(grant) => {
@@ -197,6 +199,7 @@ pub(crate) fn target_of(command: &Command) -> String {
             let target = |change| format!("{}/{}", write.service_of(change), change.id);
             write.changes.iter().map(target).collect::<Vec<_>>().join(",")
         }
+        Command::SetQuota(pattern, limits) => format!("quota {} {limits}", escaped(pattern.to_string())),
         Command::SetStoreSize(size) => format!("key store of {} bytes", size.get()),
         Command::Bootstrap { .. }
         | Command::AllocateMember { .. }

@@ -52,7 +52,7 @@ impl CallerRegistry {
         });
         let own_leases: Vec<_> = own_leases.collect();
         if !own_leases.is_empty() {
-            let _renewed = self.shared.lessor.renew(own_leases, &deadline).await;
+            let _renewed = self.renew_authorized(own_leases, &deadline).await;
         }
         Ok(WithHeader { header, value })
     }

@@ -127,8 +127,7 @@ impl CallerRegistry {
         let header = self.header(&view);
         drop(view);
         for chunk in leases.chunks(limits::LEASES_PER_FRAME_MAX) {
-            let _share = self.share_of_renewals(chunk.len())?;
-            self.shared.lessor.renew(chunk.to_vec(), &deadline).await?;
+            self.renew_authorized(chunk.to_vec(), &deadline).await?;
         }
         Ok(header)
     }

@@ -67,7 +67,7 @@ impl CallerRegistry {
         if let Some(lease) = registered.value.lease.filter(|_| has_own_lease && existed) {
             // A repeated registration renews its own lease. A new one has its full TTL already. If this renewal fails,
             // the registration is still valid, and its holder can retry for the duration of the TTL.
-            let _renewed = self.shared.lessor.renew(vec![(lease, None)], &deadline).await;
+            let _renewed = self.renew_authorized(vec![(lease, None)], &deadline).await;
         }
         Ok(registered)
     }
@@ -182,7 +182,7 @@ impl CallerRegistry {
         };
         let permission = Permission::Service(ServiceAction::Register, key.service_key());
         self.authorize_write(&permission.into(), deadline).await?;
-        let renewed = self.shared.lessor.renew(vec![(timer, None)], deadline).await?;
+        let renewed = self.renew_authorized(vec![(timer, None)], deadline).await?;
         let value = Updated {
             generation: instance.generation(),
             effect: Effect::Unchanged,
@@ -245,10 +245,10 @@ impl CallerRegistry {
             self.check_capacity(key, deadline).await?;
         }
         let encoded = gate.encode(command, access)?;
-        let _turn = gate.enter_costly(command, deadline).await?;
+        let _turn = gate.enter_costly(self.caller_key(), command, deadline).await?;
         let _permit = gate.enter(self.caller_key(), 1, deadline).await?;
         let _bytes = if command.is_transaction() {
-            gate.enter_batch(&encoded, deadline).await?
+            gate.enter_batch(self.caller_key(), &encoded, deadline).await?
         } else {
             None
         };

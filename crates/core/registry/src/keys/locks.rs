@@ -43,11 +43,7 @@ impl CallerRegistry {
         );
         let granted = self.grant(&command, time_left).await?;
         if granted.value.effect == Effect::Unchanged {
-            let renewals = self
-                .shared
-                .lessor
-                .renew(vec![(granted.value.id, None)], &deadline)
-                .await?;
+            let renewals = self.renew_authorized(vec![(granted.value.id, None)], &deadline).await?;
             if renewals.iter().any(|(_, renewal)| *renewal == Renewal::Unknown) {
                 return Err(Rejection::LeaseNotFound.into());
             }

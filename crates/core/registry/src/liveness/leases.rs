@@ -1,6 +1,6 @@
 //! Lease requests: grant, renew, revoke and list.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use quorate_model::{
     ClusterAction, Consistency, Incarnation, LeaseId, LeaseTtl, Load, Owner, PageRequest, Permission, RemoveAfter,
@@ -23,6 +23,12 @@ const LISTED_INSTANCES: usize = 16;
 
 /// The least that a request counts towards them. The lessor queues 16,384 requests.
 const RENEWALS_PER_REQUEST_MIN: usize = 64;
+
+/// What the renewal of an unknown lease counts as, so that a flood of invented ids holds little memory.
+const UNKNOWN_LEASE_WEIGHT: usize = 8;
+
+/// One of this many renewals is looked up for that weight: more would slow down long messages.
+const RENEWALS_PER_SAMPLE: usize = 16;
 
 /// The delay before a refused renewal is repeated: half of the time of one attempt.
 const RENEWAL_RETRY_AFTER: Duration = Duration::from_millis(1_250);
@@ -59,7 +65,9 @@ impl CallerRegistry {
         self.check_owner(owner.as_ref(), time_left).await?;
         let needs = Needs::of_grant(owner.as_ref(), incarnation);
         let (view, _) = self.authorize_read(needs, Consistency::Linearizable, &deadline).await?;
-        let existing = view.state.lease_for_grant(owner.as_ref(), incarnation, self.caller.token_id());
+        let existing = view
+            .state
+            .lease_for_grant(owner.as_ref(), incarnation, self.caller.token_id());
         if let Some(lease) = existing.filter(|record| record.is_unguarded()).map(LeaseRecord::lease) {
             let value = Granted {
                 id: lease.id,
@@ -149,7 +157,7 @@ impl CallerRegistry {
         let (view, grants) = self
             .authorize_read(Permission::Token, Consistency::Stale, &deadline)
             .await?;
-        let _share = self.share_of_renewals(leases.len())?;
+        let share = self.share_of_renewals(weight_of_renewals(&leases, &view.state))?;
         let mut refused = Vec::new();
         if matches!(grants, Grants::Roles(_)) {
             refused = self.refused_renewals(&leases, &view.state, &deadline).await?;
@@ -163,7 +171,7 @@ impl CallerRegistry {
         }
         let mut allowed = leases.clone();
         allowed.retain(|(id, _)| refused.binary_search(id).is_err());
-        let mut renewals = self.shared.lessor.renew(allowed, &deadline).await?;
+        let mut renewals = self.shared.lessor.renew(allowed, &share, &deadline).await?;
         if !refused.is_empty() {
             renewals.extend(refused.into_iter().map(|id| (id, Renewal::Unknown)));
             renewals.sort_by_key(|(id, _)| *id);
@@ -190,10 +198,20 @@ impl CallerRegistry {
         Ok(WithHeader { header, value })
     }
 
+    /// Renews leases as a part of another request, which has checked the permissions for them.
+    pub(crate) async fn renew_authorized(
+        &self,
+        leases: Vec<(LeaseId, Option<Load>)>,
+        deadline: &Deadline,
+    ) -> Result<Vec<(LeaseId, Renewal)>, Error> {
+        let share = self.share_of_renewals(leases.len())?;
+        self.shared.lessor.renew(leases, &share, deadline).await
+    }
+
     /// Counts renewals towards the share of the caller.
-    pub(crate) fn share_of_renewals(&self, count: usize) -> Result<Share, Error> {
+    fn share_of_renewals(&self, count: usize) -> Result<Arc<Share>, Error> {
         let share = (self.shared.renewals).acquire(self.caller_key(), count.max(RENEWALS_PER_REQUEST_MIN));
-        share.map_err(|reached| Error::Overloaded {
+        share.map(Arc::new).map_err(|reached| Error::Overloaded {
             what: reached.to_string(),
             retry_after: RENEWAL_RETRY_AFTER,
         })
@@ -262,7 +280,9 @@ impl CallerRegistry {
             };
             let sees_all = grants.allows(&Permission::Cluster(ClusterAction::Read).into());
             (may_read || sees_all).then(|| LeaseView {
-                token: record.token().filter(|id| sees_all || self.caller.token_id() == Some(*id)),
+                token: record
+                    .token()
+                    .filter(|id| sees_all || self.caller.token_id() == Some(*id)),
                 ..self.lease_view(state, record, usize::MAX)
             })
         };
@@ -323,5 +343,27 @@ impl CallerRegistry {
         let third_ms = ttl.as_ms() / 3;
         let jitter_ms = self.shared.pick_state.random() % (third_ms / 5 + 1);
         Duration::from_millis(third_ms - jitter_ms)
+    }
+}
+
+/// What renewals count towards the share of their caller.
+fn weight_of_renewals(leases: &[(LeaseId, Option<Load>)], state: &State) -> usize {
+    let weights = leases
+        .chunks(RENEWALS_PER_SAMPLE)
+        .map(|chunk| match state.lease(chunk[0].0) {
+            Some(_) => chunk.len(),
+            None => chunk.len() * UNKNOWN_LEASE_WEIGHT,
+        });
+    weights.sum()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn unknown_leases_count_eightfold() {
+        let leases: Vec<_> = (1..=100).map(|id| (LeaseId::new(id), None)).collect();
+        assert_eq!(weight_of_renewals(&leases, &State::default()), 800);
     }
 }

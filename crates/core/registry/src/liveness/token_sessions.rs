@@ -30,14 +30,17 @@ impl CallerRegistry {
         loop {
             let command = Command::EndLeases(EndLeases { token, all, after });
             let step = self.write(&command, Retry::NotIdempotent, &deadline, |outcome| {
-                let Outcome::LeasesEnded(ended) = outcome else { return None };
+                let Outcome::LeasesEnded(ended) = outcome else {
+                    return None;
+                };
                 Some(ended)
             });
             let WithHeader { header, value: ended } = match step.await {
                 Ok(step) => step,
                 Err(error) if value == 0 => return Err(error),
                 Err(error) => {
-                    let problem = format!("{value} leases were ended before a step failed ({error}); repeat it for the rest");
+                    let problem =
+                        format!("{value} leases were ended before a step failed ({error}); repeat it for the rest");
                     return Err(Error::OutcomeUnknown { problem });
                 }
             };

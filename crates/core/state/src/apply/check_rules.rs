@@ -2,20 +2,25 @@
 //! critical removes its instance. Neither happens under a guard.
 
 use quorate_model::{
-    CheckName, CheckOptions, CheckOutput, CheckState, Checks, FeatureLevel, Health, Incarnation, Instance, Lease, LeaseId, LeaseKind,
-    LeaseTtl, LogTime, RemoveAfter, Sequence, Verdict, limits,
+    CheckName, CheckOptions, CheckOutput, CheckState, Checks, FeatureLevel, Health, Incarnation, Instance, Lease,
+    LeaseId, LeaseKind, LeaseTtl, LogTime, RemoveAfter, Sequence, Verdict, limits,
 };
 
 use super::update_instance;
 use crate::{
     Event, LeaseRecord, Rejection, State,
     check_deadlines::{CheckKey, Deadlines},
+    guards::scopes_of,
 };
 
 /// Rejects a write that may start timers if there is no capacity for them and for a lease of the instance.
 /// From [`FeatureLevel::TOKEN_SHARES`] on, only the checks count that it adds to the `current` instance.
 pub(super) fn check_capacity(state: &State, checks: &Checks, current: Option<&Instance>) -> Result<(), Rejection> {
-    let timers = |checks: &Checks| (0..checks.len()).filter(|index| checks.options(*index).ttl.is_some()).count();
+    let timers = |checks: &Checks| {
+        (0..checks.len())
+            .filter(|index| checks.options(*index).ttl.is_some())
+            .count()
+    };
     let current = current.filter(|_| state.feature_level() >= FeatureLevel::TOKEN_SHARES);
     match timers(checks).saturating_sub(current.map_or(0, |it| timers(it.spec().checks()))) {
         0 => Ok(()),
@@ -105,7 +110,8 @@ fn start_timer(state: &mut State, ttl: LeaseTtl) -> Option<LeaseId> {
 pub(super) fn expire(state: &mut State, timer: LeaseId) -> Option<Event> {
     let (key, name) = state.check_deadlines().check_of(timer)?.clone();
     let (instance, ttl) = (state.instance(&key)?, state.lease(timer)?.lease().ttl);
-    if state.is_guarded(&instance) {
+    let token = state.lease(timer)?.token();
+    if scopes_of(&instance).any(|scope| state.guards().protects(&scope, token)) {
         state.postpone_expiry(timer, state.log_time().plus_ms(ttl.as_ms()));
         return None;
     }

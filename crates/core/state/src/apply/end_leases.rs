@@ -51,7 +51,9 @@ fn select(state: &State, request: &EndLeases) -> (Vec<LeaseId>, Option<LeaseId>)
     let (mut selected, mut cost, mut last) = (Vec::new(), 0, None);
     for (examined, record) in state.leases_of_token(request.token, request.after).enumerate() {
         let id = record.lease().id;
-        let ends = record.strict().map_or(request.all && !record.holds_copies(), |strict| !strict.has_ended);
+        let ends = record
+            .strict()
+            .map_or(request.all && !record.holds_copies(), |strict| !strict.has_ended);
         if ends {
             cost += 1 + record.instance_count() + record.key_count();
             cost += record.retained_outcome_count() / OUTCOMES_PER_EVENT;

@@ -29,9 +29,10 @@ fn leases_of(state: &State, requirement: &Requirement<'_>) -> BTreeSet<LeaseId> 
         Requirement::Member | Requirement::Permission(_) | Requirement::Copies(_) => BTreeSet::new(),
         Requirement::Keys(write) => write.leases().collect(),
         Requirement::Verbs(verbs) => verbs.leases().collect(),
-        Requirement::Grant(owner, incarnation) | Requirement::StrictGrant(owner, incarnation) => {
-            state.lease_used_by_grant(owner, incarnation, state.sender_token()).into_iter().collect()
-        }
+        Requirement::Grant(owner, incarnation) | Requirement::StrictGrant(owner, incarnation) => state
+            .lease_used_by_grant(owner, incarnation, state.sender_token())
+            .into_iter()
+            .collect(),
         Requirement::Lease(lease) => [lease].into(),
         Requirement::Mutation(mutation) => mutation.lease().into_iter().collect(),
         Requirement::Atomic(batch) => batch.leases().collect(),

@@ -1,14 +1,14 @@
 //! `WriteCopies`: creates, replaces and removes the copies of an origin. The cluster manages their leases.
 
 use quorate_model::{
-    Availability, Incarnation, Instance, InstanceKey, InstanceParts, InstanceSpec, Lease, LeaseId, LeaseKind, LeaseTtl,
-    RemoveAfter, Sequence, limits,
+    Availability, FeatureLevel, Incarnation, Instance, InstanceKey, InstanceParts, InstanceSpec, Lease, LeaseId,
+    LeaseKind, LeaseTtl, RemoveAfter, Sequence, limits,
 };
 
 use super::{Applied, MutationApplied, quota_rules, update_instance};
 use crate::{
-    CopyWrite, Effect, Event, LeaseRecord, Mutation, MutationOutcome, OriginCopies, Outcome, RegistrationChange,
-    Rejection, State,
+    CopyWrite, Counted, Effect, Event, LeaseRecord, Mutation, MutationOutcome, OriginCopies, Outcome,
+    RegistrationChange, Rejection, State,
 };
 
 pub(super) fn apply(state: &mut State, write: &CopyWrite) -> Applied {
@@ -132,7 +132,9 @@ fn has_room(state: &State, id: LeaseId) -> bool {
 /// ends with its last copy.
 fn lease_with_room(state: &mut State, write: &CopyWrite) -> Result<LeaseId, Rejection> {
     let copies = state.origin(&write.namespace, &write.origin.name);
-    if copies.is_none() && state.origins().len() >= limits::ORIGINS_MAX {
+    if copies.is_none() && state.feature_level() >= FeatureLevel::TOKEN_SHARES {
+        state.check_creation(Counted::Origins, state.sender_token())?;
+    } else if copies.is_none() && state.origins().len() >= limits::ORIGINS_MAX {
         let reason = format!(
             "there are {} pairs of a namespace and an origin, which is the limit: remove the copies of another mirror",
             limits::ORIGINS_MAX

@@ -7,7 +7,7 @@ use quorate_model::{
 use serde::{Deserialize, Serialize};
 
 use super::{
-    access::{RoleV1, RoleWithMirrorsV1, TokenV1, key_rules_v1},
+    access::{RoleV1, RoleWithMirrorsV1, SetRoleIfV1, TokenV1, key_rules_v1},
     atomic::AtomicBatchV1,
     check::{CheckOptionsV1, CheckReportV1},
     consul::ConsulCommandV1,
@@ -20,6 +20,7 @@ use super::{
         ReportCheckV1, SetAvailabilityV1, UpdateV1,
     },
     overrides::{OverrideTargetV1, SetOverrideV1, clear_override_v1, parse_clearing, set_override_v1},
+    quota::QuotaV1,
     settings::SettingsPatchV1,
     value::{ServiceKeyV1, Text, optional_text, parse_optional},
 };
@@ -127,6 +128,8 @@ pub(crate) enum CommandV1 {
     SetRoleWithMirrors(RoleWithMirrorsV1),
     RecordXdsUse,
     EndLeases(super::lease::EndLeasesV1),
+    SetRoleIf(SetRoleIfV1),
+    SetQuota(QuotaV1),
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -219,12 +222,14 @@ impl From<&Command> for CommandV1 {
             Command::RaiseFeatureLevel { by, level } => raise_v1(*by, *level),
             Command::SetEnforcement { enforced } => Self::SetEnforcement { enforced: *enforced },
             Command::SetRole { role } => set_role_v1(role),
+            Command::SetRoleIf(role, expected) => Self::SetRoleIf(SetRoleIfV1::new(role, *expected)),
             Command::DeleteRole { name } => Self::DeleteRole(name.as_str().into()),
             Command::CreateToken { token } => Self::CreateToken(token.into()),
             Command::RevokeToken { id } => Self::RevokeToken { id: id.get() },
             Command::WriteKeys(write) => Self::WriteKeys(write.as_ref().into()),
             Command::GrantStrictLease(grant, lock_delay) => Self::GrantStrictLease(grant.into(), lock_delay.as_ms()),
             Command::GrantUnguardedLease(grant) => Self::GrantUnguardedLease(grant.into(), grant.remove_after.as_ms()),
+            Command::SetQuota(pattern, limits) => Self::SetQuota(QuotaV1::new(pattern, *limits)),
             Command::SetStoreSize(size) => Self::SetStoreSize(size.get()),
             Command::Consul(command) => Self::Consul(command.as_ref().into()),
             Command::WriteCopies(write) => Self::WriteCopies(write.as_ref().into()),
@@ -287,6 +292,7 @@ impl TryFrom<CommandV1> for Command {
             CommandV1::ReportChecks(report) => report.parse()?,
             CommandV1::SetEnforcement { enforced } => Self::SetEnforcement { enforced },
             CommandV1::SetRole(role) => Self::SetRole { role: role.try_into()? },
+            CommandV1::SetRoleIf(set) => set.parse()?,
             CommandV1::DeleteRole(name) => name.as_str().try_into().map(|name| Self::DeleteRole { name })?,
             CommandV1::CreateToken(token) => token.try_into().map(|token| Self::CreateToken { token })?,
             CommandV1::RevokeToken { id } => id.try_into().map(|id| Self::RevokeToken { id })?,
@@ -297,6 +303,7 @@ impl TryFrom<CommandV1> for Command {
             CommandV1::Governance(command) => command.try_into()?,
             CommandV1::WriteCopies(write) => Self::WriteCopies(Box::new(write.try_into()?)),
             CommandV1::SetRoleWithMirrors(role) => role.try_into().map(|role| Self::SetRole { role })?,
+            CommandV1::SetQuota(quota) => quota.parse(Self::SetQuota)?,
             CommandV1::SetStoreSize(size) => Self::SetStoreSize(size.try_into()?),
             CommandV1::SetRoleWithKeys(role, keys) => role.with_key_rules(&keys).map(|role| Self::SetRole { role })?,
         })

@@ -125,7 +125,9 @@ fn parse_grantor(patterns: &[Text]) -> Result<Grantor, InvalidValue> {
 impl LeaseOfTokenV1 {
     pub(super) fn parse(self) -> Result<LeaseRecord, InvalidValue> {
         let record = self.lease.parse_unguarded(&self.patterns)?;
-        let record = record.with_unguarded(self.is_unguarded).with_token(Some(self.token.try_into()?));
+        let record = record
+            .with_unguarded(self.is_unguarded)
+            .with_token(Some(self.token.try_into()?));
         Ok(match self.strict {
             Some(strict) => record.with_strict(strict.try_into()?),
             None => record,

@@ -4,7 +4,7 @@ use bincode::Options as _;
 use quorate_model::{
     CheckState, Checks, ClusterId, Epoch, FeatureLevel, Generation, GuardScope, Instance, InstanceParts, InvalidValue,
     JoinNonce, Lapse, LeaseId, LogTime, MemberId, MinAvailable, Override, Revision, Role, RuleKind, ServiceKey,
-    ServiceSettings, Token, TokenId, limits,
+    ServiceSettings, Token, TokenId, keys::KeyPattern, limits,
 };
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_128;
@@ -19,12 +19,13 @@ use super::{
     lease::{ExtendedLeaseV1, LapseV1, LeaseOfTokenV1, LeaseV1},
     outcome::ItemOutcomeV1,
     overrides::{OverrideTargetV1, OverrideV1},
+    quota::QuotaV1,
     retained_drain::RetainedDrainV1,
     settings::SettingsV1,
     value::{AvailabilityV1, KeyV1, ServiceKeyV1, SpecV1, Text, text},
 };
 use crate::{
-    Cluster, LeaseRecord,
+    Cluster, LeaseRecord, QuotaLimits,
     access::Enforcement,
     check_deadlines::{CheckKey, Deadlines},
     guards::{AgingCursor, GuardState},
@@ -32,6 +33,7 @@ use crate::{
     leases::{OutcomeKey, RetainedOutcome},
     probers::Probers,
     retained_drains::RetainedDrain,
+    state::Created,
 };
 
 /// Initial capacity of the buffer for an encoded object, in bytes. Most objects fit.
@@ -118,6 +120,7 @@ pub(crate) enum ObjectV1 {
     /// The cluster has had an xDS client.
     XdsUse,
     LeaseOfToken(LeaseOfTokenV1),
+    Quota(QuotaV1),
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -191,9 +194,11 @@ pub(crate) enum Object {
     Deadlines(CheckKey, Deadlines),
     Keys(KeyObject),
     BackupToken(TokenId),
+    Creator(Created, TokenId),
     Minimum(ServiceKey, MinAvailable),
     RetainedDrain(RetainedDrain),
     XdsUse,
+    Quota(KeyPattern, QuotaLimits),
 }
 
 /// Hash of an object, which is part of the state hash.
@@ -388,6 +393,7 @@ impl TryFrom<ObjectV1> for Object {
             ObjectV1::Copy(extended, origin) => Self::Instance(extended.parse_copy(origin)?),
             ObjectV1::RoleWithMirrors(role) => Self::Role(role.try_into()?),
             ObjectV1::RetainedDrain(drain) => Self::RetainedDrain(drain.try_into()?),
+            ObjectV1::Quota(quota) => quota.parse(Self::Quota)?,
             ObjectV1::XdsUse => Self::XdsUse,
             ObjectV1::Deadlines(deadlines) => deadlines.parse()?,
             ObjectV1::Governance(object) => object.try_into()?,

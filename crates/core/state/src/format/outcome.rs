@@ -4,7 +4,8 @@ use quorate_model::{FeatureLevel, Generation, InvalidValue, LeaseId, LeaseTtl, M
 use serde::{Deserialize, Serialize};
 
 use super::{
-    consul::VerbOutcomeV1, keys::TransactionOutcomeV1, mirror::mirror, rejection::RejectionV1, settings::SettingsV1,
+    consul::VerbOutcomeV1, keys::TransactionOutcomeV1, mirror::mirror, quota::QuotaOutcomeV1, rejection::RejectionV1,
+    settings::SettingsV1,
 };
 use crate::{Effect, ItemOutcome, LeasesEnded, MutationOutcome, Outcome, RegistrationChange};
 
@@ -97,6 +98,8 @@ pub(crate) enum OutcomeV1 {
     XdsUseRecorded,
     /// Their number, and the last one that was examined.
     LeasesEnded(u64, Option<u64>),
+    QuotaSet(QuotaOutcomeV1),
+    RolledBack(TransactionOutcomeV1, u32),
 }
 
 /// Separate from [`OutcomeV1`], so that neither contains itself: hostile bytes cannot nest without limit.
@@ -110,6 +113,8 @@ pub(crate) enum ItemOutcomeV1 {
     RegisteredWithLease(RegisteredWithLeaseV1),
     CheckReported(ChangedV1),
     Transacted(TransactionOutcomeV1),
+    // With the number of deleted keys.
+    RolledBack(TransactionOutcomeV1, u32),
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -172,6 +177,7 @@ impl From<&Outcome> for OutcomeV1 {
             },
             Outcome::GuardDropped { existed } => Self::GuardDropped { existed: *existed },
             Outcome::LeasesEnded(ended) => Self::LeasesEnded(ended.count, ended.next.map(LeaseId::get)),
+            Outcome::QuotaSet(outcome) => Self::QuotaSet(outcome.into()),
             Outcome::XdsUseRecorded => Self::XdsUseRecorded,
             Outcome::ProbersSet { effect } => Self::ProbersSet {
                 effect: (*effect).into(),
@@ -273,11 +279,13 @@ impl TryFrom<OutcomeV1> for Outcome {
                 count,
                 next: next.map(LeaseId::new),
             }),
+            OutcomeV1::QuotaSet(outcome) => Self::QuotaSet(outcome.into()),
             OutcomeV1::XdsUseRecorded => Self::XdsUseRecorded,
             OutcomeV1::ProbersSet { effect } => Self::ProbersSet { effect: effect.into() },
             OutcomeV1::ChecksReported { count } => Self::ChecksReported { count },
             OutcomeV1::CheckReported(changed) => of_item(ItemOutcomeV1::CheckReported(changed))?,
             OutcomeV1::Transacted(outcome) => of_item(ItemOutcomeV1::Transacted(outcome))?,
+            OutcomeV1::RolledBack(outcome, deleted) => of_item(ItemOutcomeV1::RolledBack(outcome, deleted))?,
             OutcomeV1::Verbs(outcome) => Self::Verbs(outcome.try_into()?),
             OutcomeV1::LeaseRevoked { existed } => Self::LeaseRevoked { existed },
             OutcomeV1::OverrideSet { revision, effect } => Self::OverrideSet {
@@ -322,6 +330,7 @@ impl From<ItemOutcomeV1> for OutcomeV1 {
             ItemOutcomeV1::AvailabilitySet(set) => Self::AvailabilitySet(set),
             ItemOutcomeV1::CheckReported(changed) => Self::CheckReported(changed),
             ItemOutcomeV1::Transacted(outcome) => Self::Transacted(outcome),
+            ItemOutcomeV1::RolledBack(outcome, deleted) => Self::RolledBack(outcome, deleted),
             ItemOutcomeV1::Rejected(rejection) => Self::Rejected(rejection),
         }
     }
@@ -358,7 +367,10 @@ impl From<MutationOutcome> for ItemOutcomeV1 {
                 revision,
                 effect,
             } => Self::Updated(changed(generation, revision, effect)),
-            MutationOutcome::Transacted(outcome) => Self::Transacted(outcome.into()),
+            MutationOutcome::Transacted(outcome) => match outcome.deleted {
+                Some(deleted) => Self::RolledBack(outcome.into(), deleted),
+                None => Self::Transacted(outcome.into()),
+            },
             MutationOutcome::Deregistered { existed } => Self::Deregistered { existed },
             MutationOutcome::AvailabilitySet {
                 generation,
@@ -410,6 +422,10 @@ impl TryFrom<ItemOutcomeV1> for ItemOutcome {
                 effect: changed.effect.into(),
             },
             ItemOutcomeV1::Transacted(outcome) => MutationOutcome::Transacted(outcome.into()),
+            ItemOutcomeV1::RolledBack(outcome, deleted) => MutationOutcome::Transacted(crate::TransactionOutcome {
+                deleted: Some(deleted),
+                ..outcome.into()
+            }),
             ItemOutcomeV1::Rejected(rejection) => return Ok(Err(rejection.try_into()?)),
         }))
     }

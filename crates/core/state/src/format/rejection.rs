@@ -7,6 +7,7 @@ use super::{
     governance::ShortfallV1,
     keys::KeyRejectionV1,
     mirror::mirror,
+    quota::QuotaRejectionV1,
     value::{Text, optional_text, parse_optional},
 };
 use crate::{Counted, Limit, Rejection};
@@ -38,6 +39,7 @@ pub(crate) enum RejectionV1 {
     ShareExhausted { counted: CountedV1, own: u64, total: u64 },
     ForeignKeys(u64),
     BeyondGrantor(u64),
+    Quota(QuotaRejectionV1),
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -84,6 +86,7 @@ pub(crate) enum CountedV1 {
     ServiceSettings,
     Minimums,
     Origins,
+    Guards,
 }
 
 // === impl RejectionV1 ===
@@ -131,6 +134,7 @@ impl From<&Rejection> for RejectionV1 {
             },
             Rejection::ForeignKeys { lease } => Self::ForeignKeys(lease.get()),
             Rejection::BeyondGrantor { lease } => Self::BeyondGrantor(lease.get()),
+            Rejection::Quota(rejection) => Self::Quota(QuotaRejectionV1::new(rejection)),
             Rejection::Aborted => Self::Aborted,
             Rejection::Keys(rejection) => Self::Keys(rejection.into()),
         }
@@ -182,8 +186,13 @@ impl TryFrom<RejectionV1> for Rejection {
                 own,
                 total,
             },
-            RejectionV1::ForeignKeys(id) => Self::ForeignKeys { lease: LeaseId::new(id) },
-            RejectionV1::BeyondGrantor(id) => Self::BeyondGrantor { lease: LeaseId::new(id) },
+            RejectionV1::ForeignKeys(id) => Self::ForeignKeys {
+                lease: LeaseId::new(id),
+            },
+            RejectionV1::BeyondGrantor(id) => Self::BeyondGrantor {
+                lease: LeaseId::new(id),
+            },
+            RejectionV1::Quota(rejection) => rejection.parse()?,
             RejectionV1::Aborted => Self::Aborted,
             RejectionV1::Keys(rejection) => Self::Keys(rejection.into()),
         })
@@ -237,5 +246,6 @@ mirror!(
     Overrides,
     ServiceSettings,
     Minimums,
-    Origins
+    Origins,
+    Guards
 );

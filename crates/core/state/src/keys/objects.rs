@@ -203,12 +203,14 @@ impl KeyStore {
 
     pub(crate) fn set_delay(&mut self, key: &Key, delay: Option<Delay>) {
         if let Some(previous) = self.delays.remove(key) {
+            self.delay_shares.remove(previous.token, 1);
             self.delays_by_end.remove(&(previous.until, key.clone()));
             self.lock_usage.subtract(self.group_of(key), 1);
             self.subtract(KeyObject::Delay(key.clone(), previous));
         }
         if let Some(delay) = delay {
             self.delays.insert(key.clone(), delay);
+            self.delay_shares.add(delay.token, 1);
             self.delays_by_end.insert((delay.until, key.clone()));
             self.lock_usage.add(self.group_of(key), 1);
             self.add(KeyObject::Delay(key.clone(), delay));

@@ -80,7 +80,10 @@ pub enum KeyRejection {
     #[error("the history of {0:?} does not reach back to that revision: use a later one, or select other keys")]
     VersionGone(Box<str>),
     /// The store is full.
-    #[error("the keys would exceed their limit of {0} bytes, nothing was done: delete keys, or raise the limit")]
+    #[error(
+        "the keys would exceed their limit of {0} bytes, nothing was done: delete keys, or raise the limit; \
+         `quorate usage` lists the largest prefixes"
+    )]
     Full(u64),
     /// The token of a condition is not that of the holder.
     #[error(

@@ -58,7 +58,8 @@ impl Sessions {
         self.ids.remove(&id);
         self.all.remove(token, 1);
         self.endless.remove(token, usize::from(session.never_ends()));
-        self.dependent.remove(token, usize::from(!session.dependencies.is_empty()));
+        self.dependent
+            .remove(token, usize::from(!session.dependencies.is_empty()));
         self.dependent_locks.remove(token, dependent_locks(record));
         for dependency in &session.dependencies {
             self.by_dependency.remove(&(dependency.instance.clone(), id));

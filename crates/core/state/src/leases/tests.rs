@@ -132,7 +132,11 @@ fn least_recently_used_lease_is_one_with_retained_outcomes() {
     for id in 1..4 {
         leases.insert(lease(id)).unwrap();
     }
-    let lru_except = |leases: &Leases, id| leases.least_recently_used_except(LeaseId::new(id)).map(LeaseId::get);
+    let lru_except = |leases: &Leases, id| {
+        leases
+            .least_recently_used_except(None, LeaseId::new(id))
+            .map(LeaseId::get)
+    };
     assert_eq!(lru_except(&leases, 3), None);
     // Ids are revisions, so that the lower one was granted first, which counts as its first use.
     assert!(leases.retain_outcome(key(2, 1, 0), outcome()));

@@ -5,8 +5,8 @@ use std::fmt;
 use quorate_model::{
     envelope::{self, DecodeError, Kind},
     limits::{
-        GUARDS_MAX, INSTANCES_PER_CLUSTER_MAX, JOIN_NONCES_MAX, LEASES_MAX, OVERRIDES_MAX, RETAINED_OUTCOMES_MAX,
-        ROLES_MAX, SERVICE_SETTINGS_MAX, SNAPSHOT_CHUNK_LEN_MAX, TOKENS_MAX,
+        GUARDS_MAX, INSTANCES_PER_CLUSTER_MAX, JOIN_NONCES_MAX, LEASES_MAX, ORIGINS_MAX, OVERRIDES_MAX,
+        RETAINED_OUTCOMES_MAX, ROLES_MAX, SERVICE_SETTINGS_MAX, SNAPSHOT_CHUNK_LEN_MAX, TOKENS_MAX,
     },
 };
 use serde::de::DeserializeOwned;
@@ -19,6 +19,7 @@ use super::{
 use crate::{
     State,
     format::{Object, ObjectV1, SCHEMA},
+    retained_drains::RETAINED_DRAINS_MAX,
 };
 
 /// Maximum number of objects in a state: the six that exist once, and the limits of all collections. The guard of the
@@ -28,14 +29,16 @@ const OBJECTS_MAX: u64 = (6
     + INSTANCES_PER_CLUSTER_MAX
     + 2 * LEASES_MAX
     + CHECK_OBJECTS_MAX
-    + RETAINED_OUTCOMES_MAX
-    + OVERRIDES_MAX
-    + SERVICE_SETTINGS_MAX
-    + GUARDS_MAX
+    + 2 * RETAINED_OUTCOMES_MAX
+    + CREATED_OBJECTS_MAX
+    + RETAINED_DRAINS_MAX
     + 1
     + ROLES_MAX
     + 2 * TOKENS_MAX
     + KEY_OBJECTS_MAX) as u64;
+
+/// Overrides, settings, minimums, guards and origins with their reserves, and the token of each.
+const CREATED_OBJECTS_MAX: usize = 4 * (OVERRIDES_MAX + 2 * SERVICE_SETTINGS_MAX + GUARDS_MAX + ORIGINS_MAX);
 
 /// The keys, deletions, delays and pieces of values, and a history of the smallest versions, with ample reserve.
 const KEY_OBJECTS_MAX: usize = 4 << 20;

@@ -3,11 +3,12 @@
 use std::sync::Arc;
 
 use quorate_model::{
-    AnyOverrideTarget, FeatureLevel, GuardScope, Instance, InstanceKey, InstanceParts, JoinNonce, LeaseId, LogTime,
-    MemberId, Override, Revision, Role, RoleName, Sequence, ServiceKey, ServiceSettings, Token, TokenId, limits,
+    AnyOverrideTarget, FeatureLevel, GuardScope, Instance, InstanceId, InstanceKey, InstanceParts, JoinNonce, LeaseId,
+    LogTime, MemberId, NamespaceName, Override, Revision, Role, RoleName, Sequence, ServiceKey, ServiceName,
+    ServiceSettings, Token, TokenId, limits,
 };
 
-use super::{BootstrappedCluster, Cluster, State};
+use super::{BootstrappedCluster, Cluster, Created, State};
 use crate::{
     Event, LeaseRecord, Limit, Rejection,
     access::Enforcement,
@@ -74,6 +75,9 @@ impl State {
             self.remove_from_hash(&object);
         }
         self.feature_level = level;
+        if level >= FeatureLevel::UNDO {
+            self.keys.isolate_prefixes();
+        }
         if let Some(object) = ObjectV1::feature_level(level) {
             self.add_to_hash(&object);
         }
@@ -189,12 +193,14 @@ impl State {
     /// Updates everything that is derived from instances: the instances of leases, the tallies of guards, the ends of
     /// drains, the copies of origins, and the instances of nodes.
     pub(super) fn update_indexes(&mut self, before: Option<&Instance>, after: Option<&Instance>) {
-        self.origins.update(before, after);
+        self.update_origins(before, after);
         self.traffic.update(before, after);
+        self.quotas.count_instance(before, after);
         let cursor = self.aging_cursor();
         if let Some(before) = before {
             if !self.is_unguarded(before) {
-                self.guards.remove(before, cursor);
+                let token = self.lease_token_of(before);
+                self.guards.remove(before, token, cursor);
             }
             if let Some(at) = before.drains_until() {
                 self.drains.remove(&(at, before.key().clone()));
@@ -202,7 +208,8 @@ impl State {
         }
         if let Some(after) = after {
             if !self.is_unguarded(after) {
-                self.guards.add(after, cursor);
+                let token = self.lease_token_of(after);
+                self.guards.add(after, token, cursor);
             }
             if let Some(at) = after.drains_until() {
                 self.drains.insert((at, after.key().clone()));
@@ -237,6 +244,16 @@ impl State {
     pub(crate) fn drained(&self, now: LogTime) -> impl Iterator<Item = &InstanceKey> {
         let drained = self.drains.iter().take_while(move |(at, _)| *at <= now);
         drained.map(|(_, key)| key)
+    }
+
+    /// The same, the newest first.
+    pub(crate) fn last_drained(&self, now: LogTime) -> impl Iterator<Item = &InstanceKey> {
+        let lowest = InstanceKey {
+            namespace: NamespaceName::lowest(),
+            service: ServiceName::lowest(),
+            id: InstanceId::lowest(),
+        };
+        self.drains.range(..(now.plus_ms(1), lowest)).rev().map(|(_, key)| key)
     }
 
     /// The instances with ids of the form `NODE:ID` that were created after a revision, the newest first.
@@ -349,6 +366,11 @@ impl State {
         self.instances_of(record.lease().id)
     }
 
+    /// The token that has created the lease of an instance.
+    pub(super) fn lease_token_of(&self, instance: &Instance) -> Option<TokenId> {
+        self.leases.get(instance.lease()?)?.token()
+    }
+
     /// Whether an instance has an unguarded lease.
     pub(crate) fn is_unguarded(&self, instance: &Instance) -> bool {
         let record = instance.lease().and_then(|id| self.leases.get(id));
@@ -405,6 +427,7 @@ impl State {
     /// Sets the state of the guard of a scope.
     pub(crate) fn put_guard(&mut self, scope: &GuardScope, state: GuardState) {
         let previous = self.guards.set(scope, state);
+        self.count_created(&Created::Guard(scope.clone()), previous.is_some());
         self.add_to_hash(&ObjectV1::guard(scope, &state));
         if let Some(previous) = previous {
             self.remove_from_hash(&ObjectV1::guard(scope, &previous));
@@ -414,6 +437,7 @@ impl State {
     /// Deletes the state of the guard of a scope.
     pub(crate) fn remove_guard(&mut self, scope: &GuardScope) {
         if let Some(previous) = self.guards.remove_state(scope) {
+            self.count_created(&Created::Guard(scope.clone()), true);
             self.remove_from_hash(&ObjectV1::guard(scope, &previous));
         }
     }
@@ -447,13 +471,10 @@ impl State {
     }
 
     /// Ensures that another outcome of a lease can be retained. If the cluster is at its limit, evicts the outcomes of
-    /// the least recently used lease, whose holder has probably stopped. That costs as much as revoking the lease, and
+    /// a long unused lease, whose holder has probably stopped. That costs as much as revoking the lease, and
     /// frees the capacity of all its outcomes.
     pub(crate) fn ensure_outcome_capacity(&mut self, id: LeaseId) -> Result<(), Rejection> {
-        let limit = Limit::RetainedOutcomes;
-        if self.leases.check_outcome_capacity(id) == Err(Rejection::LimitExceeded { limit })
-            && let Some(idle) = self.leases.least_recently_used_except(id)
-        {
+        if let Some(idle) = self.leases.lease_to_evict(id) {
             self.evict_outcomes(idle);
         }
         self.leases.check_outcome_capacity(id)
@@ -567,6 +588,7 @@ impl State {
     pub(crate) fn put_override(&mut self, current: Override) -> Event {
         let current = Arc::new(current);
         let previous = self.overrides.put(&current);
+        self.count_created(&Created::Override(current.spec.target().clone()), previous.is_some());
         self.add_to_hash(&ObjectV1::from(&*current));
         if let Some(previous) = &previous {
             self.remove_from_hash(&ObjectV1::from(&**previous));
@@ -576,6 +598,7 @@ impl State {
 
     pub(crate) fn remove_override(&mut self, target: &AnyOverrideTarget) -> Option<Event> {
         let previous = self.overrides.remove(target)?;
+        self.count_created(&Created::Override(target.clone()), true);
         self.remove_from_hash(&ObjectV1::from(&*previous));
         Some(Event::OverrideCleared { previous })
     }
@@ -588,6 +611,7 @@ impl State {
         } else {
             self.settings.remove(service)
         };
+        self.count_created(&Created::Settings(service.clone()), previous.is_some());
         if let Some(previous) = previous {
             self.remove_from_hash(&ObjectV1::settings(service, previous));
         }

@@ -3,7 +3,7 @@
 use quorate_model::{
     Checks, FeatureLevel, GuardScope, Instance, JoinNonce, Lapse, LogTime, MemberId, RoleName, ServiceKey,
     ServiceSettings,
-    limits::{GUARDS_MAX, INSTANCES_PER_LEASE_MAX, OVERRIDES_MAX, SERVICE_SETTINGS_MAX},
+    limits::{GUARDS_MAX, INSTANCES_PER_LEASE_MAX, OVERRIDES_MAX, RETAINED_OUTCOMES_MAX, SERVICE_SETTINGS_MAX},
 };
 
 use super::{BootstrappedCluster, State};
@@ -41,10 +41,12 @@ impl State {
         let deadlines = self.check_deadlines.clone().into_entries();
         let backup_tokens = self.access.backup_tokens().clone().into_iter();
         let drains = self.retained_drains.clone().into_values();
+        let creators = self.creators.tokens.clone().into_iter();
         let (roles, tokens) = self.access.clone().into_parts();
         cluster
             .into_iter()
             .chain(ObjectV1::feature_level(self.feature_level))
+            .chain(self.quota_objects())
             .chain(nonces.into_iter().map(|(id, nonce)| ObjectV1::nonce(id, nonce)))
             .chain(instances.map(|instance| ObjectV1::from(&*instance)))
             .chain(ObjectV1::log_time(self.log_time))
@@ -63,6 +65,7 @@ impl State {
             .chain(backup_tokens.map(|id| ObjectV1::BackupToken { id: id.get() }))
             .chain(minimums.map(|(service, minimum)| ObjectV1::minimum(&service, minimum)))
             .chain(overrides_of_versions.map(|current| ObjectV1::from(&*current)))
+            .chain(creators.map(|(object, token)| ObjectV1::creator(&object, token)))
             .chain(drains.map(|drain| ObjectV1::from(&drain)))
             .chain(self.uses_xds.then_some(ObjectV1::XdsUse))
             .chain(self.keys.clone().into_objects())
@@ -91,7 +94,9 @@ impl State {
             + self.access.token_count()
             + self.check_deadlines.len()
             + self.access.backup_tokens().len()
+            + self.creators.tokens.len()
             + self.retained_drains.len()
+            + self.quotas.all().len()
             + usize::from(self.uses_xds)
             + self.keys.object_count()
     }
@@ -149,7 +154,9 @@ impl State {
             }
             Object::BackupToken(id) => self.feature_level >= FeatureLevel::KEYS && self.add_backup_token(id),
             Object::Minimum(service, minimum) => self.restore_minimum(&service, minimum),
+            Object::Creator(object, token) => self.restore_creator(&object, token),
             Object::RetainedDrain(drain) => self.put_retained_drain(drain),
+            Object::Quota(pattern, limits) => self.restore_quota(&pattern, limits),
             Object::XdsUse => self.feature_level >= FeatureLevel::TRAFFIC && self.record_xds_use(),
             Object::Keys(object) => self.restore_key_object(object),
             Object::Deadlines(check, deadlines) => self.restore_deadlines(&check, deadlines),
@@ -157,7 +164,9 @@ impl State {
             Object::RetainedOutcome { key, outcome } => self.restore_outcome(key, outcome),
             Object::Override(current) => {
                 let has_level = !current.spec.target().is_version() || self.feature_level >= FeatureLevel::GOVERNANCE;
-                let is_valid = has_level && self.bootstrapped.is_some() && self.override_count() < OVERRIDES_MAX;
+                let is_valid = has_level
+                    && self.bootstrapped.is_some()
+                    && self.override_count() < self.with_reserve(OVERRIDES_MAX);
                 is_valid && matches!(self.put_override(current), Event::OverrideSet { previous: None, .. })
             }
             Object::ServiceSettings { service, settings } => self.restore_settings(&service, settings),
@@ -216,7 +225,7 @@ impl State {
     /// guard over the limit: the guard of the cluster is raised even if no other guard can be stored.
     fn restore_guard(&mut self, scope: &GuardScope, state: &GuardState) -> bool {
         let comes_first = self.guards.has_no_tallies() && self.guards.state(scope).is_none();
-        let is_valid = comes_first && self.guards.len() <= GUARDS_MAX;
+        let is_valid = comes_first && self.guards.len() <= self.with_reserve(GUARDS_MAX);
         if is_valid {
             self.put_guard(scope, *state);
         }
@@ -270,11 +279,13 @@ impl State {
     }
 
     fn restore_outcome(&mut self, key: OutcomeKey, outcome: RetainedOutcome) -> bool {
-        self.leases.check_outcome_capacity(key.lease).is_ok() && self.retain_outcome(key, outcome)
+        let fits = self.retained_outcome_count() < self.with_reserve(RETAINED_OUTCOMES_MAX);
+        fits && !self.leases.is_window_full(key.lease) && self.retain_outcome(key, outcome)
     }
 
     fn restore_settings(&mut self, service: &ServiceKey, settings: ServiceSettings) -> bool {
-        let absent = !self.settings.contains_key(service) && self.settings_count() < SERVICE_SETTINGS_MAX;
+        let absent =
+            !self.settings.contains_key(service) && self.settings_count() < self.with_reserve(SERVICE_SETTINGS_MAX);
         let is_valid = self.bootstrapped.is_some() && absent && settings.is_customized();
         if is_valid {
             self.put_settings(service, settings);

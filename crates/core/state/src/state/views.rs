@@ -4,8 +4,8 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use quorate_model::{
     AnyOverrideTarget, CheckName, FeatureLevel, Filter, GuardScope, Incarnation, Instance, InstanceKey, JoinNonce,
-    LeaseId, LogIndex, LogTime, MemberId, NamespaceName, OriginName, Override, Owner, Revision, ServiceKey,
-    ServiceName, ServiceSettings, StateHash, ZoneName,
+    LeaseId, LogIndex, LogTime, MemberId, NamespaceName, OriginName, Override, Owner, ReadableServices, Revision,
+    ServiceKey, ServiceName, ServiceSettings, StateHash, ZoneName,
 };
 
 use super::{Cluster, State};
@@ -207,9 +207,21 @@ impl State {
         self.guards.iter_raised()
     }
 
-    /// The scopes of the raised guards, in order.
-    pub fn raised_guard_scopes(&self) -> impl Iterator<Item = &GuardScope> {
-        self.guards.raised_scopes()
+    /// The raised guards that can apply to a readable service, in order.
+    pub fn visible_guards<'a>(&'a self, readable: &'a ReadableServices) -> impl Iterator<Item = RaisedGuard> {
+        self.guards
+            .visible_scopes(readable)
+            .filter_map(move |scope| self.guards.find_raised(&scope))
+    }
+
+    /// Their number. The cost does not depend on the guards of other services.
+    pub fn visible_guard_count(&self, readable: &ReadableServices) -> usize {
+        self.guards.visible_scopes(readable).count()
+    }
+
+    /// Whether a guard is raised for a service, its namespace, the cluster or any zone.
+    pub fn may_be_guarded(&self, key: &ServiceKey) -> bool {
+        !self.guards.of_service(key).is_empty()
     }
 
     /// The raised guards that affect a service: its own, and those of its namespace, the cluster and the zones of its
@@ -312,7 +324,19 @@ impl State {
         service: Option<&'a ServiceName>,
         after: Option<&AnyOverrideTarget>,
     ) -> impl Iterator<Item = &'a Arc<Override>> + use<'a> {
-        self.overrides.iter_in(namespace, service, after)
+        static ALL: ReadableServices = ReadableServices::All;
+        self.readable_overrides_in(namespace, service, after, &ALL)
+    }
+
+    /// Those of them that affect a readable service. The cost does not depend on the overrides of other services.
+    pub fn readable_overrides_in<'a>(
+        &'a self,
+        namespace: &NamespaceName,
+        service: Option<&'a ServiceName>,
+        after: Option<&AnyOverrideTarget>,
+        readable: &'a ReadableServices,
+    ) -> impl Iterator<Item = &'a Arc<Override>> + use<'a> {
+        self.overrides.iter_in(namespace, service, after, readable)
     }
 
     /// The effective states of the instances of a service. This may scan a service with standby copies, so call it once

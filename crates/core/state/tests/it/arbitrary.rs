@@ -83,11 +83,13 @@ impl Step {
             | Command::RaiseFeatureLevel { .. }
             | Command::SetEnforcement { .. }
             | Command::SetRole { .. }
+            | Command::SetRoleIf(..)
             | Command::DeleteRole { .. }
             | Command::CreateToken { .. }
             | Command::Atomic(_)
             | Command::WriteKeys(_)
             | Command::GrantStrictLease(..)
+            | Command::SetQuota(..)
             | Command::SetStoreSize(_)
             | Command::Consul(_)
             | Command::RevokeToken { .. } => {}

@@ -6,7 +6,7 @@ use quorate_model::{
     AddressKind, AnyOverrideTarget, Availability, Check, CheckState, Checks, Endpoint, Endpoints, GuardCause,
     GuardScope, Health, InstanceKey, InstanceParts, InstancePatch, InstanceSpec, Lapse, LeaseKind, Lifetime, Locality,
     Metadata, Override, OverrideTarget, Patch, Probe, Role, ServiceKey, ServiceSettings, StateHash, Tags, Token,
-    Verdict,
+    TokenId, Verdict,
 };
 use quorate_state::{Effect, ItemOutcome, Limit, Mutation, MutationOutcome, RegistrationChange, Rejection, Takeover};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_128};
@@ -56,6 +56,7 @@ pub(crate) fn hash(naive: &Naive) -> StateHash {
         .chain(naive.overrides.iter().map(operator_override))
         .chain(settings)
         .chain(naive.guards.iter().map(guard))
+        .chain(naive.guards.iter().filter_map(guard_token))
         .chain(naive.probers.iter().map(|(revision, members)| {
             let bytes = Canonical::of(12).number(revision.get()).number(members.len() as u64);
             members.iter().fold(bytes, |bytes, member| bytes.number(member.get()))
@@ -68,12 +69,12 @@ pub(crate) fn hash(naive: &Naive) -> StateHash {
             naive
                 .retained_drains
                 .iter()
-                .map(|(it, at)| retained_drain(it, at.get())),
+                .map(|(it, (at, token))| retained_drain(it, at.get(), *token)),
         )
         .fold(StateHash::EMPTY, |sum, object| sum.plus(xxh3_128(&object.0)))
 }
 
-fn retained_drain(instance: &InstanceParts, removed_at: u64) -> Canonical {
+fn retained_drain(instance: &InstanceParts, removed_at: u64, token: Option<TokenId>) -> Canonical {
     let holder = instance.spec.holder();
     Canonical::of(29)
         .key(&instance.key)
@@ -82,6 +83,7 @@ fn retained_drain(instance: &InstanceParts, removed_at: u64) -> Canonical {
         .availability(instance.availability)
         .optional(instance.drains_until, |bytes, until| bytes.number(until.as_ms()))
         .number(removed_at)
+        .optional(token, |bytes, token| bytes.number(token.get()))
 }
 
 fn role(role: &Role) -> Canonical {
@@ -216,9 +218,8 @@ fn lease(record: &NaiveLease) -> Canonical {
     }
 }
 
-fn guard(current: &NaiveGuard) -> Canonical {
-    let bytes = Canonical::of(10);
-    let bytes = match &current.scope {
+fn guard_scope(bytes: Canonical, scope: &GuardScope) -> Canonical {
+    match scope {
         GuardScope::Service(service) => bytes
             .number(0_u64)
             .text(service.namespace.as_str())
@@ -226,7 +227,16 @@ fn guard(current: &NaiveGuard) -> Canonical {
         GuardScope::Zone(zone) => bytes.number(1_u64).text(zone.as_str()),
         GuardScope::Namespace(namespace) => bytes.number(2_u64).text(namespace.as_str()),
         GuardScope::Cluster => bytes.number(3_u64),
-    };
+    }
+}
+
+fn guard_token(current: &NaiveGuard) -> Option<Canonical> {
+    let bytes = Canonical::of(25).number(2_u64).number(5_u64);
+    Some(guard_scope(bytes, &current.scope).number(current.token?.get()))
+}
+
+fn guard(current: &NaiveGuard) -> Canonical {
+    let bytes = guard_scope(Canonical::of(10), &current.scope);
     match current.state {
         NaiveGuardState::Raised(guard) => bytes
             .number(0_u64)
@@ -553,6 +563,7 @@ impl Canonical {
             | Rejection::ConditionFailed { .. }
             | Rejection::Aborted
             | Rejection::BelowMinimum { .. }
+            | Rejection::Quota(_)
             | Rejection::Keys(_)
             | Rejection::TokenExists => panic!("an unexpected rejection: {rejection}"),
         }

@@ -26,6 +26,7 @@ mod naive;
 mod operator;
 mod properties;
 mod quotas;
+mod reserves;
 mod restored;
 mod samples;
 mod snapshots;

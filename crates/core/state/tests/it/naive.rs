@@ -33,8 +33,8 @@ pub(crate) struct Naive {
     /// Member ids and their nonces, the oldest first.
     pub(crate) nonces: Vec<(u64, u128)>,
     pub(crate) instances: Vec<InstanceParts>,
-    /// The instances that have expired while they were not enabled, each with that revision.
-    pub(crate) retained_drains: Vec<(InstanceParts, Revision)>,
+    /// The instances that have expired while they were not enabled, each with that revision and its token.
+    pub(crate) retained_drains: Vec<(InstanceParts, (Revision, Option<TokenId>))>,
     pub(crate) leases: Vec<NaiveLease>,
     pub(crate) outcomes: Vec<NaiveOutcome>,
     /// The ids of all leases that ever existed.
@@ -71,6 +71,7 @@ pub(crate) struct NaiveLease {
 pub(crate) struct NaiveGuard {
     pub(crate) scope: GuardScope,
     pub(crate) state: NaiveGuardState,
+    pub(crate) token: Option<TokenId>,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -167,7 +168,9 @@ impl Naive {
             | Command::Consul(_)
             | Command::WriteCopies(_)
             | Command::EndLeases(_)
+            | Command::SetRoleIf(..)
             | Command::RecordXdsUse
+            | Command::SetQuota(..)
             | Command::SetStoreSize(_) => unreachable!("handled by `apply`, or never generated"),
             Command::AllocateMember { nonce } => self.allocate(nonce.get()),
             Command::ClaimMember { id, reserved, nonce } => self.claim(*id, reserved.get(), nonce.get()),
@@ -311,6 +314,7 @@ fn required_level(command: &Command) -> u8 {
         | Command::DropGuard { .. }
         | Command::EndLeases(_)
         | Command::RecordXdsUse
+        | Command::SetRoleIf(..)
         | Command::SetProbers { .. }
         | Command::RaiseFeatureLevel { .. } => vec![],
         Command::SetEnforcement { .. }
@@ -318,6 +322,7 @@ fn required_level(command: &Command) -> u8 {
         | Command::DeleteRole { .. }
         | Command::CreateToken { .. }
         | Command::RevokeToken { .. } => return 2,
+        Command::SetQuota(..) => return 4,
         Command::Atomic(_)
         | Command::WriteKeys(_)
         | Command::GrantStrictLease(..)

@@ -325,3 +325,25 @@ fn waiters_are_woken_only_by_later_changes_of_their_scopes() {
     store.write(&[("a", Some(1))]);
     assert_eq!(store.hub.status().wakes, wakes);
 }
+
+#[test]
+fn watcher_delays_only_the_writes_of_keys_that_it_may_read() {
+    let store = Store::new(1 << 20);
+    let target = KeyTarget {
+        scope: scope("a/*"),
+        visible: vec![scope("a/own/*")],
+    };
+    let watcher = Watcher {
+        client: None,
+        session: None,
+        address: String::new(),
+    };
+    let session = store.hub.watch_keys(watcher, target.into(), Err(ResetReason::New));
+    let lagging = |text: &str| {
+        let written = WrittenScope::Keys(vec![scope(text)]);
+        store.hub.ack_status(&written, store.revision(), &[]).lagging.len()
+    };
+    assert_eq!(["a/own/*", "a/other/*"].map(lagging), [1, 0]);
+    drop(session);
+    assert_eq!(["a/own/*", "a/other/*"].map(lagging), [1, 0]);
+}

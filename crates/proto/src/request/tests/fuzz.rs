@@ -6,7 +6,7 @@ use quorate_fuzz::Fuzz;
 use quorate_model::{Epoch, ExpiresAfter, Revision, ServiceSettings, SubscriptionId, WatchScope, WatchTarget};
 
 use super::{
-    access::{create_token, list_tokens, role, role_name, set_enforcement, token_id},
+    access::{create_token, list_tokens, role_name, set_enforcement, set_role, token_id},
     lease::{grant, id, list, raise, renewals, scope},
     once::{propagate, request_key, write},
     operator::{patch, spec, target},
@@ -155,7 +155,7 @@ fn damaged_guard_requests_do_not_panic() {
 #[test]
 fn damaged_access_requests_do_not_panic() {
     fuzz::<_, cluster::SetEnforcementRequest>("SetEnforcementRequest", set_enforcement());
-    fuzz::<_, cluster::SetRoleRequest>("SetRoleRequest, AccessRole", role().prop_map(|role| SetRole { role }));
+    fuzz::<_, cluster::SetRoleRequest>("SetRoleRequest, AccessRole, RoleCondition", set_role());
     fuzz::<_, cluster::DeleteRoleRequest>("DeleteRoleRequest", role_name().prop_map(|name| DeleteRole { name }));
     fuzz::<_, cluster::CreateTokenRequest>("CreateTokenRequest", create_token());
     fuzz::<_, cluster::ListTokensRequest>("ListTokensRequest", list_tokens());

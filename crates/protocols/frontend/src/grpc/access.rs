@@ -4,7 +4,7 @@ use quorate_model::{MemberId, RoleName, RuleKind, TokenId};
 use quorate_proto::{
     cluster::{self as pb, access_server},
     convert,
-    request::{CreateToken, DeleteRole, ListTokens, RevokeToken, SetEnforcement, SetRole},
+    request::{CreateToken, DeleteRole, EndSessions, ListTokens, RevokeToken, SetEnforcement, SetRole},
 };
 use quorate_registry::{AccessStatus, RefusedCaller, RefusedCallerList, WithHeader};
 use tonic::{Request, Response, Status};
@@ -156,10 +156,26 @@ impl access_server::Access for AccessService {
     ) -> Result<Response<pb::RevokeTokenResponse>, Status> {
         let (registry, message, time_left) = accept(request);
         let RevokeToken { id } = message.try_into()?;
-        let result = registry.revoke_token(id, time_left).await.map_err(status)?;
+        let call = registry.revoke_token_and_count_sessions(id, time_left);
+        let result = call.await.map_err(status)?;
+        let (existed, sessions) = result.value;
         Ok(Response::new(pb::RevokeTokenResponse {
             header: Some(response::header(result.header)),
-            existed: result.value,
+            existed,
+            sessions: sessions as u64,
+        }))
+    }
+
+    async fn end_sessions(
+        &self,
+        request: Request<pb::EndSessionsRequest>,
+    ) -> Result<Response<pb::EndSessionsResponse>, Status> {
+        let (registry, message, time_left) = accept(request);
+        let EndSessions { id, all_leases } = message.try_into()?;
+        let result = registry.end_sessions(id, all_leases, time_left).await.map_err(status)?;
+        Ok(Response::new(pb::EndSessionsResponse {
+            header: Some(response::header(result.header)),
+            ended: result.value,
         }))
     }
 }

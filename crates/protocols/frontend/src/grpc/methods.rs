@@ -88,6 +88,7 @@ const KEYS: &[Method] = methods! {
     Keys.DeletePrefix      one    Unary  KEY_WRITE      Changes;
     Keys.ListVersions      one    Unary  KEY_READ       Reads;
     Keys.Rollback          one    Unary  KEY_WRITE      Changes;
+    Keys.PreviewRollback   one    Unary  KEY_READ       Reads;
     Keys.Purge             one    Unary  KEY_WRITE      Changes;
     Keys.GetKeyStore       one    Unary  KEY_READ       Reads;
     Keys.SetKeyStoreSize   one    Unary  CLUSTER_MANAGE Changes;
@@ -127,6 +128,7 @@ const CLUSTER: &[Method] = methods! {
     Access.DeleteRole           one    Unary  ACCESS_MANAGE  Changes;
     Access.ListTokens           one    Unary  ACCESS_MANAGE  Reads;
     Access.CreateToken          one    Unary  ACCESS_MANAGE  Changes;
+    Access.EndSessions          one    Unary  ACCESS_MANAGE  Changes;
     Access.RevokeToken          one    Unary  ACCESS_MANAGE  Changes;
     Xds.ListXdsClients          one    Unary  CLUSTER_READ   Reads;
     Xds.DismissXdsClients       one    Unary  OPERATE        Changes;

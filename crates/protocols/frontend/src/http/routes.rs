@@ -91,7 +91,7 @@ const LEASES: [Route; 6] = [
     delete("/v1/leases/{leaseId}", "registry.v1.Leases/RevokeLease"),
 ];
 
-const KEYS: [Route; 17] = [
+const KEYS: [Route; 18] = [
     get("/v1/keys", "registry.v1.Keys/ListKeys"),
     delete("/v1/keys", "registry.v1.Keys/DeletePrefix").required("prefix"),
     get("/v1/keys/{key}", "registry.v1.Keys/GetKey").raw(),
@@ -101,6 +101,7 @@ const KEYS: [Route; 17] = [
     get("/v1/history/{key}", "registry.v1.Keys/ListVersions"),
     delete("/v1/history", "registry.v1.Keys/Purge"),
     post("/v1/rollback", "registry.v1.Keys/Rollback"),
+    get("/v1/rollback/preview", "registry.v1.Keys/PreviewRollback"),
     get("/v1/key-store", "registry.v1.Keys/GetKeyStore"),
     patch("/v1/key-store", "registry.v1.Keys/SetKeyStoreSize"),
     get("/v1/watch/keys", "registry.v1.Keys/WatchKeys").kind(Kind::Events),
@@ -160,6 +161,7 @@ const ACCESS: [Route; 9] = [
     get("/v1/tokens", "cluster.v1.Access/ListTokens"),
     post("/v1/tokens", "cluster.v1.Access/CreateToken"),
     delete("/v1/tokens/{id}", "cluster.v1.Access/RevokeToken"),
+    delete("/v1/tokens/{id}/sessions", "cluster.v1.Access/EndSessions"),
 ];
 
 const QUOTAS: [Route; 4] = [

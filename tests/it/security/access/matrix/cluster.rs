@@ -296,7 +296,10 @@ pub(super) fn access_rows(objects: &Objects) -> Vec<Row> {
             manage,
             ".......x",
             Effect::Writes,
-            cl::SetRoleRequest { role: Some(role) },
+            cl::SetRoleRequest {
+                role: Some(role),
+                condition: None,
+            },
         ),
         row(
             "cluster.v1.Access/ListRoles",
@@ -363,5 +366,11 @@ fn end_sessions_row(objects: &Objects) -> Row {
         id: objects.doomed_token.clone(),
         all_leases: false,
     };
-    row("cluster.v1.Access/EndSessions", &["access-manage"], ".......x", Effect::Writes, request)
+    row(
+        "cluster.v1.Access/EndSessions",
+        &["access-manage"],
+        ".......x",
+        Effect::Writes,
+        request,
+    )
 }

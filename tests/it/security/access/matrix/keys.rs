@@ -162,8 +162,8 @@ pub(super) fn lock_rows(objects: &Objects) -> Vec<Row> {
     vec![
         // A repeated request returns the same lease.
         row(method, WRITE, "....xx.x", responds(), grant(1)),
-        // The first caller that may write keys gets the lease, and the others have no pattern in common with it.
-        row(method, WRITE, "....x...", responds(), grant(2)),
+        // The callers have no pattern in common, so none gets the lease of another.
+        row(method, WRITE, "....xx.x", super::grants_new_lease(), grant(2)),
         write("registry.v1.Locks/AcquireLock", acquire),
         write("registry.v1.Locks/ReleaseLock", release),
     ]

@@ -11,8 +11,8 @@ use quorate_model::{
 
 use super::plan::Plan;
 use crate::{
-    Counted, Effect, Event, KeyRejection, LeaseGrant, LeaseRecord, Limit, Outcome, Rejection, Sender, State, StrictLease,
-    apply::Applied, keys::Delay, token_shares::has_room,
+    Counted, Effect, Event, KeyRejection, LeaseGrant, LeaseRecord, Limit, Outcome, Rejection, Sender, State,
+    StrictLease, apply::Applied, keys::Delay, token_shares::has_room,
 };
 
 /// Why a strict lease ends.
@@ -151,7 +151,10 @@ impl Plan {
             return Err(KeyRejection::Delayed { key, remaining_ms }.into());
         }
         check_grantor(state, key, lease)?;
-        let (token, delays) = (state.lease(lease).and_then(LeaseRecord::token), state.keys().delay_shares());
+        let (token, delays) = (
+            state.lease(lease).and_then(LeaseRecord::token),
+            state.keys().delay_shares(),
+        );
         delays.check(Counted::LockDelays, token, 1)?;
         // Tokens may share a top-level prefix. All locks of this one count as if they were below it.
         let beside = state.keys().locks_beside(key);

@@ -7,9 +7,7 @@ use quorate_model::{Health, InstanceKey, Lease, LeaseId, LeaseKind, RemoveAfter,
 use super::{LeaseEnd, end_lease};
 use crate::{
     Command, ConsulSession, Counted, Dependency, Effect, Event, LeaseRecord, Outcome, Rejection, Sender, SessionGrant,
-    State, StrictLease,
-    apply::Applied,
-    consul::SESSION_OWNER,
+    State, StrictLease, apply::Applied, consul::SESSION_OWNER,
 };
 
 /// Idempotent: the same nonce gets its existing session. A dependency that does not hold is a failed condition.
@@ -58,8 +56,12 @@ fn check_new(state: &State, session: &ConsulSession) -> Result<(), Rejection> {
     let token = state.sender_token();
     let (is_endless, is_dependent) = (session.never_ends(), !session.dependencies.is_empty());
     sessions.all.check(Counted::Sessions, token, 1)?;
-    sessions.endless.check(Counted::EndlessSessions, token, is_endless.into())?;
-    sessions.dependent.check(Counted::DependentSessions, token, is_dependent.into())
+    sessions
+        .endless
+        .check(Counted::EndlessSessions, token, is_endless.into())?;
+    sessions
+        .dependent
+        .check(Counted::DependentSessions, token, is_dependent.into())
 }
 
 pub(super) fn destroy(state: &mut State, id: ConsulSessionId) -> (Outcome, Vec<Event>) {

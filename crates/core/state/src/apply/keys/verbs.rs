@@ -12,7 +12,8 @@ use super::{
     plan::Plan,
 };
 use crate::{
-    ConsulEntry, Content, Counted, KeyRejection, KeyVerb, Limit, Rejection, State, Verb, VerbFailure, VerbOutcome, Verbs,
+    ConsulEntry, Content, Counted, KeyRejection, KeyVerb, Limit, Rejection, State, Verb, VerbFailure, VerbOutcome,
+    Verbs,
 };
 
 /// What a key that is read counts beside its name and its value: the other fields of its JSON.

@@ -6,7 +6,8 @@ use bytes::Bytes;
 use quorate_model::{
     InvalidValue, LeaseId, LogTime, Revision,
     keys::{
-        Author, Deletion, Key, KeyEntry, KeyHolder, KeyRange, KeyScope, KeyVersion, Stamp, Value, limits::VALUE_LEN_MAX,
+        Author, Deletion, Key, KeyEntry, KeyHolder, KeyRange, KeyScope, KeyVersion, Stamp, Value,
+        limits::{KEY_LEN_MAX, VALUE_LEN_MAX},
     },
 };
 use serde::{Deserialize, Serialize};
@@ -17,7 +18,7 @@ use crate::{
         ObjectV1, SenderV1,
         value::{Text, text},
     },
-    keys::{Delay, KeyObject, Place, Settings},
+    keys::{Delay, Gap, GapKind, KeyObject, Place, Settings},
 };
 
 /// The length of the pieces of a long value. A piece fits into a chunk of a snapshot.
@@ -54,6 +55,13 @@ pub(crate) enum KeyObjectV1 {
         name: Text,
         revision: u64,
     },
+    /// From feature level 4 on.
+    Gap {
+        is_lost: bool,
+        path: Bytes,
+        since: u64,
+        until: u64,
+    },
     /// The namespace, the name, the end in milliseconds, the lease and the token.
     DelayOfToken(Text, Text, u64, Option<u64>, u64),
 }
@@ -75,6 +83,7 @@ pub(crate) struct VersionV1 {
 enum PlaceV1 {
     Latest { since: u64 },
     Replaced { at: u64 },
+    LatestOfLock { since: u64 },
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -119,6 +128,16 @@ fn parse_delay(until_ms: u64, lease: Option<u64>, token: Option<u64>) -> Result<
     })
 }
 
+fn parse_gap(is_lost: bool, path: Bytes, since: u64, until: u64) -> Result<KeyObject, InvalidValue> {
+    // A namespace is shorter than the longest key.
+    if path.len() > 2 * KEY_LEN_MAX {
+        return Err(InvalidValue::new("gap", "its path is too long"));
+    }
+    let kind = if is_lost { GapKind::Lost } else { GapKind::Skipped };
+    let (since, until) = (Revision::new(since), Revision::new(until));
+    Ok(KeyObject::Gap(kind, path, Gap { since, until }))
+}
+
 // === impl KeyObjectV1 ===
 
 impl KeyObjectV1 {
@@ -133,6 +152,7 @@ impl KeyObjectV1 {
             | Self::Settings { .. }
             | Self::Depth { .. }
             | Self::Version(_)
+            | Self::Gap { .. }
             | Self::Delay { .. }
             | Self::DelayOfToken(..)
             | Self::Mark { .. } => {}
@@ -168,6 +188,12 @@ impl From<KeyObject> for KeyObjectV1 {
                 depth: depth.get(),
             },
             KeyObject::Version(version, place) => Self::Version(VersionV1::new(&version, place)),
+            KeyObject::Gap(kind, path, gap) => Self::Gap {
+                is_lost: kind == GapKind::Lost,
+                path,
+                since: gap.since.get(),
+                until: gap.until.get(),
+            },
             KeyObject::Mark(key, revision) => Self::Mark {
                 namespace: key.namespace.into(),
                 name: key.name.into(),
@@ -178,7 +204,12 @@ impl From<KeyObject> for KeyObjectV1 {
                 let (until_ms, lease) = (delay.until.as_ms(), delay.lease.map(LeaseId::get));
                 match delay.token {
                     Some(token) => Self::DelayOfToken(namespace, name, until_ms, lease, token.get()),
-                    None => Self::Delay { namespace, name, until_ms, lease },
+                    None => Self::Delay {
+                        namespace,
+                        name,
+                        until_ms,
+                        lease,
+                    },
                 }
             }
         }
@@ -220,6 +251,12 @@ impl TryFrom<KeyObjectV1> for KeyObject {
                 name,
                 revision,
             } => Self::Mark(parse_key(namespace, name)?, Revision::new(revision)),
+            KeyObjectV1::Gap {
+                is_lost,
+                path,
+                since,
+                until,
+            } => parse_gap(is_lost, path, since, until)?,
             KeyObjectV1::Piece(_) => return Err(InvalidValue::new("value", "it has too many pieces")),
             KeyObjectV1::Version(version) => version.parse()?,
             KeyObjectV1::Delay {
@@ -244,7 +281,8 @@ impl VersionV1 {
             namespace: text(&key.namespace),
             name: text(&key.name),
             place: match place {
-                Place::Latest { since } => PlaceV1::Latest { since: since.get() },
+                Place::Latest { since, is_lock: true } => PlaceV1::LatestOfLock { since: since.get() },
+                Place::Latest { since, is_lock: false } => PlaceV1::Latest { since: since.get() },
                 Place::Replaced { at } => PlaceV1::Replaced { at: at.get() },
             },
             revision: stamp.revision.get(),
@@ -288,8 +326,9 @@ impl VersionV1 {
             }
         };
         let place = match self.place {
-            PlaceV1::Latest { since } => Place::Latest {
+            PlaceV1::Latest { since } | PlaceV1::LatestOfLock { since } => Place::Latest {
                 since: Revision::new(since),
+                is_lock: matches!(self.place, PlaceV1::LatestOfLock { .. }),
             },
             PlaceV1::Replaced { at } => Place::Replaced { at: Revision::new(at) },
         };

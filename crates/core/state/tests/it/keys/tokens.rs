@@ -53,7 +53,9 @@ fn granted(node: &mut Node, token: u64, command: &Command) -> LeaseId {
 fn holding(node: &mut Node, token: u64, keys: &[impl AsRef<str>]) -> LeaseId {
     let request = grant_strict(node.state.revision().get(), 0);
     let lease = granted(node, token, &request);
-    let all = (keys.iter()).fold(transaction(), |all, key| all.acquire(name(key.as_ref()), lease, None, false));
+    let all = (keys.iter()).fold(transaction(), |all, key| {
+        all.acquire(name(key.as_ref()), lease, None, false)
+    });
     transacted(node.apply_from(bearer(token), &write(all))).unwrap();
     lease
 }
@@ -169,7 +171,9 @@ fn lock_delays_refuse_only_the_token_that_caused_them() {
         ("shared", Rejection::LimitExceeded { limit }),
         ("a", exhausted(Counted::LockDelays, 100_000, 100_000)),
     ] {
-        let keys: Vec<String> = (0..LOCKS_PER_GROUP_MAX).map(|number| format!("{top}/{number}")).collect();
+        let keys: Vec<String> = (0..LOCKS_PER_GROUP_MAX)
+            .map(|number| format!("{top}/{number}"))
+            .collect();
         for keys in keys.chunks(KEYS_PER_LEASE_MAX) {
             let lease = holding(&mut node, A, keys);
             node.apply(&revoke(lease.get()));
@@ -191,7 +195,10 @@ fn each_way_to_break_a_lock_needs_all_keys_of_its_lease_from_level_4_on() {
         let (mut node, command) = (teams(), write(breaking));
         let lease = holding(&mut node, B, &["b/leader", "shared/x"]);
         assert_eq!(refusal(&mut node, A, &command), Rejection::ForeignKeys { lease });
-        for (level, other_key) in [(FeatureLevel::TOKEN_SHARES, "shared/y"), (FeatureLevel::KEYS, "b/leader")] {
+        for (level, other_key) in [
+            (FeatureLevel::TOKEN_SHARES, "shared/y"),
+            (FeatureLevel::KEYS, "b/leader"),
+        ] {
             let mut node = teams_in(State::new(), level);
             let lease = holding(&mut node, B, &[other_key, "shared/x"]);
             transacted(node.apply_from(bearer(A), &command)).unwrap();
@@ -228,6 +235,9 @@ fn token_gets_its_own_lease_for_an_incarnation_that_another_team_has_taken() {
     node.apply(&create_token(3, &["b"], 0));
     let [taken, own] = [A, B].map(|token| granted(&mut node, token, &request));
     assert_ne!(taken, own);
-    assert_eq!([A, B, 3].map(|token| granted(&mut node, token, &request)), [taken, own, own]);
+    assert_eq!(
+        [A, B, 3].map(|token| granted(&mut node, token, &request)),
+        [taken, own, own]
+    );
     verify(&node);
 }

@@ -71,7 +71,9 @@ impl Naive {
             (it.lease.kind, it.lease.owner.as_ref(), it.lease.incarnation) == (LeaseKind::Granted, owner, incarnation)
         });
         let own = same.clone().find(|it| it.token == self.sender_token);
-        own.or_else(|| same.find(|it| it.patterns.is_empty() || patterns.as_ref().is_none_or(|all| self.may_use(all, it))))
+        own.or_else(|| {
+            same.find(|it| it.patterns.is_empty() || patterns.as_ref().is_none_or(|all| self.may_use(all, it)))
+        })
     }
 
     fn register_patterns(&self, sender: Sender) -> Vec<ServicePattern> {
