@@ -17,6 +17,7 @@ mod members;
 mod monitoring;
 mod security;
 mod several_clusters;
+mod teams;
 mod traffic;
 mod upgrades;
 mod xds;

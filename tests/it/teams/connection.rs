@@ -1,0 +1,132 @@
+//! An HTTP/2 connection of the careless team, which has many requests at a time.
+
+use std::{
+    convert::Infallible,
+    net::{Shutdown, SocketAddr},
+    ops::Range,
+};
+
+use bytes::Bytes;
+use futures::{FutureExt as _, StreamExt as _, future::BoxFuture, stream};
+use http_body_util::{BodyExt as _, Full, StreamBody, combinators::UnsyncBoxBody};
+use hyper::{
+    body::{Frame, Incoming},
+    client::conn::http2,
+};
+use hyper_util::rt::{TokioExecutor, TokioIo};
+use quorate_tests::SETTLED_WITHIN;
+use serde_json::Value;
+use tokio::{
+    net::{TcpSocket, TcpStream},
+    task::JoinSet,
+    time::timeout,
+};
+
+/// The requests in flight, which share the syncs of the log.
+const CONCURRENT: usize = 64;
+
+/// The rest of an unread response stays at the member.
+const STREAM_WINDOW: u32 = 16 << 10;
+
+pub(super) type Body = UnsyncBoxBody<Bytes, Infallible>;
+
+/// A request that was sent. It stays open until this is dropped.
+pub(super) type Pending = BoxFuture<'static, hyper::Result<http::Response<Incoming>>>;
+
+/// The method with the path, and the body.
+pub(super) type Request = (String, Value);
+
+pub(super) struct Connection {
+    sender: http2::SendRequest<Body>,
+    token: String,
+    socket: std::net::TcpStream,
+    _driver: JoinSet<hyper::Result<()>>,
+}
+
+/// Connects from another address than the neighbour, because connections are counted by address.
+pub(super) async fn connect(address: SocketAddr) -> TcpStream {
+    let socket = TcpSocket::new_v4().unwrap();
+    socket.bind(([127, 0, 0, 66], 0).into()).unwrap();
+    socket.connect(address).await.unwrap()
+}
+
+pub(super) fn complete(text: impl Into<Bytes>) -> Body {
+    Body::new(Full::new(text.into()))
+}
+
+/// A body that never ends.
+pub(super) fn stalled(beginning: Option<Bytes>) -> Body {
+    let frames = stream::iter(beginning.map(Frame::data).map(Ok::<_, Infallible>));
+    Body::new(StreamBody::new(frames.chain(stream::pending())))
+}
+
+// === impl Connection ===
+
+impl Connection {
+    pub(super) async fn open(address: SocketAddr, token: &str) -> Self {
+        let socket = connect(address).await.into_std().unwrap();
+        socket.set_nodelay(true).unwrap();
+        let io = TokioIo::new(TcpStream::from_std(socket.try_clone().unwrap()).unwrap());
+        let mut builder = http2::Builder::new(TokioExecutor::new());
+        builder.initial_stream_window_size(STREAM_WINDOW);
+        let (sender, connection) = Box::pin(builder.handshake::<_, Body>(io)).await.unwrap();
+        let mut driver = JoinSet::new();
+        driver.spawn(connection);
+        Self {
+            sender,
+            token: token.to_owned(),
+            socket,
+            _driver: driver,
+        }
+    }
+
+    /// Sends a request such as `GET /v1/keys`, also if the result is never polled.
+    pub(super) fn begin(&self, line: &str, headers: &[(&str, &str)], body: Body) -> Pending {
+        let (method, path) = line.split_once(' ').unwrap();
+        let mut request = http::Request::builder()
+            .method(method)
+            .uri(format!("http://member{path}"))
+            .header("authorization", format!("Bearer {}", self.token));
+        for (name, value) in headers {
+            request = request.header(*name, *value);
+        }
+        self.sender.clone().send_request(request.body(body).unwrap()).boxed()
+    }
+
+    /// Returns the status and the text of the response.
+    pub(super) async fn send(&self, line: &str, body: String) -> (u16, String) {
+        let response = timeout(SETTLED_WITHIN, self.begin(line, &[], complete(body))).await;
+        let (head, body) = response.expect("the member responds").unwrap().into_parts();
+        let bytes = body.collect().await.unwrap().to_bytes();
+        (head.status.as_u16(), String::from_utf8_lossy(&bytes).into_owned())
+    }
+
+    /// Sends a request that must succeed.
+    pub(super) async fn call(&self, (line, body): Request) -> Value {
+        let (status, text) = self.send(&line, body.to_string()).await;
+        assert_eq!(status, 200, "{line}: {text}");
+        serde_json::from_str(&text).unwrap_or_default()
+    }
+
+    /// Sends a request for each number. All must succeed.
+    pub(super) async fn call_all(&self, numbers: Range<usize>, request: impl Fn(usize) -> Request) -> Vec<Value> {
+        let calls = stream::iter(numbers).map(|number| self.call(request(number)));
+        calls.buffered(CONCURRENT).collect().await
+    }
+
+    /// Asserts that a request exceeds the limit with these words.
+    pub(super) async fn assert_refused(&self, (line, body): Request, limit: &str) {
+        let (status, text) = self.send(&line, body.to_string()).await;
+        assert!(
+            status == 422 && text.contains(limit),
+            "{line}, {limit}: {status} {text:.500}"
+        );
+    }
+}
+
+impl Drop for Connection {
+    fn drop(&mut self) {
+        // The tasks of stalled bodies would keep the connection open.
+        let _closed = self.socket.shutdown(Shutdown::Both);
+    }
+}
