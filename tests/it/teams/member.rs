@@ -1,11 +1,15 @@
 //! The limits in the memory of a member.
 
 use bytes::Bytes;
-use futures::{FutureExt as _, future::join_all};
+use futures::{FutureExt as _, future::join_all, stream};
 use prost::Message as _;
-use quorate_proto::registry::{KeepAliveRequest, WatchKeysRequest, watch_keys_request};
+use quorate_proto::registry::{
+    KeepAliveRequest, WatchKeysRequest, WatchRequest, WatchResponse, watch_keys_request, watch_request,
+};
 use quorate_tests::{SETTLED_WITHIN, ensure, eventually};
 use serde_json::json;
+use tokio::time::timeout;
+use tonic::Streaming;
 
 use super::{
     Site,
@@ -16,6 +20,9 @@ use crate::grpc_api::wire::{Api, reason};
 
 /// The requests on one connection, which has at most 256 streams of a kind.
 const STREAMS: usize = 250;
+
+/// The subscriptions of one watch stream.
+const SUBSCRIPTIONS: usize = 1_000;
 
 /// The steps in which a limit has to be reached. The streams of renewals need 151.
 const STEPS_MAX: usize = 300;
@@ -29,6 +36,12 @@ const GRPC: (&str, &str) = ("content-type", "application/grpc");
 pub(super) async fn exhaust_all(site: &Site) {
     waits_for_propagation(site).await;
     unknown_leases(site).await;
+    tree_deletions(site).await;
+    let mut starts = (1..).step_by(SUBSCRIPTIONS);
+    occupy(site, "watch_topics", async || {
+        watch_topics(site, starts.next().unwrap()).await
+    })
+    .await;
     let large = ("PUT /v1/keys/a/large?raw".to_owned(), json!("x".repeat(500_000)));
     let revision = site.native().await.call(large).await["revision"].take();
     let query = format!("GET /v1/kv/a/large?index={revision}");
@@ -75,7 +88,7 @@ async fn hold(api: Connection, line: &str, headers: &[(&str, &str)]) -> (Connect
 }
 
 /// Takes more of a limit until the member refuses that both before and after a round of the neighbour.
-async fn occupy<T>(site: &Site, limit: &str, take: impl AsyncFn() -> T) {
+async fn occupy<T>(site: &Site, limit: &str, mut take: impl AsyncFnMut() -> T) {
     let (mut held, mut was_refused) = (Vec::new(), false);
     let mut known = refusals(site, limit).await;
     for _ in 0..STEPS_MAX {
@@ -160,4 +173,35 @@ async fn unknown_leases(site: &Site) {
         }
     }
     site.report("renewals of unknown leases");
+}
+
+/// Keeps the only place for rollbacks and deletions of trees occupied, with a queue before it.
+async fn tree_deletions(site: &Site) {
+    let api = site.consul().await;
+    let delete = |tree: usize| (format!("DELETE /v1/kv/a/tree/{tree}/?recurse"), json!({}));
+    let mut round = Box::pin(site.full_round());
+    while round.as_mut().now_or_never().is_none() {
+        api.call_all(0..STREAMS, delete).await;
+    }
+    site.report("deletions of trees");
+}
+
+/// Watches further services on one stream.
+async fn watch_topics(site: &Site, first: u64) -> Streaming<WatchResponse> {
+    let requests = (first..).take(SUBSCRIPTIONS).map(|subscription_id| WatchRequest {
+        request: Some(watch_request::Request::Subscribe(watch_request::Subscribe {
+            subscription_id,
+            scope: Some(watch_request::subscribe::Scope::Service(format!(
+                "a-topic-{subscription_id}"
+            ))),
+            ..watch_request::Subscribe::default()
+        })),
+    });
+    let api = Api::of(site.cluster.member(1)).await.with_token(&site.token);
+    let mut updates = api.watch(stream::iter(requests)).await;
+    // Each subscription begins with its state, or is refused.
+    for _ in 0..SUBSCRIPTIONS {
+        timeout(SETTLED_WITHIN, updates.message()).await.unwrap().unwrap();
+    }
+    updates
 }

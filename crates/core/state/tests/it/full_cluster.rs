@@ -4,12 +4,12 @@
 
 use std::ops::Range;
 
-use quorate_model::{FeatureLevel, InstanceKey, Lifetime};
+use quorate_model::{FeatureLevel, InstanceKey, LeaseId, Lifetime};
 use quorate_state::{Command, Mutation, Outcome, QuotaLimits, Takeover};
 
 use crate::{
     keys::{name, transaction, value, write},
-    samples::{Node, batch, bearer, create_token, grant, key, parts, set_enforcement, set_role, spec},
+    samples::{Node, batch, bearer, create_token, deregister, grant, key, parts, set_enforcement, set_role, spec},
 };
 
 const BATCH_LEN: u64 = 1_000;
@@ -83,19 +83,45 @@ fn quotas_divide_half_a_million_keys() {
     fill_quotas(500_000, "keys of the cluster", keys);
 }
 
-#[test]
-#[ignore = "long: teams"]
-fn token_with_all_leases_leaves_a_reserve_to_another_token() {
+fn with_two_tokens() -> Node {
     let mut node = Node::at_level(FeatureLevel::TOKEN_SHARES);
     for (id, role, rule) in [(1, "a", "register default/a"), (2, "b", "register default/b")] {
         node.apply(&set_role(role, &[rule]));
         node.apply(&create_token(id, &[role], 0));
     }
     node.apply(&set_enforcement(true));
+    node
+}
+
+#[test]
+#[ignore = "long: teams"]
+fn token_with_all_leases_leaves_a_reserve_to_another_token() {
+    let mut node = with_two_tokens();
     for incarnation in 1..=1_048_576 {
         assert_eq!(refusal(node.apply_from(bearer(1), &grant("a", incarnation))), "");
     }
     let text = refusal(node.apply_from(bearer(1), &grant("more", 1)));
     assert!(text.contains("1048576 leases"), "{text}");
     assert_eq!(refusal(node.apply_from(bearer(2), &grant("b", 1))), "");
+}
+
+#[test]
+#[ignore = "long: teams"]
+fn token_with_all_retained_outcomes_loses_only_its_own() {
+    let mut node = with_two_tokens();
+    let mut leases = Vec::new();
+    // The other token has the least recently used lease. 64 full leases reach the limit.
+    for incarnation in 1..=65 {
+        let sender = bearer(if incarnation == 1 { 2 } else { 1 });
+        node.apply_from(sender, &grant("pod", incarnation));
+        let lease = node.state.revision().get();
+        for sequence in 1..=32 {
+            let items = (0..1_024).map(|id: u32| deregister(&id.to_string(), None)).collect();
+            assert_eq!(refusal(node.apply(&batch(Some((lease, sequence)), items)).0), "");
+        }
+        leases.push(LeaseId::new(lease));
+    }
+    let retained = |index: usize| node.state.lease(leases[index]).unwrap().retained_outcome_count();
+    assert_eq!([0, 1, 2].map(retained), [32_768, 0, 32_768]);
+    assert_eq!(node.state.retained_outcome_count(), 2_097_152);
 }
