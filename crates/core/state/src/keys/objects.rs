@@ -94,7 +94,7 @@ impl KeyStore {
             }
         }
         // Both may exceed their limits: the store by its locks, and the history for a few entries.
-        self.depths.len() <= DEPTH_RULES_MAX && self.len + self.history_len <= 2 * STORE_LEN_MAX
+        self.depths.len() <= 2 * DEPTH_RULES_MAX && self.len + self.history_len <= 2 * STORE_LEN_MAX
     }
 
     /// Switches to the rules of feature level 4, and counts everything in its new group.

@@ -5,14 +5,15 @@ use std::collections::BTreeSet;
 use quorate_model::{
     FeatureLevel, Revision,
     keys::{
-        Comment, Key, KeyEntry, KeyName, KeyScope, Operation, Requires, Stamp, TransactionParts, Value,
+        Comment, Key, KeyAction, KeyEntry, KeyName, KeyPermission, KeyScope, Operation, Requires, Stamp,
+        TransactionParts, Value,
         limits::{CHANGES_MAX, DEPTH_RULES_MAX, DEPTH_RULES_PER_GROUP_MAX},
     },
 };
 
 use super::{locks::held, plan::Plan};
 use crate::{
-    KeyRejection, KeyWrite, Limit, Rejection, RollbackPreview, State,
+    KeyRejection, KeyWrite, Limit, Rejection, RollbackPreview, Sender, State,
     keys::{Group, Undo},
 };
 
@@ -267,6 +268,23 @@ impl Planner<'_> {
         self.check_depth_rules()
     }
 
+    /// The rules that the sender may not change. They count half, which is the reserve of [`crate::token_shares`].
+    fn foreign_depth_rules(&self) -> usize {
+        let Some(token) = self.state.sender_token() else {
+            return 0;
+        };
+        let roles = self.state.access().roles_of(Sender::Token(token));
+        let is_foreign = |scope: &KeyScope| {
+            let permission = KeyPermission::Scope(KeyAction::Write, scope.clone()).into();
+            !roles.iter().any(|role| role.allows(&permission))
+        };
+        self.state
+            .keys()
+            .depths()
+            .filter(|(scope, _)| is_foreign(scope))
+            .count()
+    }
+
     fn check_depth_rules(&self) -> Result<(), Rejection> {
         let store = self.state.keys();
         let group = |scope: &KeyScope| store.group(&scope.namespace, scope.range.as_str());
@@ -282,7 +300,7 @@ impl Planner<'_> {
             .chain(new.iter().cloned())
             .collect();
         let is_full = |own: &Group| all.iter().filter(|other| *other == own).count() > DEPTH_RULES_PER_GROUP_MAX;
-        let limit = if all.len() > DEPTH_RULES_MAX {
+        let limit = if all.len() > DEPTH_RULES_MAX + self.foreign_depth_rules() / 2 {
             Limit::HistoryDepths
         } else if new.iter().any(is_full) {
             Limit::HistoryDepthsPerGroup
