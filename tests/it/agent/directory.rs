@@ -317,7 +317,7 @@ async fn restored_cluster_gets_the_current_services_and_results() {
 
 #[tokio::test]
 #[ignore = "long: agent"]
-async fn service_that_the_role_has_lost_lapses_without_the_others() {
+async fn service_that_the_role_has_lost_is_critical_without_the_others_under_a_guard() {
     let cluster = Cluster::start(1).await;
     let admin = enforce(&cluster).await;
     set_role(&admin, "host", &["register default/*"]).await;
@@ -337,7 +337,6 @@ async fn service_that_the_role_has_lost_lapses_without_the_others() {
     let first = agent(&cluster, "first", &directory, &flags);
     wait_for_log(&first, "registered default/other/").await;
     wait_for_log(&first, "registered default/web/").await;
-    set_role(&admin, "host", &["register default/web"]).await;
     write(
         cluster.files(),
         "reader",
@@ -351,7 +350,11 @@ async fn service_that_the_role_has_lost_lapses_without_the_others() {
         })
         .await;
     };
+    cluster.run_ok(&["guard", "raise", "--service=other", &reader]).await;
+    set_role(&admin, "host", &["register default/web"]).await;
     wait_for_returned("other", false).await;
+    let listed = cluster.run_ok(&["instances", "other", "-o", "json", &reader]).await;
+    assert!(listed.contains("may no longer report"), "{listed}");
     wait_for_returned("web", true).await;
     stop(first).await;
     write(cluster.files(), "web.down", "");

@@ -8,6 +8,7 @@ mod quotas;
 mod restore;
 mod retained_drains;
 mod traffic;
+mod unreported;
 mod views;
 
 use std::ops::Range;

@@ -27,7 +27,7 @@ pub(super) fn apply(
         revision,
         effect,
     };
-    let after = before.after_report(verdict, output.clone());
+    let after = state.last_reported(before).after_report(verdict, output.clone());
     check_rules::check_capacity(state, current.spec().checks(), Some(&current))?;
     // A new timer for each report: the renewal of a timer then proves that the result is still the same.
     check_rules::update_deadlines(state, &current, index, true);

@@ -330,8 +330,10 @@ impl State {
         let (at, cursor) = (self.revision(), self.aging_cursor());
         self.change_lease(id, |leases| leases.set_lapse(id, at, lapsed, cursor));
         let instances = self.instances_of(id);
+        let roles = lapsed.and_then(|_| self.roles_of_holder(id));
         let changed = instances.into_iter().map(|instance| {
             let mut parts = Instance::clone(&instance).into_parts();
+            parts.checks = self.checks_after_lapse(&instance, roles.as_deref());
             parts.lapse = lapsed.map(|lapsed| lapsed.lapse);
             parts.modify_revision = at;
             self.put(Instance::new(parts))

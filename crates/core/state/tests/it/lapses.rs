@@ -5,6 +5,7 @@ mod attachment;
 mod capacity;
 mod drains;
 mod lifecycle;
+mod unreported;
 
 use quorate_model::{EffectiveState, Filter, Generation, LeaseId, Revision};
 use quorate_state::{Limit, MutationOutcome, Outcome, RegistrationChange, Rejection};
