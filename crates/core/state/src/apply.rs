@@ -45,7 +45,7 @@ use std::sync::Arc;
 
 use quorate_model::{FeatureLevel, Generation, Instance, InstanceKey, InstanceParts, Leadership, LeaseId, Revision};
 
-use crate::{Command, Event, LeaseGrant, Mutation, MutationOutcome, Outcome, Rejection, Sender, State};
+use crate::{Command, Event, Mutation, MutationOutcome, Outcome, Rejection, Sender, State};
 
 pub use end_leases::{EndLeases, LeasesEnded};
 use grant_lease::Guarding;
@@ -86,14 +86,8 @@ pub(crate) fn dispatch(
             remove_after,
             granted_at_ms,
         } => {
-            let grant = LeaseGrant {
-                owner: owner.clone(),
-                incarnation: *incarnation,
-                ttl: *ttl,
-                remove_after: *remove_after,
-                granted_at_ms: *granted_at_ms,
-            };
-            grant_lease::apply(state, &grant, Guarding::Guarded, sender)
+            let (holder, times) = ((owner.clone(), *incarnation), (*ttl, *remove_after));
+            grant_lease::apply_guarded(state, holder, times, *granted_at_ms, sender)
         }
         Command::GrantUnguardedLease(grant) => grant_lease::apply(state, grant, Guarding::Unguarded, sender),
         Command::EndLeases(request) => Ok(end_leases::apply(state, request)),

@@ -1,6 +1,6 @@
 //! `GrantLease` and `GrantUnguardedLease`: create a lease for a client process.
 
-use quorate_model::{Lease, LeaseKind, Sequence};
+use quorate_model::{Incarnation, Lease, LeaseKind, LeaseTtl, Owner, RemoveAfter, Sequence};
 
 use super::Applied;
 use crate::{Effect, Grantor, LeaseGrant, LeaseRecord, Outcome, Rejection, Sender, State};
@@ -10,6 +10,23 @@ use crate::{Effect, Grantor, LeaseGrant, LeaseRecord, Outcome, Rejection, Sender
 pub(super) enum Guarding {
     Guarded,
     Unguarded,
+}
+
+pub(super) fn apply_guarded(
+    state: &mut State,
+    (owner, incarnation): (Option<Owner>, Incarnation),
+    (ttl, remove_after): (LeaseTtl, RemoveAfter),
+    granted_at_ms: u64,
+    sender: Option<Sender>,
+) -> Applied {
+    let grant = LeaseGrant {
+        owner,
+        incarnation,
+        ttl,
+        remove_after,
+        granted_at_ms,
+    };
+    apply(state, &grant, Guarding::Guarded, sender)
 }
 
 pub(super) fn apply(state: &mut State, requested: &LeaseGrant, guarding: Guarding, sender: Option<Sender>) -> Applied {

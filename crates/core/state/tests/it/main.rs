@@ -10,6 +10,7 @@ mod checks;
 mod copies;
 mod feature_level;
 mod formats;
+mod full_cluster;
 mod fuzz;
 mod governance;
 mod grantors;

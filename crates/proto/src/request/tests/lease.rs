@@ -40,7 +40,7 @@ pub(super) fn list() -> impl Strategy<Value = ListLeases> {
         strategies::consistency(),
         any::<usize>(),
         option::of(id()),
-        option::of(super::access::token_id()),
+        option::of(access::token_id()),
     );
     parts.prop_map(|(lapsed_only, consistency, size, after, token)| ListLeases {
         lapsed_only,

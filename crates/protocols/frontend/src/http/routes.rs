@@ -149,7 +149,7 @@ const CLUSTER: [Route; 19] = [
     post("/v1/origins/{origin}/await", "cluster.v1.Mirrors/AwaitCopies"),
 ];
 
-const ACCESS: [Route; 9] = [
+const ACCESS: [Route; 10] = [
     get("/v1/access", "cluster.v1.Access/CheckAccess"),
     put("/v1/access", "cluster.v1.Access/SetEnforcement").required("enforced"),
     get("/v1/access/callers", "cluster.v1.Access/ListRefusedCallers"),
