@@ -77,6 +77,7 @@ const LEASE: &[&str] = &[
     "removeAfterMs",
     "renewedAgoMs",
     "strict",
+    "tokenId",
     "ttlMs",
     "unguarded",
     "windowStart",

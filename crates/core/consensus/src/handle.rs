@@ -169,7 +169,7 @@ impl Consensus {
             Arc::clone(&health),
             timing,
         );
-        let raft = Raft::new(identity.member_id.get(), config, network, log, state_machine)
+        let raft = Box::pin(Raft::new(identity.member_id.get(), config, network, log, state_machine))
             .await
             .map_err(|error| StartError::Storage(error.to_string()))?;
         let heartbeats = heartbeats::run(raft.clone(), Arc::clone(&health), timing);

@@ -12,14 +12,14 @@ fn report(verdict: Verdict) -> Command {
     Command::Mutate(Mutation::ReportCheck {
         key: key("a"),
         generation: None,
-        check: "alive".parse().unwrap(),
+        check: "alive".parse().expect("valid"),
         verdict,
         output: CheckOutput::default(),
     })
 }
 
 fn health(node: &Node) -> Health {
-    node.state.instance(&key("a")).unwrap().health()
+    node.state.instance(&key("a")).expect("valid").health()
 }
 
 /// An instance that warns, and lapses after `change`. Also returns the command that revives it.
@@ -30,7 +30,7 @@ fn lapsed_after(level: FeatureLevel, change: &Command) -> (Node, Command) {
     node.apply(&set_enforcement(true));
     node.apply_from(bearer(1), &grant("", 1));
     let lease = node.state.revision().get();
-    let checks = Checks::try_from(vec![Check::new("alive".parse().unwrap(), Probe::Reported)]).unwrap();
+    let checks = Checks::try_from(vec![Check::new("alive".parse().expect("valid"), Probe::Reported)]).expect("valid");
     node.apply(&Command::Mutate(Mutation::Register {
         key: key("a"),
         spec: spec(SpecParts { checks, ..parts(80) }),
