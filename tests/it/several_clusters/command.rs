@@ -1,5 +1,8 @@
 //! `quorate mirror` between two clusters of one member: its flags, its errors, its metrics and its output.
 
+mod real_consul;
+mod repairs;
+
 use std::{ffi::OsStr, fs, net::SocketAddr, path::PathBuf};
 
 use quorate_client::{Client, WatchEvent};

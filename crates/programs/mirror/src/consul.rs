@@ -2,10 +2,12 @@
 
 mod api;
 mod entities;
+mod nodes;
 mod target;
 
 pub(crate) use self::{
     api::{Api, Failure, REQUESTS_MAX, health_path},
-    entities::{Check, Entry, Node, Service, service_name, skipped},
+    entities::{Check, Entry, Node, Service, fingerprint, or_default, service_name, skipped},
+    nodes::NodeMeta,
     target::ConsulTarget,
 };

@@ -20,13 +20,19 @@ pub(crate) type Key = (ServiceName, InstanceId);
 /// A copy, or the reason why the instance cannot be copied.
 pub(crate) type Item = Result<Rc<Desired>, String>;
 
-pub(crate) type Items = BTreeMap<Key, Item>;
+/// The instances that the source lists. An unavailable one has no item.
+pub(crate) type Items = BTreeMap<Key, Option<Item>>;
+
+/// The bits of the hash of a copy in Quorate that do not depend on the metadata of its owner.
+pub(crate) const ROUTING_BITS: u64 = (1 << 24) - 1;
 
 /// A copy as the target should store it.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Desired {
     pub(crate) spec: InstanceSpec,
     pub(crate) hash: u64,
+    /// Only for a copy in Consul.
+    pub(crate) node: Option<Rc<consul::NodeMeta>>,
 }
 
 /// The form of the copies at one target.
@@ -35,6 +41,21 @@ pub(crate) struct Format {
     pub(crate) origin: Origin,
     pub(crate) is_consul: bool,
 }
+
+// === impl Desired ===
+
+impl Desired {
+    /// The same copy on a node with metadata.
+    pub(crate) fn on_node(&self, node: &Rc<consul::NodeMeta>) -> Rc<Self> {
+        Rc::new(Self {
+            spec: self.spec.clone(),
+            hash: self.hash ^ node.id,
+            node: Some(Rc::clone(node)),
+        })
+    }
+}
+
+// === impl Format ===
 
 impl Format {
     pub(crate) fn new(origin: Origin, target: &Side) -> Self {
@@ -66,7 +87,7 @@ impl Format {
         } else {
             spec_hash(&spec, self.origin.standby)
         };
-        Ok(Rc::new(Desired { spec, hash }))
+        Ok(Rc::new(Desired { spec, hash, node: None }))
     }
 }
 
@@ -90,8 +111,11 @@ fn with_traffic(copy: &InstanceSpec, weights: ExactWeights, health: Health) -> R
 
 /// The hash of a copy in Quorate.
 pub(crate) fn spec_hash(spec: &InstanceSpec, is_standby: bool) -> u64 {
-    let labels = (spec.version(), spec.locality(), spec.metadata(), spec.tags());
-    hash(&(spec.endpoints(), spec.weight(), labels, is_standby))
+    let entries = spec.metadata().iter();
+    let stated = entries.filter(|(key, _)| [WEIGHTS_KEY, HEALTH_KEY].contains(&key.as_str()));
+    let labels = (spec.version(), spec.locality(), stated.collect::<Vec<_>>(), spec.tags());
+    let routing = hash(&(spec.endpoints(), spec.weight(), labels, is_standby));
+    (hash(&(routing, spec.metadata())) & !ROUTING_BITS) | (routing & ROUTING_BITS)
 }
 
 /// Only valid within this process.

@@ -57,7 +57,7 @@ const METRICS: [Metric; 5] = [
     (
         "quorate_mirror_failures_total",
         "counter",
-        "Failed requests to either side.",
+        "Failed requests to either side, and periods of 5 seconds without a current source.",
         |status| status.failures.get(),
     ),
 ];

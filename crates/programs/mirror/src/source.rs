@@ -11,7 +11,7 @@ pub(crate) use self::quorate::Checkpoint;
 use self::{consul::ConsulSource, quorate::QuorateSource};
 use crate::{
     Error, Registry, Side,
-    copy::{Format, Item, Items, Key},
+    copy::{Format, Items, Key},
 };
 
 pub(crate) enum Source {
@@ -28,8 +28,8 @@ pub(crate) enum Event {
     All(Items),
     /// The whole state of some services.
     Services(Vec<(ServiceName, Items)>),
-    /// Changed and removed instances.
-    Changes(Vec<(Key, Option<Item>)>),
+    /// Deleted instances, and changed ones.
+    Changes(Vec<Key>, Items),
     /// The earlier events are complete up to a point.
     Marker {
         /// Whether that point is known to be recent.

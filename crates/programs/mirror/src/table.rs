@@ -11,7 +11,7 @@ use std::{
 
 use quorate_model::{InstanceId, ServiceName};
 
-use crate::copy::{Desired, Item, Items, Key};
+use crate::copy::{Desired, Item, Items, Key, ROUTING_BITS};
 
 /// The reasons for skipped instances that wait for the log. The metric counts all.
 const NOTES_MAX: usize = 10;
@@ -25,10 +25,15 @@ pub(crate) struct Table {
     /// The instances that cannot be copied, or that the target has refused.
     skipped: BTreeSet<Key>,
     notes: Vec<String>,
+    /// The instances that the source lists, and that are unavailable or invalid. Their removal is never withheld.
+    uncopied: BTreeSet<Key>,
     /// The removals of a stopped comparison.
     withheld: BTreeSet<Key>,
-    /// The number of copies of each service when the comparison stopped. Later additions must not dilute the loss.
+    /// The number of copies of each service when the comparison stopped, without those of uncopied instances. Later
+    /// additions must not dilute the loss.
     baseline: BTreeMap<ServiceName, usize>,
+    /// The number of all copies at that time.
+    baseline_total: usize,
     /// Whether an instance has appeared since the loss was computed.
     has_gained: bool,
     /// The entries that were written since the running list started. The list may contain their previous state.
@@ -57,8 +62,7 @@ enum Stored {
 pub(crate) struct Change {
     pub(crate) key: Key,
     pub(crate) desired: Option<Rc<Desired>>,
-    /// Whether the target may have a previous version.
-    may_exist: bool,
+    previous: Stored,
 }
 
 /// The result of one change.
@@ -77,7 +81,21 @@ impl Entry {
     }
 
     fn needs_write(&self) -> bool {
+        if self.is_refused && self.stored.routes_like(self.desired.as_deref()) {
+            return false;
+        }
         self.stored != self.wanted().map_or(Stored::Absent, |it| Stored::Hash(it.hash))
+    }
+}
+
+// === impl Stored ===
+
+impl Stored {
+    /// Whether it differs from this copy at most in metadata. It then stays if its update is refused: otherwise, a full
+    /// quota would remove a whole service whose metadata grows.
+    fn routes_like(self, desired: Option<&Desired>) -> bool {
+        let Self::Hash(hash) = self else { return false };
+        desired.is_some_and(|it| (it.hash & ROUTING_BITS) == (hash & ROUTING_BITS))
     }
 }
 
@@ -88,15 +106,20 @@ impl Change {
         Self {
             key,
             desired: None,
-            may_exist: true,
+            previous: Stored::Unknown,
         }
+    }
+
+    /// Whether the target may have a previous version.
+    pub(crate) fn may_exist(&self) -> bool {
+        self.previous != Stored::Absent
     }
 }
 
 // === impl Table ===
 
 impl Table {
-    /// Applies a change of one instance of the source.
+    /// Sets or removes the copy of one instance.
     pub(crate) fn set(&mut self, key: &Key, item: Option<Item>) {
         let desired = match item.transpose() {
             Ok(desired) => desired,
@@ -124,23 +147,24 @@ impl Table {
     /// Replaces the instances of one service.
     pub(crate) fn set_service(&mut self, service: &ServiceName, items: Items) {
         let desired = self.of_service(service).filter(|(_, entry)| entry.desired.is_some());
-        let skipped = self.skipped.range((service.clone(), InstanceId::lowest())..);
+        let uncopied = self.uncopied.range((service.clone(), InstanceId::lowest())..);
         let known = desired
             .map(|(key, _)| key)
-            .chain(skipped.take_while(|key| key.0 == *service));
+            .chain(uncopied.take_while(|key| key.0 == *service));
         let gone = known.filter(|key| !items.contains_key(*key)).cloned().collect();
         self.apply(gone, items);
     }
 
-    /// Replaces all instances. Withholds the removals if the target would lose most of its copies.
+    /// Replaces all instances. Withholds the removals of vanished instances if these have most of the copies.
     pub(crate) fn compare(&mut self, items: Items, allows_removal: bool) {
         self.withheld.clear();
         self.baseline.clear();
-        let known = self.entries.keys().chain(&self.skipped);
+        let known = self.entries.keys().chain(&self.uncopied);
         let gone = known.filter(|key| !items.contains_key(*key)).cloned().collect();
         self.apply(gone, items);
         let stored = self.entries.iter().filter(|(_, entry)| entry.stored != Stored::Absent);
-        for (key, entry) in stored {
+        self.baseline_total = stored.clone().count();
+        for (key, entry) in stored.filter(|(key, _)| !self.uncopied.contains(*key)) {
             *self.baseline.entry(key.0.clone()).or_default() += 1;
             if entry.desired.is_none() {
                 self.withheld.insert(key.clone());
@@ -151,12 +175,30 @@ impl Table {
         }
     }
 
-    fn apply(&mut self, gone: Vec<Key>, items: Items) {
+    /// Applies deletions at the source, and then its changed instances.
+    pub(crate) fn apply(&mut self, gone: Vec<Key>, items: Items) {
         for key in gone {
+            self.uncopied.remove(&key);
             self.set(&key, None);
         }
         for (key, item) in items {
-            self.set(&key, Some(item));
+            if matches!(item, Some(Ok(_))) {
+                self.uncopied.remove(&key);
+            } else {
+                self.add_uncopied(&key);
+            }
+            self.set(&key, item);
+        }
+    }
+
+    /// An instance that returns as unavailable is no part of the loss of a stopped comparison.
+    fn add_uncopied(&mut self, key: &Key) {
+        self.uncopied.insert(key.clone());
+        if self.withheld.remove(key)
+            && let Some(stored) = self.baseline.get_mut(&key.0)
+        {
+            *stored = stored.saturating_sub(1);
+            self.has_gained = true;
         }
     }
 
@@ -171,10 +213,12 @@ impl Table {
     fn loses_most(&self) -> bool {
         let lost = self.baseline.iter().map(|(service, stored)| {
             let desired = self.of_service(service).filter(|(_, entry)| entry.desired.is_some());
-            stored.saturating_sub(desired.count())
+            let withheld = self.withheld.range((service.clone(), InstanceId::lowest())..);
+            let vanished = withheld.take_while(|key| key.0 == *service).count();
+            stored.saturating_sub(desired.count()).min(vanished)
         });
         let lost: usize = lost.sum();
-        lost > 1 && 2 * lost > self.baseline.values().sum()
+        lost > 1 && 2 * lost > self.baseline_total
     }
 
     fn resume(&mut self) {
@@ -197,6 +241,8 @@ impl Table {
             self.dirty.insert(key.clone());
         } else if entry.desired.is_none() {
             self.entries.remove(key);
+        } else if !entry.is_refused {
+            self.skipped.remove(key);
         }
     }
 
@@ -217,7 +263,7 @@ impl Table {
                 changes.push(Change {
                     key,
                     desired: entry.wanted().cloned(),
-                    may_exist: mem::replace(&mut entry.stored, Stored::Unknown) != Stored::Absent,
+                    previous: mem::replace(&mut entry.stored, Stored::Unknown),
                 });
             }
         }
@@ -225,7 +271,7 @@ impl Table {
         changes
     }
 
-    /// Records the outcome of a change. Returns false if the target may still have the previous version.
+    /// Records the outcome of a change. Returns false if the target may still have a version that has to go.
     pub(crate) fn finish(&mut self, change: &Change, outcome: &Outcome) -> bool {
         let Change { key, desired, .. } = change;
         if let Some(written) = &mut self.written_during_list {
@@ -234,10 +280,16 @@ impl Table {
         let entry = self.entries.entry(key.clone()).or_default();
         entry.stored = match outcome {
             Outcome::Done => desired.as_ref().map_or(Stored::Absent, |it| Stored::Hash(it.hash)),
-            Outcome::Refused(_) if !change.may_exist => Stored::Absent,
+            Outcome::Refused(_) if !change.may_exist() || change.previous.routes_like(desired.as_deref()) => {
+                change.previous
+            }
             Outcome::Refused(_) | Outcome::Unknown => Stored::Unknown,
         };
         let is_settled = entry.stored != Stored::Unknown;
+        if desired.is_none() && is_settled {
+            // The removals after refused updates make room in a quota for most of them.
+            entry.is_refused = false;
+        }
         if desired.is_some() && entry.desired == *desired {
             match outcome {
                 Outcome::Done => {
@@ -259,7 +311,7 @@ impl Table {
         self.written_during_list = Some(BTreeSet::new());
     }
 
-    /// Records the hashes of the target's copies, or that the list has failed. Refused puts are then tried again.
+    /// Records the hashes of the target's copies, or that the list has failed.
     /// Returns the number of copies that need a repair.
     pub(crate) fn finish_list(&mut self, listed: Option<BTreeMap<Key, u64>>) -> usize {
         let written = self.written_during_list.take().unwrap_or_default();
@@ -267,27 +319,48 @@ impl Table {
         let (mut changed, mut repairs) = (Vec::new(), 0);
         for (key, entry) in &mut self.entries {
             let stored = listed.remove(key).map_or(Stored::Absent, Stored::Hash);
-            if entry.stored != Stored::Unknown && (entry.stored != stored || entry.is_refused) && !written.contains(key)
-            {
-                let differs = entry.stored != stored;
-                (entry.stored, entry.is_refused) = (stored, false);
-                repairs += usize::from(differs && entry.needs_write() && !self.withheld.contains(key));
+            if entry.stored != Stored::Unknown && entry.stored != stored && !written.contains(key) {
+                entry.stored = stored;
+                repairs += usize::from(entry.needs_write() && !self.withheld.contains(key));
                 changed.push(key.clone());
             }
         }
         let is_stopped = !self.withheld.is_empty();
         for (key, hash) in listed.into_iter().filter(|(key, _)| !written.contains(key)) {
             self.entries.entry(key.clone()).or_default().stored = Stored::Hash(hash);
-            if is_stopped {
+            if is_stopped && !self.uncopied.contains(&key) {
                 self.withheld.insert(key.clone());
+            } else {
+                repairs += 1;
             }
-            repairs += usize::from(!is_stopped);
             changed.push(key);
         }
         for key in &changed {
             self.reconcile(key);
         }
         repairs
+    }
+
+    /// Tries the refused puts again.
+    pub(crate) fn retry_refused(&mut self) {
+        for key in &self.skipped {
+            // An unknown version has to be removed first.
+            if let Some(entry) = self.entries.get_mut(key).filter(|it| it.stored != Stored::Unknown) {
+                entry.is_refused = false;
+                self.dirty.insert(key.clone());
+            }
+        }
+    }
+
+    /// Whether the target can have had this number of copies at some time during the last `writes` changes. Its cost
+    /// depends on the size of the catalog.
+    pub(crate) fn may_store(&self, count: usize, writes: usize) -> bool {
+        let (mut least, mut most) = (0, 0);
+        for entry in self.entries.values() {
+            least += usize::from(matches!(entry.stored, Stored::Hash(_)));
+            most += usize::from(entry.stored != Stored::Absent);
+        }
+        least <= count + writes && count <= most + writes
     }
 
     pub(crate) fn has_copies(&self, service: &ServiceName) -> bool {

@@ -38,6 +38,18 @@ pub(crate) struct Listing {
     pub(crate) header: Option<Header>,
 }
 
+/// The result of a cheap request that shows whether the copies have to be listed.
+pub(crate) enum Probe {
+    /// The identity of a cluster, and the number of the copies. Members before 0.4.0 do not count them.
+    Counted(Box<Header>, Option<usize>),
+    /// No list of Consul is due.
+    Unchanged,
+    /// The catalog of Consul has changed, and may have been restored.
+    Changed,
+    /// Consul was restored, or has lost the nodes of the origin.
+    Lost,
+}
+
 /// The result of a write.
 #[derive(Default)]
 pub(crate) struct Written {
@@ -49,7 +61,12 @@ pub(crate) struct Written {
 
 /// A list, or a write whose puts were all refused, can have an earlier revision than the previous write.
 pub(crate) fn supersedes(new: &Header, old: Option<&Header>) -> bool {
-    old.is_none_or(|old| new.epoch != old.epoch || new.revision >= old.revision)
+    old.is_none_or(|old| is_other_history(new, old) || new.revision >= old.revision)
+}
+
+/// Whether the cluster was restored or replaced between two responses.
+pub(crate) fn is_other_history(new: &Header, old: &Header) -> bool {
+    (new.cluster_id, new.epoch) != (old.cluster_id, old.epoch)
 }
 
 // === impl Target ===
@@ -78,6 +95,17 @@ impl Target {
         match self {
             Self::Quorate(target) => target.list().await,
             Self::Consul(target) => target.list().await,
+        }
+    }
+
+    pub(crate) async fn probe(&self) -> Result<Probe, Error> {
+        match self {
+            Self::Quorate(target) => {
+                let counted = target.client.count_copies(&target.origin.name).await;
+                let counted = counted.map_err(|error| target.side.error(&error))?;
+                Ok(Probe::Counted(Box::new(counted.header), counted.value))
+            }
+            Self::Consul(target) => target.probe().await,
         }
     }
 
@@ -130,7 +158,7 @@ impl Target {
                 let changes: Vec<_> = copies.into_keys().map(Change::removal).collect();
                 target.write(&changes, &mut Written::default()).await?;
             }
-            Self::Consul(target) => target.remove_node().await?,
+            Self::Consul(target) => target.remove_nodes().await?,
         }
         Ok(count)
     }

@@ -1,6 +1,7 @@
 //! The loop of one namespace. It never waits for a request: writes, lists, renewals and barriers run as jobs, while the
 //! events of the source change the table.
 
+mod repair;
 mod report;
 
 use std::{
@@ -18,14 +19,17 @@ use tokio::{
     time::{Instant, MissedTickBehavior, interval, sleep_until},
 };
 
-use self::report::{Report, State};
+use self::{
+    repair::{PROBE_INTERVAL, Repair},
+    report::{Report, State},
+};
 use crate::{
     Error, Options,
     acks::{Acks, Barrier, Hold},
     listener::Status,
     source::{Checkpoint, Event, Source},
     table::{Change, Outcome, Table},
-    target::{Listing, Target, Written, supersedes},
+    target::{Listing, Probe, Target, Written, is_other_history, supersedes},
 };
 
 /// The resolution of all timers. No change waits for one, unless a request has failed.
@@ -37,7 +41,7 @@ const FRESH_FOR: Duration = Duration::from_secs(5);
 /// A fifth of the time after which copies become suspect.
 const RENEW_INTERVAL: Duration = Duration::from_secs(3);
 
-/// The interval of lists, which repair copies that have expired or were removed by others.
+/// The interval of lists, which repair the differences that no probe has found.
 const LIST_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The time from a failed write to the next list. The write may still take effect after its repetition.
@@ -62,6 +66,8 @@ pub(crate) struct Worker<'a> {
     write: Schedule,
     list: Schedule,
     renewal: Schedule,
+    probe: Schedule,
+    repair: Repair,
     /// The number of the last complete write. A failed write is repeated under its number.
     completed: u64,
     /// The markers that wait for a write: at most one for the running write, and one for the next.
@@ -76,6 +82,8 @@ pub(crate) struct Worker<'a> {
     source_error: Option<Error>,
     /// When the last fresh marker arrived, or else the worker started.
     heard_at: Instant,
+    /// When the last failure of the source was counted, or else the worker started.
+    failed_at: Instant,
     /// When the last fresh marker arrived whose changes are written.
     current_at: Option<Instant>,
     /// Whether the copies were renewed since they last became current.
@@ -103,6 +111,8 @@ enum Done {
     Write(Vec<Change>, Written),
     List(Result<Listing, Error>),
     Renewal(Result<(), Error>),
+    /// Also has the number of written copies at its start.
+    Probe(Result<Probe, Error>, usize),
     Barrier(ServiceName, Result<bool, Error>),
 }
 
@@ -158,6 +168,8 @@ impl<'a> Worker<'a> {
             write: Schedule::after(Duration::ZERO),
             list: Schedule::after(LIST_INTERVAL),
             renewal: Schedule::after(Duration::ZERO),
+            probe: Schedule::after(PROBE_INTERVAL),
+            repair: Repair::new(),
             completed: 0,
             markers: VecDeque::new(),
             acks: Acks::new(),
@@ -166,6 +178,7 @@ impl<'a> Worker<'a> {
             slots,
             source_error: None,
             heard_at: Instant::now(),
+            failed_at: Instant::now(),
             current_at: None,
             is_renewed: false,
         };
@@ -189,8 +202,10 @@ impl<'a> Worker<'a> {
             }
             self.start_write();
             self.pass_markers();
+            self.advance_repair();
             self.acknowledge();
             self.maintain();
+            self.start_probe();
             self.publish();
         }
     }
@@ -221,18 +236,24 @@ impl<'a> Worker<'a> {
                     self.table.set_service(&service, items);
                 }
             }
-            Event::Changes(changes) => {
-                for (key, item) in changes {
-                    self.table.set(&key, item);
-                }
-            }
+            Event::Changes(gone, items) => self.table.apply(gone, items),
             Event::Marker { is_fresh, checkpoint } => self.add_marker(is_fresh.then(Instant::now), checkpoint),
             Event::Held(service, is_held) => self.acks.set_held(&service, is_held),
             Event::Failed(error) => {
                 self.source_error = Some(error);
-                self.status.failures.update(|count| count + 1);
+                self.count_source_failure();
             }
         }
+    }
+
+    fn count_source_failure(&mut self) {
+        self.failed_at = Instant::now();
+        self.status.failures.update(|count| count + 1);
+    }
+
+    /// The number of the write that completes all changes so far.
+    fn completing_write(&self) -> u64 {
+        self.completed + u64::from(self.write.is_running) + u64::from(self.table.is_dirty())
     }
 
     fn add_marker(&mut self, fresh_at: Option<Instant>, checkpoint: Option<Checkpoint>) {
@@ -242,7 +263,7 @@ impl<'a> Worker<'a> {
         if self.table.withheld() > 0 {
             return;
         }
-        let write = self.completed + u64::from(self.write.is_running) + u64::from(self.table.is_dirty());
+        let write = self.completing_write();
         match self.markers.back_mut().filter(|last| last.write >= write) {
             Some(last) => (last.fresh_at, last.checkpoint) = (fresh_at.or(last.fresh_at), checkpoint),
             None => self.markers.push_back(Marker {
@@ -282,12 +303,17 @@ impl<'a> Worker<'a> {
 
     fn await_propagation(&mut self, service: &ServiceName, write: u64) {
         if self.header.is_some() && self.source.quorate().is_some() {
+            // A repair may repeat the removal for any marker.
+            let write = if self.repair.is_complete() { write } else { 0 };
             self.acks.add_write(service, write);
             self.optional.remove(service);
         }
     }
 
     fn acknowledge(&mut self) {
+        if !self.repair.is_complete() {
+            return;
+        }
         let Some(source) = self.source.quorate() else { return };
         if self.table.withheld() > 0 {
             return;
@@ -329,6 +355,7 @@ impl<'a> Worker<'a> {
         // Without a current source, a list would restore the copies that have expired.
         if self.has_compared && self.heard_at.elapsed() < FRESH_FOR && self.list.start() {
             self.table.start_list();
+            self.repair.start_list();
             let target = Rc::clone(&self.target);
             self.jobs
                 .push(async move { Done::List(target.list().await) }.boxed_local());
@@ -343,6 +370,9 @@ impl<'a> Worker<'a> {
                     .finish(result.as_ref().err().cloned(), LIST_INTERVAL, self.status);
                 let (header, copies) = result.map_or((None, None), |it| (it.header, Some(it.copies)));
                 let repairs = self.table.finish_list(copies);
+                if self.list.error.is_none() {
+                    self.plan_repair(repairs);
+                }
                 if repairs > 0 {
                     self.report.detail(format_args!(
                         "repairing copies that are missing at the target, or were changed by others: {repairs}"
@@ -354,6 +384,7 @@ impl<'a> Worker<'a> {
                 self.is_renewed = result.is_ok();
                 self.renewal.finish(result.err(), RENEW_INTERVAL, self.status);
             }
+            Done::Probe(result, writes) => self.finish_probe(result, writes),
             Done::Barrier(service, result) => self.finish_barrier(&service, &result),
         }
     }
@@ -370,7 +401,7 @@ impl<'a> Worker<'a> {
             }
         }
         self.completed += u64::from(is_complete);
-        if written.error.is_some() {
+        if written.error.is_some() && self.list.error.is_none() {
             self.list.due = Instant::now() + LIST_DELAY;
         }
         self.write.finish(written.error, Duration::ZERO, self.status);
@@ -378,6 +409,11 @@ impl<'a> Worker<'a> {
 
     fn set_header(&mut self, header: Option<Header>) {
         if let Some(header) = header.filter(|new| supersedes(new, self.header.as_deref())) {
+            if self.header.as_deref().is_some_and(|old| is_other_history(&header, old)) {
+                self.report
+                    .detail("the target was restored or replaced; comparing all copies");
+                self.start_repair();
+            }
             self.header = Some(Rc::new(header));
         }
     }
@@ -405,9 +441,13 @@ impl<'a> Worker<'a> {
 
     /// Updates the metrics and the log.
     fn publish(&mut self) {
-        let schedules = [&self.write, &self.renewal, &self.list];
+        // A watch reconnects without an error, so a partition shows only as silence.
+        if self.heard_at.max(self.failed_at).elapsed() >= FRESH_FOR {
+            self.count_source_failure();
+        }
+        let schedules = [&self.write, &self.renewal, &self.list, &self.probe];
         let target_error = schedules.into_iter().find_map(|it| it.error.as_ref());
-        let is_current = self.is_current() && self.is_renewed;
+        let is_current = self.is_current() && self.is_renewed && self.repair.is_verified();
         let state = match (self.table.withheld(), &self.source_error, target_error) {
             (_, Some(error), _) => State::SourceFailed(error),
             (0, None, _) if self.heard_at.elapsed() >= FRESH_FOR => State::Stale,

@@ -25,7 +25,7 @@ use tokio::{task::unconstrained, time::timeout};
 
 use crate::{ConsulOptions, Error, Side};
 
-/// The concurrent requests, apart from the two blocking queries. Consul permits 200 connections for each address.
+/// The concurrent requests, apart from the three blocking queries. Consul permits 200 connections for each address.
 pub(crate) const REQUESTS_MAX: usize = 8;
 
 /// The longest response, in bytes: enough for a node with 100,000 copies, or for as many checks.
@@ -110,7 +110,8 @@ impl Api {
             Some((index, wait)) => (format!("&index={index}&wait={}s", wait.as_secs()), wait + wait / 16),
             None => (String::new(), Duration::ZERO),
         };
-        let uri = format!("{path}?consistent{blocking}");
+        let separator = if path.contains('?') { '&' } else { '?' };
+        let uri = format!("{path}{separator}consistent{blocking}");
         let response = self.send(Method::GET, &uri, "", wait + TRANSFER_TIME).await?;
         self.cluster_id.set(response.cluster_id);
         let invalid = |problem: &str| {

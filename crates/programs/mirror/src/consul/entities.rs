@@ -15,14 +15,14 @@ use quorate_model::{
 use serde::{Deserialize, Deserializer, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::api::QUOTE_LEN_MAX;
-use crate::copy::{Format, Item, Key};
+use super::{NodeMeta, api::QUOTE_LEN_MAX};
+use crate::copy::{Format, Item, Key, hash};
 
 /// The limits of Consul for the metadata of a service. Keys have the same length as in Quorate.
-const META_PAIRS_MAX: usize = 64;
+pub(super) const META_PAIRS_MAX: usize = 64;
 const META_VALUE_LEN_MAX: usize = 512;
 
-/// The metadata key that repeats the status of a copy that warns, because the list of the copies has no checks.
+/// The metadata key that repeats the status of a copy that warns, so that its hash covers the status.
 const STATUS_KEY: &str = "quorate-status";
 
 const DEFAULT_WEIGHTS: Weights = Weights { passing: 1, warning: 1 };
@@ -41,7 +41,7 @@ pub(crate) struct Entry {
 #[serde(default, rename_all = "PascalCase")]
 pub(crate) struct Node {
     #[serde(rename = "Node")]
-    name: String,
+    pub(crate) name: String,
     address: String,
     #[serde(deserialize_with = "or_default")]
     pub(crate) meta: BTreeMap<String, String>,
@@ -52,8 +52,10 @@ pub(crate) struct Node {
 pub(crate) struct Check {
     node: String,
     #[serde(rename = "CheckID")]
-    id: String,
-    status: String,
+    pub(crate) id: String,
+    pub(crate) status: String,
+    #[serde(rename = "ServiceID")]
+    pub(crate) service_id: String,
     /// Empty for a check of a node.
     pub(crate) service_name: String,
 }
@@ -81,10 +83,14 @@ pub(crate) struct Service {
     #[serde(deserialize_with = "if_valid")]
     weights: Weights,
     enable_tag_override: bool,
+    #[serde(skip_serializing)]
+    modify_index: u64,
 }
 
 /// Consul writes `null` for empty lists and maps.
-fn or_default<'de, D: Deserializer<'de>, T: Default + Deserialize<'de>>(deserializer: D) -> Result<T, D::Error> {
+pub(crate) fn or_default<'de, D: Deserializer<'de>, T: Default + Deserialize<'de>>(
+    deserializer: D,
+) -> Result<T, D::Error> {
     Ok(Option::deserialize(deserializer)?.unwrap_or_default())
 }
 
@@ -110,9 +116,50 @@ fn substitute(text: &str) -> String {
     format!("x--skipped-{:016x}", xxh3_64(text.as_bytes()))
 }
 
+/// Whether Consul accepts this pair in the metadata of a service or a node.
+pub(super) fn fits_meta(key: &str, value: &str) -> bool {
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_');
+    key.bytes().all(is_allowed) && !key.starts_with("consul-") && value.len() <= META_VALUE_LEN_MAX
+}
+
+/// A hash of all that affects a copy: the name, address and metadata of the node, the id and index of the instance, and
+/// the states of their checks in any order.
+pub(crate) fn fingerprint<'a>(
+    node: (&str, &str, &BTreeMap<String, String>),
+    instance: (&str, u64),
+    checks: impl Iterator<Item = &'a Check>,
+) -> u64 {
+    let states = checks.map(|check| hash(&check.status)).fold(0, u64::wrapping_add);
+    hash(&(node, instance, states))
+}
+
+// === impl Node ===
+
+impl Node {
+    pub(super) fn copied_meta(&self) -> Option<NodeMeta> {
+        NodeMeta::new(self.meta.iter().map(|(key, value)| (key.as_str(), value.as_str())))
+    }
+}
+
 // === impl Entry ===
 
 impl Entry {
+    pub(crate) fn fingerprint(&self) -> u64 {
+        let Self { node, service, checks } = self;
+        let node = (node.name.as_str(), node.address.as_str(), &node.meta);
+        fingerprint(node, (service.id.as_str(), service.modify_index), checks.iter())
+    }
+
+    /// As [`copy`](Self::copy), but an instance without a copy has its key: it has not vanished.
+    pub(crate) fn listed(&self, format: &Format) -> Option<(Key, Option<Item>)> {
+        if let Some((key, item)) = self.copy(format) {
+            return Some((key, Some(item)));
+        }
+        let id = ServiceId::new(&self.node.name, &self.service.id);
+        let key = id.key(&self.service.name).ok()?;
+        Some((format.key(&key.service, &key.id), None))
+    }
+
     /// The copy of this instance, unless it is unavailable or not to be copied.
     pub(crate) fn copy(&self, format: &Format) -> Option<(Key, Item)> {
         let Self { node, service, checks } = self;
@@ -136,13 +183,18 @@ impl Entry {
             .filter(|it| it.passing > 0)
             .unwrap_or(DEFAULT_WEIGHTS);
         let weight = ExactWeights::of_consul(weights.passing, weights.warning).at(health);
-        let spec = self.spec(weights).map_err(|problem| problem.to_string());
-        let item = spec.and_then(|spec| format.item(&key, &spec, weight, health));
+        let convert = |node_meta| {
+            let spec = self.spec(weights, node_meta).map_err(|problem| problem.to_string());
+            spec.and_then(|spec| format.item(&key, &spec, weight, health))
+        };
+        // An instance is copied even if the metadata of its node does not fit.
+        let node_meta = node.copied_meta().map(|it| it.pairs).unwrap_or_default();
+        let item = convert(node_meta).or_else(|_| convert(BTreeMap::new()));
         Some((key, item))
     }
 
     /// The instance as the Consul API of Quorate stores it.
-    fn spec(&self, weights: Weights) -> Result<InstanceSpec, InvalidValue> {
+    fn spec(&self, weights: Weights, node_meta: BTreeMap<String, String>) -> Result<InstanceSpec, InvalidValue> {
         let Self { node, service, .. } = self;
         let address = Some(&service.address).filter(|it| !it.is_empty());
         let address = Address::from_input(address.unwrap_or(&node.address))?;
@@ -161,6 +213,7 @@ impl Entry {
             tagged_addresses: service.tagged_addresses.clone(),
             enable_tag_override: service.enable_tag_override,
             weights: Some(weights).filter(|it| *it != DEFAULT_WEIGHTS),
+            node_meta,
             ..Attributes::default()
         };
         let mut metadata = service.meta.clone();
@@ -191,10 +244,7 @@ impl Service {
         let stated = |wanted: &str| metadata().find_map(|(key, value)| (key == wanted).then_some(value));
         let attributes = stated(KEY).and_then(|text| serde_json::from_str(text).ok());
         let attributes: Attributes = attributes.unwrap_or_default();
-        let meta = metadata().filter(|(key, value)| {
-            let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_');
-            key.bytes().all(is_allowed) && !key.starts_with("consul-") && value.len() <= META_VALUE_LEN_MAX
-        });
+        let meta = metadata().filter(|(key, value)| fits_meta(key, value));
         let warning = stated(HEALTH_KEY).map(|_| (STATUS_KEY, "warning"));
         let meta = meta
             .filter(|(key, _)| *key != STATUS_KEY)
@@ -229,13 +279,20 @@ impl Service {
             tagged_addresses: attributes.tagged_addresses,
             weights,
             enable_tag_override: attributes.enable_tag_override,
+            modify_index: 0,
         }
+    }
+
+    /// The id and the status of the check of a copy. Early versions of Fabio need this prefix, which agents also use.
+    pub(super) fn check_state(&self) -> (String, &str) {
+        let status = self.meta.get(STATUS_KEY).map_or("passing", String::as_str);
+        (format!("service:{}", self.id), status)
     }
 
     /// The check with the health of a copy.
     pub(crate) fn check(&self) -> serde_json::Value {
-        let status = self.meta.get(STATUS_KEY).map_or("passing", String::as_str);
-        serde_json::json!({ "CheckID": self.id, "ServiceID": self.id, "Name": "Health at the origin", "Status": status })
+        let (id, status) = self.check_state();
+        serde_json::json!({ "CheckID": id, "ServiceID": self.id, "Name": "Health at the origin", "Status": status })
     }
 
     /// The id of a copy. In Consul, it has to be unique among all services of the node, regardless of letter case.
@@ -289,6 +346,14 @@ mod tests {
         assert!(copy("a", "critical", &json!({})).is_none());
         assert!(copy("a", "passing", &json!({ "Kind": "connect-proxy" })).is_none());
         assert!(copy("a", "passing", &json!({ "Meta": { "quorate-origin": "new" } })).is_none());
+    }
+
+    #[test]
+    fn critical_instance_is_listed_under_the_key_of_its_copy() {
+        let service = json!({ "ID": "web", "Service": "web" });
+        let entry = json!({ "Node": { "Node": "a" }, "Service": service, "Checks": [{ "Status": "critical" }] });
+        let listed = serde_json::from_value::<Entry>(entry).unwrap().listed(&format());
+        assert_eq!(listed, Some((copy("a", "passing", &json!({})).unwrap().0, None)));
     }
 
     #[test]

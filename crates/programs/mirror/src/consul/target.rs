@@ -1,27 +1,53 @@
-//! Consul as the target: all copies are services of one node without an agent.
+//! Consul as the target: the copies are services of nodes without an agent, one for each distinct metadata of nodes.
 
-use std::{collections::BTreeMap, rc::Rc};
+use std::{
+    cell::{Cell, RefCell},
+    collections::BTreeMap,
+    rc::Rc,
+    time::Duration,
+};
 
 use futures::{StreamExt as _, stream};
 use quorate_consul_mapping::copies::ORIGIN_KEY;
 use quorate_model::OriginName;
-use serde::Deserialize;
+use serde::{
+    Deserialize,
+    de::{DeserializeOwned, IgnoredAny},
+};
 use serde_json::{Value, json};
+use tokio::time::Instant;
 
+use super::nodes::{PLAIN, Placements};
 use crate::{
     ConsulOptions, Error, Side,
-    consul::{Api, Failure, Node, REQUESTS_MAX, Service},
+    consul::{Api, Check, Failure, Node, NodeMeta, REQUESTS_MAX, Service},
+    copy::{Desired, Key},
     table::{Change, Outcome},
-    target::Listing,
+    target::{Listing, Probe},
 };
 
 const REGISTER_PATH: &str = "/v1/catalog/register";
 const DEREGISTER_PATH: &str = "/v1/catalog/deregister";
 
+/// The pause between lists while the catalog of Consul changes: a minimum, or else a time for each copy and each node.
+/// That limits the lists to about 2 MiB and 20 requests a second.
+const LIST_PAUSE_MIN_MS: usize = 2_000;
+const LISTED_COPIES_PER_MS: usize = 2;
+const LIST_PAUSE_PER_NODE_MS: usize = 100;
+
+/// The hash of a copy that has to be written again.
+const DAMAGED: u64 = 0;
+
 pub(crate) struct ConsulTarget {
     api: Api,
     origin: OriginName,
+    /// The name of the plain node.
     node: String,
+    placements: RefCell<Placements>,
+    /// The index of the catalog at the last probe, and whether the origin had a node then.
+    probed: Cell<(u64, bool)>,
+    /// The index before the last list, and the earliest time for the next one.
+    listed: Cell<(u64, Instant)>,
 }
 
 #[derive(Deserialize)]
@@ -37,58 +63,146 @@ impl ConsulTarget {
             api: Api::new(side, options)?,
             origin: origin.clone(),
             node: format!("quorate-{origin}"),
+            placements: RefCell::default(),
+            probed: Cell::new((0, true)),
+            listed: Cell::new((0, Instant::now())),
         })
     }
 
     /// Creates the node if it is missing. That also checks the token: without permission, Consul lists nothing.
     pub(crate) async fn prepare(&self) -> Result<Listing, Error> {
-        let listing = self.read_node().await?;
+        let exists = self.read_node(PLAIN).await?.is_some();
         if self.api.cluster_id.get().is_some() {
             let problem = "this is the Consul API of Quorate; give the client port of that cluster, without consul://";
             return Err(self.api.side.failed(problem));
         }
-        if let Some(listing) = listing {
-            return Ok(listing);
+        if !exists {
+            let registered = self.put(REGISTER_PATH, &self.registration(None)).await;
+            registered.map_err(|failure| failure.error)?;
+            if self.read_node(PLAIN).await?.is_none() {
+                let problem = format!("the token may not read the node {}", self.node);
+                return Err(self.api.side.denied(problem));
+            }
         }
-        let registered = self.put(REGISTER_PATH, &self.registration()).await;
-        registered.map_err(|failure| failure.error)?;
-        let hidden = || {
-            self.api
-                .side
-                .denied(format_args!("the token may not read the node {}", self.node))
-        };
-        self.read_node().await?.ok_or_else(hidden)
+        self.list().await
+    }
+
+    /// Consul has no epoch. Its index goes back in a restore, but the next write hides that, so any change of the index
+    /// leads to a list.
+    pub(crate) async fn probe(&self) -> Result<Probe, Error> {
+        let ((previous, had_nodes), index) = (self.probed.get(), self.index().await?);
+        if index != previous {
+            let has_nodes = !self.nodes().await?.is_empty();
+            self.probed.set((index, has_nodes));
+            if index < previous || (had_nodes && !has_nodes) {
+                return Ok(Probe::Lost);
+            }
+        }
+        let (listed, due) = self.listed.get();
+        let needs_list = index != listed && due <= Instant::now();
+        Ok(if needs_list { Probe::Changed } else { Probe::Unchanged })
+    }
+
+    /// The index of the last change of any node or service. No origin has this name, so the response is empty.
+    async fn index(&self) -> Result<u64, Error> {
+        let path = format!("/v1/catalog/services?node-meta={ORIGIN_KEY}:local");
+        Ok(self.get::<IgnoredAny>(&path).await?.0)
+    }
+
+    /// The ids of the nodes of the origin.
+    async fn nodes(&self) -> Result<Vec<u64>, Error> {
+        let path = format!("/v1/catalog/nodes?node-meta={ORIGIN_KEY}:{}", self.origin);
+        let (_, nodes) = self.get::<Vec<Node>>(&path).await?;
+        let ids = nodes.iter().filter_map(|node| {
+            let digits = node.name.strip_prefix(&self.node)?.trim_start_matches('-');
+            let id = u64::from_str_radix(digits, 16).unwrap_or(PLAIN);
+            (self.node_name(id) == node.name).then_some(id)
+        });
+        Ok(ids.collect())
+    }
+
+    fn node_name(&self, id: u64) -> String {
+        match id {
+            PLAIN => self.node.clone(),
+            _ => format!("{}-{id:016x}", self.node),
+        }
     }
 
     /// A missing node has no copies. The next put creates it again.
     pub(crate) async fn list(&self) -> Result<Listing, Error> {
-        Ok(self.read_node().await?.unwrap_or_default())
+        let (index, nodes) = (self.index().await?, self.nodes().await?);
+        let mut listing = Listing::default();
+        let ids = nodes.iter().copied().filter(|id| *id != PLAIN).chain([PLAIN]);
+        let mut reads = stream::iter(ids).map(|id| self.list_node(id)).buffered(REQUESTS_MAX);
+        while let Some(copies) = reads.next().await {
+            for (key, hash) in copies? {
+                // An interrupted move leaves a copy on two nodes.
+                listing.copies.entry(key).and_modify(|it| *it = DAMAGED).or_insert(hash);
+            }
+        }
+        let pause_ms = listing.copies.len() / LISTED_COPIES_PER_MS + nodes.len() * LIST_PAUSE_PER_NODE_MS;
+        let pause = Duration::from_millis(pause_ms.max(LIST_PAUSE_MIN_MS) as u64);
+        self.listed.set((index, Instant::now() + pause));
+        Ok(listing)
     }
 
-    async fn read_node(&self) -> Result<Option<Listing>, Error> {
-        let path = format!("/v1/catalog/node/{}", self.node);
-        let response = self.api.get::<Option<NodeServices>>(&path, None).await;
-        let (_, Some(NodeServices { node, services })) = response.map_err(|failure| failure.error)? else {
-            return Ok(None);
+    /// A copy without its check, as 0.3.0 wrote it, counts as damaged.
+    async fn list_node(&self, id: u64) -> Result<Vec<(Key, u64)>, Error> {
+        let Some(NodeServices { node, services }) = self.read_node(id).await? else {
+            return Ok(Vec::new());
         };
-        if node.meta.get(ORIGIN_KEY).map(String::as_str) != Some(self.origin.as_str()) {
-            let problem = format!(
-                "the node {} belongs to no mirror; give the mirror another name",
-                self.node
-            );
+        // The services are freed before the checks are read.
+        let copies = services.unwrap_or_default().into_values().filter_map(|service| {
+            let (check, status) = service.check_state();
+            Some((service.key()?, service.hash(), check, status.to_owned()))
+        });
+        let copies: Vec<_> = copies.collect();
+        let path = format!("/v1/health/node/{}", self.node_name(id));
+        let (_, checks) = self.get::<Vec<Check>>(&path).await?;
+        let checks: BTreeMap<_, _> = checks.into_iter().map(|it| (it.id, it.status)).collect();
+        let meta_id = node.copied_meta().map_or(PLAIN, |it| it.id);
+        let mut placements = self.placements.borrow_mut();
+        if copies.is_empty() && id != PLAIN {
+            placements.vacated.insert(id);
+        }
+        let mut hashes = Vec::new();
+        for (key, hash, check, status) in copies {
+            placements.add(&key, id);
+            let hash = hash ^ placements.displaced.get(&key).copied().unwrap_or(meta_id);
+            hashes.push((
+                key,
+                if checks.get(&check) == Some(&status) {
+                    hash
+                } else {
+                    DAMAGED
+                },
+            ));
+        }
+        Ok(hashes)
+    }
+
+    async fn read_node(&self, id: u64) -> Result<Option<NodeServices>, Error> {
+        let name = self.node_name(id);
+        let (_, found) = self
+            .get::<Option<NodeServices>>(&format!("/v1/catalog/node/{name}"))
+            .await?;
+        if let Some(NodeServices { node, .. }) = &found
+            && node.meta.get(ORIGIN_KEY).map(String::as_str) != Some(self.origin.as_str())
+        {
+            let problem = format!("the node {name} belongs to no mirror; give the mirror another name");
             return Err(self.api.side.failed(problem));
         }
-        let services = services.unwrap_or_default().into_values();
-        let copies = services.filter_map(|it| Some((it.key()?, it.hash()))).collect();
-        Ok(Some(Listing { copies, header: None }))
+        Ok(found)
     }
 
     /// The node needs an address, but each service has its own.
-    fn registration(&self) -> Value {
+    fn registration(&self, meta: Option<&NodeMeta>) -> Value {
+        let mut pairs = meta.map(|it| it.pairs.clone()).unwrap_or_default();
+        pairs.insert(ORIGIN_KEY.to_owned(), self.origin.to_string());
         json!({
-            "Node": self.node,
+            "Node": self.node_name(meta.map_or(PLAIN, |it| it.id)),
             "Address": format!("{}.mirror.invalid", self.node.trim_end_matches('-')),
-            "NodeMeta": { ORIGIN_KEY: self.origin.as_str() },
+            "NodeMeta": pairs,
         })
     }
 
@@ -100,26 +214,65 @@ impl ConsulTarget {
                 outcomes.push(outcome?);
             }
         }
+        let empty = self.placements.borrow_mut().take_empty();
+        for id in empty {
+            // An empty node harms no client, and the next list finds it again.
+            let _failure = self.deregister_node(id).await;
+        }
         Ok(())
     }
 
+    /// A copy that moves to another node is registered there first.
     async fn write_one(&self, change: &Change) -> Result<Outcome, Error> {
-        let Some(desired) = &change.desired else {
-            let body = json!({ "Node": self.node, "ServiceID": Service::id_of(&change.key) });
-            return match self.put(DEREGISTER_PATH, &body).await {
-                // With access control, the removal of a missing service is an error.
-                Err(Failure { error, .. }) if !error.message.contains("Unknown service") => Err(error),
-                Ok(()) | Err(_) => Ok(Outcome::Done),
-            };
-        };
-        let mut body = self.registration();
-        let service = Service::of_copy(&self.origin, &change.key, &desired.spec);
-        body["Check"] = service.check();
-        body["Service"] = json!(service);
-        match self.put(REGISTER_PATH, &body).await {
-            Ok(()) => Ok(Outcome::Done),
-            Err(Failure { error, refusal }) => refusal.map(Outcome::Refused).ok_or(error),
+        let (key, mut kept) = (&change.key, None);
+        if let Some(desired) = &change.desired {
+            match self.register(key, desired).await {
+                Ok(id) => kept = Some(id),
+                Err(Failure { error, refusal }) => return refusal.map(Outcome::Refused).ok_or(error),
+            }
+        } else {
+            self.placements.borrow_mut().displaced.remove(key);
         }
+        let nodes = self.placements.borrow().nodes_of(key);
+        for id in nodes.into_iter().filter(|id| change.may_exist() && Some(*id) != kept) {
+            let body = json!({ "Node": self.node_name(id), "ServiceID": Service::id_of(key) });
+            match self.put(DEREGISTER_PATH, &body).await {
+                // With access control, the removal of a missing service is an error.
+                Err(Failure { error, .. }) if !error.message.contains("Unknown service") => return Err(error),
+                Ok(()) | Err(_) => self.placements.borrow_mut().remove(key, id),
+            }
+        }
+        Ok(Outcome::Done)
+    }
+
+    /// Returns the id of the node. A policy may allow only the plain node: the copy then lacks the metadata.
+    async fn register(&self, key: &Key, desired: &Desired) -> Result<u64, Failure> {
+        let service = Service::of_copy(&self.origin, key, &desired.spec);
+        let body = |meta: Option<&NodeMeta>| {
+            let mut body = self.registration(meta);
+            body["Check"] = service.check();
+            body["Service"] = json!(service);
+            body
+        };
+        self.placements.borrow_mut().displaced.remove(key);
+        if let Some(meta) = desired.node.as_deref() {
+            match self.put(REGISTER_PATH, &body(Some(meta))).await {
+                Err(failure) if failure.refusal.is_some() => {}
+                result => {
+                    // A request without a response may have taken effect.
+                    self.placements.borrow_mut().add(key, meta.id);
+                    return result.map(|()| meta.id);
+                }
+            }
+        }
+        self.put(REGISTER_PATH, &body(None)).await?;
+        let displaced = desired.node.as_ref().map(|meta| (key.clone(), meta.id));
+        self.placements.borrow_mut().displaced.extend(displaced);
+        Ok(PLAIN)
+    }
+
+    async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<(u64, T), Error> {
+        self.api.get(path, None).await.map_err(|failure| failure.error)
     }
 
     async fn put(&self, path: &str, body: &Value) -> Result<(), Failure> {
@@ -139,9 +292,17 @@ impl ConsulTarget {
         }
     }
 
+    /// Removes the plain node even if it is not listed, so that a token without permission causes an error.
+    pub(crate) async fn remove_nodes(&self) -> Result<(), Error> {
+        for id in self.nodes().await?.into_iter().filter(|id| *id != PLAIN) {
+            self.deregister_node(id).await?;
+        }
+        self.deregister_node(PLAIN).await
+    }
+
     /// Also removes all its services.
-    pub(crate) async fn remove_node(&self) -> Result<(), Error> {
-        let removed = self.put(DEREGISTER_PATH, &json!({ "Node": self.node })).await;
+    async fn deregister_node(&self, id: u64) -> Result<(), Error> {
+        let removed = self.put(DEREGISTER_PATH, &json!({ "Node": self.node_name(id) })).await;
         removed.map_err(|failure| failure.error)
     }
 }

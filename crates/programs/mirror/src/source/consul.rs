@@ -1,5 +1,7 @@
-//! Consul as the source. Consul limits the connections of a client, so two blocking queries detect all changes, and the
-//! affected services are then read.
+//! Consul as the source. Consul limits the connections of a client, so three blocking queries detect all changes, and
+//! the affected services are then read.
+
+mod dump;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -7,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use futures::{FutureExt as _, StreamExt as _, future::LocalBoxFuture, future::join3, stream};
+use futures::{FutureExt as _, StreamExt as _, future::LocalBoxFuture, future::join4, stream};
 use quorate_consul_mapping::discovery::MEMBERS_SERVICE;
 use quorate_model::{ClusterId, ServiceName};
 use serde::de::{DeserializeOwned, IgnoredAny};
@@ -24,12 +26,13 @@ use crate::{
 };
 
 const CATALOG_PATH: &str = "/v1/catalog/services";
+const NODES_PATH: &str = "/v1/catalog/nodes";
 const HEALTH_PATH: &str = "/v1/health/state/any";
 
 /// The wait of the query of the catalog. Each response proves that Consul has a leader.
 const CATALOG_WAIT: Duration = Duration::from_secs(2);
 
-/// The wait of the query of all checks, whose response is large.
+/// The wait of the queries of all checks and of all nodes, whose responses are large.
 const HEALTH_WAIT: Duration = Duration::from_secs(15);
 
 /// The least time between two queries, and between the starts of two rounds of reads.
@@ -38,8 +41,8 @@ const PACE: Duration = Duration::from_millis(100);
 /// The pause after a failure.
 const PAUSE: Duration = Duration::from_secs(2);
 
-/// Some changes wake neither query, such as a new address of a node.
-const READ_ALL_INTERVAL: Duration = Duration::from_secs(60);
+/// Some changes wake no query, such as those of the rules of the token.
+const SURVEY_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The interval of markers during a long round.
 const MARKER_INTERVAL: Duration = Duration::from_secs(1);
@@ -71,6 +74,8 @@ struct Version {
     index: u64,
     /// The number of its instances, in any state.
     count: usize,
+    /// The sum of their fingerprints.
+    fingerprint: u64,
 }
 
 /// Reads services, and sends them to the worker.
@@ -81,9 +86,12 @@ struct Reader {
     /// The results of the queries that the last complete round has covered.
     catalog: Rc<Catalog>,
     health: Rc<Health>,
+    nodes_index: u64,
     versions: BTreeMap<String, Version>,
-    /// When all services were last read. Absent before the first comparison.
-    read_all_at: Option<Instant>,
+    /// When all services were last checked for changes. Absent before the first comparison.
+    surveyed_at: Option<Instant>,
+    /// When a dump last failed. Consul does not promise that path, and a proxy may block it.
+    dump_failed_at: Option<Instant>,
     /// Whether the last round was complete.
     is_healthy: bool,
 }
@@ -120,17 +128,23 @@ impl ConsulSource {
             catalog: Rc::default(),
             health: Rc::default(),
             versions: BTreeMap::new(),
-            read_all_at: None,
+            nodes_index: 0,
+            surveyed_at: None,
+            dump_failed_at: None,
             is_healthy: false,
         };
         let task = async move {
             let (catalog, health) = (watch::Sender::new(None), watch::Sender::new(None));
-            let read = reader.run(catalog.subscribe(), health.subscribe());
+            let nodes = watch::Sender::new(None);
+            let read = reader.run(catalog.subscribe(), health.subscribe(), nodes.subscribe());
+            let nodes = follow(&api, NODES_PATH, HEALTH_WAIT, nodes, |_, index, _: IgnoredAny| {
+                Ok(index)
+            });
             let catalog = follow(&api, CATALOG_PATH, CATALOG_WAIT, catalog, Catalog::new);
             let health = follow(&api, HEALTH_PATH, HEALTH_WAIT, health, |_, _, checks: Vec<Check>| {
                 Ok(summarize(&checks))
             });
-            join3(Box::pin(read), Box::pin(catalog), Box::pin(health)).await;
+            join4(Box::pin(read), Box::pin(catalog), Box::pin(health), Box::pin(nodes)).await;
         };
         let task = task.boxed_local();
         Ok((Self { task, events }, cluster_id))
@@ -209,18 +223,28 @@ impl Version {
 // === impl Reader ===
 
 impl Reader {
-    async fn run(mut self, mut catalog: watch::Receiver<Latest<Catalog>>, mut health: watch::Receiver<Latest<Health>>) {
+    async fn run(
+        mut self,
+        mut catalog: watch::Receiver<Latest<Catalog>>,
+        mut health: watch::Receiver<Latest<Health>>,
+        mut nodes: watch::Receiver<Latest<u64>>,
+    ) {
         loop {
             tokio::select! {
                 _ = catalog.changed() => {}
                 _ = health.changed() => {}
+                _ = nodes.changed() => {}
             }
             let started = Instant::now();
-            let latest = (catalog.borrow_and_update().clone(), health.borrow_and_update().clone());
+            let latest = (
+                catalog.borrow_and_update().clone(),
+                health.borrow_and_update().clone(),
+                nodes.borrow_and_update().clone(),
+            );
             let result = match latest {
-                (Some(Err(error)), _) | (_, Some(Err(error))) => Err(error),
-                (Some(Ok(catalog)), Some(Ok(health))) => self.round(catalog, health).await,
-                (None, _) | (_, None) => continue,
+                (Some(Err(error)), _, _) | (_, Some(Err(error)), _) | (_, _, Some(Err(error))) => Err(error),
+                (Some(Ok(catalog)), Some(Ok(health)), Some(Ok(nodes))) => self.round(catalog, health, *nodes).await,
+                (None, _, _) | (_, None, _) | (_, _, None) => continue,
             };
             self.is_healthy = result.is_ok();
             match result {
@@ -236,23 +260,39 @@ impl Reader {
 
     /// Reads the services that may have changed. Sends them only if all reads succeed, so that the effect of a narrower
     /// token is judged as a whole.
-    async fn round(&mut self, catalog: Rc<Catalog>, health: Rc<Health>) -> Result<(), Error> {
-        let names = health.keys().chain(self.health.keys());
-        let affected: BTreeSet<_> = names.filter(|it| health.get(*it) != self.health.get(*it)).collect();
-        let mut reads_all = catalog != self.catalog
-            || affected.first().is_some_and(|name| name.is_empty())
-            || self.read_all_at.is_none_or(|at| at.elapsed() >= READ_ALL_INTERVAL);
-        let all = || catalog.names.iter().chain(self.versions.keys()).collect();
-        let mut round = self.read(if reads_all { all() } else { affected }, &catalog).await?;
+    async fn round(&mut self, catalog: Rc<Catalog>, health: Rc<Health>, nodes_index: u64) -> Result<(), Error> {
+        let surveys = catalog != self.catalog
+            || nodes_index != self.nodes_index
+            || health.get("") != self.health.get("")
+            || self.surveyed_at.is_none_or(|at| at.elapsed() >= SURVEY_INTERVAL);
+        let affected = if surveys {
+            self.find_changed(&catalog).await
+        } else {
+            let names = health.keys().chain(self.health.keys());
+            Some(
+                names
+                    .filter(|it| health.get(*it) != self.health.get(*it))
+                    .cloned()
+                    .collect(),
+            )
+        };
+        let all = || {
+            catalog
+                .names
+                .iter()
+                .chain(self.versions.keys())
+                .collect::<BTreeSet<_>>()
+        };
+        let names = affected.as_ref().map_or_else(all, |names| names.iter().collect());
+        let mut round = self.read(names, &catalog).await?;
         let is_hidden = round.iter().any(|(name, version, _)| {
             let previous = self.versions.get(name);
             previous.is_some_and(|previous| version.hides_instances_of(*previous))
         });
-        if is_hidden && !reads_all {
-            reads_all = true;
+        if is_hidden && affected.is_some() {
             round = self.read(all(), &catalog).await?;
         }
-        let is_comparison = is_hidden || self.read_all_at.is_none();
+        let is_comparison = is_hidden || self.surveyed_at.is_none();
         let mut services = Vec::new();
         for (name, version, items) in round {
             services.push((consul::service_name(&name), items));
@@ -262,12 +302,39 @@ impl Reader {
                 self.versions.remove(&name);
             }
         }
-        (self.catalog, self.health) = (catalog, health);
-        if reads_all {
-            self.read_all_at = Some(Instant::now());
+        (self.catalog, self.health, self.nodes_index) = (catalog, health, nodes_index);
+        if surveys {
+            self.surveyed_at = Some(Instant::now());
         }
         self.send(event(services, is_comparison)).await;
         Ok(())
+    }
+
+    /// The services that differ from their last read. Absent if there is no dump, so that all have to be read.
+    async fn find_changed(&mut self, catalog: &Catalog) -> Option<BTreeSet<String>> {
+        if self.surveyed_at.is_none()
+            || self.api.cluster_id.get().is_some()
+            || self.dump_failed_at.is_some_and(|at| at.elapsed() < SURVEY_INTERVAL)
+            || self.versions.values().map(|it| it.count).sum::<usize>() > dump::INSTANCES_MAX
+        {
+            return None;
+        }
+        let Ok((index, nodes)) = self.api.get::<Vec<dump::Node>>(dump::PATH, None).await else {
+            self.dump_failed_at = Some(Instant::now());
+            return None;
+        };
+        let sums = dump::fingerprints(nodes);
+        let names = sums.keys().chain(&catalog.names);
+        let mut changed: BTreeSet<_> = names.filter(|it| !self.versions.contains_key(*it)).cloned().collect();
+        for (name, version) in &mut self.versions {
+            if sums.get(name).copied().unwrap_or(0) == version.fingerprint {
+                // Any later removal has a higher index.
+                version.index = index;
+            } else {
+                changed.insert(name.clone());
+            }
+        }
+        Some(changed)
     }
 
     async fn read(&self, names: BTreeSet<&String>, catalog: &Catalog) -> Result<Round, Error> {
@@ -297,9 +364,21 @@ impl Reader {
         // Consul ignores the letter case of names, and lists each spelling.
         entries.retain(|entry| entry.service.name == name);
         let count = entries.len();
-        let mut items: Items = entries.iter().filter_map(|entry| entry.copy(&self.format)).collect();
-        items.extend(problem.map(|problem| consul::skipped(name, "", problem)));
-        Ok((name.to_owned(), Version { index, count }, items))
+        let fingerprint = entries.iter().map(Entry::fingerprint).fold(0, u64::wrapping_add);
+        let mut items: Items = entries.iter().filter_map(|entry| entry.listed(&self.format)).collect();
+        if let Some(problem) = problem {
+            let (key, item) = consul::skipped(name, "", problem);
+            items.insert(key, Some(item));
+        }
+        Ok((
+            name.to_owned(),
+            Version {
+                index,
+                count,
+                fingerprint,
+            },
+            items,
+        ))
     }
 
     async fn mark(&self) {
@@ -340,9 +419,17 @@ mod tests {
 
     #[test]
     fn only_a_loss_without_a_newer_index_counts_as_hidden() {
-        let previous = Version { index: 7, count: 2 };
+        let previous = Version {
+            index: 7,
+            count: 2,
+            fingerprint: 0,
+        };
         for (index, count, is_hidden) in [(8, 0, false), (7, 1, true), (3, 0, true), (7, 2, false), (7, 3, false)] {
-            let version = Version { index, count };
+            let version = Version {
+                index,
+                count,
+                ..previous
+            };
             assert_eq!(version.hides_instances_of(previous), is_hidden, "{version:?}");
         }
     }

@@ -1,15 +1,18 @@
 //! A namespace of Quorate as the source: a watch that is acknowledged by hand.
 
-use std::{future::pending, mem, rc::Rc, time::Duration};
+use std::{collections::BTreeMap, future::pending, mem, rc::Rc, time::Duration};
 
 use futures::{
     FutureExt as _, StreamExt as _,
     future::{LocalBoxFuture, join_all},
 };
 use quorate_client::{Client, Reason, ResetReason, WatchChange, WatchCheckpoint, WatchEvent, WatchPosition, Watcher};
-use quorate_consul_mapping::copies::ORIGIN_KEY;
+use quorate_consul_mapping::{
+    attributes::{self, Attributes, SERVICES, ServiceId},
+    copies::ORIGIN_KEY,
+};
 use quorate_model::{
-    ClusterId, Consistency, Filter, Liveness, NamespaceName, OriginFilter, ResolvedInstance, Rule, ServiceName,
+    ClusterId, Consistency, Filter, Include, Liveness, NamespaceName, OriginFilter, ResolvedInstance, Rule, ServiceName,
 };
 use tokio::time::{Instant, sleep};
 use tokio_stream::StreamMap;
@@ -17,6 +20,7 @@ use tokio_stream::StreamMap;
 use super::Event;
 use crate::{
     Error, ErrorKind, Side,
+    consul::NodeMeta,
     copy::{Format, Item, Items, Key},
 };
 
@@ -26,7 +30,8 @@ const STALENESS_MAX: Duration = Duration::from_secs(5);
 /// The pause after a failure.
 const PAUSE: Duration = Duration::from_secs(2);
 
-/// A watch contains newly permitted services only after it was opened again, so the rules are polled.
+/// A watch contains newly permitted services only after it was opened again, so the rules are polled. So is
+/// the metadata of nodes, which rarely changes.
 const RULES_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The holds of one worker, and those of all workers, which share the 1,000 subscriptions of a client.
@@ -36,6 +41,7 @@ const ALL_HOLDS_MAX: usize = 768;
 pub(crate) struct QuorateSource {
     cluster: Cluster,
     format: Format,
+    nodes: Nodes,
     /// Completes when a new watch has to be opened.
     opening: LocalBoxFuture<'static, Result<Start, Error>>,
     watcher: Option<Watcher>,
@@ -63,7 +69,12 @@ struct Cluster {
     client: Client,
     side: Rc<Side>,
     namespace: NamespaceName,
+    /// Whether the copies get the metadata of their nodes.
+    copies_nodes: bool,
 }
+
+/// The nodes of the Consul API that have metadata, by name.
+type Nodes = BTreeMap<String, Rc<NodeMeta>>;
 
 /// The rules by which the token reads the namespace.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -75,6 +86,7 @@ enum Access {
 /// The results of the reads that precede a watch.
 struct Start {
     access: Access,
+    nodes: Nodes,
     gate: Gate,
     services: Vec<ServiceName>,
 }
@@ -124,8 +136,8 @@ impl Cluster {
             Ok(_) | Err(_) => return Ok(Access::Open),
         };
         let (namespace, mut rules) = (&self.namespace, status.rules);
-        rules.retain(|rule| matches!(rule, Rule::Service(_, pattern) if pattern.reaches(namespace)));
-        if !rules.is_empty() {
+        rules.retain(|rule| reaches(rule, namespace) || (self.copies_nodes && reaches(rule, &attributes::NODES)));
+        if rules.iter().any(|rule| reaches(rule, namespace)) {
             return Ok(Access::Rules(rules));
         }
         Err(self.side.denied(match (status.token_problem, status.token) {
@@ -137,12 +149,31 @@ impl Cluster {
         }))
     }
 
-    /// Waits until the access differs from that of the running watch, if there is one.
-    async fn prepare_watch(self, known: Option<Access>, pause: Duration) -> Result<Start, Error> {
+    /// Also reads the metadata of the nodes, if the copies need it and the token may read it.
+    async fn access_and_nodes(&self) -> Result<(Access, Nodes), Error> {
+        let (access, records) = (self.access().await?, attributes::records());
+        let may_read = match &access {
+            Access::Open => true,
+            Access::Rules(rules) => rules.iter().any(|rule| reaches(rule, &records.namespace)),
+        };
+        if !self.copies_nodes || !may_read {
+            return Ok((access, Nodes::new()));
+        }
+        let client = self.client.with_namespace(records.namespace);
+        let nodes = match client.list_instances(&records.service).await {
+            Ok(listed) => listed.value.instances.iter().filter_map(node).collect(),
+            Err(error) if error.reason() == Some(Reason::PermissionDenied) => Nodes::new(),
+            Err(error) => return Err(self.side.error(&error)),
+        };
+        Ok((access, nodes))
+    }
+
+    /// Waits until the access or the nodes differ from those of the running watch, if there is one.
+    async fn prepare_watch(self, known: Option<(Access, Nodes)>, pause: Duration) -> Result<Start, Error> {
         sleep(pause).await;
-        let access = loop {
-            match self.access().await {
-                Ok(access) if known.as_ref() == Some(&access) => {}
+        let (access, nodes) = loop {
+            match Box::pin(self.access_and_nodes()).await {
+                Ok(found) if known.as_ref() == Some(&found) => {}
                 // The running watch notices an outage by itself.
                 Err(error) if known.is_some() && error.kind == ErrorKind::Unavailable => {}
                 result => break result?,
@@ -157,7 +188,12 @@ impl Cluster {
             required: Some(WatchPosition { epoch, revision }),
             current_at: Some(started),
         };
-        Ok(Start { access, gate, services })
+        Ok(Start {
+            access,
+            nodes,
+            gate,
+            services,
+        })
     }
 }
 
@@ -175,11 +211,13 @@ impl QuorateSource {
             client: client.with_namespace(namespace.clone()),
             side: Rc::clone(side),
             namespace: namespace.clone(),
+            copies_nodes: format.is_consul && *namespace == *SERVICES,
         };
         Self {
             opening: cluster.clone().prepare_watch(None, Duration::ZERO).boxed_local(),
             cluster,
             format,
+            nodes: Nodes::new(),
             watcher: None,
             replaced: None,
             generation: 0,
@@ -243,8 +281,11 @@ impl QuorateSource {
         self.replaced = self.replaced.take().or(previous);
         self.generation += 1;
         self.gate = start.gate;
+        self.nodes.clone_from(&start.nodes);
         let cluster = self.cluster.clone();
-        self.opening = cluster.prepare_watch(Some(start.access), RULES_INTERVAL).boxed_local();
+        self.opening = cluster
+            .prepare_watch(Some((start.access, start.nodes)), RULES_INTERVAL)
+            .boxed_local();
         (self.generation == 1).then_some(Event::Listed(start.services))
     }
 
@@ -255,23 +296,30 @@ impl QuorateSource {
             WatchEvent::Reset { instances, .. } => {
                 let items = self.unproved.insert(Items::new());
                 // Each instance is freed after its conversion.
-                let converted = instances.into_iter().map(|it| convert(&self.format, &it));
-                items.extend(converted.filter_map(|(key, item)| Some((key, item?))));
+                items.extend(
+                    instances
+                        .into_iter()
+                        .filter_map(|it| convert(&self.format, &self.nodes, &it)),
+                );
             }
             WatchEvent::Batch { changes, .. } => {
-                let changes = changes.iter().filter_map(|change| match change {
-                    WatchChange::Put(instance) => Some(convert(&self.format, instance)),
-                    WatchChange::Deleted(key) => Some((self.format.key(&key.service, &key.id), None)),
-                    WatchChange::GuardRaised(_) | WatchChange::GuardDropped(_) | _ => None,
-                });
-                let Some(items) = &mut self.unproved else {
-                    return Some(Event::Changes(changes.collect()));
-                };
-                for (key, item) in changes {
-                    match item {
-                        Some(item) => items.insert(key, item),
-                        None => items.remove(&key),
+                let (mut gone, mut batch) = (Vec::new(), Items::new());
+                let items = self.unproved.as_mut().unwrap_or(&mut batch);
+                for change in &changes {
+                    let (key, listed) = match change {
+                        WatchChange::Put(instance) => (instance.key(), convert(&self.format, &self.nodes, instance)),
+                        WatchChange::Deleted(key) => (key, None),
+                        WatchChange::GuardRaised(_) | WatchChange::GuardDropped(_) | _ => continue,
                     };
+                    if listed.is_none() {
+                        let key = self.format.key(&key.service, &key.id);
+                        items.remove(&key);
+                        gone.push(key);
+                    }
+                    items.extend(listed);
+                }
+                if self.unproved.is_none() {
+                    return Some(Event::Changes(gone, batch));
                 }
             }
             WatchEvent::Progress { .. } => {}
@@ -329,20 +377,50 @@ async fn next_event(watcher: Option<&mut Watcher>) -> Result<WatchEvent, quorate
     }
 }
 
-/// The barriers of other mirrors do not wait for subscriptions with this filter.
+/// The barriers of other mirrors do not wait for subscriptions with this filter. It includes unavailable instances,
+/// which a comparison has to tell from vanished ones.
 fn filter() -> Filter {
-    Filter::default().with_origin(OriginFilter::Local)
+    let all = Filter {
+        include: Include::All,
+        ..Filter::default()
+    };
+    all.with_origin(OriginFilter::Local)
 }
 
-fn convert(format: &Format, instance: &ResolvedInstance) -> (Key, Option<Item>) {
+fn reaches(rule: &Rule, namespace: &NamespaceName) -> bool {
+    matches!(rule, Rule::Service(_, pattern) if pattern.reaches(namespace))
+}
+
+/// The name and the metadata in the record of a node. Only external nodes have metadata.
+fn node(record: &ResolvedInstance) -> Option<(String, Rc<NodeMeta>)> {
+    if record.origin().is_some() || !Attributes::of(record)?.is_external {
+        return None;
+    }
+    let pairs = record.spec().metadata().iter();
+    let meta = NodeMeta::new(pairs.map(|(key, value)| (key.as_str(), value.as_str())))?;
+    Some((ServiceId::of(record).node, Rc::new(meta)))
+}
+
+/// Absent for an instance that is itself a copy.
+fn convert(format: &Format, nodes: &Nodes, instance: &ResolvedInstance) -> Option<(Key, Option<Item>)> {
     let (key, spec) = (format.key(&instance.key().service, &instance.key().id), instance.spec());
     // Members of earlier releases ignore the filter.
-    let is_copy = instance.origin().is_some() || spec.metadata().iter().any(|(key, _)| key.as_str() == ORIGIN_KEY);
+    if instance.origin().is_some() || spec.metadata().iter().any(|(key, _)| key.as_str() == ORIGIN_KEY) {
+        return None;
+    }
     // Otherwise, two clusters that both lose a service would fail over to each other's dead instances.
     let is_doubtful = format.origin.standby && instance.liveness() == Liveness::Suspect;
+    if is_doubtful || !instance.is_available() {
+        return Some((key, None));
+    }
     let (weight, health) = (instance.exact_weights().at(instance.health()), instance.health());
-    let item = (!is_copy && !is_doubtful).then(|| format.item(&key, spec, weight, health));
-    (key, item)
+    let mut item = format.item(&key, spec, weight, health);
+    if !nodes.is_empty()
+        && let Some(meta) = nodes.get(&ServiceId::of(instance).node)
+    {
+        item = item.map(|desired| desired.on_node(meta));
+    }
+    Some((key, Some(item)))
 }
 
 #[cfg(test)]

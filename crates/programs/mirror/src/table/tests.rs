@@ -16,11 +16,18 @@ fn copy(hash: u64) -> Rc<Desired> {
         protocol: None,
     };
     let spec = InstanceSpec::new(SpecParts::new(endpoint.into())).unwrap();
-    Rc::new(Desired { spec, hash })
+    Rc::new(Desired { spec, hash, node: None })
 }
 
+/// A key that begins with `!` is that of an unavailable instance.
 fn items(keys: &str) -> Items {
-    keys.split_whitespace().map(|it| (key(it), Ok(copy(1)))).collect()
+    let item = |it: &str| {
+        (
+            key(it.trim_start_matches('!')),
+            (!it.starts_with('!')).then(|| Ok(copy(1))),
+        )
+    };
+    keys.split_whitespace().map(item).collect()
 }
 
 fn list(table: &mut Table, keys: &str) -> usize {
@@ -79,7 +86,7 @@ fn put_with_unknown_outcome_is_repeated_or_undone() {
 }
 
 #[test]
-fn refused_update_removes_the_copy_and_is_retried_after_a_list() {
+fn refused_update_removes_the_copy_and_is_retried() {
     let mut table = compared("a/1", "a/1 a/2");
     table.set(&key("a/1"), Some(Ok(copy(2))));
     assert_eq!(write_with(&mut table, &Outcome::Refused("no".into())), "+a/1 +a/2");
@@ -87,6 +94,9 @@ fn refused_update_removes_the_copy_and_is_retried_after_a_list() {
     assert_eq!(table.take_notes(), ["skipped a/1: no", "skipped a/2: no"]);
     assert_eq!(list(&mut table, ""), 0, "a retry is no repair");
     assert_eq!(table.skipped(), 2);
+    assert_eq!(write_with(&mut table, &Outcome::Refused("no".into())), "+a/1");
+    assert_eq!(write(&mut table), "", "only one retry follows the removal");
+    table.retry_refused();
     assert_eq!(write(&mut table), "+a/1 +a/2");
     assert_eq!(table.skipped(), 0);
 }
@@ -94,7 +104,7 @@ fn refused_update_removes_the_copy_and_is_retried_after_a_list() {
 #[test]
 fn invalid_instance_is_counted_until_it_leaves_its_service() {
     let mut table = compared("a/1 b/1", "a/1 b/1");
-    table.set(&key("a/1"), Some(Err("too long".into())));
+    table.apply(Vec::new(), Items::from([(key("a/1"), Some(Err("too long".into())))]));
     assert_eq!((write(&mut table).as_str(), table.skipped()), ("-a/1", 1));
     table.set_service(&key("a/1").0, items("a/2"));
     assert_eq!((write(&mut table).as_str(), table.skipped()), ("+a/2", 0));
@@ -138,4 +148,61 @@ fn stopped_comparison_applies_other_changes_and_resumes_when_instances_return() 
     table.set_service(&key("a/1").0, items("a/1 a/4"));
     table.reconsider();
     assert_eq!((write(&mut table).as_str(), table.withheld()), ("+a/4 -a/2 -a/3", 0));
+}
+
+#[test]
+fn only_vanished_instances_count_towards_the_stop() {
+    for (listed, written, withheld) in [
+        ("!a/1 !a/2 !a/3 !a/4", "-a/1 -a/2 -a/3 -a/4", 0),
+        ("!a/1 !a/2", "-a/1 -a/2 -a/3 -a/4", 0),
+        ("!a/1", "-a/1", 3),
+        ("!a/5 !a/6 !a/7", "", 4),
+    ] {
+        let mut table = compared("a/1 a/2 a/3 a/4", listed);
+        assert_eq!(
+            (write(&mut table).as_str(), table.withheld()),
+            (written, withheld),
+            "{listed}"
+        );
+    }
+}
+
+#[test]
+fn stopped_comparison_removes_instances_that_return_as_unavailable() {
+    let mut table = compared("a/1 a/2 a/3 a/4", "");
+    table.apply(Vec::new(), items("!a/1"));
+    table.reconsider();
+    assert_eq!((write(&mut table).as_str(), table.withheld()), ("-a/1", 3));
+    assert_eq!(list(&mut table, "a/1 a/2 a/3 a/4"), 1, "after a restore of the target");
+    assert_eq!(write(&mut table), "-a/1");
+    table.set_service(&key("a/1").0, items("!a/2"));
+    table.reconsider();
+    assert_eq!((write(&mut table).as_str(), table.withheld()), ("-a/2 -a/3 -a/4", 0));
+    assert_eq!(table.uncopied, BTreeSet::from([key("a/2")]));
+}
+
+#[test]
+fn refused_change_of_metadata_keeps_the_copy_until_it_is_drained_or_accepted() {
+    let mut table = compared("a/1 a/2 a/3", "a/1 a/2 a/3");
+    for id in ["a/1", "a/2", "a/3"] {
+        table.set(&key(id), Some(Ok(copy(ROUTING_BITS + 2))));
+    }
+    assert_eq!(write_with(&mut table, &Outcome::Refused("no".into())), "+a/1 +a/2 +a/3");
+    assert_eq!((write(&mut table).as_str(), table.skipped()), ("", 3));
+    table.apply(Vec::new(), items("!a/1 a/2"));
+    assert_eq!((write(&mut table).as_str(), table.skipped()), ("-a/1", 1));
+    table.retry_refused();
+    assert_eq!((write(&mut table).as_str(), table.skipped()), ("+a/3", 0));
+}
+
+#[test]
+fn expected_count_allows_for_concurrent_writes() {
+    let mut table = compared("a/1 a/2", "a/1 a/2 a/3");
+    write_with(&mut table, &Outcome::Unknown);
+    let counts = |writes| {
+        (0..6)
+            .filter(|count| table.may_store(*count, writes))
+            .collect::<Vec<_>>()
+    };
+    assert_eq!((counts(0), counts(1)), (vec![2, 3], vec![1, 2, 3, 4]));
 }

@@ -1,4 +1,4 @@
-//! Tests of the renewals of a worker. They supply the events of the source, and send no request.
+//! Tests of the renewals and the status of a worker. They supply the events of the source, and send no request.
 
 use quorate_model::Origin;
 use tokio::time::advance;
@@ -73,4 +73,52 @@ async fn copies_are_not_renewed_while_removals_are_unwritten_or_withheld() {
         worker.observe(marker(true));
         assert!(!renews(&mut worker).await, "with {copies} outdated copies");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn silent_source_counts_as_a_failure_every_five_seconds() {
+    let status = Status::default();
+    let mut worker = worker(&status, 0);
+    for (seconds, is_heard, failures) in [(4, true, 0), (4, false, 0), (1, false, 1), (4, false, 1), (1, false, 2)] {
+        advance(Duration::from_secs(seconds)).await;
+        worker.observe(marker(is_heard));
+        worker.publish();
+        assert_eq!(status.failures.get(), failures);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn mirror_is_not_current_from_a_wrong_count_until_the_repair_is_written() {
+    let status = Status::default();
+    let mut worker = worker(&status, 0);
+    let is_current = |worker: &mut Worker<'_>| {
+        worker.advance_repair();
+        worker.publish();
+        status.is_current.get()
+    };
+    worker.observe(marker(true));
+    assert!(renews(&mut worker).await && is_current(&mut worker));
+    for _ in 0..2 {
+        worker.check_count(Some(1), 0);
+        assert!(!is_current(&mut worker), "after a wrong count");
+    }
+    worker.finish(Done::List(Ok(Listing::default())));
+    assert!(!is_current(&mut worker), "after a list that started earlier");
+    worker.maintain();
+    assert!(worker.list.is_running);
+    let mut listing = Listing::default();
+    listing
+        .copies
+        .insert(("web".parse().unwrap(), "east.1".parse().unwrap()), 1);
+    worker.finish(Done::List(Ok(listing)));
+    assert!(!is_current(&mut worker), "before the write");
+    let changes = worker.table.take_changes();
+    let written = Written {
+        outcomes: vec![Outcome::Done],
+        ..Written::default()
+    };
+    worker.finish(Done::Write(changes, written));
+    assert!(is_current(&mut worker), "after the write");
+    advance(Duration::from_secs(3)).await;
+    assert!(!is_current(&mut worker), "without a response to a probe");
 }

@@ -1,0 +1,87 @@
+//! Mirrors from and to a real Consul. Each wait is shorter than the interval of their periodic reads.
+
+use quorate_tests::{Loopback, SETTLED_WITHIN, ensure, eventually, skip};
+use serde_json::{Value, json};
+
+use super::{address, start, stop, wait_for_instances};
+use crate::{consul, consul::put_ok, http::client::HttpApi};
+
+/// Registers `web` without a check, on a node in this rack.
+async fn register(api: &HttpApi, rack: &str, port: u16) {
+    let service = json!({ "Service": "web", "ID": "web", "Port": port, "Tags": ["urlprefix-/"] });
+    let body = json!({ "Node": "n", "Address": "10.1.0.1", "NodeMeta": { "rack": rack }, "Service": service });
+    put_ok(api, "/v1/catalog/register", body).await;
+}
+
+/// Waits until the elements of a list have these values in a field.
+async fn wait_for(api: &HttpApi, path: &str, field: &str, expected: Value) {
+    eventually(SETTLED_WITHIN, &format!("{path} has {expected}"), async || {
+        let list = api.get(path).await.json();
+        let elements = list.as_array().into_iter().flatten();
+        let found: Value = elements.filter_map(|it| it.pointer(field).cloned()).collect();
+        ensure(found == expected, list.to_string())
+    })
+    .await;
+}
+
+#[tokio::test]
+#[ignore = "long: mirrors"]
+async fn copies_from_consul_follow_ports_nodes_and_deregistrations_without_checks() {
+    let Some(binary) = consul::find_consul() else {
+        return skip("QUORATE_TEST_CONSUL is not the path of Consul 1.8.7");
+    };
+    let (cluster, host) = (consul::start(1, "").await, Loopback::claim());
+    let (remote, target) = (host.port(8_500), consul::api(&cluster, 1));
+    let (_consul, source) = consul::comparison::start_consul(&binary, remote.ip(), cluster.files()).await;
+    let line = format!(
+        "mirror run east --from=consul://{remote} --endpoints={}",
+        address(&cluster)
+    );
+    let mirror = start(&cluster, "mirror", &line, 0).await;
+    for (rack, port) in [("a", 80), ("a", 81), ("b", 81)] {
+        register(&source, rack, port).await;
+        let path = format!("/v1/health/service/web?node-meta=rack:{rack}");
+        wait_for(&target, &path, "/Service/Port", json!([port])).await;
+    }
+    put_ok(
+        &source,
+        "/v1/catalog/deregister",
+        json!({ "Node": "n", "ServiceID": "web" }),
+    )
+    .await;
+    wait_for_instances(&cluster.client(), "").await;
+    stop(mirror).await;
+}
+
+#[tokio::test]
+#[ignore = "long: mirrors"]
+async fn copies_in_consul_have_a_check_and_node_metadata_and_are_repaired_after_a_restore() {
+    let Some(binary) = consul::find_consul() else {
+        return skip("QUORATE_TEST_CONSUL is not the path of Consul 1.8.7");
+    };
+    let (cluster, host) = (consul::start(1, "").await, Loopback::claim());
+    let (remote, source) = (host.port(8_500), consul::api(&cluster, 1));
+    let (_consul, target) = consul::comparison::start_consul(&binary, remote.ip(), cluster.files()).await;
+    register(&source, "a", 80).await;
+    let to = format!("--to=consul://{remote}");
+    let line = format!("mirror run east {to} --endpoints={}", address(&cluster));
+    let mirror = start(&cluster, "mirror", &line, 1).await;
+    let (web, checks) = ("/v1/health/service/web", "/v1/health/checks/web");
+    wait_for(&target, web, "/Node/Meta/rack", json!(["a"])).await;
+    wait_for(&target, checks, "/ServiceTags/0", json!(["urlprefix-/"])).await;
+    let snapshot = target.get("/v1/snapshot").await.body;
+
+    register(&source, "b", 80).await;
+    wait_for(&target, "/v1/catalog/nodes", "/Meta/rack", json!(["b"])).await;
+    assert_eq!(target.send("PUT", "/v1/snapshot", snapshot).await.status, 200);
+    wait_for(&target, web, "/Node/Meta/rack", json!(["b"])).await;
+
+    stop(mirror).await;
+    let check = target.get(checks).await.ok()[0].take();
+    let body = json!({ "Node": check["Node"], "CheckID": check["CheckID"] });
+    put_ok(&target, "/v1/catalog/deregister", body).await;
+    stop(start(&cluster, "again", &line, 1).await).await;
+    wait_for(&target, checks, "/Status", json!(["passing"])).await;
+    cluster.run_ok(&["mirror", "run", "east", &to, "--remove"]).await;
+    wait_for(&target, "/v1/catalog/nodes", "/Meta/quorate-origin", json!([])).await;
+}
