@@ -3,7 +3,7 @@
 use quorate_tests::{Loopback, SETTLED_WITHIN, ensure, eventually, skip};
 use serde_json::{Value, json};
 
-use super::{address, start, stop, wait_for_instances};
+use super::{address, start, stop};
 use crate::{consul, consul::put_ok, http::client::HttpApi};
 
 /// Registers `web` without a check, on a node in this rack.
@@ -15,7 +15,7 @@ async fn register(api: &HttpApi, rack: &str, port: u16) {
 
 /// Waits until the elements of a list have these values in a field.
 async fn wait_for(api: &HttpApi, path: &str, field: &str, expected: Value) {
-    eventually(SETTLED_WITHIN, &format!("{path} has {expected}"), async || {
+    eventually(SETTLED_WITHIN / 2, &format!("{path} has {expected}"), async || {
         let list = api.get(path).await.json();
         let elements = list.as_array().into_iter().flatten();
         let found: Value = elements.filter_map(|it| it.pointer(field).cloned()).collect();
@@ -49,7 +49,7 @@ async fn copies_from_consul_follow_ports_nodes_and_deregistrations_without_check
         json!({ "Node": "n", "ServiceID": "web" }),
     )
     .await;
-    wait_for_instances(&cluster.client(), "").await;
+    wait_for(&target, "/v1/health/service/web", "/Service/Port", json!([])).await;
     stop(mirror).await;
 }
 

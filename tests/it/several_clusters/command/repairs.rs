@@ -3,7 +3,7 @@
 use quorate_model::Availability;
 use quorate_tests::{Cluster, Process, SETTLED_WITHIN, ensure, eventually, id, service};
 
-use super::{instances, pull, register, start, stop, wait_for_instances, words};
+use super::{instances, pull, register, start, stop, words};
 
 #[tokio::test]
 async fn mirror_copies_each_listed_namespace_and_no_other() {
@@ -55,6 +55,9 @@ async fn mirror_applies_drains_that_it_has_missed_and_refills_an_emptied_target(
     assert_eq!(to.count_copies(&"east".parse().unwrap()).await.unwrap().value, Some(1));
 
     target.run_ok(&["mirror", "run", "east", "--remove"]).await;
-    wait_for_instances(&to, "web/east.3:80").await;
+    eventually(SETTLED_WITHIN / 2, "the copy is written again", async || {
+        ensure(instances(&to).await == "web/east.3:80", mirror.log())
+    })
+    .await;
     stop(mirror).await;
 }

@@ -187,9 +187,14 @@ impl Entry {
             let spec = self.spec(weights, node_meta).map_err(|problem| problem.to_string());
             spec.and_then(|spec| format.item(&key, &spec, weight, health))
         };
-        // An instance is copied even if the metadata of its node does not fit.
+        // An instance is copied even if the metadata of its node does not fit, or fits only from feature level 4 on.
         let node_meta = node.copied_meta().map(|it| it.pairs).unwrap_or_default();
-        let item = convert(node_meta).or_else(|_| convert(BTreeMap::new()));
+        let item = match convert(node_meta) {
+            Ok(full) if full.spec.is_large() => {
+                convert(BTreeMap::new()).map(|plain| if plain.spec.is_large() { full } else { plain })
+            }
+            item => item.or_else(|_| convert(BTreeMap::new())),
+        };
         Some((key, item))
     }
 

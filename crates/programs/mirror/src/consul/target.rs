@@ -48,6 +48,8 @@ pub(crate) struct ConsulTarget {
     probed: Cell<(u64, bool)>,
     /// The index before the last list, and the earliest time for the next one.
     listed: Cell<(u64, Instant)>,
+    /// Whether a copy was written since that list started. A restore can undo the write, and its change of the index.
+    has_written: Cell<bool>,
 }
 
 #[derive(Deserialize)]
@@ -66,6 +68,7 @@ impl ConsulTarget {
             placements: RefCell::default(),
             probed: Cell::new((0, true)),
             listed: Cell::new((0, Instant::now())),
+            has_written: Cell::new(false),
         })
     }
 
@@ -99,7 +102,7 @@ impl ConsulTarget {
             }
         }
         let (listed, due) = self.listed.get();
-        let needs_list = index != listed && due <= Instant::now();
+        let needs_list = (index != listed || self.has_written.get()) && due <= Instant::now();
         Ok(if needs_list { Probe::Changed } else { Probe::Unchanged })
     }
 
@@ -130,6 +133,7 @@ impl ConsulTarget {
 
     /// A missing node has no copies. The next put creates it again.
     pub(crate) async fn list(&self) -> Result<Listing, Error> {
+        self.has_written.set(false);
         let (index, nodes) = (self.index().await?, self.nodes().await?);
         let mut listing = Listing::default();
         let ids = nodes.iter().copied().filter(|id| *id != PLAIN).chain([PLAIN]);
@@ -214,6 +218,7 @@ impl ConsulTarget {
                 outcomes.push(outcome?);
             }
         }
+        self.has_written.set(true);
         let empty = self.placements.borrow_mut().take_empty();
         for id in empty {
             // An empty node harms no client, and the next list finds it again.
