@@ -1,7 +1,6 @@
 //! Definition files. All formats have the fields of Consul, and some of Quorate.
 
 mod check;
-mod hcl;
 pub(crate) mod refused;
 #[cfg(test)]
 mod tests;
@@ -13,13 +12,14 @@ use std::{
     sync::Arc,
 };
 
+use quorate_files::hcl;
 use quorate_model::{
     Address, Endpoint, InstanceKey, InvalidValue, Locality, Metadata, NamespaceName, Port, ServiceName, SpecParts,
     Tags, limits,
     traffic::{ExactWeights, NO_PORT, NO_PORT_PROTOCOL, WEIGHTS_KEY},
 };
 
-use self::tree::{Fields, Node};
+use self::tree::{Fields, Node, TypedNode as _};
 use crate::service::{FILE_KEY, HostCheck, Service, to_name};
 
 const TOKEN_NOTE: &str = "is ignored: the agent uses its own token for all services";
@@ -102,7 +102,7 @@ fn root(text: &str, format: Format) -> Result<Fields, Problem> {
     let text = text.replace("\r\n", "\n").replace('\r', "\n");
     let root = match format {
         Format::Toml => toml::parse(&text)?,
-        Format::Consul => hcl::parse(&text)?,
+        Format::Consul => hcl::parse(&text).map_err(|error| Problem::at(error.line, error.text))?,
     };
     root.into_fields("the file")
 }

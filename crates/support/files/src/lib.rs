@@ -3,6 +3,8 @@
 //! Also expands `~` in paths, and displays the paths of files with secrets, for which users may give the secret itself by
 //! mistake.
 
+pub mod hcl;
+
 use std::{
     borrow::Cow,
     env,

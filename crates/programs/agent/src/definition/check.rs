@@ -10,7 +10,10 @@ use quorate_model::{
 };
 use url::{Position, Url};
 
-use super::{Problem, tree::Fields};
+use super::{
+    Problem,
+    tree::{Fields, TypedNode as _},
+};
 use crate::service::{CheckKind, HostCheck, to_name};
 
 /// The default timeouts, as in Consul.

@@ -2,7 +2,7 @@
 
 use super::{
     Format, holds_checks, resembles, root,
-    tree::{Node, is_key},
+    tree::{Node, TypedNode as _, is_key},
 };
 
 /// The definitions that can be recognized in a refused file.

@@ -3,27 +3,17 @@
 use std::{fmt::Display, str::FromStr, time::Duration};
 
 use jiff::SignedDuration;
+pub(super) use quorate_files::hcl::{Node, Value};
 
 use super::Problem;
 
 /// The longest interval or timeout, which excludes overflows.
 const DURATION_MAX: Duration = Duration::from_secs(48 * 3_600);
 
-/// A value, with the line on which it starts.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Node {
-    pub(super) line: usize,
-    pub(super) value: Value,
-}
-
-/// Numbers and booleans are texts too, so `port = "80"` works, and so does a number as a value of metadata.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Value {
-    Null,
-    Text(String),
-    List(Vec<Node>),
-    /// A key may be repeated.
-    Table(Vec<(String, Node)>),
+/// The typed access to a node. `name` is its name in errors.
+pub(super) trait TypedNode {
+    fn into_fields(self, name: &str) -> Result<Fields, Problem>;
+    fn into_text(self, name: &str) -> Result<String, Problem>;
 }
 
 /// The fields of a table that have not been read yet.
@@ -41,17 +31,8 @@ pub(super) fn is_key(key: &str, name: &str) -> bool {
 
 // === impl Node ===
 
-impl Node {
-    /// The items of a list, or else the value itself.
-    pub(super) fn into_items(self) -> Vec<Self> {
-        match self.value {
-            Value::List(items) => items,
-            Value::Null => Vec::new(),
-            Value::Text(_) | Value::Table(_) => vec![self],
-        }
-    }
-
-    pub(super) fn into_fields(self, name: &str) -> Result<Fields, Problem> {
+impl TypedNode for Node {
+    fn into_fields(self, name: &str) -> Result<Fields, Problem> {
         let Value::Table(mut entries) = self.value else {
             return Err(Problem::at(self.line, format!("{name}: expected a block of fields")));
         };
@@ -60,7 +41,7 @@ impl Node {
         Ok(Fields { line, entries })
     }
 
-    pub(super) fn into_text(self, name: &str) -> Result<String, Problem> {
+    fn into_text(self, name: &str) -> Result<String, Problem> {
         let Value::Text(text) = self.value else {
             return Err(Problem::at(self.line, format!("{name}: expected a single value")));
         };

@@ -2,13 +2,39 @@
 //!
 //! Libraries for HCL read version 2, which rejects quoted keys and commas between attributes, and evaluates `${…}`.
 
-use super::{
-    Problem,
-    tree::{Node, Value},
-};
-
 /// The deepest nesting. It bounds the recursion; the configuration of Consul has fewer than ten levels.
 const DEPTH_MAX: usize = 32;
+
+/// A value, with its position.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Node {
+    /// The line on which it starts.
+    pub line: usize,
+    /// The value.
+    pub value: Value,
+}
+
+/// A value of any type.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Value {
+    /// `null`.
+    Null,
+    /// Numbers and booleans are texts too, so `port = "80"` works, and so does a number as a value of metadata.
+    Text(String),
+    /// `[…]`.
+    List(Vec<Node>),
+    /// `{…}`. A key may be repeated.
+    Table(Vec<(String, Node)>),
+}
+
+/// A text is neither HCL nor JSON.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct SyntaxError {
+    /// The line of the error.
+    pub line: usize,
+    /// What is wrong.
+    pub text: String,
+}
 
 struct Parser<'a> {
     rest: &'a str,
@@ -18,7 +44,7 @@ struct Parser<'a> {
 }
 
 /// Parses a text whose lines end with `\n`.
-pub(super) fn parse(text: &str) -> Result<Node, Problem> {
+pub fn parse(text: &str) -> Result<Node, SyntaxError> {
     let mut parser = Parser {
         rest: text,
         line: 1,
@@ -42,11 +68,33 @@ pub(super) fn parse(text: &str) -> Result<Node, Problem> {
     }
 }
 
+// === impl Node ===
+
+impl Node {
+    /// The items of a list, or else the value itself.
+    pub fn into_items(self) -> Vec<Self> {
+        match self.value {
+            Value::List(items) => items,
+            Value::Null => Vec::new(),
+            Value::Text(_) | Value::Table(_) => vec![self],
+        }
+    }
+}
+
+// === impl SyntaxError ===
+
+impl SyntaxError {
+    fn at(line: usize, text: impl Into<String>) -> Self {
+        let text = text.into();
+        Self { line, text }
+    }
+}
+
 // === impl Parser ===
 
 impl<'a> Parser<'a> {
     /// Reads entries up to a closing brace or the end of the text, and consumes neither.
-    fn table(&mut self, depth: usize) -> Result<Node, Problem> {
+    fn table(&mut self, depth: usize) -> Result<Node, SyntaxError> {
         let (line, mut entries) = (self.line, Vec::new());
         loop {
             self.skip_blank()?;
@@ -61,7 +109,7 @@ impl<'a> Parser<'a> {
     }
 
     /// Reads `key = value`, `"key": value`, `key { … }`, or `key "label" { … }`, which nests the label in the key.
-    fn entry(&mut self, depth: usize) -> Result<(String, Node), Problem> {
+    fn entry(&mut self, depth: usize) -> Result<(String, Node), SyntaxError> {
         let line = self.line;
         let key = if self.eat("\"") {
             self.string()?
@@ -77,7 +125,7 @@ impl<'a> Parser<'a> {
             Node { line, value }
         } else {
             let sign = if self.is_json { ':' } else { '=' };
-            return Err(Problem::at(
+            return Err(SyntaxError::at(
                 line,
                 format!("expected `{sign}` between a key and its value"),
             ));
@@ -85,7 +133,7 @@ impl<'a> Parser<'a> {
         Ok((key, node))
     }
 
-    fn value(&mut self, depth: usize) -> Result<Node, Problem> {
+    fn value(&mut self, depth: usize) -> Result<Node, SyntaxError> {
         self.skip_blank()?;
         let line = self.line;
         let value = if depth >= DEPTH_MAX {
@@ -93,7 +141,7 @@ impl<'a> Parser<'a> {
         } else if self.eat("{") {
             let table = self.table(depth + 1)?;
             if !self.eat("}") {
-                return Err(Problem::at(line, "this `{` is not closed"));
+                return Err(SyntaxError::at(line, "this `{` is not closed"));
             }
             table.value
         } else if self.eat("[") {
@@ -117,7 +165,7 @@ impl<'a> Parser<'a> {
         Ok(Node { line, value })
     }
 
-    fn list(&mut self, depth: usize) -> Result<Value, Problem> {
+    fn list(&mut self, depth: usize) -> Result<Value, SyntaxError> {
         let mut items = Vec::new();
         loop {
             self.skip_blank()?;
@@ -133,7 +181,7 @@ impl<'a> Parser<'a> {
     }
 
     /// Reads the rest of a string. Within `${…}`, all characters are plain text, quotes too.
-    fn string(&mut self) -> Result<String, Problem> {
+    fn string(&mut self) -> Result<String, SyntaxError> {
         let (line, mut text, mut braces) = (self.line, String::new(), 0_usize);
         loop {
             match self.next() {
@@ -147,12 +195,12 @@ impl<'a> Parser<'a> {
                     }
                     text.push(character);
                 }
-                Some(_) | None => return Err(Problem::at(line, "this string is not closed")),
+                Some(_) | None => return Err(SyntaxError::at(line, "this string is not closed")),
             }
         }
     }
 
-    fn escape(&mut self) -> Result<char, Problem> {
+    fn escape(&mut self) -> Result<char, SyntaxError> {
         let invalid = self.problem("invalid escape in a string; write a backslash as \\\\");
         let code = match self.next() {
             Some(plain @ ('"' | '\\' | '/')) => Some(plain.into()),
@@ -188,7 +236,7 @@ impl<'a> Parser<'a> {
     }
 
     /// Reads the rest of `<<END` or `<<-END`. The second form removes the indentation of its last line.
-    fn heredoc(&mut self) -> Result<String, Problem> {
+    fn heredoc(&mut self) -> Result<String, SyntaxError> {
         let unclosed = self.problem("this heredoc is not closed");
         let (is_indented, marker) = (self.eat("-"), self.word("the marker of a heredoc")?);
         self.rest_of_line();
@@ -206,7 +254,7 @@ impl<'a> Parser<'a> {
         Err(unclosed)
     }
 
-    fn word(&mut self, expected: &str) -> Result<&'a str, Problem> {
+    fn word(&mut self, expected: &str) -> Result<&'a str, SyntaxError> {
         let end = self.rest.find(|it: char| !it.is_alphanumeric() && !"_-.+".contains(it));
         match end.unwrap_or(self.rest.len()) {
             0 => Err(self.expected(expected)),
@@ -215,7 +263,7 @@ impl<'a> Parser<'a> {
     }
 
     /// Skips white space and comments.
-    fn skip_blank(&mut self) -> Result<(), Problem> {
+    fn skip_blank(&mut self) -> Result<(), SyntaxError> {
         loop {
             self.advance(self.rest.len() - self.rest.trim_start().len());
             if self.eat("#") || self.eat("//") {
@@ -255,7 +303,7 @@ impl<'a> Parser<'a> {
     }
 
     /// Quotes only one character: the text may contain a secret.
-    fn expected(&self, expected: &str) -> Problem {
+    fn expected(&self, expected: &str) -> SyntaxError {
         self.problem(match self.rest.chars().next() {
             Some('\'' | '“' | '”' | '„' | '‘' | '’') => {
                 format!("expected {expected}; use straight double quotes")
@@ -265,7 +313,7 @@ impl<'a> Parser<'a> {
         })
     }
 
-    fn problem(&self, text: impl Into<String>) -> Problem {
-        Problem::at(self.line, text)
+    fn problem(&self, text: impl Into<String>) -> SyntaxError {
+        SyntaxError::at(self.line, text)
     }
 }
