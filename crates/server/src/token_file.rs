@@ -15,7 +15,7 @@ use std::{
 };
 
 use quorate_files::read_text;
-use quorate_model::TokenText;
+use quorate_model::{TokenSecret, TokenText};
 use quorate_registry::{AdminToken, TaskPolicy, Tasks};
 use rustix::process::getegid;
 use tokio::{
@@ -131,7 +131,7 @@ impl FileToken for Arc<str> {
 
     fn parse(text: &str) -> Result<Self, String> {
         let text = text.trim();
-        let is_token = text.parse::<TokenText>().is_ok();
+        let is_token = text.parse::<TokenText>().is_ok() || text.parse::<TokenSecret>().is_ok();
         let problem = "this is not a token of the cluster: copy the whole output of `quorate token create`";
         is_token.then(|| text.into()).ok_or_else(|| problem.to_owned())
     }

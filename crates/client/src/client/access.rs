@@ -5,11 +5,12 @@
 use std::{num::NonZeroU64, time::Duration};
 
 use quorate_model::{
-    InvalidValue, PageRequest, RoleCondition, RoleName, Rule, RuleKind, TokenDescription, TokenId, TokenText,
+    InvalidValue, PageRequest, RoleCondition, RoleName, Rule, RuleKind, TokenDescription, TokenId, TokenSecret,
+    TokenText,
 };
 use quorate_proto::{
     cluster::{self as pb, access_client::AccessClient},
-    request::{CreateToken, DeleteRole, EndSessions, ListTokens, RevokeToken, SetEnforcement, SetRole},
+    request::{CreateToken, DeleteRole, EndSessions, ImportToken, ListTokens, RevokeToken, SetEnforcement, SetRole},
 };
 
 use super::Client;
@@ -187,6 +188,52 @@ impl Client {
             reason: Reason::Unimplemented,
             message: "the member cannot store a given token: upgrade it to version 0.3.0".to_owned(),
         })
+    }
+
+    /// Stores a token with the secret of another system. It expires at a wall-clock time in milliseconds since the Unix
+    /// epoch, if any. The call can be repeated.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Refused`] with `ACCESS_CHANGE_REFUSED` if the secret exists with other roles or another expiry.
+    pub async fn import_token(
+        &self,
+        secret: TokenSecret,
+        roles: impl IntoIterator<Item = RoleName>,
+        description: TokenDescription,
+        expires_at_ms: Option<u64>,
+    ) -> Result<ClusterResponse<TokenStored>, Error> {
+        let request = ImportToken {
+            secret,
+            roles: roles.into_iter().collect(),
+            description,
+            expires_at_ms,
+            replace: false,
+        };
+        self.send_import(request.into()).await
+    }
+
+    /// Like [`import_token`](Self::import_token), but an earlier import gets these roles and this expiry.
+    pub async fn replace_imported_token(
+        &self,
+        secret: TokenSecret,
+        roles: impl IntoIterator<Item = RoleName>,
+        description: TokenDescription,
+        expires_at_ms: Option<u64>,
+    ) -> Result<ClusterResponse<TokenStored>, Error> {
+        let request = ImportToken {
+            secret,
+            roles: roles.into_iter().collect(),
+            description,
+            expires_at_ms,
+            replace: true,
+        };
+        self.send_import(request.into()).await
+    }
+
+    async fn send_import(&self, request: pb::ImportTokenRequest) -> Result<ClusterResponse<TokenStored>, Error> {
+        let send = |channel, request| async move { AccessClient::new(channel).import_token(request).await };
+        self.rpc.call(RequestKind::Write, request, send).await
     }
 
     /// Lists all tokens by id, without their secrets. Requests several pages if necessary, each with its own deadline.

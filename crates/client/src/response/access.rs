@@ -136,7 +136,7 @@ pub struct TokenCreated {
     pub text: TokenText,
 }
 
-/// The result of storing a token that the caller has generated.
+/// The result of storing a token that the caller has generated or imported.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct TokenStored {
@@ -349,6 +349,21 @@ impl TryFrom<pb::CreateTokenResponse> for ClusterResponse<TokenStored> {
         let token = value.token;
         let value = TokenStored { token, existed };
         Ok(Self { header, value })
+    }
+}
+
+impl TryFrom<pb::ImportTokenResponse> for ClusterResponse<TokenStored> {
+    type Error = InvalidField;
+
+    fn try_from(message: pb::ImportTokenResponse) -> Result<Self, InvalidField> {
+        let token = message
+            .token
+            .ok_or_else(|| InvalidField::missing("token", "the token"))?;
+        let value = TokenStored {
+            token: token.try_into().map_err(|error: InvalidField| error.within("token"))?,
+            existed: message.existed,
+        };
+        Self::new(message.header, value)
     }
 }
 

@@ -73,6 +73,7 @@ impl Access for MockMember {
         set_role SetRoleRequest SetRoleResponse,
         list_roles ListRolesRequest ListRolesResponse,
         delete_role DeleteRoleRequest DeleteRoleResponse,
+        import_token ImportTokenRequest ImportTokenResponse,
         end_sessions EndSessionsRequest EndSessionsResponse,
         revoke_token RevokeTokenRequest RevokeTokenResponse;
     }

@@ -32,7 +32,7 @@ pub use caller_key::CallerKey;
 pub use refused_callers::{RefusedCaller, RefusedCallerList};
 
 pub(crate) use audit::Audit;
-pub(crate) use caller::{TokenProblem, hash_secret};
+pub(crate) use caller::{TokenProblem, hash_imported, hash_secret};
 pub(crate) use grants::Grants;
 pub(crate) use judge::{Judge, Refusal};
 pub(crate) use load_reporter::LoadReporter;

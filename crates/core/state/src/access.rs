@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use imbl::{OrdMap, OrdSet};
 use quorate_model::{
-    FeatureLevel, Revision, Role, RoleName, Token, TokenId,
+    FeatureLevel, Revision, Role, RoleName, Token, TokenHash, TokenId,
     limits::{ROLES_MAX, TOKENS_MAX},
 };
 
@@ -38,6 +38,8 @@ pub struct Access {
     enforcement: Enforcement,
     roles: OrdMap<RoleName, Role>,
     tokens: OrdMap<TokenId, Arc<Token>>,
+    /// An index of `tokens`. Tokens that are not imported can share a hash.
+    hashes: OrdSet<([u8; 32], TokenId)>,
     backup_tokens: OrdSet<TokenId>,
 }
 
@@ -137,6 +139,13 @@ impl Access {
         self.tokens.get(&id)
     }
 
+    /// The token with this hash of an imported secret, if it exists. It may have expired.
+    pub fn imported_token(&self, hash: TokenHash) -> Option<&Arc<Token>> {
+        let start = (*hash.get(), TokenId::from_random(0));
+        let (_, id) = self.hashes.range(start..).next()?;
+        self.token(*id).filter(|token| token.hash == hash)
+    }
+
     /// The tokens with ids after `after`, in order.
     pub fn tokens_after(&self, after: Option<TokenId>) -> impl Iterator<Item = &Arc<Token>> {
         use std::ops::Bound;
@@ -207,7 +216,10 @@ impl Access {
     }
 
     pub(crate) fn put_token(&mut self, token: Arc<Token>) -> Option<Arc<Token>> {
-        self.tokens.insert(token.id, token)
+        let previous = self.remove_token(token.id);
+        self.hashes.insert((*token.hash.get(), token.id));
+        self.tokens.insert(token.id, token);
+        previous
     }
 
     pub(crate) fn add_backup_token(&mut self, id: TokenId) -> bool {
@@ -219,6 +231,8 @@ impl Access {
     }
 
     pub(crate) fn remove_token(&mut self, id: TokenId) -> Option<Arc<Token>> {
-        self.tokens.remove(&id)
+        let token = self.tokens.remove(&id)?;
+        self.hashes.remove(&(*token.hash.get(), id));
+        Some(token)
     }
 }

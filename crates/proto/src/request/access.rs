@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, num::NonZeroU64};
 
 use quorate_model::{
     AnyRule, InvalidValue, PageRequest, Role, RoleCondition, RoleName, RuleKind, Token, TokenDescription, TokenId,
-    TokenText, limits::RULES_PER_ROLE_MAX,
+    TokenSecret, TokenText, limits::RULES_PER_ROLE_MAX,
 };
 
 use crate::{
@@ -56,6 +56,21 @@ pub struct CreateToken {
     /// The lifetime in milliseconds; unlimited if absent.
     pub expires_after_ms: Option<NonZeroU64>,
     text: Option<TokenText>,
+}
+
+/// See `Access.ImportToken`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ImportToken {
+    /// The text that its holders present.
+    pub secret: TokenSecret,
+    /// The names of its roles.
+    pub roles: BTreeSet<RoleName>,
+    /// A note for operators.
+    pub description: TokenDescription,
+    /// The wall-clock time of its expiry; never if absent.
+    pub expires_at_ms: Option<u64>,
+    /// Whether it may change an earlier import.
+    pub replace: bool,
 }
 
 /// See `Access.ListTokens`.
@@ -243,6 +258,39 @@ impl From<CreateToken> for pb::CreateTokenRequest {
             description: request.description.into(),
             expires_after_ms: request.expires_after_ms.map_or(0, NonZeroU64::get),
             secret: request.text.as_ref().map(TokenText::reveal).unwrap_or_default(),
+        }
+    }
+}
+
+// === impl ImportToken ===
+
+impl TryFrom<pb::ImportTokenRequest> for ImportToken {
+    type Error = InvalidField;
+
+    fn try_from(message: pb::ImportTokenRequest) -> Result<Self, InvalidField> {
+        let CreateToken { roles, description, .. } = CreateToken::try_from(pb::CreateTokenRequest {
+            roles: message.roles,
+            description: message.description,
+            ..pb::CreateTokenRequest::default()
+        })?;
+        Ok(Self {
+            secret: message.secret.parse::<TokenSecret>().field("secret")?,
+            roles,
+            description,
+            expires_at_ms: message.expires_at_ms,
+            replace: message.replace,
+        })
+    }
+}
+
+impl From<ImportToken> for pb::ImportTokenRequest {
+    fn from(request: ImportToken) -> Self {
+        Self {
+            secret: request.secret.reveal().to_owned(),
+            roles: request.roles.into_iter().map(Into::into).collect(),
+            description: request.description.into(),
+            expires_at_ms: request.expires_at_ms,
+            replace: request.replace,
         }
     }
 }

@@ -236,7 +236,10 @@ impl Gateway {
         };
         let default = self.default_token.borrow();
         let registry = &self.shared.registry;
-        registry.on_behalf_of(registry.authenticate(credentials.token.or(default.as_deref()), source))
+        registry.on_behalf_of(match (credentials.token, default.as_deref()) {
+            (None, Some(default)) => registry.authenticate_by_default(default, source),
+            (token, _) => registry.authenticate(token, source),
+        })
     }
 
     /// Refuses a request that a page of another site may have caused. The error contains the problem.

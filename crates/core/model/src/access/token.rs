@@ -3,6 +3,7 @@
 use std::{
     collections::BTreeSet,
     fmt::{self, Write as _},
+    ops::RangeInclusive,
     str::FromStr,
 };
 
@@ -11,11 +12,14 @@ use crate::{InvalidValue, RoleName, TokenDescription, error::check_count, limits
 /// The beginning of every token, by which secret scanners recognize it.
 pub const TOKEN_PREFIX: &str = "qrt_";
 
+/// The lengths of imported secrets. A shorter one could be guessed, and clients send neither that nor a longer one.
+const SECRET_LENS: RangeInclusive<usize> = 32..=1_024;
+
 /// The public part of a token: 12 hexadecimal digits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct TokenId(u64);
 
-/// The SHA-256 hash of a token's secret. The secret has 256 random bits, so that a fast hash is sufficient.
+/// The SHA-256 hash of a token's secret. The secret is long and random, so that a fast hash is sufficient.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub struct TokenHash([u8; 32]);
 
@@ -25,6 +29,10 @@ pub struct TokenText {
     id: TokenId,
     secret: [u8; 32],
 }
+
+/// The secret of a token from another system, such as a UUID of Consul. It is never displayed.
+#[derive(Clone, PartialEq, Eq)]
+pub struct TokenSecret(String);
 
 /// A token, as the cluster stores it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -173,6 +181,38 @@ impl fmt::Debug for TokenText {
     }
 }
 
+// === impl TokenSecret ===
+
+impl TokenSecret {
+    /// The text, which is secret.
+    pub fn reveal(&self) -> &str {
+        &self.0
+    }
+}
+
+impl FromStr for TokenSecret {
+    type Err = InvalidValue;
+
+    fn from_str(text: &str) -> Result<Self, InvalidValue> {
+        let problem = if !SECRET_LENS.contains(&text.len()) {
+            "it needs 32 to 1,024 characters; create a new token instead"
+        } else if !text.bytes().all(|byte| byte.is_ascii_graphic()) {
+            "it has spaces, or characters other than printable ASCII; create a new token instead"
+        } else if text.contains(TOKEN_PREFIX) {
+            "it looks like a token of Quorate; store that with `quorate token create --from-file`"
+        } else {
+            return Ok(Self(text.to_owned()));
+        };
+        Err(InvalidValue::new("secret", problem))
+    }
+}
+
+impl fmt::Debug for TokenSecret {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("TokenSecret(…)")
+    }
+}
+
 // === impl Token ===
 
 impl Token {
@@ -229,6 +269,23 @@ mod tests {
         assert_eq!(text.parse(), Ok(token.clone()));
         assert_eq!(format!("{token:?}"), "qrt_000000000abc_…");
         assert_eq!(format!("{:?}", TokenHash::new([1; 32])), "TokenHash(…)");
+    }
+
+    #[test]
+    fn imported_secret_is_long_and_printable_and_never_displayed() {
+        let shortest = "5a".repeat(16);
+        let secret: TokenSecret = shortest.parse().unwrap();
+        assert_eq!(format!("{secret:?}"), "TokenSecret(…)");
+        for (text, problem) in [
+            (shortest[1..].to_owned(), "32 to 1,024"),
+            ("5a".repeat(513), "32 to 1,024"),
+            (format!("{shortest} x"), "spaces"),
+            (format!("{shortest}é"), "ASCII"),
+            (format!("\"qrt_{shortest}\""), "--from-file"),
+        ] {
+            let error = text.parse::<TokenSecret>().unwrap_err().to_string();
+            assert!(error.contains(problem) && !error.contains("5a"), "{error}");
+        }
     }
 
     #[test]

@@ -5,11 +5,11 @@ use std::{
     net::SocketAddr,
     sync::{
         Arc,
-        atomic::{AtomicBool, Ordering},
+        atomic::{AtomicBool, AtomicU64, Ordering},
     },
 };
 
-use quorate_model::{Owner, RoleName, Token, TokenHash, TokenId, TokenText};
+use quorate_model::{Owner, RoleName, Token, TokenHash, TokenId, TokenSecret, TokenText};
 use quorate_state::{Access, Sender};
 use ring::digest::{SHA256, digest};
 use tokio::sync::watch;
@@ -26,6 +26,8 @@ pub struct Caller(Arc<Parts>);
 #[derive(Debug)]
 struct Parts {
     credential: Credential,
+    /// The id that was last found for an imported secret. Until then, the number is no valid id.
+    imported_id: AtomicU64,
     source: RequestSource,
     /// The caller to which limits apply.
     key: CallerKey,
@@ -68,12 +70,14 @@ pub struct CallerLabel {
 }
 
 /// The credential of a caller. Contains no secret.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Credential {
     /// None.
     None,
     /// A token of the cluster. Whether it is valid depends on the state.
     Token(TokenId, TokenHash),
+    /// A text that may be an imported secret.
+    Imported(TokenHash),
     /// The administrator token of this member.
     Administrator,
     /// A text that is not a token.
@@ -89,6 +93,8 @@ pub(crate) enum TokenProblem {
     Malformed,
     #[error("the token is unknown or was revoked: use another one")]
     Unknown,
+    #[error("the token is malformed, was not imported, or was revoked: copy it completely, or use another one")]
+    NotImported,
     #[error("the token has expired: use another one")]
     Expired,
 }
@@ -107,19 +113,14 @@ pub(crate) fn hash_secret(token: &TokenText) -> TokenHash {
     hash(token.secret())
 }
 
+/// The hash of an imported secret. The prefix sets it apart from other tokens, and is part of the stored format.
+pub(crate) fn hash_imported(secret: &TokenSecret) -> TokenHash {
+    hash(format!("quorate imported secret {}", secret.reveal()).as_bytes())
+}
+
 fn hash(secret: &[u8]) -> TokenHash {
     let digest = digest(&SHA256, secret);
     TokenHash::new(digest.as_ref().try_into().expect("SHA-256 has 32 bytes"))
-}
-
-/// The token with this id, if `presented` is its hash, and it has not expired at `now_ms`.
-fn valid_token(access: &Access, id: TokenId, presented: TokenHash, now_ms: u64) -> Result<&Token, TokenProblem> {
-    let token = access.token(id).filter(|token| token.hash == presented);
-    let token = token.ok_or(TokenProblem::Unknown)?;
-    if token.has_expired(now_ms) {
-        return Err(TokenProblem::Expired);
-    }
-    Ok(token)
 }
 
 // === impl AdminToken ===
@@ -147,7 +148,7 @@ impl Credential {
         }
         match token.parse::<TokenText>() {
             Ok(token) => Self::Token(token.id(), hash_secret(&token)),
-            Err(_) => Self::Malformed,
+            Err(_) => (token.parse::<TokenSecret>()).map_or(Self::Malformed, |it| Self::Imported(hash_imported(&it))),
         }
     }
 }
@@ -158,12 +159,40 @@ impl Parts {
     fn new(credential: Credential, source: RequestSource) -> Self {
         Self {
             credential,
+            imported_id: AtomicU64::new(u64::MAX),
             key: source.address.map(|address| address.ip()).into(),
             source,
             admin_token: None,
             loads: LoadReporter::default(),
             is_reader: AtomicBool::new(false),
         }
+    }
+
+    /// The token of the credential, which may have expired. An imported secret is looked up in each view, because this
+    /// member may not have applied its import when the request arrived.
+    fn token<'a>(&self, access: &'a Access) -> Result<&'a Arc<Token>, TokenProblem> {
+        match self.credential {
+            Credential::None | Credential::Administrator => Err(TokenProblem::Missing),
+            Credential::Malformed => Err(TokenProblem::Malformed),
+            Credential::Token(id, hash) => access
+                .token(id)
+                .filter(|it| it.hash == hash)
+                .ok_or(TokenProblem::Unknown),
+            Credential::Imported(hash) => {
+                let token = access.imported_token(hash).ok_or(TokenProblem::NotImported)?;
+                self.imported_id.store(token.id.get(), Ordering::Relaxed);
+                Ok(token)
+            }
+        }
+    }
+
+    /// The id of that token, if it has not expired at `now_ms`.
+    fn valid_token(&self, access: &Access, now_ms: u64) -> Result<TokenId, TokenProblem> {
+        let token = self.token(access)?;
+        if token.has_expired(now_ms) {
+            return Err(TokenProblem::Expired);
+        }
+        Ok(token.id)
     }
 }
 
@@ -188,16 +217,12 @@ impl Caller {
     ) -> Self {
         let presented = *admin_token.borrow();
         let mut parts = Parts::new(Credential::of_bearer(bearer, presented), source);
-        match parts.credential {
-            Credential::Administrator => {
-                let current = admin_token.clone();
-                parts.key = CallerKey::Administrator;
-                parts.admin_token = presented.map(|presented| PresentedAdminToken { presented, current });
-            }
-            Credential::Token(id, hash) if valid_token(access, id, hash, now_ms).is_ok() => {
-                parts.key = CallerKey::Token(id);
-            }
-            Credential::Token(..) | Credential::None | Credential::Malformed => {}
+        if parts.credential == Credential::Administrator {
+            let current = admin_token.clone();
+            parts.key = CallerKey::Administrator;
+            parts.admin_token = presented.map(|presented| PresentedAdminToken { presented, current });
+        } else if let Ok(id) = parts.valid_token(access, now_ms) {
+            parts.key = CallerKey::Token(id);
         }
         Self(Arc::new(parts))
     }
@@ -221,10 +246,20 @@ impl Caller {
         self.0.is_reader.load(Ordering::Relaxed)
     }
 
-    /// The id of the token, valid or not.
+    pub(crate) fn credential(&self) -> Credential {
+        self.0.credential
+    }
+
+    /// The wall-clock time at which the token expires.
+    pub(crate) fn expires_at_ms(&self, access: &Access) -> Option<u64> {
+        self.0.token(access).ok()?.expires_at_ms
+    }
+
+    /// The id of the token, valid or not. An unknown secret of another system has none.
     pub(crate) fn token_id(&self) -> Option<TokenId> {
         match self.0.credential {
             Credential::Token(id, _) => Some(id),
+            Credential::Imported(_) => TokenId::try_from(self.0.imported_id.load(Ordering::Relaxed)).ok(),
             Credential::None | Credential::Administrator | Credential::Malformed => None,
         }
     }
@@ -284,12 +319,12 @@ impl Caller {
     }
 
     fn verify(&self, access: &Access, now_ms: u64) -> Result<Sender, TokenProblem> {
-        match self.0.credential {
-            Credential::None => Err(TokenProblem::Missing),
-            Credential::Malformed => Err(TokenProblem::Malformed),
-            Credential::Administrator if self.has_replaced_admin_token() => Err(TokenProblem::Unknown),
-            Credential::Administrator => Ok(Sender::Administrator),
-            Credential::Token(id, hash) => valid_token(access, id, hash, now_ms).map(|_| Sender::Token(id)),
+        if self.has_replaced_admin_token() {
+            Err(TokenProblem::Unknown)
+        } else if self.is_administrator() {
+            Ok(Sender::Administrator)
+        } else {
+            self.0.valid_token(access, now_ms).map(Sender::Token)
         }
     }
 }
@@ -305,7 +340,7 @@ mod tests {
         let secret = "0123456789abcdef0123456789abcdef";
         let admin = AdminToken::parse(&format!("  {secret}\r\n")).unwrap();
         assert_eq!(Credential::of_bearer(secret, Some(admin)), Credential::Administrator);
-        assert_eq!(Credential::of_bearer(secret, None), Credential::Malformed);
+        assert!(matches!(Credential::of_bearer(secret, None), Credential::Imported(_)));
         assert_eq!(Credential::of_bearer(&secret[1..], Some(admin)), Credential::Malformed);
         assert_eq!(
             AdminToken::parse("0123456789abcdef0123456789abcde\n"),
@@ -328,6 +363,24 @@ mod tests {
         }
         let task = Caller::new(Credential::Administrator, RequestSource::default());
         assert!(task.grants(&access, 0).is_ok());
+    }
+
+    #[test]
+    fn invented_secret_has_no_id_and_counts_towards_its_address() {
+        let secret = "6f1c2a9e-41d7-4b0a-9c53-0e8d7b2f6a14";
+        let (access, address) = (Access::default(), SocketAddr::from(([10, 0, 0, 1], 1)));
+        let source = RequestSource {
+            address: Some(address),
+            ..RequestSource::default()
+        };
+        let caller = Caller::of_bearer(secret, source, &watch::channel(None).1, &access, 0);
+        assert_eq!(caller.grants(&access, 0).err(), Some(TokenProblem::NotImported));
+        assert_eq!(
+            (caller.key(), caller.token_id()),
+            (CallerKey::Address(address.ip()), None)
+        );
+        // Stored tokens depend on this value.
+        assert_eq!(hash_imported(&secret.parse().unwrap()).get()[..4], [241, 2, 241, 110]);
     }
 
     #[test]

@@ -4,14 +4,14 @@ use std::{collections::BTreeSet, num::NonZeroU64, sync::PoisonError, time::Durat
 
 use quorate_model::{
     AnyRule, ClusterAction, Consistency, MemberId, PageRequest, Permission, Role, RoleCondition, RoleName, Token,
-    TokenDescription, TokenId, TokenText,
+    TokenDescription, TokenId, TokenSecret, TokenText,
 };
-use quorate_state::{Command, Effect, Outcome, Rejection};
+use quorate_state::{Command, ConsulCommand, Effect, Outcome, Rejection};
 use rand::RngExt as _;
 
 use crate::{
     CallerRegistry, Error, RefusedCallerList, Registry, WithHeader,
-    access::{Caller, Credential, Grants, RequestSource, hash_secret, target_of},
+    access::{Caller, Credential, Grants, RequestSource, hash_imported, hash_secret, target_of},
     registry::Shared,
     route::Retry,
 };
@@ -51,12 +51,22 @@ impl Registry {
         Caller::of_bearer(bearer, source, admin_token, consensus.view().access(), clock.wall_ms())
     }
 
-    /// The time until a token expires, if it does. The error is the reason why it is not valid now.
+    /// The caller without a token on a port whose token file contains `bearer`. An administrator token looks like an
+    /// imported secret, and must not make all these callers administrators.
+    pub fn authenticate_by_default(&self, bearer: &str, source: RequestSource) -> Caller {
+        let caller = self.authenticate(Some(bearer), source);
+        if caller.is_administrator() && bearer.parse::<TokenText>().is_err() {
+            return Caller::new(Credential::of_bearer(bearer, None), caller.source().clone());
+        }
+        caller
+    }
+
+    /// The time until such a token expires, if it does. The error is the reason why it is not valid now.
     pub fn token_validity(&self, bearer: &str) -> Result<Option<Duration>, String> {
-        let caller = self.authenticate(Some(bearer), RequestSource::default());
+        let caller = self.authenticate_by_default(bearer, RequestSource::default());
         let (state, now_ms) = (self.shared.consensus.view(), self.shared.clock.wall_ms());
         (caller.grants(state.access(), now_ms)).map_err(|problem| problem.to_string())?;
-        let expires_at_ms = caller.token_id().and_then(|id| state.access().token(id)?.expires_at_ms);
+        let expires_at_ms = caller.expires_at_ms(state.access());
         Ok(expires_at_ms.map(|at_ms| Duration::from_millis(at_ms.saturating_sub(now_ms))))
     }
 }
@@ -206,6 +216,59 @@ impl CallerRegistry {
         };
         let value = (token, text, effect);
         Ok(WithHeader { header, value })
+    }
+
+    /// Stores a token with the secret of another system, under a random id. An earlier import keeps its id, and gets
+    /// other roles or another expiry only if the request `replaces` them.
+    pub async fn import_token(
+        &self,
+        secret: &TokenSecret,
+        roles: BTreeSet<RoleName>,
+        description: TokenDescription,
+        expires_at_ms: Option<u64>,
+        replaces: bool,
+        time_left: Duration,
+    ) -> Result<WithHeader<(Token, Effect)>, Error> {
+        let (hash, deadline) = (hash_imported(secret), self.shared.deadline(time_left));
+        // Repeats until the deadline while concurrent requests import the same secret first.
+        loop {
+            let permission = Permission::Cluster(ClusterAction::ManageAccess);
+            let (view, _) = self
+                .authorize_read(permission, Consistency::Linearizable, &deadline)
+                .await?;
+            let stored = view.state.access().imported_token(hash).cloned();
+            let (id, created_at_ms) = if let Some(stored) = &stored {
+                (stored.id, stored.created_at_ms)
+            } else {
+                let mut secrets = self.shared.secrets.lock().unwrap_or_else(PoisonError::into_inner);
+                (TokenId::from_random(secrets.random()), self.shared.clock.wall_ms())
+            };
+            let token = Token::new(
+                (id, hash),
+                roles.clone(),
+                description.clone(),
+                created_at_ms,
+                expires_at_ms,
+            );
+            let token = token.map_err(Rejection::from)?;
+            let differs = |stored: &Token| *stored.roles() != roles || stored.expires_at_ms != expires_at_ms;
+            let is_different = stored.as_deref().is_some_and(differs);
+            let command = Command::Consul(Box::new(ConsulCommand::ImportToken(token.clone(), replaces)));
+            match self.write(&command, Retry::NotIdempotent, &deadline, changed).await {
+                Ok(WithHeader { header, value: effect }) => {
+                    let kept = stored.filter(|_| effect == Effect::Unchanged && !is_different);
+                    let value = (kept.as_deref().cloned().unwrap_or(token), effect);
+                    return Ok(WithHeader { header, value });
+                }
+                Err(Error::Rejected(Rejection::TokenExists)) if is_different && !replaces => {
+                    return Err(refused(&format!(
+                        "token {id} has this secret with other roles or another expiry: replace or revoke it"
+                    )));
+                }
+                Err(Error::Rejected(Rejection::TokenExists)) => {}
+                Err(error) => return Err(error),
+            }
+        }
     }
 
     /// Lists the tokens by id. Also returns the last one of the page, if more follow.

@@ -1,4 +1,4 @@
-//! `CreateToken`: stores a token.
+//! `CreateToken` and `ImportToken`: store a token.
 
 use quorate_model::Token;
 
@@ -8,10 +8,7 @@ use crate::{Effect, Outcome, Rejection, State};
 /// If there are too many tokens, replaces the one that expired first. Until then, expired tokens are retained, so that
 /// operators can look them up.
 pub(super) fn apply(state: &mut State, token: &Token) -> Applied {
-    if let Some(role) = token.roles().iter().find(|role| state.access().role(role).is_none()) {
-        let role = role.clone();
-        return Err(Rejection::RoleNotFound { role });
-    }
+    check_roles(state, token)?;
     if state.access().token(token.id).is_some() {
         return Err(Rejection::TokenExists);
     }
@@ -22,4 +19,32 @@ pub(super) fn apply(state: &mut State, token: &Token) -> Applied {
     state.put_token(token.clone());
     let effect = Effect::Changed;
     Ok((Outcome::AccessChanged { effect }, Vec::new()))
+}
+
+/// A secret belongs to one token. The command has to name the id of that token, because the audit records it.
+pub(super) fn import(state: &mut State, token: &Token, replaces: bool) -> Applied {
+    let Some(stored) = state.access().imported_token(token.hash) else {
+        return apply(state, token);
+    };
+    let is_same = stored.roles() == token.roles() && stored.expires_at_ms == token.expires_at_ms;
+    if stored.id != token.id || !(is_same || replaces) {
+        return Err(Rejection::TokenExists);
+    }
+    let effect = if is_same {
+        Effect::Unchanged
+    } else {
+        check_roles(state, token)?;
+        state.put_token(token.clone());
+        state.record_narrowed_access();
+        Effect::Changed
+    };
+    Ok((Outcome::AccessChanged { effect }, Vec::new()))
+}
+
+fn check_roles(state: &State, token: &Token) -> Result<(), Rejection> {
+    if let Some(role) = token.roles().iter().find(|role| state.access().role(role).is_none()) {
+        let role = role.clone();
+        return Err(Rejection::RoleNotFound { role });
+    }
+    Ok(())
 }

@@ -4,7 +4,7 @@ use quorate_model::{
     ClusterId, Epoch, FeatureLevel, Revision, Role, RoleCondition, RuleKind, Token, TokenHash, TokenId,
     limits::{ROLES_MAX, ROLES_PER_TOKEN_MAX, RULES_PER_ROLE_MAX, SNAPSHOT_CHUNK_LEN_MAX, TOKENS_MAX},
 };
-use quorate_state::{Command, Effect, Limit, Outcome, Rejection, State};
+use quorate_state::{Command, ConsulCommand, Effect, Limit, Outcome, Rejection, State};
 
 use crate::samples::{
     LEADERSHIP, Node, allocate, authorize, batch, clear_override, create_token, delete_role, deregister,
@@ -320,4 +320,51 @@ fn restored_cluster_keeps_access_control() {
     narrowed.apply(&revoke_token(1));
     let outcome = apply_bytes(&mut narrowed.state, &authorized);
     assert_eq!(outcome, rejected(Rejection::AccessNarrowed));
+}
+
+const IMPORTED: TokenHash = TokenHash::new([9; 32]);
+
+fn import(id: u64, role: &str, expires_at_ms: u64, replaces: bool) -> Command {
+    let mut token = crate::samples::token(id, &[role], expires_at_ms);
+    token.hash = IMPORTED;
+    Command::Consul(Box::new(ConsulCommand::ImportToken(token, replaces)))
+}
+
+#[test]
+fn import_is_rejected_below_its_level() {
+    let outcome = Node::at_level(FeatureLevel::KEYS)
+        .apply(&import(1, "admin", 0, false))
+        .0;
+    let reason = "it needs feature level 4: run `quorate upgrade finish`".to_owned();
+    assert_eq!(outcome, rejected(Rejection::Invalid { reason }));
+}
+
+#[test]
+fn imported_secret_has_one_token_also_after_a_snapshot() {
+    let mut node = Node::at_level(FeatureLevel::IMPORTED_TOKENS);
+    node.apply(&set_role("reader", &["read */*"]));
+    // Its hash is the next one in the index.
+    node.apply(&create_token(10, &["admin"], 0));
+    assert_eq!(node.apply(&import(1, "admin", 0, false)).0, CHANGED);
+    node.state = snapshot_round_trip(&node.state);
+    let before = node.state.access().clone();
+    assert_eq!(node.apply(&import(1, "admin", 0, true)).0, UNCHANGED);
+    for other in [
+        import(2, "admin", 0, true),
+        import(1, "reader", 0, false),
+        import(1, "admin", 5_000, false),
+    ] {
+        assert_eq!(node.apply(&other).0, rejected(Rejection::TokenExists));
+    }
+    let missing = rejected(Rejection::RoleNotFound { role: role_name("x") });
+    assert_eq!(node.apply(&import(1, "x", 0, true)).0, missing);
+    assert_eq!(*node.state.access(), before);
+
+    assert_eq!(node.apply(&import(1, "reader", 5_000, true)).0, CHANGED);
+    let access = node.state.access();
+    assert_eq!(access.narrowed_at(), node.state.revision());
+    assert_eq!(access.imported_token(IMPORTED).unwrap().expires_at_ms, Some(5_000));
+    assert_eq!(node.apply(&revoke_token(1)).0, removed(true));
+    assert_eq!(node.state.access().imported_token(IMPORTED), None);
+    assert_eq!(snapshot_round_trip(&node.state).access(), node.state.access());
 }

@@ -4,7 +4,7 @@ use quorate_model::{MemberId, RoleName, RuleKind, TokenId};
 use quorate_proto::{
     cluster::{self as pb, access_server},
     convert,
-    request::{CreateToken, DeleteRole, EndSessions, ListTokens, RevokeToken, SetEnforcement, SetRole},
+    request::{CreateToken, DeleteRole, EndSessions, ImportToken, ListTokens, RevokeToken, SetEnforcement, SetRole},
 };
 use quorate_registry::{AccessStatus, RefusedCaller, RefusedCallerList, WithHeader};
 use tonic::{Request, Response, Status};
@@ -127,6 +127,28 @@ impl access_server::Access for AccessService {
             header: Some(response::header(header)),
             token: Some(convert::token_to_wire(&token, registry.clock().wall_ms())),
             secret: text.reveal(),
+            existed: !response::changed(effect),
+        }))
+    }
+
+    async fn import_token(
+        &self,
+        request: Request<pb::ImportTokenRequest>,
+    ) -> Result<Response<pb::ImportTokenResponse>, Status> {
+        let (registry, message, time_left) = accept(request);
+        let ImportToken {
+            secret,
+            roles,
+            description,
+            expires_at_ms,
+            replace,
+        } = message.try_into()?;
+        let call = registry.import_token(&secret, roles, description, expires_at_ms, replace, time_left);
+        let WithHeader { header, value } = call.await.map_err(status)?;
+        let (token, effect) = value;
+        Ok(Response::new(pb::ImportTokenResponse {
+            header: Some(response::header(header)),
+            token: Some(convert::token_to_wire(&token, registry.clock().wall_ms())),
             existed: !response::changed(effect),
         }))
     }
