@@ -28,6 +28,7 @@ mod key;
 mod lease;
 mod lock;
 mod member;
+mod migrate;
 mod mirror;
 mod operator;
 mod paths;
@@ -66,7 +67,8 @@ pub(crate) use lock::{LockArgs, LockBreakArgs, LockListArgs, LockRunArgs, LockVe
 pub(crate) use member::{
     AddArgs, KeepArgs, MemberArgs, MemberRefArgs, MemberVerb, PromoteArgs, ReplaceArgs, TransferLeaderArgs, UpdateArgs,
 };
-pub(crate) use mirror::{MirrorArgs, MirrorRunArgs, MirrorVerb, RemoteAddress};
+pub(crate) use migrate::{MigrateArgs, MigrateVerb};
+pub(crate) use mirror::{MirrorArgs, MirrorRunArgs, MirrorVerb, RemoteAddress, RemoteArgs};
 pub(crate) use operator::{
     AnyOverride, OverrideArgs, OverrideClearArgs, OverrideListArgs, OverrideSetArgs, OverrideVerb, ServiceArgs,
     ServiceMetricsArgs, ServiceSetArgs, ServiceShowArgs, ServiceVerb,
@@ -283,6 +285,8 @@ pub(crate) enum ClientVerb {
     Lock(Box<LockArgs>),
     /// Copy services between clusters, or from and to Consul.
     Mirror(MirrorArgs),
+    /// Check a move from Consul, or copy its keys and tokens.
+    Migrate(Box<MigrateArgs>),
     /// Show the health and the problems of all members.
     ///
     /// The details are those of the first member that responds.

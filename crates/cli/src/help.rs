@@ -26,7 +26,7 @@ const GROUPS: &[(&str, &[&str])] = &[
         &["member", "transfer-leader", "upgrade", "snapshot", "quota", "bench"],
     ),
     ("Secure the cluster", &["tls", "token", "role", "access"]),
-    ("Connect other systems", &["mirror", "xds"]),
+    ("Connect other systems", &["mirror", "migrate", "xds"]),
     (
         "Set up this command",
         &["context", "completion", "manual", "version", "help"],
@@ -68,6 +68,8 @@ const EXAMPLES: &[&str] = &[
     "snapshot save backup.snap",
     "role set resolver 'read default/*'",
     "token create --role admin --expires-after 1h",
+    "migrate check consul://10.0.0.2:8500 --remote-token-file consul.token",
+    "migrate copy consul://10.0.0.2:8500 --dry-run",
     "xds bootstrap envoy --out envoy.json",
 ];
 

@@ -32,6 +32,7 @@ mod load_figures;
 mod member_names;
 mod members;
 mod metrics;
+mod migrate;
 mod mirror;
 mod operator;
 mod progress;
@@ -78,6 +79,7 @@ pub(crate) use members::{
     LeaderTransferredView, MemberAddedView, MemberChangedView, MemberRemovedView, MembersKeptView, MembersView,
 };
 pub(crate) use metrics::MetricsView;
+pub(crate) use migrate::MigrationView;
 pub(crate) use mirror::OriginsView;
 pub(crate) use operator::{OverrideClearedView, OverrideSetView, OverridesView, SettingsSetView, SettingsView};
 pub(crate) use progress::ProgressLine;

@@ -13,6 +13,7 @@ mod key;
 mod lease;
 mod lock;
 mod member;
+mod migrate;
 mod mirror;
 mod operator;
 mod quota;
@@ -181,6 +182,7 @@ impl Context {
             ClientVerb::Guard(args) => guard::run(self, &args).await,
             ClientVerb::Key(args) => Box::pin(key::run(self, &args)).await,
             ClientVerb::Lock(args) => return Box::pin(lock::run(self, &args)).await,
+            ClientVerb::Migrate(args) => Box::pin(migrate::run(self, &args)).await,
             ClientVerb::Mirror(args) => Box::pin(mirror::run(self, &args)).await,
             ClientVerb::Status(args) => read::status(self, &args).await,
             ClientVerb::Member(args) => member::run(self, &args).await,

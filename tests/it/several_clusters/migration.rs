@@ -1,5 +1,9 @@
 //! Follows `docs/migration.md` with a real Consul, while programs look each other up and call each other.
 
+mod commands;
+mod datacenters;
+mod site;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::SocketAddr,
@@ -151,7 +155,8 @@ fn documented_commands(heading: &str, consul: SocketAddr) -> Vec<Vec<String>> {
     let commands: Vec<Vec<_>> = commands
         .map(|line| line.split(' ').map(str::to_owned).collect())
         .collect();
-    assert_eq!(commands.len(), 2, "{heading} has a command for each mirror");
+    let expected = if heading == "1. Check and copy" { 3 } else { 2 };
+    assert_eq!(commands.len(), expected, "the commands of {heading}");
     commands
 }
 

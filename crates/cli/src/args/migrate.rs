@@ -1,0 +1,57 @@
+//! Options of `migrate`.
+
+use clap::{Args, Subcommand};
+
+use super::mirror::{RemoteAddress, RemoteArgs};
+
+/// See [`ClientVerb::Migrate`](super::ClientVerb::Migrate).
+#[derive(Debug, Args)]
+pub(crate) struct MigrateArgs {
+    #[command(subcommand)]
+    pub(crate) verb: MigrateVerb,
+}
+
+/// The migration command to run.
+#[derive(Debug, Subcommand)]
+pub(crate) enum MigrateVerb {
+    /// Report what moves unchanged, what needs a step, and what cannot move.
+    ///
+    /// Only reads Consul, and needs no cluster. Exits with 0 only if nothing blocks, and the token sees everything.
+    Check(MigrateSource),
+    /// Copy keys, prepared queries, policies as roles, and tokens with their secrets.
+    ///
+    /// Writes to the cluster of the global options, deletes nothing, and can be repeated. Exits with 0 only if nothing
+    /// blocks, and the token sees everything.
+    Copy(MigrateCopyArgs),
+}
+
+/// The datacenter of Consul.
+#[derive(Debug, Args)]
+pub(crate) struct MigrateSource {
+    /// An agent or server in the datacenter: `consul://HOST:PORT` or `consul+https://HOST:PORT`.
+    #[arg(value_parser = consul_address)]
+    pub(crate) address: RemoteAddress,
+    #[command(flatten)]
+    pub(crate) remote: RemoteArgs,
+}
+
+/// See [`MigrateVerb::Copy`].
+#[derive(Debug, Args)]
+pub(crate) struct MigrateCopyArgs {
+    /// Compare both sides, and write nothing.
+    #[arg(long)]
+    pub(crate) dry_run: bool,
+    /// Replace keys, queries, roles and imported tokens that differ from those of Consul.
+    #[arg(long)]
+    pub(crate) overwrite: bool,
+    /// Also copy tokens that gain the rights which the report lists, such as the use of sessions.
+    #[arg(long)]
+    pub(crate) allow_implied_rights: bool,
+    #[command(flatten)]
+    pub(crate) source: MigrateSource,
+}
+
+fn consul_address(text: &str) -> Result<RemoteAddress, &'static str> {
+    let address = RemoteAddress::parse(text).ok().filter(RemoteAddress::is_consul);
+    address.ok_or("expected consul://HOST:PORT or consul+https://HOST:PORT")
+}

@@ -1,0 +1,205 @@
+//! Compares and copies keys.
+//!
+//! Consul has no pages, and would encode a whole prefix in its memory. So only the names are listed at once, and the
+//! values are read in small batches: once to plan, and once to write. A copy that does not fit thus writes no key.
+
+mod capacity;
+mod source;
+
+use std::{collections::VecDeque, mem, sync::Arc};
+
+use quorate_client::{Reason, keys::Keys};
+use quorate_model::{
+    NamespaceName, PageRequest,
+    keys::{KeyEntry, KeyName, KeyPrefix, KeySelection, Requires, Transaction, limits::OPERATIONS_MAX},
+};
+
+use self::{
+    capacity::Capacity,
+    source::{READS_MAX, SourceKey},
+};
+use super::{DIFFERENT, Migration, Subject, Target, Verdict};
+use crate::Error;
+
+/// The bytes of names and values at which a transaction is sent. With the largest key, it still fits into a request.
+const BATCH_LEN: usize = 384 << 10;
+
+const CHANGED: &str = "Consul's keys changed during the copy: stop their writers, and repeat it with --overwrite";
+
+/// The keys to write, in order, each with the condition that the target still has the compared version.
+type Plan = Vec<(KeyName, Requires)>;
+
+/// A cursor over the keys of the target.
+struct Stored {
+    page: VecDeque<Arc<KeyEntry>>,
+    next: Option<PageRequest<KeyName>>,
+}
+
+impl Target {
+    fn keys(&self) -> Keys {
+        self.client.keys(NamespaceName::default())
+    }
+}
+
+impl Migration {
+    pub(super) async fn keys(&self) -> Result<(), Error> {
+        let (index, names) = self.key_names().await?;
+        let mut capacity = Capacity::read(self.target.as_ref()).await?;
+        let plan = self.plan_keys(&names, &mut capacity).await?;
+        drop(names);
+        let fits = capacity.report(self);
+        let Some(target) = self.writable().filter(|_| fits) else {
+            for (name, required) in &plan {
+                self.note_key(Verdict::Moves, replacement(*required), name);
+            }
+            return Ok(());
+        };
+        Box::pin(self.write_keys(target, &plan)).await?;
+        if self.list_keys(|_| true).await?.index != index {
+            self.note(Verdict::Step, Subject::Keys, CHANGED, "*", "");
+        }
+        Ok(())
+    }
+
+    async fn plan_keys(&self, names: &[KeyName], capacity: &mut Capacity) -> Result<Plan, Error> {
+        let mut stored = Stored {
+            page: VecDeque::new(),
+            next: Some(PageRequest::default()),
+        };
+        let (mut plan, mut done) = (Plan::new(), 0);
+        for chunk in names.chunks(READS_MAX) {
+            for key in self.read_keys(chunk).await? {
+                let old = self.advance(&mut stored, Some(&key.name)).await?;
+                if self.outlasts_its_lock(&key).await?
+                    && let Some(required) = self.compare_key(&key, old.as_deref())
+                {
+                    capacity.add(&key, old.as_deref());
+                    plan.push((key.name, required));
+                }
+            }
+            done += chunk.len();
+            self.progress("read", done, names.len(), Subject::Keys);
+        }
+        self.advance(&mut stored, None).await?;
+        Ok(plan)
+    }
+
+    /// Returns the target's key with this name, and reports the keys before it. Without a name, reports all others.
+    async fn advance(&self, stored: &mut Stored, name: Option<&KeyName>) -> Result<Option<Arc<KeyEntry>>, Error> {
+        let Some(target) = &self.target else {
+            return Ok(None);
+        };
+        loop {
+            while let Some(entry) = stored.page.front() {
+                if name == Some(&entry.key.name) {
+                    return Ok(stored.page.pop_front());
+                }
+                if name.is_some_and(|name| *name < entry.key.name) {
+                    return Ok(None);
+                }
+                let advice = "only Quorate has them: delete those that were deleted in Consul after an earlier copy";
+                self.note_key(Verdict::Step, advice, &entry.key.name);
+                stored.page.pop_front();
+            }
+            let Some(request) = stored.next.take() else {
+                return Ok(None);
+            };
+            let (keys, all) = (target.keys(), KeyPrefix::default());
+            let page = target
+                .send(keys.list_page(&all, KeySelection::All, true, &request))
+                .await?;
+            stored.next = page.next.map(|after| PageRequest::new(0, Some(after)));
+            stored.page = page.entries.into();
+        }
+    }
+
+    /// Returns the condition for the write of a key, or reports why it is not written.
+    fn compare_key(&self, key: &SourceKey, old: Option<&KeyEntry>) -> Option<Requires> {
+        let (verdict, advice) = match old {
+            None => return Some(Requires::Absent),
+            Some(old) if key.equals(old) => (Verdict::Present, ""),
+            Some(old) if old.holder.is_some() => {
+                let advice = "they differ, and are held in Quorate: stop their holders, or delete them in Consul";
+                (Verdict::Blocks, advice)
+            }
+            Some(old) if self.options.overwrites => return Some(Requires::Revision(old.revision())),
+            Some(_) => (Verdict::Blocks, DIFFERENT),
+        };
+        self.note_key(verdict, advice, &key.name);
+        None
+    }
+
+    async fn write_keys(&self, target: &Target, plan: &[(KeyName, Requires)]) -> Result<(), Error> {
+        let (mut batch, mut len, mut done) = (Vec::new(), 0, 0);
+        for chunk in plan.chunks(READS_MAX) {
+            let names: Vec<KeyName> = chunk.iter().map(|(name, _)| name.clone()).collect();
+            for key in self.read_keys(&names).await? {
+                let (_, required) = chunk[names.partition_point(|name| *name < key.name)];
+                // The condition repeats the name.
+                len += key.size() + key.name.as_str().len();
+                batch.push((key, required));
+                if len >= BATCH_LEN || batch.len() == OPERATIONS_MAX {
+                    (len, done) = (0, done + batch.len());
+                    self.write_batch(target, &mem::take(&mut batch)).await?;
+                    self.progress("wrote", done, plan.len(), Subject::Keys);
+                }
+            }
+        }
+        if !batch.is_empty() {
+            self.write_batch(target, &batch).await?;
+            self.progress("wrote", done + batch.len(), plan.len(), Subject::Keys);
+        }
+        Ok(())
+    }
+
+    /// Halves a batch whose conditions fail, until it finds the keys that another client has written meanwhile.
+    async fn write_batch(&self, target: &Target, batch: &[(SourceKey, Requires)]) -> Result<(), Error> {
+        let (keys, mut parts) = (target.keys(), vec![batch]);
+        while let Some(part) = parts.pop() {
+            let Err(error) = Box::pin(keys.transact(transaction(&keys, part))).await else {
+                for (key, required) in part {
+                    self.note_key(Verdict::Copied, replacement(*required), &key.name);
+                }
+                continue;
+            };
+            if !matches!(error.reason(), Some(Reason::StaleGeneration | Reason::AlreadyExists)) {
+                return Err(target.error(&error));
+            }
+            let [(key, _)] = part else {
+                let (first, second) = part.split_at(part.len() / 2);
+                parts.extend([second, first]);
+                continue;
+            };
+            if target
+                .send(keys.get(&key.name))
+                .await?
+                .is_some_and(|it| key.equals(&it))
+            {
+                self.note_key(Verdict::Present, "", &key.name);
+            } else {
+                let advice = "they changed in Quorate during the copy, and were kept: repeat the copy";
+                self.note_key(Verdict::Blocks, advice, &key.name);
+            }
+        }
+        Ok(())
+    }
+
+    fn note_key(&self, verdict: Verdict, advice: &'static str, name: &KeyName) {
+        self.note(verdict, Subject::Keys, advice, name.as_str(), "");
+    }
+}
+
+fn transaction(keys: &Keys, batch: &[(SourceKey, Requires)]) -> Transaction {
+    batch.iter().fold(keys.transaction(), |transaction, (key, required)| {
+        let transaction = transaction.require(key.name.clone(), *required);
+        transaction.put_with_flags(key.name.clone(), key.value.clone(), key.flags)
+    })
+}
+
+fn replacement(required: Requires) -> &'static str {
+    if required == Requires::Absent {
+        ""
+    } else {
+        super::REPLACES
+    }
+}

@@ -1,0 +1,264 @@
+//! Copies policies as roles, and tokens with their secrets.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use quorate_client::{
+    Reason, TokenState,
+    model::{Role, TokenSecret},
+};
+use quorate_model::{
+    RoleName, TokenId,
+    limits::{ROLES_MAX, TOKENS_MAX},
+};
+
+use super::{
+    DIFFERENT, Migration, REPLACES, Subject, Verdict,
+    access::{AclToken, Translation},
+    sight::{Acls, UUID_LEN},
+};
+use crate::Error;
+
+const SKIPPED: &str = "they are skipped: change them in Consul, or give their programs tokens of Quorate";
+const IMPLIED: &str = "they gain these rights in Quorate, so they are copied only with --allow-implied-rights";
+const STALE: &str = "an earlier copy has imported them, and they keep rights that Consul no longer confirms: run \
+                     `quorate token revoke ID`";
+const ANONYMOUS: &str = "for clients without a token, create a token with these roles, and put it into \
+                         `consul_token_file` and `dns_token_file`";
+
+/// The roles and tokens of the target, including those that this run has written or would write.
+#[derive(Default)]
+struct Stored {
+    roles: BTreeMap<RoleName, Role>,
+    /// Whether each role that this run has handled can be used.
+    handled: BTreeMap<RoleName, bool>,
+    token_count: usize,
+    /// The tokens of earlier copies, by their accessors.
+    imported: BTreeMap<String, Vec<TokenState>>,
+    /// Those of them that correspond to a token of Consul.
+    confirmed: BTreeSet<TokenId>,
+}
+
+impl Migration {
+    pub(super) async fn tokens(&self, acls: &Acls) -> Result<(), Error> {
+        let mut stored = self.stored_access().await?;
+        for (index, token) in acls.tokens.iter().enumerate() {
+            match acls.translator.translate(token) {
+                Ok(translation) => Box::pin(self.token(token, &translation, &mut stored)).await?,
+                Err(problem) => self.note_token(Verdict::Blocks, SKIPPED, token, &problem),
+            }
+            self.progress("processed", index + 1, acls.tokens.len(), Subject::Tokens);
+        }
+        // Without its secret, only the rules of a token can be judged.
+        for token in &acls.hidden_tokens {
+            if let Err(problem) = acls.translator.permissions(token) {
+                self.note_token(Verdict::Blocks, SKIPPED, token, &problem);
+            }
+        }
+        // The roles of tokens come first, in case not all roles fit.
+        for (name, bearer) in &acls.policies {
+            let note = |advice, detail: &str| self.note(Verdict::Step, Subject::Policies, advice, name, detail);
+            match acls.translator.permissions(bearer) {
+                Ok(permissions) => {
+                    if !permissions.implied.is_empty() {
+                        note(IMPLIED, &permissions.implied.join("; "));
+                    }
+                    if permissions.implied.is_empty() || self.accepts_implied_rights() {
+                        self.roles(&permissions.roles, &mut stored).await?;
+                    }
+                }
+                Err(problem) => note("they get no role of their own; see the findings about tokens", &problem),
+            }
+        }
+        for (accessor, tokens) in stored.imported.iter().filter(|_| acls.has_all_tokens) {
+            for token in tokens
+                .iter()
+                .filter(|it| !it.expired && !stored.confirmed.contains(&it.id))
+            {
+                self.note(
+                    Verdict::Blocks,
+                    Subject::Tokens,
+                    STALE,
+                    accessor,
+                    &format!("ID {}", token.id),
+                );
+            }
+        }
+        Ok(())
+    }
+
+    async fn stored_access(&self) -> Result<Stored, Error> {
+        let mut stored = Stored::default();
+        let Some(target) = &self.target else {
+            stored.roles.insert(RoleName::admin(), Role::admin());
+            return Ok(stored);
+        };
+        if !target.send(target.client.check_access()).await?.enforced {
+            let advice =
+                "Consul has ACLs, but here any client may read and write all keys: run `quorate access enforce`";
+            self.note(Verdict::Step, Subject::Cluster, advice, "access", "");
+        }
+        let roles = target.send(target.client.list_roles()).await?;
+        stored.roles = roles.into_iter().map(|role| (role.name().clone(), role)).collect();
+        for token in target.send(target.client.list_tokens()).await? {
+            stored.token_count += 1;
+            if let Some(accessor) = accessor(token.description.as_str()) {
+                stored.imported.entry(accessor).or_default().push(token);
+            }
+        }
+        Ok(stored)
+    }
+
+    async fn token(&self, token: &AclToken, new: &Translation, stored: &mut Stored) -> Result<(), Error> {
+        let note = |verdict, advice, detail: &str| self.note_token(verdict, advice, token, detail);
+        let names: BTreeSet<_> = new.roles.iter().map(Role::name).collect();
+        let old = stored
+            .imported
+            .get(&token.accessor_id)
+            .and_then(|all| all.iter().max_by_key(|it| it.created_at_ms));
+        let is_same = old.is_some_and(|it| {
+            it.expires_at_ms == new.expires_at_ms && it.roles.iter().collect::<BTreeSet<_>>() == names
+        });
+        let old = old.map(|it| it.id);
+        if !new.lost.is_empty() {
+            let advice = "they lose these rights: check that their programs do not need them";
+            note(Verdict::Step, advice, &new.lost.join("; "));
+        }
+        if !new.implied.is_empty() {
+            if !is_same && !self.accepts_implied_rights() {
+                note(Verdict::Blocks, IMPLIED, &new.implied.join("; "));
+                return Ok(());
+            }
+            note(Verdict::Step, IMPLIED, &new.implied.join("; "));
+        }
+        let has_rules = |role: &Role| !role.rules().is_empty() || !role.key_rules().is_empty();
+        if token.is_anonymous() && !new.roles.iter().any(has_rules) {
+            return Ok(());
+        }
+        if old.is_some() && !is_same && !self.options.overwrites {
+            stored.confirmed.extend(old);
+            note(Verdict::Blocks, DIFFERENT, "");
+        } else if old.is_none() && stored.token_count >= TOKENS_MAX {
+            note(
+                Verdict::Blocks,
+                SKIPPED,
+                &format!("a cluster has at most {TOKENS_MAX} tokens"),
+            );
+        } else if !self.roles(&new.roles, stored).await? {
+            note(Verdict::Blocks, SKIPPED, "one of its roles is not copied");
+        } else if let Some(secret) = new.secret.clone() {
+            stored.token_count += usize::from(old.is_none());
+            let (verdict, id) = match self.import(secret, &new).await? {
+                Some(outcome) => outcome,
+                None if is_same => (Verdict::Present, old),
+                None => (Verdict::Moves, old),
+            };
+            stored.confirmed.extend(id);
+            let replaces = if old.is_some() && !is_same { REPLACES } else { "" };
+            note(
+                verdict,
+                if verdict == Verdict::Blocks {
+                    DIFFERENT
+                } else {
+                    replaces
+                },
+                "",
+            );
+        } else {
+            let names: Vec<_> = names.into_iter().map(RoleName::as_str).collect();
+            note(Verdict::Step, ANONYMOUS, &names.join(", "));
+        }
+        Ok(())
+    }
+
+    /// Returns `None` unless this run writes. Even a token that seems present is sent: only the target can compare secrets.
+    async fn import(
+        &self,
+        secret: TokenSecret,
+        new: &Translation,
+    ) -> Result<Option<(Verdict, Option<TokenId>)>, Error> {
+        let Some(target) = self.writable() else {
+            return Ok(None);
+        };
+        let roles = new.roles.iter().map(Role::name).cloned();
+        let (client, description) = (&target.client, new.description.clone());
+        let result = if self.options.overwrites {
+            Box::pin(client.replace_imported_token(secret, roles, description, new.expires_at_ms)).await
+        } else {
+            Box::pin(client.import_token(secret, roles, description, new.expires_at_ms)).await
+        };
+        Ok(Some(match result {
+            Ok(stored) if stored.value.existed => (Verdict::Present, Some(stored.value.token.id)),
+            Ok(stored) => (Verdict::Copied, Some(stored.value.token.id)),
+            Err(error) if error.reason() == Some(Reason::AccessChangeRefused) && !self.options.overwrites => {
+                (Verdict::Blocks, None)
+            }
+            Err(error) => return Err(target.error(&error)),
+        }))
+    }
+
+    /// Stores roles, and returns whether the target has exactly their rules.
+    async fn roles(&self, roles: &[Role], stored: &mut Stored) -> Result<bool, Error> {
+        for role in roles.iter().filter(|it| *it.name() != RoleName::admin()) {
+            if !stored.handled.contains_key(role.name()) {
+                let (verdict, advice) = self.role(role, stored).await?;
+                self.note(verdict, Subject::Policies, advice, role.name().as_str(), "");
+                stored.handled.insert(role.name().clone(), verdict != Verdict::Blocks);
+            }
+            if !stored.handled[role.name()] {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    async fn role(&self, role: &Role, stored: &mut Stored) -> Result<(Verdict, &'static str), Error> {
+        let is_same = |old: &Role| {
+            old.rules() == role.rules()
+                && old.key_rules() == role.key_rules()
+                && old.mirror_rules() == role.mirror_rules()
+        };
+        let advice = match stored.roles.get(role.name()) {
+            Some(old) if is_same(old) => return Ok((Verdict::Present, "")),
+            Some(_) if self.options.overwrites => REPLACES,
+            Some(_) => return Ok((Verdict::Blocks, DIFFERENT)),
+            // The built-in role does not count.
+            None if stored.roles.len() > ROLES_MAX => {
+                return Ok((
+                    Verdict::Blocks,
+                    "a cluster has at most 1,000 roles: delete unused policies and roles",
+                ));
+            }
+            None => "",
+        };
+        stored.roles.insert(role.name().clone(), role.clone());
+        let Some(target) = self.writable() else {
+            return Ok((Verdict::Moves, advice));
+        };
+        if advice == REPLACES {
+            target.send(target.client.replace_role(role.clone())).await?;
+        } else {
+            // The name has the hash of the rules, so a concurrent copy writes the same role.
+            target.send(target.client.put_role(role.clone())).await?;
+        }
+        Ok((Verdict::Copied, advice))
+    }
+
+    /// For a check, the flag is only a step.
+    fn accepts_implied_rights(&self) -> bool {
+        self.options.allows_implied_rights || self.target.is_none()
+    }
+
+    fn note_token(&self, verdict: Verdict, advice: &'static str, token: &AclToken, detail: &str) {
+        let description = format!("({})", token.description);
+        let description = if token.description.is_empty() { "" } else { &description };
+        let detail = format!("{detail} {description}");
+        self.note(verdict, Subject::Tokens, advice, &token.accessor_id, detail.trim());
+    }
+}
+
+/// The accessor in the description of an imported token.
+fn accessor(description: &str) -> Option<String> {
+    let id = description.strip_prefix("Consul ")?.get(..UUID_LEN)?;
+    let is_uuid = id.bytes().all(|byte| byte.is_ascii_hexdigit() || byte == b'-');
+    is_uuid.then(|| id.to_owned())
+}
