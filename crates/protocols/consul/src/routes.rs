@@ -23,6 +23,7 @@ use super::{
     Shared,
     call::Call,
     keys::{self, sessions},
+    queries,
     read::{agent, catalog, health, status},
     redirect,
     refusal::Refusal,
@@ -36,6 +37,7 @@ const TOKEN_HEADER: HeaderName = HeaderName::from_static("x-consul-token");
 /// Lists leave out what the client may not read, so that reads need only a token.
 const TOKEN: Requirement = Requirement::Token;
 const REGISTER: Requirement = Requirement::Service(ServiceAction::Register);
+const REGISTER_OR_OPERATE: Requirement = Requirement::Service(ServiceAction::SetAvailability);
 const KEY_READ: Requirement = Requirement::Keys(KeyAction::Read);
 const KEY_WRITE: Requirement = Requirement::Keys(KeyAction::Write);
 
@@ -46,7 +48,7 @@ pub(crate) const KEYS: &str = "/v1/kv/";
 const OF_LOCKS: [&str; 3] = [KEYS, "/v1/session/", "/v1/txn"];
 
 /// The beginnings of the paths whose reads can name an origin.
-const OF_CATALOG: [&str; 2] = ["/v1/catalog/", "/v1/health/"];
+const OF_CATALOG: [&str; 3] = ["/v1/catalog/", "/v1/health/", "/v1/query/"];
 
 /// Responds to a request.
 type Handler = fn(Arc<Call>) -> BoxFuture<'static, Result<Response, Refusal>>;
@@ -116,6 +118,11 @@ const ROUTES: &[Route] = routes![
     GET "/v1/coordinate/datacenters" "Consul.CoordinateDatacenters" Unary TOKEN status::coordinate_datacenters,
     GET "/v1/coordinate/nodes" "Consul.CoordinateNodes" Unary TOKEN status::empty_list,
     GET "/v1/event/list" "Consul.EventList" Unary TOKEN status::empty_list,
+    GET "/v1/query" "Consul.QueryList" Unary TOKEN queries::list,
+    POST "/v1/query" "Consul.QueryCreate" Unary REGISTER_OR_OPERATE queries::create,
+    GET "/v1/query/" "Consul.QueryGet" Unary TOKEN queries::get,
+    PUT "/v1/query/" "Consul.QueryUpdate" Unary REGISTER_OR_OPERATE queries::update,
+    DELETE "/v1/query/" "Consul.QueryDelete" Unary REGISTER_OR_OPERATE queries::delete,
     GET "/v1/kv/" "Consul.KeyGet" Unary KEY_READ keys::read::get,
     PUT "/v1/kv/" "Consul.KeyPut" Unary KEY_WRITE keys::write::put,
     DELETE "/v1/kv/" "Consul.KeyDelete" Unary KEY_WRITE keys::write::delete,
@@ -129,8 +136,7 @@ const ROUTES: &[Route] = routes![
 ];
 
 /// Parts of Consul that Quorate does not have, by the beginnings of their paths.
-const UNSUPPORTED: [(&str, &str); 15] = [
-    ("/v1/query", "prepared queries"),
+const UNSUPPORTED: [(&str, &str); 14] = [
     ("/v1/event/fire/", "events"),
     ("/v1/snapshot", "Consul's snapshots (use `quorate snapshot`)"),
     ("/v1/config", "configuration entries"),
@@ -163,9 +169,10 @@ pub fn routes() -> impl Iterator<Item = (Method, &'static str, Operation)> {
         .map(|route| (route.method.clone(), route.path, route.operation()))
 }
 
-/// Whether the argument of a route follows this beginning of a path, which ends with a slash.
+/// Whether the argument of a route must follow this beginning of a path, which ends with a slash.
 pub(crate) fn takes_argument(beginning: &str) -> bool {
-    ROUTES.iter().any(|route| route.path == beginning)
+    let is_route = |path: &str| ROUTES.iter().any(|route| route.path == path);
+    is_route(beginning) && !is_route(beginning.trim_end_matches('/'))
 }
 
 /// Responds to a request.

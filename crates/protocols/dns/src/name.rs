@@ -42,6 +42,8 @@ pub(crate) enum Subject {
         is_above: bool,
         origin: Option<OriginName>,
     },
+    /// The result of a prepared query, which begins its search at `origin` if there is one.
+    Query { name: String, origin: Option<OriginName> },
     /// A name without records above the services of an origin.
     Origin(OriginName),
     /// A name without records, which exists because names below it may (RFC 8020).
@@ -121,6 +123,10 @@ fn origin_subject(domain: Domain, labels: &[&str]) -> Option<Subject> {
             is_above,
             origin: Some(origin),
         }),
+        Subject::Query { name, .. } => Some(Subject::Query {
+            name,
+            origin: Some(origin),
+        }),
         Subject::Domain | Subject::NameServer | Subject::Above => Some(Subject::Origin(origin)),
         Subject::Address(_) | Subject::Node(_) | Subject::Origin(_) | Subject::Unknown => None,
     }
@@ -139,6 +145,7 @@ fn local_subject(domain: Domain, labels: &[&str]) -> Subject {
             _ => Subject::Node(node.join(".")),
         },
         [ref names @ .., "service"] if is_consul => consul_service(names),
+        [ref names @ .., "query"] if is_consul => consul_query(names),
         // Consul accepts `_web._tcp.consul`.
         [.., last] if is_consul && last.starts_with('_') => consul_service(labels),
         _ if is_consul => Subject::Unknown,
@@ -189,6 +196,16 @@ fn consul_service(labels: &[&str]) -> Subject {
     }
     selections.dedup();
     service_subject(labels, selections)
+}
+
+/// The prepared query with these labels. As in Consul, the protocol of RFC 2782 has no effect.
+fn consul_query(labels: &[&str]) -> Subject {
+    let name = match (with_underscores(labels), labels.last()) {
+        (Some((name, _)), _) => name,
+        (None, Some(last)) if !last.starts_with('_') => labels.join("."),
+        (None, _) => return Subject::Above,
+    };
+    Subject::Query { name, origin: None }
 }
 
 fn service_subject(labels: &[&str], selections: Vec<Selection>) -> Subject {
@@ -246,6 +263,8 @@ mod tests {
             ("web.quorate.", Subject::Unknown),
             ("service.quorate.", Subject::Above),
             ("dc1.consul.", Subject::Above),
+            ("query.consul.", Subject::Above),
+            ("_tcp.query.dc1.consul.", Subject::Above),
             ("service.blue.tag.quorate.", Subject::Above),
             ("4.0.version.quorate.", Subject::Above),
             ("web.service.dc_2.consul.", Subject::Unknown),

@@ -10,6 +10,7 @@ use quorate_consul_mapping::{
     attributes::{self, Attributes, ServiceId, WEIGHT_UNIT},
     copies,
     discovery::{self, MEMBERS_SERVICE},
+    queries::Query,
 };
 use quorate_model::{
     Address, Health, NamespaceName, OriginName, ReadableServices, ResolvedInstance, Revision, ServiceKey, ServiceName,
@@ -32,6 +33,9 @@ pub(crate) const LONG_BUDGET: usize = 100_000;
 
 /// The work that the search for a service counts as. It is repeated after each change of the catalog.
 const SEARCH_COST: usize = 50;
+
+/// The work that a prepared query counts as: it is parsed, and may compile a regular expression.
+const QUERY_COST: usize = 500;
 
 /// How many host names in our domains may lead to each other.
 const DEPTH_MAX: usize = 4;
@@ -65,6 +69,8 @@ pub(crate) struct Reader<'a> {
     aliases: BTreeMap<String, Vec<Address>>,
     /// Whether the answer depends on the instances of a service, and not only on its existence.
     pub(crate) needs_instances: bool,
+    /// The TTL in seconds that the requested prepared query sets.
+    pub(crate) ttl: Option<u32>,
     pub(crate) sources: Sources,
 }
 
@@ -76,6 +82,8 @@ pub(crate) struct Sources {
     readable: ReadableServices,
     /// Each name that was searched, with the services that have it in any case.
     services: Vec<(NamespaceName, ServiceName, Vec<InstancesVersion>)>,
+    /// Each name of a prepared query that was searched, with the last change of the query that it has found.
+    queries: Vec<(String, Option<Revision>)>,
     /// The records of the nodes of Consul.
     nodes: Option<InstancesVersion>,
     /// Members fail and recover without a change of the catalog.
@@ -99,6 +107,17 @@ pub(crate) fn members(registry: &CallerRegistry) -> Vec<Member> {
 /// Whether a selection includes the members, as the servers of Consul.
 pub(crate) fn has_members(domain: Domain, selection: &Selection) -> bool {
     domain == Domain::Consul && selection.service.as_str() == MEMBERS_SERVICE
+}
+
+/// The prepared query for a name, and its service without filters.
+pub(crate) fn resolve_query(catalog: &ReadableCatalog, name: &str) -> Option<(Query, Selection)> {
+    let query = Query::resolve(catalog.all_queries().find(name)?, name).ok()?;
+    let selection = Selection::new(query.service_key()?.service.as_str())?;
+    Some((query, selection))
+}
+
+fn query_version(catalog: &ReadableCatalog, name: &str) -> Option<Revision> {
+    catalog.all_queries().find(name).map(|query| query.modify_revision)
 }
 
 /// The hosts to which requests may go. Clients do not see the weights of addresses, and would otherwise send requests
@@ -131,6 +150,7 @@ impl<'a> Reader<'a> {
             revision: catalog.revision().get().into(),
             readable: catalog.readable().clone(),
             services: Vec::new(),
+            queries: Vec::new(),
             nodes: None,
             members: None,
         };
@@ -141,6 +161,7 @@ impl<'a> Reader<'a> {
             budget: Some(budget),
             aliases: BTreeMap::new(),
             needs_instances: true,
+            ttl: None,
             sources,
         }
     }
@@ -190,6 +211,7 @@ impl<'a> Reader<'a> {
             Subject::Service { selections, origin, .. } => {
                 (selections.iter()).find_map(|selection| self.service(domain, selection, origin.as_ref()))?
             }
+            Subject::Query { name, origin } => self.query(depth, name, origin.as_ref())?,
             Subject::Address(address) => vec![Endpoint::new(&(*address).into(), 0, 0)],
             // Any client can give its service the name of a node as its address.
             Subject::Node(name) if depth > 0 => {
@@ -243,13 +265,61 @@ impl<'a> Reader<'a> {
         self.budget.map(drop)
     }
 
-    /// The endpoints that a selection stands for; none if the service does not exist.
-    fn service(&mut self, domain: Domain, selection: &Selection, origin: Option<&OriginName>) -> Option<Vec<Endpoint>> {
+    /// The readable services with the name of a selection, in any case.
+    fn search<'b>(&mut self, selection: &'b Selection) -> Option<Vec<&'b ServiceKey>>
+    where
+        'a: 'b,
+    {
         let (catalog, Selection { namespace, service, .. }) = (self.catalog, selection);
         self.spend(SEARCH_COST)?;
-        let mut keys: Vec<&ServiceKey> = catalog.services_in_any_case(namespace, service).collect();
+        let keys: Vec<&ServiceKey> = catalog.services_in_any_case(namespace, service).collect();
         let versions = keys.iter().map(|key| catalog.version(key)).collect();
         (self.sources.services).push((namespace.clone(), service.clone(), versions));
+        Some(keys)
+    }
+
+    /// The endpoints that a prepared query selects; none if it or its service does not exist.
+    fn query(&mut self, depth: usize, name: &str, origin: Option<&OriginName>) -> Option<Vec<Endpoint>> {
+        let catalog = self.catalog;
+        self.spend(QUERY_COST)?;
+        self.sources
+            .queries
+            .push((name.to_owned(), query_version(catalog, name)));
+        let (query, selection) = resolve_query(catalog, name)?;
+        if depth == 0 {
+            self.ttl = query.ttl_seconds();
+        }
+        let keys = self.search(&selection)?;
+        let with_members = query.selects_members() && origin.is_none();
+        if keys.is_empty() && !with_members {
+            return None;
+        }
+        if !self.needs_instances {
+            return Some(Vec::new());
+        }
+        self.spend(keys.iter().map(|key| catalog.instance_count(key)).sum())?;
+        // Also an empty result depends on the metadata of nodes.
+        (self.sources.nodes).get_or_insert_with(|| catalog.version(&attributes::records()));
+        let instances = keys.into_iter().flat_map(|key| catalog.instances(key));
+        let start = (self.datacenter, origin.map(OriginName::as_str));
+        let selected = query.select(instances, start, |key| catalog.referenced_instance(key));
+        let mut endpoints = if with_members {
+            self.member_endpoints()
+        } else {
+            Vec::new()
+        };
+        endpoints.extend(
+            selected
+                .instances
+                .iter()
+                .filter_map(|it| self.consul_endpoint(it, &selection)),
+        );
+        Some(endpoints)
+    }
+
+    /// The endpoints that a selection stands for; none if the service does not exist.
+    fn service(&mut self, domain: Domain, selection: &Selection, origin: Option<&OriginName>) -> Option<Vec<Endpoint>> {
+        let (catalog, mut keys) = (self.catalog, self.search(selection)?);
         if keys.is_empty() && !has_members(domain, selection) {
             return None;
         }
@@ -378,7 +448,11 @@ impl Sources {
         let are_current = self.services.iter().all(|(namespace, service, old)| {
             let keys = catalog.services_in_any_case(namespace, service);
             keys.map(|key| catalog.version(key)).collect::<Vec<_>>() == *old
-        }) && (self.nodes.as_ref()).is_none_or(|old| *old == catalog.version(&attributes::records()));
+        }) && (self.nodes.as_ref()).is_none_or(|old| *old == catalog.version(&attributes::records()))
+            && self
+                .queries
+                .iter()
+                .all(|(name, old)| *old == query_version(catalog, name));
         if are_current {
             self.revision.fetch_max(catalog.revision().get(), Ordering::Relaxed);
         }
@@ -387,6 +461,7 @@ impl Sources {
 
     /// The approximate memory in bytes.
     pub(crate) fn memory(&self) -> usize {
-        size_of::<Self>() + size_of_val(&*self.services) + self.services.len() * size_of::<InstancesVersion>()
+        let queries: usize = self.queries.iter().map(|it| size_of_val(it) + it.0.len()).sum();
+        size_of::<Self>() + queries + size_of_val(&*self.services) + self.services.len() * size_of::<InstancesVersion>()
     }
 }

@@ -200,6 +200,9 @@ impl Resolver {
     async fn find(self: &Arc<Self>, call: &Call, question: Question) -> Result<Found, Error> {
         // As in Consul, an unknown datacenter has no names.
         if let Subject::Origin(origin)
+        | Subject::Query {
+            origin: Some(origin), ..
+        }
         | Subject::Service {
             origin: Some(origin), ..
         } = &question.subject
@@ -214,6 +217,7 @@ impl Resolver {
             Subject::Domain => self.domain_records(call, &question).await,
             Subject::NameServer => self.address_records(question.kind, self.name_server_addresses(call).await),
             Subject::Address(address) => self.address_records(question.kind, vec![*address]),
+            Subject::Query { name, .. } => return self.find_query(call, name.clone(), question).await,
             Subject::Node(name) => return self.find_node(call, name.clone(), question).await,
             Subject::Service {
                 selections, is_above, ..
@@ -239,6 +243,22 @@ impl Resolver {
             }
         };
         Ok(Some(records.into()))
+    }
+
+    async fn find_query(self: &Arc<Self>, call: &Call, name: String, question: Question) -> Result<Found, Error> {
+        let catalog = readable_catalog(call).await?;
+        let selection = reader::resolve_query(&catalog, &name).map(|(_, selection)| selection);
+        let existing = selection
+            .as_ref()
+            .and_then(|it| permission(&catalog, Domain::Consul, it));
+        if existing.is_none() && is_above_query(&catalog, &name) {
+            return Ok(Some(Arc::default()));
+        }
+        // An unknown service needs a permission as well.
+        match existing.or(selection.map(|it| Permission::Service(ServiceAction::Read, it.key()))) {
+            Some(permission) => self.read(call, question, permission).await,
+            None => Ok(None),
+        }
     }
 
     async fn find_node(self: &Arc<Self>, call: &Call, name: String, mut question: Question) -> Result<Found, Error> {
@@ -346,9 +366,10 @@ impl Resolver {
             services,
             ..
         } = question;
-        let (mut records, mut random) = (Records::new(self.ttl.positive), SmallRng::from_rng(&mut *self.random()));
+        let ttl = reader.ttl.unwrap_or(self.ttl.positive);
+        let (mut records, mut random) = (Records::new(ttl), SmallRng::from_rng(&mut *self.random()));
         let addresses_of = |host: &Address| reader.addresses(host, &self.hosts);
-        let is_service = matches!(question.subject, Subject::Service { .. });
+        let is_service = matches!(question.subject, Subject::Service { .. } | Subject::Query { .. });
         if kind == RecordType::SRV && is_service {
             records.add_services(domain, endpoints, addresses_of, &mut random);
         } else if asks_for_hosts(kind) && !records.add_addresses(kind, endpoints, addresses_of, &mut random) {
@@ -463,11 +484,17 @@ fn services_of(catalog: &ReadableCatalog, permission: &Permission) -> Vec<Servic
 /// Whether a name may select only some instances of its service.
 fn has_filter(subject: &Subject) -> bool {
     let Subject::Service { selections, origin, .. } = subject else {
-        return false;
+        return matches!(subject, Subject::Query { .. });
     };
     let filters =
         |it: &Selection| !it.tags.is_empty() || it.version.is_some() || it.zone.is_some() || it.protocol.is_some();
     origin.is_some() || selections.iter().any(filters)
+}
+
+/// Whether the name of a prepared query ends with these labels (RFC 8020).
+fn is_above_query(catalog: &ReadableCatalog, labels: &str) -> bool {
+    let (mut queries, end) = (catalog.all_queries().after(None), format!(".{labels}"));
+    queries.any(|query| query.definition.name.as_str().ends_with(&end))
 }
 
 fn count_lookups(registry: &CallerRegistry, services: &[ServiceKey]) {

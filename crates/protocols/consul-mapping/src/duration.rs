@@ -20,7 +20,7 @@ const UNITS: [(&str, f64); 8] = [
 const SECONDS_MAX: f64 = 9_223_372_036.0;
 
 /// Parses a duration. Negative ones count as zero. None if it is malformed or too long.
-pub(crate) fn parse(text: &str) -> Option<Duration> {
+pub fn parse(text: &str) -> Option<Duration> {
     let unsigned = text.strip_prefix(['-', '+']).unwrap_or(text);
     if unsigned == "0" {
         return Some(Duration::ZERO);
@@ -39,7 +39,7 @@ pub(crate) fn parse(text: &str) -> Option<Duration> {
 }
 
 /// The duration in a field: a text, or a number of nanoseconds.
-pub(crate) fn from_json(value: &Json) -> Option<Duration> {
+pub fn from_json(value: &Json) -> Option<Duration> {
     match value {
         Json::String(text) => parse(text),
         Json::Number(nanos) => {
@@ -50,7 +50,8 @@ pub(crate) fn from_json(value: &Json) -> Option<Duration> {
     }
 }
 
-pub(crate) fn ms(duration: Duration) -> u64 {
+/// The whole milliseconds of a duration.
+pub fn ms(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 

@@ -1,0 +1,118 @@
+//! Selects the instances of a query, for both the Consul API and DNS.
+
+use quorate_model::{Health, InstanceKey, Liveness, MetadataKey, ResolvedInstance};
+
+use super::Query;
+use crate::{
+    attributes::{self, Attributes, ServiceId},
+    copies::{self, ORIGIN_KEY},
+    discovery,
+};
+
+/// The result of a query.
+#[derive(Debug)]
+pub struct Selected {
+    /// The datacenters that were tried, in order and in lower case. The instances are from the last one.
+    pub datacenters: Vec<String>,
+    /// The instances, all of which are available.
+    pub instances: Vec<ResolvedInstance>,
+}
+
+fn has_metadata(instance: &ResolvedInstance, key: &str, value: &str) -> bool {
+    let metadata = instance.spec().metadata();
+    key.parse::<MetadataKey>()
+        .is_ok_and(|key| metadata.get(&key).is_some_and(|found| found.as_str() == value))
+}
+
+/// The position of an instance's datacenter, whether its mirror is silent, and the instance as that datacenter shows it.
+fn locate(instance: ResolvedInstance, datacenters: &[String], own: &str) -> Option<(usize, bool, ResolvedInstance)> {
+    let position = |name: &str| datacenters.iter().position(|listed| listed == name);
+    let origin = instance.origin().map(|origin| origin.name.as_str());
+    match origin.filter(|origin| *origin != own).and_then(position) {
+        Some(at) => {
+            let is_silent = instance.liveness() == Liveness::Suspect;
+            Some((at, is_silent, copies::of_origin(instance, &datacenters[at])?))
+        }
+        // The list of the query replaces the failover to all standby copies.
+        None if instance.instance.is_standby() && datacenters.len() > 1 && origin != Some(own) => None,
+        None => Some((position(own)?, false, instance)),
+    }
+}
+
+impl Query {
+    /// Selects the matching instances of the first datacenter that has some. An origin with a silent mirror comes last.
+    ///
+    /// The search begins at `origin`, or else at the datacenter `own`. `record` returns the record of a node.
+    pub fn select(
+        &self,
+        instances: impl Iterator<Item = ResolvedInstance>,
+        (own, origin): (&str, Option<&str>),
+        record: impl Fn(&InstanceKey) -> Option<ResolvedInstance>,
+    ) -> Selected {
+        let mut datacenters = vec![origin.unwrap_or(own).to_owned()];
+        // The own datacenter always has members.
+        let may_fail_over = origin.is_some() || !self.selects_members();
+        for name in self.datacenters.iter().filter(|_| may_fail_over) {
+            let name = name.to_ascii_lowercase();
+            if !datacenters.contains(&name) {
+                datacenters.push(name);
+            }
+        }
+        let (mut best, mut selected) = ((true, datacenters.len()), Vec::new());
+        for (at, is_silent, instance) in instances.filter_map(|instance| locate(instance, &datacenters, own)) {
+            let rank = (is_silent, at);
+            if rank <= best && self.matches(&instance) && self.matches_node(&instance, &record) {
+                if rank < best {
+                    best = rank;
+                    selected.clear();
+                }
+                selected.push(instance);
+            }
+        }
+        datacenters.truncate(best.1 + 1);
+        Selected {
+            datacenters,
+            instances: selected,
+        }
+    }
+
+    fn matches(&self, instance: &ResolvedInstance) -> bool {
+        let has_meta = |(key, value): (&String, &String)| match instance.origin() {
+            Some(origin) if key == ORIGIN_KEY => origin.name.as_str() == value,
+            Some(_) | None => has_metadata(instance, key, value),
+        };
+        instance.is_available()
+            && (!self.only_passing || instance.health() == Health::Passing)
+            && self.service_meta.iter().all(has_meta)
+            && (self.tags.is_empty() || self.matches_tags(instance))
+    }
+
+    fn matches_tags(&self, instance: &ResolvedInstance) -> bool {
+        let registered = crate::tags::registered(instance.spec(), Attributes::of(instance).as_ref());
+        let mut tags: Vec<String> = registered.iter().map(|tag| tag.to_lowercase()).collect();
+        tags.sort_unstable();
+        let has = |tag: &str| tags.binary_search(&tag.to_lowercase()).is_ok();
+        self.tags.iter().all(|tag| {
+            tag.strip_prefix('!')
+                .map_or_else(|| has(tag), |excluded| !has(excluded))
+        })
+    }
+
+    fn matches_node(
+        &self,
+        instance: &ResolvedInstance,
+        record: &impl Fn(&InstanceKey) -> Option<ResolvedInstance>,
+    ) -> bool {
+        if self.node_meta.is_empty() {
+            return true;
+        }
+        // A local node with the name of a copy's node may be another host.
+        let key = attributes::node_key(&ServiceId::of(instance).node).ok();
+        let node = key.as_ref().filter(|_| instance.origin().is_none()).and_then(record);
+        let external = node.filter(|node| discovery::node_address(node).is_some());
+        self.node_meta.iter().all(|(key, value)| match &external {
+            Some(node) => has_metadata(node, key, value),
+            None => (key.as_str(), value.as_str()) == discovery::AGENT_META,
+        })
+    }
+}

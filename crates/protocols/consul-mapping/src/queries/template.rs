@@ -1,0 +1,110 @@
+//! Replaces the variables of a template.
+
+use regex::bytes::{Captures, Regex, RegexBuilder};
+
+use super::{Query, QueryError};
+
+/// The longest regular expression, and its memory, in bytes. Each execution compiles it.
+const REGEXP_LEN_MAX: usize = 256;
+const REGEXP_MEMORY_MAX: usize = 64 << 10;
+
+/// The values of the variables for one name.
+struct Variables<'a> {
+    full: &'a str,
+    prefix: &'a str,
+    captures: Option<Captures<'a>>,
+}
+
+fn compile(pattern: &str) -> Result<Regex, QueryError> {
+    let invalid = |problem: String| QueryError::Invalid(format!("Template.Regexp {problem}"));
+    if pattern.len() > REGEXP_LEN_MAX {
+        return Err(invalid(format!(
+            "has {} bytes: use at most {REGEXP_LEN_MAX}",
+            pattern.len()
+        )));
+    }
+    // Classes of Unicode are built before the limit of memory applies, and `x` could hide `u`. Go has neither flag.
+    let groups = pattern.split("(?").skip(1);
+    let mut flags = groups.flat_map(|rest| rest.bytes().take_while(u8::is_ascii_alphabetic));
+    if flags.any(|flag| matches!(flag, b'u' | b'x')) {
+        return Err(invalid("has the flag u or x: remove it".to_owned()));
+    }
+    let compiled = RegexBuilder::new(pattern)
+        .unicode(false)
+        .size_limit(REGEXP_MEMORY_MAX)
+        .build();
+    compiled.map_err(|error| invalid(format!("is invalid: {error}")))
+}
+
+// === impl Query ===
+
+impl Query {
+    /// Fills in a template for a name that begins with its prefix. Returns other queries unchanged.
+    pub(super) fn render(mut self, name: &str) -> Result<Self, QueryError> {
+        if !self.is_template {
+            return Ok(self);
+        }
+        let regex = (!self.regexp.is_empty()).then(|| compile(&self.regexp)).transpose()?;
+        let prefix = self.name.clone();
+        let variables = Variables {
+            full: name,
+            prefix: &prefix,
+            captures: regex.and_then(|regex| regex.captures(name.as_bytes())),
+        };
+        let lists = self.tags.iter_mut().chain(&mut self.datacenters);
+        let maps = self.node_meta.values_mut().chain(self.service_meta.values_mut());
+        for text in lists.chain(maps).chain([&mut self.service]) {
+            *text = variables.fill_in(text)?;
+        }
+        if self.removes_empty_tags {
+            self.tags.retain(|tag| !tag.is_empty());
+        }
+        Ok(self)
+    }
+}
+
+// === impl Variables ===
+
+impl Variables<'_> {
+    /// Replaces each `${…}` once. `$${` stands for `${`.
+    fn fill_in(&self, text: &str) -> Result<String, QueryError> {
+        let (mut filled, mut rest) = (String::new(), text);
+        while let Some((before, after)) = rest.split_once("${") {
+            filled.push_str(before);
+            if before.ends_with('$') {
+                filled.push('{');
+                rest = after;
+                continue;
+            }
+            let found = after.split_once('}');
+            let Some((value, after)) = found.and_then(|(name, after)| Some((self.value(name.trim())?, after))) else {
+                let known = "${name.full}, ${name.prefix}, ${name.suffix} or ${match(N)}";
+                return Err(QueryError::Invalid(format!(
+                    "{text:?} has an unknown expression: use {known}"
+                )));
+            };
+            filled.push_str(value);
+            rest = after;
+        }
+        Ok(filled + rest)
+    }
+
+    fn value(&self, expression: &str) -> Option<&str> {
+        Some(match expression {
+            "name.full" => self.full,
+            "name.prefix" => self.prefix,
+            "name.suffix" => self.full.get(self.prefix.len()..).unwrap_or_default(),
+            "agent.segment" => "",
+            _ => {
+                let number: usize = expression
+                    .strip_prefix("match(")?
+                    .strip_suffix(')')?
+                    .trim()
+                    .parse()
+                    .ok()?;
+                let group = self.captures.as_ref().and_then(|captures| captures.get(number));
+                group.and_then(|group| self.full.get(group.range())).unwrap_or_default()
+            }
+        })
+    }
+}

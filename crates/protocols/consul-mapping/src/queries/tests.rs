@@ -1,0 +1,74 @@
+//! Tests of the JSON and the templates of queries.
+
+use proptest::prelude::*;
+use quorate_fuzz::Fuzz;
+use serde_json::{Value as Json, json};
+
+use super::{Query, QueryError, parse};
+
+fn parsed(json: &Json) -> Result<Query, QueryError> {
+    parse(json.to_string().as_bytes())
+}
+
+fn template(regexp: &str, service: &str) -> Json {
+    json!({"Name": "geo-", "Template": {"Type": "name_prefix_match", "Regexp": regexp}, "Service": {"Service": service}})
+}
+
+#[test]
+fn unsupported_options_are_named_unless_they_are_zero() {
+    let plain = json!({"Name": "a", "Service": {"Service": "web"}});
+    for (option, zero, set) in [
+        ("Token", json!(""), json!("secret")),
+        ("Session", json!(null), json!("id")),
+        ("Service.Near", json!(""), json!("_agent")),
+        ("Service.Connect", json!(false), json!(true)),
+        ("Service.Namespace", json!("default"), json!("shop")),
+        ("Service.IgnoreCheckIDs", json!([]), json!(["disk"])),
+        ("Service.Failover.NearestN", json!(0), json!(2)),
+        ("Service.Failover.Targets", json!(null), json!([{"Peer": "east"}])),
+    ] {
+        let with = |value: Json| {
+            let mut query = plain.clone();
+            *option.split('.').fold(&mut query, |object, name| &mut object[name]) = value;
+            parsed(&query)
+        };
+        assert_eq!(with(zero).unwrap(), parsed(&plain).unwrap(), "{option}");
+        assert_eq!(with(set), Err(QueryError::Unsupported(option.to_owned())));
+    }
+}
+
+#[test]
+fn template_replaces_each_variable_once() {
+    for (service, name, expected) in [
+        ("${name.prefix}|${ name.suffix }", "GEO-db", "geo-|db"),
+        ("${match(2)}.${match(1)}${match(3)}", "geo-db-main", "main.db"),
+        ("a${match(1)}", "geo-", "a"),
+        ("$${name.full}", "geo-db", "${name.full}"),
+        ("${name.full}", "geo-${name.full}", "geo-${name.full}"),
+    ] {
+        let query = parsed(&template(r"^geo-(.*?)-([^\-]+?)$", service)).unwrap();
+        assert_eq!(parse(query.definition().as_bytes()).unwrap(), query);
+        assert_eq!(query.render(name).unwrap().service(), expected);
+    }
+}
+
+#[test]
+fn costly_and_invalid_templates_are_refused() {
+    for (query, words) in [
+        (template(&"a".repeat(257), "web"), "at most 256"),
+        (template("(a{999}){999}", "web"), "size limit"),
+        (template(r"(?iu)\pL", "web"), "flag u"),
+        (template("", "${lower(name.full)}"), "unknown expression"),
+        (template("", "${name.full"), "unknown expression"),
+        (template("", &"${name.full}".repeat(400)), "limit of 4096"),
+    ] {
+        let error = parsed(&query).unwrap_err().to_string();
+        assert!(error.contains(words), "{error}");
+    }
+}
+
+#[test]
+fn damaged_queries_do_not_panic() {
+    let valid = "[a-z]{1,9}".prop_map(|name| template("", &(name + "${match(1)}")).to_string().into_bytes());
+    Fuzz::new("parse", valid).decodes(|bytes| parse(bytes).is_ok());
+}
