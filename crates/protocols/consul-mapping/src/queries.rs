@@ -113,7 +113,7 @@ impl Query {
         &self.datacenters
     }
 
-    /// Whether it has a filter on the metadata of nodes, which only external nodes have.
+    /// Whether it has a filter on the metadata of nodes, which only external nodes and those of copies have.
     pub fn selects_nodes(&self) -> bool {
         !self.node_meta.is_empty()
     }

@@ -106,9 +106,15 @@ impl Query {
         if self.node_meta.is_empty() {
             return true;
         }
-        // A local node with the name of a copy's node may be another host.
+        if instance.origin().is_some() {
+            // A local node with the same name may be another host.
+            let copied = Attributes::of(instance).unwrap_or_default().node_meta;
+            return self.node_meta.iter().all(|(key, value)| {
+                copied.get(key) == Some(value) || (key.as_str(), value.as_str()) == discovery::AGENT_META
+            });
+        }
         let key = attributes::node_key(&ServiceId::of(instance).node).ok();
-        let node = key.as_ref().filter(|_| instance.origin().is_none()).and_then(record);
+        let node = key.as_ref().and_then(record);
         let external = node.filter(|node| discovery::node_address(node).is_some());
         self.node_meta.iter().all(|(key, value)| match &external {
             Some(node) => has_metadata(node, key, value),
