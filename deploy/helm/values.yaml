@@ -134,6 +134,10 @@ mirrors: {}
 #    from: west.example.com:7300
 #    standby: false
 #    namespaces: [default]
+#    # 2 adds a spare process. The target needs feature level 4.
+#    replicas: 1
+#    # Active copies keep their traffic while they are suspect. The default is true for a source that is Consul.
+#    keepSuspect: false
 #    # Lets a comparison remove most of the copies. Unset it afterwards.
 #    allowRemoval: false
 #    # Stops the mirror, and removes its copies.

@@ -66,7 +66,7 @@ pub(crate) async fn changes_and_restart() {
     let peak = peak_resident_of(&mirror.process) >> 10;
     report_figure(format!(
         "after SIGKILL, the mirror is current in {took:.1?}, with {peak} MiB and {entries} log entries at the target \
-         (goal: 0)"
+         (goal: 2, for its claim)"
     ));
 }
 

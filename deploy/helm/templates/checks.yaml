@@ -24,6 +24,8 @@
 {{- $isConsul := regexMatch "^consul([+]https)?://" ($mirror.from | default $mirror.to | toString) -}}
 {{- if eq (hasKey $mirror "from") (hasKey $mirror "to") -}}
 {{- fail (printf "%s needs either `from` or `to`, the address of the other registry" $path) -}}
+{{- else if and $isConsul $mirror.to (gt (int $mirror.replicas) 1) -}}
+{{- fail (printf "%s.replicas must be 1 with Consul as the target, which cannot reject outdated writes" $path) -}}
 {{- else if and $mirror.standby $isConsul $mirror.to -}}
 {{- fail (printf "%s.standby needs a Quorate cluster as its target: Consul has no standby copies" $path) -}}
 {{- else if and $isConsul (gt (len (default list $mirror.namespaces)) 1) -}}

@@ -26,6 +26,9 @@ containers:
       {{- if $mirror.standby }}
       - --standby
       {{- end }}
+      {{- if hasKey $mirror "keepSuspect" }}
+      - --keep-suspect={{ $mirror.keepSuspect }}
+      {{- end }}
       {{- if $mirror.allowRemoval }}
       - --allow-removal
       {{- end }}
@@ -48,6 +51,7 @@ containers:
 
 {{- range $name, $mirror := .Values.mirrors }}
 {{- $own := dict "quorate.io/mirror" $name }}
+{{- $replicas := $mirror.replicas | default 1 | int }}
 {{- $pod := include "quorate.podMetadata" (list $ "mirror") | fromYaml }}
 ---
 apiVersion: apps/v1
@@ -55,14 +59,26 @@ kind: Deployment
 metadata:
   {{- include "quorate.metadata" (list $ (include "quorate.mirrorSuffix" (list $ $name)) "mirror") | nindent 2 }}
 spec:
-  replicas: {{ if or $mirror.remove (include "quorate.stopped" $) }}0{{ else }}1{{ end }}
-  # Two processes with different flags would undo each other's writes.
+  replicas: {{ if or $mirror.remove (include "quorate.stopped" $) }}0{{ else }}{{ $replicas }}{{ end }}
+  {{- if gt $replicas 1 }}
+  strategy: {type: RollingUpdate, rollingUpdate: {maxSurge: 0, maxUnavailable: 1}}
+  {{- else }}
+  # Below feature level 4, two processes with different flags would undo each other's writes.
   strategy: {type: Recreate}
+  {{- end }}
   selector:
     matchLabels: {{ merge (include "quorate.labels" (list $ "mirror") | fromYaml) $own | toJson }}
   template:
     metadata: {{ set $pod "labels" (merge (dict) $own $pod.labels) | toJson }}
     spec:
+      {{- if gt $replicas 1 }}
+      topologySpreadConstraints:
+        - maxSkew: 1
+          topologyKey: kubernetes.io/hostname
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector:
+            matchLabels: {{ $own | toJson }}
+      {{- end }}
       {{- include "quorate.mirrorPod" (list $ $name (printf "--listen=%s:7391" $.Values.listenAddress)) | nindent 6 }}
           ports:
             - {name: http, containerPort: 7391}

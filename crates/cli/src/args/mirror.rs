@@ -45,6 +45,9 @@ pub(crate) struct MirrorRunArgs {
     /// Clients get the copies only while their service has no live local instance.
     #[arg(long)]
     pub(crate) standby: bool,
+    /// Active copies keep their traffic after 30 seconds as suspect. By default, only those from Consul do.
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    pub(crate) keep_suspect: Option<bool>,
     /// The namespaces to copy, instead of that of --namespace. With Consul, exactly one.
     #[arg(long, value_name = "NS,…", value_delimiter = ',')]
     pub(crate) namespaces: Vec<NamespaceName>,

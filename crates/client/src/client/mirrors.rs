@@ -1,9 +1,13 @@
 //! The requests of mirrors, which need feature level 3 and the rule `mirror`.
 
-use quorate_model::{CopyChange, Origin, OriginName, Propagate, ResolvedInstance, ServiceName, limits};
+use quorate_model::{
+    CopyChange, Origin, OriginName, Propagate, ResolvedInstance, ServiceName,
+    claim::{ClaimRequest, ClaimStatus},
+    limits,
+};
 use quorate_proto::{
     cluster::{self as pb, mirrors_client::MirrorsClient},
-    request::{AwaitCopies, WriteCopies},
+    request::{AwaitCopies, ClaimOrigin, WriteCopies},
 };
 
 use super::Client;
@@ -27,6 +31,33 @@ impl Client {
         origin: &Origin,
         changes: Vec<CopyChange>,
     ) -> Result<ClusterResponse<Vec<RefusedCopy>>, Error> {
+        self.write_copies_as(None, origin, changes).await
+    }
+
+    /// Changes or renews the claim of `origin`. Only for `quorate mirror`: its types may change.
+    #[doc(hidden)]
+    pub async fn claim_origin(
+        &self,
+        origin: &OriginName,
+        claim: ClaimRequest,
+    ) -> Result<ClusterResponse<ClaimStatus>, Error> {
+        let request = pb::ClaimOriginRequest::from(ClaimOrigin {
+            origin: origin.clone(),
+            namespace: self.namespace.clone(),
+            claim,
+        });
+        let send = |channel, request| async move { mirrors_client(channel).claim_origin(request).await };
+        self.rpc.call(RequestKind::IdempotentWrite, request, send).await
+    }
+
+    /// Like [`write_copies`](Self::write_copies), but fails if `process` has lost the claim.
+    #[doc(hidden)]
+    pub async fn write_copies_as(
+        &self,
+        process: Option<u64>,
+        origin: &Origin,
+        changes: Vec<CopyChange>,
+    ) -> Result<ClusterResponse<Vec<RefusedCopy>>, Error> {
         let mut changes = changes.into_iter().peekable();
         let mut written: Option<ClusterResponse<Vec<RefusedCopy>>> = None;
         loop {
@@ -37,6 +68,7 @@ impl Client {
             };
             let part = std::iter::from_fn(|| changes.next_if(&mut fits));
             let request = pb::WriteCopiesRequest::from(WriteCopies {
+                process,
                 origin: origin.clone(),
                 namespace: self.namespace.clone(),
                 changes: part.take(limits::COPIES_PER_WRITE_MAX).collect(),

@@ -2,7 +2,10 @@
 
 use std::time::Duration;
 
-use quorate_model::{InstanceId, NamespaceName, OriginName, ResolvedInstance, ServiceName};
+use quorate_model::{
+    InstanceId, NamespaceName, OriginName, ResolvedInstance, ServiceName,
+    claim::{ClaimRole, ClaimStatus},
+};
 use quorate_proto::{
     cluster as pb,
     convert::{FieldContext as _, InvalidField},
@@ -106,5 +109,24 @@ impl TryFrom<pb::ListOriginsResponse> for ClusterResponse<Vec<OriginStatus>> {
 
     fn try_from(message: pb::ListOriginsResponse) -> Result<Self, InvalidField> {
         Self::new(message.header, parse_list("origins", message.origins)?)
+    }
+}
+
+impl TryFrom<pb::ClaimOriginResponse> for ClusterResponse<ClaimStatus> {
+    type Error = InvalidField;
+
+    fn try_from(message: pb::ClaimOriginResponse) -> Result<Self, InvalidField> {
+        let role = match message.role() {
+            pb::ClaimRole::Unspecified => return Err(InvalidField::missing("role", "a known role")),
+            pb::ClaimRole::Vacant => ClaimRole::Vacant,
+            pb::ClaimRole::Holder => ClaimRole::Holder,
+            pb::ClaimRole::Released => ClaimRole::Released,
+            pb::ClaimRole::Spare => ClaimRole::Spare,
+            pb::ClaimRole::Refused => ClaimRole::Refused,
+        };
+        Self::new(
+            message.header,
+            ClaimStatus::new(role, message.served, message.spare_waits),
+        )
     }
 }

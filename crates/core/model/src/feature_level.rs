@@ -34,6 +34,7 @@ impl FeatureLevel {
     /// | 4 | nodes, weights for warnings and `Meta.version` affect all APIs; the minimum judges cleared overrides |
     /// | 4 | shares of tokens; ending a lease of locks needs permission for all its keys |
     /// | 4 | conditions for the writes of roles |
+    /// | 4 | claims of mirrors; copies that stay suspect lose their traffic; no copy counts for a drain |
     /// | 4 | quotas |
     /// | 4 | prefixes of keys share no limit by a hash, and neither locks nor other prefixes block a rollback |
     pub const NEWEST: Self = Self(4);
@@ -61,6 +62,9 @@ impl FeatureLevel {
 
     /// The level from which there are copies of instances, and rules for mirrors.
     pub const MIRRORS: Self = Self(3);
+
+    /// The level at which mirrors claim their origins, and at which no copy counts when the minimum judges a drain.
+    pub const CLAIMS: Self = Self(4);
 
     /// The level from which the state machine decides about all traffic.
     pub const TRAFFIC: Self = Self(4);

@@ -47,6 +47,7 @@ mod time;
 pub mod traffic;
 mod watch;
 
+pub mod claim;
 pub mod clock;
 pub mod envelope;
 pub mod keys;

@@ -45,6 +45,8 @@ pub struct Traffic {
     pub has_maintenance: bool,
     /// For the record of a node, a bit for each check with a TTL, by the index of the check.
     pub ttl_checks: u8,
+    /// Whether it is an active copy that has been suspect for so long that live instances replace it.
+    pub is_demoted: bool,
     /// The version, if the spec has none.
     pub version: Option<Version>,
     /// A cause of bad health besides the checks of the instance.
@@ -105,6 +107,7 @@ impl Traffic {
         has_no_port: false,
         has_maintenance: false,
         ttl_checks: 0,
+        is_demoted: false,
         version: None,
         impairment: None,
     };

@@ -27,6 +27,8 @@ pub struct Service {
     standby: usize,
     /// The standby copies that have a port.
     standby_with_port: usize,
+    /// The demoted copies.
+    demoted: usize,
     usage: Usage,
 }
 
@@ -62,6 +64,7 @@ impl Service {
             local_with_port: 0,
             standby: 0,
             standby_with_port: 0,
+            demoted: 0,
             usage: Usage::default(),
         }
     }
@@ -118,6 +121,11 @@ impl Service {
         self.standby > 0
     }
 
+    /// Whether the service has active copies that have been suspect for so long that live instances replace them.
+    pub fn has_demoted(&self) -> bool {
+        self.demoted > 0
+    }
+
     pub(crate) fn has_local_with_port(&self) -> bool {
         self.local_with_port > 0
     }
@@ -143,6 +151,7 @@ impl Service {
             is_local_and_live && has_port && state.gets_traffic(instance),
         );
         add(&mut self.local_with_port, !instance.is_standby() && has_port);
+        add(&mut self.demoted, instance.traffic().is_demoted);
         add(&mut self.standby, instance.is_standby());
         add(&mut self.standby_with_port, instance.is_standby() && has_port);
     }

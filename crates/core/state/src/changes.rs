@@ -74,7 +74,7 @@ impl State {
         };
         // While this clone exists, every change copies the nodes that it modifies. Most commands do not need the clone.
         let needs_clone =
-            self.raised_guard_count() > 0 || self.has_standby() || command.properties().affects_other_instances;
+            self.raised_guard_count() > 0 || self.has_fallbacks() || command.properties().affects_other_instances;
         let before = needs_clone.then(|| self.clone());
         let scales = self.scales().clone();
         let (outcome, mut events) = self.apply_from(at, &command, sender);
@@ -103,8 +103,8 @@ fn changes(before: Option<&State>, after: &State, events: &[Event]) -> Changes {
     let is_of_instance = |event: &Event| event.instance_key().is_some();
     let mut changes = match before {
         Some(before)
-            if before.has_standby()
-                || after.has_standby()
+            if before.has_fallbacks()
+                || after.has_fallbacks()
                 || before.guards().has_confined()
                 || before.scales() != after.scales()
                 || !events.iter().all(is_of_instance) =>
@@ -274,13 +274,13 @@ impl<'a> AffectedInstances<'a> {
     /// has an affected instance already.
     fn add_failovers(&mut self) {
         let (before, after) = (self.before, self.after);
-        if !before.has_standby() && !after.has_standby() {
+        if !before.has_fallbacks() && !after.has_fallbacks() {
             return;
         }
         let mut services: Vec<ServiceKey> = self.keys.iter().map(InstanceKey::service_key).collect();
         services.dedup();
         for service in services {
-            if before.effective_states(&service).tier() != after.effective_states(&service).tier() {
+            if before.effective_states(&service).failover() != after.effective_states(&service).failover() {
                 self.scan(WatchScope::Service(service), |instance| {
                     instance.is_standby() || instance.lapse().is_some()
                 });

@@ -1,6 +1,6 @@
 //! Effective states of instances, which result from their leases, overrides, guards and the failover to standby copies.
 
-use quorate_model::{EffectiveState, Instance, Liveness, LogTime, Override, traffic::Scale};
+use quorate_model::{EffectiveState, Instance, Liveness, LogTime, MinAvailable, Override, traffic::Scale};
 
 use crate::{Guard, Service, guards::ServiceGuards, overrides::ServiceOverrides};
 
@@ -12,6 +12,8 @@ pub struct EffectiveStates {
     guards: ServiceGuards,
     /// Absent if the service has no standby copies.
     tier: Option<Tier>,
+    /// Whether the service has demoted copies, and enough live instances without them.
+    omits_demoted: bool,
     scale: Scale,
     now: LogTime,
 }
@@ -34,15 +36,31 @@ impl EffectiveStates {
             overrides,
             guards,
             tier: None,
+            omits_demoted: false,
             scale,
             now,
         }
     }
 
     /// Decides which instances serve `service`. Without overrides, that needs no scan while a local instance is live.
-    pub(crate) fn with_failover(self, service: &Service) -> Self {
-        let tier = service.has_standby().then(|| self.best_tier(service));
-        Self { tier, ..self }
+    pub(crate) fn with_failover(mut self, service: &Service, minimum: MinAvailable) -> Self {
+        self.tier = service.has_standby().then(|| self.best_tier(service));
+        self.omits_demoted = service.has_demoted() && self.has_live(service, usize::from(minimum.get()).max(1));
+        self
+    }
+
+    /// Whether at least `required` live instances get traffic.
+    fn has_live(&self, service: &Service, required: usize) -> bool {
+        let needs_port = service.has_local_with_port();
+        if self.overrides.is_empty() && needs_port && self.tier != Some(Tier::LiveStandby) {
+            return service.serving() >= required;
+        }
+        let live = service.instances().filter(|instance| {
+            instance.lapse().is_none()
+                && (!needs_port || instance.main_endpoint().is_some())
+                && self.effective_state(instance).gets_traffic(instance)
+        });
+        live.take(required).count() == required
     }
 
     fn best_tier(&self, service: &Service) -> Tier {
@@ -69,26 +87,29 @@ impl EffectiveStates {
         best
     }
 
-    /// The instances that serve the service, if it has standby copies.
-    pub(crate) fn tier(&self) -> Option<Tier> {
-        self.tier
+    /// The instances that serve the service if it has standby copies, and whether it omits demoted copies.
+    pub(crate) fn failover(&self) -> (Option<Tier>, bool) {
+        (self.tier, self.omits_demoted)
     }
 
     /// Whether both give every instance the same effective state, apart from the remaining time of drains.
     pub fn is_equivalent(&self, other: &Self) -> bool {
         self.overrides == other.overrides
             && self.guards == other.guards
-            && (self.tier, self.scale) == (other.tier, other.scale)
+            && (self.failover(), self.scale) == (other.failover(), other.scale)
     }
 
     /// Whether no override or guard can affect the service, and the service has no standby copies.
     pub(crate) fn is_unaffected(&self) -> bool {
-        self.overrides.is_empty() && self.guards.is_empty() && self.tier.is_none()
+        self.overrides.is_empty() && self.guards.is_empty() && self.tier.is_none() && !self.omits_demoted
     }
 
     /// Returns the effective state of an instance of the service.
     pub fn effective_state(&self, instance: &Instance) -> EffectiveState {
         let state = self.without_failover(instance);
+        if self.omits_demoted && instance.traffic().is_demoted {
+            return state.idle();
+        }
         match self.tier {
             Some(tier) if instance.is_standby() && Tier::of(instance) > tier => state.idle(),
             // A guard must not delay the failover.

@@ -74,7 +74,7 @@ pub use guards::{Guard, RaisedGuard};
 pub use keys::{KeyCounts, KeyRejection, KeyStore, KeyWrite, PastVersion, RollbackPreview, TransactionOutcome};
 pub use leases::{Grantor, LapseState, LeaseRecord, StrictLease};
 pub use mutation::Mutation;
-pub use origins::{CopyWrite, OriginCopies};
+pub use origins::{CopyWrite, CopyWriter, OriginCopies};
 pub use outcome::{Effect, ItemOutcome, MutationOutcome, Outcome, RegistrationChange};
 pub use position::EntryPosition;
 pub use probers::Probers;

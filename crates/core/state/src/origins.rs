@@ -1,7 +1,10 @@
 //! The copies of each origin: the command that writes them, and an index of their numbers and leases.
 
 use imbl::OrdMap;
-use quorate_model::{CopyChange, Instance, LeaseId, NamespaceName, Origin, OriginName, ServiceKey, ServiceName};
+use quorate_model::{
+    CopyChange, Instance, LeaseId, LogTime, NamespaceName, Origin, OriginName, ServiceKey, ServiceName,
+    claim::{ClaimRequest, SourceId},
+};
 
 /// Changes of the copies of one origin in one namespace. Each succeeds or is rejected separately.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -14,6 +17,55 @@ pub struct CopyWrite {
     pub changes: Vec<CopyChange>,
     /// Wall-clock milliseconds since the Unix epoch at the proposer; for display only.
     pub written_at_ms: u64,
+    /// The process that writes.
+    pub writer: CopyWriter,
+}
+
+/// The sender of a [`CopyWrite`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum CopyWriter {
+    /// A caller without a claim, such as a mirror of version 0.3.0. Without changes, it ends an inactive claim.
+    Unnamed,
+    /// A process that must still hold the claim.
+    Process(u64),
+    /// A process that changes the claim, and no copies.
+    Claiming(ClaimRequest),
+}
+
+/// An origin in a namespace.
+pub(crate) type OriginKey = (NamespaceName, OriginName);
+
+/// The right of one process to write the copies of an origin. It ends with its lease, which has no instances.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Claim {
+    pub(crate) lease: LeaseId,
+    pub(crate) process: u64,
+    pub(crate) source: SourceId,
+    pub(crate) keeps_suspect: bool,
+    pub(crate) phase: Phase,
+    pub(crate) has_spare: bool,
+}
+
+/// The progress of a holder. A delayed request cannot reverse it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Phase {
+    Starting,
+    CaughtUp,
+    Released,
+}
+
+/// The demotion of the active copies of a lapsed lease.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Demotion {
+    Due(LogTime),
+    Done,
+}
+
+/// A stored object about origins.
+#[derive(Debug)]
+pub(crate) enum OriginObject {
+    Claim(OriginKey, Claim),
+    Demotion(LeaseId, Demotion),
 }
 
 /// The copies of one origin in one namespace. Never empty.
@@ -35,12 +87,17 @@ pub struct OriginCopies {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Origins {
     copies: OrdMap<(NamespaceName, OriginName), OriginCopies>,
-    standby: usize,
+    /// The standby and the demoted copies.
+    fallbacks: usize,
 }
 
 // === impl CopyWrite ===
 
 impl CopyWrite {
+    pub(crate) fn key(&self) -> OriginKey {
+        (self.namespace.clone(), self.origin.name.clone())
+    }
+
     /// The service of one of the changes.
     pub fn service_of(&self, change: &CopyChange) -> ServiceKey {
         ServiceKey {
@@ -79,8 +136,8 @@ impl Origins {
         self.copies.is_empty()
     }
 
-    pub(crate) fn has_standby(&self) -> bool {
-        self.standby > 0
+    pub(crate) fn has_fallbacks(&self) -> bool {
+        self.fallbacks > 0
     }
 
     /// Replaces the old value of an instance with the new one. Ignores instances that are not copies.
@@ -98,7 +155,7 @@ impl Origins {
         let add = |count: &mut usize, applies: bool| *count = count.saturating_add_signed(sign * isize::from(applies));
         let key = (instance.key().namespace.clone(), origin.name.clone());
         let copies = self.copies.entry(key.clone()).or_default();
-        add(&mut self.standby, origin.standby);
+        add(&mut self.fallbacks, origin.standby || instance.traffic().is_demoted);
         add(&mut copies.count, true);
         add(&mut copies.standby, origin.standby);
         add(&mut copies.suspect, instance.lapse().is_some());

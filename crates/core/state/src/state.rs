@@ -1,5 +1,6 @@
 //! The replicated state, and how log entries change it.
 
+mod claims;
 mod creators;
 mod governance;
 mod keys;
@@ -86,6 +87,7 @@ pub struct State {
     /// The instances with ids of the form `NODE:ID`, by the revision of their creation, for conditions on sets.
     created: OrdSet<(Revision, InstanceKey)>,
     origins: Origins,
+    claims: claims::Claims,
     traffic: TrafficIndex,
     overrides: Overrides,
     creators: Creators,

@@ -20,6 +20,8 @@ pub struct Options {
     pub namespaces: Vec<NamespaceName>,
     /// Whether a full comparison may remove most copies.
     pub allows_removal: bool,
+    /// Whether active copies keep their traffic for as long as they are suspect.
+    pub keeps_suspect: bool,
     /// Writes a line to the log.
     pub log: fn(&str),
     /// Writes a line with a result.

@@ -2,7 +2,9 @@
 
 use quorate_model::{
     CopyChange, Epoch, InstanceKey, InstanceSpec, InvalidValue, NamespaceName, Origin, OriginName, Propagate, Revision,
-    ServiceKey, SpecParts, limits,
+    ServiceKey, SpecParts,
+    claim::{ClaimAction, ClaimRequest, SourceId},
+    limits,
 };
 
 use super::{
@@ -26,6 +28,19 @@ pub struct WriteCopies {
     pub namespace: NamespaceName,
     /// The changes, which fit into one log entry.
     pub changes: Vec<CopyChange>,
+    /// The process that must hold the claim.
+    pub process: Option<u64>,
+}
+
+/// See `Mirrors.ClaimOrigin`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ClaimOrigin {
+    /// The origin.
+    pub origin: OriginName,
+    /// The namespace of its copies.
+    pub namespace: NamespaceName,
+    /// The process and its action.
+    pub claim: ClaimRequest,
 }
 
 /// See `Mirrors.ListCopies`.
@@ -82,6 +97,7 @@ impl TryFrom<pb::WriteCopiesRequest> for WriteCopies {
         }
         Ok(Self {
             origin: Origin::new(text("origin", message.origin)?, message.standby),
+            process: message.process,
             namespace: field::namespace(message.namespace)?,
             changes,
         })
@@ -115,6 +131,7 @@ impl From<WriteCopies> for pb::WriteCopiesRequest {
             origin: request.origin.name.to_string(),
             namespace: request.namespace.into(),
             standby: request.origin.standby,
+            process: request.process,
             changes: changes.collect(),
         }
     }
@@ -129,6 +146,63 @@ fn properties(spec: &InstanceSpec) -> Properties {
         zone: optional_to_wire(spec.locality().zone.as_ref()),
         metadata: field::metadata_to_wire(spec.metadata()),
         tags: field::tags_to_wire(spec.tags()),
+    }
+}
+
+impl TryFrom<pb::ClaimOriginRequest> for ClaimOrigin {
+    type Error = InvalidField;
+
+    fn try_from(message: pb::ClaimOriginRequest) -> Result<Self, InvalidField> {
+        let action = match message.action() {
+            pb::ClaimAction::Unspecified => return Err(InvalidField::missing("action", "a known action")),
+            pb::ClaimAction::Observe => ClaimAction::Observe,
+            pb::ClaimAction::Take => ClaimAction::Take,
+            pb::ClaimAction::Wait => ClaimAction::Wait,
+            pb::ClaimAction::Keep => ClaimAction::Keep,
+            pb::ClaimAction::Confirm => ClaimAction::Confirm,
+            pb::ClaimAction::Release => ClaimAction::Release,
+        };
+        let (hashes, []) = message.source.as_chunks::<8>() else {
+            return Err(InvalidField::new(
+                "source",
+                InvalidValue::new("source", "each hash needs 8 bytes".to_owned()),
+            ));
+        };
+        let hashes: Vec<u64> = hashes.iter().copied().map(u64::from_be_bytes).collect();
+        let source = SourceId::try_from(hashes).field("source")?;
+        Ok(Self {
+            origin: text("origin", message.origin)?,
+            namespace: field::namespace(message.namespace)?,
+            claim: ClaimRequest::new(message.process, source, message.keep_suspect, action),
+        })
+    }
+}
+
+impl From<ClaimOrigin> for pb::ClaimOriginRequest {
+    fn from(request: ClaimOrigin) -> Self {
+        let claim = request.claim;
+        let action = match claim.action {
+            ClaimAction::Observe => pb::ClaimAction::Observe,
+            ClaimAction::Take => pb::ClaimAction::Take,
+            ClaimAction::Wait => pb::ClaimAction::Wait,
+            ClaimAction::Keep => pb::ClaimAction::Keep,
+            ClaimAction::Confirm => pb::ClaimAction::Confirm,
+            ClaimAction::Release => pb::ClaimAction::Release,
+        };
+        Self {
+            origin: request.origin.to_string(),
+            namespace: request.namespace.into(),
+            process: claim.process,
+            source: claim
+                .source
+                .hashes()
+                .iter()
+                .copied()
+                .flat_map(u64::to_be_bytes)
+                .collect(),
+            keep_suspect: claim.keeps_suspect,
+            action: action.into(),
+        }
     }
 }
 

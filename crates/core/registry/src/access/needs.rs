@@ -44,6 +44,12 @@ impl Needs {
                 ..Self::default()
             },
             Requirement::Verbs(verbs) => Self::of_verbs(verbs),
+            Requirement::Copies(write) if write.changes.is_empty() => Self {
+                permissions: vec![
+                    MirrorPermission::InNamespace(write.origin.name.clone(), write.namespace.clone()).into(),
+                ],
+                ..Self::default()
+            },
             Requirement::Copies(write) => Self {
                 permissions: (write
                     .changes
@@ -195,6 +201,7 @@ pub(crate) fn target_of(command: &Command) -> String {
             ConsulCommand::CreateSession(grant) => format!("session on node \"{}\"", escaped(&grant.session.node)),
             ConsulCommand::DestroySession(id) => format!("session {id}"),
         },
+        Command::WriteCopies(it) if it.changes.is_empty() => format!("origin {}/{}", it.namespace, it.origin.name),
         Command::WriteCopies(write) => {
             let target = |change| format!("{}/{}", write.service_of(change), change.id);
             write.changes.iter().map(target).collect::<Vec<_>>().join(",")

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use quorate_model::{
     Availability, Cause, ExplainedInstance, Filter, Health, Instance, LeaseId, Liveness, Mismatch, OverrideKind,
-    ResolveRule, ResolvedInstance, Selector, Tag,
+    ResolveRule, ResolvedInstance, Selector, Tag, claim::DEMOTE_AFTER_MS,
 };
 use quorate_state::EffectiveStates;
 
@@ -33,6 +33,9 @@ pub(crate) fn explain(
         None if standing.is_idle() => standby(instance, "the query requests it, although it is idle"),
         None if instance.is_standby() && standing.availability == Availability::Enabled => {
             standby(instance, "the service has no live local instance")
+        }
+        None if instance.traffic().is_demoted && standing.availability == Availability::Enabled => {
+            standby(instance, "the service has too few live instances without it")
         }
         None => kept(effective_states, instance),
     };
@@ -94,10 +97,18 @@ fn unavailable(effective_states: &EffectiveStates, filter: &Filter, resolved: &R
 }
 
 fn standby(instance: &Instance, why: &str) -> Option<Cause> {
-    let suspect = if instance.lapse().is_some() { "suspect " } else { "" };
+    let name = &instance.origin()?.name;
+    let copy = match (instance.is_standby(), instance.lapse()) {
+        (true, None) => format!("standby copy from {name}"),
+        (true, Some(_)) => format!("suspect standby copy from {name}"),
+        (false, _) => format!(
+            "copy from {name} that has been suspect for over {} s",
+            DEMOTE_AFTER_MS / 1_000
+        ),
+    };
     Some(Cause {
         rule: ResolveRule::Override,
-        explanation: format!("it is a {suspect}standby copy from {}: {why}", instance.origin()?.name),
+        explanation: format!("it is a {copy}: {why}"),
         since: instance.modify_revision(),
     })
 }

@@ -4,10 +4,12 @@ use std::time::Duration;
 
 use quorate_model::{
     ClusterAction, Consistency, CopyChange, Epoch, FeatureLevel, Instance, InstanceId, InstanceKey, MirrorPermission,
-    NamespaceName, Origin, OriginName, Permission, ResolvedInstance, Revision, ServiceKey, ServiceName, limits,
+    NamespaceName, Origin, OriginName, Permission, ResolvedInstance, Revision, ServiceKey, ServiceName,
+    claim::{ClaimAction, ClaimRequest, ClaimStatus},
+    limits,
     traffic::Traffic,
 };
-use quorate_state::{Command, CopyWrite, OriginCopies, Outcome, State};
+use quorate_state::{Command, CopyWrite, CopyWriter, OriginCopies, Outcome, State};
 
 use crate::{
     CallerRegistry, Error, FoundInstances, Header, WithHeader, access::Needs, deadline::Deadline, registry::Shared,
@@ -46,6 +48,7 @@ impl CallerRegistry {
         origin: Origin,
         namespace: NamespaceName,
         changes: Vec<CopyChange>,
+        process: Option<u64>,
         time_left: Duration,
     ) -> Result<WithHeader<Vec<(CopyChange, Error)>>, Error> {
         let deadline = self.deadline(time_left);
@@ -55,12 +58,11 @@ impl CallerRegistry {
         let header = self.header(&view);
         drop(view);
 
-        let mut write = CopyWrite {
-            origin,
-            namespace,
-            changes: Vec::new(),
-            written_at_ms: self.shared.clock.wall_ms(),
-        };
+        let mut write = self.empty_write(origin, namespace);
+        if let Some(process) = process {
+            self.check_level(FeatureLevel::CLAIMS, &deadline).await?;
+            write.writer = CopyWriter::Process(process);
+        }
         let needs: Vec<Needs> = changes.iter().map(|change| Needs::of_copy(&write, change)).collect();
         let (verdicts, _) = self.authorize_each(&needs, &deadline).await?;
         let mut refused = Vec::new();
@@ -84,6 +86,54 @@ impl CallerRegistry {
             Some(refused)
         })
         .await
+    }
+
+    /// Changes or renews the claim of an origin. Only a change needs a log entry, and the rule for all copies.
+    pub async fn claim_origin(
+        &self,
+        origin: OriginName,
+        namespace: NamespaceName,
+        request: ClaimRequest,
+        time_left: Duration,
+    ) -> Result<WithHeader<ClaimStatus>, Error> {
+        let deadline = self.deadline(time_left);
+        self.check_level(FeatureLevel::CLAIMS, &deadline).await?;
+        let permission = || MirrorPermission::InNamespace(origin.clone(), namespace.clone());
+        let (mut view, _) = (self.authorize_read(permission(), Consistency::Linearizable, &deadline)).await?;
+        let mut write = self.empty_write(Origin::new(origin.clone(), false), namespace.clone());
+        if view.state.changes_claim(&write, &request) {
+            if let Some(copies) = view.state.origin(&namespace, &origin) {
+                let services = copies.services_from(ServiceName::lowest()).collect();
+                self.authorize_copies(&origin, &namespace, services, &deadline).await?;
+            }
+            write.writer = CopyWriter::Claiming(request.clone());
+            self.write_claim(write.clone(), &deadline).await?;
+            (view, _) = (self.authorize_read(permission(), Consistency::Linearizable, &deadline)).await?;
+        }
+        let (header, (value, lease)) = (self.header(&view), view.state.claim_status(&write, &request));
+        drop(view);
+        if let Some(id) = lease.filter(|_| request.action != ClaimAction::Observe) {
+            self.renew_authorized(vec![(id, None)], &deadline).await?;
+        }
+        Ok(WithHeader { header, value })
+    }
+
+    fn empty_write(&self, origin: Origin, namespace: NamespaceName) -> CopyWrite {
+        CopyWrite {
+            origin,
+            namespace,
+            changes: Vec::new(),
+            written_at_ms: self.shared.clock.wall_ms(),
+            writer: CopyWriter::Unnamed,
+        }
+    }
+
+    async fn write_claim(&self, write: CopyWrite, deadline: &Deadline) -> Result<(), Error> {
+        let command = Command::WriteCopies(Box::new(write));
+        let written = self.write(&command, Retry::Idempotent, deadline, |outcome| {
+            matches!(outcome, Outcome::Batch(_)).then_some(())
+        });
+        written.await.map(drop)
     }
 
     /// Returns a page of the copies of an origin, as they were written. Refuses a caller that may not mirror one of
@@ -123,6 +173,11 @@ impl CallerRegistry {
             let services = copies.services_from(ServiceName::lowest()).collect();
             self.authorize_copies(origin, namespace, services, &deadline).await?;
             leases.extend(copies.leases().map(|id| (id, None)));
+            // A holder renews its claim first. So this is a mirror without claims, whose copies are never demoted.
+            let write = self.empty_write(Origin::new(origin.clone(), false), namespace.clone());
+            if view.state.has_lapsed_claim(&write) {
+                self.write_claim(write, &deadline).await?;
+            }
         }
         let header = self.header(&view);
         drop(view);

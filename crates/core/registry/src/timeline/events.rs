@@ -93,7 +93,11 @@ pub(super) fn of_instance(at: At, change: &InstanceChange, state: &State) -> Opt
             (None, "its mirror removed it".into())
         }
         None => (None, "it was removed".into()),
-        Some((_, Status::Available(weight))) => became_available(before, weight),
+        Some((_, Status::Available(weight))) => became_available(
+            change.after.as_ref().is_some_and(|it| it.instance.is_standby()),
+            before,
+            weight,
+        ),
         Some((_, Status::Warning(weight))) => (
             Some(ResolveRule::Health),
             format!("it warns, so its weight is {weight}").into(),
@@ -117,7 +121,7 @@ pub(super) fn of_instance(at: At, change: &InstanceChange, state: &State) -> Opt
     })
 }
 
-fn became_available(before: Option<Status>, weight: Option<Weight>) -> Description {
+fn became_available(is_standby: bool, before: Option<Status>, weight: Option<Weight>) -> Description {
     let (rule, explanation) = match (before, weight) {
         (None, _) => return (None, "it was registered".into()),
         (Some(Status::Available(_) | Status::Warning(_)), Some(weight)) => {
@@ -128,6 +132,7 @@ fn became_available(before: Option<Status>, weight: Option<Weight>) -> Descripti
         (Some(Status::Suspect | Status::Lapsed), _) => (ResolveRule::Lease, "it has a live lease again"),
         (Some(Status::Unhealthy(_) | Status::Warning(_)), _) => (ResolveRule::Health, "its checks pass"),
         (Some(Status::Unavailable(_)), _) => (ResolveRule::Availability, "it is enabled"),
+        (Some(Status::Idle), _) if !is_standby => (ResolveRule::Lease, "its mirror renews the copy again"),
         (Some(Status::Idle), _) => (
             ResolveRule::Override,
             "it is a standby copy, and no local instance is live",
@@ -146,6 +151,10 @@ fn cause(
 ) -> (ResolveRule, String) {
     let (instance, filter) = (&resolved.instance, Filter::default());
     let mismatch = match after {
+        Status::Idle if instance.traffic().is_demoted => {
+            let explanation = "the copy has stayed suspect, and other instances serve the service";
+            return (ResolveRule::Override, explanation.to_owned());
+        }
         Status::Idle => {
             let explanation = "it is a standby copy, and other instances serve the service";
             return (ResolveRule::Override, explanation.to_owned());

@@ -52,11 +52,9 @@ impl AvailableCounts {
         let service = key.service_key();
         let required = usize::from(state.min_available(&service).get());
         let needs_port = state.minimum_needs_port(&service);
+        let (overrides, with_copies) = (state.overrides().of_service(&service), counts_copies(state));
         let counts = |instance: &Instance| {
-            state
-                .overrides()
-                .of_service(&service)
-                .counts_as_available(instance, needs_port)
+            (with_copies || instance.origin().is_none()) && overrides.counts_as_available(instance, needs_port)
         };
         if required == 0 || !state.catalog().instance(key).is_some_and(|instance| counts(instance)) {
             return Ok(());
@@ -65,7 +63,7 @@ impl AvailableCounts {
         let count = self.counts.entry((service.clone(), needs_port));
         // The mutations of one entry cannot take a larger number below the minimum.
         let remaining = count
-            .or_insert_with(|| state.counted_available_up_to(&service, required + limits::BATCH_ITEMS_MAX))
+            .or_insert_with(|| state.counted_available_up_to(&service, required + limits::BATCH_ITEMS_MAX, with_copies))
             .saturating_sub(1);
         reject((remaining < required).then(|| shortfall(&service, remaining, required)))
     }
@@ -85,6 +83,11 @@ impl AvailableCounts {
         }
         self.seen = events.len();
     }
+}
+
+/// From level 4 on, a copy does not replace a local instance: its source may be draining it at the same time.
+fn counts_copies(state: &State) -> bool {
+    state.feature_level() < FeatureLevel::CLAIMS
 }
 
 /// Rejects an override that would leave a service fewer instances than its minimum. An override of a version must also
@@ -140,16 +143,26 @@ fn compare(
 ) -> Option<Shortfall> {
     let (before, after) = (state.overrides().of_service(key), after.of_service(key));
     let needs_port = state.minimum_needs_port(key);
-    let (mut current, mut remaining, required) = (0, 0, usize::from(required));
-    for instance in state.catalog().service(key)?.instances() {
-        if remaining >= required {
-            break;
+    let service = state.catalog().service(key)?;
+    let mut judge = |required: u16, with_copies: bool| {
+        let (mut current, mut remaining, required) = (0, 0, usize::from(required));
+        for instance in service.instances() {
+            if remaining >= required {
+                break;
+            }
+            *examined += 1;
+            if with_copies || instance.origin().is_none() {
+                current += usize::from(before.counts_as_available(instance, needs_port));
+                remaining += usize::from(after.counts_as_available(instance, needs_port));
+            }
         }
-        *examined += 1;
-        current += usize::from(before.counts_as_available(instance, needs_port));
-        remaining += usize::from(after.counts_as_available(instance, needs_port));
+        (remaining < current.min(required)).then(|| shortfall(key, remaining, required))
+    };
+    if counts_copies(state) || !state.has_copies() {
+        return judge(required, true);
     }
-    (remaining < current.min(required)).then(|| shortfall(key, remaining, required))
+    // The second count protects a service that depends on its copies from an override that disables them.
+    judge(state.min_available(key).get(), false).or_else(|| judge(required, true))
 }
 
 fn shortfall(service: &ServiceKey, remaining: usize, required: usize) -> Shortfall {

@@ -21,6 +21,7 @@ pub(super) fn apply(state: &mut State) -> (Outcome, Vec<Event>) {
     count += expire_overrides(state, now, &mut events);
     count += disable_drained(state, now, &mut events);
     count += drop_guards(state, now, &mut events);
+    count += state.demote_copies(&mut events);
     count += expire_leases(state, now, &mut events);
     count += check_rules::remove_critical(state, now, &mut events);
     guard_rules::drop_recovered(state, &mut events);

@@ -3,7 +3,7 @@
 use quorate_model::{MinAvailable, ServiceKey, ServiceSettings, SettingsPatch};
 
 use super::Applied;
-use crate::{Counted, Effect, Outcome, State};
+use crate::{Counted, Effect, Event, Outcome, State};
 
 /// Changes the settings. Settings that equal the defaults are not stored.
 pub(super) fn apply(
@@ -25,6 +25,7 @@ pub(super) fn apply(
     if min_available.is_set() && !current.1.is_set() {
         state.check_creation(Counted::Minimums, state.sender_token())?;
     }
+    let failover = state.effective_states(service).failover();
     let effect = if (settings, min_available) == current {
         Effect::Unchanged
     } else {
@@ -32,8 +33,17 @@ pub(super) fn apply(
         state.put_minimum(service, min_available);
         Effect::Changed
     };
+    // The minimum decides about demoted copies. Watchers and scales follow each service that has an event.
+    let changed = state
+        .service(service)
+        .filter(|_| state.effective_states(service).failover() != failover);
+    let first = changed.and_then(|it| it.instances().next().cloned());
+    let events = Vec::from_iter(first.clone().map(|instance| Event::Put {
+        instance,
+        previous: first,
+    }));
     if new_minimum.is_none() && !min_available.is_set() {
-        return Ok((Outcome::SettingsSet { settings, effect }, Vec::new()));
+        return Ok((Outcome::SettingsSet { settings, effect }, events));
     }
     let available = u32::try_from(state.counted_available(service)).unwrap_or(u32::MAX);
     let outcome = Outcome::MinimumSet {
@@ -42,5 +52,5 @@ pub(super) fn apply(
         available,
         effect,
     };
-    Ok((outcome, Vec::new()))
+    Ok((outcome, events))
 }

@@ -2,12 +2,14 @@
 
 use quorate_model::{
     Availability, FeatureLevel, Incarnation, Instance, InstanceKey, InstanceParts, InstanceSpec, Lease, LeaseId,
-    LeaseKind, LeaseTtl, RemoveAfter, Sequence, limits,
+    LeaseKind, LeaseTtl, RemoveAfter, Sequence,
+    claim::{self, ClaimRequest},
+    limits,
 };
 
 use super::{Applied, MutationApplied, quota_rules, update_instance};
 use crate::{
-    CopyWrite, Counted, Effect, Event, LeaseRecord, Mutation, MutationOutcome, OriginCopies, Outcome,
+    CopyWrite, CopyWriter, Counted, Effect, Event, LeaseRecord, Mutation, MutationOutcome, OriginCopies, Outcome,
     RegistrationChange, Rejection, State,
 };
 
@@ -15,6 +17,11 @@ pub(super) fn apply(state: &mut State, write: &CopyWrite) -> Applied {
     if write.changes.len() > limits::COPIES_PER_WRITE_MAX {
         let reason = format!("a write has at most {} changes of copies", limits::COPIES_PER_WRITE_MAX);
         return Err(Rejection::Invalid { reason });
+    }
+    match &write.writer {
+        CopyWriter::Unnamed => {}
+        CopyWriter::Process(process) => check_holder(state, write, *process)?,
+        CopyWriter::Claiming(request) => return change_claim(state, write, request),
     }
     let (mut outcomes, mut events, mut last_lease) = (Vec::new(), Vec::new(), None);
     for change in &write.changes {
@@ -34,7 +41,36 @@ pub(super) fn apply(state: &mut State, write: &CopyWrite) -> Applied {
             outcome
         }));
     }
+    // A mirror without claims has replaced the holder, or an operator has removed the origin.
+    let is_over = write.changes.is_empty() || !state.has_origin(&write.namespace, &write.origin.name);
+    if write.writer == CopyWriter::Unnamed && is_over && state.has_inactive_claim(write) {
+        state.put_claim(&write.key(), None);
+    }
     Ok((Outcome::Batch(outcomes), events))
+}
+
+fn check_holder(state: &State, write: &CopyWrite, process: u64) -> Result<(), Rejection> {
+    if state
+        .claim(&write.key())
+        .is_none_or(|it| it.process == process || state.precedes_restore(it))
+    {
+        return Ok(());
+    }
+    let reason = format!("another process has taken over the origin {}", write.origin.name);
+    Err(Rejection::Invalid { reason })
+}
+
+fn change_claim(state: &mut State, write: &CopyWrite, request: &ClaimRequest) -> Applied {
+    if let Some(next) = state.next_claim(write, request) {
+        if state.lease(next.lease).is_none() {
+            check_origin_capacity(state, write)?;
+            // The limit of origins bounds these leases. That of leases must not prevent a takeover.
+            let record = new_lease(state, write, claim::TTL_MS)?.with_token(state.sender_token());
+            state.put_lease(record)?;
+        }
+        state.put_claim(&write.key(), Some(next));
+    }
+    Ok((Outcome::Batch(Vec::new()), Vec::new()))
 }
 
 /// Rejects a mutation of a copy. Its mirror would not notice the change, or would undo it.
@@ -131,31 +167,44 @@ fn has_room(state: &State, id: LeaseId) -> bool {
 /// Finds a live lease of the origin for another copy, or creates one. A new lease has room for the whole write, and
 /// ends with its last copy.
 fn lease_with_room(state: &mut State, write: &CopyWrite) -> Result<LeaseId, Rejection> {
+    check_origin_capacity(state, write)?;
     let copies = state.origin(&write.namespace, &write.origin.name);
-    if copies.is_none() && state.feature_level() >= FeatureLevel::TOKEN_SHARES {
+    let found = copies
+        .into_iter()
+        .flat_map(OriginCopies::leases)
+        .find(|id| has_room(state, *id));
+    if let Some(id) = found {
+        return Ok(id);
+    }
+    let record = new_lease(state, write, limits::COPY_TTL_MS)?;
+    let id = record.lease().id;
+    state.insert_lease(record)?;
+    Ok(id)
+}
+
+fn check_origin_capacity(state: &State, write: &CopyWrite) -> Result<(), Rejection> {
+    let is_new = !state.has_origin(&write.namespace, &write.origin.name) && state.claim(&write.key()).is_none();
+    if is_new && state.feature_level() >= FeatureLevel::TOKEN_SHARES {
         state.check_creation(Counted::Origins, state.sender_token())?;
-    } else if copies.is_none() && state.origins().len() >= limits::ORIGINS_MAX {
+    } else if is_new && state.origins().len() >= limits::ORIGINS_MAX {
         let reason = format!(
             "there are {} pairs of a namespace and an origin, which is the limit: remove the copies of another mirror",
             limits::ORIGINS_MAX
         );
         return Err(Rejection::Invalid { reason });
     }
-    let mut leases = copies.into_iter().flat_map(OriginCopies::leases);
-    if let Some(id) = leases.find(|id| has_room(state, *id)) {
-        return Ok(id);
-    }
-    drop(leases);
+    Ok(())
+}
+
+fn new_lease(state: &State, write: &CopyWrite, ttl_ms: u64) -> Result<LeaseRecord, Rejection> {
     let lease = Lease {
         id: state.revision().into(),
         owner: Some(format!("mirror {}", write.origin.name).try_into()?),
         incarnation: Incarnation::try_from(state.revision().get())?,
-        ttl: LeaseTtl::from_ms(limits::COPY_TTL_MS)?,
+        ttl: LeaseTtl::from_ms(ttl_ms)?,
         remove_after: RemoveAfter::from_ms(limits::COPY_REMOVE_AFTER_MS)?,
         kind: LeaseKind::Own,
         granted_at_ms: write.written_at_ms,
     };
-    let id = lease.id;
-    state.insert_lease(LeaseRecord::new(lease, Sequence::FIRST, state.revision()).with_unguarded(true))?;
-    Ok(id)
+    Ok(LeaseRecord::new(lease, Sequence::FIRST, state.revision()).with_unguarded(true))
 }

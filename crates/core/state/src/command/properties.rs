@@ -169,6 +169,10 @@ impl<'a> CommandProperties<'a> {
             grows: write.changes.iter().any(|change| change.spec.is_some()),
             // The first standby copies of a service can replace the instances that a guard keeps.
             affects_other_instances: write.origin.standby,
+            level: match write.writer {
+                crate::CopyWriter::Unnamed => FeatureLevel::MIRRORS,
+                crate::CopyWriter::Process(_) | crate::CopyWriter::Claiming(_) => FeatureLevel::CLAIMS,
+            },
             ..Self::new(Requirement::Copies(write))
         }
     }

@@ -232,7 +232,7 @@ impl From<&Command> for CommandV1 {
             Command::SetQuota(pattern, limits) => Self::SetQuota(QuotaV1::new(pattern, *limits)),
             Command::SetStoreSize(size) => Self::SetStoreSize(size.get()),
             Command::Consul(command) => Self::Consul(command.as_ref().into()),
-            Command::WriteCopies(write) => Self::WriteCopies(write.as_ref().into()),
+            Command::WriteCopies(write) => super::copies::write_v1(write),
         }
     }
 }

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::{
     Object, ObjectV1,
     command::CommandV1,
+    copies::{CopyWriteV1, CopyWriterV1, OriginObjectV1},
     guard::GuardScopeV1,
     mirror::mirror,
     overrides::{OverrideTargetV1, OverrideV1, SetOverrideV1, TargetV1 as _, VersionTargetV1, parse_clearing},
@@ -31,6 +32,7 @@ pub(crate) enum GovernanceCommandV1 {
     ClearVersionOverride(VersionTargetV1),
     ForceClearOverride(OverrideTargetV1),
     ForceClearVersionOverride(VersionTargetV1),
+    WriteCopiesAs(CopyWriterV1, CopyWriteV1),
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -38,6 +40,7 @@ pub(crate) enum GovernanceObjectV1 {
     Minimum(ServiceKeyV1, u32),
     VersionOverride(OverrideV1<VersionTargetV1>),
     Creator(CreatedV1, u64),
+    Origin(OriginObjectV1),
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -111,6 +114,7 @@ impl TryFrom<GovernanceCommandV1> for Command {
                 patch,
                 reset,
             } => parse_settings(service, patch, Some(min_available), reset),
+            GovernanceCommandV1::WriteCopiesAs(writer, write) => writer.parse(write),
             GovernanceCommandV1::ForceOverride(set) => set.parse(true),
             GovernanceCommandV1::SetVersionOverride { set, force } => set.parse(force),
             GovernanceCommandV1::ClearVersionOverride(target) => parse_clearing(target, false),
@@ -146,6 +150,7 @@ impl TryFrom<GovernanceObjectV1> for Object {
     fn try_from(object: GovernanceObjectV1) -> Result<Self, InvalidValue> {
         Ok(match object {
             GovernanceObjectV1::Minimum(service, minimum) => Self::Minimum(service.try_into()?, minimum.try_into()?),
+            GovernanceObjectV1::Origin(object) => Self::Origin(object.try_into()?),
             GovernanceObjectV1::VersionOverride(current) => Self::Override(current.parse()?),
             GovernanceObjectV1::Creator(object, token) => Self::Creator(object.parse()?, token.try_into()?),
         })

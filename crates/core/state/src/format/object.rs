@@ -195,6 +195,7 @@ pub(crate) enum Object {
     Keys(KeyObject),
     BackupToken(TokenId),
     Creator(Created, TokenId),
+    Origin(crate::origins::OriginObject),
     Minimum(ServiceKey, MinAvailable),
     RetainedDrain(RetainedDrain),
     XdsUse,

@@ -107,7 +107,7 @@ impl State {
         }
     }
 
-    /// Updates the index of copies. An origin exists from its first copy to its last one.
+    /// Updates the index of copies. An origin exists while it has a copy or a claim.
     pub(super) fn update_origins(&mut self, before: Option<&Instance>, after: Option<&Instance>) {
         let origin_of = |it: &Instance| Some(Created::Origin(it.key().namespace.clone(), it.origin()?.name.clone()));
         if let Some(origin) = before.into_iter().chain(after).find_map(origin_of) {
@@ -133,7 +133,9 @@ impl State {
             Created::Override(target) => self.overrides.get(target).is_some(),
             Created::Settings(service) => self.settings.contains_key(service),
             Created::Minimum(service) => self.minimums.contains_key(service),
-            Created::Origin(namespace, name) => self.has_origin(namespace, name),
+            Created::Origin(namespace, name) => {
+                self.has_origin(namespace, name) || self.claim(&(namespace.clone(), name.clone())).is_some()
+            }
             Created::Guard(scope) => self.guards.state(scope).is_some(),
         }
     }

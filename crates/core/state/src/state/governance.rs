@@ -18,7 +18,7 @@ impl State {
     /// The number of instances that count towards the minimum of a service: those that are available, not suspect, and
     /// have a weight.
     pub fn counted_available(&self, key: &ServiceKey) -> usize {
-        self.counted_available_up_to(key, usize::MAX)
+        self.counted_available_up_to(key, usize::MAX, true)
     }
 
     /// Whether only instances with a port count, because the other instances cannot take over their clients.
@@ -30,7 +30,7 @@ impl State {
                 .is_some_and(|service| service.has_local_with_port())
     }
 
-    pub(crate) fn counted_available_up_to(&self, key: &ServiceKey, max: usize) -> usize {
+    pub(crate) fn counted_available_up_to(&self, key: &ServiceKey, max: usize, with_copies: bool) -> usize {
         let (overrides, needs_port) = (self.overrides.of_service(key), self.minimum_needs_port(key));
         let instances = self
             .catalog
@@ -38,6 +38,7 @@ impl State {
             .into_iter()
             .flat_map(|service| service.instances());
         instances
+            .filter(|instance| with_copies || instance.origin().is_none())
             .filter(|instance| overrides.counts_as_available(instance, needs_port))
             .take(max)
             .count()

@@ -162,6 +162,7 @@ impl State {
 
     pub(crate) fn put(&mut self, instance: Instance) -> Event {
         let traffic = self.traffic.derive(&instance, self.feature_level);
+        let traffic = self.claims.complete(&instance, traffic);
         let (instance, previous) = self.catalog.put(instance.with_traffic(traffic));
         self.add_to_hash(&ObjectV1::from(&*instance));
         if let Some(previous) = &previous {
@@ -319,6 +320,7 @@ impl State {
     pub(crate) fn remove_lease(&mut self, id: LeaseId) -> bool {
         self.remove_outcomes_below(id, None);
         let removed = self.leases.remove(id);
+        self.follow_lease_of_mirror(id);
         if let Some(record) = &removed {
             self.remove_from_hash(&ObjectV1::from(&**record));
         }
@@ -329,6 +331,7 @@ impl State {
     pub(crate) fn set_lapsed(&mut self, id: LeaseId, lapsed: Option<LapseState>) -> Vec<Event> {
         let (at, cursor) = (self.revision(), self.aging_cursor());
         self.change_lease(id, |leases| leases.set_lapse(id, at, lapsed, cursor));
+        self.follow_lease_of_mirror(id);
         let instances = self.instances_of(id);
         let roles = lapsed.and_then(|_| self.roles_of_holder(id));
         let changed = instances.into_iter().map(|instance| {

@@ -65,6 +65,7 @@ impl State {
             .chain(backup_tokens.map(|id| ObjectV1::BackupToken { id: id.get() }))
             .chain(minimums.map(|(service, minimum)| ObjectV1::minimum(&service, minimum)))
             .chain(overrides_of_versions.map(|current| ObjectV1::from(&*current)))
+            .chain(self.claims.clone().into_objects())
             .chain(creators.map(|(object, token)| ObjectV1::creator(&object, token)))
             .chain(drains.map(|drain| ObjectV1::from(&drain)))
             .chain(self.uses_xds.then_some(ObjectV1::XdsUse))
@@ -94,6 +95,7 @@ impl State {
             + self.access.token_count()
             + self.check_deadlines.len()
             + self.access.backup_tokens().len()
+            + self.claims.object_count()
             + self.creators.tokens.len()
             + self.retained_drains.len()
             + self.quotas.all().len()
@@ -122,14 +124,7 @@ impl State {
             Object::JoinNonce { member, nonce } => self.restore_nonce(member, nonce),
             Object::Instance(instance) => self.bootstrapped.is_some() && self.restore_instance(instance),
             Object::Guard { scope, state } => self.bootstrapped.is_some() && self.restore_guard(&scope, &state),
-            Object::Probers(probers) => {
-                let is_valid =
-                    self.bootstrapped.is_some() && self.probers.is_none() && probers.revision() <= self.revision();
-                if is_valid {
-                    self.put_probers(probers);
-                }
-                is_valid
-            }
+            Object::Probers(probers) => self.restore_probers(probers),
             Object::Enforcement(enforcement) => {
                 let absent = self.access.enforcement() == Enforcement::default();
                 let is_valid = self.supports_access()
@@ -154,6 +149,7 @@ impl State {
             }
             Object::BackupToken(id) => self.feature_level >= FeatureLevel::KEYS && self.add_backup_token(id),
             Object::Minimum(service, minimum) => self.restore_minimum(&service, minimum),
+            Object::Origin(object) => self.restore_origin_object(object),
             Object::Creator(object, token) => self.restore_creator(&object, token),
             Object::RetainedDrain(drain) => self.put_retained_drain(drain),
             Object::Quota(pattern, limits) => self.restore_quota(&pattern, limits),
@@ -177,6 +173,14 @@ impl State {
         let is_valid = self.log_time == LogTime::ZERO && self.lease_count() == 0 && time > LogTime::ZERO;
         if is_valid {
             self.move_log_time(time);
+        }
+        is_valid
+    }
+
+    fn restore_probers(&mut self, probers: crate::Probers) -> bool {
+        let is_valid = self.bootstrapped.is_some() && self.probers.is_none() && probers.revision() <= self.revision();
+        if is_valid {
+            self.put_probers(probers);
         }
         is_valid
     }

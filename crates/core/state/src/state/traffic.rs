@@ -188,7 +188,7 @@ impl State {
     }
 
     /// The stored instance stays the same, including its revision, so conditional writes of its owner still succeed.
-    fn replace_traffic(&mut self, current: &Instance, traffic: Traffic) -> Option<Event> {
+    pub(super) fn replace_traffic(&mut self, current: &Instance, traffic: Traffic) -> Option<Event> {
         (traffic != *current.traffic()).then(|| {
             let (instance, previous) = self.catalog.put(Instance::clone(current).with_traffic(traffic));
             self.update_indexes(previous.as_deref(), Some(&instance));

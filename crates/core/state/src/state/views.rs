@@ -258,6 +258,7 @@ impl State {
             self.guards.next_deadline(),
             self.leases.next_recent().map(|(at, _)| at.until),
             self.leases.next_expiry(),
+            self.claims.next_due(),
             self.check_deadlines.removals().next().map(|(at, _)| *at),
         ]
         .into_iter()
@@ -343,8 +344,8 @@ impl State {
     /// for all its instances.
     pub fn effective_states(&self, service: &ServiceKey) -> EffectiveStates {
         let states = self.effective_states_without_failover(service);
-        match self.has_standby().then(|| self.catalog.service(service)).flatten() {
-            Some(service) => states.with_failover(service),
+        match self.has_fallbacks().then(|| self.catalog.service(service)).flatten() {
+            Some(found) => states.with_failover(found, self.min_available(service)),
             None => states,
         }
     }
@@ -360,9 +361,9 @@ impl State {
         )
     }
 
-    /// Whether any service has standby copies.
-    pub(crate) fn has_standby(&self) -> bool {
-        self.origins.has_standby()
+    /// Whether any service has standby or demoted copies.
+    pub(crate) fn has_fallbacks(&self) -> bool {
+        self.origins.has_fallbacks()
     }
 
     /// The origins that have copies, in the order of their namespaces and names.

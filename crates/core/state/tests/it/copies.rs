@@ -1,5 +1,7 @@
 //! Copies of mirrors, and the failover to standby copies.
 
+mod claims;
+
 use proptest::prelude::*;
 use quorate_model::{
     Availability, CopyChange, FeatureLevel, Filter, InstancePatch, Liveness, LogTime, Origin, RuleKind, limits,
@@ -22,6 +24,7 @@ fn write(origin: &str, standby: bool, copies: &[(&str, u16)]) -> Command {
         _ => CopyChange::put(web().service, key(id).id, spec(parts(*port))),
     });
     Command::WriteCopies(Box::new(CopyWrite {
+        writer: quorate_state::CopyWriter::Unnamed,
         origin: Origin::new(origin.parse().expect("valid"), standby),
         namespace: web().namespace,
         changes: changes.collect(),

@@ -112,6 +112,7 @@ fn each_write_of_a_new_instance_is_refused_at_the_quota() {
     accept(&mut node, &quota("def*/w*", [Some(2), None, None]));
     accept(&mut node, &plain("b"));
     let copy = Command::WriteCopies(Box::new(CopyWrite {
+        writer: quorate_state::CopyWriter::Unnamed,
         origin: Origin::new("east".parse().unwrap(), false),
         namespace: web().namespace,
         changes: vec![CopyChange::put(web().service, key("east.c").id, spec(parts(80)))],

@@ -99,6 +99,7 @@ fn minimums_of_one_token_leave_a_reserve() {
 fn origins_of_one_token_leave_a_reserve() {
     exhaust(Counted::Origins, |name| {
         Command::WriteCopies(Box::new(CopyWrite {
+            writer: quorate_state::CopyWriter::Unnamed,
             origin: Origin::new(name.parse().expect("valid"), false),
             namespace: web().namespace,
             changes: vec![CopyChange::put(

@@ -150,6 +150,7 @@ const MIRRORS: &[Method] = methods! {
     Mirrors.WriteCopies one Unary MIRROR       Changes;
     Mirrors.ListCopies  one Unary MIRROR       Reads;
     Mirrors.RenewCopies one Unary MIRROR       Changes;
+    Mirrors.ClaimOrigin one Unary MIRROR       Changes;
     Mirrors.AwaitCopies one Unary MIRROR       Reads;
     Mirrors.ListOrigins one Unary CLUSTER_READ Reads;
 };

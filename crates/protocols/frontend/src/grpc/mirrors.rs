@@ -1,8 +1,9 @@
 //! The service for mirrors and their copies.
 
+use quorate_model::claim::ClaimRole;
 use quorate_proto::{
     cluster::{self as pb, mirrors_server},
-    request::{AwaitCopies, ListCopies, RenewCopies, WriteCopies},
+    request::{AwaitCopies, ClaimOrigin, ListCopies, RenewCopies, WriteCopies},
 };
 use quorate_registry::{OriginStatus, WithHeader, WrittenScope};
 use tonic::{Request, Response, Status};
@@ -29,7 +30,7 @@ impl mirrors_server::Mirrors for MirrorsService {
     ) -> Result<Response<pb::WriteCopiesResponse>, Status> {
         let (registry, message, time_left) = accept(request);
         let write = WriteCopies::try_from(message)?;
-        let call = registry.write_copies(write.origin, write.namespace, write.changes, time_left);
+        let call = registry.write_copies(write.origin, write.namespace, write.changes, write.process, time_left);
         let WithHeader { header, value } = call.await.map_err(status)?;
         let refused = value.into_iter().map(|(change, error)| pb::RefusedCopy {
             service: change.service.into(),
@@ -73,6 +74,29 @@ impl mirrors_server::Mirrors for MirrorsService {
         let result = registry.renew_copies(&origin, &namespace, time_left).await;
         let header = Some(response::header(result.map_err(status)?));
         Ok(Response::new(pb::RenewCopiesResponse { header }))
+    }
+
+    async fn claim_origin(
+        &self,
+        request: Request<pb::ClaimOriginRequest>,
+    ) -> Result<Response<pb::ClaimOriginResponse>, Status> {
+        let (registry, message, time_left) = accept(request);
+        let parsed = ClaimOrigin::try_from(message)?;
+        let call = registry.claim_origin(parsed.origin, parsed.namespace, parsed.claim, time_left);
+        let WithHeader { header, value } = call.await.map_err(status)?;
+        let role = match value.role {
+            ClaimRole::Vacant => pb::ClaimRole::Vacant,
+            ClaimRole::Holder => pb::ClaimRole::Holder,
+            ClaimRole::Released => pb::ClaimRole::Released,
+            ClaimRole::Spare => pb::ClaimRole::Spare,
+            ClaimRole::Refused => pb::ClaimRole::Refused,
+        };
+        Ok(Response::new(pb::ClaimOriginResponse {
+            header: Some(response::header(header)),
+            role: role.into(),
+            served: value.is_served,
+            spare_waits: value.has_spare,
+        }))
     }
 
     async fn await_copies(

@@ -127,7 +127,7 @@ const GOVERNANCE: [Route; 3] = [
     get("/v1/service-metrics", "cluster.v1.Governance/ListServiceMetrics"),
 ];
 
-const CLUSTER: [Route; 19] = [
+const CLUSTER: [Route; 20] = [
     get("/v1/status", "cluster.v1.Cluster/Status"),
     get("/v1/members", "cluster.v1.Cluster/ListMembers"),
     post("/v1/members", "cluster.v1.Cluster/AddMember"),
@@ -146,6 +146,7 @@ const CLUSTER: [Route; 19] = [
     get("/v1/origins/{origin}/copies", "cluster.v1.Mirrors/ListCopies"),
     post("/v1/origins/{origin}/copies", "cluster.v1.Mirrors/WriteCopies"),
     post("/v1/origins/{origin}/renew", "cluster.v1.Mirrors/RenewCopies"),
+    post("/v1/origins/{origin}/claim", "cluster.v1.Mirrors/ClaimOrigin"),
     post("/v1/origins/{origin}/await", "cluster.v1.Mirrors/AwaitCopies"),
 ];
 

@@ -38,6 +38,9 @@ pub(super) fn mirror_rows() -> Vec<Row> {
         propagate: Some(reg::Propagate { timeout_ms: 1 }),
         ..cl::AwaitCopiesRequest::default()
     };
+    let mut claim = cl::ClaimOriginRequest::default();
+    claim.set_action(cl::ClaimAction::Observe);
+    claim.origin = origin();
     let origins = cl::ListOriginsRequest {};
     vec![
         row(
@@ -55,6 +58,7 @@ pub(super) fn mirror_rows() -> Vec<Row> {
             list,
         ),
         row("cluster.v1.Mirrors/RenewCopies", mirror, ".......x", responds(), renew),
+        row("cluster.v1.Mirrors/ClaimOrigin", mirror, ".......x", responds(), claim),
         row("cluster.v1.Mirrors/AwaitCopies", mirror, ".......x", responds(), wait),
         row(
             "cluster.v1.Mirrors/ListOrigins",
