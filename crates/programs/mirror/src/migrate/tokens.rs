@@ -147,7 +147,7 @@ impl Migration {
             note(Verdict::Blocks, SKIPPED, "one of its roles is not copied");
         } else if let Some(secret) = new.secret.clone() {
             stored.token_count += usize::from(old.is_none());
-            let (verdict, id) = match self.import(secret, &new).await? {
+            let (verdict, id) = match self.import(secret, new).await? {
                 Some(outcome) => outcome,
                 None if is_same => (Verdict::Present, old),
                 None => (Verdict::Moves, old),
@@ -170,7 +170,7 @@ impl Migration {
         Ok(())
     }
 
-    /// Returns `None` unless this run writes. Even a token that seems present is sent: only the target can compare secrets.
+    /// Returns `None` unless this run writes. It also sends a known token: only the target can compare secrets.
     async fn import(
         &self,
         secret: TokenSecret,
