@@ -22,6 +22,7 @@ mod filter;
 mod guard;
 mod instance;
 pub(crate) mod keys;
+pub(crate) mod labels;
 mod operator;
 #[cfg(test)]
 pub(crate) mod strategies;
@@ -35,6 +36,7 @@ pub use explanation::*;
 pub use field::FieldContext;
 pub use guard::*;
 pub use keys::*;
+pub use labels::merge_labels;
 pub use operator::*;
 pub(crate) use {
     check::{check_states, check_states_to_wire, verdict},

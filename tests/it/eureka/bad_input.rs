@@ -66,7 +66,7 @@ async fn registration_with_an_invalid_field_is_refused() {
         (json!({"leaseInfo": 90}), "leaseInfo"),
         (json!({"lastDirtyTimestamp": "soon"}), "lastDirtyTimestamp"),
         (json!({"metadata": {"nested": {"a": 1}}}), "nested"),
-        (json!({"metadata": {"long": "v".repeat(10_000)}}), "send less metadata"),
+        (json!({"metadata": {"long": "v".repeat(17_000)}}), "send less metadata"),
         (json!({"metadata": many_entries}), "send less metadata"),
         (json!({"homePageUrl": "u".repeat(30_000)}), "homePageUrl"),
         (json!({"vipAddress": many_vips.join(",")}), "at most 16 VIPs"),
@@ -117,7 +117,7 @@ async fn body_that_is_no_registration_or_too_long_is_refused() {
 #[tokio::test]
 async fn invalid_path_or_parameter_is_refused() {
     let fixture = Fixture::start().await;
-    let long_metadata = format!("apps/SHOP/a/metadata?k={}", "v".repeat(10_000));
+    let long_metadata = format!("apps/SHOP/a/metadata?k={}", "v".repeat(17_000));
     let long_name = format!("apps/{}", "A".repeat(5_000));
     for (method, path, status, problem) in [
         ("PUT", "apps/SHOP/a?lastDirtyTimestamp=x", 400, "lastDirtyTimestamp"),

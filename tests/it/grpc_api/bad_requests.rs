@@ -138,14 +138,14 @@ fn bad_requests() -> Vec<(pb::RegisterRequest, Vec<&'static str>)> {
     );
     case(&|request| request.weight = Some(65_536), &["weight", "65535"]);
     case(
-        &|request| request.tags = (0..65).map(|n| n.to_string()).collect(),
-        &["tags", "64"],
+        &|request| request.tags = (0..257).map(|n| n.to_string()).collect(),
+        &["tags", "256"],
     );
     case(&|request| request.owner = "o".repeat(65), &["owner", "64"]);
-    let too_much = ("k".to_owned(), "v".repeat(limits::METADATA_LEN_MAX));
+    let too_much = ("k".to_owned(), "v".repeat(limits::LARGE_METADATA_VALUE_LEN_MAX + 1));
     case(
         &|request| request.metadata.extend([too_much.clone()]),
-        &["metadata", "8192"],
+        &["metadata", "16384"],
     );
     cases
 }

@@ -260,12 +260,12 @@ fn filter_options_are_parsed() {
 #[test]
 fn invalid_combinations_of_values_are_usage_errors() {
     let register = "register payments --id a --address 10.0.0.1 --port 8080";
-    let tags: Vec<_> = (0..65).map(|n| format!("--tag t{n}")).collect();
+    let tags: Vec<_> = (0..257).map(|n| format!("--tag t{n}")).collect();
     let tags = format!(" {}", tags.join(" "));
     for (flags, part) in [
         (" --meta k=1 --meta k=2", "given twice"),
         (" --meta ü=1", "--meta: invalid metadata key"),
-        (tags.as_str(), "limit of 64"),
+        (tags.as_str(), "limit of 256"),
     ] {
         let Verb::Client(ClientVerb::Register(args)) = parse(&format!("{register}{flags}")).verb else {
             panic!("not register")
@@ -281,7 +281,7 @@ fn invalid_combinations_of_values_are_usage_errors() {
     };
     let failure = args.filter().unwrap_err();
     assert!(
-        matches!(&failure, Failure::Usage(message) if message.contains("limit of 64")),
+        matches!(&failure, Failure::Usage(message) if message.contains("limit of 256")),
         "{failure}"
     );
 }

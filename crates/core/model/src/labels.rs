@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::{InvalidValue, MetadataKey, MetadataValue, Tag, error::check_count, limits, names::share};
 
-/// Keys and values: at most [`limits::METADATA_KEYS_MAX`] keys and [`limits::METADATA_LEN_MAX`] bytes in total.
+/// Keys and values: at most [`limits::LARGE_METADATA_KEYS_MAX`] keys and [`limits::LARGE_METADATA_LEN_MAX`] bytes.
 ///
 /// Stored as a sorted slice. Most instances have few keys, for which a map needs several times the memory.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
@@ -16,9 +16,14 @@ pub type MetadataIter<'a> =
 
 type Entry = (MetadataKey, MetadataValue);
 
-/// A set of at most [`limits::TAGS_MAX`] tags, stored as a sorted slice.
+/// A set of at most [`limits::LARGE_TAGS_MAX`] tags, stored as a sorted slice.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
 pub struct Tags(Box<[Tag]>);
+
+fn texts_len(entries: &[Entry]) -> usize {
+    let len = |(key, value): &Entry| key.as_str().len() + value.as_str().len();
+    entries.iter().map(len).sum()
+}
 
 // === impl Metadata ===
 
@@ -42,17 +47,19 @@ impl Metadata {
     }
 
     fn from_sorted(entries: Vec<Entry>) -> Result<Self, InvalidValue> {
-        check_count("metadata", entries.len(), limits::METADATA_KEYS_MAX)?;
-        let lens = entries
-            .iter()
-            .map(|(key, value)| key.as_str().len() + value.as_str().len());
-        let len: usize = lens.sum();
-        if len > limits::METADATA_LEN_MAX {
-            let max = limits::METADATA_LEN_MAX;
+        check_count("metadata", entries.len(), limits::LARGE_METADATA_KEYS_MAX)?;
+        let len = texts_len(&entries);
+        if len > limits::LARGE_METADATA_LEN_MAX {
+            let max = limits::LARGE_METADATA_LEN_MAX;
             let problem = format!("{len} bytes of keys and values are over the limit of {max}");
             return Err(InvalidValue::new("metadata", problem));
         }
         Ok(Self(entries.into()))
+    }
+
+    /// Whether it exceeds a limit of the versions before 0.4.0.
+    pub fn is_large(&self) -> bool {
+        self.len() > limits::METADATA_KEYS_MAX || texts_len(&self.0) > limits::METADATA_LEN_MAX
     }
 
     /// The value of `key`.
@@ -126,8 +133,13 @@ impl Tags {
     }
 
     fn from_sorted(tags: Vec<Tag>) -> Result<Self, InvalidValue> {
-        check_count("tags", tags.len(), limits::TAGS_MAX)?;
+        check_count("tags", tags.len(), limits::LARGE_TAGS_MAX)?;
         Ok(Self(tags.into()))
+    }
+
+    /// Whether it exceeds a limit of the versions before 0.4.0.
+    pub fn is_large(&self) -> bool {
+        self.len() > limits::TAGS_MAX || self.iter().any(|tag| tag.as_str().len() > limits::TAG_LEN_MAX)
     }
 
     /// Whether `tag` is in the set.
@@ -217,18 +229,22 @@ mod tests {
     }
 
     #[test]
-    fn metadata_over_64_keys_is_rejected() {
-        assert_eq!(metadata(64, 0).unwrap().len(), 64);
-        assert!(metadata(65, 0).is_err());
+    fn metadata_is_large_over_64_keys_and_rejected_over_72() {
+        let is_large = |keys| metadata(keys, 0).unwrap().is_large();
+        assert_eq!([64, 65, 72].map(is_large), [false, true, true]);
+        assert_eq!(
+            metadata(73, 0).unwrap_err().problem(),
+            "73 entries are over the limit of 72"
+        );
     }
 
     #[test]
-    fn metadata_over_8_kib_is_rejected() {
-        let full = limits::METADATA_LEN_MAX - 4;
-        assert!(metadata(1, full).is_ok());
-        assert!(metadata(1, full + 1).is_err());
-        assert!(metadata(8, 1_020).is_ok());
-        assert!(metadata(8, 1_021).is_err());
+    fn metadata_is_large_over_8_kib_and_rejected_over_48() {
+        let is_large = |value_len| metadata(1, value_len).unwrap().is_large();
+        assert_eq!([8_188, 8_189, 16_384].map(is_large), [false, true, true]);
+        assert!(metadata(1, 16_385).is_err());
+        assert!(metadata(48, 1_020).is_ok());
+        assert!(metadata(48, 1_021).is_err());
     }
 
     #[test]
@@ -237,10 +253,16 @@ mod tests {
     }
 
     #[test]
-    fn more_than_64_different_tags_are_rejected() {
+    fn different_tags_are_large_over_64_and_rejected_over_256() {
         let tags = |count: usize| (0..count).map(|number| format!("t{number}"));
-        assert_eq!(Tags::parse(tags(64)).unwrap().len(), 64);
-        assert!(Tags::parse(tags(65)).is_err());
-        assert_eq!(Tags::parse(tags(64).chain(tags(64))).unwrap().len(), 64);
+        let is_large = |count| Tags::parse(tags(count).chain(tags(count))).unwrap().is_large();
+        assert_eq!([64, 65, 256].map(is_large), [false, true, true]);
+        assert!(Tags::parse(tags(257)).is_err());
+    }
+
+    #[test]
+    fn tag_over_256_bytes_is_large() {
+        let is_large = |len| Tags::parse(["t".repeat(len)]).unwrap().is_large();
+        assert_eq!([256, 257].map(is_large), [false, true]);
     }
 }

@@ -49,7 +49,7 @@ const OWNER: Rule = Rule {
 };
 
 const TAG: Rule = Rule {
-    len_max: limits::TAG_LEN_MAX,
+    len_max: limits::LARGE_TAG_LEN_MAX,
     ..OWNER
 };
 
@@ -76,7 +76,7 @@ const METADATA_KEY: Rule = Rule {
 
 const METADATA_VALUE: Rule = Rule {
     len_min: 0,
-    len_max: limits::METADATA_LEN_MAX,
+    len_max: limits::LARGE_METADATA_VALUE_LEN_MAX,
     allows: |c| !c.is_control() || matches!(c, '\t' | '\n'),
     alphabet: "bytes of UTF-8 without control characters other than tab and newline",
 };
@@ -565,8 +565,8 @@ mod tests {
     fn length_of_owners_tags_and_reasons_is_in_bytes() {
         assert!(Owner::try_from("é".repeat(32)).is_ok());
         assert!(Owner::try_from("é".repeat(33)).is_err());
-        assert!(Tag::try_from("é".repeat(128)).is_ok());
-        assert!(Tag::try_from("é".repeat(128) + "e").is_err());
+        assert!(Tag::try_from("é".repeat(2_048)).is_ok());
+        assert!(Tag::try_from("é".repeat(2_048) + "e").is_err());
         assert!(Tag::try_from("").is_err());
         assert!(OverrideReason::try_from("é".repeat(128)).is_ok());
         assert!(OverrideReason::try_from("é".repeat(128) + "e").is_err());

@@ -13,6 +13,9 @@ const FIXED_LEN: usize = 32;
 /// Size of a number or a length prefix, in bytes.
 const NUMBER_LEN: usize = 4;
 
+/// Size of the markers with which a response shows that it has only a part of the metadata and the tags, rounded up.
+const MARKERS_LEN: usize = 64;
+
 /// The process that holds a registration. In comparisons, an absent field equals only an absent one.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
 pub struct Holder {
@@ -52,7 +55,7 @@ pub struct SpecParts {
     pub checks: Checks,
 }
 
-/// The properties that a client registers for an instance: at most [`limits::INSTANCE_LEN_MAX`] bytes.
+/// The properties that a client registers for an instance: at most [`limits::LARGE_INSTANCE_LEN_MAX`] bytes.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct InstanceSpec {
     endpoints: Endpoints,
@@ -135,12 +138,25 @@ impl SpecParts {
 impl InstanceSpec {
     /// Validates the fields together: their total size, and that checks refer to existing endpoints.
     pub fn new(parts: SpecParts) -> Result<Self, InvalidValue> {
+        Self::with_margin(parts, 0)
+    }
+
+    /// Allows `margin` more bytes, for the properties that a response adds to the largest instance.
+    #[doc(hidden)]
+    pub fn with_margin(parts: SpecParts, margin: usize) -> Result<Self, InvalidValue> {
         parts.checks.check_endpoints(&parts.endpoints)?;
         let spec = Self::assemble(parts);
-        let (len, max) = (spec.encoded_len(), limits::INSTANCE_LEN_MAX);
+        let (len, max) = (spec.encoded_len(), limits::LARGE_INSTANCE_LEN_MAX + margin);
         if len > max {
             let problem = format!("{len} bytes are over the limit of {max}; shorten metadata or tags");
             return Err(InvalidValue::new("instance", problem));
+        }
+        // Clients before 0.4.0 receive these fields whole.
+        let len = spec.len_without_labels();
+        let max = limits::INSTANCE_LEN_MAX - MARKERS_LEN.saturating_sub(margin);
+        if len > max && spec.is_large() {
+            let problem = format!("{len} bytes besides metadata and tags are over the limit of {max}; shorten checks");
+            return Err(InvalidValue::new("checks", problem));
         }
         Ok(spec)
     }
@@ -238,6 +254,11 @@ impl InstanceSpec {
         &self.shared.checks
     }
 
+    /// Whether it exceeds a limit of the versions before 0.4.0.
+    pub fn is_large(&self) -> bool {
+        self.tags().is_large() || self.metadata().is_large() || self.encoded_len() > limits::INSTANCE_LEN_MAX
+    }
+
     /// The lowest feature level at which the spec can be stored.
     pub fn required_level(&self) -> FeatureLevel {
         let server_names = self
@@ -245,28 +266,35 @@ impl InstanceSpec {
             .iter()
             .filter_map(|check| check.probe.tls()?.server_name.as_ref());
         let options = self.checks().has_options().then_some(FeatureLevel::ATOMIC);
-        let levels = server_names.map(Address::required_level).chain(options);
+        let size = self.is_large().then_some(FeatureLevel::LARGE_INSTANCES);
+        let levels = server_names.map(Address::required_level).chain(options).chain(size);
         levels.fold(self.endpoints.required_level(), FeatureLevel::max)
     }
 
     /// Size when encoded, in bytes, rounded up. Unlike the encoding, this computation never changes, so that all
     /// versions enforce the same limit.
     pub fn encoded_len(&self) -> usize {
-        let endpoints = self.endpoints.iter().map(|endpoint| {
-            let host = endpoint.address.host().map_or(16, text_len);
-            NUMBER_LEN + host + optional_len(endpoint.protocol.as_ref())
-        });
         let metadata = self
             .metadata()
             .iter()
             .map(|(key, value)| text_len(key.as_str()) + text_len(value.as_str()));
         let tags = self.tags().iter().map(|tag| text_len(tag.as_str()));
+        self.len_without_labels() + metadata.chain(tags).sum::<usize>()
+    }
+
+    /// The part of [`Self::encoded_len`] besides metadata and tags.
+    #[doc(hidden)]
+    pub fn len_without_labels(&self) -> usize {
+        let endpoints = self.endpoints.iter().map(|endpoint| {
+            let host = endpoint.address.host().map_or(16, text_len);
+            NUMBER_LEN + host + optional_len(endpoint.protocol.as_ref())
+        });
         FIXED_LEN
             + optional_len(self.version())
             + optional_len(self.locality().region.as_ref())
             + optional_len(self.locality().zone.as_ref())
             + optional_len(self.holder.owner.as_ref())
-            + endpoints.chain(metadata).chain(tags).sum::<usize>()
+            + endpoints.sum::<usize>()
             + self.checks().encoded_len()
     }
 
@@ -302,6 +330,9 @@ impl InstanceSpec {
 impl InstancePatch {
     /// The lowest feature level at which the patch can be applied.
     pub fn required_level(&self) -> FeatureLevel {
+        if self.tags.as_ref().is_some_and(Tags::is_large) || self.metadata.as_ref().is_some_and(Metadata::is_large) {
+            return FeatureLevel::LARGE_INSTANCES;
+        }
         self.endpoints
             .as_ref()
             .map(Endpoints::required_level)
@@ -381,10 +412,13 @@ mod tests {
     }
 
     #[test]
-    fn spec_over_16_kib_is_rejected() {
-        let full = InstanceSpec::new(parts_of_len(limits::INSTANCE_LEN_MAX)).unwrap();
-        assert_eq!(full.encoded_len(), limits::INSTANCE_LEN_MAX);
-        assert!(InstanceSpec::new(parts_of_len(limits::INSTANCE_LEN_MAX + 1)).is_err());
+    fn spec_needs_level_4_over_16_kib_and_is_rejected_over_54() {
+        for (len, level) in [(16_384, 0), (16_385, 4), (55_296, 4)] {
+            let spec = InstanceSpec::new(parts_of_len(len)).unwrap();
+            assert_eq!((spec.encoded_len(), spec.required_level().get()), (len, level));
+        }
+        let error = InstanceSpec::new(parts_of_len(55_297)).unwrap_err();
+        assert!(error.problem().starts_with("55297 bytes are over the limit of 55296"));
     }
 
     #[test]
@@ -409,7 +443,7 @@ mod tests {
 
     #[test]
     fn patch_that_makes_a_spec_too_long_is_rejected() {
-        let full = InstanceSpec::new(parts_of_len(limits::INSTANCE_LEN_MAX)).unwrap();
+        let full = InstanceSpec::new(parts_of_len(limits::LARGE_INSTANCE_LEN_MAX)).unwrap();
         let longer = InstancePatch {
             metadata: Some(Metadata::parse([("k", "v")]).unwrap()),
             ..InstancePatch::default()

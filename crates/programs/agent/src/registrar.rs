@@ -318,6 +318,7 @@ impl Registrar {
     /// Registers new and changed services, each as soon as all its checks have a result.
     async fn register(&mut self) -> Result<(), Error> {
         let (catalog, mut writes) = (Arc::clone(&self.catalog), Vec::new());
+        let mut large = BTreeSet::<InstanceKey>::new();
         for (key, service) in &catalog.services {
             let registered = self.records.get(key).and_then(|record| record.registered.as_ref());
             if registered.is_some_and(|(registered, _)| Arc::ptr_eq(registered, service) || registered == service)
@@ -344,6 +345,7 @@ impl Registrar {
                         self.note_error(key, error)?;
                         continue;
                     }
+                    large.extend(spec.is_large().then(|| key.clone()));
                     let options = RegisterOptions {
                         spec,
                         takeover,
@@ -359,9 +361,11 @@ impl Registrar {
         }
         let mut failure = Ok(());
         for (key, result) in self.write(writes).await {
+            // A large service needs a higher feature level even without initial results.
+            let blames_results = self.sends_initial_results && !large.contains(&key);
             match result {
                 Ok(written) => self.note_registered(&key, &catalog.services[&key], written),
-                Err(error) if error.reason() == Some(Reason::UpgradePending) && self.sends_initial_results => {
+                Err(error) if error.reason() == Some(Reason::UpgradePending) && blames_results => {
                     self.sends_initial_results = false;
                 }
                 Err(error) => failure = self.note_error(&key, error).and(failure),

@@ -1,12 +1,15 @@
 //! Filters, which select the instances of reads, picks and watches.
 
-use quorate_model::{Filter, Port, Selectors};
+use quorate_model::{Filter, InvalidValue, Port, Selectors, limits};
 
 use super::{
     InvalidField,
     field::{self, FieldContext as _, nonzero, optional, optional_address, optional_to_wire},
 };
 use crate::registry as pb;
+
+/// The maximum total length of the tags of a filter. Members store the filters of all watchers.
+const TAGS_LEN_MAX: usize = limits::TAGS_MAX * limits::TAG_LEN_MAX;
 
 /// Parses a filter.
 pub(crate) fn filter(message: pb::WatchFilter) -> Result<Filter, InvalidField> {
@@ -22,6 +25,11 @@ pub(crate) fn filter(message: pb::WatchFilter) -> Result<Filter, InvalidField> {
         health: super::health_set(&message.health)?,
         availability: super::availability_set(&message.availability)?,
     };
+    let len: usize = filter.tags.iter().map(|tag| tag.as_str().len()).sum();
+    if len > TAGS_LEN_MAX {
+        let problem = format!("{len} bytes are over the limit of {TAGS_LEN_MAX}; select by fewer tags");
+        return Err(InvalidValue::new("tags", problem)).field("tags");
+    }
     Ok(match optional("origin", message.origin)? {
         Some(origin) => filter.with_origin(origin),
         None => filter,

@@ -9,7 +9,7 @@ use crate::{
     convert::{
         self, InvalidField,
         field::{self, FieldContext as _, optional, optional_to_wire, text},
-        traffic,
+        labels, traffic,
     },
     registry as pb,
 };
@@ -58,8 +58,10 @@ impl From<&ResolvedInstance> for pb::Instance {
                 idle: standing.is_idle(),
             }),
             traffic: None,
+            more_labels: None,
         };
-        traffic::show(instance, found.scale(), &mut message);
+        let room = labels::split(instance, &mut message);
+        traffic::show(instance, found.scale(), &mut message, room);
         message
     }
 }
@@ -69,6 +71,7 @@ impl TryFrom<pb::Instance> for ResolvedInstance {
     type Error = InvalidField;
 
     fn try_from(mut message: pb::Instance) -> Result<Self, InvalidField> {
+        labels::merge_labels(&mut message);
         let is_idle = message.origin.as_ref().is_some_and(|origin| origin.idle);
         if is_idle {
             message.set_availability(pb::Availability::Enabled);
@@ -95,6 +98,7 @@ impl TryFrom<pb::Instance> for ResolvedInstance {
 
 fn instance(message: pb::Instance) -> Result<Instance, InvalidField> {
     let (checks, states) = convert::check_states(message.checks)?;
+    let shown = |parts| InstanceSpec::with_margin(parts, labels::MARGIN).field("instance");
     let instance = Instance::new(InstanceParts {
         key: InstanceKey {
             namespace: field::namespace(message.namespace)?,
@@ -109,7 +113,7 @@ fn instance(message: pb::Instance) -> Result<Instance, InvalidField> {
         lease: (message.lease_id != 0).then(|| LeaseId::new(message.lease_id)),
         lapse: None,
         drains_until: None,
-        spec: spec(SpecParts {
+        spec: shown(SpecParts {
             endpoints: field::endpoints(message.endpoints)?,
             version: optional("version", message.version)?,
             weight: message.weight.try_into().field("weight")?,

@@ -11,13 +11,11 @@ use quorate_model::{
     worst_of,
 };
 
+use super::labels::{TEXT_OVERHEAD, reserve};
 use crate::{convert, registry as pb};
 
-/// The bytes that a text adds to a spec besides its characters.
-const TEXT_OVERHEAD: usize = 4;
-
-/// Completes the message of an instance.
-pub(super) fn show(instance: &Instance, scale: Scale, message: &mut pb::Instance) {
+/// Completes the message of an instance with at most `room` bytes.
+pub(super) fn show(instance: &Instance, scale: Scale, message: &mut pb::Instance, mut room: usize) {
     if let Scale::Coarse(divisor) = scale {
         message.traffic.get_or_insert_default().weight_divisor = divisor.get().into();
     }
@@ -26,7 +24,6 @@ pub(super) fn show(instance: &Instance, scale: Scale, message: &mut pb::Instance
     if *traffic == Traffic::default() || scale == Scale::Registered {
         return put_main_endpoint_first(instance, message);
     }
-    let mut room = limits::INSTANCE_LEN_MAX.saturating_sub(instance.spec().encoded_len());
     if traffic.has_no_port && reserve(&mut room, TEXT_OVERHEAD + NO_PORT_PROTOCOL.len()) {
         NO_PORT_PROTOCOL.clone_into(&mut message.endpoints[0].protocol);
     }
@@ -57,10 +54,6 @@ pub(super) fn parse(message: &pb::Instance) -> Traffic {
     }
 }
 
-fn reserve(room: &mut usize, len: usize) -> bool {
-    room.checked_sub(len).inspect(|rest| *room = *rest).is_some()
-}
-
 fn put_main_endpoint_first(instance: &Instance, message: &mut pb::Instance) {
     let main = instance.main_endpoint();
     let mut indexed = (0_u32..).zip(instance.spec().endpoints());
@@ -75,20 +68,13 @@ fn put_main_endpoint_first(instance: &Instance, message: &mut pb::Instance) {
     }
 }
 
-fn show_as_check(impairment: Impairment, instance: &Instance, message: &mut pb::Instance, mut room: usize) {
+fn show_as_check(impairment: Impairment, instance: &Instance, message: &mut pb::Instance, room: usize) {
     let check = Check::new(unused_name(impairment.check_name(), instance), Probe::Reported);
     let added = pb::CheckState {
         check: Some((&check).into()),
         health: convert::health_to_wire(impairment.health()).into(),
         output: impairment.description().to_owned(),
     };
-    // Without checks, only tags can make an instance so large.
-    while message.checks.is_empty()
-        && room < check.encoded_len()
-        && let Some(tag) = message.tags.pop()
-    {
-        room += TEXT_OVERHEAD + tag.len();
-    }
     if message.checks.len() < limits::CHECKS_MAX && room >= check.encoded_len() {
         return message.checks.push(added);
     }

@@ -12,7 +12,7 @@ use quorate_model::{
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_128;
 
-use crate::{discovery, names};
+use crate::{discovery, names, tags::OrderedTag};
 
 /// The metadata key of the attributes. Consul allows no dots in keys, so that it never collides with one of a client.
 pub const KEY: &str = quorate_model::traffic::CONSUL_KEY;
@@ -54,6 +54,9 @@ pub struct Attributes {
     /// The tags, if they differ from those of the instance, which are a sorted set of short texts.
     #[serde(skip_serializing_if = "is_default")]
     pub tags: Option<Vec<String>>,
+    /// From feature level 4 on, the order of tags that are too long to be repeated in `tags`.
+    #[serde(skip_serializing_if = "is_default")]
+    pub tag_order: Vec<OrderedTag>,
     /// Further addresses, by their tags.
     #[serde(skip_serializing_if = "is_default")]
     pub tagged_addresses: BTreeMap<String, TaggedAddress>,

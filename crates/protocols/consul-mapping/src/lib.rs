@@ -7,3 +7,4 @@ pub mod attributes;
 pub mod copies;
 pub mod discovery;
 pub mod names;
+pub mod tags;

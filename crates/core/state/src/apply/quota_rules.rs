@@ -8,7 +8,7 @@ use std::{
 use quorate_model::{
     EffectiveState, Instance, InstanceKey,
     keys::{Key, KeyEntry, KeyPattern, limits::SMALL_LOCK_LEN_MAX},
-    limits::INSTANCE_LEN_MAX,
+    limits::LARGE_INSTANCE_LEN_MAX,
 };
 
 use super::{Applied, MutationApplied};
@@ -20,7 +20,7 @@ use crate::{
 const LARGEST_INSTANCE: Usage = Usage {
     instances: 1,
     keys: 0,
-    bytes: 2 * INSTANCE_LEN_MAX as u64,
+    bytes: 2 * LARGE_INSTANCE_LEN_MAX as u64,
 };
 
 /// The bytes that a change of status may add to an instance regardless of quotas: enough for a few attributes.

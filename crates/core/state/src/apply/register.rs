@@ -251,8 +251,7 @@ impl<'a> RegisterRequest<'a> {
         }
         let mut parts = self.spec.clone().into_parts();
         parts.holder = holder;
-        let limit = Limit::InstanceLen;
-        InstanceSpec::new(parts).map_err(|_| Rejection::LimitExceeded { limit })
+        super::update::check_len(state, InstanceSpec::new(parts))
     }
 
     /// Chooses the lease for the registration, which continues `current` if that is given.

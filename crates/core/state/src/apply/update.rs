@@ -1,6 +1,6 @@
 //! `Update`: changes parts of an instance's spec.
 
-use quorate_model::{Generation, InstanceKey, InstancePatch};
+use quorate_model::{FeatureLevel, Generation, InstanceKey, InstancePatch, InstanceSpec, InvalidValue};
 
 use super::{MutationApplied, require_instance, update_instance};
 use crate::{Effect, Limit, MutationOutcome, Rejection, State};
@@ -16,10 +16,7 @@ pub(super) fn apply(
     if let Some(endpoints) = &patch.endpoints {
         current.spec().checks().check_endpoints(endpoints)?;
     }
-    // Each part is valid, and the checks match the endpoints. Only the total size can be over the limit.
-    let limit = Limit::InstanceLen;
-    let patched = current.spec().patched(patch);
-    let spec = patched.map_err(|_| Rejection::LimitExceeded { limit })?;
+    let spec = check_len(state, current.spec().patched(patch))?;
     let outcome = |revision, effect| MutationOutcome::Updated {
         generation: current.generation(),
         revision,
@@ -30,4 +27,16 @@ pub(super) fn apply(
     }
     let event = update_instance(state, &current, |parts| parts.spec = spec);
     Ok((outcome(state.revision(), Effect::Changed), Some(event)))
+}
+
+/// Applies the limit of the feature level to a spec that the state has combined from valid parts. Only its size can be
+/// invalid.
+pub(super) fn check_len(state: &State, spec: Result<InstanceSpec, InvalidValue>) -> Result<InstanceSpec, Rejection> {
+    let allows_large = state.feature_level() >= FeatureLevel::LARGE_INSTANCES;
+    let limit = match spec {
+        Ok(spec) if allows_large || !spec.is_large() => return Ok(spec),
+        Err(error) if allows_large && error.what() == "instance" => Limit::LargeInstanceLen,
+        Ok(_) | Err(_) => Limit::InstanceLen,
+    };
+    Err(Rejection::LimitExceeded { limit })
 }

@@ -1,9 +1,15 @@
 //! Limits that are enforced when a command is applied.
 
-use quorate_model::{InstancePatch, InstanceSpec, Metadata, SpecParts, Tags, limits::INSTANCES_PER_SERVICE_MAX};
+use quorate_model::{
+    FeatureLevel, InstancePatch, Lifetime, Metadata, SpecParts, Tags,
+    limits::{INSTANCES_PER_SERVICE_MAX, LARGE_INSTANCE_LEN_MAX},
+};
 use quorate_state::{Limit, MutationOutcome, Outcome, RegistrationChange, Rejection};
 
-use crate::samples::{Node, deregister, key, parts, register, spec, spec_of, update, web};
+use crate::samples::{
+    Node, deregister, grant, key, parts, register, register_with_lifetime, snapshot_round_trip, spec, spec_of, update,
+    web,
+};
 
 fn over(limit: Limit) -> Outcome {
     Outcome::Rejected(Rejection::LimitExceeded { limit })
@@ -48,7 +54,7 @@ fn service_over_10_000_instances_is_rejected() {
 }
 
 #[test]
-fn update_over_16_kib_is_rejected() {
+fn update_over_16_kib_is_rejected_below_level_4() {
     // Each part is within its limit, but the total size is not.
     let tags = Tags::parse((0..40).map(|number| format!("{number:0256}"))).unwrap();
     let metadata = Metadata::parse([("k", "v".repeat(8_000))]).unwrap();
@@ -57,9 +63,9 @@ fn update_over_16_kib_is_rejected() {
         metadata: metadata.clone(),
         ..tagged.clone()
     };
-    assert!(InstanceSpec::new(both).is_err());
+    assert!(spec(both).is_large());
 
-    let mut node = Node::bootstrapped();
+    let mut node = Node::at_level(FeatureLevel::new(3));
     node.apply(&register("a", spec(tagged)));
     let patch = InstancePatch {
         metadata: Some(metadata),
@@ -68,5 +74,43 @@ fn update_over_16_kib_is_rejected() {
     assert_eq!(
         node.apply_unchanged(&update("a", None, patch)),
         over(Limit::InstanceLen)
+    );
+}
+
+/// Parts whose tags make the spec exactly `len` bytes long.
+fn parts_of_len(len: usize) -> SpecParts {
+    let room = len - spec(parts(80)).encoded_len();
+    let tags = (0..room / 260).map(|number| format!("{number:0256}"));
+    let tags = Tags::parse(tags.chain(["x".repeat(room % 260 - 4)])).expect("few enough");
+    SpecParts { tags, ..parts(80) }
+}
+
+#[test]
+fn owner_of_a_lease_makes_no_instance_large_below_level_4() {
+    let mut node = Node::at_level(FeatureLevel::new(3));
+    node.apply(&grant("owner", 1));
+    let lease = Lifetime::Lease(node.state.revision().into());
+    let command = register_with_lifetime("a", spec(parts_of_len(16_384)), lease);
+    assert_eq!(node.apply_unchanged(&command), over(Limit::InstanceLen));
+}
+
+#[test]
+fn largest_instance_needs_level_4_survives_a_snapshot_and_cannot_grow() {
+    let largest = spec(parts_of_len(LARGE_INSTANCE_LEN_MAX));
+    let mut patch = InstancePatch {
+        tags: Some(largest.tags().clone()),
+        ..InstancePatch::default()
+    };
+    let mut node = Node::at_level(FeatureLevel::LARGE_INSTANCES);
+    for command in [register("a", largest.clone()), update("a", None, patch.clone())] {
+        assert_eq!(command.properties().level, FeatureLevel::LARGE_INSTANCES);
+        assert!(matches!(node.apply(&command).0, Outcome::Mutated(_)));
+    }
+    let restored = snapshot_round_trip(&node.state);
+    assert_eq!(*restored.instance(&key("a")).unwrap().spec(), largest);
+    patch.metadata = Some(Metadata::parse([("k", "v")]).unwrap());
+    assert_eq!(
+        node.apply_unchanged(&update("a", None, patch)),
+        over(Limit::LargeInstanceLen)
     );
 }

@@ -338,6 +338,5 @@ fn meta(instance: &Instance) -> BTreeMap<String, String> {
 
 /// The tags of a service, as its client has registered them.
 pub(crate) fn tags(instance: &ResolvedInstance) -> Vec<String> {
-    let stored = Attributes::of(instance).and_then(|attributes| attributes.tags);
-    stored.unwrap_or_else(|| instance.spec().tags().iter().map(ToString::to_string).collect())
+    quorate_consul_mapping::tags::registered(instance.spec(), Attributes::of(instance).as_ref())
 }

@@ -9,7 +9,7 @@ use serde_json::{Map, Value as Json, error::Category};
 use super::duration;
 use crate::refusal::Refusal;
 
-/// The longest body. An instance has at most 16 KiB, and the registration of a node some of them.
+/// The longest body. A registration has at most a node and a service, of 54 KiB each.
 const BODY_LEN_MAX: usize = 256 << 10;
 
 /// The fields of an object that have not been read yet.

@@ -1,18 +1,15 @@
 //! Builds registrations: from definitions of clients, and from instances that exist already.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    iter,
-};
+use std::{collections::BTreeMap, iter};
 
 use quorate_consul_mapping::{
     attributes::{Attributes, CHECK_PROTOCOL, CheckAttributes, KEY, NO_PORT, ServiceId, TaggedAddress, WEIGHT_UNIT},
-    names,
+    names, tags,
 };
 use quorate_model::{
-    Address, Availability, Check, CheckOptions, Checks, Endpoint, Holder, Incarnation, InstanceSpec, InvalidValue,
-    LeaseTtl, Liveness, Locality, Metadata, ProtocolName, RemoveAfter, ResolvedInstance, SpecParts, Tag, Tags, Verdict,
-    Version, Weight, limits,
+    Address, Availability, Check, CheckOptions, Checks, Endpoint, FeatureLevel, Holder, Incarnation, InstanceSpec,
+    InvalidValue, LeaseTtl, Liveness, Locality, Metadata, ProtocolName, RemoveAfter, ResolvedInstance, SpecParts, Tags,
+    Verdict, Version, Weight, limits,
 };
 
 use crate::{
@@ -40,7 +37,10 @@ pub(super) struct Edit {
     region: String,
     zone: String,
     metadata: BTreeMap<String, String>,
-    tags: Vec<String>,
+    /// The stored tags.
+    tags: Tags,
+    /// The tags of a definition, which replace the stored ones.
+    defined_tags: Option<Vec<String>>,
     owner: String,
     /// The checks, each with the endpoint that members probe.
     checks: Vec<(Check, CheckOptions, Option<Target>)>,
@@ -74,7 +74,8 @@ impl Edit {
             region: String::new(),
             zone: String::new(),
             metadata: BTreeMap::new(),
-            tags: Vec::new(),
+            tags: Tags::default(),
+            defined_tags: None,
             owner,
             checks: Vec::new(),
             attributes: Attributes {
@@ -127,7 +128,7 @@ impl Edit {
             region: text(spec.locality().region.as_ref()),
             zone: text(spec.locality().zone.as_ref()),
             metadata: metadata.collect(),
-            tags: spec.tags().iter().map(ToString::to_string).collect(),
+            tags: spec.tags().clone(),
             checks: checks.collect(),
             results: results.collect(),
             attributes,
@@ -144,15 +145,12 @@ impl Edit {
             .map(|weights| weights.passing.saturating_mul(WEIGHT_UNIT));
         self.metadata.clone_from(&service.meta);
         (self.region, self.zone) = (service.region.clone(), service.zone.clone());
-        // Proxies read their rules from tags, which may be too long for the registry.
-        let valid: BTreeSet<&String> = service.tags.iter().filter(|tag| tag.parse::<Tag>().is_ok()).collect();
-        self.tags = valid.into_iter().take(limits::TAGS_MAX).cloned().collect();
+        self.defined_tags = Some(service.tags.clone());
         self.attributes = Attributes {
             is_external: service.is_external,
             uses_node_address: service.address.is_empty(),
             address: spelling(&service.address),
             has_no_port: service.port == 0,
-            tags: Some(service.tags.clone()).filter(|original| *original != self.tags),
             tagged_addresses: service.tagged_addresses.clone(),
             enable_tag_override: service.enable_tag_override,
             weights: service.weights,
@@ -277,7 +275,7 @@ impl Edit {
     }
 
     /// The instance to register. Fails if it is invalid.
-    pub(super) fn to_spec(&self, incarnation: Incarnation) -> Result<InstanceSpec, InvalidValue> {
+    pub(super) fn to_spec(&self, incarnation: Incarnation, level: FeatureLevel) -> Result<InstanceSpec, InvalidValue> {
         let mut targets = vec![self.endpoint.clone()];
         if self.attributes.uses_node_address {
             targets[0].host.clone_from(&self.node_address);
@@ -296,9 +294,7 @@ impl Edit {
         }
         let protocols = iter::once(self.protocol.clone()).chain(iter::repeat(optional(CHECK_PROTOCOL)?));
         let endpoints: Result<Vec<Endpoint>, _> = targets.iter().zip(protocols).map(endpoint).collect();
-        let mut metadata = self.metadata.clone();
-        metadata.insert(KEY.to_owned(), self.attributes.to_text());
-        InstanceSpec::new(SpecParts {
+        let mut parts = SpecParts {
             endpoints: endpoints?.try_into()?,
             version: self.version.clone(),
             weight: self
@@ -308,14 +304,21 @@ impl Edit {
                 region: optional(&self.region)?,
                 zone: optional(&self.zone)?,
             },
-            metadata: Metadata::parse(metadata)?,
-            tags: Tags::parse(self.tags.clone())?,
+            metadata: Metadata::default(),
+            tags: self.tags.clone(),
             holder: Holder {
                 owner: optional(&self.owner)?,
                 incarnation: Some(incarnation),
             },
             checks: Checks::with_options(checks)?,
-        })
+        };
+        if let Some(list) = &self.defined_tags {
+            return tags::to_spec(&parts, &self.metadata, &self.attributes, list, level);
+        }
+        let mut metadata = self.metadata.clone();
+        metadata.insert(KEY.to_owned(), self.attributes.to_text());
+        parts.metadata = Metadata::parse(metadata)?;
+        InstanceSpec::new(parts)
     }
 }
 

@@ -59,7 +59,7 @@ async fn plan_node<'a>(mut plan: Plan<'a>, node: &str, reason: Option<String>) -
     for instance in services.iter().filter(|instance| Attributes::of(instance).is_some()) {
         let attributes = current(instance);
         let has_changed = attributes.is_in_node_maintenance != is_in_node_maintenance;
-        if has_changed && !is_set_by_operator(instance) && plan.has_room(false) {
+        if has_changed && !is_set_by_operator(instance) && plan.has_room_for(instance.spec()) {
             apply(
                 &mut plan,
                 instance,

@@ -1,9 +1,12 @@
 //! The plan of a request: its changes, with the conditions under which they are right.
 
-use quorate_consul_mapping::attributes::{Attributes, KEY, SERVICES};
+use quorate_consul_mapping::{
+    attributes::{Attributes, KEY, SERVICES},
+    tags,
+};
 use quorate_gateway::{Error, Failure as _, Reason};
 use quorate_model::{
-    FeatureLevel, InstanceKey, InstancePatch, LeaseId, Metadata, Precondition, Renewal, ResolvedInstance,
+    FeatureLevel, InstanceKey, InstancePatch, InstanceSpec, LeaseId, Metadata, Precondition, Renewal, ResolvedInstance,
 };
 use quorate_state::{AtomicBatch, Condition, InstanceSet, Mutation, Operation};
 use tokio::time::{Instant, sleep};
@@ -11,10 +14,11 @@ use tokio::time::{Instant, sleep};
 use super::steps;
 use crate::{call::Call, mapping::view::View, refusal::Refusal};
 
-/// A plan of this length takes no further instance, so that it fits into a log entry with the largest one.
-const LEN_MAX: usize = 36 << 10;
+/// The length of a plan with the spec of its last instance. The rest of a log entry is for the names, leases and
+/// check results of that instance.
+const LEN_MAX: usize = 56 << 10;
 
-/// The same for the number of its operations.
+/// A plan with more operations takes no further instance.
 const OPERATIONS_MAX: usize = 512;
 
 /// The log entries of a request: enough for a node with 10,000 services of the usual size.
@@ -130,6 +134,21 @@ impl<'a> Plan<'a> {
         !self.is_partial
     }
 
+    /// The same for changes that write `spec`. The first instance always fits.
+    pub(super) fn has_room_for(&mut self, spec: &InstanceSpec) -> bool {
+        self.is_partial |= self.len + spec.encoded_len() > LEN_MAX && self.batch.mutations().next().is_some();
+        self.has_room(false)
+    }
+
+    /// Refuses a service that is too large for the feature level, before any step of the plan is sent.
+    pub(super) fn check_level(&self, spec: &InstanceSpec) -> Result<(), Refusal> {
+        let (required, level) = (FeatureLevel::LARGE_INSTANCES, self.view.0.feature_level());
+        if level < required && tags::is_large(spec) {
+            return Err(quorate_registry::Error::UpgradePending { required, level }.into());
+        }
+        Ok(())
+    }
+
     pub(super) fn add(&mut self, operation: Operation) {
         self.len += match &operation {
             Operation::Mutate(mutation) => mutation.encoded_len(),
@@ -163,7 +182,7 @@ impl<'a> Plan<'a> {
             )?),
             ..InstancePatch::default()
         };
-        instance.spec().patched(&patch)?;
+        self.check_level(&instance.spec().patched(&patch)?)?;
         self.read(instance.key());
         self.mutate(Mutation::Update {
             key: instance.key().clone(),

@@ -53,7 +53,7 @@ impl Plan<'_> {
         }
         for (other, attributes) in others.values() {
             // Neither a full entry nor a service without space for the mark is a reason to refuse this one.
-            if self.has_room(false) {
+            if self.has_room_for(other.spec()) {
                 let _too_long = self.set_attributes(other, attributes);
             }
         }

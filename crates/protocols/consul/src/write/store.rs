@@ -60,8 +60,9 @@ impl Plan<'_> {
         let reused = live.and_then(|before| self.reusable(before, times));
         let continued = live.filter(|_| reused.is_some());
         let (incarnation, lease) = reused.unwrap_or_else(|| (self.call.new_incarnation(), None));
-        let spec = edit.to_spec(incarnation)?;
-        if !self.has_room(times.is_some() && lease.is_none()) {
+        let spec = edit.to_spec(incarnation, self.view.0.feature_level())?;
+        self.check_level(&spec)?;
+        if !self.has_room_for(&spec) || !self.has_room(times.is_some() && lease.is_none()) {
             return Ok(());
         }
         let mut unused = before.as_ref().map(|before| self.leases_of(before)).unwrap_or_default();

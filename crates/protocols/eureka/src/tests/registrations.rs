@@ -91,7 +91,7 @@ fn invalid_registrations_name_their_problem() {
         (json!({"leaseInfo": {"durationInSecs": 1_u64 << 31}}), "of 32 bits"),
         (json!({"metadata": []}), "metadata: it is not an object"),
         (json!({"metadata": {"a": {}}}), "the value of \"a\" is an object"),
-        (json!({"metadata": {"a": "b".repeat(8_000)}}), "send less metadata"),
+        (json!({"metadata": {"a": "b".repeat(17_000)}}), "send less metadata"),
         (json!({"vipAddress": "a,b,c,d,e,f,g,h,i,j,k,l,m,n,o,p,q"}), "at most 16"),
     ] {
         let error = registered(&changes).unwrap_err().to_string();

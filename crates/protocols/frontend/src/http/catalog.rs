@@ -55,7 +55,8 @@ impl<'a> InstanceList<'a> {
                 ..query.clone()
             };
             loop {
-                let page: ResolveResponse = self.rpc.ask("Registry/Resolve", &query).await?;
+                let mut page: ResolveResponse = self.rpc.ask("Registry/Resolve", &query).await?;
+                page.instances.iter_mut().for_each(quorate_proto::convert::merge_labels);
                 len += page.instances.iter().map(Instance::encoded_len).sum::<usize>();
                 if len > INSTANCES_LEN_MAX {
                     return Err(too_long());
