@@ -25,6 +25,7 @@ mod members;
 mod mirrors;
 mod operator;
 mod pick;
+mod queries;
 mod quotas;
 mod reads;
 mod snapshot;

@@ -253,13 +253,13 @@ pub use response::{
     Laggard, LaggingSession, Leader, LeaderTransferred, LeaseGranted, LeaseReport, LeaseRevoked, LeaseState,
     LeaseStatus, LimitUsage, ListenerSecurity, Member, MemberAdded, MemberList, MemberObservation, MemberRemoved,
     MemberVersion, NameSource, NamedUsage, NamespaceSummary, Observation, OriginStatus, OverrideCleared, OverrideSet,
-    OverrideState, Overrides, PeerSecurity, Picked, Problem, ProcessStatus, Propagation, Quota, QuotaCleared,
-    QuotaLimits, QuotaSet, RefusedCaller, RefusedCallers, RefusedCopy, RegisterChange, Registered, Renewed,
-    RevocationReport, Role, RoleDeleted, RoleReplaced, RoleSet, SecurityStatus, ServiceConfig, ServiceConfigured,
-    ServiceEvent, ServiceMetrics, ServiceSummary, SessionsEnded, SettingsSet, SettingsState, SilentMember, Status,
-    StatusReport, TargetRole, Timeline, TokenCreated, TokenRevoked, TokenState, TokenStored, TokenUsage,
-    UpgradeFinished, UpgradeReport, UpgradeStatus, Usage, UsageReport, Verdict, VersionOverrideState, XdsClient,
-    XdsRejection,
+    OverrideState, Overrides, PeerSecurity, Picked, PreparedQuery, Problem, ProcessStatus, Propagation, QueryPut,
+    Quota, QuotaCleared, QuotaLimits, QuotaSet, RefusedCaller, RefusedCallers, RefusedCopy, RegisterChange, Registered,
+    Renewed, RevocationReport, Role, RoleDeleted, RoleReplaced, RoleSet, SecurityStatus, ServiceConfig,
+    ServiceConfigured, ServiceEvent, ServiceMetrics, ServiceSummary, SessionsEnded, SettingsSet, SettingsState,
+    SilentMember, Status, StatusReport, TargetRole, Timeline, TokenCreated, TokenRevoked, TokenState, TokenStored,
+    TokenUsage, UpgradeFinished, UpgradeReport, UpgradeStatus, Usage, UsageReport, Verdict, VersionOverrideState,
+    XdsClient, XdsRejection,
 };
 pub use service_cache::{CacheBuilder, CacheState, ServiceCache};
 pub use service_channel::{ChannelBuilder, INSTANCE_WAIT_DEFAULT, ServiceChannel, ServiceUri};

@@ -17,7 +17,7 @@ use prost_types::FileDescriptorSet;
 #[path = "generated/elements.rs"]
 mod elements;
 
-const FILES: [&str; 14] = [
+const FILES: [&str; 15] = [
     "quorate/registry/v1/registry.proto",
     "quorate/registry/v1/lease.proto",
     "quorate/registry/v1/watch.proto",
@@ -30,6 +30,7 @@ const FILES: [&str; 14] = [
     "quorate/cluster/v1/xds.proto",
     "quorate/cluster/v1/mirrors.proto",
     "quorate/cluster/v1/quotas.proto",
+    "quorate/cluster/v1/queries.proto",
     "quorate/peer/v1/peer.proto",
     "quorate/peer/v1/probes.proto",
 ];

@@ -124,7 +124,15 @@ const LAYERS: &[Layer] = &[
     Layer {
         name: "frontend",
         level: 5,
-        may_use: &["model", "proto", "registry", "state", "watch", "gateway"],
+        may_use: &[
+            "model",
+            "proto",
+            "registry",
+            "state",
+            "watch",
+            "gateway",
+            "consul-mapping",
+        ],
     },
     Layer {
         name: "consul",

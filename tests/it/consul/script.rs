@@ -6,7 +6,7 @@
 //! |---|---|
 //! | `NODE`, `PORT` | the address of the client; a port on it that accepts connections and never responds |
 //! | `«3×ab»` | `ababab` |
-//! | `$name = REQUEST` | `$name` is the id of the created session, or else the index of the response |
+//! | `$name = REQUEST` | `$name` is the id of the created session or query, or else the index of the response |
 //! | `~ FIELD…: REASON` | The responses to the next request differ in exactly these fields. |
 //!
 //! A field is a path in a [response](super::observer), such as `body/0/Port`.
@@ -15,7 +15,7 @@
 use std::{fs, path::Path, sync::LazyLock};
 
 /// The files, in the order of their requests.
-const FILES: [&str; 5] = ["catalog", "keys", "sessions", "transactions", "programs"];
+const FILES: [&str; 6] = ["catalog", "keys", "sessions", "transactions", "programs", "queries"];
 
 /// Read at run time, so that a new request needs no build.
 static TEXTS: LazyLock<[String; FILES.len()]> = LazyLock::new(|| {

@@ -17,6 +17,7 @@ const CLUSTER: &str = "quorate.cluster.v1.Cluster";
 const OPERATOR: &str = "quorate.cluster.v1.Operator";
 const ACCESS: &str = "quorate.cluster.v1.Access";
 const GOVERNANCE: &str = "quorate.cluster.v1.Governance";
+const QUERIES: &str = "quorate.cluster.v1.Queries";
 const QUOTAS: &str = "quorate.cluster.v1.Quotas";
 const XDS: &str = "quorate.cluster.v1.Xds";
 const MIRRORS: &str = "quorate.cluster.v1.Mirrors";
@@ -87,6 +88,7 @@ async fn reflection_lists_the_services_in_both_versions() {
                 GOVERNANCE,
                 MIRRORS,
                 OPERATOR,
+                QUERIES,
                 QUOTAS,
                 XDS,
                 KEYS,
@@ -104,7 +106,8 @@ async fn reflection_lists_the_services_in_both_versions() {
 async fn member_is_serving_only_while_it_is_ready() {
     let cluster = Cluster::start(3).await;
     for service in [
-        "", REGISTRY, LEASES, WATCHES, KEYS, LOCKS, CLUSTER, OPERATOR, ACCESS, GOVERNANCE, MIRRORS, QUOTAS, XDS,
+        "", REGISTRY, LEASES, WATCHES, KEYS, LOCKS, CLUSTER, OPERATOR, ACCESS, GOVERNANCE, MIRRORS, QUERIES, QUOTAS,
+        XDS,
     ] {
         assert_eq!(
             health(cluster.member(1), service).await,

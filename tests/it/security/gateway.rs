@@ -7,6 +7,7 @@ mod consul_rights;
 mod costliest;
 mod eureka_rights;
 mod grpc_limits;
+mod imported_tokens;
 mod occupation;
 mod records;
 mod xds_rights;

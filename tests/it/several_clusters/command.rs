@@ -3,6 +3,8 @@
 mod real_consul;
 mod repairs;
 
+mod claims;
+
 use std::{ffi::OsStr, fs, net::SocketAddr, path::PathBuf};
 
 use quorate_client::{Client, WatchEvent};

@@ -8,8 +8,8 @@ use quorate_model::{InvalidValue, MemberAddress, MemberUrl, NamespaceName, Origi
 /// The schemes of Consul, each with its default port and whether it uses TLS.
 const CONSUL_SCHEMES: [(&str, u16, bool); 2] = [("consul://", 8500, false), ("consul+https://", 8501, true)];
 
-/// The help heading of the options for the registry of `--from` or `--to`.
-const REMOTE: &str = "Options for the registry of --from or --to";
+/// The help heading of the options for the registry of `--from`, `--to` or `migrate`.
+const REMOTE: &str = "Options for the remote registry";
 
 /// See [`ClientVerb::Mirror`](super::ClientVerb::Mirror).
 #[derive(Debug, Args)]
@@ -94,7 +94,7 @@ pub(crate) enum RemoteAddress {
 // === impl RemoteAddress ===
 
 impl RemoteAddress {
-    fn parse(text: &str) -> Result<Self, InvalidValue> {
+    pub(super) fn parse(text: &str) -> Result<Self, InvalidValue> {
         for (scheme, port, uses_tls) in CONSUL_SCHEMES {
             if let Some(rest) = text.trim().strip_prefix(scheme) {
                 let address = MemberAddress::from_input_or(rest, Some(Port::try_from(port)?))?;

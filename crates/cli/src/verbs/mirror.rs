@@ -8,7 +8,7 @@ use quorate_model::{NamespaceName, Origin};
 
 use super::Context;
 use crate::{
-    args::{MirrorArgs, MirrorRunArgs, MirrorVerb, RemoteAddress},
+    args::{MirrorArgs, MirrorRunArgs, MirrorVerb, RemoteAddress, RemoteArgs},
     failure::Failure,
     output::{self, OriginsView},
     signals::Signals,
@@ -109,7 +109,18 @@ fn remote(context: &Context, args: &MirrorRunArgs, address: &RemoteAddress) -> R
         Some(_) => format!("the target (--to {address})"),
         None => format!("the source (--from {address})"),
     };
-    let remote = &args.remote;
+    let connect = |builder, name: &str| cluster(builder, args, name);
+    remote_side(context, &args.remote, address, name, connect)
+}
+
+/// A registry with the remote options. `connect` creates the client if it is a cluster.
+pub(super) fn remote_side(
+    context: &Context,
+    remote: &RemoteArgs,
+    address: &RemoteAddress,
+    name: String,
+    connect: impl FnOnce(Builder, &str) -> Result<Registry, Failure>,
+) -> Result<Side, Failure> {
     let identity = remote.certificate.clone().zip(remote.certificate_key.clone());
     let wants_tls = remote.tls || remote.ca.is_some() || identity.is_some();
     let registry = match address {
@@ -137,7 +148,7 @@ fn remote(context: &Context, args: &MirrorRunArgs, address: &RemoteAddress) -> R
             if let Some(file) = &remote.token_file {
                 builder = builder.token_file(file);
             }
-            cluster(builder, args, &name)?
+            connect(builder, &name)?
         }
     };
     Ok(Side {

@@ -88,6 +88,18 @@ impl Client {
         }
     }
 
+    /// Counts the copies of `origin`, linearizably. Members before 0.4.0 return only the header.
+    pub async fn count_copies(&self, origin: &OriginName) -> Result<ClusterResponse<Option<usize>>, Error> {
+        let request = pb::ListCopiesRequest {
+            origin: origin.to_string(),
+            namespace: self.namespace.to_string(),
+            // The page after the last possible service is empty in all releases.
+            page_token: format!("{}/{}/z", self.namespace, "z".repeat(limits::NAME_LEN_MAX)),
+        };
+        let send = |channel, request| async move { mirrors_client(channel).list_copies(request).await };
+        self.rpc.call(RequestKind::Read, request, send).await
+    }
+
     /// Lists the copies of `origin` as they were written, without overrides. Each page is linearizable.
     ///
     /// # Errors

@@ -454,6 +454,14 @@ fn reports_on_services_reject_damaged_messages() {
 }
 
 #[test]
+fn query_responses_reject_damaged_messages() {
+    let list = messages!(cluster::ListQueriesResponse {
+        queries: vec![cluster::PreparedQuery::default(); 3]
+    });
+    fuzz::<ClusterResponse<super::QueryPage>, _>("ListQueriesResponse", list);
+}
+
+#[test]
 fn quota_responses_reject_damaged_messages() {
     let usage = messages!(cluster::GetUsageResponse {
         prefixes: vec![cluster::NamedUsage::default(); 3]
@@ -521,6 +529,10 @@ fn access_responses_reject_damaged_messages() {
         secret: format!("qrt_00000000000a_{}", "5a".repeat(32))
     });
     fuzz::<ClusterResponse<TokenCreated>, _>("CreateTokenResponse", created);
+    let imported = messages!(cluster::ImportTokenResponse {
+        token: Some(token.clone())
+    });
+    fuzz::<ClusterResponse<crate::TokenStored>, _>("ImportTokenResponse", imported);
     let tokens = messages!(cluster::ListTokensResponse {
         tokens: vec![token.clone(); 3]
     });

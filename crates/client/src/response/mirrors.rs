@@ -95,6 +95,14 @@ impl TryFrom<pb::RenewCopiesResponse> for ClusterResponse<()> {
     }
 }
 
+impl TryFrom<pb::ListCopiesResponse> for ClusterResponse<Option<usize>> {
+    type Error = InvalidField;
+
+    fn try_from(message: pb::ListCopiesResponse) -> Result<Self, InvalidField> {
+        Self::new(message.header, message.total.map(|total| total as usize))
+    }
+}
+
 impl TryFrom<pb::AwaitCopiesResponse> for ClusterResponse<Propagation> {
     type Error = InvalidField;
 

@@ -18,4 +18,4 @@ pub use readable::{ReadableServices, VisibleTarget};
 pub use role::{Role, RoleCondition};
 pub use rule::{AnyPermission, AnyRule, RuleKind};
 pub use service_rule::{Rule, RuleAction};
-pub use token::{TOKEN_PREFIX, Token, TokenHash, TokenId, TokenText};
+pub use token::{TOKEN_PREFIX, Token, TokenHash, TokenId, TokenSecret, TokenText};

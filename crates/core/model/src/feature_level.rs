@@ -36,6 +36,9 @@ impl FeatureLevel {
     /// | 4 | conditions for the writes of roles |
     /// | 4 | claims of mirrors; copies that stay suspect lose their traffic; no copy counts for a drain |
     /// | 4 | quotas |
+    /// | 4 | tokens with imported secrets |
+    /// | 4 | prepared queries |
+    /// | 4 | instances with more tags and metadata |
     /// | 4 | prefixes of keys share no limit by a hash, and neither locks nor other prefixes block a rollback |
     pub const NEWEST: Self = Self(4);
 
@@ -80,6 +83,15 @@ impl FeatureLevel {
 
     /// The level from which the write of a role can have a condition.
     pub const ROLE_CONDITIONS: Self = Self(4);
+
+    /// The level from which instances can be [large](crate::InstanceSpec::is_large).
+    pub const LARGE_INSTANCES: Self = Self(4);
+
+    /// The level from which there are prepared queries.
+    pub const QUERIES: Self = Self(4);
+
+    /// The level from which tokens can have imported secrets.
+    pub const IMPORTED_TOKENS: Self = Self(4);
 
     /// The level from which there are quotas.
     pub const QUOTAS: Self = Self(4);

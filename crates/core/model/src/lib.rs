@@ -52,11 +52,12 @@ pub mod clock;
 pub mod envelope;
 pub mod keys;
 pub mod limits;
+pub mod prepared_query;
 
 pub use access::{
     AnyPermission, AnyRule, ClusterAction, MirrorPermission, MirrorRule, Permission, ReadableServices, Role,
     RoleCondition, Rule, RuleAction, RuleKind, ServiceAction, ServicePattern, TOKEN_PREFIX, Token, TokenHash, TokenId,
-    TokenText, VisibleTarget,
+    TokenSecret, TokenText, VisibleTarget,
 };
 pub use address::{Address, AddressKind};
 pub use change::{Changes, GuardChange, GuardNotice, InstanceChange, Resync};

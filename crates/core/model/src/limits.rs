@@ -19,19 +19,19 @@ pub const VERSION_LEN_MAX: usize = 128;
 /// Maximum length of a version requirement, in bytes. About two bounds with the longest versions.
 pub const VERSION_REQUIREMENT_LEN_MAX: usize = 256;
 
-/// Maximum length of a tag, in bytes.
+/// Maximum length of a tag, in bytes, below feature level 4.
 pub const TAG_LEN_MAX: usize = 256;
 
-/// Maximum number of tags of an instance. A filter compares all of them.
+/// Maximum number of tags of an instance, below feature level 4.
 pub const TAGS_MAX: usize = 64;
 
 /// Maximum length of a metadata key, in characters.
 pub const METADATA_KEY_LEN_MAX: usize = 128;
 
-/// Maximum number of metadata keys of an instance.
+/// Maximum number of metadata keys of an instance, below feature level 4.
 pub const METADATA_KEYS_MAX: usize = 64;
 
-/// Maximum total length of the metadata keys and values of an instance, in bytes.
+/// Maximum total length of the metadata keys and values of an instance, in bytes, below feature level 4.
 pub const METADATA_LEN_MAX: usize = 8 << 10;
 
 /// Maximum length of a host name, in characters (RFC 1123; 255 octets on the DNS wire).
@@ -55,8 +55,29 @@ pub const SELECTORS_LEN_MAX: usize = METADATA_LEN_MAX;
 pub const HASH_KEY_LEN_MAX: usize = 1 << 10;
 
 /// Maximum size of the properties that a client registers for an instance, as [`crate::InstanceSpec::encoded_len`]
-/// computes it. Limits the size of log entries and events, and the memory of a million instances.
+/// computes it. From feature level 4 on, metadata and tags may exceed it: see [`LARGE_INSTANCE_LEN_MAX`].
 pub const INSTANCE_LEN_MAX: usize = 16 << 10;
+
+/// Maximum size of a large instance: one that exceeds [`INSTANCE_LEN_MAX`], [`TAG_LEN_MAX`], [`TAGS_MAX`],
+/// [`METADATA_KEYS_MAX`] or [`METADATA_LEN_MAX`], which needs feature level 4. With its names and the results of its
+/// checks, it fits into a log entry and into a snapshot chunk.
+pub const LARGE_INSTANCE_LEN_MAX: usize = 54 << 10;
+
+/// Maximum length of a tag of a large instance, in bytes. Enough for a routing rule with a hundred hosts.
+pub const LARGE_TAG_LEN_MAX: usize = 4 << 10;
+
+/// Maximum number of tags of a large instance. Proxies such as Traefik take each setting from a tag.
+pub const LARGE_TAGS_MAX: usize = 256;
+
+/// Maximum number of metadata keys of a large instance: the 64 of Consul, and those that Quorate adds.
+pub const LARGE_METADATA_KEYS_MAX: usize = 72;
+
+/// Maximum total length of the metadata of a large instance, in bytes: the 40 KiB of Consul, and its attributes.
+pub const LARGE_METADATA_LEN_MAX: usize = 48 << 10;
+
+/// Maximum length of a metadata value of a large instance, in bytes. Attributes that fill [`METADATA_LEN_MAX`] can
+/// still take checks and a maintenance.
+pub const LARGE_METADATA_VALUE_LEN_MAX: usize = 16 << 10;
 
 /// Maximum number of instances of a service. One response contains them all.
 pub const INSTANCES_PER_SERVICE_MAX: usize = 10_000;

@@ -10,6 +10,7 @@ pub(crate) mod mirrors;
 pub(crate) mod names;
 mod operator;
 pub(crate) mod pick_state;
+mod queries;
 pub(crate) mod readable;
 pub(crate) mod reads;
 pub(crate) mod search;

@@ -147,6 +147,7 @@ fn is_conclusive(outcome: &Outcome) -> bool {
         | Outcome::TimePassed { .. }
         | Outcome::GuardRaised { .. }
         | Outcome::GuardDropped { .. }
+        | Outcome::QueryWritten(_)
         | Outcome::QuotaSet(_)
         | Outcome::XdsUseRecorded
         | Outcome::LeasesEnded(_)
@@ -174,6 +175,7 @@ fn is_final_rejection(rejection: &Rejection) -> bool {
             Limit::InstancesPerService
             | Limit::InstancesPerCluster
             | Limit::InstanceLen
+            | Limit::LargeInstanceLen
             | Limit::MemberIds
             | Limit::Overrides
             | Limit::ServiceSettings
@@ -214,6 +216,7 @@ fn is_final_rejection(rejection: &Rejection) -> bool {
         | Rejection::ConditionFailed { .. }
         | Rejection::Aborted
         | Rejection::BelowMinimum { .. }
+        | Rejection::QueryNameTaken
         | Rejection::Quota(_)
         | Rejection::Keys(_)
         | Rejection::TokenExists => true,

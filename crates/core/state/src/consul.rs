@@ -23,4 +23,8 @@ pub enum ConsulCommand {
     CreateSession(SessionGrant),
     /// Ends a session, if it exists.
     DestroySession(ConsulSessionId),
+    /// Stores a token with an imported secret. With `true`, it replaces the roles and the expiry of an earlier import.
+    ImportToken(quorate_model::Token, bool),
+    /// Creates, replaces or deletes a prepared query.
+    WriteQuery(crate::QueryWrite),
 }

@@ -20,6 +20,7 @@ mod mutation;
 mod object;
 mod outcome;
 mod overrides;
+mod query;
 mod quota;
 mod rejection;
 mod retained_drain;

@@ -83,5 +83,5 @@ pub use quotas::{
     PatternIndex, QUOTAS_MAX, Quota, QuotaLimits, QuotaOutcome, QuotaRejection, Resource, Usage, part_matches,
 };
 pub use rejection::{Limit, Rejection};
-pub use state::{Cluster, NamedUsage, State};
+pub use state::{Cluster, NamedUsage, Queries, QueryWrite, State};
 pub use token_shares::{Counted, TokenUsage};

@@ -137,6 +137,8 @@ pub enum Outcome {
     Rejected(Rejection),
     /// The use of xDS is recorded.
     XdsUseRecorded,
+    /// A prepared query is stored or deleted.
+    QueryWritten(Effect),
     /// A quota is set or cleared.
     QuotaSet(QuotaOutcome),
     /// Leases of a token were ended.

@@ -143,6 +143,9 @@ pub enum Rejection {
         /// The lease.
         lease: LeaseId,
     },
+    /// Another prepared query has the name.
+    #[error("another prepared query has this name: update that one, or choose another name")]
+    QueryNameTaken,
     /// A quota does not allow the command.
     #[error(transparent)]
     Quota(Box<QuotaRejection>),
@@ -207,6 +210,8 @@ pub enum Limit {
     Read,
     /// The same for a transaction that also writes.
     ReadWithWrites,
+    /// Bytes of one instance, from feature level 4 on.
+    LargeInstanceLen,
 }
 
 // === impl Rejection ===
@@ -241,6 +246,7 @@ impl Limit {
             Self::InstancesPerService => limits::INSTANCES_PER_SERVICE_MAX as u64,
             Self::InstancesPerCluster => limits::INSTANCES_PER_CLUSTER_MAX as u64,
             Self::InstanceLen => limits::INSTANCE_LEN_MAX as u64,
+            Self::LargeInstanceLen => limits::LARGE_INSTANCE_LEN_MAX as u64,
             Self::MemberIds => u64::MAX,
             Self::Leases => limits::LEASES_MAX as u64,
             Self::RetainedOutcomesPerLease => limits::RETAINED_OUTCOMES_PER_LEASE_MAX as u64,
@@ -275,7 +281,7 @@ impl std::fmt::Display for Limit {
         f.write_str(match self {
             Self::InstancesPerService => "instances of one service",
             Self::InstancesPerCluster => "instances of the cluster",
-            Self::InstanceLen => "bytes of one instance",
+            Self::InstanceLen | Self::LargeInstanceLen => "bytes of one instance",
             Self::MemberIds => "member ids",
             Self::Leases => "leases of the cluster",
             Self::RetainedOutcomesPerLease => "retained outcomes of one lease: acknowledge the received responses",

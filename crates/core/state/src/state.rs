@@ -5,6 +5,7 @@ mod creators;
 mod governance;
 mod keys;
 mod objects;
+mod queries;
 mod quotas;
 mod restore;
 mod retained_drains;
@@ -35,6 +36,7 @@ use crate::{
     traffic::TrafficIndex,
 };
 
+pub use queries::{Queries, QueryWrite};
 pub use quotas::NamedUsage;
 
 pub(crate) use creators::Created;
@@ -103,6 +105,7 @@ pub struct State {
     uses_xds: bool,
     access: Access,
     keys: KeyStore,
+    queries: Queries,
     quotas: Quotas,
     /// See [`State::sender_token`]. Absent between entries.
     sender_token: Option<TokenId>,

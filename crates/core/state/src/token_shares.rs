@@ -7,7 +7,7 @@
 //! below [`FeatureLevel::TOKEN_SHARES`](quorate_model::FeatureLevel::TOKEN_SHARES).
 
 use imbl::OrdMap;
-use quorate_model::{TokenId, limits::ORIGINS_MAX};
+use quorate_model::{TokenId, limits::ORIGINS_MAX, prepared_query::QUERIES_MAX};
 
 use crate::{Limit, Rejection, State};
 
@@ -36,6 +36,8 @@ pub enum Counted {
     Origins,
     /// Guards that are raised or were dropped recently.
     Guards,
+    /// Prepared queries.
+    Queries,
 }
 
 /// The number of objects of one kind that count towards one token.
@@ -62,6 +64,9 @@ pub(crate) struct TokenShares {
 impl Counted {
     /// The number that a single token can reach. All tokens together reach at most twice as many.
     pub fn limit(self) -> usize {
+        if self == Self::Queries {
+            return QUERIES_MAX;
+        }
         let max = self.cluster_limit().map(Limit::max);
         max.map_or(ORIGINS_MAX, |max| usize::try_from(max).unwrap_or(usize::MAX))
     }
@@ -80,6 +85,7 @@ impl Counted {
             Self::Minimums => "minimums",
             Self::Origins => "origins",
             Self::Guards => "guards",
+            Self::Queries => "queries",
         }
     }
 
@@ -94,7 +100,7 @@ impl Counted {
             Self::Overrides => Limit::Overrides,
             Self::ServiceSettings | Self::Minimums => Limit::ServiceSettings,
             Self::Guards => Limit::Guards,
-            Self::Origins => return None,
+            Self::Origins | Self::Queries => return None,
         })
     }
 
@@ -106,6 +112,7 @@ impl Counted {
             Self::ServiceSettings => "services with custom settings: reset those that are not needed",
             Self::Minimums => "services with a minimum: reset those that are not needed",
             Self::Guards => "guards, which count until 48 hours after their end: reuse a scope, or wait",
+            Self::Queries => "prepared queries: delete those that are not needed, or use a template",
             Self::Origins => "origins of copies: remove the mirrors that are not needed",
             Self::Sessions
             | Self::EndlessSessions
@@ -151,7 +158,7 @@ impl TokenShares {
     /// Rejects `more` further objects of a token, unless all of them fit.
     ///
     /// If no token is involved, the result is that of feature level 3, [`Rejection::LimitExceeded`], so callers need not
-    /// check the level. The exception is [`Counted::Origins`], which has no [`Limit`].
+    /// check the level. The exceptions are origins and queries, which have no [`Limit`].
     pub(crate) fn check(&self, counted: Counted, token: Option<TokenId>, more: usize) -> Result<(), Rejection> {
         self.check_against(counted.limit(), counted, token, more)
     }

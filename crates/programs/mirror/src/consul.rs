@@ -6,7 +6,7 @@ mod nodes;
 mod target;
 
 pub(crate) use self::{
-    api::{Api, Failure, REQUESTS_MAX, health_path},
+    api::{Api, Failure, Head, REQUESTS_MAX, health_path},
     entities::{Check, Entry, Node, Service, fingerprint, or_default, service_name, skipped},
     nodes::NodeMeta,
     target::ConsulTarget,

@@ -4,11 +4,15 @@
 //! passes the events of its source to a table of desired and stored copies, and writes the differences to its target.
 
 mod acks;
+mod claim;
 mod consul;
 mod copy;
+mod large;
 mod listener;
+pub mod migrate;
 mod options;
 mod source;
+mod supervisor;
 mod table;
 mod target;
 mod worker;
@@ -19,7 +23,7 @@ use futures::future::{join_all, try_join_all};
 use tokio::sync::Semaphore;
 
 pub use self::options::{ConsulOptions, Error, ErrorKind, NAMESPACES_MAX, Options, Registry, Side};
-use self::{copy::Format, listener::Status, source::Source, target::Target, worker::Worker};
+use self::{claim::Claim, listener::Status, supervisor::Supervisor, target::Target};
 
 /// Keeps the copies current until `stop` completes. `listen` is the address for metrics and probes.
 ///
@@ -44,42 +48,18 @@ pub async fn run(
         }
     };
     let slots = Rc::new(Semaphore::new(acks::BARRIERS_MAX));
-    let mut workers = Vec::new();
-    let work = async {
-        let start = |status| start(&source, &target, &options, &slots, status);
-        workers = try_join_all(statuses.iter().map(start)).await?;
-        join_all(workers.iter_mut().map(Worker::run)).await;
-        Ok(())
-    };
+    let mut supervisors = Vec::new();
+    for status in &statuses {
+        let claim = Claim::new(&source, &target, &options, &status.namespace)?;
+        supervisors.push(Supervisor::new(claim, &slots, status));
+    }
     let result = tokio::select! {
-        result = Box::pin(work) => result,
+        result = try_join_all(supervisors.iter_mut().map(Supervisor::run)) => result.map(drop),
         () = Box::pin(serve) => Ok(()),
         () = stop => Ok(()),
     };
-    join_all(workers.into_iter().map(Worker::close)).await;
+    join_all(supervisors.into_iter().map(Supervisor::stop)).await;
     result
-}
-
-/// Checks both sides of a namespace, and creates its worker.
-async fn start<'a>(
-    from: &Rc<Side>,
-    to: &Rc<Side>,
-    options: &Rc<Options>,
-    slots: &Rc<Semaphore>,
-    status: &'a Status,
-) -> Result<Worker<'a>, Error> {
-    let format = Format::new(options.origin.clone(), to);
-    let (source, source_id) = Source::open(from, &status.namespace, format, options.namespaces.len()).await?;
-    let target = Target::new(to, &status.namespace, &options.origin)?;
-    // The list is complete before the watch starts, so that the memory never holds both catalogs.
-    let listing = target.prepare().await?;
-    if let Some(header) = listing.header.as_ref().filter(|it| Some(it.cluster_id) == source_id) {
-        let (from, to, id) = (&from.name, &to.name, header.cluster_id);
-        let message = format!("{from} and {to} are the same cluster, {id}; correct one of the addresses");
-        return Err(Error::new(ErrorKind::Failed, message));
-    }
-    let (options, slots) = (Rc::clone(options), Rc::clone(slots));
-    Ok(Worker::new(source, target, listing, options, slots, status))
 }
 
 /// Removes all copies of the origin from the target.

@@ -6,7 +6,7 @@ use futures::{StreamExt as _, stream};
 use http::{HeaderValue, Method, Request, Response, StatusCode, header::CONTENT_TYPE};
 use hyper::{server::conn::http1, service::service_fn};
 use hyper_util::rt::TokioIo;
-use quorate_model::{NamespaceName, OriginName};
+use quorate_model::{NamespaceName, OriginName, claim::ClaimRole};
 use tokio::{
     net::TcpListener,
     time::{sleep, timeout},
@@ -29,7 +29,19 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// The name, the type, the description and the value of a metric.
 type Metric = (&'static str, &'static str, &'static str, fn(&Status) -> usize);
 
-const METRICS: [Metric; 5] = [
+const METRICS: [Metric; 7] = [
+    (
+        "quorate_mirror_spare",
+        "gauge",
+        "1 while another process writes the copies.",
+        |status| (status.role.get() == ClaimRole::Spare).into(),
+    ),
+    (
+        "quorate_mirror_refused",
+        "gauge",
+        "1 while a mirror from another source has the name.",
+        |status| (status.role.get() == ClaimRole::Refused).into(),
+    ),
     (
         "quorate_mirror_current",
         "gauge",
@@ -67,6 +79,7 @@ const METRICS: [Metric; 5] = [
 pub(crate) struct Status {
     pub(crate) namespace: NamespaceName,
     pub(crate) is_current: Cell<bool>,
+    pub(crate) role: Cell<ClaimRole>,
     pub(crate) skipped: Cell<usize>,
     pub(crate) withheld: Cell<usize>,
     pub(crate) writes: Cell<usize>,

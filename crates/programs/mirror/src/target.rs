@@ -8,8 +8,10 @@ use tokio::task::yield_now;
 
 use crate::{
     Error, Registry, Side,
+    claim::Claim,
     consul::ConsulTarget,
     copy::{Key, spec_hash},
+    large,
     table::{Change, Outcome},
 };
 
@@ -28,6 +30,7 @@ pub(crate) struct QuorateTarget {
     client: Client,
     side: Rc<Side>,
     origin: Origin,
+    claim: Option<Rc<Claim>>,
 }
 
 /// The hashes of the stored copies.
@@ -78,9 +81,19 @@ impl Target {
                 client: client.with_namespace(namespace.clone()),
                 side: Rc::clone(side),
                 origin: origin.clone(),
+                claim: None,
             })),
             Registry::Consul(options) => Self::Consul(Box::new(ConsulTarget::new(side, options, &origin.name)?)),
         })
+    }
+
+    /// Lets writes and renewals fail once the claim is lost.
+    pub(crate) fn with_claim(mut self, claim: &Rc<Claim>) -> Self {
+        match &mut self {
+            Self::Quorate(target) => target.claim = Some(Rc::clone(claim)),
+            Self::Consul(target) => target.claim = Some(Rc::clone(claim)),
+        }
+        self
     }
 
     /// Checks that the target accepts copies, and lists them.
@@ -121,6 +134,13 @@ impl Target {
 
     /// Copies in Consul have no leases.
     pub(crate) async fn renew(&self) -> Result<(), Error> {
+        let claim = match self {
+            Self::Quorate(target) => &target.claim,
+            Self::Consul(target) => &target.claim,
+        };
+        if let Some(claim) = claim {
+            claim.confirm().await?;
+        }
         if let Self::Quorate(target) = self {
             let renewed = target.client.renew_copies(&target.origin.name).await;
             renewed.map_err(|error| target.side.error(&error))?;
@@ -184,6 +204,11 @@ impl QuorateTarget {
 
     async fn write(&self, changes: &[Change], written: &mut Written) -> Result<(), Error> {
         for chunk in changes.chunks(COPIES_PER_WRITE_MAX) {
+            // Only a write that makes progress keeps the claim.
+            if let Some(claim) = self.claim.as_ref().filter(|_| written.header.is_some()) {
+                claim.keep().await?;
+            }
+            let process = self.claim.as_deref().and_then(Claim::process);
             let request = chunk.iter().map(|change| {
                 let (service, id) = change.key.clone();
                 match &change.desired {
@@ -191,10 +216,20 @@ impl QuorateTarget {
                     None => CopyChange::remove(service, id),
                 }
             });
-            let response = self.client.write_copies(&self.origin, request.collect()).await;
+            let (mut request, mut too_large) = (request.collect::<Vec<_>>(), BTreeMap::new());
+            let response = loop {
+                match self
+                    .client
+                    .write_copies_as(process, &self.origin, request.clone())
+                    .await
+                {
+                    Err(error) if large::may_cause(&error, &request) => too_large = large::reduce(&mut request),
+                    response => break response,
+                }
+            };
             let response = response.map_err(|error| self.side.error(&error))?;
             let refused = response.value.into_iter().map(|it| ((it.service, it.id), it.message));
-            let mut refused: BTreeMap<Key, String> = refused.collect();
+            let mut refused: BTreeMap<Key, String> = refused.chain(too_large).collect();
             let outcome = |change: &Change| refused.remove(&change.key).map_or(Outcome::Done, Outcome::Refused);
             written.outcomes.extend(chunk.iter().map(outcome));
             if supersedes(&response.header, written.header.as_ref()) {

@@ -210,10 +210,9 @@ impl<'a> Worker<'a> {
         }
     }
 
-    pub(crate) async fn close(mut self) {
-        if let Some(source) = self.source.quorate() {
-            source.close().await;
-        }
+    /// Cancels all jobs. The subscriptions at the source stay open.
+    pub(crate) fn into_source(self) -> Source {
+        self.source
     }
 
     fn observe(&mut self, event: Event) {

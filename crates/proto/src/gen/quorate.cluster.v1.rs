@@ -3149,6 +3149,39 @@ pub struct CreateTokenResponse {
     #[prost(bool, tag = "4")]
     pub existed: bool,
 }
+/// See `Access.ImportToken`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ImportTokenRequest {
+    /// The text that its holders present: 32 to 1,024 printable ASCII characters, without spaces and without `qrt_`.
+    #[prost(string, tag = "1")]
+    pub secret: ::prost::alloc::string::String,
+    /// The names of 1 to 16 existing roles.
+    #[prost(string, repeated, tag = "2")]
+    pub roles: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// A note for operators. At most 256 bytes.
+    #[prost(string, tag = "3")]
+    pub description: ::prost::alloc::string::String,
+    /// When it expires, in wall-clock milliseconds since the Unix epoch; absent if never.
+    #[prost(uint64, optional, tag = "4")]
+    pub expires_at_ms: ::core::option::Option<u64>,
+    /// Whether to replace an earlier import that has other roles or another expiry. Otherwise, that request fails with
+    /// ACCESS_CHANGE_REFUSED.
+    #[prost(bool, tag = "5")]
+    pub replace: bool,
+}
+/// See `Access.ImportToken`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ImportTokenResponse {
+    /// Response header.
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<super::super::registry::v1::ResponseHeader>,
+    /// The stored token.
+    #[prost(message, optional, tag = "2")]
+    pub token: ::core::option::Option<Token>,
+    /// Whether the cluster already had the token with these roles and this expiry.
+    #[prost(bool, tag = "3")]
+    pub existed: bool,
+}
 /// See `Access.ListTokens`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListTokensRequest {
@@ -3476,6 +3509,33 @@ pub mod access_client {
                 .insert(GrpcMethod::new("quorate.cluster.v1.Access", "CreateToken"));
             self.inner.unary(req, path, codec).await
         }
+        /// Stores a token with the secret of another system, such as Consul, under a random id. If the cluster has this
+        /// secret with these roles and this expiry, the request succeeds and changes nothing. UPGRADE_PENDING below feature
+        /// level 4.
+        pub async fn import_token(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ImportTokenRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ImportTokenResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::MessageCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/quorate.cluster.v1.Access/ImportToken",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("quorate.cluster.v1.Access", "ImportToken"));
+            self.inner.unary(req, path, codec).await
+        }
         /// Lists the tokens without their secrets.
         pub async fn list_tokens(
             &mut self,
@@ -3622,6 +3682,16 @@ pub mod access_server {
             request: tonic::Request<super::CreateTokenRequest>,
         ) -> std::result::Result<
             tonic::Response<super::CreateTokenResponse>,
+            tonic::Status,
+        >;
+        /// Stores a token with the secret of another system, such as Consul, under a random id. If the cluster has this
+        /// secret with these roles and this expiry, the request succeeds and changes nothing. UPGRADE_PENDING below feature
+        /// level 4.
+        async fn import_token(
+            &self,
+            request: tonic::Request<super::ImportTokenRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ImportTokenResponse>,
             tonic::Status,
         >;
         /// Lists the tokens without their secrets.
@@ -4025,6 +4095,51 @@ pub mod access_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = CreateTokenSvc(inner);
+                        let codec = crate::codec::MessageCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/quorate.cluster.v1.Access/ImportToken" => {
+                    #[allow(non_camel_case_types)]
+                    struct ImportTokenSvc<T: Access>(pub Arc<T>);
+                    impl<
+                        T: Access,
+                    > tonic::server::UnaryService<super::ImportTokenRequest>
+                    for ImportTokenSvc<T> {
+                        type Response = super::ImportTokenResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ImportTokenRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Access>::import_token(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ImportTokenSvc(inner);
                         let codec = crate::codec::MessageCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
@@ -5528,6 +5643,9 @@ pub struct WriteCopiesRequest {
     /// The changes, in order: at most 256, and 60 KiB.
     #[prost(message, repeated, tag = "4")]
     pub changes: ::prost::alloc::vec::Vec<CopyChange>,
+    /// If present, the write fails after another process has taken the claim. Needs feature level 4.
+    #[prost(uint64, optional, tag = "5")]
+    pub process: ::core::option::Option<u64>,
 }
 /// A change of one copy.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -5623,6 +5741,9 @@ pub struct ListCopiesResponse {
     /// The token of the next page; empty after the last page.
     #[prost(string, tag = "3")]
     pub next_page_token: ::prost::alloc::string::String,
+    /// The number of the copies on all pages. Absent before 0.4.0.
+    #[prost(uint32, optional, tag = "4")]
+    pub total: ::core::option::Option<u32>,
 }
 /// See `Mirrors.RenewCopies`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -5707,6 +5828,138 @@ pub struct OriginStatus {
     /// Milliseconds since the last renewal. Absent if the responding member does not know.
     #[prost(uint64, optional, tag = "6")]
     pub renewed_ago_ms: ::core::option::Option<u64>,
+}
+/// See `Mirrors.ClaimOrigin`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ClaimOriginRequest {
+    /// The name of the origin.
+    #[prost(string, tag = "1")]
+    pub origin: ::prost::alloc::string::String,
+    /// The namespace; empty means "default".
+    #[prost(string, tag = "2")]
+    pub namespace: ::prost::alloc::string::String,
+    /// A random number that identifies the caller. It draws a new one after it has lost the claim.
+    #[prost(uint64, tag = "3")]
+    pub process: u64,
+    /// At most 16 hashes that identify the source, each of 8 bytes. Sources with a common hash are the same.
+    #[prost(bytes = "vec", tag = "4")]
+    pub source: ::prost::alloc::vec::Vec<u8>,
+    /// Whether active copies keep their traffic after they have been suspect for 30 seconds.
+    #[prost(bool, tag = "5")]
+    pub keep_suspect: bool,
+    /// The requested change.
+    #[prost(enumeration = "ClaimAction", tag = "6")]
+    pub action: i32,
+}
+/// See `Mirrors.ClaimOrigin`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ClaimOriginResponse {
+    /// Response header.
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<super::super::registry::v1::ResponseHeader>,
+    /// The role of the caller.
+    #[prost(enumeration = "ClaimRole", tag = "2")]
+    pub role: i32,
+    /// Whether the holder is live, and has caught up.
+    #[prost(bool, tag = "3")]
+    pub served: bool,
+    /// Whether a spare has announced itself since the claim was taken.
+    #[prost(bool, tag = "4")]
+    pub spare_waits: bool,
+}
+/// A change of a claim.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum ClaimAction {
+    /// Not valid.
+    Unspecified = 0,
+    /// Changes nothing.
+    Observe = 1,
+    /// Takes the claim, also from a live holder with the same source.
+    Take = 2,
+    /// Takes the claim if it has lapsed or was released, and else announces a spare.
+    Wait = 3,
+    /// Renews the claim. Takes it only if the origin has none.
+    Keep = 4,
+    /// The same, and records that the holder has caught up with its source.
+    Confirm = 5,
+    /// Lets a spare take over at once.
+    Release = 6,
+}
+impl ClaimAction {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "CLAIM_ACTION_UNSPECIFIED",
+            Self::Observe => "CLAIM_ACTION_OBSERVE",
+            Self::Take => "CLAIM_ACTION_TAKE",
+            Self::Wait => "CLAIM_ACTION_WAIT",
+            Self::Keep => "CLAIM_ACTION_KEEP",
+            Self::Confirm => "CLAIM_ACTION_CONFIRM",
+            Self::Release => "CLAIM_ACTION_RELEASE",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "CLAIM_ACTION_UNSPECIFIED" => Some(Self::Unspecified),
+            "CLAIM_ACTION_OBSERVE" => Some(Self::Observe),
+            "CLAIM_ACTION_TAKE" => Some(Self::Take),
+            "CLAIM_ACTION_WAIT" => Some(Self::Wait),
+            "CLAIM_ACTION_KEEP" => Some(Self::Keep),
+            "CLAIM_ACTION_CONFIRM" => Some(Self::Confirm),
+            "CLAIM_ACTION_RELEASE" => Some(Self::Release),
+            _ => None,
+        }
+    }
+}
+/// The relation of a process to a claim.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum ClaimRole {
+    /// Not valid.
+    Unspecified = 0,
+    /// The origin has no claim.
+    Vacant = 1,
+    /// The caller may write. A new holder first lists the copies, and reads its source linearizably.
+    Holder = 2,
+    /// The caller has released the claim, and has no successor yet.
+    Released = 3,
+    /// Another process was the last to take the claim.
+    Spare = 4,
+    /// A process with another source still renews the claim or the copies.
+    Refused = 5,
+}
+impl ClaimRole {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "CLAIM_ROLE_UNSPECIFIED",
+            Self::Vacant => "CLAIM_ROLE_VACANT",
+            Self::Holder => "CLAIM_ROLE_HOLDER",
+            Self::Released => "CLAIM_ROLE_RELEASED",
+            Self::Spare => "CLAIM_ROLE_SPARE",
+            Self::Refused => "CLAIM_ROLE_REFUSED",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "CLAIM_ROLE_UNSPECIFIED" => Some(Self::Unspecified),
+            "CLAIM_ROLE_VACANT" => Some(Self::Vacant),
+            "CLAIM_ROLE_HOLDER" => Some(Self::Holder),
+            "CLAIM_ROLE_RELEASED" => Some(Self::Released),
+            "CLAIM_ROLE_SPARE" => Some(Self::Spare),
+            "CLAIM_ROLE_REFUSED" => Some(Self::Refused),
+            _ => None,
+        }
+    }
 }
 /// Generated client implementations.
 pub mod mirrors_client {
@@ -5868,6 +6121,32 @@ pub mod mirrors_client {
                 .insert(GrpcMethod::new("quorate.cluster.v1.Mirrors", "RenewCopies"));
             self.inner.unary(req, path, codec).await
         }
+        /// Selects the one process that writes the copies of an origin in a namespace. A claim lapses 6 seconds after its last
+        /// renewal. Needs feature level 4, and for a change the rule `mirror` for all copies.
+        pub async fn claim_origin(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ClaimOriginRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ClaimOriginResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::MessageCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/quorate.cluster.v1.Mirrors/ClaimOrigin",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("quorate.cluster.v1.Mirrors", "ClaimOrigin"));
+            self.inner.unary(req, path, codec).await
+        }
         /// The propagation barrier for a write of copies. It does not wait for subscriptions with the origin "local": two
         /// mirrors in opposite directions would wait for each other.
         pub async fn await_copies(
@@ -5957,6 +6236,15 @@ pub mod mirrors_server {
             request: tonic::Request<super::RenewCopiesRequest>,
         ) -> std::result::Result<
             tonic::Response<super::RenewCopiesResponse>,
+            tonic::Status,
+        >;
+        /// Selects the one process that writes the copies of an origin in a namespace. A claim lapses 6 seconds after its last
+        /// renewal. Needs feature level 4, and for a change the rule `mirror` for all copies.
+        async fn claim_origin(
+            &self,
+            request: tonic::Request<super::ClaimOriginRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ClaimOriginResponse>,
             tonic::Status,
         >;
         /// The propagation barrier for a write of copies. It does not wait for subscriptions with the origin "local": two
@@ -6177,6 +6465,51 @@ pub mod mirrors_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = RenewCopiesSvc(inner);
+                        let codec = crate::codec::MessageCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/quorate.cluster.v1.Mirrors/ClaimOrigin" => {
+                    #[allow(non_camel_case_types)]
+                    struct ClaimOriginSvc<T: Mirrors>(pub Arc<T>);
+                    impl<
+                        T: Mirrors,
+                    > tonic::server::UnaryService<super::ClaimOriginRequest>
+                    for ClaimOriginSvc<T> {
+                        type Response = super::ClaimOriginResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ClaimOriginRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Mirrors>::claim_origin(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ClaimOriginSvc(inner);
                         let codec = crate::codec::MessageCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
@@ -7008,6 +7341,436 @@ pub mod quotas_server {
     /// Generated gRPC service name
     pub const SERVICE_NAME: &str = "quorate.cluster.v1.Quotas";
     impl<T> tonic::server::NamedService for QuotasServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
+/// A stored query.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PreparedQuery {
+    /// A UUID in lower case.
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+    /// The name, or the prefix of a template, in lower case.
+    #[prost(string, tag = "2")]
+    pub name: ::prost::alloc::string::String,
+    /// The query in the JSON of Consul, without its id and its indexes.
+    #[prost(string, tag = "3")]
+    pub definition: ::prost::alloc::string::String,
+    /// The revision of its last change.
+    #[prost(uint64, tag = "4")]
+    pub modify_revision: u64,
+}
+/// See `Queries.ListQueries`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListQueriesRequest {
+    /// The `next_page_token` of the previous page; empty for the first one.
+    #[prost(string, tag = "1")]
+    pub page_token: ::prost::alloc::string::String,
+}
+/// See `Queries.ListQueries`.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListQueriesResponse {
+    /// The responding member and its state.
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<super::super::registry::v1::ResponseHeader>,
+    /// At most 128 queries.
+    #[prost(message, repeated, tag = "2")]
+    pub queries: ::prost::alloc::vec::Vec<PreparedQuery>,
+    /// Empty on the last page.
+    #[prost(string, tag = "3")]
+    pub next_page_token: ::prost::alloc::string::String,
+}
+/// See `Queries.PutQuery`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PutQueryRequest {
+    /// A UUID.
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+    /// The query in the JSON of Consul.
+    #[prost(string, tag = "2")]
+    pub definition: ::prost::alloc::string::String,
+    /// The `modify_revision` of the query, or 0 if it must not exist. Otherwise the reason is STALE_GENERATION, unless the
+    /// query has this definition already.
+    #[prost(uint64, tag = "3")]
+    pub expected_revision: u64,
+}
+/// See `Queries.PutQuery`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PutQueryResponse {
+    /// The responding member and its state.
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<super::super::registry::v1::ResponseHeader>,
+    /// False if the query had this definition already.
+    #[prost(bool, tag = "2")]
+    pub changed: bool,
+}
+/// Generated client implementations.
+pub mod queries_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// Exports and imports the prepared queries of the Consul API, which executes and deletes them.
+    #[derive(Debug, Clone)]
+    pub struct QueriesClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl<T> QueriesClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> QueriesClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            QueriesClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Lists the queries whose name and service the caller may read, ordered by id. Linearizable.
+        pub async fn list_queries(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListQueriesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListQueriesResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::MessageCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/quorate.cluster.v1.Queries/ListQueries",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("quorate.cluster.v1.Queries", "ListQueries"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Stores a query under a given id. Needs feature level 4, and `register` or `operate` for `default/*`.
+        /// ALREADY_EXISTS if another query has the name.
+        pub async fn put_query(
+            &mut self,
+            request: impl tonic::IntoRequest<super::PutQueryRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::PutQueryResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::MessageCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/quorate.cluster.v1.Queries/PutQuery",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("quorate.cluster.v1.Queries", "PutQuery"));
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod queries_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with QueriesServer.
+    #[async_trait]
+    pub trait Queries: std::marker::Send + std::marker::Sync + 'static {
+        /// Lists the queries whose name and service the caller may read, ordered by id. Linearizable.
+        async fn list_queries(
+            &self,
+            request: tonic::Request<super::ListQueriesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListQueriesResponse>,
+            tonic::Status,
+        >;
+        /// Stores a query under a given id. Needs feature level 4, and `register` or `operate` for `default/*`.
+        /// ALREADY_EXISTS if another query has the name.
+        async fn put_query(
+            &self,
+            request: tonic::Request<super::PutQueryRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::PutQueryResponse>,
+            tonic::Status,
+        >;
+    }
+    /// Exports and imports the prepared queries of the Consul API, which executes and deletes them.
+    #[derive(Debug)]
+    pub struct QueriesServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> QueriesServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for QueriesServer<T>
+    where
+        T: Queries,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/quorate.cluster.v1.Queries/ListQueries" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListQueriesSvc<T: Queries>(pub Arc<T>);
+                    impl<
+                        T: Queries,
+                    > tonic::server::UnaryService<super::ListQueriesRequest>
+                    for ListQueriesSvc<T> {
+                        type Response = super::ListQueriesResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListQueriesRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Queries>::list_queries(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListQueriesSvc(inner);
+                        let codec = crate::codec::MessageCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/quorate.cluster.v1.Queries/PutQuery" => {
+                    #[allow(non_camel_case_types)]
+                    struct PutQuerySvc<T: Queries>(pub Arc<T>);
+                    impl<T: Queries> tonic::server::UnaryService<super::PutQueryRequest>
+                    for PutQuerySvc<T> {
+                        type Response = super::PutQueryResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::PutQueryRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Queries>::put_query(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = PutQuerySvc(inner);
+                        let codec = crate::codec::MessageCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for QueriesServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "quorate.cluster.v1.Queries";
+    impl<T> tonic::server::NamedService for QueriesServer<T> {
         const NAME: &'static str = SERVICE_NAME;
     }
 }

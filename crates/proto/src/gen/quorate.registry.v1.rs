@@ -79,13 +79,13 @@ pub struct Instance {
     /// The zone that it runs in; empty if not specified.
     #[prost(string, tag = "8")]
     pub zone: ::prost::alloc::string::String,
-    /// Metadata for selectors: at most 64 keys and 8 KiB.
+    /// Metadata for selectors. Over gRPC at most 64 keys and 8 KiB: see `more_labels`.
     #[prost(map = "string, string", tag = "9")]
     pub metadata: ::std::collections::HashMap<
         ::prost::alloc::string::String,
         ::prost::alloc::string::String,
     >,
-    /// Tags for filters, sorted: at most 64.
+    /// Tags for filters, sorted. Over gRPC at most 64, of 256 bytes each: see `more_labels`.
     #[prost(string, repeated, tag = "10")]
     pub tags: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// Its observed health.
@@ -141,6 +141,23 @@ pub struct Instance {
     /// Details about its traffic for which the other fields have no room; usually absent.
     #[prost(message, optional, tag = "26")]
     pub traffic: ::core::option::Option<TrafficDetails>,
+    /// The metadata and tags for which their fields have no room; usually absent. If it is present, remove the key and the
+    /// tag `quorate.truncated` from these fields, and add its entries. Always null over HTTP, where the fields are whole.
+    #[prost(message, optional, tag = "30")]
+    pub more_labels: ::core::option::Option<MoreLabels>,
+}
+/// See `Instance.more_labels`.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct MoreLabels {
+    /// The remaining metadata.
+    #[prost(map = "string, string", tag = "1")]
+    pub metadata: ::std::collections::HashMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+    /// The remaining tags, sorted.
+    #[prost(string, repeated, tag = "2")]
+    pub tags: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// See `Instance.traffic`.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -661,7 +678,7 @@ pub mod update_request {
     /// Metadata that may be absent as a whole.
     #[derive(Clone, PartialEq, ::prost::Message)]
     pub struct MetadataMap {
-        /// At most 64 keys and 8 KiB.
+        /// At most 72 keys and 48 KiB; below feature level 4, 64 keys and 8 KiB.
         #[prost(map = "string, string", tag = "1")]
         pub entries: ::std::collections::HashMap<
             ::prost::alloc::string::String,
@@ -671,7 +688,7 @@ pub mod update_request {
     /// Tags that may be absent as a whole.
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
     pub struct TagSet {
-        /// At most 64.
+        /// At most 256; below feature level 4, 64.
         #[prost(string, repeated, tag = "1")]
         pub tags: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     }

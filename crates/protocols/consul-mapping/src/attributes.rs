@@ -78,6 +78,9 @@ pub struct Attributes {
     /// The id of an external node.
     #[serde(skip_serializing_if = "is_default")]
     pub node_id: String,
+    /// The metadata of the node of a copy from Consul.
+    #[serde(skip_serializing_if = "is_default")]
+    pub node_meta: BTreeMap<String, String>,
     /// The address as the client has written it, if the endpoint shows it differently.
     #[serde(skip_serializing_if = "is_default")]
     pub address: Option<String>,

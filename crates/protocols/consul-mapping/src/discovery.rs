@@ -4,6 +4,9 @@ use quorate_model::{Address, Instance, ResolvedInstance};
 
 use crate::attributes::Attributes;
 
+/// The metadata of nodes with an agent.
+pub const AGENT_META: (&str, &str) = ("consul-network-segment", "");
+
 /// The service of the members.
 pub const MEMBERS_SERVICE: &str = "consul";
 

@@ -6,5 +6,7 @@
 pub mod attributes;
 pub mod copies;
 pub mod discovery;
+pub mod duration;
 pub mod names;
+pub mod queries;
 pub mod tags;

@@ -58,7 +58,7 @@ pub(crate) struct Read {
     pub(crate) header: Header,
 }
 
-fn is_origin(catalog: &ReadableCatalog, name: &str) -> bool {
+pub(crate) fn is_origin(catalog: &ReadableCatalog, name: &str) -> bool {
     (name.to_ascii_lowercase().parse()).is_ok_and(|origin| catalog.has_origin(&SERVICES, &origin))
 }
 

@@ -11,6 +11,7 @@ mod json;
 mod keys;
 mod lookup;
 mod mapping;
+mod queries;
 mod read;
 mod redirect;
 mod refusal;

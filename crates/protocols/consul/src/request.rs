@@ -1,7 +1,6 @@
 //! Parses the query and the body of a request.
 
 pub(crate) mod check;
-mod duration;
 pub(crate) mod external;
 pub(crate) mod fields;
 pub(crate) mod filter;
@@ -11,6 +10,7 @@ pub(crate) mod service;
 pub(crate) mod session;
 pub(crate) mod transaction;
 
+use quorate_consul_mapping::duration;
 use quorate_model::InvalidValue;
 
 /// Parses a text of which an empty one means that it is absent.

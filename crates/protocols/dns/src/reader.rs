@@ -363,9 +363,9 @@ impl<'a> Reader<'a> {
     /// The health of the instance includes that of its node only from feature level 4 on.
     fn consul_endpoint(&mut self, instance: &ResolvedInstance, selection: &Selection) -> Option<Endpoint> {
         let attributes = Attributes::of(instance);
-        let is_selected = match attributes.as_ref().and_then(|attributes| attributes.tags.as_ref()) {
-            Some(tags) => selection.has_tags(|| tags.iter()),
-            None => selection.has_tags(|| instance.spec().tags().iter()),
+        let is_selected = selection.tags.is_empty() || {
+            let tags = quorate_consul_mapping::tags::registered(instance.spec(), attributes.as_ref());
+            selection.has_tags(|| tags.iter())
         };
         let (node_address, node) = match instance.origin() {
             // A local node with the same name may be another host.

@@ -15,6 +15,7 @@ mod mirrors;
 mod operator;
 mod plain_text;
 mod propagation;
+mod queries;
 mod quotas;
 mod reflection;
 mod registry;
@@ -25,8 +26,8 @@ mod xds;
 use quorate_proto::{
     cluster::{
         access_server::AccessServer, cluster_server::ClusterServer, governance_server::GovernanceServer,
-        mirrors_server::MirrorsServer, operator_server::OperatorServer, quotas_server::QuotasServer,
-        xds_server::XdsServer,
+        mirrors_server::MirrorsServer, operator_server::OperatorServer, queries_server::QueriesServer,
+        quotas_server::QuotasServer, xds_server::XdsServer,
     },
     registry::{
         keys_server::KeysServer, leases_server::LeasesServer, locks_server::LocksServer,
@@ -47,6 +48,7 @@ use limits::Limits;
 use locks::LocksService;
 use mirrors::MirrorsService;
 use operator::OperatorService;
+use queries::QueriesService;
 use quotas::QuotasService;
 use registry::{RESOLVE_PATH, RegistryService, ResolveService};
 use watches::{WATCH_PATH, WatchService};
@@ -82,6 +84,7 @@ pub fn services(registry: &Registry, serving: watch::Receiver<bool>, stopping: &
         .add_service(AccessServer::new(AccessService).max_decoding_message_size(len_max))
         .add_service(GovernanceServer::new(GovernanceService).max_decoding_message_size(len_max))
         .add_service(MirrorsServer::new(MirrorsService { limits }).max_decoding_message_size(len_max))
+        .add_service(QueriesServer::new(QueriesService).max_decoding_message_size(len_max))
         .add_service(QuotasServer::new(QuotasService).max_decoding_message_size(len_max))
         .add_service(XdsServer::new(XdsService).max_decoding_message_size(len_max))
         .add_service(health::service(serving, stopping.clone()).max_decoding_message_size(limits.name_request_len_max));

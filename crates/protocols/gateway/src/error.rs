@@ -175,7 +175,7 @@ fn reason(error: &registry::Error) -> Reason {
 fn reason_of_rejection(rejection: &Rejection) -> Reason {
     match rejection {
         Rejection::Invalid { .. } => Reason::InvalidArgument,
-        Rejection::AlreadyExists { .. } => Reason::AlreadyExists,
+        Rejection::AlreadyExists { .. } | Rejection::QueryNameTaken => Reason::AlreadyExists,
         // The released client has no further reason, and cannot gain one.
         Rejection::StaleGeneration { .. }
         | Rejection::ConditionFailed { .. }

@@ -6,6 +6,7 @@ mod interface;
 mod keys;
 mod mirrors;
 mod objects;
+mod queries;
 mod quotas;
 mod registry;
 
@@ -215,6 +216,7 @@ async fn check_all_methods(interface: Interface) {
     rows.extend(operator_rows());
     rows.extend(governance_rows());
     rows.extend(mirror_rows());
+    rows.extend(queries::rows());
     rows.extend(quotas::rows());
     rows.extend(cluster_rows(&objects, unused));
     rows.extend(access_rows(&objects));

@@ -3,7 +3,7 @@
 use std::{fmt, str::FromStr};
 
 use super::{KeyPermission, KeyRule, MirrorPermission, MirrorRule, Permission, Rule};
-use crate::InvalidValue;
+use crate::{InvalidValue, ServiceAction, prepared_query::QueryName};
 
 /// Allows actions. There are no rules that deny: all rules of all roles of a token add up, in any order.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -37,6 +37,8 @@ pub enum AnyPermission {
     Keys(KeyPermission),
     /// For the copies of a mirror.
     Mirror(MirrorPermission),
+    /// For the name of a prepared query, by the rules for the services with that name.
+    Query(ServiceAction, QueryName),
 }
 
 // === impl AnyRule ===
@@ -55,6 +57,7 @@ impl AnyRule {
     pub fn allows(&self, permission: &AnyPermission) -> bool {
         match (self, permission) {
             (Self::Base(rule), AnyPermission::Base(permission)) => rule.allows(permission),
+            (Self::Base(rule), AnyPermission::Query(action, name)) => name.is_allowed_by(rule, *action),
             (Self::Keys(rule), AnyPermission::Keys(permission)) => rule.allows(permission),
             (Self::Mirror(rule), AnyPermission::Mirror(permission)) => rule.allows(permission),
             (Self::Base(_) | Self::Keys(_) | Self::Mirror(_), _) => false,
@@ -132,6 +135,7 @@ impl fmt::Display for AnyPermission {
             Self::Base(permission) => permission.fmt(f),
             Self::Keys(permission) => permission.fmt(f),
             Self::Mirror(permission) => permission.fmt(f),
+            Self::Query(action, name) => write!(f, "{} {name}", action.as_str()),
         }
     }
 }

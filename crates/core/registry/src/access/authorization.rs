@@ -244,7 +244,7 @@ impl CallerRegistry {
     pub(crate) fn token_expiry_ms(&self) -> Option<u64> {
         let state = self.shared.consensus.view();
         let access = Some(state.access()).filter(|access| access.is_enforced())?;
-        access.token(self.caller.token_id()?)?.expires_at_ms
+        self.caller.expires_at_ms(access)
     }
 
     pub(crate) fn deadline(&self, time_left: Duration) -> Deadline {

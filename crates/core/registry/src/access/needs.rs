@@ -43,6 +43,10 @@ impl Needs {
                 leases: write.leases().collect(),
                 ..Self::default()
             },
+            Requirement::Query(write) => Self {
+                permissions: write.permissions(),
+                ..Self::default()
+            },
             Requirement::Verbs(verbs) => Self::of_verbs(verbs),
             Requirement::Copies(write) if write.changes.is_empty() => Self {
                 permissions: vec![
@@ -199,6 +203,8 @@ pub(crate) fn target_of(command: &Command) -> String {
                 target_of_changes("", changes)
             }
             ConsulCommand::CreateSession(grant) => format!("session on node \"{}\"", escaped(&grant.session.node)),
+            ConsulCommand::WriteQuery(write) => target_of_query(write),
+            ConsulCommand::ImportToken(token, _) => format!("token {}", token.id),
             ConsulCommand::DestroySession(id) => format!("session {id}"),
         },
         Command::WriteCopies(it) if it.changes.is_empty() => format!("origin {}/{}", it.namespace, it.origin.name),
@@ -247,6 +253,11 @@ fn target_of_keys(scope: &KeyScope) -> String {
     let name = escaped(scope.range.as_str()).replace('*', r"\u{2a}");
     let star = if scope.range.is_prefix() { "*" } else { "" };
     format!("{}/{name}{star}", scope.namespace)
+}
+
+fn target_of_query(write: &quorate_state::QueryWrite) -> String {
+    let names: Vec<String> = write.names().map(ToString::to_string).collect();
+    format!("query {} {}", write.id, names.join(" was "))
 }
 
 fn target_of_override(target: &AnyOverrideTarget) -> String {

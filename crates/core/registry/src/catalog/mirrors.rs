@@ -137,14 +137,14 @@ impl CallerRegistry {
     }
 
     /// Returns a page of the copies of an origin, as they were written. Refuses a caller that may not mirror one of
-    /// them, because it could not remove that copy.
+    /// them, because it could not remove that copy. Also returns the number of all its copies.
     pub async fn list_copies(
         &self,
         origin: &OriginName,
         namespace: &NamespaceName,
         after: Option<&InstanceKey>,
         time_left: Duration,
-    ) -> Result<WithHeader<FoundInstances>, Error> {
+    ) -> Result<WithHeader<(FoundInstances, usize)>, Error> {
         let deadline = self.deadline(time_left);
         self.check_level(FeatureLevel::MIRRORS, &deadline).await?;
         let permission = MirrorPermission::InNamespace(origin.clone(), namespace.clone());
@@ -153,6 +153,7 @@ impl CallerRegistry {
         let mut services: Vec<&ServiceName> = value.instances.iter().map(|copy| &copy.key().service).collect();
         services.dedup();
         self.authorize_copies(origin, namespace, services, &deadline).await?;
+        let value = (value, view.state.origin(namespace, origin).map_or(0, |it| it.count));
         let header = self.header(&view);
         Ok(WithHeader { header, value })
     }

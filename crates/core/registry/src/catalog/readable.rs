@@ -22,7 +22,7 @@ use crate::{
 #[derive(Debug, Clone)]
 pub struct ReadableCatalog {
     pub(crate) state: Arc<State>,
-    grants: Grants,
+    pub(super) grants: Grants,
     readable: ReadableServices,
     /// The effective states of the services with standby copies that were read, which may need a scan.
     failovers: Arc<Mutex<BTreeMap<ServiceKey, EffectiveStates>>>,

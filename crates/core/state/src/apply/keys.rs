@@ -51,6 +51,8 @@ pub(super) fn apply_consul(state: &mut State, command: &ConsulCommand, sender: O
     let write = match command {
         ConsulCommand::Write(write) => write,
         ConsulCommand::CreateSession(grant) => return sessions::create(state, grant, sender),
+        ConsulCommand::WriteQuery(write) => return state.write_query(write),
+        ConsulCommand::ImportToken(token, replaces) => return super::create_token::import(state, token, *replaces),
         ConsulCommand::DestroySession(id) => return Ok(sessions::destroy(state, *id)),
     };
     let stamp = stamp(state, write.written_at_ms, sender, Comment::default());

@@ -26,7 +26,9 @@ pub(super) fn check_use(state: &State, requirement: &Requirement<'_>, sender: Se
 
 fn leases_of(state: &State, requirement: &Requirement<'_>) -> BTreeSet<LeaseId> {
     match *requirement {
-        Requirement::Member | Requirement::Permission(_) | Requirement::Copies(_) => BTreeSet::new(),
+        Requirement::Member | Requirement::Query(_) | Requirement::Permission(_) | Requirement::Copies(_) => {
+            BTreeSet::new()
+        }
         Requirement::Keys(write) => write.leases().collect(),
         Requirement::Verbs(verbs) => verbs.leases().collect(),
         Requirement::Grant(owner, incarnation) | Requirement::StrictGrant(owner, incarnation) => state

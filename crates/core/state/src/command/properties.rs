@@ -48,6 +48,8 @@ pub enum Requirement<'a> {
     StrictGrant(Option<&'a Owner>, Incarnation),
     /// The permissions for the keys of these verbs, and the use of their sessions.
     Verbs(&'a Verbs),
+    /// The permissions for the names and the service of a prepared query.
+    Query(&'a crate::QueryWrite),
     /// The permission to mirror the services of this write.
     Copies(&'a CopyWrite),
 }
@@ -152,6 +154,14 @@ impl<'a> CommandProperties<'a> {
             ConsulCommand::CreateSession(grant) => {
                 Self::new(Requirement::StrictGrant(Some(&SESSION_OWNER), grant.nonce))
             }
+            ConsulCommand::WriteQuery(write) => Self {
+                grows: write.definition.is_some(),
+                ..Self::new(Requirement::Query(write)).at(FeatureLevel::QUERIES)
+            },
+            ConsulCommand::ImportToken(..) => {
+                let requirement = Requirement::Permission(Permission::Cluster(ClusterAction::ManageAccess));
+                Self::new(requirement).growing().at(FeatureLevel::IMPORTED_TOKENS)
+            }
             ConsulCommand::DestroySession(id) => Self::new(Requirement::Lease(id.lease())),
         }
     }
@@ -165,7 +175,8 @@ impl<'a> CommandProperties<'a> {
     }
 
     fn of_copies(write: &'a CopyWrite) -> Self {
-        Self {
+        let levels = (write.changes.iter()).filter_map(|change| Some(change.spec.as_ref()?.required_level()));
+        let properties = Self {
             grows: write.changes.iter().any(|change| change.spec.is_some()),
             // The first standby copies of a service can replace the instances that a guard keeps.
             affects_other_instances: write.origin.standby,
@@ -174,7 +185,8 @@ impl<'a> CommandProperties<'a> {
                 crate::CopyWriter::Process(_) | crate::CopyWriter::Claiming(_) => FeatureLevel::CLAIMS,
             },
             ..Self::new(Requirement::Copies(write))
-        }
+        };
+        levels.fold(properties, Self::at)
     }
 
     fn growing(mut self) -> Self {

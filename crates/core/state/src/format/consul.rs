@@ -9,6 +9,7 @@ use quorate_model::{
 };
 use serde::{Deserialize, Serialize};
 
+use super::query::QueryWriteV1;
 use super::value::{KeyV1, Text, optional_text, parse_optional, text};
 use crate::{
     ConsulCommand, ConsulEntry, ConsulSession, Content, Dependency, KeyVerb, SessionGrant, Verb, VerbFailure,
@@ -36,6 +37,8 @@ pub(crate) enum ConsulCommandV1 {
         session: SessionV1,
     },
     DestroySession(SessionIdV1),
+    ImportToken(super::access::TokenV1, bool),
+    WriteQuery(QueryWriteV1),
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -166,6 +169,8 @@ impl From<&ConsulCommand> for ConsulCommandV1 {
                 granted_at_ms: grant.granted_at_ms,
                 session: grant.session.as_ref().into(),
             },
+            ConsulCommand::WriteQuery(write) => Self::WriteQuery(QueryWriteV1::new(write)),
+            ConsulCommand::ImportToken(token, replaces) => Self::ImportToken(token.into(), *replaces),
             ConsulCommand::DestroySession(id) => Self::DestroySession(id_v1(*id)),
         }
     }
@@ -196,6 +201,8 @@ impl TryFrom<ConsulCommandV1> for ConsulCommand {
                 session: session.parse()?,
                 granted_at_ms,
             }),
+            ConsulCommandV1::WriteQuery(write) => Self::WriteQuery(write.parse()?),
+            ConsulCommandV1::ImportToken(token, replaces) => Self::ImportToken(token.try_into()?, replaces),
             ConsulCommandV1::DestroySession(id) => Self::DestroySession(parse_id(id)),
         })
     }

@@ -1,7 +1,9 @@
 //! Stored format of minimums of available instances, of the overrides that the first release lacks, and of the tokens
 //! that have created objects.
 
-use quorate_model::{AnyOverrideTarget, InvalidValue, MinAvailable, ServiceKey, SettingsPatch, TokenId};
+use quorate_model::{
+    AnyOverrideTarget, InvalidValue, MinAvailable, ServiceKey, SettingsPatch, TokenId, prepared_query::QueryId,
+};
 use serde::{Deserialize, Serialize};
 
 use super::{
@@ -11,6 +13,7 @@ use super::{
     guard::GuardScopeV1,
     mirror::mirror,
     overrides::{OverrideTargetV1, OverrideV1, SetOverrideV1, TargetV1 as _, VersionTargetV1, parse_clearing},
+    query::QueryV1,
     settings::SettingsPatchV1,
     value::{ServiceKeyV1, Text, text},
 };
@@ -40,6 +43,7 @@ pub(crate) enum GovernanceObjectV1 {
     Minimum(ServiceKeyV1, u32),
     VersionOverride(OverrideV1<VersionTargetV1>),
     Creator(CreatedV1, u64),
+    Query(QueryV1),
     Origin(OriginObjectV1),
 }
 
@@ -51,6 +55,7 @@ pub(crate) enum CreatedV1 {
     Minimum(ServiceKeyV1),
     Origin(Text, Text),
     Guard(GuardScopeV1),
+    Query([u64; 2]),
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -134,6 +139,7 @@ impl ObjectV1 {
             Created::Settings(service) => CreatedV1::Settings(service.into()),
             Created::Minimum(service) => CreatedV1::Minimum(service.into()),
             Created::Origin(namespace, name) => CreatedV1::Origin(text(namespace), name.as_str().into()),
+            Created::Query(id) => CreatedV1::Query(id.0),
             Created::Guard(scope) => CreatedV1::Guard(scope.into()),
         };
         Self::Governance(GovernanceObjectV1::Creator(object, token.get()))
@@ -152,6 +158,7 @@ impl TryFrom<GovernanceObjectV1> for Object {
             GovernanceObjectV1::Minimum(service, minimum) => Self::Minimum(service.try_into()?, minimum.try_into()?),
             GovernanceObjectV1::Origin(object) => Self::Origin(object.try_into()?),
             GovernanceObjectV1::VersionOverride(current) => Self::Override(current.parse()?),
+            GovernanceObjectV1::Query(query) => Self::Query(query.parse()?),
             GovernanceObjectV1::Creator(object, token) => Self::Creator(object.parse()?, token.try_into()?),
         })
     }
@@ -167,6 +174,7 @@ impl CreatedV1 {
             Self::Settings(service) => Created::Settings(service.try_into()?),
             Self::Minimum(service) => Created::Minimum(service.try_into()?),
             Self::Origin(namespace, name) => Created::Origin(namespace.try_into()?, name.parse()?),
+            Self::Query(id) => Created::Query(QueryId(id)),
             Self::Guard(scope) => Created::Guard(scope.try_into()?),
         })
     }

@@ -200,6 +200,7 @@ pub(crate) enum Object {
     RetainedDrain(RetainedDrain),
     XdsUse,
     Quota(KeyPattern, QuotaLimits),
+    Query(quorate_model::prepared_query::StoredQuery),
 }
 
 /// Hash of an object, which is part of the state hash.

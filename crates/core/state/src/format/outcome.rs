@@ -100,6 +100,7 @@ pub(crate) enum OutcomeV1 {
     LeasesEnded(u64, Option<u64>),
     QuotaSet(QuotaOutcomeV1),
     RolledBack(TransactionOutcomeV1, u32),
+    QueryWritten(EffectV1),
 }
 
 /// Separate from [`OutcomeV1`], so that neither contains itself: hostile bytes cannot nest without limit.
@@ -177,6 +178,7 @@ impl From<&Outcome> for OutcomeV1 {
             },
             Outcome::GuardDropped { existed } => Self::GuardDropped { existed: *existed },
             Outcome::LeasesEnded(ended) => Self::LeasesEnded(ended.count, ended.next.map(LeaseId::get)),
+            Outcome::QueryWritten(effect) => Self::QueryWritten((*effect).into()),
             Outcome::QuotaSet(outcome) => Self::QuotaSet(outcome.into()),
             Outcome::XdsUseRecorded => Self::XdsUseRecorded,
             Outcome::ProbersSet { effect } => Self::ProbersSet {
@@ -279,6 +281,7 @@ impl TryFrom<OutcomeV1> for Outcome {
                 count,
                 next: next.map(LeaseId::new),
             }),
+            OutcomeV1::QueryWritten(effect) => Self::QueryWritten(effect.into()),
             OutcomeV1::QuotaSet(outcome) => Self::QuotaSet(outcome.into()),
             OutcomeV1::XdsUseRecorded => Self::XdsUseRecorded,
             OutcomeV1::ProbersSet { effect } => Self::ProbersSet { effect: effect.into() },

@@ -40,6 +40,7 @@ pub(crate) enum RejectionV1 {
     ForeignKeys(u64),
     BeyondGrantor(u64),
     Quota(QuotaRejectionV1),
+    QueryNameTaken,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -72,6 +73,7 @@ pub(crate) enum LimitV1 {
     DependentLocks,
     Read,
     ReadWithWrites,
+    LargeInstanceLen,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -87,6 +89,7 @@ pub(crate) enum CountedV1 {
     Minimums,
     Origins,
     Guards,
+    Queries,
 }
 
 // === impl RejectionV1 ===
@@ -135,6 +138,7 @@ impl From<&Rejection> for RejectionV1 {
             Rejection::ForeignKeys { lease } => Self::ForeignKeys(lease.get()),
             Rejection::BeyondGrantor { lease } => Self::BeyondGrantor(lease.get()),
             Rejection::Quota(rejection) => Self::Quota(QuotaRejectionV1::new(rejection)),
+            Rejection::QueryNameTaken => Self::QueryNameTaken,
             Rejection::Aborted => Self::Aborted,
             Rejection::Keys(rejection) => Self::Keys(rejection.into()),
         }
@@ -193,6 +197,7 @@ impl TryFrom<RejectionV1> for Rejection {
                 lease: LeaseId::new(id),
             },
             RejectionV1::Quota(rejection) => rejection.parse()?,
+            RejectionV1::QueryNameTaken => Self::QueryNameTaken,
             RejectionV1::Aborted => Self::Aborted,
             RejectionV1::Keys(rejection) => Self::Keys(rejection.into()),
         })
@@ -230,7 +235,8 @@ mirror!(
     DependentSessions,
     DependentLocks,
     Read,
-    ReadWithWrites
+    ReadWithWrites,
+    LargeInstanceLen
 );
 
 // === impl CountedV1 ===
@@ -247,5 +253,6 @@ mirror!(
     ServiceSettings,
     Minimums,
     Origins,
-    Guards
+    Guards,
+    Queries
 );

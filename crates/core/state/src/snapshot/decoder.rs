@@ -31,6 +31,7 @@ const OBJECTS_MAX: u64 = (6
     + CHECK_OBJECTS_MAX
     + 2 * RETAINED_OUTCOMES_MAX
     + CREATED_OBJECTS_MAX
+    + 4 * quorate_model::prepared_query::QUERIES_MAX
     + RETAINED_DRAINS_MAX
     + 1
     + ROLES_MAX

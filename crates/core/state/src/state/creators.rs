@@ -1,10 +1,11 @@
-//! The tokens towards which overrides, settings, origins and guards count.
+//! The tokens towards which overrides, settings, origins, guards and prepared queries count.
 //!
 //! The formats of these objects are released, so the token is a separate object of the state.
 
 use imbl::OrdMap;
 use quorate_model::{
     AnyOverrideTarget, FeatureLevel, GuardScope, Instance, NamespaceName, OriginName, ServiceKey, TokenId,
+    prepared_query::QueryId,
 };
 
 use super::State;
@@ -18,6 +19,7 @@ pub(crate) enum Created {
     Minimum(ServiceKey),
     Origin(NamespaceName, OriginName),
     Guard(GuardScope),
+    Query(QueryId),
 }
 
 /// The tokens of all such objects.
@@ -38,6 +40,7 @@ impl Created {
             Self::Minimum(_) => Counted::Minimums,
             Self::Origin(..) => Counted::Origins,
             Self::Guard(_) => Counted::Guards,
+            Self::Query(_) => Counted::Queries,
         }
     }
 }
@@ -136,6 +139,7 @@ impl State {
             Created::Origin(namespace, name) => {
                 self.has_origin(namespace, name) || self.claim(&(namespace.clone(), name.clone())).is_some()
             }
+            Created::Query(id) => self.queries.get(*id).is_some(),
             Created::Guard(scope) => self.guards.state(scope).is_some(),
         }
     }

@@ -66,6 +66,7 @@ impl State {
             .chain(minimums.map(|(service, minimum)| ObjectV1::minimum(&service, minimum)))
             .chain(overrides_of_versions.map(|current| ObjectV1::from(&*current)))
             .chain(self.claims.clone().into_objects())
+            .chain(self.queries.objects())
             .chain(creators.map(|(object, token)| ObjectV1::creator(&object, token)))
             .chain(drains.map(|drain| ObjectV1::from(&drain)))
             .chain(self.uses_xds.then_some(ObjectV1::XdsUse))
@@ -98,6 +99,7 @@ impl State {
             + self.claims.object_count()
             + self.creators.tokens.len()
             + self.retained_drains.len()
+            + self.queries.count()
             + self.quotas.all().len()
             + usize::from(self.uses_xds)
             + self.keys.object_count()
@@ -152,6 +154,7 @@ impl State {
             Object::Origin(object) => self.restore_origin_object(object),
             Object::Creator(object, token) => self.restore_creator(&object, token),
             Object::RetainedDrain(drain) => self.put_retained_drain(drain),
+            Object::Query(query) => self.restore_query(query),
             Object::Quota(pattern, limits) => self.restore_quota(&pattern, limits),
             Object::XdsUse => self.feature_level >= FeatureLevel::TRAFFIC && self.record_xds_use(),
             Object::Keys(object) => self.restore_key_object(object),

@@ -563,6 +563,7 @@ impl Canonical {
             | Rejection::ConditionFailed { .. }
             | Rejection::Aborted
             | Rejection::BelowMinimum { .. }
+            | Rejection::QueryNameTaken
             | Rejection::Quota(_)
             | Rejection::Keys(_)
             | Rejection::TokenExists => panic!("an unexpected rejection: {rejection}"),

@@ -26,6 +26,7 @@ mod membership;
 mod naive;
 mod operator;
 mod properties;
+mod queries;
 mod quotas;
 mod reserves;
 mod restored;

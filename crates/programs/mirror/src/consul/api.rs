@@ -1,5 +1,7 @@
 //! Requests to Consul, over a pool of HTTP/1.1 connections.
 
+mod stream;
+
 use std::{
     cell::{Cell, RefCell},
     error::Error as StdError,
@@ -23,6 +25,7 @@ use quorate_tls::{ClientConfig, Identity, Roots, ServerName, TlsError};
 use serde::de::DeserializeOwned;
 use tokio::{task::unconstrained, time::timeout};
 
+pub(crate) use self::stream::Head;
 use crate::{ConsulOptions, Error, Side};
 
 /// The concurrent requests, apart from the three blocking queries. Consul permits 200 connections for each address.

@@ -1,15 +1,14 @@
 //! Services of Consul as copies in Quorate, and copies as services of Consul.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use quorate_consul_mapping::{
     attributes::{Attributes, KEY, NO_PORT, ServiceId, TaggedAddress, WEIGHT_UNIT, Weights},
     copies::ORIGIN_KEY,
-    names,
+    names, tags,
 };
 use quorate_model::{
-    Address, Endpoint, Health, InstanceSpec, InvalidValue, Metadata, OriginName, ServiceName, SpecParts, Tag, Tags,
-    limits,
+    Address, Endpoint, FeatureLevel, Health, InstanceSpec, InvalidValue, OriginName, ServiceName, SpecParts,
     traffic::{ExactWeights, HEALTH_KEY, WEIGHTS_KEY},
 };
 use serde::{Deserialize, Deserializer, Serialize};
@@ -24,6 +23,9 @@ const META_VALUE_LEN_MAX: usize = 512;
 
 /// The metadata key that repeats the status of a copy that warns, so that its hash covers the status.
 const STATUS_KEY: &str = "quorate-status";
+
+/// Replaces that key in a copy whose metadata is full.
+const WARNING_TAG: &str = "quorate-status=warning";
 
 const DEFAULT_WEIGHTS: Weights = Weights { passing: 1, warning: 1 };
 
@@ -166,7 +168,8 @@ impl Entry {
         let is_available = checks
             .iter()
             .all(|it| ["passing", "warning"].contains(&it.status.as_str()));
-        if !is_available || !service.kind.is_empty() || service.meta.contains_key(ORIGIN_KEY) {
+        let is_copy = service.meta.contains_key(ORIGIN_KEY) || node.meta.contains_key(ORIGIN_KEY);
+        if !is_available || !service.kind.is_empty() || is_copy {
             return None;
         }
         let key = match ServiceId::new(&node.name, &service.id).key(&service.name) {
@@ -209,30 +212,21 @@ impl Entry {
         } else {
             service.port
         };
-        let valid: BTreeSet<&str> = service.tags.iter().map(String::as_str).collect();
-        let valid = valid.into_iter().filter(|tag| tag.parse::<Tag>().is_ok());
-        let tags: Vec<&str> = valid.take(limits::TAGS_MAX).collect();
         let attributes = Attributes {
             has_no_port: service.port == 0,
-            tags: (service.tags != tags).then(|| service.tags.clone()),
             tagged_addresses: service.tagged_addresses.clone(),
             enable_tag_override: service.enable_tag_override,
             weights: Some(weights).filter(|it| *it != DEFAULT_WEIGHTS),
             node_meta,
             ..Attributes::default()
         };
-        let mut metadata = service.meta.clone();
-        metadata.insert(KEY.to_owned(), attributes.to_text());
         let endpoint = Endpoint {
             address,
             port: port.to_string().parse()?,
             protocol: None,
         };
-        InstanceSpec::new(SpecParts {
-            metadata: Metadata::parse(metadata)?,
-            tags: Tags::parse(tags)?,
-            ..SpecParts::new(endpoint.into())
-        })
+        let parts = SpecParts::new(endpoint.into());
+        tags::to_spec(&parts, &service.meta, &attributes, &service.tags, FeatureLevel::NEWEST)
     }
 }
 
@@ -251,10 +245,17 @@ impl Service {
         let attributes: Attributes = attributes.unwrap_or_default();
         let meta = metadata().filter(|(key, value)| fits_meta(key, value));
         let warning = stated(HEALTH_KEY).map(|_| (STATUS_KEY, "warning"));
+        // The keys of the instance come first: the node also names the origin.
+        let meta = meta.filter(|(key, _)| *key != STATUS_KEY);
         let meta = meta
-            .filter(|(key, _)| *key != STATUS_KEY)
-            .take(META_PAIRS_MAX - 1 - warning.iter().len());
-        let meta = meta.chain([(ORIGIN_KEY, origin.as_str())]).chain(warning);
+            .chain([(ORIGIN_KEY, origin.as_str())])
+            .chain(warning)
+            .take(META_PAIRS_MAX);
+        let meta: BTreeMap<String, String> = meta.map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
+        let mut tags = tags::registered(spec, Some(&attributes));
+        if warning.is_some() && !meta.contains_key(STATUS_KEY) {
+            tags.push(WARNING_TAG.to_owned());
+        }
         // The copy shares its service with instances of Consul, so its weight keeps their unit. Consul has no weight 0.
         let exact = stated(WEIGHTS_KEY).and_then(|text| text.parse::<ExactWeights>().ok());
         let exact = exact.map_or(spec.weight().get().into(), |it| it.passing);
@@ -268,13 +269,12 @@ impl Service {
             warning: warning.map_or(own.warning, |_| passing),
         };
         let endpoint = &spec.endpoints().as_slice()[0];
-        let own_tags = || spec.tags().iter().map(ToString::to_string).collect();
         Self {
             id: Self::id_of(key),
             name: names::decode(key.0.as_str()),
             kind: String::new(),
-            tags: attributes.tags.unwrap_or_else(own_tags),
-            meta: meta.map(|(key, value)| (key.to_owned(), value.to_owned())).collect(),
+            tags,
+            meta,
             address: endpoint.address.to_string(),
             port: if attributes.has_no_port && endpoint.port.get() == NO_PORT || !endpoint.takes_traffic() {
                 0
@@ -290,7 +290,8 @@ impl Service {
 
     /// The id and the status of the check of a copy. Early versions of Fabio need this prefix, which agents also use.
     pub(super) fn check_state(&self) -> (String, &str) {
-        let status = self.meta.get(STATUS_KEY).map_or("passing", String::as_str);
+        let warns = self.meta.contains_key(STATUS_KEY) || self.tags.last().is_some_and(|tag| tag == WARNING_TAG);
+        let status = if warns { "warning" } else { "passing" };
         (format!("service:{}", self.id), status)
     }
 
@@ -402,6 +403,28 @@ mod tests {
         assert_eq!(written["Meta"], json!({ "k": "v", "quorate-origin": "new" }));
         let listed: Service = serde_json::from_value(written).unwrap();
         assert_eq!((listed.key(), listed.hash()), (Some(key), service.hash()));
+    }
+
+    #[test]
+    fn large_service_keeps_its_tags_its_64_keys_and_its_health_and_is_not_copied_back() {
+        let tags: Vec<_> = (0..120).rev().map(|number| format!("{number:090}")).collect();
+        let meta: Value = (0..64)
+            .map(|number| (format!("{number:0128}"), "v".repeat(512)))
+            .collect();
+        for status in ["passing", "warning"] {
+            let (key, item) = copy("a", status, &json!({ "Tags": tags, "Meta": meta })).unwrap();
+            let service = Service::of_copy(&"new".parse().unwrap(), &key, &item.unwrap().spec);
+            assert_eq!(service.tags[..120], tags);
+            assert_eq!(json!(service.meta), meta);
+            assert_eq!(service.check()["Status"], status);
+            let entry = json!({ "Node": { "Node": "n", "Meta": { "quorate-origin": "new" } }, "Service": service });
+            assert!(
+                serde_json::from_value::<Entry>(entry)
+                    .unwrap()
+                    .copy(&format())
+                    .is_none()
+            );
+        }
     }
 
     #[test]

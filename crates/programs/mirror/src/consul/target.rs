@@ -20,6 +20,7 @@ use tokio::time::Instant;
 use super::nodes::{PLAIN, Placements};
 use crate::{
     ConsulOptions, Error, Side,
+    claim::Claim,
     consul::{Api, Check, Failure, Node, NodeMeta, REQUESTS_MAX, Service},
     copy::{Desired, Key},
     table::{Change, Outcome},
@@ -40,6 +41,7 @@ const DAMAGED: u64 = 0;
 
 pub(crate) struct ConsulTarget {
     api: Api,
+    pub(crate) claim: Option<Rc<Claim>>,
     origin: OriginName,
     /// The name of the plain node.
     node: String,
@@ -63,6 +65,7 @@ impl ConsulTarget {
     pub(crate) fn new(side: &Rc<Side>, options: &ConsulOptions, origin: &OriginName) -> Result<Self, Error> {
         Ok(Self {
             api: Api::new(side, options)?,
+            claim: None,
             origin: origin.clone(),
             node: format!("quorate-{origin}"),
             placements: RefCell::default(),
@@ -281,6 +284,9 @@ impl ConsulTarget {
     }
 
     async fn put(&self, path: &str, body: &Value) -> Result<(), Failure> {
+        if let Some(claim) = &self.claim {
+            claim.keep().await?;
+        }
         self.api.put(path, body).await.map_err(|it| self.name_policy(it))
     }
 

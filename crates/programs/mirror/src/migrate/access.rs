@@ -145,6 +145,23 @@ impl Translator {
         {
             return Err("it belongs to a namespace or a partition: create a new token instead".to_owned());
         }
+        let merged = self.merged(token)?;
+        let (grants, elsewhere) = (merged.grants, merged.elsewhere.iter());
+        let mut lost = grants.lost();
+        lost.extend(elsewhere.map(|name| format!("the rules of {name:?} for other datacenters")));
+        Ok(Permissions {
+            roles: pack(grants.rules()?)?,
+            implied: grants.implied(self.settings.key_list_policy, token.local || merged.is_local),
+            lost,
+        })
+    }
+
+    /// The resources and names that Consul hides from a token.
+    pub(crate) fn denied(&self, token: &AclToken) -> Result<Vec<(&'static str, String)>, String> {
+        Ok(self.merged(token)?.grants.denied())
+    }
+
+    fn merged<'a>(&'a self, token: &'a AclToken) -> Result<Merged<'a>, String> {
         let mut merged = Merged::default();
         self.merge(&token.links, &mut merged)?;
         for link in token.roles.iter().flatten() {
@@ -154,7 +171,7 @@ impl Translator {
                 &mut merged,
             )?;
         }
-        let mut grants = merged.grants;
+        let grants = &mut merged.grants;
         if !merged.has_links {
             let legacy = policy::parse(&token.legacy_rules, true).map_err(|problem| format!("its rules: {problem}"))?;
             for (scope, level) in legacy {
@@ -162,18 +179,7 @@ impl Translator {
             }
         }
         grants.add_default(self.settings.default_allows);
-        let mut lost = grants.lost();
-        lost.extend(
-            merged
-                .elsewhere
-                .iter()
-                .map(|name| format!("the rules of {name:?} for other datacenters")),
-        );
-        Ok(Permissions {
-            roles: pack(grants.rules()?)?,
-            implied: grants.implied(self.settings.key_list_policy, token.local || merged.is_local),
-            lost,
-        })
+        Ok(merged)
     }
 
     fn merge<'a>(&'a self, links: &'a Links, merged: &mut Merged<'a>) -> Result<(), String> {

@@ -47,7 +47,7 @@ impl Migration {
     async fn service(&self, name: &str) -> Result<BTreeMap<(Verdict, &'static str), String>, Error> {
         let (mut verdicts, mut count) = (BTreeMap::new(), 0);
         let visit = |entry: Value| {
-            if entry["Service"]["Meta"][ORIGIN_KEY].is_null() {
+            if entry["Service"]["Meta"][ORIGIN_KEY].is_null() && entry["Node"]["Meta"][ORIGIN_KEY].is_null() {
                 count += 1;
                 if let Some((verdict, advice, detail)) = obstacle(entry) {
                     verdicts.entry((verdict, advice)).or_insert(detail);

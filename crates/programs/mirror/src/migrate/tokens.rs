@@ -249,7 +249,7 @@ impl Migration {
     }
 
     fn note_token(&self, verdict: Verdict, advice: &'static str, token: &AclToken, detail: &str) {
-        let description = format!("({})", token.description);
+        let description = format!("({})", token.note());
         let description = if token.description.is_empty() { "" } else { &description };
         let detail = format!("{detail} {description}");
         self.note(verdict, Subject::Tokens, advice, &token.accessor_id, detail.trim());

@@ -12,6 +12,7 @@ fn worker(status: &Status, copies: usize) -> Worker<'_> {
         origin: Origin::new("east".parse().unwrap(), false),
         namespaces: vec![status.namespace.clone()],
         allows_removal: false,
+        keeps_suspect: false,
         log: |_| {},
         print: |_| {},
     };

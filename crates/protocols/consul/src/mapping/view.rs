@@ -20,9 +20,6 @@ use super::{
     weights::WeightUnit,
 };
 
-/// The metadata of nodes with an agent.
-const AGENT_META: (&str, &str) = ("consul-network-segment", "");
-
 /// The catalog at one revision, and the part of it that a request sees.
 #[derive(Debug, Clone)]
 pub(crate) struct View(pub(crate) ReadableCatalog, pub(crate) Scope);
@@ -39,7 +36,8 @@ pub(crate) enum Scope {
 /// Whether the own datacenter shows an instance. Clients of the catalog ignore health, so a standby copy appears only
 /// while it gets traffic: an override that disables an idle one must not reveal it.
 pub(crate) fn is_listed(instance: &ResolvedInstance) -> bool {
-    !instance.instance.is_standby() || instance.availability() == Availability::Enabled
+    let is_fallback = instance.instance.is_standby() || instance.instance.traffic().is_demoted;
+    !is_fallback || instance.availability() == Availability::Enabled
 }
 
 /// The key of the service with this name, if a service can have it.
@@ -197,7 +195,7 @@ fn node(name: &str, record: Option<&ResolvedInstance>, datacenter: &Arc<str>) ->
             [Some(tag.to_owned()), with_family]
         });
         let addresses = tags.flatten().map(|tag| (tag, address.clone())).collect();
-        let (key, value) = AGENT_META;
+        let (key, value) = discovery::AGENT_META;
         (
             Some(addresses),
             Some(BTreeMap::from([(key.to_owned(), value.to_owned())])),
@@ -222,18 +220,18 @@ fn node(name: &str, record: Option<&ResolvedInstance>, datacenter: &Arc<str>) ->
     }
 }
 
-/// The node of a copy. Only its name is copied: unless that is an address, it has the address of the copy.
+/// The node of a copy, with its name and metadata. Unless the name is an address, it has the address of the copy.
 pub(crate) fn node_of_copy(copy: &ResolvedInstance, datacenter: &Arc<str>) -> Node {
     let name = ServiceId::of(copy).node;
     let address = match family(&name) {
         Some(_) => name.clone(),
         None => copy.spec().endpoints().as_slice()[0].address.to_string(),
     };
-    Node {
-        id: node_id(&name),
-        name,
-        ..node(&address, None, datacenter)
-    }
+    let mut node = node(&address, None, datacenter);
+    let copied = Attributes::of(copy).unwrap_or_default().node_meta;
+    node.meta.get_or_insert_default().extend(copied);
+    (node.id, node.name) = (node_id(&name), name);
+    node
 }
 
 /// A UUID that identifies an address.

@@ -128,10 +128,13 @@ const CLUSTER: &[Method] = methods! {
     Access.DeleteRole           one    Unary  ACCESS_MANAGE  Changes;
     Access.ListTokens           one    Unary  ACCESS_MANAGE  Reads;
     Access.CreateToken          one    Unary  ACCESS_MANAGE  Changes;
+    Access.ImportToken          one    Unary  ACCESS_MANAGE  Changes;
     Access.EndSessions          one    Unary  ACCESS_MANAGE  Changes;
     Access.RevokeToken          one    Unary  ACCESS_MANAGE  Changes;
     Xds.ListXdsClients          one    Unary  CLUSTER_READ   Reads;
     Xds.DismissXdsClients       one    Unary  OPERATE        Changes;
+    Queries.ListQueries         one    Unary  TOKEN          Reads;
+    Queries.PutQuery            one    Unary  REGISTER_OR_OPERATE Changes;
     Quotas.GetUsage             one    Unary  TOKEN          Reads;
     Quotas.ListQuotas           one    Unary  TOKEN          Reads;
     Quotas.SetQuota             one    Unary  CLUSTER_MANAGE Changes;

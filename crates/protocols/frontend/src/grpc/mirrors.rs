@@ -55,12 +55,14 @@ impl mirrors_server::Mirrors for MirrorsService {
         } = message.try_into()?;
         let call = registry.list_copies(&origin, &namespace, after.as_ref(), time_left);
         let WithHeader { header, value } = call.await.map_err(status)?;
+        let (value, total) = value;
         let (copies, cut) = response::page(&value.instances, self.limits.page_len_max);
         let last = cut.and(value.instances[..copies.len()].last());
         let next = last.map(|last| last.key().clone()).or(value.next);
         Ok(Response::new(pb::ListCopiesResponse {
             header: Some(response::header(header)),
             copies,
+            total: total.try_into().ok(),
             next_page_token: next.map(|key| key.to_string()).unwrap_or_default(),
         }))
     }

@@ -150,7 +150,7 @@ const CLUSTER: [Route; 20] = [
     post("/v1/origins/{origin}/await", "cluster.v1.Mirrors/AwaitCopies"),
 ];
 
-const ACCESS: [Route; 10] = [
+const ACCESS: [Route; 11] = [
     get("/v1/access", "cluster.v1.Access/CheckAccess"),
     put("/v1/access", "cluster.v1.Access/SetEnforcement").required("enforced"),
     get("/v1/access/callers", "cluster.v1.Access/ListRefusedCallers"),
@@ -161,8 +161,14 @@ const ACCESS: [Route; 10] = [
     delete("/v1/roles/{name}", "cluster.v1.Access/DeleteRole"),
     get("/v1/tokens", "cluster.v1.Access/ListTokens"),
     post("/v1/tokens", "cluster.v1.Access/CreateToken"),
+    post("/v1/tokens/import", "cluster.v1.Access/ImportToken"),
     delete("/v1/tokens/{id}", "cluster.v1.Access/RevokeToken"),
     delete("/v1/tokens/{id}/sessions", "cluster.v1.Access/EndSessions"),
+];
+
+const QUERIES: [Route; 2] = [
+    get("/v1/queries", "cluster.v1.Queries/ListQueries"),
+    put("/v1/queries", "cluster.v1.Queries/PutQuery"),
 ];
 
 const QUOTAS: [Route; 4] = [
@@ -174,7 +180,7 @@ const QUOTAS: [Route; 4] = [
 
 /// All routes.
 pub(super) fn routes() -> impl Iterator<Item = Route> {
-    let tables: [&[Route]; 8] = [
+    let tables: [&[Route]; 9] = [
         &REGISTRY,
         &LEASES,
         &KEYS,
@@ -182,6 +188,7 @@ pub(super) fn routes() -> impl Iterator<Item = Route> {
         &GOVERNANCE,
         &CLUSTER,
         &ACCESS,
+        &QUERIES,
         &QUOTAS,
     ];
     tables.into_iter().flatten().copied()

@@ -346,6 +346,17 @@ pub(super) fn access_rows(objects: &Objects) -> Vec<Row> {
                 id: objects.doomed_token.clone(),
             },
         ),
+        row(
+            "cluster.v1.Access/ImportToken",
+            manage,
+            ".......x",
+            Effect::Writes,
+            cl::ImportTokenRequest {
+                secret: "6f1c2a9e-41d7-4b0a-9c53-0e8d7b2f6a14".to_owned(),
+                roles: vec!["unused".to_owned()],
+                ..cl::ImportTokenRequest::default()
+            },
+        ),
         end_sessions_row(objects),
         // The last one, because it opens access.
         row(

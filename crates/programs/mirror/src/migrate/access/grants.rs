@@ -150,6 +150,18 @@ impl<'a> Grants<'a> {
         ])
     }
 
+    /// The resources and names that cannot be read. Reading secrets needs the right to write ACLs.
+    pub(super) fn denied(&self) -> Vec<(&'static str, String)> {
+        let mut denied = Vec::new();
+        for (scope, grant) in &self.0 {
+            if grant.level == Level::Deny || scope.resource == "acl" && grant.level != Level::Write {
+                let star = if scope.is_exact { "" } else { "*" };
+                denied.push((scope.resource, format!("{}{star}", scope.name)));
+            }
+        }
+        denied
+    }
+
     /// The rights that the translated rules lack.
     pub(super) fn lost(&self) -> Vec<String> {
         let has = |resource: &'static str| self.most(resource) > Right::Nothing;

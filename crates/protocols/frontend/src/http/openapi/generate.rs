@@ -57,6 +57,7 @@ fn contract() -> DescriptorPool {
         "cluster/v1/operator",
         "cluster/v1/access",
         "cluster/v1/governance",
+        "cluster/v1/queries",
         "cluster/v1/quotas",
         "cluster/v1/xds",
         "cluster/v1/mirrors",
