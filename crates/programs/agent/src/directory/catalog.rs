@@ -140,13 +140,7 @@ impl Directory {
         for (key, (_, definition)) in accepted {
             let is_unchecked = catalog.services[key].checks.is_empty();
             let named = unassigned.iter().find(|(name, _)| mentions(name, &definition.id));
-            let is_own_check = |name: &str| {
-                mentions(name, &definition.id)
-                    && name
-                        .split(|it: char| !it.is_alphanumeric())
-                        .any(|word| !mentions(&definition.id, word) && CHECK_WORDS.contains(&word))
-            };
-            if let Some((_, reason)) = unassigned.iter().find(|(name, _)| is_own_check(name))
+            if let Some((_, reason)) = unassigned.iter().find(|(name, _)| names_check_of(name, &definition.id))
                 && let Some(service) = catalog.services.get_mut(key)
             {
                 Arc::make_mut(service).set_incomplete(reason);
@@ -194,6 +188,13 @@ fn mentions(file: &str, id: &str) -> bool {
     file.match_indices(id).any(|(at, _)| {
         !file[..at].ends_with(char::is_alphanumeric) && !file[at + id.len()..].starts_with(char::is_alphanumeric)
     })
+}
+
+/// Whether the name of a file consists of an id and a word for checks, in any order.
+fn names_check_of(file: &str, id: &str) -> bool {
+    let stem = file.rsplit_once('.').map_or(file, |(stem, _)| stem);
+    let mut rests = stem.strip_prefix(id).into_iter().chain(stem.strip_suffix(id));
+    rests.any(|rest| CHECK_WORDS.contains(&rest.trim_matches(['-', '_', '.'])))
 }
 
 /// The ids of the services in `file` that another file holds.

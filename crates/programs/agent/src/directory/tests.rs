@@ -307,7 +307,12 @@ fn unrecognized_file_affects_new_services_without_checks_or_in_its_name() {
 
 #[test]
 fn unrecognized_file_with_the_name_of_a_check_makes_its_running_service_critical() {
-    for (file, expected) in [("a-check.json", "a"), ("health.c.hcl", "c"), ("checkout-2.json", "")] {
+    for (file, expected) in [
+        ("a-check.json", "a"),
+        ("health.c.hcl", "c"),
+        ("checkout-2.json", ""),
+        ("a-c-check.json", ""),
+    ] {
         let mut fixture = Fixture::new(false);
         fixture.write(
             "all.hcl",
