@@ -1,14 +1,19 @@
 //! The limits in the memory of a member.
 
 use bytes::Bytes;
-use futures::{FutureExt as _, future::join_all, stream};
+use futures::{
+    FutureExt as _, StreamExt as _,
+    future::join_all,
+    stream::{self, FuturesUnordered},
+};
+use http_body_util::BodyExt;
 use prost::Message as _;
 use quorate_proto::registry::{
     KeepAliveRequest, WatchKeysRequest, WatchRequest, WatchResponse, watch_keys_request, watch_request,
 };
 use quorate_tests::{SETTLED_WITHIN, ensure, eventually};
 use serde_json::json;
-use tokio::time::timeout;
+use tokio::{task::JoinSet, time::timeout};
 use tonic::Streaming;
 
 use super::{
@@ -49,9 +54,9 @@ pub(super) async fn exhaust_all(site: &Site) {
         hold(site.consul().await, &query, &[]).await
     })
     .await;
+    occupy(site, "watch_streams", async || watch_keys(site.native().await).await).await;
     let (long, patient) = (("content-length", "250000"), ("grpc-timeout", "30S"));
     for (limit, line, headers) in [
-        ("watch_streams", "GET /v1/watch/keys?prefix=a/quiet/", vec![]),
         ("unread_responses", "GET /v1/keys/a/large?raw", vec![]),
         ("request_memory", "POST /v1/leases/renew", vec![long]),
         (
@@ -85,6 +90,16 @@ async fn hold(api: Connection, line: &str, headers: &[(&str, &str)]) -> (Connect
     // After any response to this request, the member has received the earlier ones.
     api.send("GET /readyz", String::new()).await;
     (api, held)
+}
+
+/// Opens watches, and reads their events: the client closes a connection with many small unread frames.
+async fn watch_keys(api: Connection) -> (Connection, JoinSet<()>) {
+    let requests = (0..STREAMS).map(|_| api.begin("GET /v1/watch/keys?prefix=a/quiet/", &[], complete("")));
+    let (mut responses, mut readers) = (requests.collect::<FuturesUnordered<_>>(), JoinSet::new());
+    while let Some(response) = responses.next().await {
+        readers.spawn(BodyExt::collect(response.unwrap().into_body()).map(drop));
+    }
+    (api, readers)
 }
 
 /// Takes more of a limit until the member refuses that both before and after a round of the neighbour.

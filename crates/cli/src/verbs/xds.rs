@@ -49,7 +49,7 @@ async fn clients(context: &Context) -> Result<(), Failure> {
         return Ok(());
     }
     Err(Failure::Unavailable(format!(
-        "the xDS clients of {} are missing: no response",
+        "the xDS clients of {} are not listed: no response",
         member_list(&responses.missing)
     )))
 }
