@@ -111,6 +111,7 @@ pub(crate) struct Shared {
     pub(crate) watch_topics: TopicShares,
     pub(crate) renewals: Arc<Shares>,
     pub(crate) secrets: Mutex<StdRng>,
+    pub(crate) guard_counts: Mutex<quorate_state::GuardCounts>,
     /// Whether this member had any state when it started. A new member first has to catch up.
     pub(crate) had_state_at_start: bool,
     pub(crate) security: Arc<dyn ConnectionSecurity>,
@@ -163,7 +164,7 @@ impl Registry {
             seed: seed.rotate_left(u64::BITS / 2),
         };
         let new_limit = |limit, max| Arc::new(Shares::new(limit, max, Arc::clone(&limit_reports)));
-        let shared = Shared {
+        let shared = ErasedArc::new(Shared {
             propagation: start_propagation(&consensus, &clock, limits, &tasks),
             confirmations: prober::start(prober_parts, &tasks),
             lookups: Lookups::new(Arc::clone(&clock)),
@@ -181,6 +182,7 @@ impl Registry {
             audit: Audit::new(consensus.identity().member_id, audit, consensus.counters()),
             refused_callers: RefusedCallers::default(),
             secrets: Mutex::new(secrets),
+            guard_counts: Mutex::default(),
             had_state_at_start,
             security,
             route: Route::start(consensus.clone(), &tasks),
@@ -195,8 +197,7 @@ impl Registry {
             membership,
             lessor,
             addresses: AddressIndex::default(),
-        };
-        let shared = ErasedArc::new(shared);
+        });
         Self { shared }
     }
 

@@ -6,9 +6,10 @@
 //! can be rebuilt from the instances. The instances of unguarded leases are in no tally, and no guard covers their
 //! lapses, which are never recent.
 //!
-//! If the leases of one token alone raise the guard of a zone, a namespace or the cluster, the guard is *confined* to
-//! that token. Otherwise one team could keep the dead instances of all teams in responses.
+//! If the leases of one [`Team`] alone raise the guard of a zone, a namespace or the cluster, the guard is *confined* to
+//! that team. Otherwise it could keep the dead instances of all teams in responses.
 
+mod counts;
 mod tally;
 
 use std::ops::Bound;
@@ -16,9 +17,12 @@ use std::ops::Bound;
 use imbl::{OrdMap, OrdSet};
 use quorate_model::{
     GuardCause, GuardScope, Instance, InstanceKey, Lapse, LogTime, NamespaceName, ReadableServices, Revision,
-    ServiceKey, TokenId, ZoneName, limits,
+    ServiceKey, ZoneName, limits,
 };
 
+use crate::leases::{Team, TeamToken};
+
+pub use counts::GuardCounts;
 pub(crate) use tally::{Tally, UsableInstances};
 
 /// A raised guard.
@@ -69,13 +73,21 @@ pub(crate) struct Guards {
     services: OrdSet<ServiceKey>,
     /// The raised guards of zones.
     zones: OrdMap<ZoneName, Guard>,
-    /// The tokens of the confined guards.
-    confined: OrdMap<GuardScope, TokenId>,
+    /// The teams of the confined guards.
+    confined: OrdMap<GuardScope, Team>,
     /// The tokens of the leases of lapsed instances.
-    lapsed_tokens: OrdMap<InstanceKey, TokenId>,
-    /// The tally of each whole scope, followed by the part of each token. The parts of a service count only lapsed
-    /// instances.
-    tallies: OrdMap<(GuardScope, Option<TokenId>), Tally>,
+    lapsed_tokens: OrdMap<InstanceKey, TeamToken>,
+    tallies: OrdMap<(GuardScope, Part), Tally>,
+}
+
+/// The instances of a scope that a tally counts.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+enum Part {
+    Whole,
+    /// Those of a team. In a service, only the lapsed ones.
+    Team(Team),
+    /// The lapsed ones of a token.
+    Token(TeamToken),
 }
 
 /// The guards that affect the instances of one service. Immutable and cheap to clone.
@@ -89,11 +101,11 @@ pub(crate) struct ServiceGuards {
     tokens: Option<GuardTokens>,
 }
 
-/// The tokens of confined guards and of lapsed instances.
+/// The teams of confined guards, and the tokens of lapsed instances.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct GuardTokens {
-    confined: OrdMap<GuardScope, TokenId>,
-    lapsed: OrdMap<InstanceKey, TokenId>,
+    confined: OrdMap<GuardScope, Team>,
+    lapsed: OrdMap<InstanceKey, TeamToken>,
 }
 
 /// Position in the sequence of lapses, ordered by when they stop being recent. Lapses up to the cursor have been aged:
@@ -226,28 +238,34 @@ impl Guards {
         services.chain(zones.chain(wider).filter(move |scope| readable.shows_guard(scope)))
     }
 
-    /// Confines an automatic guard that is wider than a service to a token, or to none.
-    pub(crate) fn confine(&mut self, scope: &GuardScope, token: Option<TokenId>) {
+    /// Confines a guard to a team. Returns false unless it is automatic, wider than a service, and not confined yet.
+    pub(crate) fn confine(&mut self, scope: &GuardScope, team: &Team) -> bool {
         let is_automatic = self
             .raised(scope)
             .is_some_and(|guard| guard.cause != GuardCause::Operator);
-        match token.filter(|_| is_automatic && !matches!(scope, GuardScope::Service(_))) {
-            Some(token) => self.confined.insert(scope.clone(), token),
-            None => self.confined.remove(scope),
-        };
+        let is_possible =
+            is_automatic && !matches!(scope, GuardScope::Service(_)) && !self.confined.contains_key(scope);
+        if is_possible {
+            self.confined.insert(scope.clone(), team.clone());
+        }
+        is_possible
     }
 
-    pub(crate) fn confined_to(&self, scope: &GuardScope) -> Option<TokenId> {
-        self.confined.get(scope).copied()
+    pub(crate) fn confined(&self) -> &OrdMap<GuardScope, Team> {
+        &self.confined
+    }
+
+    pub(crate) fn confined_to(&self, scope: &GuardScope) -> Option<&Team> {
+        self.confined.get(scope)
     }
 
     pub(crate) fn has_confined(&self) -> bool {
         !self.confined.is_empty()
     }
 
-    /// Whether the guard of a scope is raised, and applies to the leases of a token.
-    pub(crate) fn protects(&self, scope: &GuardScope, token: Option<TokenId>) -> bool {
-        self.raised(scope).is_some() && self.confined_to(scope).is_none_or(|only| Some(only) == token)
+    /// Whether the guard of a scope is raised, and applies to the leases of a team.
+    pub(crate) fn protects(&self, scope: &GuardScope, team: Option<&Team>) -> bool {
+        self.raised(scope).is_some() && self.confined_to(scope).is_none_or(|only| Some(only) == team)
     }
 
     /// The guard of a scope with its tally, if it is raised.
@@ -274,9 +292,10 @@ impl Guards {
         self.tally_of(scope, None)
     }
 
-    /// The part of a token in the tally of a scope, or else the whole tally.
-    pub(crate) fn tally_of(&self, scope: &GuardScope, token: Option<TokenId>) -> Tally {
-        self.tallies.get(&(scope.clone(), token)).copied().unwrap_or_default()
+    /// The part of a team in the tally of a scope, or else the whole tally.
+    pub(crate) fn tally_of(&self, scope: &GuardScope, team: Option<&Team>) -> Tally {
+        let part = team.cloned().map_or(Part::Whole, Part::Team);
+        self.tallies.get(&(scope.clone(), part)).copied().unwrap_or_default()
     }
 
     /// The tally of the instances to which the guard of a scope applies.
@@ -284,18 +303,28 @@ impl Guards {
         self.tally_of(scope, self.confined_to(scope))
     }
 
-    /// The token that has more than half of the lapses that count in a scope.
-    pub(crate) fn majority_token(&self, scope: &GuardScope) -> Option<TokenId> {
+    /// The team that has more than half of the lapses that count in a scope, and the first of its tokens with some.
+    pub(crate) fn majority(&self, scope: &GuardScope) -> Option<TeamToken> {
         let all = self.tally(scope).counted;
-        self.counted_in(scope)
-            .find_map(|(token, counted)| token.filter(|_| 2 * counted > all))
+        self.counted_in(scope).find_map(|(part, _)| match part {
+            Part::Token(token) => (2 * self.tally_of(scope, Some(&token.team)).counted > all).then(|| token.clone()),
+            Part::Whole | Part::Team(_) => None,
+        })
     }
 
-    /// The lapses that count in the whole scope, and then those of each token that has some.
-    fn counted_in<'a>(&'a self, scope: &'a GuardScope) -> impl Iterator<Item = (Option<TokenId>, usize)> {
-        let tallies = self.tallies.range((scope.clone(), None::<TokenId>)..);
+    /// Whether the lapses of all other teams together, or of one of them, indicate a network fault as well.
+    pub(crate) fn affects_other_teams(&self, scope: &GuardScope, team: &Team) -> bool {
+        self.tally(scope).is_exceeded_without(self.tally_of(scope, Some(team)))
+            || self
+                .counted_in(scope)
+                .any(|(part, tally)| matches!(part, Part::Team(other) if other != team) && tally.indicates_fault())
+    }
+
+    /// The tallies of a scope in which lapses count.
+    fn counted_in<'a>(&'a self, scope: &'a GuardScope) -> impl Iterator<Item = (&'a Part, &'a Tally)> {
+        let tallies = self.tallies.range((scope.clone(), Part::Whole)..);
         let tallies = tallies.take_while(move |((other, _), _)| other == scope);
-        tallies.filter_map(|((_, token), tally)| (tally.counted > 0).then_some((*token, tally.counted)))
+        tallies.filter_map(|((_, part), tally)| (tally.counted > 0).then_some((part, tally)))
     }
 
     /// Whether no instance is counted yet.
@@ -321,9 +350,9 @@ impl Guards {
         let previous = self.states.insert(scope.clone(), state);
         self.reindex(scope, previous.as_ref(), Some(&state));
         if matches!(state, GuardState::Dropped { .. }) {
-            let parts: Vec<_> = self.counted_in(scope).collect();
-            for (token, _) in parts {
-                self.change_tally(&(scope.clone(), token), |tally| tally.counted = 0);
+            let parts: Vec<_> = self.counted_in(scope).map(|(part, _)| part.clone()).collect();
+            for part in parts {
+                self.change_tally(&(scope.clone(), part), |tally| tally.counted = 0);
             }
         }
         previous
@@ -368,15 +397,15 @@ impl Guards {
     }
 
     /// Adds an instance to the tallies of its scopes if it is attached to a lease. `token` is that of the lease.
-    pub(crate) fn add(&mut self, instance: &Instance, token: Option<TokenId>, cursor: AgingCursor) {
-        self.update_tallies(instance, token, cursor, Tally::add);
+    pub(crate) fn add(&mut self, instance: &Instance, token: Option<TeamToken>, cursor: AgingCursor) {
+        self.update_tallies(instance, token.as_ref(), cursor, Tally::add);
         if let Some(token) = instance.lapse().and(token) {
             self.lapsed_tokens.insert(instance.key().clone(), token);
         }
     }
 
     /// Removes an instance from the tallies of its scopes.
-    pub(crate) fn remove(&mut self, instance: &Instance, token: Option<TokenId>, cursor: AgingCursor) {
+    pub(crate) fn remove(&mut self, instance: &Instance, token: Option<&TeamToken>, cursor: AgingCursor) {
         self.update_tallies(instance, token, cursor, Tally::remove);
         if instance.lapse().and(token).is_some() {
             self.lapsed_tokens.remove(instance.key());
@@ -386,7 +415,7 @@ impl Guards {
     fn update_tallies(
         &mut self,
         instance: &Instance,
-        token: Option<TokenId>,
+        token: Option<&TeamToken>,
         cursor: AgingCursor,
         change: impl Fn(&mut Tally, bool, bool),
     ) {
@@ -395,15 +424,16 @@ impl Guards {
         }
         for scope in scopes_of(instance) {
             let counted = instance.lapse().is_some_and(|lapse| self.counts(&scope, lapse, cursor));
-            let token = token.filter(|_| instance.lapse().is_some() || !matches!(scope, GuardScope::Service(_)));
-            self.change_tallies(scope, token, |tally| change(tally, instance.lapse().is_some(), counted));
+            self.change_tallies(scope, token, instance, |tally| {
+                change(tally, instance.lapse().is_some(), counted)
+            });
         }
     }
 
     /// Updates the tallies when the lapse of an instance stops being recent: from then on it counts only where a guard
     /// covers it.
     pub(crate) fn age(&mut self, instance: &Instance, lapse: &Lapse) {
-        let token = self.lapsed_tokens.get(instance.key()).copied();
+        let token = self.lapsed_tokens.get(instance.key()).cloned();
         for scope in scopes_of(instance) {
             let counted_as_recent = match self.states.get(&scope) {
                 Some(GuardState::Raised(guard)) => guard.lapsed_after_last_drop(lapse) && !guard.was_recent(lapse),
@@ -411,20 +441,30 @@ impl Guards {
                 None => true,
             };
             if counted_as_recent {
-                self.change_tallies(scope, token, |tally| tally.counted -= 1);
+                self.change_tallies(scope, token.as_ref(), instance, |tally| tally.counted -= 1);
             }
         }
     }
 
-    /// Changes the tally of a scope, and the part of a token in it.
-    fn change_tallies(&mut self, scope: GuardScope, token: Option<TokenId>, change: impl Fn(&mut Tally)) {
-        if token.is_some() {
-            self.change_tally(&(scope.clone(), token), &change);
+    /// Changes the tallies of a scope that count an instance.
+    fn change_tallies(
+        &mut self,
+        scope: GuardScope,
+        token: Option<&TeamToken>,
+        instance: &Instance,
+        change: impl Fn(&mut Tally),
+    ) {
+        let has_lapsed = instance.lapse().is_some();
+        if let Some(token) = token.filter(|_| has_lapsed || !matches!(scope, GuardScope::Service(_))) {
+            self.change_tally(&(scope.clone(), Part::Team(token.team.clone())), &change);
+            if has_lapsed {
+                self.change_tally(&(scope.clone(), Part::Token(token.clone())), &change);
+            }
         }
-        self.change_tally(&(scope, None), change);
+        self.change_tally(&(scope, Part::Whole), change);
     }
 
-    fn change_tally(&mut self, key: &(GuardScope, Option<TokenId>), change: impl FnOnce(&mut Tally)) {
+    fn change_tally(&mut self, key: &(GuardScope, Part), change: impl FnOnce(&mut Tally)) {
         let tally = match self.tallies.get_mut(key) {
             Some(tally) => tally,
             None => self.tallies.entry(key.clone()).or_default(),
@@ -471,7 +511,7 @@ impl ServiceGuards {
         let applies = |scope: &GuardScope| {
             self.tokens.as_ref().is_none_or(|tokens| {
                 let only = tokens.confined.get(scope);
-                only.is_none() || only == tokens.lapsed.get(instance.key())
+                only.is_none() || only == tokens.lapsed.get(instance.key()).map(|token| &token.team)
             })
         };
         let mut guards = self.wide.iter().chain(&of_zone);

@@ -10,6 +10,7 @@ mod grantor;
 mod record;
 mod sessions;
 mod strict;
+mod team;
 mod tokens;
 
 use std::{ops::Bound, sync::Arc};
@@ -34,6 +35,7 @@ pub(crate) use grantor::may_register;
 pub use record::{LapseState, LeaseRecord};
 use sessions::{Sessions, dependent_locks};
 pub use strict::StrictLease;
+pub(crate) use team::{Team, TeamToken};
 
 /// The leases of a token that one write examines for an eviction. Only leases at the highest sequence are skipped.
 const EVICTION_CANDIDATES_MAX: usize = 64;
@@ -208,7 +210,12 @@ impl Leases {
     }
 
     /// Inserts a new lease. Rejected if the id is taken, or if the holder already has a lease of the same token.
-    pub(crate) fn insert(&mut self, record: LeaseRecord) -> Result<(), Rejection> {
+    pub(crate) fn insert(&mut self, mut record: LeaseRecord) -> Result<(), Rejection> {
+        // The leases of a token share one allocation for their team.
+        let oldest = record.token().and_then(|token| self.of_token(token, None).next());
+        if let Some(oldest) = oldest.filter(|oldest| oldest.team() == record.team()) {
+            record = record.with_team(oldest.team().cloned());
+        }
         let lease = record.lease();
         let (id, key) = (lease.id, holder_index_key(lease));
         // Lease ids are revisions. One can exist already only if revisions have reached their maximum, or if one entry

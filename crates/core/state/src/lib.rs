@@ -70,7 +70,7 @@ pub use consul::{
 pub use effective_states::EffectiveStates;
 pub use event::Event;
 pub use governance::{Exemption, Shortfall};
-pub use guards::{Guard, RaisedGuard};
+pub use guards::{Guard, GuardCounts, RaisedGuard};
 pub use keys::{KeyCounts, KeyRejection, KeyStore, KeyWrite, PastVersion, RollbackPreview, TransactionOutcome};
 pub use leases::{Grantor, LapseState, LeaseRecord, StrictLease};
 pub use mutation::Mutation;

@@ -177,7 +177,8 @@ impl TokenShares {
         }
         // Lock delays and the timers of reported checks are never refused. Their excess must not use up the reserve.
         let within_limits = || self.counts.values().map(|count| limit.min(*count)).sum::<usize>();
-        if own + more <= limit && has_room(limit, own + more - 1, within_limits() + more - 1) {
+        let may_exceed = matches!(counted, Counted::Leases | Counted::LockDelays);
+        if may_exceed && own + more <= limit && has_room(limit, own + more - 1, within_limits() + more - 1) {
             return Ok(());
         }
         Err(match counted.cluster_limit() {
@@ -248,6 +249,10 @@ mod tests {
         assert_eq!(
             [fits(careless, 1), fits(other, 50_000), fits(other, 50_001)],
             [false, true, false]
+        );
+        assert!(
+            shares.check(Counted::Guards, other, 1).is_err(),
+            "other kinds have a fixed total"
         );
     }
 

@@ -1,6 +1,6 @@
 //! Guard requests: list, raise and drop.
 
-use std::time::Duration;
+use std::{sync::PoisonError, time::Duration};
 
 use quorate_model::{Consistency, GuardScope, GuardTime, Permission, ReadableServices};
 use quorate_state::{Command, Effect, Outcome, State};
@@ -36,7 +36,8 @@ impl CallerRegistry {
         if readable == ReadableServices::All {
             return all;
         }
-        state.visible_guard_count(&readable)
+        let mut counts = self.shared.guard_counts.lock().unwrap_or_else(PoisonError::into_inner);
+        counts.count(state, &readable)
     }
 
     /// Raises a guard manually. Returns whether anything changed.

@@ -99,7 +99,7 @@ fn start_timer(state: &mut State, ttl: LeaseTtl) -> Option<LeaseId> {
     let record = LeaseRecord::new(lease, Sequence::FIRST, state.revision());
     // Without its timer, a check would pass for ever.
     let inserted = if state.feature_level() >= FeatureLevel::TOKEN_SHARES {
-        state.put_lease(record.with_token(state.sender_token()))
+        state.put_lease(state.created_by_sender(record))
     } else {
         state.insert_lease(record)
     };
@@ -110,8 +110,8 @@ fn start_timer(state: &mut State, ttl: LeaseTtl) -> Option<LeaseId> {
 pub(super) fn expire(state: &mut State, timer: LeaseId) -> Option<Event> {
     let (key, name) = state.check_deadlines().check_of(timer)?.clone();
     let (instance, ttl) = (state.instance(&key)?, state.lease(timer)?.lease().ttl);
-    let token = state.lease(timer)?.token();
-    if scopes_of(&instance).any(|scope| state.guards().protects(&scope, token)) {
+    let team = state.lease(timer)?.team();
+    if scopes_of(&instance).any(|scope| state.guards().protects(&scope, team)) {
         state.postpone_expiry(timer, state.log_time().plus_ms(ttl.as_ms()));
         return None;
     }

@@ -10,43 +10,49 @@ use quorate_model::{
 use crate::{
     Counted, Event, Guard, Rejection, State,
     guards::{GuardState, UsableInstances, scopes_of},
+    leases::TeamToken,
     state::Created,
 };
 
 /// Raises the guard of a scope in which a lease has just lapsed, if the lapses exceed its limits.
 pub(super) fn raise_if_needed(state: &mut State, scope: &GuardScope) -> Option<Event> {
-    let lasts = GuardTime::default();
     if state.guards().raised(scope).is_some() {
-        let token = state.guards().confined_to(scope)?;
-        return affects_other_tokens(state, scope, token).then(|| raise(state, scope, GuardCause::Share, lasts, None));
+        let is_widened = state
+            .guards()
+            .affects_other_teams(scope, state.guards().confined_to(scope)?);
+        return is_widened.then(|| raise_for(state, scope, GuardCause::Share, None));
     }
     let cause = cause_to_raise(state, scope)?;
-    let token = causing_token(state, scope);
-    if check_capacity(state, scope, token).is_ok() || matches!(scope, GuardScope::Cluster) {
-        return Some(raise(state, scope, cause, lasts, token));
+    let causing = causing_team(state, scope);
+    if check_capacity(state, scope, causing.as_ref().map(|it| it.token)).is_ok() || matches!(scope, GuardScope::Cluster)
+    {
+        return Some(raise_for(state, scope, cause, causing.as_ref()));
     }
-    // No more guards can be stored for the token: guard its leases in the whole cluster instead.
+    // No more guards can be stored for the token: guard the leases of its team in the whole cluster instead.
     let cluster = GuardScope::Cluster;
-    if state.guards().protects(&cluster, token) {
+    if state.guards().protects(&cluster, causing.as_ref().map(|it| &it.team)) {
         return None;
     }
-    let token = token.filter(|_| state.guards().raised(&cluster).is_none());
-    Some(raise(state, &cluster, cause, lasts, token))
+    let causing = causing.filter(|_| state.guards().raised(&cluster).is_none());
+    Some(raise_for(state, &cluster, cause, causing.as_ref()))
 }
 
-/// The token whose lapses raise the guard of a scope, unless they are those of several tokens.
-fn causing_token(state: &State, scope: &GuardScope) -> Option<TokenId> {
-    state.guards().majority_token(scope).filter(|token| {
-        let has_enough = state.guards().tally_of(scope, Some(*token)).counted >= limits::GUARD_LAPSES_MIN;
-        matches!(scope, GuardScope::Service(_)) || (has_enough && !affects_other_tokens(state, scope, *token))
-    })
+/// Raises an automatic guard for one team, or else for all.
+fn raise_for(state: &mut State, scope: &GuardScope, cause: GuardCause, only: Option<&TeamToken>) -> Event {
+    let event = raise(state, scope, cause, GuardTime::default(), only.map(|it| it.token));
+    if let Some(only) = only {
+        state.confine_guard(scope, &only.team);
+    }
+    event
 }
 
-fn affects_other_tokens(state: &State, scope: &GuardScope, token: TokenId) -> bool {
+/// The team whose lapses raise the guard of a scope, unless they are those of several teams.
+fn causing_team(state: &State, scope: &GuardScope) -> Option<TeamToken> {
     let guards = state.guards();
-    guards
-        .tally(scope)
-        .is_exceeded_without(guards.tally_of(scope, Some(token)))
+    guards.majority(scope).filter(|it| {
+        let has_enough = guards.tally_of(scope, Some(&it.team)).counted >= limits::GUARD_LAPSES_MIN;
+        matches!(scope, GuardScope::Service(_)) || (has_enough && !guards.affects_other_teams(scope, &it.team))
+    })
 }
 
 /// Rejects the guard of a scope if it cannot be stored for a token.
@@ -85,8 +91,12 @@ pub(super) fn raise(
         cause,
         counts_from,
     };
+    // A token that took guards beyond its share would free the share of another one, and both would use up the reserve.
+    let has_room = matches!(scope, GuardScope::Cluster) || state.check_creation(Counted::Guards, token).is_ok();
     state.put_guard(scope, GuardState::Raised(guard));
-    state.set_creator(&Created::Guard(scope.clone()), token);
+    if has_room {
+        state.set_creator(&Created::Guard(scope.clone()), token);
+    }
     Event::GuardRaised {
         scope: scope.clone(),
         guard,

@@ -2,13 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use quorate_model::{Availability, FeatureLevel, GuardScope, InstanceKey, LeaseId, LogTime, TokenId, limits};
+use quorate_model::{Availability, FeatureLevel, GuardScope, InstanceKey, LeaseId, LogTime, limits};
 
 use super::{check_rules, guard_rules, update_instance};
 use crate::{
     Event, LapseState, LeaseRecord, Outcome, State,
     guards::{GuardState, scopes_of},
     is_timer,
+    leases::Team,
 };
 
 /// Performs the due changes, as many as fit into one entry. The others remain due.
@@ -141,7 +142,7 @@ fn postponed_expiry(state: &State, record: &LeaseRecord, now: LogTime) -> Option
     let instances = state.guarded_instances_of(record);
     let scopes = instances.iter().flat_map(|instance| scopes_of(instance));
     let until = scopes
-        .filter_map(|scope| expiry_restart(state, &scope, record.token(), lapsed, now))
+        .filter_map(|scope| expiry_restart(state, &scope, record.team(), lapsed, now))
         .max()?
         .plus_ms(remove_after_ms);
     (until > now).then_some(until)
@@ -151,12 +152,12 @@ fn postponed_expiry(state: &State, record: &LeaseRecord, now: LogTime) -> Option
 fn expiry_restart(
     state: &State,
     scope: &GuardScope,
-    token: Option<TokenId>,
+    team: Option<&Team>,
     lapsed: &LapseState,
     now: LogTime,
 ) -> Option<LogTime> {
     match state.guards().state(scope)? {
-        GuardState::Raised(_) => state.guards().protects(scope, token).then_some(now),
+        GuardState::Raised(_) => state.guards().protects(scope, team).then_some(now),
         GuardState::Dropped { revision, at } => (lapsed.lapse.revision <= *revision).then_some(*at),
     }
 }

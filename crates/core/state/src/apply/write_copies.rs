@@ -65,7 +65,7 @@ fn change_claim(state: &mut State, write: &CopyWrite, request: &ClaimRequest) ->
         if state.lease(next.lease).is_none() {
             check_origin_capacity(state, write)?;
             // The limit of origins bounds these leases. That of leases must not prevent a takeover.
-            let record = new_lease(state, write, claim::TTL_MS)?.with_token(state.sender_token());
+            let record = state.created_by_sender(new_lease(state, write, claim::TTL_MS)?);
             state.put_lease(record)?;
         }
         state.put_claim(&write.key(), Some(next));

@@ -1,16 +1,20 @@
 //! Stored format of leases and their lapses.
 
+use std::collections::BTreeSet;
+
 use quorate_model::{
-    InvalidValue, Lapse, Lease, LeaseId, LeaseKind, LeaseTtl, LogTime, RemoveAfter, Revision, ServicePattern,
+    GuardScope, InvalidValue, Lapse, Lease, LeaseId, LeaseKind, LeaseTtl, LogTime, RemoveAfter, Revision, RoleName,
+    ServicePattern,
 };
 use serde::{Deserialize, Serialize};
 
 use super::{
-    ObjectV1,
+    Object, ObjectV1,
+    guard::GuardScopeV1,
     keys::StrictLeaseV1,
     value::{Text, optional_text, parse_optional},
 };
-use crate::{EndLeases, Grantor, LapseState, LeaseRecord};
+use crate::{EndLeases, Grantor, LapseState, LeaseRecord, leases::Team};
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct ExtendedLeaseV1 {
@@ -29,6 +33,14 @@ pub(crate) struct LeaseOfTokenV1 {
     is_unguarded: bool,
     strict: Option<StrictLeaseV1>,
     token: u64,
+    roles: Vec<Text>,
+}
+
+/// The team to whose leases a guard is confined.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct GuardTeamV1 {
+    scope: GuardScopeV1,
+    roles: Vec<Text>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -97,6 +109,7 @@ impl From<&LeaseRecord> for ObjectV1 {
                 is_unguarded: record.is_unguarded(),
                 strict: record.strict().map(StrictLeaseV1::from),
                 token: token.get(),
+                roles: record.team().map(role_names).unwrap_or_default(),
             });
         }
         match (record.is_unguarded(), patterns.is_empty()) {
@@ -120,6 +133,33 @@ fn parse_grantor(patterns: &[Text]) -> Result<Grantor, InvalidValue> {
     })
 }
 
+fn role_names(team: &Team) -> Vec<Text> {
+    team.roles().iter().map(|name| name.as_str().into()).collect()
+}
+
+fn parse_team(names: &[Text]) -> Result<Option<Team>, InvalidValue> {
+    let roles: Result<BTreeSet<RoleName>, InvalidValue> = names.iter().map(|name| name.parse()).collect();
+    Ok(Team::new(&roles?))
+}
+
+// === impl GuardTeamV1 ===
+
+impl ObjectV1 {
+    pub(crate) fn guard_team(scope: &GuardScope, team: &Team) -> Self {
+        Self::GuardTeam(GuardTeamV1 {
+            scope: scope.into(),
+            roles: role_names(team),
+        })
+    }
+}
+
+impl GuardTeamV1 {
+    pub(super) fn parse(self) -> Result<Object, InvalidValue> {
+        let team = parse_team(&self.roles)?.ok_or_else(|| InvalidValue::new("roles of a guard", "there are none"))?;
+        Ok(Object::GuardTeam(self.scope.try_into()?, team))
+    }
+}
+
 // === impl LeaseOfTokenV1 ===
 
 impl LeaseOfTokenV1 {
@@ -127,6 +167,7 @@ impl LeaseOfTokenV1 {
         let record = self.lease.parse_unguarded(&self.patterns)?;
         let record = record
             .with_unguarded(self.is_unguarded)
+            .with_team(parse_team(&self.roles)?)
             .with_token(Some(self.token.try_into()?));
         Ok(match self.strict {
             Some(strict) => record.with_strict(strict.try_into()?),

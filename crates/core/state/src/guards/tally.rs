@@ -33,15 +33,19 @@ impl Tally {
         self.counted >= limits::GUARD_LAPSES_MIN && self.counted * 100 > self.leased * usize::from(share_percent)
     }
 
-    /// Whether the instances outside of `part` indicate a network fault as well: they exceed the share by themselves,
-    /// or all of several have lapsed.
+    /// Whether the instances outside of `part` indicate a network fault as well.
     pub(crate) fn is_exceeded_without(&self, part: Self) -> bool {
         let rest = Self {
             leased: self.leased - part.leased,
             lapsed: self.lapsed - part.lapsed,
             counted: self.counted - part.counted,
         };
-        rest.exceeds_share(limits::GUARD_SHARE_PERCENT) || (rest.counted >= 2 && rest.counted == rest.leased)
+        rest.indicates_fault()
+    }
+
+    /// Whether the instances exceed the share by themselves, or all of several have lapsed.
+    pub(crate) fn indicates_fault(&self) -> bool {
+        self.exceeds_share(limits::GUARD_SHARE_PERCENT) || (self.counted >= 2 && self.counted == self.leased)
     }
 
     /// Whether so few instances are suspect that the guard can be dropped: none, or less than two thirds of the share

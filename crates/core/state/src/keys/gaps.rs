@@ -124,10 +124,10 @@ impl KeyStore {
         }
     }
 
-    /// Returns false if the gap overlaps another, or exceeds the limit.
+    /// Returns false if the gap overlaps another.
     pub(super) fn restore_gap(&mut self, kind: GapKind, path: Bytes, gap: Gap) -> bool {
         let gaps = self.gaps_mut(kind);
-        let fits = gaps.by_path.len() < GAPS_MAX && gaps.overlapping(path.clone()).next().is_none();
+        let fits = gaps.overlapping(path.clone()).next().is_none();
         if fits {
             self.merge_gaps(kind, path, gap);
         }

@@ -9,7 +9,7 @@ use quorate_model::{
 use super::{KeyStore, Settings, within};
 
 /// The ephemeral keys whose deletion is marked. Dropping half of them is as much work as the largest transaction.
-pub(super) const MARKS_MAX: usize = 20_000;
+const MARKS_MAX: usize = 20_000;
 
 impl KeyStore {
     /// The revision of the last write or deletion in a scope of the default namespace, or a later one. For an existing

@@ -5,13 +5,10 @@ use std::sync::Arc;
 use bytes::Bytes;
 use quorate_model::{
     Revision,
-    keys::{
-        Deletion, HistoryDepth, Key, KeyEntry, KeyScope, KeyVersion,
-        limits::{DEPTH_RULES_MAX, STORE_LEN_MAX},
-    },
+    keys::{Deletion, HistoryDepth, Key, KeyEntry, KeyScope, KeyVersion},
 };
 
-use super::{Delay, EvictionQueue, Gap, GapKind, KeyStore, Latest, Settings, Usage, last_change::MARKS_MAX};
+use super::{Delay, EvictionQueue, Gap, GapKind, KeyStore, Latest, Settings, Usage};
 use crate::format::{ObjectV1, key_objects, object_hash};
 
 /// A part of the store.
@@ -65,14 +62,14 @@ impl KeyStore {
         all.chain(history).chain(delays).chain(marks).flat_map(key_objects)
     }
 
-    /// Restores an object from a snapshot of the revision `now`. Returns false if it exists already, is newer than the
-    /// snapshot, or exceeds a limit.
+    /// Restores an object from a snapshot of the revision `now`. Returns false if it exists already, or is newer than the
+    /// snapshot.
     pub(crate) fn restore(&mut self, object: KeyObject, now: Revision) -> bool {
         match object {
             KeyObject::Settings(settings) if self.settings == Settings::default() => self.set_settings(settings),
             KeyObject::Depth(scope, depth) if !self.depths.contains_key(&scope) => self.set_depth(&scope, Some(depth)),
             KeyObject::Delay(key, delay) if !self.delays.contains_key(&key) => self.set_delay(&key, Some(delay)),
-            KeyObject::Mark(key, at) if !self.marks.contains_key(&key) && at <= now && self.marks.len() < MARKS_MAX => {
+            KeyObject::Mark(key, at) if !self.marks.contains_key(&key) && at <= now => {
                 self.set_mark(&key, Some(at));
             }
             KeyObject::Gap(kind, path, gap) => {
@@ -93,8 +90,7 @@ impl KeyStore {
                 return false;
             }
         }
-        // Both may exceed their limits: the store by its locks, and the history for a few entries.
-        self.depths.len() <= 2 * DEPTH_RULES_MAX && self.len + self.history_len <= 2 * STORE_LEN_MAX
+        true
     }
 
     /// Switches to the rules of feature level 4, and counts everything in its new group.

@@ -36,6 +36,19 @@ impl Grantor {
         (!sorted.is_empty()).then(|| Self(sorted.into_iter().take(PATTERNS_PER_LEASE_MAX).cloned().collect()))
     }
 
+    pub(crate) fn matches(&self, service: &ServiceKey) -> bool {
+        self.0.iter().any(|pattern| pattern.matches(service))
+    }
+
+    /// Whether the caller may have had further patterns.
+    pub(crate) fn is_full(&self) -> bool {
+        self.0.len() == PATTERNS_PER_LEASE_MAX
+    }
+
+    fn overlaps(&self, roles: &[Role]) -> bool {
+        register_patterns(roles).any(|own| self.0.iter().any(|other| own.intersects(other)))
+    }
+
     /// The patterns.
     pub fn patterns(&self) -> &[ServicePattern] {
         &self.0
@@ -47,6 +60,7 @@ impl Grantor {
 impl LeaseRecord {
     /// Whether a caller with these roles may use the lease. It must be allowed to register all instances of the lease.
     /// While there are none, one of its `register` patterns must overlap one of the grantor, if that is recorded.
+    /// The team that created the lease needs no rule for the foreign services that other tokens have attached.
     pub fn may_be_used_by(&self, roles: &[Role]) -> bool {
         if let Some(strict) = self.strict() {
             return strict.may_be_used_by(roles);
@@ -59,13 +73,28 @@ impl LeaseRecord {
                         .iter()
                         .all(|role| role.key_patterns(KeyAction::Read).next().is_none());
             };
-            return register_patterns(roles).any(|own| grantor.patterns().iter().any(|other| own.intersects(other)));
+            return grantor.overlaps(roles);
         }
-        // The instances are in order, so that each service is checked once.
+        self.services().all(|service| may_register(roles, &service)) || self.may_be_used_by_creator(roles)
+    }
+
+    fn may_be_used_by_creator(&self, roles: &[Role]) -> bool {
+        let is_allowed = |service: ServiceKey| may_register(roles, &service);
+        self.team().is_some_and(|team| team.is_covered_by(roles))
+            && match self.grantor() {
+                Some(grantor) => {
+                    grantor.overlaps(roles) && self.services().filter(|it| grantor.matches(it)).all(is_allowed)
+                }
+                None => self.services().any(is_allowed),
+            }
+    }
+
+    /// Each service once: the instances are in order.
+    fn services(&self) -> impl Iterator<Item = ServiceKey> {
         let mut last = None;
-        self.instances.iter().all(|key| {
+        self.instances.iter().filter_map(move |key| {
             let service = (&key.namespace, &key.service);
-            last.replace(service) == Some(service) || may_register(roles, &key.service_key())
+            (last.replace(service) != Some(service)).then(|| key.service_key())
         })
     }
 }

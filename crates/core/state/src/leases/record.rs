@@ -7,7 +7,7 @@ use quorate_model::{
     keys::{ConsulSessionId, limits::LOCK_TTL_MS_MAX},
 };
 
-use super::{Grantor, StrictLease, attached::AttachedInstances};
+use super::{Grantor, StrictLease, Team, attached::AttachedInstances};
 use crate::{ConsulSession, keys::break_delay_ms, lease_revision};
 
 /// A lease with its lapse, its outcome window and its instances.
@@ -21,6 +21,7 @@ pub struct LeaseRecord {
     window: Option<Box<OutcomeWindow>>,
     grantor: Option<Grantor>,
     token: Option<TokenId>,
+    team: Option<Team>,
     is_unguarded: bool,
     pub(super) strict: Option<Arc<StrictLease>>,
     pub(super) instances: AttachedInstances,
@@ -64,6 +65,7 @@ impl LeaseRecord {
             window: (window != OutcomeWindow::unused(granted)).then(|| Box::new(window)),
             grantor: None,
             token: None,
+            team: None,
             is_unguarded: false,
             strict: None,
             instances: AttachedInstances::default(),
@@ -78,6 +80,11 @@ impl LeaseRecord {
     #[must_use]
     pub(crate) fn with_token(self, token: Option<TokenId>) -> Self {
         Self { token, ..self }
+    }
+
+    #[must_use]
+    pub(crate) fn with_team(self, team: Option<Team>) -> Self {
+        Self { team, ..self }
     }
 
     #[must_use]
@@ -201,6 +208,11 @@ impl LeaseRecord {
     /// The token that created the lease, and towards which it counts. It may have been revoked.
     pub fn token(&self) -> Option<TokenId> {
         self.token
+    }
+
+    /// The team of that token.
+    pub(crate) fn team(&self) -> Option<&Team> {
+        self.team.as_ref()
     }
 
     /// The lowest sequence that is still accepted.

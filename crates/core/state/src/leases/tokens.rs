@@ -1,10 +1,25 @@
 //! Lookups of leases that depend on a token.
 
-use quorate_model::{FeatureLevel, Incarnation, LeaseId, Owner, TokenId};
+use quorate_model::{FeatureLevel, Incarnation, Instance, LeaseId, Owner, TokenId};
 
+use super::{Team, TeamToken};
 use crate::{LeaseRecord, Sender, State};
 
 impl State {
+    /// Records the token and the team of the sender in a new lease.
+    pub(crate) fn created_by_sender(&self, record: LeaseRecord) -> LeaseRecord {
+        let token = self.sender_token();
+        let team = token.and_then(|id| Team::new(self.access().token(id)?.roles()));
+        record.with_token(token).with_team(team)
+    }
+
+    /// The creator of the lease of an instance.
+    pub(crate) fn team_token_of(&self, instance: &Instance) -> Option<TeamToken> {
+        let record = self.lease(instance.lease()?)?;
+        let (team, token) = (record.team()?.clone(), record.token()?);
+        Some(TeamToken { team, token })
+    }
+
     /// The leases that a token has created, with ids after `after`, in order and without timers.
     pub fn leases_of_token(&self, token: TokenId, after: Option<LeaseId>) -> impl Iterator<Item = &LeaseRecord> {
         self.leases().of_token(token, after)

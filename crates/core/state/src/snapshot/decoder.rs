@@ -4,10 +4,7 @@ use std::fmt;
 
 use quorate_model::{
     envelope::{self, DecodeError, Kind},
-    limits::{
-        GUARDS_MAX, INSTANCES_PER_CLUSTER_MAX, JOIN_NONCES_MAX, LEASES_MAX, ORIGINS_MAX, OVERRIDES_MAX,
-        RETAINED_OUTCOMES_MAX, ROLES_MAX, SERVICE_SETTINGS_MAX, SNAPSHOT_CHUNK_LEN_MAX, TOKENS_MAX,
-    },
+    limits::SNAPSHOT_CHUNK_LEN_MAX,
 };
 use serde::de::DeserializeOwned;
 use xxhash_rust::xxh3::Xxh3;
@@ -19,35 +16,10 @@ use super::{
 use crate::{
     State,
     format::{Object, ObjectV1, SCHEMA},
-    retained_drains::RETAINED_DRAINS_MAX,
 };
 
-/// Maximum number of objects in a state: the six that exist once, and the limits of all collections. The guard of the
-/// cluster may exceed the limit of guards by one.
-const OBJECTS_MAX: u64 = (6
-    + JOIN_NONCES_MAX
-    + INSTANCES_PER_CLUSTER_MAX
-    + 2 * LEASES_MAX
-    + CHECK_OBJECTS_MAX
-    + 2 * RETAINED_OUTCOMES_MAX
-    + CREATED_OBJECTS_MAX
-    + 4 * quorate_model::prepared_query::QUERIES_MAX
-    + RETAINED_DRAINS_MAX
-    + 1
-    + ROLES_MAX
-    + 2 * TOKENS_MAX
-    + KEY_OBJECTS_MAX) as u64;
-
-/// Overrides, settings, minimums, guards and origins with their reserves, and the token of each.
-const CREATED_OBJECTS_MAX: usize = 4 * (OVERRIDES_MAX + 2 * SERVICE_SETTINGS_MAX + GUARDS_MAX + ORIGINS_MAX);
-
-/// The keys, deletions, delays and pieces of values, and a history of the smallest versions, with ample reserve.
-const KEY_OBJECTS_MAX: usize = 4 << 20;
-
-/// The deadlines and the timer of each check. A reported result starts a timer also at the limit of leases.
-const CHECK_OBJECTS_MAX: usize = 2 * quorate_model::limits::CHECKS_MAX * INSTANCES_PER_CLUSTER_MAX;
-
-/// Decodes a snapshot chunk by chunk. Needs little more memory than the decoded state, whose size is limited.
+/// Decodes a snapshot chunk by chunk. Needs little more memory than the decoded state, whatever the header
+/// announces.
 #[derive(Debug, Default)]
 pub struct Decoder {
     stage: Stage,
@@ -133,11 +105,6 @@ impl PartialState {
     fn start(chunk: &[u8]) -> Result<Self, Error> {
         let header: HeaderV1 = decode(Kind::SnapshotHeader, chunk)?;
         let header = Header::from(header);
-        if header.object_count > OBJECTS_MAX {
-            return Err(Error::Contradiction(
-                "the header announces more objects than a state can have",
-            ));
-        }
         let mut state = State::new();
         state.advance(header.applied);
         let mut checksum = Xxh3::new();

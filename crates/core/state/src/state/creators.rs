@@ -62,15 +62,6 @@ impl State {
         shares.map_or(Ok(()), |shares| shares.check(counted, token, 1))
     }
 
-    /// The number of objects that all tokens together can reach under a limit.
-    pub(super) fn with_reserve(&self, limit: usize) -> usize {
-        if self.feature_level >= FeatureLevel::TOKEN_SHARES {
-            2 * limit
-        } else {
-            limit
-        }
-    }
-
     /// Follows a change of an object. A new object counts towards the sender, and a replaced object keeps its token.
     pub(super) fn count_created(&mut self, object: &Created, existed: bool) {
         let counted = object.counted();
@@ -105,9 +96,6 @@ impl State {
         let shares = self.creators.shares.entry(object.counted()).or_default();
         shares.remove(previous, 1);
         shares.add(token, 1);
-        if let Created::Guard(scope) = object {
-            self.guards.confine(scope, token);
-        }
     }
 
     /// Updates the index of copies. An origin exists while it has a copy or a claim.

@@ -2,9 +2,7 @@
 
 use std::iter;
 
-use quorate_model::{
-    AnyOverrideTarget, FeatureLevel, LogTime, MinAvailable, NamespaceName, ServiceKey, ServiceName, limits,
-};
+use quorate_model::{AnyOverrideTarget, FeatureLevel, LogTime, MinAvailable, NamespaceName, ServiceKey, ServiceName};
 
 use super::{Created, State};
 use crate::{Event, format::ObjectV1};
@@ -102,11 +100,10 @@ impl State {
             .collect()
     }
 
-    /// Rejects a minimum that exists already, exceeds the limit, or needs a higher feature level.
+    /// Rejects a minimum that exists already, or needs a higher feature level.
     pub(super) fn restore_minimum(&mut self, service: &ServiceKey, minimum: MinAvailable) -> bool {
-        let fits = !self.minimums.contains_key(service)
-            && self.minimums.len() < self.with_reserve(limits::SERVICE_SETTINGS_MAX);
-        let is_valid = fits && minimum.is_set() && self.feature_level >= FeatureLevel::GOVERNANCE;
+        let is_new = !self.minimums.contains_key(service);
+        let is_valid = is_new && minimum.is_set() && self.feature_level >= FeatureLevel::GOVERNANCE;
         if is_valid {
             self.put_minimum(service, minimum);
         }

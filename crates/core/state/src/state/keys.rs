@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use quorate_model::{
     ClusterAction, FeatureLevel, LeaseId, Permission, ServiceAction, TokenId,
-    keys::{ConsulSessionId, Key, KeyAction, KeyEntry, KeyPermission, KeyVersion, Stamp, limits::KEYS_PER_LEASE_MAX},
+    keys::{ConsulSessionId, Key, KeyAction, KeyEntry, KeyPermission, KeyVersion, Stamp},
 };
 
 use super::State;
@@ -111,7 +111,7 @@ impl State {
         }
     }
 
-    /// Rejects a held key if its lease does not exist or has too many keys.
+    /// Rejects a held key if its lease does not exist.
     pub(super) fn restore_key_object(&mut self, object: KeyObject) -> bool {
         if let KeyObject::Version(KeyVersion::Put(entry), Place::Latest { .. }) = &object {
             self.quotas.count_key(None, Some(entry.as_ref()));
@@ -119,9 +119,8 @@ impl State {
         if let KeyObject::Version(KeyVersion::Put(entry), Place::Latest { .. }) = &object
             && let Some(holder) = entry.holder
         {
-            let has_capacity = |lease: &StrictLease| lease.keys.len() < KEYS_PER_LEASE_MAX;
             let session = self.lease(holder.lease).and_then(LeaseRecord::session_id);
-            if !self.strict_lease(holder.lease).is_some_and(has_capacity) || session != holder.session() {
+            if self.strict_lease(holder.lease).is_none() || session != holder.session() {
                 return false;
             }
             self.leases.set_held(holder.lease, &entry.key, true);

@@ -16,7 +16,7 @@ use crate::{
     check_deadlines::{CheckDeadlines, CheckKey, Deadlines},
     format::{ObjectV1, object_hash},
     guards::{AgingCursor, GuardState, Guards},
-    leases::{LapseState, Leases, OutcomeKey, RetainedOutcome},
+    leases::{LapseState, Leases, OutcomeKey, RetainedOutcome, Team},
     member_ids::MemberIds,
     overrides::Overrides,
     probers::Probers,
@@ -200,8 +200,8 @@ impl State {
         let cursor = self.aging_cursor();
         if let Some(before) = before {
             if !self.is_unguarded(before) {
-                let token = self.lease_token_of(before);
-                self.guards.remove(before, token, cursor);
+                let token = self.team_token_of(before);
+                self.guards.remove(before, token.as_ref(), cursor);
             }
             if let Some(at) = before.drains_until() {
                 self.drains.remove(&(at, before.key().clone()));
@@ -209,7 +209,7 @@ impl State {
         }
         if let Some(after) = after {
             if !self.is_unguarded(after) {
-                let token = self.lease_token_of(after);
+                let token = self.team_token_of(after);
                 self.guards.add(after, token, cursor);
             }
             if let Some(at) = after.drains_until() {
@@ -305,7 +305,7 @@ impl State {
     /// Creates a lease, which counts towards the share of the sender.
     pub(crate) fn insert_lease(&mut self, record: LeaseRecord) -> Result<(), Rejection> {
         self.leases.check_capacity(self.sender_token(), 1)?;
-        self.put_lease(record.with_token(self.sender_token()))
+        self.put_lease(self.created_by_sender(record))
     }
 
     /// Adds a lease regardless of the limit.
@@ -333,10 +333,10 @@ impl State {
         self.change_lease(id, |leases| leases.set_lapse(id, at, lapsed, cursor));
         self.follow_lease_of_mirror(id);
         let instances = self.instances_of(id);
-        let roles = lapsed.and_then(|_| self.roles_of_holder(id));
+        let rights = lapsed.and_then(|_| self.rights_of_holder(id));
         let changed = instances.into_iter().map(|instance| {
             let mut parts = Instance::clone(&instance).into_parts();
-            parts.checks = self.checks_after_lapse(&instance, roles.as_deref());
+            parts.checks = self.checks_after_lapse(&instance, rights.as_ref());
             parts.lapse = lapsed.map(|lapsed| lapsed.lapse);
             parts.modify_revision = at;
             self.put(Instance::new(parts))
@@ -429,8 +429,11 @@ impl State {
 
     // --- guards ---
 
-    /// Sets the state of the guard of a scope.
+    /// Sets the state of the guard of a scope, which is then not confined.
     pub(crate) fn put_guard(&mut self, scope: &GuardScope, state: GuardState) {
+        if let Some(team) = self.guards.confined_to(scope).cloned() {
+            self.remove_from_hash(&ObjectV1::guard_team(scope, &team));
+        }
         let previous = self.guards.set(scope, state);
         self.count_created(&Created::Guard(scope.clone()), previous.is_some());
         self.add_to_hash(&ObjectV1::guard(scope, &state));
@@ -439,7 +442,16 @@ impl State {
         }
     }
 
-    /// Deletes the state of the guard of a scope.
+    /// Confines a guard to a team. Returns false if that is not possible, see [`Guards::confine`].
+    pub(crate) fn confine_guard(&mut self, scope: &GuardScope, team: &Team) -> bool {
+        let is_confined = self.feature_level >= FeatureLevel::TOKEN_SHARES && self.guards.confine(scope, team);
+        if is_confined {
+            self.add_to_hash(&ObjectV1::guard_team(scope, team));
+        }
+        is_confined
+    }
+
+    /// Deletes the record of a dropped guard.
     pub(crate) fn remove_guard(&mut self, scope: &GuardScope) {
         if let Some(previous) = self.guards.remove_state(scope) {
             self.count_created(&Created::Guard(scope.clone()), true);

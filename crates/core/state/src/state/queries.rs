@@ -5,7 +5,7 @@ use std::{ops::Bound, sync::Arc};
 use imbl::OrdMap;
 use quorate_model::{
     AnyPermission, FeatureLevel, Permission, Revision, ServiceAction,
-    prepared_query::{QUERIES_MAX, QueryDefinition, QueryId, QueryName, StoredQuery},
+    prepared_query::{QueryDefinition, QueryId, QueryName, StoredQuery},
 };
 
 use super::{Created, State};
@@ -125,7 +125,6 @@ impl State {
 
     pub(super) fn restore_query(&mut self, query: StoredQuery) -> bool {
         let is_valid = self.feature_level >= FeatureLevel::QUERIES
-            && self.queries.count() < self.with_reserve(QUERIES_MAX)
             && self.queries.get(query.id).is_none()
             && !self.queries.is_taken(&query.definition.name, query.id);
         if is_valid {

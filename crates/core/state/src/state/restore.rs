@@ -3,7 +3,6 @@
 use quorate_model::{
     Checks, FeatureLevel, GuardScope, Instance, JoinNonce, Lapse, LogTime, MemberId, RoleName, ServiceKey,
     ServiceSettings,
-    limits::{GUARDS_MAX, INSTANCES_PER_LEASE_MAX, OVERRIDES_MAX, RETAINED_OUTCOMES_MAX, SERVICE_SETTINGS_MAX},
 };
 
 use super::{BootstrappedCluster, State};
@@ -15,7 +14,6 @@ use crate::{
     format::{Object, ObjectV1, is_extended},
     guards::{AgingCursor, GuardState},
     is_timer, lease_revision,
-    leases::{OutcomeKey, RetainedOutcome},
 };
 
 impl State {
@@ -40,6 +38,7 @@ impl State {
         let settings = self.settings.clone().into_iter();
         let deadlines = self.check_deadlines.clone().into_entries();
         let backup_tokens = self.access.backup_tokens().clone().into_iter();
+        let confined = self.guards.confined().clone().into_iter();
         let drains = self.retained_drains.clone().into_values();
         let creators = self.creators.tokens.clone().into_iter();
         let (roles, tokens) = self.access.clone().into_parts();
@@ -68,6 +67,7 @@ impl State {
             .chain(self.claims.clone().into_objects())
             .chain(self.queries.objects())
             .chain(creators.map(|(object, token)| ObjectV1::creator(&object, token)))
+            .chain(confined.map(|(scope, team)| ObjectV1::guard_team(&scope, &team)))
             .chain(drains.map(|drain| ObjectV1::from(&drain)))
             .chain(self.uses_xds.then_some(ObjectV1::XdsUse))
             .chain(self.keys.clone().into_objects())
@@ -90,6 +90,7 @@ impl State {
             + self.settings_count()
             + self.minimum_count()
             + self.guards.len()
+            + self.guards.confined().len()
             + usize::from(self.probers.is_some())
             + usize::from(ObjectV1::enforcement(self.access.enforcement()).is_some())
             + self.access.role_count()
@@ -105,8 +106,11 @@ impl State {
             + self.keys.object_count()
     }
 
-    /// Restores an object from a snapshot. Returns false if it exists already, if it comes before an object that it
-    /// refers to, or if there are too many.
+    /// Restores an object from a snapshot. Returns false if it exists already, or comes before an object that it
+    /// refers to.
+    ///
+    /// Limits apply to commands: a bound that some log exceeds would keep every member from starting. Only roles, tokens,
+    /// quotas and nonces are counted here, because the one command that adds each of them enforces the same bound.
     pub(crate) fn restore(&mut self, object: Object) -> bool {
         match object {
             Object::Cluster { cluster, last_member } => {
@@ -126,6 +130,7 @@ impl State {
             Object::JoinNonce { member, nonce } => self.restore_nonce(member, nonce),
             Object::Instance(instance) => self.bootstrapped.is_some() && self.restore_instance(instance),
             Object::Guard { scope, state } => self.bootstrapped.is_some() && self.restore_guard(&scope, &state),
+            Object::GuardTeam(scope, team) => self.confine_guard(&scope, &team),
             Object::Probers(probers) => self.restore_probers(probers),
             Object::Enforcement(enforcement) => {
                 let absent = self.access.enforcement() == Enforcement::default();
@@ -160,12 +165,10 @@ impl State {
             Object::Keys(object) => self.restore_key_object(object),
             Object::Deadlines(check, deadlines) => self.restore_deadlines(&check, deadlines),
             Object::Lease(record) => self.bootstrapped.is_some() && self.restore_lease(record),
-            Object::RetainedOutcome { key, outcome } => self.restore_outcome(key, outcome),
+            Object::RetainedOutcome { key, outcome } => self.retain_outcome(key, outcome),
             Object::Override(current) => {
                 let has_level = !current.spec.target().is_version() || self.feature_level >= FeatureLevel::GOVERNANCE;
-                let is_valid = has_level
-                    && self.bootstrapped.is_some()
-                    && self.override_count() < self.with_reserve(OVERRIDES_MAX);
+                let is_valid = has_level && self.bootstrapped.is_some();
                 is_valid && matches!(self.put_override(current), Event::OverrideSet { previous: None, .. })
             }
             Object::ServiceSettings { service, settings } => self.restore_settings(&service, settings),
@@ -212,7 +215,7 @@ impl State {
         restored
     }
 
-    /// Rejects an instance if its lease does not exist, has another lapse or has too many instances.
+    /// Rejects an instance if its lease does not exist or has another lapse.
     fn restore_instance(&mut self, instance: Instance) -> bool {
         let find_lease = |id| match instance.origin() {
             Some(_) => self.lease(id).filter(|record| record.holds_copies()),
@@ -222,17 +225,15 @@ impl State {
             None => instance.lapse().is_none() && instance.origin().is_none(),
             Some(id) => find_lease(id).is_some_and(|record| {
                 let lapse = record.lapsed().map(|lapsed| lapsed.lapse);
-                lapse.as_ref() == instance.lapse() && record.instance_count() < INSTANCES_PER_LEASE_MAX
+                lapse.as_ref() == instance.lapse()
             }),
         };
         is_valid && matches!(self.put(instance), Event::Put { previous: None, .. })
     }
 
-    /// Rejects a guard that follows a leased instance, because guards determine how those are counted. Accepts one
-    /// guard over the limit: the guard of the cluster is raised even if no other guard can be stored.
+    /// Rejects a guard that follows a leased instance, because guards determine how those are counted.
     fn restore_guard(&mut self, scope: &GuardScope, state: &GuardState) -> bool {
-        let comes_first = self.guards.has_no_tallies() && self.guards.state(scope).is_none();
-        let is_valid = comes_first && self.guards.len() <= self.with_reserve(GUARDS_MAX);
+        let is_valid = self.guards.has_no_tallies() && self.guards.state(scope).is_none();
         if is_valid {
             self.put_guard(scope, *state);
         }
@@ -285,14 +286,8 @@ impl State {
         is_valid
     }
 
-    fn restore_outcome(&mut self, key: OutcomeKey, outcome: RetainedOutcome) -> bool {
-        let fits = self.retained_outcome_count() < self.with_reserve(RETAINED_OUTCOMES_MAX);
-        fits && !self.leases.is_window_full(key.lease) && self.retain_outcome(key, outcome)
-    }
-
     fn restore_settings(&mut self, service: &ServiceKey, settings: ServiceSettings) -> bool {
-        let absent =
-            !self.settings.contains_key(service) && self.settings_count() < self.with_reserve(SERVICE_SETTINGS_MAX);
+        let absent = !self.settings.contains_key(service);
         let is_valid = self.bootstrapped.is_some() && absent && settings.is_customized();
         if is_valid {
             self.put_settings(service, settings);

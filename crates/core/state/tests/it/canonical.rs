@@ -57,6 +57,7 @@ pub(crate) fn hash(naive: &Naive) -> StateHash {
         .chain(settings)
         .chain(naive.guards.iter().map(guard))
         .chain(naive.guards.iter().filter_map(guard_token))
+        .chain(naive.guards.iter().filter_map(guard_team))
         .chain(naive.probers.iter().map(|(revision, members)| {
             let bytes = Canonical::of(12).number(revision.get()).number(members.len() as u64);
             members.iter().fold(bytes, |bytes, member| bytes.number(member.get()))
@@ -213,7 +214,10 @@ fn lease(record: &NaiveLease) -> Canonical {
     let patterns = record.patterns.iter();
     let bytes = patterns.fold(bytes, |bytes, pattern| bytes.text(&pattern.to_string()));
     match record.token {
-        Some(token) => bytes.raw(&[u8::from(record.is_unguarded), 0]).number(token.get()),
+        Some(token) => team(
+            bytes.raw(&[u8::from(record.is_unguarded), 0]).number(token.get()),
+            &record.team,
+        ),
         None => bytes,
     }
 }
@@ -228,6 +232,19 @@ fn guard_scope(bytes: Canonical, scope: &GuardScope) -> Canonical {
         GuardScope::Namespace(namespace) => bytes.number(2_u64).text(namespace.as_str()),
         GuardScope::Cluster => bytes.number(3_u64),
     }
+}
+
+fn team(bytes: Canonical, roles: &[String]) -> Canonical {
+    roles
+        .iter()
+        .fold(bytes.number(roles.len() as u64), |bytes, name| bytes.text(name))
+}
+
+fn guard_team(current: &NaiveGuard) -> Option<Canonical> {
+    Some(team(
+        guard_scope(Canonical::of(33), &current.scope),
+        current.team.as_deref()?,
+    ))
 }
 
 fn guard_token(current: &NaiveGuard) -> Option<Canonical> {

@@ -132,3 +132,17 @@ fn record_of_a_grantor_with_many_patterns_is_limited() {
     assert_eq!(accepted(&node, WEB, lease), [true; 5]);
     assert_eq!(accepted(&node, ADS, lease), [false; 5]);
 }
+
+#[test]
+fn foreign_instance_does_not_lock_out_the_grantor_from_level_4_on() {
+    for level in [3, 4] {
+        let mut node = enforced(FeatureLevel::new(level));
+        let lease = granted(&mut node, bearer(ADS));
+        node.apply_from(bearer(DEFAULT_NAMESPACE), &register_with_lease("a", lease));
+        assert_eq!(node.state.instance_count(), 1);
+        assert_eq!(accepted(&node, ADS, lease), [level == 4; 5]);
+        assert_eq!(accepted(&node, DEFAULT_NAMESPACE, lease), [true; 5]);
+        node.apply(&set_role("ads", &["register default/other"]));
+        assert_eq!(accepted(&node, ADS, lease), [false; 5]);
+    }
+}

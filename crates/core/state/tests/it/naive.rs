@@ -64,11 +64,15 @@ pub(crate) struct NaiveLease {
     /// The `register` patterns of its grantor; empty if they are not recorded.
     pub(crate) patterns: Vec<ServicePattern>,
     pub(crate) is_unguarded: bool,
+    /// The roles of its token at the grant.
+    pub(crate) team: Vec<String>,
     pub(crate) token: Option<TokenId>,
 }
 
 #[derive(Debug, Clone)]
 pub(crate) struct NaiveGuard {
+    /// The roles of the team to which it is confined.
+    pub(crate) team: Option<Vec<String>>,
     pub(crate) scope: GuardScope,
     pub(crate) state: NaiveGuardState,
     pub(crate) token: Option<TokenId>,

@@ -6,19 +6,23 @@ use quorate_model::{
     Availability, CopyChange, FeatureLevel, GuardScope, LeaseId, Lifetime, Liveness, MinAvailable, Origin,
     ReadableServices, ServiceKey, limits,
 };
-use quorate_state::{Command, CopyWrite, Counted, Mutation, Outcome, Rejection, State, Takeover};
+use quorate_state::{Command, CopyWrite, Counted, GuardCounts, Mutation, Outcome, Rejection, State, Takeover};
 
 use crate::{
     guards::{Fleet, service, share},
     samples::{
-        Node, batch, bearer, bootstrap_at, clear_override, deregister, disable_target, drain, grant,
-        grant_with_remove_after, key, lapse, minimum_patch, namespace_scope, parts, position, raise_guard, register,
-        register_with_lease, revoke, set_override, snapshot_round_trip, spec, ttl, web,
+        Node, batch, bearer, bootstrap_at, clear_override, create_token, deregister, disable_target, drain, drop_guard,
+        grant, grant_with_remove_after, key, lapse, minimum_patch, namespace_scope, parts, position, raise_guard,
+        register, register_with_lease, revoke, revoke_token, set_override, set_role, snapshot_round_trip, spec, ttl,
+        web,
     },
 };
 
 const CARELESS: u64 = 1;
 const OTHER: u64 = 2;
+const THIRD: u64 = 3;
+/// Has the role of `CARELESS`.
+const SIBLING: u64 = 11;
 
 fn send(node: &mut Node, token: u64, command: &Command) -> Outcome {
     let at = position(node.state.applied().get() + 1);
@@ -114,6 +118,9 @@ fn origins_of_one_token_leave_a_reserve() {
 
 /// Registers instances of a service, each with its own lease.
 fn add(fleet: &mut Fleet, token: u64, service: &str, numbers: impl IntoIterator<Item = usize>) {
+    let role = format!("team-{}", token % 10);
+    fleet.node.apply(&set_role(&role, &["register */*"]));
+    fleet.node.apply(&create_token(token, &[role.as_str()], 0));
     for number in numbers {
         let mut key = key(&format!("i{number}"));
         key.service = service.parse().expect("valid");
@@ -199,6 +206,65 @@ fn watchers_see_that_an_instance_was_suspect_under_a_confined_guard() {
         changes.instances[0].before.as_ref().unwrap().standing.liveness,
         Liveness::Suspect
     );
+}
+
+#[test]
+fn tokens_with_the_same_roles_are_one_team_also_after_a_revocation() {
+    let mut fleet = Fleet::at_level(4, 0);
+    add(&mut fleet, CARELESS, "jobs", 0..6);
+    add(&mut fleet, SIBLING, "jobs", 6..12);
+    add(&mut fleet, OTHER, "web", 12..14);
+    add(&mut fleet, THIRD, "large", 14..30);
+    fleet.node.apply(&revoke_token(CARELESS));
+    fleet.lapse(1_000, 0..13);
+    assert_eq!(snapshot_round_trip(&fleet.node.state), fleet.node.state);
+    assert_eq!(
+        [0, 6, 12].map(|it| fleet.liveness(it)),
+        [Liveness::Suspect, Liveness::Suspect, Liveness::Lapsed]
+    );
+    fleet.lapse(1_000, [13]);
+    assert_eq!(
+        fleet.liveness(12),
+        Liveness::Suspect,
+        "the fault has hit all of another team"
+    );
+    assert_eq!(snapshot_round_trip(&fleet.node.state), fleet.node.state);
+}
+
+#[test]
+fn extending_a_guard_does_not_move_it_to_a_full_share() {
+    let mut node = Node::at_level(FeatureLevel::TOKEN_SHARES);
+    for number in 0..limits::GUARDS_MAX {
+        send(&mut node, CARELESS, &raise_guard(service(&format!("n{number}")), 1_000));
+    }
+    for (token, ms) in [(OTHER, 1_000), (CARELESS, 2_000)] {
+        assert_eq!(
+            rejection(send(&mut node, token, &raise_guard(service("other"), ms))),
+            None
+        );
+        assert_eq!(counts(&node, Counted::Guards), [10_000, 1]);
+    }
+}
+
+#[test]
+fn cached_counts_of_guards_follow_newer_and_older_views() {
+    let mut node = Node::at_level(FeatureLevel::TOKEN_SHARES);
+    let views = [
+        (raise_guard(service("web"), 1_000), [1, 1]),
+        (raise_guard(service("ads"), 1_000), [2, 1]),
+        (raise_guard(service("ads"), 2_000), [2, 1]),
+        (raise_guard(namespace_scope(), 1_000), [3, 2]),
+        (drop_guard(service("web")), [2, 1]),
+    ]
+    .map(|(command, expected)| {
+        node.apply(&command);
+        (node.state.clone(), expected)
+    });
+    let readers = ["default/*", "default/web"].map(|it| ReadableServices::matching([it.parse().unwrap()]));
+    let mut cache = GuardCounts::default();
+    for (state, expected) in views.iter().chain(views.iter().rev()) {
+        assert_eq!(readers.each_ref().map(|it| cache.count(state, it)), *expected);
+    }
 }
 
 /// Grants a lease, and retains so many outcomes for it. The lease has an instance.

@@ -4,7 +4,7 @@ use quorate_model::{Check, CheckOutput, Checks, FeatureLevel, Health, LeaseId, L
 use quorate_state::{Command, Mutation, Takeover};
 
 use crate::samples::{
-    Node, bearer, create_token, grant, key, lapse, parts, revive, revoke_token, set_enforcement, set_role,
+    Node, bearer, create_token, delete_role, grant, key, lapse, parts, revive, revoke_token, set_enforcement, set_role,
     snapshot_round_trip, spec,
 };
 
@@ -22,8 +22,8 @@ fn health(node: &Node) -> Health {
     node.state.instance(&key("a")).expect("valid").health()
 }
 
-/// An instance that warns, and lapses after `change`. Also returns the command that revives it.
-fn lapsed_after(level: FeatureLevel, change: &Command) -> (Node, Command) {
+/// An instance that warns, and lapses after `changes`. Also returns the command that revives it.
+fn lapsed_after(level: FeatureLevel, changes: &[&Command]) -> (Node, Command) {
     let mut node = Node::at_level(level);
     node.apply(&set_role("web", &["register default/*"]));
     node.apply(&create_token(1, &["web"], 0));
@@ -39,7 +39,9 @@ fn lapsed_after(level: FeatureLevel, change: &Command) -> (Node, Command) {
         registered_at_ms: 0,
     }));
     node.apply(&report(Verdict::Warning));
-    node.apply(change);
+    for change in changes {
+        node.apply(change);
+    }
     node.apply(&lapse(&[(lease, lease)]));
     let revival = revive(&[(lease, node.state.revision().get())]);
     (node, revival)
@@ -54,14 +56,25 @@ fn check_is_critical_only_during_the_lapse_of_a_token_without_the_rule() {
         (FeatureLevel::TOKEN_SHARES, &revoke_token(1), Health::Warning),
         (FeatureLevel::KEYS, &narrowing, Health::Warning),
     ] {
-        let (mut node, revival) = lapsed_after(level, change);
+        let (mut node, revival) = lapsed_after(level, &[change]);
         assert_eq!(health(&node), expected, "{change:?}");
         assert_eq!(snapshot_round_trip(&node.state), node.state);
         node.apply(&revival);
         assert_eq!(health(&node), Health::Warning);
     }
-    let (mut node, revival) = lapsed_after(FeatureLevel::TOKEN_SHARES, &narrowing);
+    let (mut node, revival) = lapsed_after(FeatureLevel::TOKEN_SHARES, &[&narrowing]);
     node.apply(&report(Verdict::Critical));
     node.apply(&revival);
     assert_eq!(health(&node), Health::Critical, "a report replaces the last result");
+}
+
+#[test]
+fn revoked_token_is_judged_by_its_former_roles_while_they_exist() {
+    for (change, expected) in [
+        (set_role("web", &["register default/other"]), Health::Critical),
+        (delete_role("web"), Health::Warning),
+    ] {
+        let (node, _) = lapsed_after(FeatureLevel::TOKEN_SHARES, &[&revoke_token(1), &change]);
+        assert_eq!(health(&node), expected, "{change:?}");
+    }
 }

@@ -6,7 +6,7 @@ use quorate_model::{
 };
 use quorate_state::{Effect, Event, Guard, Outcome};
 
-use super::{Applied, Naive, NaiveGuard, NaiveGuardState};
+use super::{Applied, Naive, NaiveGuard, NaiveGuardState, NaiveLease};
 
 /// Numbers of instances in a scope.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -67,36 +67,50 @@ impl Naive {
         }
     }
 
-    fn token_of(&self, instance: &InstanceParts) -> Option<TokenId> {
-        self.find_lease(instance.lease?)?.token
+    fn team_of(&self, instance: &InstanceParts) -> Option<&[String]> {
+        Some(self.find_lease(instance.lease?)?.team.as_slice())
     }
 
     fn guard_token(&self, scope: &GuardScope) -> Option<TokenId> {
         self.guards.iter().find(|stored| stored.scope == *scope)?.token
     }
 
-    fn confined_to(&self, scope: &GuardScope) -> Option<TokenId> {
-        let is_automatic = self.raised(scope)?.cause != GuardCause::Operator;
-        self.guard_token(scope)
-            .filter(|_| is_automatic && !matches!(scope, GuardScope::Service(_)))
+    fn confined_to(&self, scope: &GuardScope) -> Option<&[String]> {
+        self.guards
+            .iter()
+            .find(|stored| stored.scope == *scope)?
+            .team
+            .as_deref()
     }
 
     fn applies_to(&self, scope: &GuardScope, instance: &InstanceParts) -> bool {
         self.confined_to(scope)
-            .is_none_or(|only| self.token_of(instance) == Some(only))
+            .is_none_or(|only| self.team_of(instance) == Some(only))
     }
 
-    fn affects_other_tokens(&self, scope: &GuardScope, token: TokenId) -> bool {
-        let Counted { leased, counted } = self.counted_of(scope, &|it| self.token_of(it) != Some(token));
-        (counted >= 5 && counted * 100 > leased * 15) || (counted >= 2 && counted == leased)
+    fn affects_other_teams(&self, scope: &GuardScope, team: &[String]) -> bool {
+        let teams = self.leases.iter().map(|record| record.team.as_slice());
+        teams
+            .filter(|other| !other.is_empty() && *other != team)
+            .map(|other| self.counted_of(scope, &|it| self.team_of(it) == Some(other)))
+            .chain([self.counted_of(scope, &|it| self.team_of(it) != Some(team))])
+            .any(|Counted { leased, counted }| {
+                (counted >= 5 && counted * 100 > leased * 15) || (counted >= 2 && counted == leased)
+            })
     }
 
-    fn causing_token(&self, scope: &GuardScope) -> Option<TokenId> {
-        self.leases.iter().filter_map(|record| record.token).find(|token| {
-            let own = self.counted_of(scope, &|it| self.token_of(it) == Some(*token)).counted;
-            let is_alone = own >= 5 && !self.affects_other_tokens(scope, *token);
+    fn causing_lease(&self, scope: &GuardScope) -> Option<&NaiveLease> {
+        let causing = self.leases.iter().filter(|record| {
+            if record.team.is_empty() || self.counted_of(scope, &|it| it.lease == Some(record.lease.id)).counted == 0 {
+                return false;
+            }
+            let own = self
+                .counted_of(scope, &|it| self.team_of(it) == Some(record.team.as_slice()))
+                .counted;
+            let is_alone = own >= 5 && !self.affects_other_teams(scope, &record.team);
             2 * own > self.counted(scope).counted && (is_alone || matches!(scope, GuardScope::Service(_)))
-        })
+        });
+        causing.min_by_key(|record| record.token)
     }
 
     pub(crate) fn counted(&self, scope: &GuardScope) -> Counted {
@@ -172,7 +186,7 @@ impl Naive {
     /// The sequences of these tests are too short to reach the limit of guards.
     pub(super) fn raise_if_needed(&mut self, now: Revision, scope: &GuardScope) -> Option<Event> {
         if self.raised(scope).is_some() {
-            let is_widened = self.affects_other_tokens(scope, self.confined_to(scope)?);
+            let is_widened = self.affects_other_teams(scope, self.confined_to(scope)?);
             return is_widened.then(|| self.raise(now, scope, GuardCause::Share, GuardTime::default(), None));
         }
         let Counted { leased, counted } = self.counted(scope);
@@ -183,7 +197,10 @@ impl Naive {
         } else {
             return None;
         };
-        Some(self.raise(now, scope, cause, GuardTime::default(), self.causing_token(scope)))
+        let (token, team) = self.causing_lease(scope).map(|it| (it.token, it.team.clone())).unzip();
+        let event = self.raise(now, scope, cause, GuardTime::default(), token.flatten());
+        self.guards.last_mut()?.team = team.filter(|_| !matches!(scope, GuardScope::Service(_)));
+        Some(event)
     }
 
     fn raise(
@@ -222,8 +239,12 @@ impl Naive {
     fn put_guard(&mut self, scope: &GuardScope, state: Option<NaiveGuardState>, token: Option<TokenId>) {
         self.guards.retain(|stored| stored.scope != *scope);
         let scope = scope.clone();
-        self.guards
-            .extend(state.map(|state| NaiveGuard { scope, state, token }));
+        self.guards.extend(state.map(|state| NaiveGuard {
+            team: None,
+            scope,
+            state,
+            token,
+        }));
     }
 
     fn drop_raised(&mut self, now: Revision, scope: &GuardScope) -> Event {

@@ -78,6 +78,7 @@ impl Naive {
             lapsed: None,
             patterns: vec![],
             token: self.sender_token,
+            team: self.sender_roles(),
             is_unguarded: false,
         });
     }

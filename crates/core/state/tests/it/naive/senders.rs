@@ -76,6 +76,14 @@ impl Naive {
         })
     }
 
+    pub(super) fn sender_roles(&self) -> Vec<String> {
+        let tokens = self.tokens.iter().filter(|token| Some(token.id) == self.sender_token);
+        tokens
+            .flat_map(quorate_model::Token::roles)
+            .map(|name| name.as_str().to_owned())
+            .collect()
+    }
+
     fn register_patterns(&self, sender: Sender) -> Vec<ServicePattern> {
         let has_role = |name: &str| match sender {
             Sender::Administrator => name == "admin",
@@ -97,11 +105,25 @@ impl Naive {
 
     fn may_use(&self, patterns: &[ServicePattern], record: &NaiveLease) -> bool {
         let instances = self.instances_of(record.lease.id);
+        let overlaps = patterns
+            .iter()
+            .any(|own| record.patterns.iter().any(|other| overlap(own, other)));
         if instances.is_empty() && !record.patterns.is_empty() {
-            let mut own = patterns.iter();
-            return own.any(|own| record.patterns.iter().any(|other| overlap(own, other)));
+            return overlaps;
         }
-        let mut services = instances.iter().map(quorate_model::InstanceKey::service_key);
-        services.all(|service| patterns.iter().any(|pattern| pattern.matches(&service)))
+        let services = instances.iter().map(quorate_model::InstanceKey::service_key);
+        let denied: Vec<ServiceKey> = services
+            .filter(|service| !patterns.iter().any(|it| it.matches(service)))
+            .collect();
+        let is_creator = !record.team.is_empty() && record.team.iter().all(|role| self.sender_roles().contains(role));
+        let are_foreign = if record.patterns.is_empty() {
+            denied.len() < instances.len()
+        } else {
+            overlaps
+                && !denied
+                    .iter()
+                    .any(|service| record.patterns.iter().any(|it| it.matches(service)))
+        };
+        denied.is_empty() || (is_creator && are_foreign)
     }
 }
