@@ -565,3 +565,26 @@ async fn stop_fails_while_an_instance_of_an_earlier_address_stays() {
     second.signal(Signal::TERM);
     assert_eq!(second.wait_for_exit(SETTLED_WITHIN).await.code(), Some(1));
 }
+
+#[tokio::test]
+async fn refused_endpoint_is_critical_after_a_restart_until_the_definition_is_reverted() {
+    let cluster = Cluster::start(1).await;
+    let directory = new_directory(&cluster, "services");
+    let define = |name: &str, fields: &str| {
+        let text = format!("service {{ name = {name:?}, {fields} }}");
+        write(&directory, &format!("{name}.hcl"), &text);
+    };
+    define("a", "port = 1");
+    define("b", "port = 1");
+    let first = agent(&cluster, "first", &directory, "--ttl=1h");
+    wait_for_states(&cluster, &["a passing enabled", "b passing enabled"]).await;
+    stop(first).await;
+    cluster.run(&["quota", "set", "*/*", "--bytes=1"]).await.exited_with(0);
+    define("a", r#"port = 2, tags = ["new"]"#);
+    define("b", r#"port = 1, tags = ["new"]"#);
+    let second = agent(&cluster, "second", &directory, "--ttl=1h");
+    wait_for_log(&second, "agent-definition is critical: the definition is refused").await;
+    wait_for_states(&cluster, &["a critical enabled", "b passing enabled"]).await;
+    define("a", "port = 1");
+    wait_for_states(&cluster, &["a passing enabled", "b passing enabled"]).await;
+}

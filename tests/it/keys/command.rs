@@ -105,6 +105,12 @@ async fn rollback_has_a_dry_run_spares_neighbours_and_warns_of_unknown_keys() {
     assert!(listed.starts_with(expected), "{listed}");
     assert_eq!(json(&cluster, &format!("{rollback} --any-prefix")).await["deleted"], 1);
 
+    ok(&cluster, "key put vault/new secret").await;
+    let skipping = quorate(&cluster, &format!("key rollback --prefix vault/ --to {good}")).await;
+    skipping
+        .exited_with(0)
+        .assert_stderr_line(&["warning: skipped \"vault/new\""]);
+
     for (line, warns) in [
         ("key purge shop/pol", true),
         ("key purge --prefix shp/", true),

@@ -6,13 +6,16 @@ use std::{
     time::Duration,
 };
 
-use quorate_client::keys::{Keys, Lock, LockOptions};
+use quorate_client::{
+    Error, Reason,
+    keys::{Keys, Lock, LockOptions},
+};
 use quorate_model::{
     NamespaceName, Owner, PageRequest,
     keys::{KeyName, KeyPrefix, KeySelection},
 };
 use quorate_server::SystemClock;
-use tokio::time::timeout;
+use tokio::time::{Instant, sleep, timeout};
 
 use super::Context;
 use crate::{
@@ -24,6 +27,10 @@ use crate::{
 
 /// How long the search for the lock of `consul lock` may delay the command.
 const CONSUL_LOCK_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The first and the longest pause after a limit has refused the lock. Each attempt takes three log entries.
+const LIMIT_PAUSE_MIN: Duration = Duration::from_millis(250);
+const LIMIT_PAUSE_MAX: Duration = Duration::from_secs(4);
 
 pub(super) async fn run(context: &Context, args: &LockArgs) -> Result<ExitCode, Failure> {
     match &args.verb {
@@ -42,7 +49,7 @@ async fn run_command(context: &Context, args: &LockRunArgs) -> Result<ExitCode, 
         .map_err(|error| context.failure(&error))?
         .keys(context.namespace.clone());
     let lock = tokio::select! {
-        lock = keys.lock(args.key.clone(), options(args)) => lock.map_err(|error| context.failure(&error))?,
+        lock = acquire(&keys, args) => lock.map_err(|error| context.failure(&error))?,
         signal = signals.next_fatal() => return Ok(supervisor::signal_code(signal.as_raw())),
         never = supervisor::reap_orphans() => match never {},
     };
@@ -67,6 +74,24 @@ async fn run_command(context: &Context, args: &LockRunArgs) -> Result<ExitCode, 
     result
 }
 
+/// Also waits while a quota or another limit is full: if all standbys exited, the election would stay without a leader.
+async fn acquire(keys: &Keys, args: &LockRunArgs) -> Result<Lock, Error> {
+    let (started, mut pause) = (Instant::now(), LIMIT_PAUSE_MIN);
+    let left = || args.wait().map(|wait| wait.saturating_sub(started.elapsed()));
+    loop {
+        match Box::pin(keys.lock(args.key.clone(), options(args).wait(left()))).await {
+            Err(error) if error.reason() == Some(Reason::LimitExceeded) && left() != Some(Duration::ZERO) => {
+                if pause == LIMIT_PAUSE_MIN {
+                    output::print_message(format_args!("warning: cannot acquire the lock, retrying: {error}"));
+                }
+            }
+            result => return result,
+        }
+        sleep(pause.min(left().unwrap_or(pause))).await;
+        pause = LIMIT_PAUSE_MAX.min(pause * 2);
+    }
+}
+
 /// The key of `consul lock` for this name, if it exists. It need not be held: that of a semaphore never is.
 async fn find_consul_lock(keys: &Keys, name: &KeyName) -> Option<String> {
     let key = format!("{}/.lock", name.as_str().trim_matches('/'));
@@ -79,10 +104,7 @@ async fn find_consul_lock(keys: &Keys, name: &KeyName) -> Option<String> {
 }
 
 fn options(args: &LockRunArgs) -> LockOptions {
-    let mut options = LockOptions::default()
-        .ttl(args.ttl)
-        .lock_delay(args.lock_delay)
-        .wait(args.wait());
+    let mut options = LockOptions::default().ttl(args.ttl).lock_delay(args.lock_delay);
     if let Some(value) = &args.value {
         options = options.value(value.clone());
     }

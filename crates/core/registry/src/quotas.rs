@@ -5,7 +5,7 @@ mod ranking;
 use std::{cmp::Reverse, collections::BTreeMap, iter, time::Duration};
 
 use quorate_model::{
-    ClusterAction, Consistency, Permission, Role, ServiceAction, ServiceName, TokenId,
+    ClusterAction, Consistency, Permission, Role, ServiceAction, TokenId,
     keys::{
         KeyAction, KeyPattern,
         limits::{HISTORY_LEN_MAX, KEYS_MAX},
@@ -121,14 +121,25 @@ impl ReadableUsage {
     }
 
     /// The quotas that the caller may see, in the order of their patterns.
-    pub fn quotas(&self) -> impl Iterator<Item = (&KeyPattern, &Quota)> {
-        self.state.all_quotas().filter(|(pattern, _)| self.shows(pattern))
+    ///
+    /// A quota that counts keys beyond the rules of the caller has only its instances and their limit.
+    pub fn quotas(&self) -> impl Iterator<Item = (&KeyPattern, Quota)> {
+        self.state.all_quotas().filter_map(|(pattern, quota)| {
+            let mut shown = *quota;
+            if self.shows(pattern, quota) {
+                return Some((pattern, shown));
+            }
+            (shown.limits.keys, shown.limits.bytes) = (None, None);
+            (shown.usage.keys, shown.usage.bytes) = (0, 0);
+            (!shown.limits.is_empty() && self.applies(pattern, quota)).then_some((pattern, shown))
+        })
     }
 
-    /// The other quotas without their patterns, for a caller with `cluster-read`.
-    pub fn hidden_quotas(&self) -> impl Iterator<Item = &Quota> {
-        let hidden = (self.state.all_quotas()).filter(|(pattern, _)| self.reads_cluster && !self.shows(pattern));
-        hidden.map(|(_, quota)| quota)
+    /// The quotas that are not shown in full, without their patterns, for a caller with `cluster-read`.
+    pub fn hidden_quotas(&self) -> impl Iterator<Item = Quota> {
+        let all = self.state.all_quotas();
+        let hidden = all.filter(|(pattern, quota)| self.reads_cluster && !self.shows(pattern, quota));
+        hidden.map(|(_, quota)| *quota)
     }
 
     /// The counts of all tokens, or without `cluster-read` those of the caller. Ordered by kind, the highest first.
@@ -155,9 +166,10 @@ impl ReadableUsage {
     pub fn report(&self, pattern: &KeyPattern, top: usize) -> UsageReport {
         let total: Usage = self.rows(pattern).map(|(_, _, usage)| usage).sum();
         let [mut namespaces, mut services, mut prefixes] = [(); 3].map(|()| Ranking::new(total, top));
-        let start = pattern.parts()[1].0.len();
+        let [_, (selected, is_prefix)] = pattern.parts();
+        let (start, wildcard) = (selected.len(), if is_prefix { "*" } else { "" });
         for (namespace, name, usage) in self.rows(pattern) {
-            namespaces.add((namespace, "", "*"), usage);
+            namespaces.add((namespace, selected, wildcard), usage);
             if usage.keys == 0 {
                 services.add((namespace, name, ""), usage);
             } else if let Some(slash) = name[start..].find('/') {
@@ -181,7 +193,7 @@ impl ReadableUsage {
             services,
             prefixes,
             quotas: (quotas.into_iter().take(top))
-                .map(|(pattern, quota)| (pattern.clone(), *quota))
+                .map(|(pattern, quota)| (pattern.clone(), quota))
                 .collect(),
             tokens,
             is_truncated,
@@ -228,15 +240,29 @@ impl ReadableUsage {
         totals
     }
 
-    /// Whether the caller may see the pattern of a quota. `cluster-read` shows the names of namespaces, but not of keys.
-    fn shows(&self, pattern: &KeyPattern) -> bool {
+    /// Whether the caller may see all of a quota. `cluster-read` shows the names of namespaces, but not of keys.
+    fn shows(&self, pattern: &KeyPattern, quota: &Quota) -> bool {
         let [_, (name, _)] = pattern.parts();
-        let reaches = |rules: &PatternIndex| rules.patterns().iter().any(|rule| overlap(rule, pattern));
         self.manages_cluster
             || (self.reads_cluster && name.is_empty())
-            || reaches(&self.keys)
-            || (reaches(&self.services) && (name.is_empty() || ServiceName::try_from(name).is_ok()))
+            || self.keys.patterns().iter().any(|rule| covers(rule, pattern))
+            || (quota.usage.keys == 0 && self.applies(pattern, quota))
     }
+
+    /// Whether a quota concerns the caller. A pattern without instances may name keys, so that a wider rule for services
+    /// does not suffice.
+    fn applies(&self, pattern: &KeyPattern, quota: &Quota) -> bool {
+        let is_known =
+            |rule: &KeyPattern| quota.usage.instances > 0 || part_matches(pattern.parts()[1], rule.parts()[1].0);
+        self.keys.patterns().iter().any(|rule| overlap(rule, pattern))
+            || (self.services.patterns().iter()).any(|rule| overlap(rule, pattern) && is_known(rule))
+    }
+}
+
+/// Whether a rule matches all names that a pattern matches.
+fn covers(rule: &KeyPattern, pattern: &KeyPattern) -> bool {
+    let mut parts = rule.parts().into_iter().zip(pattern.parts());
+    parts.all(|(wide, narrow)| part_matches(wide, narrow.0) && (wide.1 || !narrow.1))
 }
 
 fn readable<'a>(

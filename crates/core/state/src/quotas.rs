@@ -53,9 +53,10 @@ pub struct QuotaOutcome {
 pub enum QuotaRejection {
     /// The write would exceed a quota.
     #[error(
-        "the quota {pattern} allows {limit} {}, {used} are in use, and the write adds {added}; nothing was done: remove \
+        "the quota {pattern} allows {limit} {}, {used} {} in use, and the write adds {added}; nothing was done: remove \
          unneeded instances or keys, or ask an administrator to raise the quota",
-        .resource.name()
+        unit(*.resource, *.limit),
+        verb(*.used)
     )]
     Exceeded {
         /// The pattern. It matches a name in the write, so it reveals no other name.
@@ -91,6 +92,19 @@ pub(crate) struct UsageChange<'a> {
     name: &'a str,
     before: Usage,
     after: Usage,
+}
+
+fn unit(resource: Resource, count: u64) -> &'static str {
+    let plural = resource.name();
+    if count == 1 {
+        plural.trim_end_matches('s')
+    } else {
+        plural
+    }
+}
+
+fn verb(count: u64) -> &'static str {
+    if count == 1 { "is" } else { "are" }
 }
 
 // === impl QuotaLimits ===
@@ -202,6 +216,16 @@ impl Quotas {
     pub(crate) fn has_room(&self, key: &InstanceKey, added: Usage) -> bool {
         let mut patterns = self.index.matching(key.namespace.as_str(), key.service.as_str());
         patterns.all(|pattern| self.excess(pattern, added).is_none())
+    }
+
+    /// The most bytes by which a quota of a key is above its limit.
+    pub(crate) fn excess_bytes(&self, key: &Key) -> u64 {
+        let patterns = self.index.matching(key.namespace.as_str(), key.name.as_str());
+        let excesses = patterns.filter_map(|pattern| {
+            let quota = self.all.get(pattern)?;
+            quota.usage.bytes.checked_sub(quota.limits.bytes?)
+        });
+        excesses.max().unwrap_or(0)
     }
 
     /// Rejects changes that together leave a quota above a limit, and higher than before.

@@ -5,6 +5,7 @@
 
 mod adoption;
 mod leases;
+mod outdated;
 mod unread;
 
 use std::{
@@ -310,7 +311,8 @@ impl Registrar {
             .cloned()
             .collect();
         let registered = self.register().await;
-        self.report(&delayed).await.and(registered)?;
+        let withdrawn = Box::pin(self.withdraw_outdated(&delayed)).await;
+        self.report(&delayed).await.and(registered).and(withdrawn)?;
         self.enable().await?;
         self.deregister().await
     }

@@ -1,6 +1,6 @@
 //! Usage and quotas of a running cluster.
 
-use quorate_tests::{Cluster, Finished};
+use quorate_tests::{Cluster, Finished, Process, SETTLED_WITHIN, ensure, eventually};
 use serde_json::{Value, json};
 
 use super::setup::{create_token, enforce, set_role};
@@ -72,6 +72,10 @@ async fn usage_and_metrics_name_only_readable_keys() {
         let quota = json!({ "pattern": format!("default/{team}/*"), "maxKeys": 2 });
         http.send("PUT", "/v1/quotas", quota.to_string()).await.ok();
     }
+    for pattern in ["default/secret*", "default/*"] {
+        let quota = json!({ "pattern": pattern, "maxKeys": 9, "maxInstances": 9 });
+        http.send("PUT", "/v1/quotas", quota.to_string()).await.ok();
+    }
     let admin = enforce(&cluster).await;
     set_role(&admin, "team", &["key-write default/own/*", "read */*"]).await;
     set_role(&admin, "monitor", &["cluster-read"]).await;
@@ -83,7 +87,10 @@ async fn usage_and_metrics_name_only_readable_keys() {
     assert_eq!(usage["total"], json!({ "instances": 0, "keys": 1, "bytes": 8 }));
     assert_eq!(usage["limits"], json!([]));
     assert_eq!(usage["quotas"][0]["pattern"], "default/own/*");
+    let nothing = json!({ "instances": 0, "keys": 0, "bytes": 0 });
+    assert_eq!(usage["quotas"][1]["usage"], nothing);
     let below = team.get("/v1/usage?pattern=default/own/*").await.ok();
+    assert_eq!(below["namespaces"][0]["name"], "default/own/*");
     assert_eq!(below["prefixes"][0]["name"], "default/own/a/*");
 
     let metrics = String::from_utf8(monitor.get("/metrics").await.body.to_vec()).unwrap();
@@ -91,4 +98,28 @@ async fn usage_and_metrics_name_only_readable_keys() {
         let line = format!("quorate_quota_used_ratio{{pattern=\"{pattern}\",resource=\"keys\"}} 0.5\n");
         assert!(metrics.contains(&line) && !metrics.contains("secret/"), "{metrics}");
     }
+}
+
+#[tokio::test]
+async fn full_quota_lets_a_holder_release_and_a_standby_wait() {
+    let cluster = consul::start(1, "").await;
+    let api = consul::api(&cluster, 1);
+    let session: Value = serde_json::from_str(&put(&api, "/v1/session/create", "{}").await.1).unwrap();
+    let id = session["ID"].as_str().unwrap();
+    put_ok(&api, &format!("/v1/kv/held?acquire={id}"), "old").await;
+    quorate(&cluster, "quota set default/* --bytes 1", 0).await;
+    let (code, text) = put(&api, &format!("/v1/kv/held?release={id}"), "x".repeat(2_000)).await;
+    assert!(code == 422 && text.contains("released without"), "{code} {text}");
+    assert_eq!(quorate(&cluster, "key get held", 0).await.stdout.trim(), "old");
+    quorate(&cluster, "lock run held --no-wait -- true", 0).await;
+
+    quorate(&cluster, "lock run job --no-wait -- true", 1).await;
+    let line = format!("lock run job --endpoints={} -- true", cluster.addresses(1).client);
+    let mut standby = Process::start(cluster.files(), "standby", line.split(' '));
+    eventually(SETTLED_WITHIN, "the standby warns", async || {
+        ensure(standby.log().contains("retrying"), standby.log())
+    })
+    .await;
+    quorate(&cluster, "quota clear default/*", 0).await;
+    assert_eq!(standby.wait_for_exit(SETTLED_WITHIN).await.code(), Some(0));
 }

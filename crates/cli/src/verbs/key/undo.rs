@@ -1,7 +1,10 @@
 //! `key rollback` and `key purge`.
 
 use quorate_client::{ClusterResponse, Reason, keys::Written};
-use quorate_model::{Revision, keys::KeyRange};
+use quorate_model::{
+    Revision,
+    keys::{KeyName, KeyRange},
+};
 
 use super::{Context, print_written, writer};
 use crate::{
@@ -9,6 +12,9 @@ use crate::{
     failure::Failure,
     output::{self, KeyChange, RollbackPreviewView},
 };
+
+/// The skipped keys that a warning names: about one screen.
+const NAMED_MAX: usize = 20;
 
 pub(super) async fn rollback(context: &Context, args: &KeyRollbackArgs) -> Result<(), Failure> {
     let (keys, range) = (writer(context, &args.write), args.keys.written_range()?);
@@ -23,12 +29,18 @@ pub(super) async fn rollback(context: &Context, args: &KeyRollbackArgs) -> Resul
         }
         return context.print(&RollbackPreviewView::from(&response));
     }
-    if needs_check {
-        check_neighbours(context, &range, args.to).await?;
-    }
+    // Afterwards, the history may no longer reach back to the revision.
+    let skipped = if range.is_prefix() {
+        check_prefix(context, &range, args.to, needs_check).await?
+    } else {
+        Vec::new()
+    };
     let response = context
         .send_write(&args.write.wait, keys.rollback(range.clone(), args.to))
         .await?;
+    if range.is_prefix() && response.value.skipped > 0 {
+        warn_of_skipped(&skipped, response.value.skipped as usize);
+    }
     if needs_check && response.value.changed > 0 && response.value.deleted.is_none() {
         output::print_message(format_args!(
             "warning: any newer key that begins with {:?} was deleted; the cluster counts such keys from feature level 4 on",
@@ -45,20 +57,44 @@ pub(super) async fn purge(context: &Context, range: KeyRange) -> Result<(), Fail
     print_written(context, &response, KeyChange::Purged)
 }
 
-/// Refuses a prefix whose final slash seems forgotten, if that makes a difference.
-async fn check_neighbours(context: &Context, range: &KeyRange, to: Revision) -> Result<(), Failure> {
+/// Refuses a prefix whose final slash seems forgotten, if that makes a difference. Returns the keys to be skipped.
+async fn check_prefix(
+    context: &Context,
+    range: &KeyRange,
+    to: Revision,
+    needs_check: bool,
+) -> Result<Vec<KeyName>, Failure> {
     match context.keys().preview_rollback(range.clone(), to).await {
-        Ok(preview) if preview.value.neighbours > 0 => {
+        Ok(preview) if needs_check && preview.value.neighbours > 0 => {
             Err(Failure::Usage(format!("nothing was done: {}", ambiguity(range))))
         }
-        Err(error) if error.reason() != Some(Reason::Unimplemented) => Err(context.failure(&error)),
-        Ok(_) | Err(_) => Ok(()),
+        Ok(preview) => Ok(preview.value.skipped_keys),
+        Err(error) if needs_check && error.reason() != Some(Reason::Unimplemented) => Err(context.failure(&error)),
+        Err(_) => Ok(Vec::new()),
+    }
+}
+
+fn warn_of_skipped(names: &[KeyName], count: usize) {
+    output::print_message(format_args!(
+        "warning: skipped keys may differ from that revision, or be newer: they are locks, have the history depth 0, \
+         or are named like forgotten keys of these kinds"
+    ));
+    for name in names.iter().take(NAMED_MAX) {
+        output::print_message(format_args!("warning: skipped {:?}", name.as_str()));
+    }
+    if let unnamed @ 1.. = count.saturating_sub(names.len().min(NAMED_MAX)) {
+        output::print_message(format_args!(
+            "warning: skipped {unnamed} not named here; --dry-run lists the names that the cluster remembers"
+        ));
     }
 }
 
 fn ambiguity(range: &KeyRange) -> String {
     let folder = format!("{}/", range.as_str());
-    format!("the rollback would change or delete keys outside of {folder:?}: use that prefix, or add --any-prefix")
+    format!(
+        "the rollback would change or delete keys outside of {folder:?}: use that prefix, omit --prefix for one key, or \
+         add --any-prefix"
+    )
 }
 
 /// The write has succeeded, so a failure of this lookup is ignored.

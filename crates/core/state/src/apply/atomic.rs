@@ -65,9 +65,9 @@ fn retained(state: &State, key: &RequestKey, digest: u64, count: usize) -> Optio
 }
 
 fn execute_or_undo(state: &mut State, batch: &AtomicBatch, sender: Option<Sender>) -> (Vec<ItemOutcome>, Vec<Event>) {
-    let before = state.clone();
+    let mut before = state.clone();
     let executed = execute(state, batch, sender).and_then(|done| {
-        let checked = quota_rules::check_batch(&before, state, batch);
+        let checked = quota_rules::check_batch(&mut before, state, batch);
         checked.map(|()| done).map_err(|rejection| (None, rejection))
     });
     executed.unwrap_or_else(|(position, rejection)| {

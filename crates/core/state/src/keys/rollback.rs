@@ -33,13 +33,13 @@ pub struct RollbackPreview {
     pub deleted: u32,
     /// The keys that would be skipped.
     pub skipped: u32,
-    /// For a prefix such as `shop`, if `shop/` has keys: the changed keys beside those, as in `shopping/`.
+    /// For a prefix such as `shop`, if it is a key or `shop/` has keys: the changed keys beside those, as in `shopping/`.
     pub neighbours: u32,
     /// The names of the keys that would be written.
     pub written_keys: Vec<KeyName>,
     /// The names of the keys that would be deleted.
     pub deleted_keys: Vec<KeyName>,
-    /// The names of the skipped keys, as far as the store remembers them.
+    /// The names of the skipped keys, as far as the store remembers them. Existing keys come first.
     pub skipped_keys: Vec<KeyName>,
 }
 
@@ -72,6 +72,11 @@ impl KeyStore {
         if self.isolates_prefixes && current.or(wanted).is_some_and(has_lock_flags) {
             return Ok(Undo::Skip);
         }
+        // Without a history, no later rollback could bring the current value back.
+        let is_irreversible = || current.is_some() && self.depth_of(key) == HistoryDepth::NONE;
+        if self.isolates_prefixes && scope.range.is_prefix() && is_irreversible() {
+            return Ok(Undo::Skip);
+        }
         Ok(wanted.map_or(Undo::Delete, Undo::Write))
     }
 
@@ -87,12 +92,14 @@ impl KeyStore {
             ..RollbackPreview::default()
         };
         let (prefix, mut has_folder, mut beside) = (scope.range.as_str(), false, 0);
+        let mut absent = Vec::new();
         for key in self.names(scope, None) {
             let next = key.name.as_str().as_bytes().get(prefix.len()).copied();
-            has_folder |= next == Some(b'/');
+            has_folder |= next.is_none_or(|next| next == b'/');
             preview.matched += 1;
             let (list, changed) = match self.undo((scope, to), key, self.get(key).map(|entry| &**entry))? {
                 Undo::Keep => continue,
+                Undo::Skip if self.get(key).is_none() => (&mut absent, 0),
                 Undo::Skip => (&mut preview.skipped_keys, 0),
                 Undo::Write(_) => (&mut preview.written_keys, 1),
                 Undo::Delete => {
@@ -108,16 +115,36 @@ impl KeyStore {
                 beside += changed;
             }
         }
+        preview.skipped_keys.append(&mut absent);
+        preview.skipped_keys.truncate(LISTED_MAX);
         if has_folder && !prefix.is_empty() && !prefix.ends_with('/') {
             preview.neighbours = beside;
         }
         Ok(preview)
     }
 
+    /// Whether a key serves only as a lock, so that the loss of its versions loses no data.
+    pub(super) fn is_lock(&self, key: &Key) -> bool {
+        self.was_locked(key) && !self.was_overwritten(key)
+    }
+
+    /// Whether the history shows that a write without a lock has replaced a value of the key.
+    fn was_overwritten(&self, key: &Key) -> bool {
+        let mut next = self.get(key).filter(|entry| entry.holder.is_none());
+        for (_, (version, replaced_at)) in self.earlier_versions(key).rev() {
+            let is_data = version.entry().is_some_and(|entry| !has_lock_flags(entry));
+            if is_data && next.is_some_and(|entry| entry.revision() == *replaced_at) {
+                return true;
+            }
+            next = version.entry();
+        }
+        false
+    }
+
     /// Whether a key is held, was last changed by a release, has the flags of a lock, or was deleted in such a state.
     ///
     /// Versions from before feature level 4 have no marker, but a holder has left a hole in their history.
-    pub(super) fn is_lock(&self, key: &Key) -> bool {
+    fn was_locked(&self, key: &Key) -> bool {
         let mut earlier = self.earlier_versions(key).rev().map(|(_, replaced)| replaced);
         let last = if let Some(entry) = self.entries.get(key) {
             if entry.is_lock || entry.version.holder.is_some() {

@@ -27,6 +27,12 @@ impl State {
         (self.traffic.spellings(node)).filter_map(|id| self.catalog.service(&NODES)?.get(id))
     }
 
+    /// Whether a record with this id would affect an instance.
+    pub(crate) fn has_instances_on(&mut self, node: &InstanceId) -> bool {
+        let host: Option<InstanceId> = node.as_str().to_ascii_lowercase().parse().ok();
+        (host.iter().chain([node])).any(|id| !self.traffic.instances_on(id, &self.catalog).is_empty())
+    }
+
     pub(crate) fn scales(&self) -> &Scales {
         &self.traffic.scales
     }

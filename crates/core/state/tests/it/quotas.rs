@@ -153,7 +153,7 @@ fn each_write_of_a_new_key_is_refused_at_the_quota() {
         consul::write(vec![consul::on("shop/b", KeyVerb::Set(consul::content("1")))], false),
         consul::write(vec![consul::lock("shop/b", session)], true),
     ] {
-        refuse(&mut node, &command, "default/shop/* allows 1 keys, 1 are in use");
+        refuse(&mut node, &command, "default/shop/* allows 1 key, 1 is in use");
     }
     accept(&mut node, &write(put("shopping/b", "1")));
     accept(&mut node, &write(transaction().rollback(prefix("shop/"), first)));
@@ -190,7 +190,27 @@ fn quota_below_the_usage_refuses_only_growth() {
     ] {
         accept(&mut node, &command);
     }
-    refuse(&mut node, &annotate("b", 200), "allows 0 bytes");
+    refuse(&mut node, &annotate("b", 11), "allows 0 bytes");
+}
+
+#[test]
+fn full_quota_accepts_a_large_drain_and_limits_the_growth_of_a_status() {
+    let mut node = Node::at_level(FeatureLevel::QUOTAS);
+    for command in [plain("a"), plain("b"), drain("b", 1_000), quota("*/*", [Some(0); 3])] {
+        accept(&mut node, &command);
+    }
+    let draining = set_availability("a", Availability::Draining, None);
+    accept(&mut node, &atomic(vec![annotate("a", 500), draining.clone()]));
+    refuse(&mut node, &atomic(vec![annotate("a", 501), draining]), "adds 1;");
+    let status = |len: usize| {
+        let mut parts = parts(80);
+        parts.metadata = Metadata::parse([("eureka.attributes".to_owned(), "x".repeat(len))]).unwrap();
+        register("b", spec(parts))
+    };
+    for step in 1..=80 {
+        accept(&mut node, &status(50 * step));
+    }
+    refuse(&mut node, &status(4_050), "adds 50;");
 }
 
 #[test]

@@ -70,6 +70,24 @@ fn weights(node: &Node) -> Vec<u16> {
         .collect()
 }
 
+#[test]
+fn full_quota_accepts_only_records_of_failing_nodes_with_instances() {
+    let mut node = Node::at_level(FeatureLevel::QUOTAS);
+    node.apply(&register_in_consul("a:1", 1));
+    let limits = quorate_state::QuotaLimits {
+        instances: Some(0),
+        keys: None,
+        bytes: Some(0),
+    };
+    node.apply(&Command::SetQuota("consul/nodes".parse().unwrap(), limits));
+    for leaked in [set_node("a", Verdict::Passing), set_node("empty", Verdict::Critical)] {
+        let outcome = node.apply(&leaked).0;
+        assert!(matches!(outcome, Outcome::Rejected(Rejection::Quota(_))), "{outcome:?}");
+    }
+    node.apply(&set_node("a", Verdict::Critical));
+    assert_eq!(weights(&node), [0]);
+}
+
 fn is_below_minimum(outcome: &Outcome) -> bool {
     matches!(outcome, Outcome::Rejected(Rejection::BelowMinimum { .. }))
 }

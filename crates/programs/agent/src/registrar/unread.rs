@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use quorate_client::Error;
-use quorate_model::{Check, CheckName, CheckState, Checks, Holder, InstanceKey, ResolvedInstance, traffic::Impairment};
+use quorate_model::{Check, CheckName, CheckState, InstanceKey, ResolvedInstance, traffic::Impairment};
 
 use super::{Origin, Registrar};
 use crate::service::{Catalog, Service, file_of, misses_check};
@@ -17,6 +17,11 @@ pub(super) enum Unread {
     Checks(Vec<String>, Vec<CheckName>),
     /// Possibly a check of a service that has had no traffic yet.
     Suspect,
+}
+
+/// Whether the cluster has added a check to its response, to show an impairment.
+pub(super) fn is_added(check: &Check, state: &CheckState) -> bool {
+    Impairment::shown_by(state).is_some_and(|it| check.name.as_str().starts_with(it.check_name()))
 }
 
 // === impl Registrar ===
@@ -75,19 +80,9 @@ impl Registrar {
 impl Unread {
     fn of(instance: &ResolvedInstance, catalog: &Catalog) -> Option<Self> {
         if let Some(file) = file_of(instance.spec()).filter(|it| catalog.unread_files.contains_key(it)) {
-            let mut parts = instance.spec().clone().into_parts();
-            (parts.holder, parts.checks) = (Holder::default(), Checks::default());
-            let service = Service {
-                parts,
-                uses_host_address: false,
-                checks: Vec::new(),
-            };
-            return Some(Self::Service(file, Arc::new(service)));
+            return Some(Self::Service(file, Arc::new(Service::without_checks(instance))));
         }
         let service = catalog.services.get(instance.key()).filter(|it| !it.is_incomplete())?;
-        let is_added = |check: &Check, state: &CheckState| {
-            Impairment::shown_by(state).is_some_and(|it| check.name.as_str().starts_with(it.check_name()))
-        };
         let missing: Vec<_> = (instance.instance.checks())
             .filter(|(check, state)| !service.has_check(&check.name) && !is_added(check, state))
             .map(|(check, _)| check.name.clone())

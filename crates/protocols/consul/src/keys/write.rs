@@ -5,11 +5,12 @@ use std::{num::IntErrorKind, sync::Arc};
 use axum::response::Response;
 use bytes::Bytes;
 use http::StatusCode;
+use quorate_gateway::{Failure as _, Reason};
 use quorate_model::{
     Revision,
-    keys::{ConsulSessionId, Value, limits::VALUE_LEN_MAX},
+    keys::{ConsulSessionId, KeyName, Value, limits::VALUE_LEN_MAX},
 };
-use quorate_state::{Content, KeyVerb, Verb, VerbFailure, VerbOutcome};
+use quorate_state::{ConsulEntry, Content, KeyVerb, Verb, VerbFailure, VerbOutcome};
 
 use super::{key_name, native_lock, short_response};
 use crate::{call::Call, refusal::Refusal, request::session};
@@ -30,10 +31,42 @@ pub(crate) async fn put(call: Arc<Call>) -> Result<Response, Refusal> {
         (Some(cas), ..) => KeyVerb::Cas(content, Revision::new(cas)),
         (_, Some(""), _) | (.., Some("")) => return Err(Refusal::internal(session::MISSING)),
         (_, Some(id), _) => KeyVerb::Lock(content, session::id(id).map_err(Refusal::internal)?),
-        (.., Some(id)) => KeyVerb::Unlock(content, id.parse().unwrap_or(ConsulSessionId::NIL)),
+        (.., Some(id)) => {
+            let holder = id.parse().unwrap_or(ConsulSessionId::NIL);
+            return Box::pin(release(&call, name, content, holder)).await;
+        }
         (None, None, None) => KeyVerb::Set(content),
     };
     write(&call, Verb::Key(name, verb)).await
+}
+
+/// If the new value exceeds a limit, releases the lock with the stored value, and still reports the refusal.
+async fn release(call: &Call, name: KeyName, content: Content, holder: ConsulSessionId) -> Result<Response, Refusal> {
+    let on_key = |verb: KeyVerb| Verb::Key(name.clone(), verb);
+    let refusal = match write(call, on_key(KeyVerb::Unlock(content, holder))).await {
+        Err(refusal) if refusal.reason() == Reason::LimitExceeded => refusal,
+        result => return result,
+    };
+    let Some(stored) = transact(call, vec![on_key(KeyVerb::Get)]).await? else {
+        return Err(refusal);
+    };
+    let verbs = vec![
+        on_key(KeyVerb::CheckIndex(stored.revision)),
+        on_key(KeyVerb::Unlock(stored.content, holder)),
+    ];
+    if transact(call, verbs).await?.is_none() {
+        return Err(refusal);
+    }
+    Err(refusal.followed_by("The lock was then released without the new value."))
+}
+
+/// Returns the last entry of a transaction, unless a verb has failed.
+async fn transact(call: &Call, verbs: Vec<Verb>) -> Result<Option<ConsulEntry>, Refusal> {
+    let outcome = call.registry().write_verbs(verbs, true, call.admitted.next_step());
+    let VerbOutcome::Done(mut entries) = outcome.await? else {
+        return Ok(None);
+    };
+    Ok(entries.pop())
 }
 
 pub(crate) async fn delete(call: Arc<Call>) -> Result<Response, Refusal> {

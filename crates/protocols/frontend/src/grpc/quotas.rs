@@ -57,7 +57,7 @@ impl quotas_server::Quotas for QuotasService {
         let (call, _) = accept_call(request);
         read(&call, |header, view| pb::ListQuotasResponse {
             header: Some(header),
-            quotas: view.quotas().map(|(pattern, it)| quota(pattern, it)).collect(),
+            quotas: view.quotas().map(|(pattern, it)| quota(pattern, &it)).collect(),
         })
         .await
     }

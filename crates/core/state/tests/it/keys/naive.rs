@@ -205,6 +205,13 @@ impl Naive {
         self.holder(name).is_some() || versions.skip_while(|it| it.entry().is_none()).take(2).any(is_held)
     }
 
+    /// Whether a kept value was replaced without a lock.
+    fn was_overwritten(&self, name: &KeyName) -> bool {
+        let is_free = |version: &KeyVersion| version.entry().is_some() && !is_held(version);
+        let mut pairs = self.all_versions(name).windows(2);
+        pairs.any(|pair| matches!(pair, [(old, false), (new, _)] if is_free(old) && is_free(new)))
+    }
+
     /// Replaces the versions of a deleted key by a gap.
     fn forget(&mut self, name: &KeyName, now: Revision) {
         let versions = self.versions.remove(name).unwrap();
@@ -348,14 +355,22 @@ impl Change<'_> {
                 continue;
             }
             let (PastVersion::Known(wanted) | PastVersion::Held(wanted)) = self.before.get_at(&name, to) else {
-                let is_exempt = is_level_4 && (self.before.is_lock(&name) || self.before.is_in_gap(&name, to));
+                let is_lock = self.before.is_lock(&name) && !self.before.was_overwritten(&name);
+                let is_exempt = is_level_4 && (is_lock || self.before.is_in_gap(&name, to));
                 if range.is_prefix() && (is_exempt || self.before.depth_of(&name) == 0) {
                     self.outcome.skipped += 1;
                     continue;
                 }
                 return Err("gone");
             };
-            match wanted.filter(|entry| !entry.is_ephemeral()) {
+            let wanted = wanted.filter(|entry| !entry.is_ephemeral());
+            let loses_value = (self.after.entries.get(&name))
+                .is_some_and(|now| wanted.is_none_or(|old| (old.flags, &old.value) != (now.flags, &now.value)));
+            if is_level_4 && range.is_prefix() && loses_value && self.before.depth_of(&name) == 0 {
+                self.outcome.skipped += 1;
+                continue;
+            }
+            match wanted {
                 Some(old) => self.update(&name, |entry| {
                     (entry.value, entry.flags) = (old.value.clone(), old.flags);
                 }),

@@ -200,3 +200,37 @@ fn preview_lists_the_changes_that_the_rollback_and_its_repetition_count() {
         store.verify();
     }
 }
+
+#[test]
+fn rollback_of_a_prefix_keeps_values_without_history_from_level_4_on() {
+    for (level, expected) in [(FeatureLevel::KEYS, (1, 0)), (FeatureLevel::UNDO, (0, 1))] {
+        let mut store = Store::at_level(level);
+        let before = store.put("a", "1");
+        store.put("vault/new", "secret");
+        let outcome = store.run(rollback("vault/", before));
+        assert_eq!((outcome.changed, outcome.skipped), expected);
+    }
+}
+
+#[test]
+fn lock_on_a_configuration_does_not_hide_its_lost_version() {
+    let mut store = Store::at_level(FeatureLevel::UNDO);
+    let lease = store.lease(0);
+    let good = store.put("shop/pool", "good");
+    for number in 0..12 {
+        store.put("shop/pool", &number.to_string());
+    }
+    let token = store
+        .run(transaction().acquire(name("shop/pool"), lease, None, true))
+        .token;
+    store.run(transaction().release(name("shop/pool"), lease, token));
+    assert_eq!(store.reject(rollback("shop/", good)), gone("shop/pool"));
+}
+
+#[test]
+fn preview_counts_the_neighbours_of_a_key() {
+    let mut store = Store::at_level(FeatureLevel::UNDO);
+    let good = store.put("app", "1");
+    store.run(put("app", "2").put(name("apple/a"), value("")));
+    assert_eq!(store.state.preview_rollback(&scope("app"), good).unwrap().neighbours, 1);
+}
