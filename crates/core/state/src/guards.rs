@@ -352,7 +352,7 @@ impl Guards {
         if matches!(state, GuardState::Dropped { .. }) {
             let parts: Vec<_> = self.counted_in(scope).map(|(part, _)| part.clone()).collect();
             for part in parts {
-                self.change_tally(&(scope.clone(), part), |tally| tally.counted = 0);
+                self.change_tally(&(scope.clone(), part), |tally| (tally.counted, tally.recent) = (0, 0));
             }
         }
         previous
@@ -417,16 +417,16 @@ impl Guards {
         instance: &Instance,
         token: Option<&TeamToken>,
         cursor: AgingCursor,
-        change: impl Fn(&mut Tally, bool, bool),
+        change: impl Fn(&mut Tally, bool, bool, bool),
     ) {
         if instance.lease().is_none() {
             return;
         }
         for scope in scopes_of(instance) {
             let counted = instance.lapse().is_some_and(|lapse| self.counts(&scope, lapse, cursor));
-            self.change_tallies(scope, token, instance, |tally| {
-                change(tally, instance.lapse().is_some(), counted)
-            });
+            let lapsed = instance.lapse().is_some();
+            let recent = counted && instance.lapse().is_some_and(|lapse| cursor.is_recent(lapse));
+            self.change_tallies(scope, token, instance, |tally| change(tally, lapsed, counted, recent));
         }
     }
 
@@ -436,12 +436,16 @@ impl Guards {
         let token = self.lapsed_tokens.get(instance.key()).cloned();
         for scope in scopes_of(instance) {
             let counted_as_recent = match self.states.get(&scope) {
-                Some(GuardState::Raised(guard)) => guard.lapsed_after_last_drop(lapse) && !guard.was_recent(lapse),
+                Some(GuardState::Raised(guard)) => guard.lapsed_after_last_drop(lapse),
                 Some(GuardState::Dropped { revision, .. }) => lapse.revision > *revision,
                 None => true,
             };
             if counted_as_recent {
-                self.change_tallies(scope, token.as_ref(), instance, |tally| tally.counted -= 1);
+                let is_covered = self.raised(&scope).is_some_and(|guard| guard.was_recent(lapse));
+                self.change_tallies(scope, token.as_ref(), instance, |tally| {
+                    tally.recent -= 1;
+                    tally.counted -= usize::from(!is_covered);
+                });
             }
         }
     }

@@ -11,21 +11,25 @@ pub(crate) struct Tally {
     pub(crate) lapsed: usize,
     /// Instances with a recent lapse and, if a guard is raised, suspect instances.
     pub(crate) counted: usize,
+    /// The counted instances with a recent lapse.
+    pub(crate) recent: usize,
 }
 
 // === impl Tally ===
 
 impl Tally {
-    pub(super) fn add(&mut self, lapsed: bool, counted: bool) {
+    pub(super) fn add(&mut self, lapsed: bool, counted: bool, recent: bool) {
         self.leased += 1;
         self.lapsed += usize::from(lapsed);
         self.counted += usize::from(counted);
+        self.recent += usize::from(recent);
     }
 
-    pub(super) fn remove(&mut self, lapsed: bool, counted: bool) {
+    pub(super) fn remove(&mut self, lapsed: bool, counted: bool, recent: bool) {
         self.leased -= 1;
         self.lapsed -= usize::from(lapsed);
         self.counted -= usize::from(counted);
+        self.recent -= usize::from(recent);
     }
 
     /// Whether so many instances have lapsed recently that a guard has to be raised.
@@ -39,13 +43,19 @@ impl Tally {
             leased: self.leased - part.leased,
             lapsed: self.lapsed - part.lapsed,
             counted: self.counted - part.counted,
+            recent: self.recent - part.recent,
         };
         rest.indicates_fault()
     }
 
-    /// Whether the instances exceed the share by themselves, or all of several have lapsed.
+    /// Whether the recent lapses exceed the share, or are all of several instances. Older ones count as long as the guard
+    /// of another team lasts, so unrelated failures would add up.
     pub(crate) fn indicates_fault(&self) -> bool {
-        self.exceeds_share(limits::GUARD_SHARE_PERCENT) || (self.counted >= 2 && self.counted == self.leased)
+        let recent = Self {
+            counted: self.recent,
+            ..*self
+        };
+        recent.exceeds_share(limits::GUARD_SHARE_PERCENT) || (self.recent >= 2 && self.recent == self.leased)
     }
 
     /// Whether so few instances are suspect that the guard can be dropped: none, or less than two thirds of the share
@@ -88,6 +98,7 @@ mod tests {
             leased,
             lapsed,
             counted,
+            recent: counted,
         }
     }
 

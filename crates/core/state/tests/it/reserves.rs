@@ -232,6 +232,14 @@ fn tokens_with_the_same_roles_are_one_team_also_after_a_revocation() {
 }
 
 #[test]
+fn unrelated_lapses_of_another_team_do_not_widen_a_confined_guard() {
+    let mut fleet = after_mass_lapse(4);
+    assert_eq!(fleet.lapse(12_000, 21..25), vec![]);
+    assert_eq!(fleet.liveness(20), Liveness::Lapsed);
+    assert_eq!(snapshot_round_trip(&fleet.node.state), fleet.node.state);
+}
+
+#[test]
 fn extending_a_guard_does_not_move_it_to_a_full_share() {
     let mut node = Node::at_level(FeatureLevel::TOKEN_SHARES);
     for number in 0..limits::GUARDS_MAX {

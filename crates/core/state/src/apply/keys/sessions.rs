@@ -53,15 +53,10 @@ fn check_new(state: &State, session: &ConsulSession) -> Result<(), Rejection> {
         return Err(Rejection::ConditionFailed { index });
     }
     let sessions = state.leases().sessions();
-    let token = state.sender_token();
     let (is_endless, is_dependent) = (session.never_ends(), !session.dependencies.is_empty());
-    sessions.all.check(Counted::Sessions, token, 1)?;
-    sessions
-        .endless
-        .check(Counted::EndlessSessions, token, is_endless.into())?;
-    sessions
-        .dependent
-        .check(Counted::DependentSessions, token, is_dependent.into())
+    state.check_sessions(&sessions.all, Counted::Sessions, 1)?;
+    state.check_sessions(&sessions.endless, Counted::EndlessSessions, is_endless.into())?;
+    state.check_sessions(&sessions.dependent, Counted::DependentSessions, is_dependent.into())
 }
 
 pub(super) fn destroy(state: &mut State, id: ConsulSessionId) -> (Outcome, Vec<Event>) {

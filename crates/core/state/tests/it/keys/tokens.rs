@@ -113,6 +113,9 @@ fn leaked_sessions_leave_a_reserve_and_end_in_steps_after_the_revocation() {
     assert_eq!(refusal(&mut node, A, &endless(10_001)), expected);
     granted(&mut node, B, &endless(10_001));
     node.apply(&revoke_token(A));
+    node.apply(&create_token(3, &["a", "web"], 0));
+    let inherited = exhausted(Counted::EndlessSessions, 10_000, 10_001);
+    assert_eq!(refusal(&mut node, 3, &endless(10_002)), inherited);
     assert_eq!(usage(&node, Counted::Sessions), [(A, 10_000), (B, 1)]);
     assert_eq!(end_leases(&mut node, false), [vec![1_024; 9], vec![784]].concat());
     assert_eq!(usage(&node, Counted::Leases), [(B, 1)]);

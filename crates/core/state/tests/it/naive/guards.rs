@@ -88,15 +88,18 @@ impl Naive {
             .is_none_or(|only| self.team_of(instance) == Some(only))
     }
 
+    fn indicates_fault(&self, scope: &GuardScope, includes: &dyn Fn(&InstanceParts) -> bool) -> bool {
+        let is_recent = |it: &InstanceParts| includes(it) && it.lapse.is_some_and(|lapse| self.is_recent(&lapse));
+        let leased = self.counted_of(scope, includes).leased;
+        let recent = self.counted_of(scope, &is_recent).counted;
+        (recent >= 5 && recent * 100 > leased * 15) || (recent >= 2 && recent == leased)
+    }
+
     fn affects_other_teams(&self, scope: &GuardScope, team: &[String]) -> bool {
         let teams = self.leases.iter().map(|record| record.team.as_slice());
-        teams
-            .filter(|other| !other.is_empty() && *other != team)
-            .map(|other| self.counted_of(scope, &|it| self.team_of(it) == Some(other)))
-            .chain([self.counted_of(scope, &|it| self.team_of(it) != Some(team))])
-            .any(|Counted { leased, counted }| {
-                (counted >= 5 && counted * 100 > leased * 15) || (counted >= 2 && counted == leased)
-            })
+        let mut others = teams.filter(|other| !other.is_empty() && *other != team);
+        self.indicates_fault(scope, &|it| self.team_of(it) != Some(team))
+            || others.any(|other| self.indicates_fault(scope, &|it| self.team_of(it) == Some(other)))
     }
 
     fn causing_lease(&self, scope: &GuardScope) -> Option<&NaiveLease> {
