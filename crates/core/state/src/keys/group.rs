@@ -102,7 +102,7 @@ impl<T: Ord + Clone> EvictionQueue<T> {
 
     /// An item by its position, counted from the one to drop next.
     pub(super) fn get(&self, position: usize) -> Option<&T> {
-        let first: (Group, Option<T>) = (Group(self.weights.heaviest().1.clone()), None);
+        let first: (Group, Option<T>) = (Group(self.weights.next_to_evict().clone()), None);
         self.items.range(first..).nth(position)?.1.as_ref()
     }
 }

@@ -7,12 +7,17 @@ use std::{mem, sync::Arc};
 
 use bytes::Bytes;
 
+/// A path with more than one such part of the total is judged alone: a subtree may also consist of many small teams.
+const PARTS: usize = 16;
+
 /// Weights of paths, of which none may begin with another. The shape depends only on the content. A clone costs O(1).
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Weights {
     /// The common beginning of all paths in this tree.
     path: Bytes,
     total: usize,
+    /// The highest weight of a single path.
+    largest: usize,
     /// None, or at least two, by descending rank.
     branches: Arc<Vec<Self>>,
 }
@@ -30,6 +35,7 @@ impl Weights {
             *self = Self::default();
         }
         let Some(mut index) = self.branch_to(path) else {
+            self.update_largest();
             return;
         };
         let branches = Arc::make_mut(&mut self.branches);
@@ -44,6 +50,19 @@ impl Weights {
         if branches.len() == 1 {
             *self = branches.remove(0);
         }
+        self.update_largest();
+    }
+
+    /// The path that has to give way: the largest if it exceeds its part, or else the end of the heaviest branches.
+    pub(super) fn next_to_evict(&self) -> &Bytes {
+        if self.largest <= self.total / PARTS {
+            return self.heaviest().1;
+        }
+        let mut end = self;
+        while let Some(next) = end.branches.iter().max_by_key(|&it| (it.largest, &it.path)) {
+            end = next;
+        }
+        &end.path
     }
 
     /// Follows the heaviest branches. Returns the path of the last fork, and the path at the end.
@@ -58,7 +77,7 @@ impl Weights {
     /// The first `matched` bytes of the path are known to be those of this tree.
     fn add_below(&mut self, matched: usize, path: &Bytes, amount: usize) {
         if self.total == 0 {
-            (self.path, self.total) = (path.clone(), amount);
+            (self.path, self.total, self.largest) = (path.clone(), amount, amount);
             return;
         }
         let rest = self.path[matched..].iter().zip(&path[matched..]);
@@ -70,6 +89,7 @@ impl Weights {
         }
         self.total += amount;
         if common == path.len() {
+            self.update_largest();
             return;
         }
         let mut index = self.branch_to(path).unwrap_or(self.branches.len());
@@ -82,6 +102,11 @@ impl Weights {
             branches.swap(index, index - 1);
             index -= 1;
         }
+        self.update_largest();
+    }
+
+    fn update_largest(&mut self) {
+        self.largest = self.branches.iter().map(|it| it.largest).max().unwrap_or(self.total);
     }
 
     fn branch_to(&self, path: &[u8]) -> Option<usize> {
@@ -110,6 +135,14 @@ mod tests {
     fn many_light_paths_outweigh_a_heavier_neighbour_and_the_last_wins_a_tie() {
         let all = weights(&[("n/a1/", 2), ("n/b/", 5), ("n/a3/", 2), ("n/a2/", 2)]);
         assert_eq!(all.heaviest(), (&Bytes::from("n/a"), &Bytes::from("n/a3/")));
+    }
+
+    #[test]
+    fn large_path_is_evicted_before_a_heavier_subtree_of_smaller_ones() {
+        let mut all = weights(&[("n/a/", 5), ("n/b/", 5), ("n/c/", 5), ("ci/log/", 9)]);
+        assert_eq!(all.next_to_evict(), &Bytes::from("ci/log/"));
+        all.subtract(b"ci/log/", 5);
+        assert_eq!(all.next_to_evict(), &Bytes::from("n/c/"));
     }
 
     #[test]
