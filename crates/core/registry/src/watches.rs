@@ -161,7 +161,9 @@ impl WatchStream {
         from: Option<ResumePoint>,
         with_loads: bool,
     ) -> Result<(), Error> {
-        let watched = self.access.authorize(watched).await?;
+        let readable = self.access.authorize(&watched.scope).await?;
+        let watched = VisibleTarget::new(watched, &readable);
+        self.session.add_readable(readable);
         let load_target = with_loads.then(|| watched.clone());
         let (scope, version) = (watched.scope.clone(), watched.filter.version.clone());
         let caller = self.access.caller();
@@ -354,15 +356,16 @@ impl WatchStream {
             let epoch = state.cluster().map_or(Epoch::ZERO, |cluster| cluster.epoch);
             StateSnapshot::new(epoch, state.revision(), watched_instances(&state, watched))
         });
-        if !snapshot.has_capacity() {
+        let revision = snapshot.revision;
+        let Some(delivery) = self.hub.deliver(snapshot, self.session.readable()) else {
             let error = Error::Overloaded {
                 what: "state snapshots for watches".to_owned(),
                 retry_after: STATE_RETRY_AFTER,
             };
             return self.refuse(id, error);
-        }
-        self.session.snapshot_sent(id, snapshot.revision);
-        WatchUpdate::Reset(id, reason, self.hub.deliver(snapshot))
+        };
+        self.session.snapshot_sent(id, revision);
+        WatchUpdate::Reset(id, reason, delivery)
     }
 
     /// The session, for caches that streams share.

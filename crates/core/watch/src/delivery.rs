@@ -1,15 +1,19 @@
 //! State snapshots that are being sent to watchers. If memory is short, unread ones are dropped.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, HashSet},
     mem,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
 
-use quorate_model::Clock;
+use quorate_model::{Clock, ReadableServices};
 
-use crate::StateSnapshot;
+use crate::{StateSnapshot, state_snapshot::WAITING_LEN_MAX};
+
+/// When the memory is used up, watchers with equal permissions still get a snapshot while they use less than this. All
+/// these reserves together at most double the memory.
+const RESERVE_OF_GROUP: usize = WAITING_LEN_MAX / 8;
 
 /// How long a watcher may read nothing of its snapshot while other snapshots lack memory: as long as a silent
 /// connection is considered open.
@@ -33,8 +37,24 @@ pub(crate) struct Deliveries {
 #[derive(Debug, Default)]
 struct InFlight {
     next: u64,
-    /// At most one for each stream, with the time of the last read.
-    snapshots: BTreeMap<u64, (Arc<StateSnapshot>, Duration)>,
+    /// At most one for each stream, with the time of the last read and the permissions of the watcher.
+    snapshots: BTreeMap<u64, (Arc<StateSnapshot>, Duration, ReadableServices)>,
+}
+
+// === impl InFlight ===
+
+impl InFlight {
+    fn has_reserve_for(&self, readable: &ReadableServices) -> bool {
+        self.size(|_, group| group == readable) < RESERVE_OF_GROUP
+            && self.size(|snapshot, _| !snapshot.has_capacity()) < WAITING_LEN_MAX
+    }
+
+    /// A snapshot that several watchers share counts once.
+    fn size(&self, is_counted: impl Fn(&StateSnapshot, &ReadableServices) -> bool) -> usize {
+        let (all, mut seen) = (self.snapshots.values(), HashSet::new());
+        let counted = all.filter(|(it, _, group)| is_counted(it, group) && seen.insert(Arc::as_ptr(it)));
+        counted.map(|(snapshot, ..)| snapshot.size()).sum()
+    }
 }
 
 // === impl Deliveries ===
@@ -47,17 +67,20 @@ impl Deliveries {
         }
     }
 
-    pub(crate) fn start(&self, snapshot: Arc<StateSnapshot>) -> Delivery {
+    pub(crate) fn start(&self, snapshot: Arc<StateSnapshot>, readable: ReadableServices) -> Option<Delivery> {
         let now = self.clock.now();
         let mut in_flight = self.in_flight();
+        if !snapshot.has_capacity() && !in_flight.has_reserve_for(&readable) {
+            return None;
+        }
         let number = in_flight.next;
         in_flight.next += 1;
-        in_flight.snapshots.insert(number, (snapshot, now));
+        in_flight.snapshots.insert(number, (snapshot, now, readable));
         drop(in_flight);
-        Delivery {
+        Some(Delivery {
             deliveries: self.clone(),
             number,
-        }
+        })
     }
 
     /// Drops the snapshots that have not been read for a while. The streams cannot do this: a stream that its client
@@ -67,7 +90,7 @@ impl Deliveries {
         let mut in_flight = self.in_flight();
         let all = mem::take(&mut in_flight.snapshots);
         let is_stalled = |at: Duration| now.saturating_sub(at) >= STALLED_AFTER;
-        let (stalled, others): (BTreeMap<_, _>, _) = all.into_iter().partition(|(_, (_, at))| is_stalled(*at));
+        let (stalled, others): (BTreeMap<_, _>, _) = all.into_iter().partition(|(_, (_, at, _))| is_stalled(*at));
         in_flight.snapshots = others;
         drop(in_flight);
         // Freed without the lock, because that may take a while.
@@ -87,7 +110,7 @@ impl Delivery {
     pub fn snapshot(&self) -> Option<Arc<StateSnapshot>> {
         let now = self.deliveries.clock.now();
         let mut in_flight = self.deliveries.in_flight();
-        let (snapshot, at) = in_flight.snapshots.get_mut(&self.number)?;
+        let (snapshot, at, _) = in_flight.snapshots.get_mut(&self.number)?;
         *at = now;
         Some(Arc::clone(snapshot))
     }

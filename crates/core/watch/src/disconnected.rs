@@ -3,10 +3,12 @@
 use std::{
     collections::{BTreeMap, HashMap, VecDeque},
     hash::Hash,
+    mem,
+    sync::Arc,
     time::Duration,
 };
 
-use quorate_model::{MemberId, Owner, Revision, SessionId, limits::SUBSCRIPTIONS_PER_STREAM_MAX};
+use quorate_model::{MemberId, Owner, ReadableServices, Revision, SessionId, limits::SUBSCRIPTIONS_PER_STREAM_MAX};
 
 use crate::session::Watcher;
 
@@ -60,10 +62,11 @@ pub(crate) struct DisconnectedSession<S> {
     pub(crate) at: Duration,
 }
 
-/// Sessions that disconnected recently, the oldest first.
+/// Sessions that disconnected recently. `S` is a scope, and `R` is everything that a watcher may read.
 #[derive(Debug)]
-pub(crate) struct DisconnectedSessions<S> {
-    sessions: VecDeque<DisconnectedSession<S>>,
+pub(crate) struct DisconnectedSessions<S, R = ReadableServices> {
+    /// The oldest first, each with the permissions of its group. Their reference count is the size of the group.
+    sessions: VecDeque<(DisconnectedSession<S>, Arc<R>)>,
     /// Refused subscriptions of open sessions, by session number: their clients may still use the state that they have.
     refused: BTreeMap<u64, DisconnectedSession<S>>,
     retention: Duration,
@@ -71,9 +74,20 @@ pub(crate) struct DisconnectedSessions<S> {
     sessions_max: usize,
     /// Until then, other sessions may have disconnected recently without being recorded here.
     incomplete_until: Option<Duration>,
-    /// The same for single scopes, so that a client that keeps reconnecting delays only the writes that it watches.
-    unrecorded_until: HashMap<S, Duration>,
+    /// Groups of watchers with equal permissions: at most one for each token. Beyond a limit, a large group loses its
+    /// details, so that a client that keeps reconnecting delays only the writes that it may read.
+    groups: HashMap<Arc<R>, Unrecorded<S>>,
+    /// The number of scopes in all groups.
+    unrecorded_scopes: usize,
     cleaned_at: Duration,
+}
+
+/// Until when a group may have disconnected sessions that are not recorded.
+#[derive(Debug)]
+struct Unrecorded<S> {
+    scopes: HashMap<S, Duration>,
+    /// For everything that the group may read.
+    all: Option<Duration>,
 }
 
 /// The lagging sessions that receive nothing from this member.
@@ -144,7 +158,7 @@ impl AckStatus {
 
 // === impl DisconnectedSessions ===
 
-impl<S: Eq + Hash> DisconnectedSessions<S> {
+impl<S: Eq + Hash, R: Eq + Hash> DisconnectedSessions<S, R> {
     pub(crate) fn new(retention: Duration, sessions_max: usize) -> Self {
         Self {
             sessions: VecDeque::new(),
@@ -152,7 +166,8 @@ impl<S: Eq + Hash> DisconnectedSessions<S> {
             retention,
             sessions_max,
             incomplete_until: None,
-            unrecorded_until: HashMap::new(),
+            groups: HashMap::new(),
+            unrecorded_scopes: 0,
             cleaned_at: Duration::ZERO,
         }
     }
@@ -163,32 +178,51 @@ impl<S: Eq + Hash> DisconnectedSessions<S> {
     }
 
     /// The same for a session that watched `scope` until `at`.
-    fn mark_unrecorded(&mut self, scope: S, at: Duration) {
-        let until = if self.unrecorded_until.len() < UNRECORDED_SCOPES_MAX {
-            self.unrecorded_until.entry(scope).or_default()
-        } else {
-            self.incomplete_until.get_or_insert_default()
-        };
-        *until = (at + self.retention).max(*until);
+    fn mark_unrecorded(&mut self, group: &Arc<R>, scope: S, at: Duration) {
+        if let Some(unrecorded) = self.groups.get_mut(group) {
+            self.unrecorded_scopes += usize::from(!unrecorded.scopes.contains_key(&scope));
+            let until = unrecorded.scopes.entry(scope).or_default();
+            *until = (at + self.retention).max(*until);
+        }
+        if self.unrecorded_scopes > UNRECORDED_SCOPES_MAX
+            && let Some(largest) = self.groups.values_mut().max_by_key(|it| it.scopes.len())
+        {
+            self.unrecorded_scopes -= largest.scopes.len();
+            largest.all = mem::take(&mut largest.scopes).into_values().chain(largest.all).max();
+        }
     }
 
-    pub(crate) fn add(&mut self, session: DisconnectedSession<S>) {
+    fn group_of(&mut self, readable: R) -> Arc<R> {
+        let entry = self.groups.entry(Arc::new(readable));
+        let group = Arc::clone(entry.key());
+        entry.or_insert_with(|| Unrecorded {
+            scopes: HashMap::new(),
+            all: None,
+        });
+        group
+    }
+
+    pub(crate) fn add(&mut self, session: DisconnectedSession<S>, readable: R) {
         self.drop_expired(session.at);
-        if self.sessions.len() >= self.sessions_max
-            && let Some(oldest) = self.sessions.pop_front()
+        let group = self.group_of(readable);
+        self.sessions.push_back((session, group));
+        let average = self.sessions.len().div_ceil(self.groups.len());
+        // The map has one more reference.
+        if self.sessions.len() > self.sessions_max
+            && let Some(index) = self.sessions.iter().position(|(_, it)| Arc::strong_count(it) > average)
+            && let Some((oldest, group)) = self.sessions.remove(index)
         {
             for (scope, _) in oldest.watched {
-                self.mark_unrecorded(scope, oldest.at);
+                self.mark_unrecorded(&group, scope, oldest.at);
             }
         }
-        self.sessions.push_back(session);
     }
 
     /// Records a refused subscription of an open session, with the last revision that its client has acknowledged.
     pub(crate) fn add_refused(
         &mut self,
         session_number: u64,
-        watcher: &Watcher,
+        (watcher, readable): (&Watcher, R),
         subscription: (S, Revision),
         now: Duration,
     ) {
@@ -202,7 +236,8 @@ impl<S: Eq + Hash> DisconnectedSessions<S> {
             refused.watched.push(subscription);
         } else {
             self.drop_expired(now);
-            self.mark_unrecorded(subscription.0, now);
+            let group = self.group_of(readable);
+            self.mark_unrecorded(&group, subscription.0, now);
         }
         refused.at = now;
         self.refused.insert(session_number, refused);
@@ -225,24 +260,37 @@ impl<S: Eq + Hash> DisconnectedSessions<S> {
     }
 
     /// Returns the recorded sessions with an affected scope that had not acknowledged the revision.
-    pub(crate) fn lagging(&mut self, is_affected: impl Fn(&S) -> bool, revision: Revision, now: Duration) -> Absent {
+    pub(crate) fn lagging(
+        &mut self,
+        is_affected: impl Fn(&S) -> bool,
+        may_read: impl Fn(&R) -> bool,
+        revision: Revision,
+        now: Duration,
+    ) -> Absent {
         self.drop_expired(now);
         let lagging = |session: &DisconnectedSession<S>| session.lagging(&is_affected, revision);
         let refused = self.refused.values().filter(|it| !it.is_expired(now, self.retention));
         Absent {
-            disconnected: self.sessions.iter().filter_map(lagging).collect(),
+            disconnected: self.sessions.iter().filter_map(|(it, _)| lagging(it)).collect(),
             refused: refused.filter_map(lagging).collect(),
             may_be_incomplete: self.incomplete_until.is_some_and(|until| now <= until)
-                || (self.unrecorded_until.iter()).any(|(scope, until)| now <= *until && is_affected(scope)),
+                || self.groups.iter().any(|(readable, unrecorded)| {
+                    (unrecorded.all.is_some_and(|until| now <= until) && may_read(readable.as_ref()))
+                        || (unrecorded.scopes.iter()).any(|(scope, until)| now <= *until && is_affected(scope))
+                }),
         }
     }
 
     fn drop_expired(&mut self, now: Duration) {
         if now >= self.cleaned_at + CLEANUP_INTERVAL {
             self.cleaned_at = now;
-            self.unrecorded_until.retain(|_, until| now <= *until);
+            self.groups.retain(|group, unrecorded| {
+                unrecorded.scopes.retain(|_, until| now <= *until);
+                Arc::strong_count(group) > 1 || !unrecorded.scopes.is_empty() || unrecorded.all >= Some(now)
+            });
+            self.unrecorded_scopes = self.groups.values().map(|it| it.scopes.len()).sum();
         }
-        let is_over = |session: &DisconnectedSession<S>| session.is_expired(now, self.retention);
+        let is_over = |(session, _): &(DisconnectedSession<S>, Arc<R>)| session.is_expired(now, self.retention);
         while self.sessions.front().is_some_and(is_over) {
             self.sessions.pop_front();
         }
@@ -277,5 +325,35 @@ impl LaggingSession {
             rejection: None,
             former_member: None,
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn flood_of_scopes_affects_only_the_writes_that_its_watcher_may_read() {
+        let mut sessions = DisconnectedSessions::<(char, usize), char>::new(CLEANUP_INTERVAL, 4);
+        let flood = (0..2 * UNRECORDED_SCOPES_MAX).map(|number| ('a', number));
+        for scope in std::iter::once(('b', 0)).chain(flood) {
+            let session = DisconnectedSession {
+                watcher: Watcher {
+                    client: None,
+                    session: None,
+                    address: String::new(),
+                },
+                watched: vec![(scope, Revision::ZERO)],
+                at: Duration::ZERO,
+            };
+            sessions.add(session, scope.0);
+        }
+        let mut status = |team: char, now: Duration| {
+            let absent = sessions.lagging(|it| *it == (team, 0), |it| *it == team, Revision::new(1), now);
+            (absent.disconnected.len(), absent.may_be_incomplete)
+        };
+        assert_eq!(status('a', Duration::ZERO), (0, true));
+        assert_eq!(status('b', Duration::ZERO), (1, false));
+        assert_eq!(status('a', 2 * CLEANUP_INTERVAL), (0, false));
     }
 }

@@ -7,8 +7,8 @@ use std::{
 };
 
 use quorate_model::{
-    Clock, Epoch, ErasedArc, GuardScope, ResetReason, ResumePoint, Revision, ServiceKey, SessionId, SubscriptionId,
-    VisibleTarget, WatchScope,
+    Clock, Epoch, ErasedArc, GuardScope, ReadableServices, ResetReason, ResumePoint, Revision, ServiceKey, SessionId,
+    SubscriptionId, VisibleTarget, WatchScope,
 };
 use tokio::{
     sync::watch,
@@ -221,9 +221,9 @@ impl Hub {
         WatchSession::new(self.clone(), session)
     }
 
-    /// Registers a state snapshot that is being sent to a watcher.
-    pub fn deliver(&self, snapshot: Arc<StateSnapshot>) -> Delivery {
-        self.shared.deliveries.start(snapshot)
+    /// Registers a state snapshot that is being sent to a watcher with these permissions. `None` if memory is short.
+    pub fn deliver(&self, snapshot: Arc<StateSnapshot>, readable: ReadableServices) -> Option<Delivery> {
+        self.shared.deliveries.start(snapshot, readable)
     }
 
     /// If the memory for state snapshots is used up, drops those that their watchers do not read.
@@ -299,7 +299,8 @@ impl Hub {
         let subscribers = core.subscribers(&services, scope);
         let closing = core.closing.clone();
         let is_affected = |it: &WatchedScope| it.scope.overlaps(&services) && scope.concerns(it);
-        let absent = core.disconnected.lagging(is_affected, revision, now);
+        let may_read = |it: &ReadableServices| it.within(&services).reaches(services.namespace());
+        let absent = core.disconnected.lagging(is_affected, may_read, revision, now);
         drop(core);
         let sessions = least_acknowledged(&subscribers)
             .filter(|(session, _)| session.has_client && !closing.contains(&session.number));
@@ -371,8 +372,9 @@ impl Hub {
         let (now, session) = (self.shared.clock.now(), subscription.session());
         let mut core = self.core();
         core.remove(subscription);
+        let client = (&session.watcher, session.readable());
         core.disconnected
-            .add_refused(session.number, &session.watcher, subscription.acknowledged(), now);
+            .add_refused(session.number, client, subscription.acknowledged(), now);
         drop(core);
         self.count_removed(subscription);
     }
@@ -627,11 +629,12 @@ impl Core {
         let watched = subscriptions.iter().map(|subscription| subscription.acknowledged());
         let watched: Vec<_> = watched.chain(refused).collect();
         if !watched.is_empty() {
-            self.disconnected.add(DisconnectedSession {
+            let record = DisconnectedSession {
                 watcher: session.watcher.clone(),
                 watched,
                 at: now,
-            });
+            };
+            self.disconnected.add(record, session.readable());
         }
     }
 

@@ -17,7 +17,7 @@ use std::{
 
 use quorate_model::{
     Epoch, ResetReason, ResumePoint, Revision, SessionId,
-    keys::{KeyScope, KeyVersion},
+    keys::{KeyPattern, KeyScope, KeyVersion},
 };
 
 use crate::{
@@ -35,6 +35,12 @@ pub use watcher::{KeyPart, KeyUpdate};
 /// The versions that all watchers together may have waiting, at 16 bytes each: sixteen times a full store.
 const WAITING_MAX: usize = 8 << 20;
 
+/// Beyond that, watchers with equal permissions get a state while they have at most this many waiting: two full stores.
+const RESERVE_OF_GROUP: usize = WAITING_MAX / 8;
+
+/// The limit with these reserves. Small states can occupy the second third.
+const WAITING_WITH_RESERVES_MAX: usize = 3 * WAITING_MAX;
+
 /// States of up to this many keys are always sent: even one for each stream only about doubles the memory.
 const SMALL_STATE_MAX: usize = 1_024;
 
@@ -48,7 +54,7 @@ pub(crate) struct KeyWatches {
     watchers: BTreeMap<u64, KeyWatcher>,
     index: ScopeIndex,
     pub(crate) waiters: Waiters,
-    disconnected: DisconnectedSessions<KeyScope>,
+    disconnected: DisconnectedSessions<KeyScope, Option<Vec<KeyPattern>>>,
     next_watcher: u64,
     /// The revision of the last purge. No watcher resumes from before it, because the history has the purged values.
     purged_at: Revision,
@@ -169,7 +175,9 @@ impl KeyWatches {
             .values()
             .filter(|it| it.target.visible.iter().any(is_affected));
         let connected = connected.map(|watcher| (&watcher.client, watcher.acknowledged));
-        let absent = self.disconnected.lagging(is_affected, revision, now);
+        let is_written = |pattern: &KeyPattern| scopes.iter().any(|scope| pattern.restrict(scope).is_some());
+        let may_read = |it: &Option<Vec<KeyPattern>>| it.as_ref().is_none_or(|all| all.iter().any(is_written));
+        let absent = self.disconnected.lagging(is_affected, may_read, revision, now);
         AckStatus::new(connected, absent, revision, lagging_elsewhere)
     }
 
@@ -197,22 +205,32 @@ impl KeyWatches {
         self.index.remove(&watcher.target.visible, number);
         if let Some(at) = disconnected_at {
             let visible = watcher.target.visible.iter();
-            self.disconnected.add(DisconnectedSession {
+            let record = DisconnectedSession {
                 watched: visible.map(|scope| (scope.clone(), watcher.acknowledged)).collect(),
                 watcher: watcher.client,
                 at,
-            });
+            };
+            self.disconnected.add(record, watcher.target.readable.clone());
         }
     }
 
     /// Counts a state snapshot of `len` keys. Returns false if there is no capacity for it.
-    fn reserve(&mut self, len: usize, now: Duration) -> bool {
+    fn reserve(&mut self, number: u64, len: usize, now: Duration) -> bool {
         if self.waiting + len > WAITING_MAX {
             self.reset_stalled(now);
         }
-        let fits = len <= SMALL_STATE_MAX || self.waiting + len <= WAITING_MAX;
+        let fits = len <= SMALL_STATE_MAX
+            || self.waiting + len <= WAITING_MAX
+            || (self.waiting + len <= WAITING_WITH_RESERVES_MAX && self.waiting_in_group(number) <= RESERVE_OF_GROUP);
         self.waiting += if fits { len } else { 0 };
         fits
+    }
+
+    /// The versions that wait for all watchers with the same permissions as this one.
+    fn waiting_in_group(&self, number: u64) -> usize {
+        let own = self.watchers.get(&number).map(|it| &it.target.readable);
+        let group = self.watchers.values().filter(|it| Some(&it.target.readable) == own);
+        group.filter_map(KeyWatcher::waiting).map(|(len, _)| len).sum()
     }
 
     /// The streams cannot do this: a stream that its client does not read is not polled.

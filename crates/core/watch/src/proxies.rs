@@ -211,7 +211,10 @@ impl Proxies {
         };
         let missing = self.copies().missing.lagging(&scope);
         let (mut table, nothing) = (self.table(), ReadableServices::matching([]));
-        let absent = table.disconnected.lagging(|key| scope.covers(key), revision, now);
+        let may_read = |it: &ReadableServices| it.within(&scope) != nothing;
+        let absent = table
+            .disconnected
+            .lagging(|key| scope.covers(key), may_read, revision, now);
         let mut status = AckStatus::new([].into_iter(), absent, revision, &[]);
         status.may_be_incomplete |= table.awaited.overlaps(&scope);
         let mut acknowledged = BTreeSet::new();

@@ -5,7 +5,9 @@ use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
-use quorate_model::{Epoch, Owner, ResetReason, ResumePoint, Revision, SessionId, SubscriptionId, VisibleTarget};
+use quorate_model::{
+    Epoch, Owner, ReadableServices, ResetReason, ResumePoint, Revision, SessionId, SubscriptionId, VisibleTarget,
+};
 use tokio::sync::Notify;
 
 use crate::{
@@ -34,6 +36,8 @@ pub(crate) struct Session {
     pub(crate) watcher: Watcher,
     /// False if the member itself reads the session: see [`Hub::open_internal_session`].
     pub(crate) has_client: bool,
+    /// The services that the client could read when it subscribed, if that is known.
+    readable: Mutex<Option<ReadableServices>>,
     dirty: Mutex<Dirty>,
     woken: Notify,
 }
@@ -83,9 +87,15 @@ impl Session {
             number,
             watcher,
             has_client,
+            readable: Mutex::default(),
             dirty: Mutex::default(),
             woken: Notify::new(),
         }
+    }
+
+    pub(crate) fn readable(&self) -> ReadableServices {
+        let readable = self.readable.lock().unwrap_or_else(PoisonError::into_inner);
+        readable.clone().unwrap_or(ReadableServices::All)
     }
 
     /// Marks a subscription as updated and wakes the session. Returns whether the session had no updates before.
@@ -129,6 +139,23 @@ impl WatchSession {
             subscriptions: Mutex::default(),
             is_closed: false,
         }
+    }
+
+    /// Records the current permissions of the client. It may still use the state that it has read with earlier ones.
+    pub fn add_readable(&self, current: ReadableServices) {
+        let mut readable = self.session.readable.lock().unwrap_or_else(PoisonError::into_inner);
+        *readable = Some(match (readable.take(), current) {
+            (None, current) => current,
+            (Some(ReadableServices::Matching(earlier)), ReadableServices::Matching(current)) => {
+                ReadableServices::matching(earlier.iter().chain(current.iter()).cloned())
+            }
+            (Some(ReadableServices::All), _) | (_, ReadableServices::All) => ReadableServices::All,
+        });
+    }
+
+    /// The services that the client may read. Clients for which these are equal share the limits of the hub.
+    pub fn readable(&self) -> ReadableServices {
+        self.session.readable()
     }
 
     /// Creates a subscription that resumes from a state of the client, or that starts with the whole state for the

@@ -66,8 +66,8 @@ impl StateSnapshot {
         }
     }
 
-    /// Returns whether the snapshot can be sent: false if too many are being sent already.
-    pub const fn has_capacity(&self) -> bool {
+    /// Returns whether the snapshot can be sent without a reserve.
+    pub(crate) const fn has_capacity(&self) -> bool {
         self.has_capacity
     }
 
@@ -96,6 +96,12 @@ impl StateSnapshot {
         self
     }
 
+    /// The bytes of the list and of the cached parts.
+    pub(crate) fn size(&self) -> usize {
+        let cached = self.parts.iter().filter_map(OnceLock::get);
+        self.list_len() + cached.map(|part| part.bytes.len()).sum::<usize>()
+    }
+
     fn list_len(&self) -> usize {
         size_of_val(&*self.instances)
     }
@@ -110,9 +116,7 @@ const fn has_capacity_beside(len: usize, others: usize) -> bool {
 impl Drop for StateSnapshot {
     fn drop(&mut self) {
         if let Some(counters) = &self.counters {
-            let cached = self.parts.iter().filter_map(OnceLock::get);
-            let len = self.list_len() + cached.map(|part| part.bytes.len()).sum::<usize>();
-            counters.waiting_bytes.fetch_sub(len, Ordering::Relaxed);
+            counters.waiting_bytes.fetch_sub(self.size(), Ordering::Relaxed);
         }
     }
 }
@@ -184,5 +188,23 @@ mod tests {
         assert!(has_capacity_beside(SMALL_LEN + 1, WAITING_LEN_MAX));
         assert!(!has_capacity_beside(SMALL_LEN + 1, WAITING_LEN_MAX + 1));
         assert!(has_capacity_beside(SMALL_LEN, usize::MAX));
+    }
+
+    #[test]
+    fn unread_snapshots_leave_memory_to_watchers_with_other_permissions() {
+        let hub = crate::Hub::new(crate::Limits::default(), Arc::new(crate::tests::ManualClock::default()));
+        let deliver = |pattern: &str, has_capacity: bool| {
+            let mut snapshot = StateSnapshot::new(Epoch::new(7), Revision::new(3), Vec::new());
+            snapshot.has_capacity = has_capacity;
+            snapshot.part(0, || SnapshotPart {
+                bytes: vec![0; WAITING_LEN_MAX / 2].into(),
+                instances: 1,
+            });
+            let readable = quorate_model::ReadableServices::matching([pattern.parse().unwrap()]);
+            hub.deliver(Arc::new(snapshot), readable)
+        };
+        let _unread = deliver("a/*", true).unwrap();
+        let later = ["a/*", "b/*", "b/*", "c/*", "d/*"].map(|pattern| deliver(pattern, false));
+        assert_eq!(later.map(|it| it.is_some()), [false, true, false, true, false]);
     }
 }

@@ -111,7 +111,7 @@ impl RosterKeeper {
         while (is_read || self.rosters.has_streams()) && Instant::now() < end {
             sleep(PAGE_PAUSE).await;
         }
-        self.rosters.close(&self.address);
+        self.rosters.close();
         let _has_timed_out = timeout(STOP_TIME, self.store()).await;
     }
 

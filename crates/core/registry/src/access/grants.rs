@@ -4,7 +4,7 @@ use std::cell::LazyCell;
 
 use quorate_model::{
     AnyPermission, AnyRule, ClusterAction, MirrorPermission, Permission, ReadableServices, Role, ServiceAction,
-    keys::{KeyAction, KeyPermission, KeyScope},
+    keys::{KeyAction, KeyPattern, KeyPermission, KeyScope},
 };
 use quorate_state::{LeaseRecord, RaisedGuard};
 
@@ -39,6 +39,15 @@ impl Grants {
             MirrorPermission::Any.into(),
         ];
         writes.iter().any(|write| self.allows(write))
+    }
+
+    /// The keys that the caller may read, or none if it has all permissions.
+    pub(crate) fn readable_key_patterns(&self) -> Option<Vec<KeyPattern>> {
+        let Self::Roles(roles) = self else {
+            return None;
+        };
+        let patterns = roles.iter().flat_map(|role| role.key_patterns(KeyAction::Read));
+        Some(patterns.cloned().collect())
     }
 
     /// The parts of a scope that the caller may read: in order, and without overlaps.

@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use quorate_model::{Consistency, Permission, Revision, ServiceAction, VisibleTarget, WatchScope, WatchTarget};
+use quorate_model::{
+    Consistency, Permission, ReadableServices, Revision, ServiceAction, VisibleTarget, WatchScope, WatchTarget,
+};
 use quorate_state::Rejection;
 
 use crate::{CallerRegistry, Error};
@@ -37,15 +39,21 @@ impl WatchAccess {
         &self.caller
     }
 
-    /// Authorizes a subscription, and restricts it to the services that the watcher may read.
-    pub(super) async fn authorize(&self, target: WatchTarget) -> Result<VisibleTarget, Error> {
-        let permission = permission(&target.scope);
+    /// Authorizes a subscription, and returns the services that the watcher may read.
+    pub(super) async fn authorize(&mut self, scope: &WatchScope) -> Result<ReadableServices, Error> {
+        let permission = permission(scope);
         let deadline = self.caller.deadline(TIMEOUT);
         let (_, grants) = self
             .caller
             .authorize_read(permission, Consistency::Stale, &deadline)
             .await?;
-        Ok(VisibleTarget::new(target, &grants.readable()))
+        self.read_expiry();
+        Ok(grants.readable())
+    }
+
+    /// Follows an authorization, during which this member may have learned of the token without a change of the rules.
+    pub(super) fn read_expiry(&mut self) {
+        self.expires_at_ms = self.expires_at_ms.or_else(|| self.caller.token_expiry_ms());
     }
 
     /// Whether the watcher may have lost permissions since the last call of [`WatchAccess::follow`].

@@ -83,10 +83,11 @@ impl KeyWatch {
             None => catch_up.clone().wait_until_current().await?,
         };
         // Created first, so that it notices each change of the rules after the authorization.
-        let access = WatchAccess::new(caller.clone());
+        let mut access = WatchAccess::new(caller.clone());
         let deadline = caller.deadline(TIMEOUT);
         let authorized = caller.authorize_read(Needs::to_list(&scope), Consistency::Stale, &deadline);
         let (view, grants) = authorized.await?;
+        access.read_expiry();
         // The client may have keys that it can no longer read, or lack some that it can read now.
         let narrowed_at = view.state.access().narrowed_at();
         let start = start.and_then(|from| {
@@ -95,7 +96,11 @@ impl KeyWatch {
                 .ok_or(ResetReason::Compacted)
         });
         let visible = grants.visible_keys(&scope);
-        let target = Arc::new(KeyTarget { scope, visible });
+        let target = Arc::new(KeyTarget {
+            scope,
+            visible,
+            readable: grants.readable_key_patterns(),
+        });
         let session = hub.watch_keys(watcher, Arc::clone(&target), start);
         Ok(Self {
             session: session.ok_or_else(|| overloaded(format!("{} watch streams", hub.sessions_max())))?,

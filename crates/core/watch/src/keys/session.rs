@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use quorate_model::{
     Epoch, ResetReason, ResumePoint, Revision,
-    keys::{KeyScope, KeyVersion},
+    keys::{KeyPattern, KeyScope, KeyVersion},
 };
 use tokio::sync::Notify;
 
@@ -18,6 +18,8 @@ pub struct KeyTarget {
     pub scope: KeyScope,
     /// The parts of the scope that it may read: in order, and without overlaps.
     pub visible: Vec<KeyScope>,
+    /// The keys that it may read, or none for all. Clients for which these are equal share the limits of the hub.
+    pub readable: Option<Vec<KeyPattern>>,
 }
 
 /// A stream of a client that watches keys. Dropping it counts as a disconnect, unless it was closed.
@@ -91,7 +93,7 @@ impl KeySession {
     #[must_use]
     pub fn send_state(&self, at: (Epoch, Revision), reason: ResetReason, keys: Vec<KeyVersion>) -> bool {
         let now = self.hub.now();
-        let has_capacity = self.hub.keys().reserve(keys.capacity(), now);
+        let has_capacity = self.hub.keys().reserve(self.number, keys.capacity(), now);
         if has_capacity {
             self.with_watcher(|watcher| watcher.send(at, Some(reason), keys, now));
         }

@@ -100,6 +100,7 @@ impl Store {
         let target = KeyTarget {
             scope: scope.clone(),
             visible: vec![scope.clone()],
+            readable: None,
         };
         let watcher = Watcher {
             client: None,
@@ -332,6 +333,7 @@ fn watcher_delays_only_the_writes_of_keys_that_it_may_read() {
     let target = KeyTarget {
         scope: scope("a/*"),
         visible: vec![scope("a/own/*")],
+        readable: None,
     };
     let watcher = Watcher {
         client: None,
@@ -346,4 +348,34 @@ fn watcher_delays_only_the_writes_of_keys_that_it_may_read() {
     assert_eq!(["a/own/*", "a/other/*"].map(lagging), [1, 0]);
     drop(session);
     assert_eq!(["a/own/*", "a/other/*"].map(lagging), [1, 0]);
+}
+
+#[test]
+fn unread_states_leave_memory_to_watchers_with_other_permissions() {
+    let store = Store::new(1 << 20);
+    let mut sessions = Vec::new();
+    for (team, len, is_sent) in [
+        ("a/*", super::WAITING_MAX, true),
+        ("a/*", 2_000, false),
+        ("b/*", 2_000, true),
+    ] {
+        let target = KeyTarget {
+            scope: scope(team),
+            visible: vec![scope(team)],
+            readable: Some(vec![format!("default/{team}").parse().unwrap()]),
+        };
+        let watcher = Watcher {
+            client: None,
+            session: None,
+            address: String::new(),
+        };
+        let session = store.hub.watch_keys(watcher, target.into(), Err(ResetReason::New));
+        let (session, at) = (session.unwrap(), (EPOCH, store.revision()));
+        assert_eq!(
+            session.send_state(at, ResetReason::New, Vec::with_capacity(len)),
+            is_sent,
+            "{team}"
+        );
+        sessions.push(session);
+    }
 }

@@ -3,15 +3,24 @@
 //! A client that is cut off looks like a host that is gone, however long that lasts. So barriers name such a client until
 //! the client arrives at a member, or an operator dismisses the client.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use quorate_model::{MemberId, Revision, ServiceKey, SessionId, WatchScope};
 
 use super::{RosterClient, lower_case, roster::service_hash};
 use crate::LaggingSession;
 
-/// The clients of five full members. Further clients count as the unknown clients of their member.
+/// The clients of five full members. At this limit, the older half is merged into summaries of their services.
 const CLIENTS_MAX: usize = 50_000;
+
+/// The services of a summary: as many as a stream has, so that it fits in a page of a roster.
+const SUMMARY_SERVICES_MAX: usize = 10_000;
+
+/// The summaries: 80 MB. Further ones count as the unknown clients of their member.
+const SUMMARIES_MAX: u64 = 1_000;
+
+/// The address that operators see for a summary.
+const SUMMARY_ADDRESS: &str = "several";
 
 /// The services for which the unknown clients of a member can be dismissed one by one: as many as a stream has.
 const DISMISSED_SERVICES_MAX: usize = 10_000;
@@ -34,6 +43,8 @@ pub struct Dismissal {
 #[derive(Debug, Default)]
 pub(super) struct MissingClients {
     pub(super) clients: BTreeMap<MissingKey, RosterClient>,
+    /// The clients that were added last. Most of them soon arrive at a member, which removes no summary.
+    recent: VecDeque<MissingKey>,
     /// Removed members without unknown clients, the latest first. The roster of another member may still have these.
     stopped: Vec<MemberId>,
 }
@@ -73,17 +84,51 @@ impl Dismissal {
 // === impl MissingClients ===
 
 impl MissingClients {
-    /// Adds a client of the roster of a member at this address.
-    pub(super) fn add(&mut self, (member, address): (MemberId, &str), mut client: RosterClient) {
+    /// Adds a client of the roster of a member.
+    pub(super) fn add(&mut self, member: MemberId, client: RosterClient) {
         let member = client.former_member.unwrap_or(member);
+        self.recent.push_front((member, client.watcher.session));
+        self.recent.truncate(CLIENTS_MAX / 2);
+        self.insert(member, client);
+        if self.clients.len() > CLIENTS_MAX {
+            self.summarize();
+        }
+    }
+
+    /// Barriers then wait for the same services as before, but cannot name the older clients.
+    fn summarize(&mut self) {
+        let recent: BTreeSet<_> = self.recent.iter().copied().collect();
+        let mut used = BTreeMap::<MemberId, BTreeSet<u64>>::new();
+        self.clients.retain(|key, client| {
+            let is_kept = client.is_unknown() || recent.contains(key);
+            if !is_kept {
+                used.entry(key.0).or_default().extend(client.services.iter());
+            }
+            is_kept
+        });
+        let mut sessions = (1..=SUMMARIES_MAX).filter_map(|number| SessionId::try_from(u64::MAX - number).ok());
+        for (member, services) in used {
+            let services: Vec<u64> = services.into_iter().collect();
+            for services in services.chunks(SUMMARY_SERVICES_MAX) {
+                let mut summary = RosterClient::unknown(SUMMARY_ADDRESS);
+                if let Some(session) = sessions.next() {
+                    (summary.watcher.session, summary.services) = (Some(session), services.into());
+                    self.insert(member, summary);
+                } else {
+                    summary.former_member = Some(member);
+                    self.clients.insert((member, None), summary);
+                }
+            }
+        }
+    }
+
+    fn insert(&mut self, member: MemberId, mut client: RosterClient) {
         if client.is_unknown() && self.stopped.contains(&member) {
             return;
         }
         if let Some(earlier) = self.clients.get(&(member, client.watcher.session)) {
             let services: BTreeSet<_> = earlier.services.iter().chain(&*client.services).copied().collect();
             client.services = services.into_iter().collect();
-        } else if self.clients.len() >= CLIENTS_MAX {
-            client = RosterClient::unknown(address);
         }
         client.former_member = Some(member);
         self.clients.insert((member, client.watcher.session), client);
@@ -111,5 +156,34 @@ impl MissingClients {
             ..LaggingSession::of(&client.watcher, Revision::ZERO, false)
         });
         lagging.collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn too_many_clients_delay_only_their_own_services() {
+        let service = |name: &str| ServiceKey {
+            namespace: "shop".parse().unwrap(),
+            service: name.parse().unwrap(),
+        };
+        let (mut missing, mut session) = (MissingClients::default(), 0_u64);
+        for (name, count) in [("old", 1), ("flood", CLIENTS_MAX), ("new", 1)] {
+            let mut client = RosterClient::unknown(name);
+            client.services = vec![service_hash(&service(name))].into();
+            for _ in 0..count {
+                session += 1;
+                client.watcher.session = session.try_into().ok();
+                missing.add(MemberId::try_from(2_u64).unwrap(), client.clone());
+            }
+        }
+        assert!(missing.clients.len() < CLIENTS_MAX);
+        for (name, expected) in [("old", vec![SUMMARY_ADDRESS]), ("new", vec!["new"]), ("other", vec![])] {
+            let lagging = missing.lagging(&WatchScope::Service(service(name)));
+            let addresses: Vec<_> = lagging.iter().map(|it| it.address.as_str()).collect();
+            assert_eq!(addresses, expected);
+        }
     }
 }

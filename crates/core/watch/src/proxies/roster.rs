@@ -151,13 +151,13 @@ impl Rosters {
     }
 
     /// Completes an orderly stop. Stores the clients that are still silent, which the copies may lack.
-    pub fn close(&self, address: &str) {
+    pub fn close(&self) {
         let (mut copies, table) = (self.0.proxies().copies(), self.0.proxies().table());
         copies.has_changed = true;
         for (number, proxy) in &table.open {
             let client = RosterClient::of(*number, proxy, None);
             if let Some(member) = table.member.filter(|_| !client.services.is_empty()) {
-                copies.missing.add((member, address), client);
+                copies.missing.add(member, client);
                 copies.uses_xds = true;
             }
         }

@@ -93,7 +93,7 @@ impl RosterCopies {
         self.has_changed |= !copy.clients.is_empty();
         // The files of the member cover its unknown and missing clients, and are more recent.
         for client in (copy.clients.into_values()).filter(|it| !it.is_unknown() && it.former_member.is_none()) {
-            self.missing.add((member, &copy.address), client);
+            self.missing.add(member, client);
         }
     }
 
@@ -139,7 +139,7 @@ impl RosterCopies {
             let is_removed = !members.is_empty() && !members.contains(member);
             if is_removed {
                 for client in mem::take(&mut copy.clients).into_values() {
-                    self.missing.add((*member, &copy.address), client);
+                    self.missing.add(*member, client);
                 }
                 self.has_changed = true;
             }

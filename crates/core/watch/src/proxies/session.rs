@@ -270,11 +270,12 @@ impl Drop for ProxySession {
                 services.extend(proxy.confirmed(marks, reached).map(|revision| (key.clone(), revision)));
             }
             if proxy.presence != Presence::Closed && !services.is_empty() {
-                table.disconnected.add(DisconnectedSession {
+                let record = DisconnectedSession {
                     watcher: proxy.watcher,
                     watched: services,
                     at,
-                });
+                };
+                table.disconnected.add(record, proxy.readable);
             }
         }
         drop(table);

@@ -328,7 +328,7 @@ fn unread_snapshot_is_dropped_when_memory_is_needed() {
     let hub = TestHub::new(Limits::default());
     let [stalled, read] = [1, 2].map(|number| {
         let snapshot = StateSnapshot::new(EPOCH, revision(number), Vec::new());
-        hub.inner.deliver(Arc::new(snapshot))
+        hub.inner.deliver(Arc::new(snapshot), ReadableServices::All).unwrap()
     });
     hub.clock.0.store(29_000, Ordering::Relaxed);
     assert!(read.snapshot().is_some());

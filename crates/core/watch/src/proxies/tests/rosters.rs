@@ -243,7 +243,7 @@ async fn restart_leaves_the_clients_missing_that_were_connected_at_the_stop() {
         if is_orderly {
             own.rosters().begin_stop(1.try_into().unwrap());
             drop(interrupted);
-            own.rosters().close("a:1");
+            own.rosters().close();
         }
         let own = own.restarted().serve(2, "a:1");
         own.copy(2, &own).await;

@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use quorate_model::{
     Availability, Clock, Endpoint, Epoch, Generation, Instance, InstanceKey, InstanceParts, InstanceSpec, Metadata,
-    ResetReason, ResolvedInstance, Revision, SpecParts, SubscriptionId,
+    ReadableServices, ResetReason, ResolvedInstance, Revision, SpecParts, SubscriptionId,
 };
 use quorate_proto::{
     registry::{self as pb, watch_response::Told},
@@ -69,7 +69,8 @@ fn instance(id: usize, note_len: usize) -> ResolvedInstance {
 
 fn parts(snapshot: StateSnapshot) -> Vec<pb::Reset> {
     let hub = Hub::new(Limits::default(), Arc::new(Stopped));
-    let transfer = StateTransfer::new(subscription(300), ResetReason::Slow, hub.deliver(Arc::new(snapshot)));
+    let delivery = hub.deliver(Arc::new(snapshot), ReadableServices::All).unwrap();
+    let transfer = StateTransfer::new(subscription(300), ResetReason::Slow, delivery);
     let resets = transfer.map(|frame| {
         let message = frame.unwrap().to_message();
         assert_eq!(message.subscription_id, 300);
