@@ -9,9 +9,14 @@ use quorate_state::{Command, ConsulCommand, CopyWrite, Mutation, Requirement, Ve
 
 use super::{Refusal, aliases};
 
-/// The length in bytes after which the audit only counts the operations of a transaction. With its escapes, a list of all
-/// keys could have megabytes.
+/// The bytes for the keys of a transaction in the audit. With their escapes, they could have megabytes.
 const TARGET_LEN_MAX: usize = 16 << 10;
+
+/// The bytes for each key, however many there are: 64 KB for the longest transaction.
+const SHORT_NAME_LEN: usize = 64;
+
+/// The length of `\{01234567}`, which replaces the middle of a key. No escaped key contains this escape.
+const OMISSION_LEN: usize = 11;
 
 /// The permissions that a request needs.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -248,9 +253,47 @@ fn escaped(text: impl AsRef<str>) -> String {
     text.replace(',', r"\u{2c}").replace(' ', r"\u{20}")
 }
 
-/// Only a prefix ends with a star.
+fn escaped_key(name: &str) -> String {
+    escaped(name).replace('*', r"\u{2a}")
+}
+
+/// The most bytes that a character has in an escaped key.
+fn escaped_len(character: char) -> usize {
+    match character {
+        ',' | ' ' | '*' => r"\u{2c}".len(),
+        _ => character.escape_debug().len().max(character.len_utf8()),
+    }
+}
+
+/// The bytes of the first characters whose escapes fit in `room`.
+fn fitting_len(characters: impl Iterator<Item = char>, mut room: usize) -> usize {
+    let lengths = characters.map_while(|character| {
+        room = room.checked_sub(escaped_len(character))?;
+        Some(character.len_utf8())
+    });
+    lengths.sum()
+}
+
+/// An escaped key. If it is too long, the beginning of its SHA-256 hash replaces its middle.
+fn shortened_key(name: &str, len_max: usize) -> String {
+    if fitting_len(name.chars(), len_max) == name.len() {
+        return escaped_key(name);
+    }
+    let third = (len_max - OMISSION_LEN) / 3;
+    let head = escaped_key(&name[..fitting_len(name.chars(), 2 * third)]);
+    let tail = escaped_key(&name[name.len() - fitting_len(name.chars().rev(), third)..]);
+    let hash = ring::digest::digest(&ring::digest::SHA256, name.as_bytes());
+    let hash = u32::from_be_bytes(*hash.as_ref().first_chunk().expect("a hash has 32 bytes"));
+    format!(r"{head}\{{{hash:08x}}}{tail}")
+}
+
 fn target_of_keys(scope: &KeyScope) -> String {
-    let name = escaped(scope.range.as_str()).replace('*', r"\u{2a}");
+    shortened_target(scope, usize::MAX)
+}
+
+/// Only a prefix ends with a star.
+fn shortened_target(scope: &KeyScope, len_max: usize) -> String {
+    let name = shortened_key(scope.range.as_str(), len_max);
     let star = if scope.range.is_prefix() { "*" } else { "" };
     format!("{}/{name}{star}", scope.namespace)
 }
@@ -275,18 +318,19 @@ fn target_of_transaction(transaction: &TransactionParts) -> String {
     target_of_changes(force, operations.zip(transaction.written()))
 }
 
-fn target_of_changes(force: &str, mut changes: impl Iterator<Item = (&'static str, KeyScope)>) -> String {
-    let (mut targets, mut len) = (Vec::new(), 0);
-    while let Some((operation, scope)) = changes.next() {
-        if len >= TARGET_LEN_MAX {
-            targets.push(format!("and {} more", 1 + changes.count()));
-            break;
-        }
-        let target = format!("{force}{operation} {}", target_of_keys(&scope));
-        len += target.len();
-        targets.push(target);
-    }
-    targets.join(",")
+fn target_of_changes(force: &str, changes: impl Iterator<Item = (&'static str, KeyScope)>) -> String {
+    let changes: Vec<_> = changes.collect();
+    let names = changes.iter().map(|(_, scope)| scope.range.as_str());
+    let len: usize = names.clone().map(str::len).sum();
+    let len_max = if fitting_len(names.flat_map(str::chars), TARGET_LEN_MAX) == len {
+        TARGET_LEN_MAX
+    } else {
+        (TARGET_LEN_MAX / changes.len()).max(SHORT_NAME_LEN)
+    };
+    let targets = changes
+        .iter()
+        .map(|(operation, scope)| format!("{force}{operation} {}", shortened_target(scope, len_max)));
+    targets.collect::<Vec<_>>().join(",")
 }
 
 #[cfg(test)]
@@ -317,13 +361,14 @@ mod tests {
     }
 
     #[test]
-    fn target_of_a_long_transaction_counts_the_remaining_operations() {
-        let name: KeyName = "k".repeat(1_024).parse().unwrap();
-        let all = (0..1_000).fold(Transaction::new(NamespaceName::default()), |all, _| {
+    fn long_keys_are_shortened_and_hide_no_later_operation() {
+        let name: KeyName = format!("größe/{}/end", ",".repeat(1_000)).parse().unwrap();
+        let all = (0..999).fold(Transaction::new(NamespaceName::default()), |all, _| {
             all.delete(name.clone())
         });
-        let target = target_of_transaction(&all.into_parts());
-        assert!(target.len() < 2 * TARGET_LEN_MAX, "{} bytes", target.len());
-        assert!(target.ends_with("k,and 984 more"), "{target}");
+        let last: KeyName = "shop/prices".parse().unwrap();
+        let target = target_of_transaction(&all.delete(last).into_parts());
+        let short = r"delete default/größe/\u{2c}\u{2c}\u{2c}\u{2c}\{21b591fb}\u{2c}\u{2c}/end,";
+        assert_eq!(target, short.repeat(999) + "delete default/shop/prices");
     }
 }
