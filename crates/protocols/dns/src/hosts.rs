@@ -53,6 +53,9 @@ const LOOKUPS_OF_DOMAIN_MAX: usize = 2 * LOOKUPS_OF_SERVICE_MAX;
 /// Further threads for the lookups that will probably be slow, so that no number of them delays the other lookups.
 const SLOW_LOOKUPS_MAX: usize = 32;
 
+/// Further threads for names whose last lookup was fast, so that no number of new names keeps their addresses outdated.
+const FAST_LOOKUPS_MAX: usize = 16;
+
 /// Further threads of which each batch gets at most one, so that a service does not wait behind the queues of others.
 const RESERVED_LOOKUPS_MAX: usize = 128;
 
@@ -294,15 +297,15 @@ impl Host {
 
 impl HostLookups {
     /// The most lookups that run at the same time.
-    pub const THREADS: usize = LOOKUPS_MAX + SLOW_LOOKUPS_MAX + RESERVED_LOOKUPS_MAX;
+    pub const THREADS: usize = LOOKUPS_MAX + SLOW_LOOKUPS_MAX + FAST_LOOKUPS_MAX + RESERVED_LOOKUPS_MAX;
 
     /// Looks up names with `resolve`, as long as the cache exists.
     pub async fn run<F>(mut self, resolve: impl Fn(String) -> F)
     where
         F: Future<Output = io::Result<Vec<IpAddr>>>,
     {
-        let [threads, slow_threads, reserved_threads] =
-            &[LOOKUPS_MAX, SLOW_LOOKUPS_MAX, RESERVED_LOOKUPS_MAX].map(Semaphore::new);
+        let [threads, slow_threads, fast_threads, reserved_threads] =
+            &[LOOKUPS_MAX, SLOW_LOOKUPS_MAX, FAST_LOOKUPS_MAX, RESERVED_LOOKUPS_MAX].map(Semaphore::new);
         let (domains, resolve) = (&Domains::default(), &resolve);
         let services = stream::poll_fn(|context| self.0.poll_recv(context));
         let done = services.for_each_concurrent(None, move |lookups| async move {
@@ -320,10 +323,12 @@ impl HostLookups {
                     }
                     (None, slow_threads.acquire().await)
                 };
+                let was_fast = result.borrow().as_ref().is_some_and(|resolved| !resolved.was_slow);
                 let _permits = tokio::select! {
                     biased;
                     permits = shared => permits,
                     permits = async { (Some(own_thread.acquire().await), reserved_threads.acquire().await) } => permits,
+                    permit = fast_threads.acquire(), if was_fast => (None, permit),
                 };
                 let previous = result.borrow().clone();
                 let resolved = Resolved::after(&name, resolve(name.clone()), previous).await;
@@ -522,5 +527,18 @@ mod tests {
         while lookups.0.try_recv().is_ok() {}
         hosts.refresh(&names[NAMES_MAX..]);
         assert_eq!(hosts.names().len(), 1);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn known_name_is_refreshed_beside_any_number_of_new_silent_services() {
+        with_resolver(async |hosts| {
+            query(hosts, "db").await;
+            for service in 0..2 * HostLookups::THREADS {
+                hosts.refresh(&[format!("silent.s{service}")]);
+            }
+            sleep(OUTDATED_AGE).await;
+            assert_eq!(query(hosts, "db").await, ("[10.0.0.2]".to_owned(), LOOKUP_TIME));
+        })
+        .await;
     }
 }

@@ -1,4 +1,4 @@
-//! Queues for the queries that read all instances of a large service.
+//! Queues for the queries that read all instances of a service.
 //!
 //! Each invented tag causes such a read. One address may stand for all clients of a forwarder, so turns by caller alone
 //! would leave their other queries behind these reads.
@@ -14,23 +14,34 @@ use tokio::{sync::OwnedMutexGuard, task::yield_now};
 
 use super::server::CONCURRENT_QUERIES;
 
-/// The queries of one queue: a third of what an address may have in progress.
+/// The queries of one queue: a third of what an address may have in progress. Several queues share two thirds.
 const QUEUED_MAX: usize = CONCURRENT_QUERIES / 4;
+
+/// The queries that a queue takes however long the others are: those of a client for each type of record.
+const QUEUED_MIN: usize = 4;
 
 /// One queue for each key. The number of queries in progress limits their number.
 #[derive(Debug)]
-pub(crate) struct ReadQueues<K>(Mutex<HashMap<K, Arc<tokio::sync::Mutex<()>>>>);
+pub(crate) struct ReadQueues<K> {
+    queues: Mutex<HashMap<K, Arc<tokio::sync::Mutex<()>>>>,
+    /// Each waiting query has a reference.
+    waiting: Arc<()>,
+}
 
 impl<K: Eq + Hash> ReadQueues<K> {
     pub(crate) fn new() -> Self {
-        Self(Mutex::default())
+        Self {
+            queues: Mutex::default(),
+            waiting: Arc::default(),
+        }
     }
 
     /// Waits for the earlier queries with this key. The next one follows when the result is dropped.
     pub(crate) async fn enter(&self, key: K) -> Result<OwnedMutexGuard<()>, Error> {
-        let queue = self.queue(key);
-        // The map has one more reference.
-        if Arc::strong_count(&queue) > QUEUED_MAX + 1 {
+        let (queue, waiting) = (self.queue(key), Arc::clone(&self.waiting));
+        // `self` has one more reference to each.
+        let (own, all) = (Arc::strong_count(&queue) - 1, Arc::strong_count(&waiting) - 1);
+        if own > QUEUED_MIN && own + all > 2 * QUEUED_MAX {
             return Err(Error::new(Reason::Overloaded, "too many queries wait for this service"));
         }
         let turn = queue.lock_owned().await;
@@ -40,7 +51,7 @@ impl<K: Eq + Hash> ReadQueues<K> {
     }
 
     fn queue(&self, key: K) -> Arc<tokio::sync::Mutex<()>> {
-        let mut queues = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut queues = self.queues.lock().unwrap_or_else(PoisonError::into_inner);
         if queues.len() == queues.capacity() {
             queues.retain(|_, queue| Arc::strong_count(queue) > 1);
         }
@@ -63,5 +74,16 @@ mod tests {
         drop(queues.enter("db").await.unwrap());
         drop(flood);
         drop(queues.enter("web").await.unwrap());
+    }
+
+    #[tokio::test]
+    async fn several_full_queues_leave_room_for_other_queries_of_their_address() {
+        let queues = ReadQueues::new();
+        let mut flood: Vec<_> = (0..CONCURRENT_QUERIES)
+            .map(|it| Box::pin(queues.enter(it % 4)))
+            .collect();
+        flood.retain_mut(|query| query.now_or_never().is_none());
+        assert!(flood.len() < 2 * QUEUED_MAX, "{} queries wait", flood.len());
+        drop(queues.enter(4).await.unwrap());
     }
 }

@@ -59,7 +59,7 @@ const CACHE_LEN_MAX: usize = 16 << 20;
 /// How long the records of host names and of nodes are cached. Their versions cover neither lookups nor the directory.
 const UNVERSIONED_AGE_MAX: Duration = Duration::from_secs(1);
 
-/// The instances that a query reads without queueing: about a tenth of a millisecond.
+/// The instances that a query without a filter reads without queueing: about a tenth of a millisecond.
 const UNQUEUED_INSTANCES_MAX: usize = 100;
 
 /// Answers questions.
@@ -297,8 +297,9 @@ impl Resolver {
         question.services = services_of(&catalog, &permission);
         count_lookups(registry, &question.services);
         let instances: usize = question.services.iter().map(|key| catalog.instance_count(key)).sum();
-        let turn = if instances > UNQUEUED_INSTANCES_MAX {
-            let queue = (call.caller(), question.services.clone(), has_filter(&question.subject));
+        let is_filtered = has_filter(&question.subject);
+        let turn = if instances > UNQUEUED_INSTANCES_MAX || (is_filtered && instances > 0) {
+            let queue = (call.caller(), question.services.clone(), is_filtered);
             let turn = self.reads.enter(queue).await?;
             if let Some((_, records)) = self.cached(registry, &question.key, Some(catalog.revision())) {
                 return Ok(Some(records));
