@@ -6,6 +6,7 @@
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod connection;
+mod discovery;
 mod member;
 mod neighbour;
 mod stored;

@@ -16,6 +16,7 @@ use tokio::net::TcpStream;
 pub struct TcpDial {
     /// Separate from the resolver for connections to members, so that slow lookups for instances do not delay those.
     resolver: Arc<Resolver>,
+    team: Option<u64>,
 }
 
 // === impl TcpDial ===
@@ -23,14 +24,19 @@ pub struct TcpDial {
 impl Default for TcpDial {
     fn default() -> Self {
         let resolver = Arc::new(Resolver::with_pools());
-        Self { resolver }
+        Self { resolver, team: None }
     }
 }
 
 impl Dial for TcpDial {
     fn resolve(&self, host: &str) -> BoxFuture<'static, io::Result<Vec<IpAddr>>> {
-        let (resolver, host) = (Arc::clone(&self.resolver), host.to_owned());
-        Box::pin(async move { resolver.resolve(&host).await })
+        let (resolver, host, team) = (Arc::clone(&self.resolver), host.to_owned(), self.team);
+        Box::pin(async move { resolver.resolve_for(team, &host).await })
+    }
+
+    fn for_team(&self, team: u64) -> Option<Arc<dyn Dial>> {
+        let (resolver, team) = (Arc::clone(&self.resolver), Some(team));
+        Some(Arc::new(Self { resolver, team }))
     }
 
     fn connect(&self, address: SocketAddr) -> BoxFuture<'static, io::Result<BoxIo>> {

@@ -3,6 +3,7 @@
 use std::{
     fmt, io,
     net::{IpAddr, SocketAddr},
+    sync::Arc,
 };
 
 use futures::future::BoxFuture;
@@ -22,6 +23,11 @@ pub trait Dial: fmt::Debug + Send + Sync + 'static {
 
     /// Opens a connection.
     fn connect(&self, address: SocketAddr) -> BoxFuture<'static, io::Result<BoxIo>>;
+
+    /// A replacement whose lookups count to a [team](crate::Team), if lookups are limited.
+    fn for_team(&self, _team: u64) -> Option<Arc<dyn Dial>> {
+        None
+    }
 }
 
 /// The reason why no connection was opened. It becomes the output of the check.

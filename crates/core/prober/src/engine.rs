@@ -268,7 +268,11 @@ fn probe_interval(target: &TargetState) -> Duration {
 
 fn schedule_probe(schedule: &mut Schedule, id: TargetId, target: &mut TargetState, at: Duration) {
     let class = SlotClass::of(target.last, target.target().timeout());
-    let due = Due { at, class };
+    let due = Due {
+        at,
+        class,
+        team: target.target().team,
+    };
     target.stage = Stage::Waiting(due);
     schedule.add(due, id, target.target().instance.key().service_key());
 }
@@ -292,6 +296,7 @@ fn transition(
         assignment,
         verdict,
         output: result.output,
+        team: target.team,
     };
     state.reported = Some((verdict, now));
     Some(transition)

@@ -45,6 +45,10 @@ pub use quorate_net::BoxIo;
 pub use streak::Streak;
 pub use tls::{InvalidCertificates, Trust};
 
+/// Identifies the services that the same roles may register. They share the limits of a member, because a token can
+/// invent any number of services. None for services that only rules for all services include.
+pub type Team = Option<u64>;
+
 /// A check of an instance that this member runs.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CheckTarget {
@@ -54,6 +58,8 @@ pub struct CheckTarget {
     pub check_index: usize,
     /// The verdict of this member that the state contains, if it has reported one.
     pub vote: Option<Verdict>,
+    /// The team of the service.
+    pub team: Team,
 }
 
 /// All checks that this member runs, by service. Services without any are absent. The list of a service that has not
@@ -81,6 +87,8 @@ pub struct CheckTransition {
     pub verdict: Verdict,
     /// The output of the last probe.
     pub output: CheckOutput,
+    /// The team of the service.
+    pub team: Team,
 }
 
 /// The interface to the member that the prober runs on.

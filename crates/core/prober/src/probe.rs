@@ -145,7 +145,15 @@ impl ProbeClient {
     /// Probes the target once, within the timeout of its check.
     pub(crate) async fn probe(&self, target: &CheckTarget) -> ProbeResult {
         let probe = &target.check().probe;
-        self.probe_endpoint(probe, target.options(), target.endpoint(), target.timeout())
+        let team = target.team.filter(|_| target.endpoint().address.host().is_some());
+        let of_team = team.and_then(|team| self.config.dial.for_team(team)).map(|dial| {
+            let mut client = self.clone();
+            client.config.dial = dial;
+            client
+        });
+        let client = of_team.as_ref().unwrap_or(self);
+        client
+            .probe_endpoint(probe, target.options(), target.endpoint(), target.timeout())
             .await
     }
 

@@ -7,10 +7,16 @@ use std::{
 
 use quorate_model::ServiceKey;
 
-use crate::slots::{ProbeSlots, SlotClass};
+use crate::{
+    Team,
+    slots::{ProbeSlots, SlotClass},
+};
 
 /// Further slots for services without a running probe: the probes of others may hold all regular slots for an hour.
 const RESERVED_SLOTS: usize = 64;
+
+/// Those of one team: half of the reserve for long probes.
+const RESERVED_SLOTS_OF_TEAM: usize = 8;
 
 /// Identifies a target while it is on the list. Ids are never reused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -22,6 +28,7 @@ pub(crate) struct Due {
     /// The time on the clock of the member.
     pub(crate) at: Duration,
     pub(crate) class: SlotClass,
+    pub(crate) team: Team,
 }
 
 /// Targets that wait to be probed. Their number is limited by that of the targets on the list.
@@ -29,12 +36,21 @@ pub(crate) struct Due {
 pub(crate) struct Schedule {
     /// Targets that are not due yet.
     waiting: BTreeMap<(Due, TargetId), ServiceKey>,
+    /// The teams with due or running probes.
+    teams: BTreeMap<Team, TeamProbes>,
+    slots: ProbeSlots,
+    reserve: ProbeSlots,
+}
+
+#[derive(Debug, Default)]
+struct TeamProbes {
+    running: usize,
+    /// The running probes with a reserved slot.
+    reserved: usize,
     /// The services with due or running probes.
     services: BTreeMap<ServiceKey, ServiceProbes>,
     /// For each class, the first due target of each service, ordered by the number of its running probes.
     next: [BTreeMap<(usize, Due, TargetId), ServiceKey>; SlotClass::ALL.len()],
-    slots: ProbeSlots,
-    reserve: ProbeSlots,
 }
 
 #[derive(Debug, Default)]
@@ -47,6 +63,7 @@ struct ServiceProbes {
 /// The slot of a running probe.
 #[derive(Debug)]
 pub(crate) struct Slot {
+    team: Team,
     service: ServiceKey,
     class: SlotClass,
     is_reserved: bool,
@@ -58,8 +75,7 @@ impl Schedule {
     pub(crate) fn new(slots: ProbeSlots) -> Self {
         Self {
             waiting: BTreeMap::new(),
-            services: BTreeMap::new(),
-            next: Default::default(),
+            teams: BTreeMap::new(),
             slots,
             reserve: ProbeSlots::new(RESERVED_SLOTS),
         }
@@ -73,34 +89,44 @@ impl Schedule {
     /// Removes a target that was added with `due` and has not started.
     pub(crate) fn remove(&mut self, due: Due, id: TargetId, service: &ServiceKey) {
         if self.waiting.remove(&(due, id)).is_none() {
-            self.change(service, |probes| {
+            self.change(due.team, service, |probes| {
                 probes.ready[due.class.index()].remove(&(due, id));
             });
         }
     }
 
-    /// Removes and returns a due target with a free slot: among the services with the fewest running probes, the one
-    /// that has been due for the longest time. It occupies the slot until [`Schedule::release_slot`].
+    /// Removes and returns a due target with a free slot: of the team, and then the service, with the fewest running
+    /// probes, the one that has been due longest. It occupies the slot until [`Schedule::release_slot`].
     pub(crate) fn start_next(&mut self, now: Duration) -> Option<(Due, TargetId, Slot)> {
         while self.next_due_at().is_some_and(|at| at <= now)
             && let Some(((due, id), service)) = self.waiting.pop_first()
         {
-            self.change(&service, |probes| {
+            self.change(due.team, &service, |probes| {
                 probes.ready[due.class.index()].insert((due, id));
             });
         }
-        let candidates = self.next.iter().filter_map(BTreeMap::first_key_value);
-        let with_slots = candidates.filter(|((running, due, _), _)| {
-            self.slots.has_free(due.class) || (*running == 0 && self.reserve.has_free(due.class))
+        let teams = self.teams.values();
+        let candidates = teams.flat_map(|team| {
+            team.next
+                .iter()
+                .filter_map(move |it| Some((team, it.first_key_value()?)))
         });
-        let (&(_, due, id), service) = with_slots.min()?;
+        let with_slots = candidates.filter(|(team, ((running, due, _), _))| {
+            let has_share = due.team.is_none() || team.reserved < RESERVED_SLOTS_OF_TEAM;
+            self.slots.has_free(due.class) || (*running == 0 && has_share && self.reserve.has_free(due.class))
+        });
+        let (_, (&(_, due, id), service)) = with_slots.map(|(team, first)| (team.running, first)).min()?;
         let slot = Slot {
+            team: due.team,
             service: service.clone(),
             class: due.class,
             is_reserved: !self.slots.has_free(due.class),
         };
         self.slots_of(&slot).acquire(slot.class);
-        self.change(&slot.service, |probes| {
+        let team = self.teams.entry(slot.team).or_default();
+        team.running += 1;
+        team.reserved += usize::from(slot.is_reserved);
+        self.change(slot.team, &slot.service, |probes| {
             probes.ready[due.class.index()].remove(&(due, id));
             probes.running += 1;
         });
@@ -110,7 +136,10 @@ impl Schedule {
     /// Releases the slot of a probe.
     pub(crate) fn release_slot(&mut self, slot: &Slot) {
         self.slots_of(slot).release(slot.class);
-        self.change(&slot.service, |probes| probes.running -= 1);
+        let team = self.teams.entry(slot.team).or_default();
+        team.running -= 1;
+        team.reserved -= usize::from(slot.is_reserved);
+        self.change(slot.team, &slot.service, |probes| probes.running -= 1);
     }
 
     /// When the next target becomes due. Targets that are already due and wait for a slot do not count.
@@ -127,24 +156,29 @@ impl Schedule {
     }
 
     /// Changes the probes of a service, and updates its entries in `next`.
-    fn change(&mut self, service: &ServiceKey, change: impl FnOnce(&mut ServiceProbes)) {
-        let probes = self.services.entry(service.clone()).or_default();
+    fn change(&mut self, key: Team, service: &ServiceKey, change: impl FnOnce(&mut ServiceProbes)) {
+        let team = self.teams.entry(key).or_default();
+        let probes = team.services.entry(service.clone()).or_default();
         for &(due, id) in probes.ready.iter().filter_map(BTreeSet::first) {
-            self.next[due.class.index()].remove(&(probes.running, due, id));
+            team.next[due.class.index()].remove(&(probes.running, due, id));
         }
         change(probes);
         for &(due, id) in probes.ready.iter().filter_map(BTreeSet::first) {
-            self.next[due.class.index()].insert((probes.running, due, id), service.clone());
+            team.next[due.class.index()].insert((probes.running, due, id), service.clone());
         }
         if probes.running == 0 && probes.ready.iter().all(BTreeSet::is_empty) {
-            self.services.remove(service);
+            team.services.remove(service);
+        }
+        if team.services.is_empty() {
+            self.teams.remove(&key);
         }
     }
 
     /// The number of targets that wait for their due time or for a slot.
     #[cfg(test)]
     pub(crate) fn len(&self) -> usize {
-        let ready = self.services.values().flat_map(|probes| &probes.ready);
+        let services = self.teams.values().flat_map(|team| team.services.values());
+        let ready = services.flat_map(|probes| &probes.ready);
         self.waiting.len() + ready.map(BTreeSet::len).sum::<usize>()
     }
 }
@@ -155,7 +189,7 @@ mod tests {
 
     fn due(at_ms: u64, class: SlotClass) -> Due {
         let at = Duration::from_millis(at_ms);
-        Due { at, class }
+        Due { at, class, team: None }
     }
 
     fn service(name: &str) -> ServiceKey {
@@ -167,6 +201,7 @@ mod tests {
 
     fn slow_slot() -> Slot {
         Slot {
+            team: None,
             service: service("web"),
             class: SlotClass::Slow,
             is_reserved: false,
@@ -235,5 +270,23 @@ mod tests {
         assert_eq!(started(&mut schedule, 1), [100]);
         schedule.release_slot(&slow_slot());
         assert_eq!(started(&mut schedule, 1), [101]);
+    }
+
+    #[test]
+    fn team_with_many_hanging_services_leaves_slots_to_another() {
+        let mut schedule = schedule(8);
+        for id in 0..202 {
+            let (at_ms, team, name) = if id < 200 { (0, 1, id) } else { (1, 2, 200) };
+            let due = Due {
+                team: Some(team),
+                ..due(at_ms, SlotClass::Long)
+            };
+            schedule.add(due, TargetId(id), service(&format!("s{name}")));
+        }
+        let (_, _, first) = schedule.start_next(Duration::ZERO).unwrap();
+        assert_eq!(started(&mut schedule, 0).len(), 1 + RESERVED_SLOTS_OF_TEAM);
+        assert_eq!(started(&mut schedule, 1), [200]);
+        schedule.release_slot(&first);
+        assert_eq!(started(&mut schedule, 1), [201]);
     }
 }

@@ -69,11 +69,16 @@ impl Resolver {
 
     /// Returns the IP addresses of `host`, the preferred ones first. May take minutes: callers set a timeout.
     pub async fn resolve(&self, host: &str) -> io::Result<Vec<IpAddr>> {
+        self.resolve_for(None, host).await
+    }
+
+    /// The same for one of the owners of [`Resolver::with_pools`], whose names may be in any number of domains.
+    pub async fn resolve_for(&self, owner: Option<u64>, host: &str) -> io::Result<Vec<IpAddr>> {
         let mut pending = if let Some(pending) = find(&mut self.pending(), host) {
             pending
         } else {
             let slot = match &self.pools {
-                Some(pools) => Box::pin(pools.acquire(host)).await,
+                Some(pools) => Box::pin(pools.acquire(owner, host)).await,
                 None => Arc::clone(&self.slots).acquire_owned().await.map(|slot| vec![slot]),
             };
             self.start(host, slot.map_err(io::Error::other)?)?

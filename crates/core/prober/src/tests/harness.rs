@@ -279,6 +279,7 @@ pub(super) fn target(id: &str, endpoint: Endpoint, check: Check) -> CheckTarget 
     CheckTarget {
         instance: Arc::new(instance),
         check_index: 0,
+        team: None,
         vote: None,
     }
 }

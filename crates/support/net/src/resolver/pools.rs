@@ -13,6 +13,9 @@ use super::LOOKUPS_MAX;
 /// Further threads of a pool, of which each domain gets at most one.
 const RESERVED_MAX: usize = 64;
 
+/// Those of one owner.
+const RESERVED_OF_OWNER_MAX: usize = 8;
+
 /// A slower lookup has waited for a server that did not respond: the shortest timeout of the C library.
 const SLOW_TIME: Duration = Duration::from_secs(1);
 
@@ -29,23 +32,33 @@ pub(super) struct Pools {
     was_slow: Mutex<[HashMap<String, bool>; 2]>,
 }
 
+/// An owner, and one of its domains or all of them.
+type Group = (Option<u64>, Option<String>);
+
 struct Pool {
     shared: Arc<Semaphore>,
     reserved: Arc<Semaphore>,
-    /// One permit for each domain with lookups.
-    domains: Mutex<HashMap<String, Arc<Semaphore>>>,
+    /// The permits for reserved threads of each group with lookups.
+    groups: Mutex<HashMap<Group, Arc<Semaphore>>>,
 }
 
 // === impl Pools ===
 
 impl Pools {
     /// Waits for a thread for the lookup of `host`.
-    pub(super) async fn acquire(&self, host: &str) -> Result<Vec<OwnedSemaphorePermit>, AcquireError> {
+    pub(super) async fn acquire(
+        &self,
+        owner: Option<u64>,
+        host: &str,
+    ) -> Result<Vec<OwnedSemaphorePermit>, AcquireError> {
         let pool = self.pool_of(host);
         let reserved = async {
-            let domain = pool.domain_of(host).acquire_owned().await?;
+            let name = host.split_once('.').map_or("", |(_, domain)| domain);
+            let domain = pool.limit_of((owner, Some(name.to_owned())), 1).acquire_owned().await?;
+            let max = owner.map_or(RESERVED_MAX, |_| RESERVED_OF_OWNER_MAX);
+            let share = pool.limit_of((owner, None), max).acquire_owned().await?;
             let thread = Arc::clone(&pool.reserved).acquire_owned().await?;
-            Ok::<_, AcquireError>(vec![domain, thread])
+            Ok::<_, AcquireError>(vec![domain, share, thread])
         };
         tokio::select! {
             biased;
@@ -77,14 +90,12 @@ impl Pools {
 // === impl Pool ===
 
 impl Pool {
-    fn domain_of(&self, host: &str) -> Arc<Semaphore> {
-        let mut domains = self.domains.lock().unwrap_or_else(PoisonError::into_inner);
-        if domains.len() == domains.capacity() {
-            domains.retain(|_, permit| Arc::strong_count(permit) > 1);
+    fn limit_of(&self, group: Group, max: usize) -> Arc<Semaphore> {
+        let mut groups = self.groups.lock().unwrap_or_else(PoisonError::into_inner);
+        if groups.len() == groups.capacity() {
+            groups.retain(|_, permits| Arc::strong_count(permits) > 1);
         }
-        let name = host.split_once('.').map_or("", |(_, domain)| domain);
-        let entry = domains.entry(name.to_owned());
-        Arc::clone(entry.or_insert_with(|| Arc::new(Semaphore::new(1))))
+        Arc::clone(groups.entry(group).or_insert_with(|| Arc::new(Semaphore::new(max))))
     }
 }
 
@@ -93,7 +104,7 @@ impl Default for Pool {
         Self {
             shared: Arc::new(Semaphore::new(LOOKUPS_MAX)),
             reserved: Arc::new(Semaphore::new(RESERVED_MAX)),
-            domains: Mutex::default(),
+            groups: Mutex::default(),
         }
     }
 }
@@ -107,7 +118,7 @@ mod tests {
     #[test]
     fn silent_names_leave_threads_to_other_domains_and_to_names_that_respond() {
         let pools = Pools::default();
-        let start = |host: &str| pools.acquire(host).now_or_never();
+        let start = |host: &str| pools.acquire(None, host).now_or_never();
         let few: Vec<_> = (0..400).filter_map(|it| start(&format!("h{it}.d{}", it % 4))).collect();
         assert_eq!(few.len(), LOOKUPS_MAX + 4);
         assert!(start("db.other").is_some());
@@ -122,5 +133,14 @@ mod tests {
         let slow: Vec<_> = (0..400).filter_map(|it| start(&format!("h.d{it}"))).collect();
         assert_eq!(slow.len(), LOOKUPS_MAX + RESERVED_MAX);
         assert!(start("new.d0").is_some());
+    }
+
+    #[test]
+    fn owner_of_many_silent_domains_leaves_threads_to_others() {
+        let pools = Pools::default();
+        let start = |owner: u64, host: &str| pools.acquire(Some(owner), host).now_or_never();
+        let silent: Vec<_> = (0..400).filter_map(|it| start(1, &format!("h.d{it}"))).collect();
+        assert_eq!(silent.len(), LOOKUPS_MAX + RESERVED_OF_OWNER_MAX);
+        assert!(start(2, "db.d33").is_some());
     }
 }

@@ -8,7 +8,7 @@ use quorate_model::{LogIndex, MemberId, assigned_probers};
 use quorate_prober::{CONFIRMING_MEMBERS, CheckTarget, Confirmation, PROBES_MAX, Peers, ProbeClient};
 use tokio::sync::{Semaphore, oneshot};
 
-use super::MovedChecks;
+use super::{MovedChecks, target_feed::team_of};
 use crate::{TaskPolicy, Tasks};
 
 /// Concurrent probes on behalf of other members: the share of this member if all probes of the cluster need a
@@ -116,6 +116,7 @@ async fn confirm(consensus: &Consensus, client: &ProbeClient, request: &ProbeReq
         check_index: check_index.ok_or("the check does not exist")?,
         instance,
         vote: None,
+        team: team_of(&consensus.view(), &request.key.service_key()),
     };
     match client.confirm(&target).await {
         Confirmation::Responded(verdict, output) => Ok(Some((verdict, output))),

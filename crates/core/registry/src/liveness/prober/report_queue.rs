@@ -1,11 +1,15 @@
 //! The report queue: proposes changed check results to the cluster, many in one log entry.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::Duration,
+};
 
 use quorate_model::{Clock, MemberId, Revision};
-use quorate_prober::{CheckTransition, ProberHost};
+use quorate_prober::{CheckTransition, ProberHost, Team};
 use quorate_state::{CheckReport, Command};
-use tokio::{sync::mpsc, time::sleep};
+use tokio::{sync::Notify, time::sleep};
 
 use crate::{
     Error, TaskPolicy, Tasks,
@@ -15,8 +19,8 @@ use crate::{
     route::{Retry, Route},
 };
 
-/// Reports that wait for an entry: enough for some seconds in which many targets fail at once. One that does not fit is
-/// repeated after the next probe of its target.
+/// Reports of one team that wait for an entry: enough for seconds in which many targets fail at once. All teams have
+/// less than twice as many. One that does not fit is repeated after the next probe of its target.
 const QUEUED_MAX: usize = 4_096;
 
 /// How long reports are collected before they are proposed together.
@@ -38,7 +42,23 @@ const CONFIRMATION_AGE_MAX: Duration = Duration::from_secs(1);
 /// Receives the reports of the prober.
 pub(super) struct ReportQueue<Q> {
     reader: Reader<Q>,
-    transitions: mpsc::Sender<CheckTransition>,
+    shared: Arc<Shared>,
+}
+
+#[derive(Default)]
+struct Shared {
+    queued: Mutex<Queued>,
+    added: Notify,
+}
+
+/// Reports in rounds, each of which has at most one report of a team.
+#[derive(Default)]
+struct Queued {
+    /// By assignment, round and team.
+    reports: BTreeMap<(Revision, usize, Team), CheckTransition>,
+    /// The round after that of the last report of each team.
+    ends: BTreeMap<Team, usize>,
+    round: usize,
 }
 
 /// Proposes the reports from the queue.
@@ -47,7 +67,7 @@ struct ReportBatcher<Q> {
     reader: Reader<Q>,
     route: Route<Q>,
     clock: Arc<dyn Clock>,
-    transitions: mpsc::Receiver<CheckTransition>,
+    shared: Arc<Shared>,
     /// The report that did not fit into the last entry.
     next: Option<CheckTransition>,
 }
@@ -60,19 +80,50 @@ pub(super) fn start<Q: ConsensusApi>(
     clock: Arc<dyn Clock>,
     tasks: &Tasks,
 ) -> ReportQueue<Q> {
-    let (sender, transitions) = mpsc::channel(QUEUED_MAX);
+    let shared = Arc::<Shared>::default();
     let batcher = ReportBatcher {
         own,
         reader: reader.clone(),
         route: Route::new(consensus),
         clock,
-        transitions,
+        shared: Arc::clone(&shared),
         next: None,
     };
     tasks.spawn("check-reports", TaskPolicy::Essential, batcher.run());
-    ReportQueue {
-        reader,
-        transitions: sender,
+    ReportQueue { reader, shared }
+}
+
+// === impl Shared ===
+
+impl Shared {
+    /// Returns false if the team has too many reports.
+    fn push(&self, transition: CheckTransition) -> bool {
+        let queued = &mut *self.queued();
+        let end = queued.ends.entry(transition.team).or_default();
+        let round = queued.round.max(*end);
+        let fits = (round - queued.round) + queued.reports.len() < 2 * QUEUED_MAX;
+        if fits {
+            *end = round + 1;
+            queued
+                .reports
+                .insert((transition.assignment, round, transition.team), transition);
+            self.added.notify_one();
+        }
+        fits
+    }
+
+    fn pop(&self) -> Option<CheckTransition> {
+        let mut queued = self.queued();
+        let ((_, round, _), transition) = queued.reports.pop_first()?;
+        queued.round = queued.round.max(round);
+        if queued.reports.is_empty() {
+            *queued = Queued::default();
+        }
+        Some(transition)
+    }
+
+    fn queued(&self) -> MutexGuard<'_, Queued> {
+        self.queued.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -85,7 +136,7 @@ impl<Q: ConsensusApi> ProberHost for ReportQueue<Q> {
     }
 
     fn report(&self, transition: CheckTransition) {
-        if self.transitions.try_send(transition).is_err() {
+        if !self.shared.push(transition) {
             tracing::debug!("report queue is full: the check result is reported again after the next probe");
         }
     }
@@ -96,13 +147,9 @@ impl<Q: ConsensusApi> ProberHost for ReportQueue<Q> {
 impl<Q: ConsensusApi> ReportBatcher<Q> {
     async fn run(mut self) {
         loop {
-            let first = match self.next.take() {
-                Some(transition) => Some(transition),
-                None => self.transitions.recv().await,
-            };
-            let Some(first) = first else {
-                // The prober has stopped because the node is shutting down.
-                return std::future::pending().await;
+            let Some(first) = self.next.take().or_else(|| self.shared.pop()) else {
+                self.shared.added.notified().await;
+                continue;
             };
             sleep(BATCH_DELAY).await;
             let transitions = self.next_batch(first);
@@ -122,7 +169,7 @@ impl<Q: ConsensusApi> ReportBatcher<Q> {
         let mut len = report_len(&first);
         let mut transitions = vec![first];
         while transitions.len() < ITEMS_MAX
-            && let Ok(transition) = self.transitions.try_recv()
+            && let Some(transition) = self.shared.pop()
         {
             len += report_len(&transition);
             if len > BYTES_MAX || transition.assignment != transitions[0].assignment {

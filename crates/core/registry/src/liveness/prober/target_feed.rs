@@ -1,9 +1,13 @@
 //! Derives the target list of this member from the state.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    hash::{DefaultHasher, Hash as _, Hasher as _},
+    sync::Arc,
+    time::Duration,
+};
 
-use quorate_model::{LogIndex, MemberId, ServiceKey};
-use quorate_prober::{CheckTarget, TargetList};
+use quorate_model::{LogIndex, MemberId, ServiceAction, ServiceKey};
+use quorate_prober::{CheckTarget, TargetList, Team};
 use quorate_state::{Probers, Service, State};
 use tokio::{sync::watch, time::sleep};
 
@@ -41,12 +45,12 @@ pub(super) async fn run<Q: ConsensusApi>(own: MemberId, consensus: Q, lists: wat
 async fn next_list(own: MemberId, before: &State, view: &State, last: &TargetList) -> Option<TargetList> {
     let probers = view.probers()?;
     let is_same_assignment = before.probers() == Some(probers) && before.cluster() == view.cluster();
-    if !is_same_assignment {
+    if !is_same_assignment || before.access().roles().ne(view.access().roles()) {
         return Some(build_list(own, probers, view).await);
     }
     let mut next: Option<TargetList> = None;
     for (count, (key, service)) in view.service_changes(before).enumerate() {
-        let targets = service.map_or_else(Vec::new, |service| targets(own, probers, service));
+        let targets = service.map_or_else(Vec::new, |service| targets(own, probers, view, service));
         let newest = next.as_ref().unwrap_or(last);
         let is_same = newest.services.get(key).map_or(&[][..], |targets| targets) == targets;
         if !is_same {
@@ -63,7 +67,7 @@ async fn build_list(own: MemberId, probers: &Probers, view: &State) -> TargetLis
         ..TargetList::default()
     };
     for (count, service) in view.all_services().enumerate() {
-        set_targets(&mut list, service.key(), targets(own, probers, service));
+        set_targets(&mut list, service.key(), targets(own, probers, view, service));
         yield_between_chunks(count).await;
     }
     list
@@ -83,9 +87,21 @@ fn set_targets(list: &mut TargetList, key: &ServiceKey, targets: Vec<CheckTarget
     }
 }
 
+/// A hash of the roles that may register a service, apart from their rules for all services.
+pub(super) fn team_of(view: &State, service: &ServiceKey) -> Team {
+    let mut hasher = None;
+    for role in view.access().roles() {
+        let mut patterns = role.service_patterns(ServiceAction::Register);
+        if patterns.any(|pattern| pattern.matches(service) && !pattern.covers_all()) {
+            role.name().as_str().hash(hasher.get_or_insert_with(DefaultHasher::new));
+        }
+    }
+    hasher.as_ref().map(DefaultHasher::finish)
+}
+
 /// Returns the checks of a service that this member runs.
-fn targets(own: MemberId, probers: &Probers, service: &Service) -> Vec<CheckTarget> {
-    let mut targets = Vec::new();
+fn targets(own: MemberId, probers: &Probers, view: &State, service: &Service) -> Vec<CheckTarget> {
+    let (mut targets, mut team) = (Vec::new(), None);
     for instance in service.instances() {
         for (index, (check, state)) in instance.checks().enumerate() {
             let is_own = || probers.of(instance.key(), &check.name, check.vantage).contains(&own);
@@ -94,6 +110,7 @@ fn targets(own: MemberId, probers: &Probers, service: &Service) -> Vec<CheckTarg
                     instance: Arc::clone(instance),
                     check_index: index,
                     vote: state.vote_of(own),
+                    team: *team.get_or_insert_with(|| team_of(view, service.key())),
                 });
             }
         }

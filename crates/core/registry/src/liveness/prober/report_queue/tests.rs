@@ -75,6 +75,7 @@ fn transition(number: u64, assignment: u64) -> CheckTransition {
         assignment: Revision::new(assignment),
         verdict: Verdict::Critical,
         output: CheckOutput::from_lossy("no response"),
+        team: None,
     }
 }
 
@@ -156,4 +157,19 @@ async fn reports_beyond_the_capacity_of_the_queue_are_dropped() {
         !rig.queue.is_leader_confirmed(),
         "staleness is unknown without a read index"
     );
+}
+
+#[test]
+fn report_overtakes_the_full_queue_of_another_team() {
+    let shared = Shared::default();
+    let accepted = (1..5_000).filter(|number| shared.push(transition(*number, 7)));
+    assert_eq!(accepted.count(), QUEUED_MAX);
+    let other = CheckTransition {
+        team: Some(1),
+        ..transition(9, 7)
+    };
+    assert!(shared.push(other.clone()));
+    for expected in [transition(1, 7), other, transition(2, 7)] {
+        assert_eq!(shared.pop(), Some(expected));
+    }
 }
