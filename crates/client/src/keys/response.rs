@@ -58,7 +58,7 @@ pub struct RollbackPreview {
     pub deleted: u32,
     /// The number of keys that would be skipped.
     pub skipped: u32,
-    /// For a prefix such as `shop`, if `shop/` has keys: the number of changed keys beside those, as in `shopping/`.
+    /// For a prefix such as `shop`, if it is a key or `shop/` has keys: the changed keys beside those, as in `shopping/`.
     pub neighbours: u32,
     /// The first 1,000 keys that would be written.
     pub written_keys: Vec<KeyName>,

@@ -5268,7 +5268,7 @@ pub struct PreviewRollbackResponse {
     /// The number of keys that would be skipped.
     #[prost(uint32, tag = "5")]
     pub skipped: u32,
-    /// For a prefix such as `shop`, if `shop/` has keys: the number of changed keys beside those, as in `shopping/`.
+    /// For a prefix such as `shop`, if it is a key or `shop/` has keys: the changed keys beside those, as in `shopping/`.
     #[prost(uint32, tag = "6")]
     pub neighbours: u32,
     /// The first 1,000 keys that would be written.

@@ -123,7 +123,10 @@ fn takes_out(old: &Instance, new: &Instance) -> bool {
         ]
     };
     let mut critical = new.checks().filter(|(_, state)| state.health == Health::Critical);
-    reasons(old).into_iter().zip(reasons(new)).any(|(earlier, now)| now && !earlier)
+    reasons(old)
+        .into_iter()
+        .zip(reasons(new))
+        .any(|(earlier, now)| now && !earlier)
         || critical.any(|(check, _)| {
             !(old.checks()).any(|(other, state)| other.name == check.name && state.health == Health::Critical)
         })
