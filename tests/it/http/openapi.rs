@@ -33,7 +33,12 @@ async fn member_serves_the_description_health_and_the_web_interface() {
         .filter(|(path, operations)| !path.contains('{') && !operations["get"].is_null());
     let mut count = 0;
     for (path, _) in readable.filter(|(path, _)| !path.starts_with("/v1/watch")) {
-        let reply = http.get(path).await;
+        let query = if path == "/v1/rollback/preview" {
+            "?key=a&revision=1"
+        } else {
+            ""
+        };
+        let reply = http.get(&format!("{path}{query}")).await;
         assert!(reply.status.is_success(), "{path}: {reply:?}");
         count += 1;
     }

@@ -111,9 +111,14 @@ async fn full_quota_lets_a_holder_release_and_a_standby_wait() {
     let (code, text) = put(&api, &format!("/v1/kv/held?release={id}"), "x".repeat(2_000)).await;
     assert!(code == 422 && text.contains("released without"), "{code} {text}");
     assert_eq!(quorate(&cluster, "key get held", 0).await.stdout.trim(), "old");
-    quorate(&cluster, "lock run held --no-wait -- true", 0).await;
+    for (key, code) in [("held", 0), ("job", 1)] {
+        let line = format!(
+            "lock run {key} --no-wait --endpoints={} -- true",
+            cluster.addresses(1).client
+        );
+        quorate_tests::run(line.split(' ')).await.exited_with(code);
+    }
 
-    quorate(&cluster, "lock run job --no-wait -- true", 1).await;
     let line = format!("lock run job --endpoints={} -- true", cluster.addresses(1).client);
     let mut standby = Process::start(cluster.files(), "standby", line.split(' '));
     eventually(SETTLED_WITHIN, "the standby warns", async || {

@@ -6,7 +6,8 @@ use futures::{
 };
 use quorate_proto::{
     cluster::{
-        access_server, cluster_server, governance_server, mirrors_server, operator_server, quotas_server, xds_server,
+        access_server, cluster_server, governance_server, mirrors_server, operator_server, queries_server,
+        quotas_server, xds_server,
     },
     registry::{keys_server, leases_server, locks_server, registry_server, watches_server},
     status::Reason,
@@ -34,6 +35,7 @@ pub(super) const SERVICES: &[&str] = &[
     governance_server::SERVICE_NAME,
     xds_server::SERVICE_NAME,
     mirrors_server::SERVICE_NAME,
+    queries_server::SERVICE_NAME,
     quotas_server::SERVICE_NAME,
 ];
 
