@@ -97,17 +97,56 @@ async fn results_follow_the_query_the_service_and_the_order_of_origins() {
     add_standby_copy(&cluster, "unlisted", "10.3.0.1").await;
     let found = assert_finds(&cluster, "db", &["10.2.0.1"]).await;
     assert_eq!(json!([found["Datacenter"], found["Failovers"]]), json!(["west", 1]));
-    assert_eq!(
-        resolver.ask("db.query.east.consul.", RecordType::A).await.1,
-        ["10.1.0.1"]
-    );
 
     assert_eq!(api.send("DELETE", &path, "").await.status, 200);
-    assert_finds(&cluster, "db", &["10.1.0.1", "10.2.0.1", "10.3.0.1"]).await;
+    // The template has no failover.
+    assert_finds(&cluster, "db", &[]).await;
     assert_eq!(
         resolver.ask("none.query.consul.", RecordType::A).await.0,
         ResponseCode::NXDomain
     );
+}
+
+#[tokio::test]
+async fn query_of_another_datacenter_is_refused() {
+    let cluster = eureka::start(1).await;
+    let (api, resolver) = (api(&cluster, 1), DnsClient::of(&cluster, 1));
+    add_standby_copy(&cluster, "east", "10.1.0.1").await;
+    let own = create(&api, json!({"Name": "db", "Service": {"Service": "db"}})).await;
+    for path in [
+        "/v1/query",
+        own.as_str(),
+        "/v1/query/db/execute",
+        "/v1/query/other/explain",
+    ] {
+        let reply = api.get(&format!("{path}?dc=east")).await;
+        let text = String::from_utf8_lossy(&reply.body);
+        assert_eq!(reply.status, 400, "{path}: {text}");
+        assert!(text.contains("send this request to that registry"), "{path}: {text}");
+    }
+    for (name, code) in [
+        ("db.query.east.consul.", ResponseCode::Refused),
+        ("other.query.east.consul.", ResponseCode::Refused),
+        ("db.query.none.consul.", ResponseCode::NXDomain),
+    ] {
+        assert_eq!(resolver.ask(name, RecordType::A).await.0, code, "{name}");
+    }
+}
+
+#[tokio::test]
+async fn template_with_a_regexp_is_filled_in_for_each_name_of_an_answer() {
+    let cluster = eureka::start(1).await;
+    let (api, resolver) = (api(&cluster, 1), DnsClient::of(&cluster, 1));
+    for (name, address) in [("db", "10.0.0.1"), ("alias", "geo-db.query.consul")] {
+        register(&api, json!({"Name": name, "Address": address, "Port": 80})).await;
+    }
+    let mut query = template("geo-");
+    query["Template"]["Regexp"] = json!(r"^geo-([\w-.]+)$");
+    query["Service"]["Service"] = json!("${match(1)}");
+    create(&api, query).await;
+    assert_finds(&cluster, "geo-db", &["10.0.0.1"]).await;
+    let (_, addresses) = resolver.ask("geo-alias.query.consul.", RecordType::A).await;
+    assert_eq!(addresses, ["10.0.0.1"]);
 }
 
 #[tokio::test]

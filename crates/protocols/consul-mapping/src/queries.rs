@@ -1,5 +1,6 @@
 //! Prepared queries: their JSON, their templates, and the instances that they select.
 
+mod go_syntax;
 mod json;
 mod select;
 mod template;
@@ -58,6 +59,11 @@ pub fn parse(json: &[u8]) -> Result<Query, QueryError> {
     let query = json::decode(json)?;
     query.validate()?;
     Ok(query)
+}
+
+/// Whether [`Query::resolve`] compiles a regular expression, which can take milliseconds and so needs a worker.
+pub fn has_regexp(stored: &StoredQuery) -> bool {
+    stored.definition.name.is_prefix() && Query::of(stored).is_ok_and(|query| !query.regexp.is_empty())
 }
 
 fn advice(option: &str) -> &'static str {

@@ -43,7 +43,7 @@ struct Execution<N> {
 /// Creates a query with a random id.
 pub(crate) async fn create(call: Arc<Call>) -> Result<Response, Refusal> {
     call.check_scope()?;
-    let definition = queries::parse(call.body())?.to_stored()?;
+    let definition = parse_body(&call).await?;
     let id = {
         let mut random = new_random(&call);
         QueryId([random.next_u64(), random.next_u64()])
@@ -57,13 +57,19 @@ pub(crate) async fn create(call: Arc<Call>) -> Result<Response, Refusal> {
 
 /// Replaces a query.
 pub(crate) async fn update(call: Arc<Call>) -> Result<(), Refusal> {
-    let definition = queries::parse(call.body())?.to_stored()?;
+    let definition = parse_body(&call).await?;
     change(&call, Some(definition)).await
 }
 
 /// Deletes a query.
 pub(crate) async fn delete(call: Arc<Call>) -> Result<(), Refusal> {
     change(&call, None).await
+}
+
+/// Uses a worker, because the validation compiles the regular expression.
+async fn parse_body(call: &Arc<Call>) -> Result<QueryDefinition, Refusal> {
+    let (worker, call) = (call.admitted.worker().await?, Arc::clone(call));
+    Ok(worker.run(move || queries::parse(call.body())?.to_stored()).await??)
 }
 
 async fn change(call: &Call, definition: Option<QueryDefinition>) -> Result<(), Refusal> {
@@ -102,7 +108,13 @@ pub(crate) async fn get(call: Arc<Call>) -> Result<Response, Refusal> {
         return Err(Refusal::unsupported("the service mesh"));
     }
     let stored = catalog.all_queries().find(name).ok_or_else(not_found)?;
-    let query = Query::resolve(stored, name)?;
+    let query = if queries::has_regexp(stored) {
+        let worker = call.admitted.worker().await?;
+        let (stored, name) = (stored.clone(), name.to_owned());
+        worker.run(move || Query::resolve(&stored, &name)).await??
+    } else {
+        Query::resolve(stored, name)?
+    };
     authorize(&call, &read.view, &query).await?;
     let mut body = freshness(&read.header, call.parameters.read_options()?.mode);
     if action == "explain" {
@@ -115,9 +127,7 @@ pub(crate) async fn get(call: Arc<Call>) -> Result<Response, Refusal> {
 async fn begin(call: &Call) -> Result<Read, Refusal> {
     call.check_scope()?;
     let mode = call.parameters.read_options()?.mode;
-    let read = call.read(mode).await?;
-    call.check_origin(&read.view)?;
-    Ok(read)
+    call.read(mode).await
 }
 
 /// Renders the response on a worker.
@@ -177,11 +187,9 @@ fn execute(call: &Call, view: &View, query: &Query, mut others: Json) -> Result<
         call.registry().count_lookup(key, None);
     }
     let all = keys.iter().flat_map(|key| view.0.instances(key));
-    let mut selected = query.select(all, (own, call.origin.as_deref()), |key| {
-        view.0.referenced_instance(key)
-    });
+    let mut selected = query.select(all, own, |key| view.0.referenced_instance(key));
     let mut servers = Vec::new();
-    if query.selects_members() && call.origin.is_none() {
+    if query.selects_members() {
         servers = members::services(&call.members(), view);
         servers.retain(|server| server.status() < Status::Critical);
     }

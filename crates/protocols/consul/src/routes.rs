@@ -48,7 +48,7 @@ pub(crate) const KEYS: &str = "/v1/kv/";
 const OF_LOCKS: [&str; 3] = [KEYS, "/v1/session/", "/v1/txn"];
 
 /// The beginnings of the paths whose reads can name an origin.
-const OF_CATALOG: [&str; 3] = ["/v1/catalog/", "/v1/health/", "/v1/query/"];
+const OF_CATALOG: [&str; 2] = ["/v1/catalog/", "/v1/health/"];
 
 /// Responds to a request.
 type Handler = fn(Arc<Call>) -> BoxFuture<'static, Result<Response, Refusal>>;

@@ -42,7 +42,7 @@ pub(crate) enum Subject {
         is_above: bool,
         origin: Option<OriginName>,
     },
-    /// The result of a prepared query, which begins its search at `origin` if there is one.
+    /// The result of a prepared query. One with an `origin` is defined there, and is refused.
     Query { name: String, origin: Option<OriginName> },
     /// A name without records above the services of an origin.
     Origin(OriginName),

@@ -3,18 +3,22 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::IpAddr,
-    sync::atomic::{AtomicU64, Ordering},
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
 };
 
 use quorate_consul_mapping::{
     attributes::{self, Attributes, ServiceId, WEIGHT_UNIT},
     copies,
     discovery::{self, MEMBERS_SERVICE},
-    queries::Query,
+    queries::{self, Query},
 };
 use quorate_model::{
     Address, Health, NamespaceName, OriginName, ReadableServices, ResolvedInstance, Revision, ServiceKey, ServiceName,
     WatchScope,
+    prepared_query::StoredQuery,
     traffic::{Impairment, NodeHealth},
     worst_of,
 };
@@ -34,8 +38,11 @@ pub(crate) const LONG_BUDGET: usize = 100_000;
 /// The work that the search for a service counts as. It is repeated after each change of the catalog.
 const SEARCH_COST: usize = 50;
 
-/// The work that a prepared query counts as: it is parsed, and may compile a regular expression.
+/// The work that a prepared query counts as: it is parsed and filled in.
 const QUERY_COST: usize = 500;
+
+/// The further work of a regular expression. Only the budget of a worker suffices for it.
+const REGEXP_COST: usize = SHORT_BUDGET;
 
 /// How many host names in our domains may lead to each other.
 const DEPTH_MAX: usize = 4;
@@ -57,6 +64,15 @@ pub(crate) struct Member {
     is_alive: bool,
 }
 
+/// A prepared query for one name.
+#[derive(Debug)]
+pub(crate) struct ResolvedQuery {
+    query: Query,
+    modify_revision: Revision,
+    /// Its service without filters.
+    pub(crate) selection: Selection,
+}
+
 /// Reads the catalog at one revision.
 #[derive(Debug)]
 pub(crate) struct Reader<'a> {
@@ -71,6 +87,8 @@ pub(crate) struct Reader<'a> {
     pub(crate) needs_instances: bool,
     /// The TTL in seconds that the requested prepared query sets.
     pub(crate) ttl: Option<u32>,
+    /// The requested prepared query, if it is resolved already. It is used unless its definition has changed.
+    pub(crate) resolved: Option<Arc<ResolvedQuery>>,
     pub(crate) sources: Sources,
 }
 
@@ -109,11 +127,15 @@ pub(crate) fn has_members(domain: Domain, selection: &Selection) -> bool {
     domain == Domain::Consul && selection.service.as_str() == MEMBERS_SERVICE
 }
 
-/// The prepared query for a name, and its service without filters.
-pub(crate) fn resolve_query(catalog: &ReadableCatalog, name: &str) -> Option<(Query, Selection)> {
-    let query = Query::resolve(catalog.all_queries().find(name)?, name).ok()?;
+/// Fills in a prepared query for a name that has found it.
+pub(crate) fn resolve_query(stored: &StoredQuery, name: &str) -> Option<Arc<ResolvedQuery>> {
+    let query = Query::resolve(stored, name).ok()?;
     let selection = Selection::new(query.service_key()?.service.as_str())?;
-    Some((query, selection))
+    Some(Arc::new(ResolvedQuery {
+        query,
+        modify_revision: stored.modify_revision,
+        selection,
+    }))
 }
 
 fn query_version(catalog: &ReadableCatalog, name: &str) -> Option<Revision> {
@@ -162,6 +184,7 @@ impl<'a> Reader<'a> {
             aliases: BTreeMap::new(),
             needs_instances: true,
             ttl: None,
+            resolved: None,
             sources,
         }
     }
@@ -211,7 +234,7 @@ impl<'a> Reader<'a> {
             Subject::Service { selections, origin, .. } => {
                 (selections.iter()).find_map(|selection| self.service(domain, selection, origin.as_ref()))?
             }
-            Subject::Query { name, origin } => self.query(depth, name, origin.as_ref())?,
+            Subject::Query { name, origin: None } => self.query(depth, name)?,
             Subject::Address(address) => vec![Endpoint::new(&(*address).into(), 0, 0)],
             // Any client can give its service the name of a node as its address.
             Subject::Node(name) if depth > 0 => {
@@ -223,7 +246,12 @@ impl<'a> Reader<'a> {
                 let host = self.node(name).0.or_else(|| name.parse().ok());
                 host.iter().map(|host| Endpoint::new(host, 0, 0)).collect()
             }
-            Subject::Domain | Subject::NameServer | Subject::Above | Subject::Origin(_) | Subject::Unknown => {
+            Subject::Query { origin: Some(_), .. }
+            | Subject::Domain
+            | Subject::NameServer
+            | Subject::Above
+            | Subject::Origin(_)
+            | Subject::Unknown => {
                 return None;
             }
         };
@@ -279,18 +307,25 @@ impl<'a> Reader<'a> {
     }
 
     /// The endpoints that a prepared query selects; none if it or its service does not exist.
-    fn query(&mut self, depth: usize, name: &str, origin: Option<&OriginName>) -> Option<Vec<Endpoint>> {
+    fn query(&mut self, depth: usize, name: &str) -> Option<Vec<Endpoint>> {
         let catalog = self.catalog;
         self.spend(QUERY_COST)?;
         self.sources
             .queries
             .push((name.to_owned(), query_version(catalog, name)));
-        let (query, selection) = resolve_query(catalog, name)?;
+        let stored = catalog.all_queries().find(name)?;
+        let known = self.resolved.take();
+        let known = known.filter(|it| it.modify_revision == stored.modify_revision);
+        if known.is_none() && queries::has_regexp(stored) {
+            self.spend(REGEXP_COST)?;
+        }
+        let resolved = known.or_else(|| resolve_query(stored, name))?;
+        let ResolvedQuery { query, selection, .. } = &*resolved;
         if depth == 0 {
             self.ttl = query.ttl_seconds();
         }
-        let keys = self.search(&selection)?;
-        let with_members = query.selects_members() && origin.is_none();
+        let keys = self.search(selection)?;
+        let with_members = query.selects_members();
         if keys.is_empty() && !with_members {
             return None;
         }
@@ -301,8 +336,7 @@ impl<'a> Reader<'a> {
         // Also an empty result depends on the metadata of nodes.
         (self.sources.nodes).get_or_insert_with(|| catalog.version(&attributes::records()));
         let instances = keys.into_iter().flat_map(|key| catalog.instances(key));
-        let start = (self.datacenter, origin.map(OriginName::as_str));
-        let selected = query.select(instances, start, |key| catalog.referenced_instance(key));
+        let selected = query.select(instances, self.datacenter, |key| catalog.referenced_instance(key));
         let mut endpoints = if with_members {
             self.member_endpoints()
         } else {
@@ -312,7 +346,7 @@ impl<'a> Reader<'a> {
             selected
                 .instances
                 .iter()
-                .filter_map(|it| self.consul_endpoint(it, &selection)),
+                .filter_map(|it| self.consul_endpoint(it, selection)),
         );
         Some(endpoints)
     }

@@ -11,7 +11,7 @@ use hickory_proto::{
     op::ResponseCode,
     rr::{DNSClass, Name, RecordType},
 };
-use quorate_consul_mapping::attributes;
+use quorate_consul_mapping::{attributes, queries};
 use quorate_gateway::{
     Call, Class, ClientConnection, Credentials, Effect, Error, Gateway, Operation, Protocol, Reason, Requirement,
     ResponseCache,
@@ -28,7 +28,7 @@ use super::{
     message::{Answer, Request},
     name::{self, Domain, Subject},
     read_queues::ReadQueues,
-    reader::{self, Endpoint, LONG_BUDGET, Reader, SHORT_BUDGET, Sources},
+    reader::{self, Endpoint, LONG_BUDGET, Reader, ResolvedQuery, SHORT_BUDGET, Sources},
     records::{self, Records},
     server::CONCURRENT_QUERIES,
 };
@@ -75,7 +75,7 @@ pub(crate) struct Resolver {
     directory: Directory,
     /// The queries over UDP in progress.
     pub(crate) datagrams: Arc<Shares>,
-    /// By caller, services, and whether the name has a filter.
+    /// By caller, services, and whether the name has a filter. Regular expressions wait without services.
     reads: ReadQueues<(CallerKey, Vec<ServiceKey>, bool)>,
 }
 
@@ -98,6 +98,8 @@ struct Question {
     kind: RecordType,
     /// The services that the name stands for, once they are known.
     services: Vec<ServiceKey>,
+    /// The prepared query that the name stands for, once it is known.
+    resolved: Option<Arc<ResolvedQuery>>,
 }
 
 /// The records of an existing name; none if it does not exist.
@@ -192,6 +194,7 @@ impl Resolver {
             subject,
             kind,
             services: Vec::new(),
+            resolved: None,
         };
         let found = self.find(call, question).await?;
         Ok(self.authoritative_answer(call, request, domain, found))
@@ -217,6 +220,10 @@ impl Resolver {
             Subject::Domain => self.domain_records(call, &question).await,
             Subject::NameServer => self.address_records(question.kind, self.name_server_addresses(call).await),
             Subject::Address(address) => self.address_records(question.kind, vec![*address]),
+            Subject::Query { origin: Some(_), .. } => {
+                let message = "the prepared queries of an origin are not copied: ask that registry";
+                return Err(Error::new(Reason::Unimplemented, message));
+            }
             Subject::Query { name, .. } => return self.find_query(call, name.clone(), question).await,
             Subject::Node(name) => return self.find_node(call, name.clone(), question).await,
             Subject::Service {
@@ -245,12 +252,23 @@ impl Resolver {
         Ok(Some(records.into()))
     }
 
-    async fn find_query(self: &Arc<Self>, call: &Call, name: String, question: Question) -> Result<Found, Error> {
+    async fn find_query(self: &Arc<Self>, call: &Call, name: String, mut question: Question) -> Result<Found, Error> {
         let catalog = readable_catalog(call).await?;
-        let selection = reader::resolve_query(&catalog, &name).map(|(_, selection)| selection);
-        let existing = selection
-            .as_ref()
-            .and_then(|it| permission(&catalog, Domain::Consul, it));
+        let resolved = match catalog.all_queries().find(&name) {
+            Some(stored) if queries::has_regexp(stored) => {
+                let _turn = self.reads.enter((call.caller(), Vec::new(), true)).await?;
+                if let Some((_, records)) = self.cached(call.registry(), &question.key, None) {
+                    return Ok(Some(records));
+                }
+                let worker = call.worker().await?;
+                let (stored, name) = (stored.clone(), name.clone());
+                worker.run(move || reader::resolve_query(&stored, &name)).await?
+            }
+            stored => stored.and_then(|stored| reader::resolve_query(stored, &name)),
+        };
+        question.resolved.clone_from(&resolved);
+        let selection = resolved.as_ref().map(|it| &it.selection);
+        let existing = selection.and_then(|it| permission(&catalog, Domain::Consul, it));
         if existing.is_none() && is_above_query(&catalog, &name) {
             return Ok(Some(Arc::default()));
         }
@@ -310,6 +328,7 @@ impl Resolver {
             None
         };
         let mut reader = Reader::new(registry, &catalog, &self.datacenter, SHORT_BUDGET);
+        reader.resolved.clone_from(&question.resolved);
         reader.needs_instances = question.kind == RecordType::SRV || asks_for_hosts(question.kind);
         let endpoints = reader.read(question.domain, &question.subject);
         if reader.is_complete() {
@@ -333,6 +352,7 @@ impl Resolver {
         );
         let work = move || {
             let mut reader = Reader::new(&registry, &catalog, &this.datacenter, LONG_BUDGET);
+            reader.resolved.clone_from(&question.resolved);
             let endpoints = reader.read(question.domain, &question.subject)?;
             // A worker does not wait for the lookups.
             let names = this.start_lookups(&question, &reader, &endpoints);

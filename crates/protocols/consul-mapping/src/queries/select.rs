@@ -24,6 +24,18 @@ fn has_metadata(instance: &ResolvedInstance, key: &str, value: &str) -> bool {
         .is_ok_and(|key| metadata.get(&key).is_some_and(|found| found.as_str() == value))
 }
 
+/// `filters` are the tags of a query in lower case.
+fn matches_tags(instance: &ResolvedInstance, filters: &[String]) -> bool {
+    let registered = crate::tags::registered(instance.spec(), Attributes::of(instance).as_ref());
+    let mut tags: Vec<String> = registered.iter().map(|tag| tag.to_lowercase()).collect();
+    tags.sort_unstable();
+    let has = |tag: &str| tags.binary_search_by_key(&tag, String::as_str).is_ok();
+    filters.iter().all(|tag| {
+        tag.strip_prefix('!')
+            .map_or_else(|| has(tag), |excluded| !has(excluded))
+    })
+}
+
 /// The position of an instance's datacenter, whether its mirror is silent, and the instance as that datacenter shows it.
 fn locate(instance: ResolvedInstance, datacenters: &[String], own: &str) -> Option<(usize, bool, ResolvedInstance)> {
     let position = |name: &str| datacenters.iter().position(|listed| listed == name);
@@ -33,8 +45,8 @@ fn locate(instance: ResolvedInstance, datacenters: &[String], own: &str) -> Opti
             let is_silent = instance.liveness() == Liveness::Suspect;
             Some((at, is_silent, copies::of_origin(instance, &datacenters[at])?))
         }
-        // The list of the query replaces the failover to all standby copies.
-        None if instance.instance.is_standby() && datacenters.len() > 1 && origin != Some(own) => None,
+        // A query fails over only to the origins that it lists.
+        None if instance.instance.is_standby() && origin != Some(own) => None,
         None => Some((position(own)?, false, instance)),
     }
 }
@@ -42,26 +54,27 @@ fn locate(instance: ResolvedInstance, datacenters: &[String], own: &str) -> Opti
 impl Query {
     /// Selects the matching instances of the first datacenter that has some. An origin with a silent mirror comes last.
     ///
-    /// The search begins at `origin`, or else at the datacenter `own`. `record` returns the record of a node.
+    /// The search begins at the datacenter `own`. `record` returns the record of a node.
     pub fn select(
         &self,
         instances: impl Iterator<Item = ResolvedInstance>,
-        (own, origin): (&str, Option<&str>),
+        own: &str,
         record: impl Fn(&InstanceKey) -> Option<ResolvedInstance>,
     ) -> Selected {
-        let mut datacenters = vec![origin.unwrap_or(own).to_owned()];
+        let mut datacenters = vec![own.to_owned()];
         // The own datacenter always has members.
-        let may_fail_over = origin.is_some() || !self.selects_members();
+        let may_fail_over = !self.selects_members();
         for name in self.datacenters.iter().filter(|_| may_fail_over) {
             let name = name.to_ascii_lowercase();
             if !datacenters.contains(&name) {
                 datacenters.push(name);
             }
         }
+        let tags: Vec<String> = self.tags.iter().map(|tag| tag.to_lowercase()).collect();
         let (mut best, mut selected) = ((true, datacenters.len()), Vec::new());
         for (at, is_silent, instance) in instances.filter_map(|instance| locate(instance, &datacenters, own)) {
             let rank = (is_silent, at);
-            if rank <= best && self.matches(&instance) && self.matches_node(&instance, &record) {
+            if rank <= best && self.matches(&instance, &tags) && self.matches_node(&instance, &record) {
                 if rank < best {
                     best = rank;
                     selected.clear();
@@ -76,7 +89,7 @@ impl Query {
         }
     }
 
-    fn matches(&self, instance: &ResolvedInstance) -> bool {
+    fn matches(&self, instance: &ResolvedInstance, tags: &[String]) -> bool {
         let has_meta = |(key, value): (&String, &String)| match instance.origin() {
             Some(origin) if key == ORIGIN_KEY => origin.name.as_str() == value,
             Some(_) | None => has_metadata(instance, key, value),
@@ -84,18 +97,7 @@ impl Query {
         instance.is_available()
             && (!self.only_passing || instance.health() == Health::Passing)
             && self.service_meta.iter().all(has_meta)
-            && (self.tags.is_empty() || self.matches_tags(instance))
-    }
-
-    fn matches_tags(&self, instance: &ResolvedInstance) -> bool {
-        let registered = crate::tags::registered(instance.spec(), Attributes::of(instance).as_ref());
-        let mut tags: Vec<String> = registered.iter().map(|tag| tag.to_lowercase()).collect();
-        tags.sort_unstable();
-        let has = |tag: &str| tags.binary_search(&tag.to_lowercase()).is_ok();
-        self.tags.iter().all(|tag| {
-            tag.strip_prefix('!')
-                .map_or_else(|| has(tag), |excluded| !has(excluded))
-        })
+            && (tags.is_empty() || matches_tags(instance, tags))
     }
 
     fn matches_node(

@@ -1,8 +1,9 @@
 //! Replaces the variables of a template.
 
+use quorate_model::prepared_query::DEFINITION_LEN_MAX;
 use regex::bytes::{Captures, Regex, RegexBuilder};
 
-use super::{Query, QueryError};
+use super::{Query, QueryError, go_syntax};
 
 /// The longest regular expression, and its memory, in bytes. Each execution compiles it.
 const REGEXP_LEN_MAX: usize = 256;
@@ -23,17 +24,26 @@ fn compile(pattern: &str) -> Result<Regex, QueryError> {
             pattern.len()
         )));
     }
+    let pattern = go_syntax::translate(pattern);
     // Classes of Unicode are built before the limit of memory applies, and `x` could hide `u`. Go has neither flag.
     let groups = pattern.split("(?").skip(1);
     let mut flags = groups.flat_map(|rest| rest.bytes().take_while(u8::is_ascii_alphabetic));
     if flags.any(|flag| matches!(flag, b'u' | b'x')) {
         return Err(invalid("has the flag u or x: remove it".to_owned()));
     }
-    let compiled = RegexBuilder::new(pattern)
+    let compiled = RegexBuilder::new(&pattern)
         .unicode(false)
         .size_limit(REGEXP_MEMORY_MAX)
         .build();
-    compiled.map_err(|error| invalid(format!("is invalid: {error}")))
+    compiled.map_err(|error| {
+        // The other lines show the translated expression.
+        let text = error.to_string();
+        let reason = text.rsplit_once("\nerror: ").map_or(text.as_str(), |(_, last)| last);
+        if reason.starts_with("Unicode") {
+            return invalid("has a class of Unicode: use one of ASCII, such as [a-zA-Z]".to_owned());
+        }
+        invalid(format!("is invalid: {reason}"))
+    })
 }
 
 // === impl Query ===
@@ -53,8 +63,17 @@ impl Query {
         };
         let lists = self.tags.iter_mut().chain(&mut self.datacenters);
         let maps = self.node_meta.values_mut().chain(self.service_meta.values_mut());
+        let mut len = 0;
         for text in lists.chain(maps).chain([&mut self.service]) {
             *text = variables.fill_in(text)?;
+            len += text.len();
+        }
+        // An execution compares these texts with each instance.
+        if len > DEFINITION_LEN_MAX {
+            return Err(QueryError::Invalid(format!(
+                "the template expands to {len} bytes, over the limit of {DEFINITION_LEN_MAX}: use a shorter name or \
+                 fewer variables"
+            )));
         }
         if self.removes_empty_tags {
             self.tags.retain(|tag| !tag.is_empty());

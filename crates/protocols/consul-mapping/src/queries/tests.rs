@@ -58,6 +58,9 @@ fn costly_and_invalid_templates_are_refused() {
         (template(&"a".repeat(257), "web"), "at most 256"),
         (template("(a{999}){999}", "web"), "size limit"),
         (template(r"(?iu)\pL", "web"), "flag u"),
+        (template(r"(?\Qu\E)\pL", "web"), "flag u"),
+        (template(r"\p{L}", "web"), "such as [a-zA-Z]"),
+        (template("[a-", "web"), "is invalid: unclosed character class"),
         (template("", "${lower(name.full)}"), "unknown expression"),
         (template("", "${name.full"), "unknown expression"),
         (template("", &"${name.full}".repeat(400)), "limit of 4096"),
@@ -65,6 +68,37 @@ fn costly_and_invalid_templates_are_refused() {
         let error = parsed(&query).unwrap_err().to_string();
         assert!(error.contains(words), "{error}");
     }
+}
+
+#[test]
+fn regexp_has_its_meaning_in_go() {
+    for (regexp, suffix, expected) in [
+        (r"[\w-.]+", "a-b.c/", "a-b.c"),
+        (r"[\w--]+", "a-b.", "a-b"),
+        ("[a-z&&]+", "a&b1", "a&b"),
+        ("[a~~a]+", "a~b", "a~"),
+        ("[a-z0-9-_]+", "a-_A", "a-_"),
+        ("[[a]+", "a[]", "a["),
+        ("[^]a]+", "b]", "b"),
+        (r"[[:digit:]\x61-\x{63}]+", "1bd", "1b"),
+        (r"\<a\>", "<a>", "<a>"),
+        ("a{2}b{1,}c{,2}", "aabc{,2}", "aabc{,2}"),
+        (r"\Q[.\E+", "[..a", "[.."),
+    ] {
+        let query = parsed(&template(&format!("^geo-({regexp})"), "${match(1)}")).unwrap();
+        let rendered = query.render(&format!("geo-{suffix}")).unwrap();
+        assert_eq!(rendered.service(), expected, "{regexp}");
+    }
+}
+
+#[test]
+fn template_that_expands_beyond_the_limit_of_a_query_is_refused() {
+    let mut query = template("", "${name.suffix}");
+    query["Service"]["Tags"] = json!(vec!["${name.suffix}"; 63]);
+    let render = |len: usize| parsed(&query).unwrap().render(&format!("geo-{}", "a".repeat(len)));
+    assert_eq!(render(64).unwrap().service().len(), 64);
+    let error = render(65).unwrap_err().to_string();
+    assert!(error.contains("4160 bytes, over the limit of 4096"), "{error}");
 }
 
 #[test]

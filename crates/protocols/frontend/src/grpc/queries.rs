@@ -62,7 +62,8 @@ impl queries_server::Queries for QueriesService {
             .authorize(permission, Consistency::Stale, call.time_left());
         authorized.await.map_err(status)?;
         let id = message.id.parse::<QueryId>().field("id")?;
-        let definition = queries::parse(message.definition.as_bytes()).and_then(|query| query.to_stored());
+        let (worker, json) = (call.worker().await?, message.definition);
+        let definition = worker.run(move || queries::parse(json.as_bytes())?.to_stored()).await?;
         let definition =
             definition.map_err(|error| Reason::InvalidArgument.status(format!("{:.512}", error.to_string())))?;
         let expected = Some(Revision::new(message.expected_revision));
