@@ -78,3 +78,21 @@ async fn administrator_token_in_the_file_of_a_port_grants_nothing() {
     let fixture = Fixture::enforcing("consul_token_file = 'DIRECTORY/token'").await;
     assert_eq!(fixture.consul().get("/v1/catalog/services").await.status, 403);
 }
+
+#[tokio::test]
+async fn malformed_import_is_refused_without_its_secret() {
+    let fixture = Fixture::enforcing("").await;
+    for (body, words) in [
+        (json!({"secret": [SECRET]}), "not a list"),
+        (json!({"secret": {"id": SECRET}}), "expected a text"),
+        (json!(SECRET), "not a JSON object"),
+    ] {
+        let reply = fixture
+            .admin()
+            .send("POST", "/v1/tokens/import", body.to_string())
+            .await;
+        let text = String::from_utf8_lossy(&reply.body);
+        assert_eq!(reply.status, 400, "{text}");
+        assert!(text.contains(words) && !text.contains(SECRET), "{text}");
+    }
+}

@@ -179,7 +179,12 @@ fn parse_object(text: &[u8]) -> Result<Map<String, Json>, Failure> {
         return Ok(Map::new());
     }
     serde_json::from_slice(text).map_err(|error| {
-        let message = format!("the body is not a JSON object: {error}");
+        let message = if error.is_data() {
+            // This error quotes the body, which may be a secret.
+            "the body is not a JSON object: write its fields in braces".to_owned()
+        } else {
+            format!("the body is not a JSON object: {error}")
+        };
         Failure::new(Reason::InvalidArgument, message)
     })
 }

@@ -180,7 +180,9 @@ fn entry(kind: &Kind, json: Json, path: &str) -> Result<Value, InvalidField> {
         Kind::String | Kind::Bytes => match json {
             Json::String(text) if *kind == Kind::String => Ok(Value::String(text)),
             Json::String(text) => Ok(Value::Bytes(text.into_bytes().into())),
-            other => Err(invalid(format!("expected a text, not {other}; write it in quotes"))).field(path),
+            // The error omits the value, which may be a secret.
+            Json::Array(_) => Err(invalid("expected one text, not a list")).field(path),
+            _ => Err(invalid("expected a text; write it in quotes")).field(path),
         },
         Kind::Uint32 => {
             let number = integer(&json).field(path)?;
