@@ -225,6 +225,20 @@ class Chart(release.Namespace):
             (arguments,) = (step["args"] for step in steps if step["name"] == "consul-role")
             self.assertEqual("--no-key-rules" in arguments, removes)
 
+    def test_mirror_has_its_replicas_and_keeps_suspect_copies_as_set(self) -> None:
+        for values, replicas, strategy, flags in [
+            ("replicas=1", 1, "Recreate", []),
+            ("replicas=2", 2, "RollingUpdate", []),
+            ("keepSuspect=true", 1, "Recreate", ["--keep-suspect=true"]),
+            ("keepSuspect=false", 1, "Recreate", ["--keep-suspect=false"]),
+        ]:
+            with self.subTest(values=values):
+                (mirror,) = self.render(f"quorate deploy/helm --set {MIRROR},mirrors.west.{values}", "Deployment")
+                spec, pod = mirror["spec"], mirror["spec"]["template"]["spec"]
+                self.assertEqual((spec["replicas"], spec["strategy"]["type"]), (replicas, strategy))
+                self.assertEqual("topologySpreadConstraints" in pod, replicas > 1)
+                self.assertEqual([arg for arg in pod["containers"][0]["args"] if "suspect" in arg], flags)
+
     def test_role_of_a_mirror_has_only_the_rules_of_its_direction(self) -> None:
         jobs = self.render("quorate deploy/helm -f all.json", "Job")
         steps = [step for job in jobs for step in job["spec"]["template"]["spec"].get("initContainers", [])]

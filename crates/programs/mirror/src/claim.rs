@@ -15,7 +15,7 @@ use quorate_model::{
     claim::{ClaimAction, ClaimRequest, ClaimRole, ClaimStatus, SourceId},
 };
 use serde::Deserialize;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::{
@@ -26,6 +26,10 @@ use crate::{
 /// How long a holder writes after its last renewal began. Consul cannot reject the writes of a replaced holder, so the
 /// successor waits for this time.
 const TRUSTED_FOR: Duration = Duration::from_secs(2);
+
+/// The times within which the claim of a killed process ends, with a margin.
+const LAPSE_TIME: Duration = Duration::from_secs(8);
+const CONSUL_LAPSE_TIME: Duration = Duration::from_secs(22);
 
 pub(crate) struct Claim {
     pub(crate) from: Rc<Side>,
@@ -40,6 +44,19 @@ pub(crate) struct Claim {
     renewed_at: Cell<Option<Instant>>,
     /// Whether Consul has denied a session.
     is_denied: Cell<bool>,
+    /// The index at which Consul created the last session of this process.
+    session_index: Cell<u64>,
+    admission: Cell<Admission>,
+}
+
+/// Whether the source of this process is that of the origin.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Admission {
+    Unknown,
+    /// It was, or may replace it. A refusal is then temporary, because a restored source has a new identity.
+    Admitted,
+    /// The process only observes the claim. It would otherwise take the name in an outage of the right source.
+    Barred,
 }
 
 enum Link {
@@ -64,6 +81,21 @@ fn source_id(names: &[String]) -> SourceId {
         .take(SourceId::HASHES_MAX)
         .map(|name| xxh3_64(name.as_bytes()));
     SourceId::try_from(hashes.collect::<Vec<_>>()).expect("the number is within the limit")
+}
+
+// === impl Admission ===
+
+impl Admission {
+    fn after(self, action: ClaimAction, status: ClaimStatus) -> Self {
+        // Without a live holder, a process with any source is a spare.
+        if status.role == ClaimRole::Holder || status.role == ClaimRole::Spare && status.is_served {
+            Self::Admitted
+        } else if self == Self::Unknown && status.role == ClaimRole::Refused && action != ClaimAction::Observe {
+            Self::Barred
+        } else {
+            self
+        }
+    }
 }
 
 // === impl Link ===
@@ -97,6 +129,12 @@ impl Claim {
             last: Cell::default(),
             renewed_at: Cell::default(),
             is_denied: Cell::default(),
+            session_index: Cell::default(),
+            admission: Cell::new(if options.allows_removal {
+                Admission::Admitted
+            } else {
+                Admission::Unknown
+            }),
         })
     }
 
@@ -155,6 +193,8 @@ impl Claim {
 
     /// Updates [`last`](Self::last). Returns the id of a cluster that has claims.
     pub(crate) async fn send(&self, action: ClaimAction) -> Result<Option<ClusterId>, Error> {
+        let is_barred = || self.admission.get() == Admission::Barred;
+        let action = if is_barred() { ClaimAction::Observe } else { action };
         let (source, started) = (self.source_id.borrow().clone(), Instant::now());
         let request = ClaimRequest::new(self.process.get(), source, self.options.keeps_suspect, action);
         let (status, cluster) = match &self.target {
@@ -167,11 +207,32 @@ impl Claim {
             },
             Link::Consul(api, _) => (Box::pin(self.send_to_consul(api, &request)).await?, None),
         };
-        self.last.set(status);
+        self.admission.update(|it| it.after(action, status.unwrap_or_default()));
+        let refused = ClaimStatus::new(ClaimRole::Refused, false, false);
+        self.last.set(if is_barred() { Some(refused) } else { status });
         if action != ClaimAction::Observe {
             self.renewed_at.set(Some(started));
         }
         Ok(cluster)
+    }
+
+    /// Fails if a process keeps renewing the claim.
+    pub(crate) async fn await_end(&self, namespace: &NamespaceName) -> Result<(), Error> {
+        let limit = match self.target {
+            Link::Quorate(_) => LAPSE_TIME,
+            Link::Consul(..) => CONSUL_LAPSE_TIME,
+        };
+        let (name, started) = (&self.options.origin.name, Instant::now());
+        while started.elapsed() < limit {
+            self.send(ClaimAction::Observe).await?;
+            if self.last.get().is_none_or(|it| !it.is_served) {
+                return Ok(());
+            }
+            sleep(Duration::from_millis(500)).await;
+        }
+        Err(self.to.failed(format!(
+            "a running mirror renews the copies of {name} in {namespace}, so nothing was removed; stop it first"
+        )))
     }
 
     /// Renews the claim, and records that the worker has caught up. Fails if the claim is lost.
@@ -193,5 +254,26 @@ impl Claim {
             return Err(self.to.failed("another process has taken over the origin"));
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn refusal_lasts_until_the_own_source_serves_the_origin() {
+        let mut admission = Admission::Unknown;
+        for (action, role, is_served, expected) in [
+            (ClaimAction::Observe, ClaimRole::Refused, true, Admission::Unknown),
+            (ClaimAction::Take, ClaimRole::Refused, true, Admission::Barred),
+            (ClaimAction::Observe, ClaimRole::Spare, false, Admission::Barred),
+            (ClaimAction::Observe, ClaimRole::Vacant, false, Admission::Barred),
+            (ClaimAction::Observe, ClaimRole::Spare, true, Admission::Admitted),
+            (ClaimAction::Wait, ClaimRole::Refused, true, Admission::Admitted),
+        ] {
+            admission = admission.after(action, ClaimStatus::new(role, is_served, false));
+            assert_eq!(admission, expected, "after {action:?} with {role:?}");
+        }
     }
 }

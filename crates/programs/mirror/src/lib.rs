@@ -62,9 +62,14 @@ pub async fn run(
     result
 }
 
-/// Removes all copies of the origin from the target.
+/// Removes all copies of the origin from the target. Fails if a mirror still renews them.
 pub async fn remove(target: Side, options: Options) -> Result<(), Error> {
-    let side = Rc::new(target);
+    let (side, options) = (Rc::new(target), Rc::new(options));
+    for namespace in &options.namespaces {
+        // An observer does not use its source.
+        let claim = Claim::new(&side, &side, &options, namespace)?;
+        Box::pin(claim.await_end(namespace)).await?;
+    }
     for namespace in &options.namespaces {
         let count = Target::new(&side, namespace, &options.origin)?.remove_all().await?;
         let name = &options.origin.name;

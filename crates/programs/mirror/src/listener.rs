@@ -79,6 +79,8 @@ const METRICS: [Metric; 7] = [
 pub(crate) struct Status {
     pub(crate) namespace: NamespaceName,
     pub(crate) is_current: Cell<bool>,
+    /// Whether the worker has no recent, fresh marker.
+    pub(crate) is_source_silent: Cell<bool>,
     pub(crate) role: Cell<ClaimRole>,
     pub(crate) skipped: Cell<usize>,
     pub(crate) withheld: Cell<usize>,

@@ -1,7 +1,7 @@
 //! Runs the worker of a namespace while this process holds the claim, and else waits as a spare.
 //!
 //! Each tenure has a new worker, which reads both sides after the claim was taken. So it is never older than the writes
-//! of its predecessor. The predecessor keeps its subscription until then, so that `--wait` always waits for one of them.
+//! of its predecessor. Their subscriptions at the source overlap, so that `--wait` always waits for one of them.
 
 use std::{cell::Cell, future::pending, rc::Rc, time::Duration};
 
@@ -34,11 +34,14 @@ const RELEASE_TIME: Duration = Duration::from_secs(3);
 const HAND_OVER_TIME: Duration = Duration::from_secs(20);
 
 const REFUSED: &str = "error: refused, because a mirror from another source renews the copies with this name; give \
-                       this mirror another name, or correct its source. It starts when the other one has stopped";
+                       this mirror another name, or correct its source. To replace the other one, stop it, and run this \
+                       one with --allow-removal";
 const SPARE: &str = "another process writes the copies; waiting as a spare";
 
 pub(crate) struct Supervisor<'a> {
     context: Context<'a>,
+    /// The source of the next worker.
+    starting: Option<Source>,
     worker: Option<Worker<'a>>,
     /// The source of a replaced worker.
     retired: Option<Source>,
@@ -52,6 +55,12 @@ struct Context<'a> {
     is_new: bool,
     /// Identifies the last line in the log.
     logged: Cell<&'static str>,
+}
+
+async fn block(source: &mut Option<Source>) {
+    if let Some(source) = source.as_mut().and_then(Source::quorate) {
+        source.block().await;
+    }
 }
 
 async fn close(source: &mut Option<Source>) {
@@ -89,6 +98,7 @@ impl<'a> Supervisor<'a> {
         };
         Self {
             context,
+            starting: None,
             worker: None,
             retired: None,
         }
@@ -98,7 +108,7 @@ impl<'a> Supervisor<'a> {
     pub(crate) async fn run(&mut self) -> Result<(), Error> {
         loop {
             let result = tokio::select! {
-                result = Box::pin(self.context.serve(&mut self.worker)) => result,
+                result = Box::pin(self.context.serve(&mut self.starting, &mut self.worker)) => result,
                 () = Box::pin(retire(&mut self.retired, &self.context.claim)) => Ok(()),
             };
             self.retire_worker();
@@ -115,7 +125,9 @@ impl<'a> Supervisor<'a> {
     }
 
     fn retire_worker(&mut self) {
-        if let Some(source @ Source::Quorate(_)) = self.worker.take().map(Worker::into_source) {
+        let starting = self.starting.take();
+        let blocking = starting.filter(|it| matches!(it, Source::Quorate(source) if source.is_blocking()));
+        if let Some(source @ Source::Quorate(_)) = self.worker.take().map(Worker::into_source).or(blocking) {
             self.retired = Some(source);
         }
         let status = self.context.status;
@@ -157,18 +169,22 @@ impl<'a> Supervisor<'a> {
 
 impl<'a> Context<'a> {
     /// Checks both sides, waits for the claim, and runs a worker until the claim is lost.
-    async fn serve(&self, worker: &mut Option<Worker<'a>>) -> Result<(), Error> {
+    async fn serve(&self, starting: &mut Option<Source>, worker: &mut Option<Worker<'a>>) -> Result<(), Error> {
         let (Claim { from, to, options, .. }, namespace) = (&*self.claim, &self.status.namespace);
         let format = Format::new(options.origin.clone(), to);
         let (source, source_id) = Source::open(from, namespace, format, options.namespaces.len()).await?;
         self.check_distinct(source_id, self.claim.send(ClaimAction::Observe).await?)?;
-        self.acquire().await?;
+        *starting = Some(source);
+        self.acquire(starting).await?;
         let work = async {
+            // The source waits only briefly for a disconnected predecessor, and the list can take longer.
+            block(starting).await;
             let target = Target::new(to, namespace, &options.origin)?.with_claim(&self.claim);
             // The list is complete before the watch starts, so that the memory never holds both catalogs.
             let listing = target.prepare().await?;
             self.check_distinct(source_id, listing.header.as_ref().map(|it| it.cluster_id))?;
             let (options, slots) = (Rc::clone(options), Rc::clone(&self.slots));
+            let source = starting.take().expect("it was set above");
             worker
                 .insert(Worker::new(source, target, listing, options, slots, self.status))
                 .run()
@@ -192,7 +208,7 @@ impl<'a> Context<'a> {
     }
 
     /// Waits until this process may write. It takes the claim only while it reaches a source with a quorum.
-    async fn acquire(&self) -> Result<(), Error> {
+    async fn acquire(&self, source: &mut Option<Source>) -> Result<(), Error> {
         let mut action = if self.is_new {
             ClaimAction::Take
         } else {
@@ -204,6 +220,10 @@ impl<'a> Context<'a> {
                 if identified_at.is_none_or(|at| at.elapsed() >= IDENTIFY_INTERVAL) {
                     self.claim.identify().await?;
                     identified_at = Some(Instant::now());
+                }
+                if action == ClaimAction::Take {
+                    // With Consul, the predecessor unsubscribes as soon as it has lost the claim.
+                    block(source).await;
                 }
                 self.claim.send(action).await
             };
@@ -217,19 +237,32 @@ impl<'a> Context<'a> {
                         return Ok(());
                     }
                     action = ClaimAction::Wait;
+                    if let Some(source) = source.as_mut().and_then(Source::quorate) {
+                        source.close().await;
+                    }
                 }
             }
             sleep(POLL_INTERVAL).await;
         }
     }
 
-    /// Returns when the claim is lost. A worker that falls behind lets it lapse, so that a spare can try.
+    /// Returns when the claim is lost or released. A worker that falls behind lets it lapse, so that a spare can try.
     async fn hold(&self) {
         let (started, mut has_been_current) = (Instant::now(), false);
         while !self.claim.is_lost() {
             sleep(POLL_INTERVAL).await;
             let is_current = self.status.is_current.get();
             has_been_current |= is_current;
+            // A lapse would use up most of the time for which the source waits for a disconnected watcher.
+            if has_been_current
+                && self.status.is_source_silent.get()
+                && self.claim.last.get().is_some_and(|it| it.has_spare)
+            {
+                drop(self.claim.send(ClaimAction::Release).await);
+            }
+            if self.claim.last.get().is_some_and(|it| it.role == ClaimRole::Released) {
+                return;
+            }
             let keeps = match self.status.withheld.get() {
                 0 => is_current || !has_been_current && started.elapsed() < START_TIME,
                 // The predecessor may have a better token. Two stopped comparisons must not take turns forever.

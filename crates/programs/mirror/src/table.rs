@@ -343,13 +343,44 @@ impl Table {
 
     /// Tries the refused puts again.
     pub(crate) fn retry_refused(&mut self) {
-        for key in &self.skipped {
-            // An unknown version has to be removed first.
-            if let Some(entry) = self.entries.get_mut(key).filter(|it| it.stored != Stored::Unknown) {
-                entry.is_refused = false;
-                self.dirty.insert(key.clone());
+        self.retry_some(None, usize::MAX);
+    }
+
+    /// Retries one refused put for each finished removal, which may have made room in a quota. Prefers its service.
+    pub(crate) fn retry_after_removals(&mut self, changes: &[Change]) {
+        if self.skipped.is_empty() {
+            return;
+        }
+        let mut removals = BTreeMap::<&ServiceName, usize>::new();
+        for Change { key, desired, .. } in changes {
+            if desired.is_none() && !self.entries.contains_key(key) {
+                *removals.entry(&key.0).or_default() += 1;
             }
         }
+        let mut unused = 0;
+        for (service, count) in removals {
+            unused += count - self.retry_some(Some(service), count);
+        }
+        self.retry_some(None, unused);
+    }
+
+    /// Retries up to `limit` refused puts of one service, or of all. Returns their number.
+    fn retry_some(&mut self, service: Option<&ServiceName>, limit: usize) -> usize {
+        let first = service.cloned().unwrap_or_else(ServiceName::lowest);
+        let mut count = 0;
+        for key in self.skipped.range((first, InstanceId::lowest())..) {
+            if count == limit || service.is_some_and(|it| *it != key.0) {
+                break;
+            }
+            // An unknown version has to be removed first.
+            let entry = self.entries.get_mut(key);
+            if let Some(entry) = entry.filter(|it| it.is_refused && it.stored != Stored::Unknown) {
+                entry.is_refused = false;
+                self.dirty.insert(key.clone());
+                count += 1;
+            }
+        }
+        count
     }
 
     /// Whether the target can have had this number of copies at some time during the last `writes` changes. Its cost

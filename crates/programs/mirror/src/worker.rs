@@ -399,6 +399,7 @@ impl<'a> Worker<'a> {
                 self.await_propagation(&change.key.0, self.completed + 1);
             }
         }
+        self.table.retry_after_removals(changes);
         self.completed += u64::from(is_complete);
         if written.error.is_some() && self.list.error.is_none() {
             self.list.due = Instant::now() + LIST_DELAY;
@@ -456,6 +457,7 @@ impl<'a> Worker<'a> {
             (withheld, None, _) => State::Stopped(withheld),
         };
         self.status.is_current.set(matches!(state, State::Current));
+        self.status.is_source_silent.set(self.heard_at.elapsed() >= FRESH_FOR);
         self.status.skipped.set(self.table.skipped());
         self.status.withheld.set(self.table.withheld());
         self.report

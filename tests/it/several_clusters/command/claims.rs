@@ -1,7 +1,10 @@
 //! Several processes under one name.
 
+use std::time::Duration;
+
 use quorate_tests::{Cluster, Loopback, Process};
 use rustix::process::Signal;
+use tokio::time::sleep;
 
 use super::{instances, metric, origin, pull, register, start, stop, wait_for_instances, wait_for_metric, words};
 
@@ -60,4 +63,31 @@ async fn spare_replaces_a_paused_or_stopped_process_and_drains_still_wait() {
     assert_eq!(instances(&to).await, "");
     wait_for_metric(two, "spare", 0).await;
     stop(second).await;
+}
+
+#[tokio::test]
+#[ignore = "long: mirrors"]
+async fn refused_process_leaves_a_vacant_name_to_the_first_source() {
+    let (source, other, target) = tokio::join!(
+        Box::pin(Cluster::start(1)),
+        Box::pin(Cluster::start(1)),
+        Box::pin(Cluster::start(1))
+    );
+    register(&source.client(), "web/1", 80).await;
+    register(&other.client(), "web/2", 80).await;
+    let first = start(&target, "first", &pull(&source, &target), 1).await;
+    let loopback = Loopback::claim();
+    let listener = loopback.port(9000);
+    let line = format!("{} --listen={listener}", pull(&other, &target));
+    let _second = Process::start(target.files(), "second", words(&line));
+    wait_for_metric(listener, "refused", 1).await;
+    stop(first).await;
+    target.run_ok(&["mirror", "run", "east", "--remove"]).await;
+
+    // The refused process asks for the claim each second.
+    sleep(Duration::from_secs(3)).await;
+    assert_eq!(metric(listener, "refused").await, 1);
+    other.run_ok(&["drain", "web", "--id=2", "--wait"]).await;
+    let _again = start(&target, "again", &pull(&source, &target), 1).await;
+    assert_eq!(instances(&target.client()).await, "web/east.1:80");
 }

@@ -1,9 +1,9 @@
 //! Mirrors from and to a real Consul. Each wait is shorter than the interval of their periodic reads.
 
-use quorate_tests::{Loopback, SETTLED_WITHIN, ensure, eventually, skip};
+use quorate_tests::{Loopback, Process, SETTLED_WITHIN, ensure, eventually, skip};
 use serde_json::{Value, json};
 
-use super::{address, start, stop};
+use super::{address, start, stop, words};
 use crate::{consul, consul::put_ok, http::client::HttpApi};
 
 /// Registers `web` without a check, on a node in this rack.
@@ -84,4 +84,30 @@ async fn copies_in_consul_have_a_check_and_node_metadata_and_are_repaired_after_
     wait_for(&target, checks, "/Status", json!(["passing"])).await;
     cluster.run_ok(&["mirror", "run", "east", &to, "--remove"]).await;
     wait_for(&target, "/v1/catalog/nodes", "/Meta/quorate-origin", json!([])).await;
+}
+
+#[tokio::test]
+#[ignore = "long: mirrors"]
+async fn drain_waits_while_a_second_process_takes_over_in_consul() {
+    let Some(binary) = consul::find_consul() else {
+        return skip("QUORATE_TEST_CONSUL is not the path of Consul 1.8.7");
+    };
+    let (cluster, host) = (consul::start(1, "").await, Loopback::claim());
+    let remote = host.port(8_500);
+    let (_consul, target) = consul::comparison::start_consul(&binary, remote.ip(), cluster.files()).await;
+    super::register(&cluster.client(), "web/1", 80).await;
+    let line = format!(
+        "mirror run east --to=consul://{remote} --endpoints={}",
+        address(&cluster)
+    );
+    let first = start(&cluster, "first", &line, 1).await;
+    let _second = Process::start(cluster.files(), "second", words(&line));
+    eventually(SETTLED_WITHIN, "the first process is replaced", async || {
+        ensure(first.log().contains("as a spare"), first.log())
+    })
+    .await;
+    cluster
+        .run_ok(&["drain", "web", "--id=1", "--wait", "--wait-timeout=25s"])
+        .await;
+    assert_eq!(target.get("/v1/health/service/web").await.ok(), json!([]));
 }

@@ -1,6 +1,6 @@
 //! Comparisons of a mirror: in several namespaces, after drains that it has missed, and with an emptied target.
 
-use quorate_model::Availability;
+use quorate_model::{Availability, CopyChange, Origin};
 use quorate_tests::{Cluster, Process, SETTLED_WITHIN, ensure, eventually, id, service};
 
 use super::{instances, pull, register, start, stop, words};
@@ -54,7 +54,12 @@ async fn mirror_applies_drains_that_it_has_missed_and_refills_an_emptied_target(
     assert_eq!(instances(&to).await, "web/east.3:80");
     assert_eq!(to.count_copies(&"east".parse().unwrap()).await.unwrap().value, Some(1));
 
-    target.run_ok(&["mirror", "run", "east", "--remove"]).await;
+    let refused = target.run(&["mirror", "run", "east", "--remove"]).await.exited_with(1);
+    assert!(refused.stderr.contains("a running mirror"), "{}", refused.stderr);
+
+    let origin = Origin::new("east".parse().unwrap(), false);
+    let removal = CopyChange::remove(service("web"), id("east.3"));
+    to.write_copies(&origin, vec![removal]).await.unwrap();
     eventually(SETTLED_WITHIN / 2, "the copy is written again", async || {
         ensure(instances(&to).await == "web/east.3:80", mirror.log())
     })

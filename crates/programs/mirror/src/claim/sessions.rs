@@ -1,5 +1,7 @@
 //! Claims in Consul: the oldest session on the node of the origin. Its name has the process and the source.
 
+use std::cell::Cell;
+
 use quorate_model::claim::{ClaimAction, ClaimRequest, ClaimRole, ClaimStatus};
 use serde::Deserialize;
 use serde_json::json;
@@ -12,6 +14,9 @@ use crate::{
 };
 
 const PREFIX: &str = "quorate-mirror ";
+
+/// Ends the name of the session that a stopped process leaves, so that no other source takes over during a restart.
+const RELEASED: &str = " released";
 
 /// The shortest TTL of Consul, which ends a session after twice this time.
 const TTL: &str = "10s";
@@ -41,6 +46,18 @@ fn role_of(request: &ClaimRequest, holder: &str) -> ClaimRole {
     }
 }
 
+/// `own_index` is that of the last session of this process. Only a restore brings back the session of a predecessor.
+fn status_of(request: &ClaimRequest, sessions: &[Session], own_index: u64) -> ClaimStatus {
+    let Some(holder) = sessions.first() else {
+        return ClaimStatus::default();
+    };
+    let role = role_of(request, &holder.name);
+    if role == ClaimRole::Spare && holder.create_index < own_index {
+        return ClaimStatus::default();
+    }
+    ClaimStatus::new(role, !holder.name.ends_with(RELEASED), false)
+}
+
 /// The oldest first.
 async fn list(api: &Api, node: &str) -> Result<Vec<Session>, Failure> {
     let (_, listed) = api
@@ -52,26 +69,37 @@ async fn list(api: &Api, node: &str) -> Result<Vec<Session>, Failure> {
     Ok(sessions)
 }
 
-/// A release keeps the session, so that no other source takes the name during a restart.
-async fn exchange(api: &Api, node: &str, request: &ClaimRequest) -> Result<Option<ClaimRole>, Failure> {
-    let role = |sessions: &[Session]| {
-        sessions
-            .first()
-            .map_or(ClaimRole::Vacant, |it| role_of(request, &it.name))
-    };
-    let (sessions, name) = (list(api, node).await?, name_of(request));
+async fn exchange(
+    api: &Api,
+    node: &str,
+    request: &ClaimRequest,
+    own_index: &Cell<u64>,
+) -> Result<Option<ClaimStatus>, Failure> {
+    let known_index = own_index.get();
+    let (mut sessions, mut name) = (list(api, node).await?, name_of(request));
     // The start refuses the Consul API of Quorate as a target.
     if api.cluster_id.get().is_some() {
         return Ok(None);
     }
-    let before = role(&sessions);
-    if matches!(request.action, ClaimAction::Observe | ClaimAction::Release)
-        || before == ClaimRole::Refused
-        || before == ClaimRole::Spare && request.action != ClaimAction::Take
-    {
+    let before = status_of(request, &sessions, known_index);
+    let is_free = matches!(before.role, ClaimRole::Vacant | ClaimRole::Holder);
+    let writes = match request.action {
+        ClaimAction::Observe => false,
+        ClaimAction::Take => before.role != ClaimRole::Refused,
+        ClaimAction::Wait => is_free || before.role == ClaimRole::Spare && !before.is_served,
+        ClaimAction::Keep | ClaimAction::Confirm => is_free,
+        ClaimAction::Release => {
+            // A successor may have created its session already.
+            sessions.retain(|it| role_of(request, &it.name) == ClaimRole::Holder);
+            name.push_str(RELEASED);
+            before.role == ClaimRole::Holder
+        }
+    };
+    if !writes {
         return Ok(Some(before));
     }
     if let Some(own) = sessions.first().filter(|it| it.name == name) {
+        own_index.set(own.create_index);
         api.put(&format!("/v1/session/renew/{}", own.id), &json!({})).await?;
         return Ok(Some(before));
     }
@@ -81,10 +109,13 @@ async fn exchange(api: &Api, node: &str, request: &ClaimRequest) -> Result<Optio
         api.put(&format!("/v1/session/destroy/{}", replaced.id), &json!({}))
             .await?;
     }
-    if before == ClaimRole::Spare {
+    if before.role == ClaimRole::Spare {
         sleep(TRUSTED_FOR).await;
     }
-    Ok(Some(role(&list(api, node).await?)))
+    let sessions = list(api, node).await?;
+    let own = sessions.first().filter(|it| it.name == name);
+    own_index.set(own.map_or(0, |it| it.create_index));
+    Ok(Some(status_of(request, &sessions, own_index.get())))
 }
 
 impl Claim {
@@ -94,8 +125,8 @@ impl Claim {
             return Ok(None);
         }
         let name = &self.options.origin.name;
-        match exchange(api, &format!("quorate-{name}"), request).await {
-            Ok(role) => Ok(role.map(|role| ClaimStatus::new(role, role != ClaimRole::Vacant, false))),
+        match exchange(api, &format!("quorate-{name}"), request, &self.session_index).await {
+            Ok(status) => Ok(status),
             Err(Failure { error, .. }) if error.message.contains("Missing node") => Ok(None),
             Err(Failure { error, .. }) if error.message.contains("Permission denied") => {
                 self.is_denied.set(true);
@@ -113,6 +144,20 @@ impl Claim {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn restored_or_released_session_does_not_serve_the_origin() {
+        let request = |process| ClaimRequest::new(process, vec![7].try_into().unwrap(), false, ClaimAction::Wait);
+        for (create_index, suffix, role, is_served) in [
+            (9, "", ClaimRole::Vacant, false),
+            (11, "", ClaimRole::Spare, true),
+            (11, RELEASED, ClaimRole::Spare, false),
+        ] {
+            let (id, name) = (String::new(), name_of(&request(1)) + suffix);
+            let status = status_of(&request(2), &[Session { id, name, create_index }], 10);
+            assert_eq!(status, ClaimStatus::new(role, is_served, false));
+        }
+    }
 
     #[test]
     fn name_of_a_session_tells_the_holder_a_spare_and_another_source_apart() {

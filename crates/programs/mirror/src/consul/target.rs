@@ -52,6 +52,8 @@ pub(crate) struct ConsulTarget {
     listed: Cell<(u64, Instant)>,
     /// Whether a copy was written since that list started. A restore can undo the write, and its change of the index.
     has_written: Cell<bool>,
+    /// Whether the log says that copies lack the metadata of their nodes.
+    has_warned: Cell<bool>,
 }
 
 #[derive(Deserialize)]
@@ -72,6 +74,7 @@ impl ConsulTarget {
             probed: Cell::new((0, true)),
             listed: Cell::new((0, Instant::now())),
             has_written: Cell::new(false),
+            has_warned: Cell::new(false),
         })
     }
 
@@ -274,6 +277,16 @@ impl ConsulTarget {
             }
         }
         self.put(REGISTER_PATH, &body(None)).await?;
+        if let Some(claim) = &self.claim
+            && desired.node.is_some()
+            && !self.has_warned.replace(true)
+        {
+            (claim.options.log)(&format!(
+                "mirror {}: copies lack the metadata of their nodes, because Consul refuses those nodes; give its \
+                 token `write` for the node_prefix {}, and restart",
+                self.origin, self.node
+            ));
+        }
         let displaced = desired.node.as_ref().map(|meta| (key.clone(), meta.id));
         self.placements.borrow_mut().displaced.extend(displaced);
         Ok(PLAIN)

@@ -45,7 +45,8 @@ pub(crate) struct QuorateSource {
     /// Completes when a new watch has to be opened.
     opening: LocalBoxFuture<'static, Result<Start, Error>>,
     watcher: Option<Watcher>,
-    /// The previous watch. It stays open until its successor has a state, so that barriers always wait for one.
+    /// The previous watch, or that of [`block`](Self::block). It stays open until its successor has a state, so that
+    /// barriers always wait for one.
     replaced: Option<Watcher>,
     /// The number of opened watches.
     generation: u64,
@@ -238,6 +239,24 @@ impl QuorateSource {
             Err(error) if error.kind != ErrorKind::Unavailable => Err(error),
             Ok(_) | Err(_) => Ok(header.cluster_id),
         }
+    }
+
+    /// Blocks all barriers of the namespace until the first watch has a state. The filter matches no instance.
+    pub(crate) async fn block(&mut self) {
+        if self.is_blocking() {
+            return;
+        }
+        let nothing = Filter {
+            address: Some("mirror.invalid".parse().expect("it is a host name")),
+            ..filter()
+        };
+        let watch = self.cluster.client.watch_namespace(nothing);
+        // The first watch reports the same error.
+        drop(Watcher::next(self.replaced.insert(watch.acknowledge_by_hand().open())).await);
+    }
+
+    pub(crate) fn is_blocking(&self) -> bool {
+        self.replaced.is_some()
     }
 
     pub(super) async fn next(&mut self) -> Event {

@@ -206,3 +206,16 @@ fn expected_count_allows_for_concurrent_writes() {
     };
     assert_eq!((counts(0), counts(1)), (vec![2, 3], vec![1, 2, 3, 4]));
 }
+
+#[test]
+fn each_removal_retries_one_refused_put_and_prefers_its_service() {
+    let mut table = compared("b/1 b/2", "a/1 a/2 b/1 b/2 b/3");
+    write_with(&mut table, &Outcome::Refused("full".into()));
+    for (drained, retried) in [("!b/1", "+b/3"), ("!b/2", "+a/1")] {
+        table.apply(Vec::new(), items(drained));
+        let changes = table.take_changes();
+        table.finish(&changes[0], &Outcome::Done);
+        table.retry_after_removals(&changes);
+        assert_eq!(write(&mut table), retried);
+    }
+}
