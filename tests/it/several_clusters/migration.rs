@@ -2,6 +2,7 @@
 
 mod commands;
 mod datacenters;
+mod safeguards;
 mod site;
 
 use std::{
@@ -155,7 +156,7 @@ fn documented_commands(heading: &str, consul: SocketAddr) -> Vec<Vec<String>> {
     let commands: Vec<Vec<_>> = commands
         .map(|line| line.split(' ').map(str::to_owned).collect())
         .collect();
-    let expected = if heading == "1. Check and copy" { 3 } else { 2 };
+    let expected = if heading == "1. Check and copy" { 4 } else { 2 };
     assert_eq!(commands.len(), expected, "the commands of {heading}");
     commands
 }

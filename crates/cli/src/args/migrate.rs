@@ -28,7 +28,7 @@ pub(crate) enum MigrateVerb {
 /// The datacenter of Consul.
 #[derive(Debug, Args)]
 pub(crate) struct MigrateSource {
-    /// An agent or server in the datacenter: `consul://HOST:PORT` or `consul+https://HOST:PORT`.
+    /// A server of the datacenter: `consul://HOST:PORT` or `consul+https://HOST:PORT`.
     #[arg(value_parser = consul_address)]
     pub(crate) address: RemoteAddress,
     #[command(flatten)]
@@ -37,13 +37,20 @@ pub(crate) struct MigrateSource {
 
 /// See [`MigrateVerb::Copy`].
 #[derive(Debug, Args)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent flags")]
 pub(crate) struct MigrateCopyArgs {
     /// Compare both sides, and write nothing.
     #[arg(long)]
     pub(crate) dry_run: bool,
-    /// Replace keys, queries, roles and imported tokens that differ from those of Consul.
+    /// Replace queries and tokens that changed in Consul; with --prefix, all keys that differ or were deleted here.
     #[arg(long)]
     pub(crate) overwrite: bool,
+    /// Copy only the keys with this prefix, and no queries or tokens. Can be repeated.
+    #[arg(long)]
+    pub(crate) prefix: Vec<String>,
+    /// Copy from a Consul with ACLs although the cluster does not enforce access.
+    #[arg(long)]
+    pub(crate) allow_open_access: bool,
     /// Also copy tokens that gain the rights which the report lists, such as the use of sessions.
     #[arg(long)]
     pub(crate) allow_implied_rights: bool,

@@ -25,7 +25,7 @@ struct FindingView<'a> {
     verdict: &'static str,
     subject: &'static str,
     count: usize,
-    advice: &'static str,
+    advice: &'a str,
     items: &'a [Item],
 }
 
@@ -47,7 +47,12 @@ impl View for MigrationView<'_> {
 
 impl FindingView<'_> {
     fn examples(&self) -> String {
-        let names = self.items.iter().take(EXAMPLES_MAX).map(|it| escape_controls(&it.name));
+        let names = self.items.iter().take(EXAMPLES_MAX).map(|it| {
+            // The description of a token says more than its accessor.
+            let description = it.detail.strip_prefix('(').and_then(|rest| rest.strip_suffix(')'));
+            let description = description.filter(|text| self.subject == "tokens" && text.len() <= it.name.len());
+            escape(description.unwrap_or(&it.name))
+        });
         let more = (self.count > EXAMPLES_MAX).then(|| "…".to_owned());
         names.chain(more).collect::<Vec<_>>().join(", ")
     }
@@ -60,7 +65,7 @@ impl FindingView<'_> {
         let title = format!("{} ({}): {}", self.subject, self.verdict, self.advice);
         let mut lines = vec![title.trim_end().to_owned()];
         for item in &self.items[..shown] {
-            let (name, facts) = (escape_controls(&item.name), escape_controls(&item.detail));
+            let (name, facts) = (escape(&item.name), escape(&item.detail));
             let separator = if facts.is_empty() { "" } else { ": " };
             lines.push(format!("  {name}{separator}{facts}"));
         }
@@ -75,7 +80,7 @@ impl<'a> From<&'a Report> for MigrationView<'a> {
             verdict: finding.verdict.as_str(),
             subject: finding.subject.as_str(),
             count: finding.count,
-            advice: finding.advice,
+            advice: &finding.advice,
             items: &finding.items,
         });
         Self {
@@ -83,6 +88,11 @@ impl<'a> From<&'a Report> for MigrationView<'a> {
             findings: findings.collect(),
         }
     }
+}
+
+/// Keeps quotes, which are part of Consul's rules.
+fn escape(text: &str) -> String {
+    escape_controls(text).replace("\\\"", "\"").replace("\\'", "'")
 }
 
 #[cfg(test)]

@@ -20,6 +20,8 @@ pub(super) async fn run(context: &Context, args: &MigrateArgs) -> Result<(), Fai
         MigrateVerb::Copy(copy) => {
             options.is_dry_run = copy.dry_run;
             options.overwrites = copy.overwrite;
+            options.prefixes.clone_from(&copy.prefix);
+            options.allows_open_access = copy.allow_open_access;
             options.allows_implied_rights = copy.allow_implied_rights;
             (&copy.source, Some(target(context)?))
         }

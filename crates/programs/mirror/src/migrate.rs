@@ -6,8 +6,10 @@ mod access;
 mod keys;
 mod queries;
 mod reader;
+mod record;
 mod report;
 mod services;
+mod settings;
 mod sight;
 mod tokens;
 
@@ -17,7 +19,6 @@ use std::{
     time::Duration,
 };
 
-use http::StatusCode;
 use quorate_client::{Client, ClusterResponse, Reason};
 use quorate_model::{
     FeatureLevel,
@@ -25,7 +26,6 @@ use quorate_model::{
 };
 use tokio::time::Instant;
 
-use self::reader::{elements, text};
 pub use self::report::{Finding, Item, Report, Subject, Verdict};
 use crate::{Error, Registry, Side, consul::Api};
 
@@ -43,13 +43,18 @@ const DIFFERENT: &str = "Quorate has different ones, and keeps them: pass --over
 const REPLACES: &str = "they replace different ones in Quorate";
 
 /// The settings of a migration.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone)]
 #[non_exhaustive]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent flags")]
 pub struct Options {
     /// Whether the target is only read.
     pub is_dry_run: bool,
-    /// Whether different objects of the target are replaced.
+    /// Whether different objects of the target are replaced. Keys also need `prefixes`.
     pub overwrites: bool,
+    /// Unless it is empty, only the keys with these prefixes are copied.
+    pub prefixes: Vec<String>,
+    /// Whether a Consul with ACLs may be copied to a cluster that does not enforce access.
+    pub allows_open_access: bool,
     /// Whether tokens may gain the rights that the rules of Quorate imply.
     pub allows_implied_rights: bool,
     /// Writes a line about the progress.
@@ -62,6 +67,7 @@ struct Migration {
     target: Option<Target>,
     options: Options,
     report: RefCell<Report>,
+    record: RefCell<record::Record>,
     /// The time of the last line about the current phase.
     logged_at: Cell<Option<Instant>>,
 }
@@ -87,18 +93,12 @@ pub async fn run(source: Side, target: Option<Side>, options: Options) -> Result
         },
         options,
         report: RefCell::default(),
+        record: RefCell::default(),
         logged_at: Cell::default(),
     };
-    let settings = migration.settings().await?;
-    let acls = Box::pin(migration.read_acls(settings)).await?;
-    if migration.target.is_none() {
-        Box::pin(migration.services()).await?;
-    }
-    Box::pin(migration.keys()).await?;
-    Box::pin(migration.queries()).await?;
-    if let Some(acls) = &acls {
-        Box::pin(migration.tokens(acls)).await?;
-    }
+    let result = Box::pin(migration.all()).await;
+    let saved = Box::pin(migration.save_record()).await;
+    result.and(saved)?;
     Ok(migration.report.into_inner())
 }
 
@@ -110,6 +110,8 @@ impl Options {
         Self {
             is_dry_run: false,
             overwrites: false,
+            prefixes: Vec::new(),
+            allows_open_access: false,
             allows_implied_rights: false,
             log,
         }
@@ -119,49 +121,55 @@ impl Options {
 // === impl Migration ===
 
 impl Migration {
-    /// Reads the settings of the agent, and reports the parts of Consul that this run does not cover.
-    async fn settings(&self) -> Result<access::Settings, Error> {
-        let path = "/v1/catalog/datacenters";
-        let (head, datacenters) = self.read(path).await?;
-        if head.status != StatusCode::OK {
-            return Err(self.unexpected(path, &head));
+    async fn all(&self) -> Result<(), Error> {
+        let Some((settings, others)) = Box::pin(self.settings()).await? else {
+            return Ok(());
+        };
+        let datacenter = settings.datacenter.clone();
+        let acls = Box::pin(self.read_acls(settings)).await?;
+        if let Some(target) = &self.target {
+            let has_acls = acls.is_some() || self.has_unseen(Subject::Cluster);
+            if !Box::pin(self.admits(target, &datacenter, has_acls)).await? && !self.options.is_dry_run {
+                return Ok(());
+            }
+        } else {
+            Box::pin(self.services()).await?;
         }
-        let (head, agent) = self.read("/v1/agent/self").await?;
-        self.check_head(Subject::Cluster, "/v1/agent/self", &head)?;
-        // The nearest datacenter is the first.
-        let own = agent["Config"]["Datacenter"].as_str().or(datacenters[0].as_str());
-        let own = own.ok_or_else(|| self.invalid(path))?;
-        let names = elements(&datacenters).iter().filter_map(serde_json::Value::as_str);
-        for name in names.filter(|name| *name != own) {
-            let advice = "not covered by this run: move each to a cluster of its own, and for lookups and failover \
-                          run `quorate mirror run DATACENTER --standby --from ADDRESS`";
-            self.note(Verdict::Step, Subject::Datacenters, advice, name, "");
-        }
-        if self.target.is_none() {
-            let advice = "set `datacenter` to this name, and `listen_consul`, on all members";
-            self.note(Verdict::Step, Subject::Cluster, advice, own, "");
-        }
-        let only_default = "only the default namespace and partition move: merge the others into them";
-        let peers = "peerings do not move: run `quorate mirror run PEER --standby --from ADDRESS` for each";
-        for (kind, verdict, advice) in [
-            ("namespace", Verdict::Blocks, only_default),
-            ("partition", Verdict::Blocks, only_default),
-            ("peering", Verdict::Step, peers),
-        ] {
-            // Versions and editions without the feature respond with an error.
-            let (_, list) = self.read(&format!("/v1/{kind}s")).await?;
-            for element in elements(&list).iter().filter(|it| it["Name"] != "default") {
-                self.note(verdict, Subject::Datacenters, advice, text(element, "Name"), kind);
+        Box::pin(self.keys()).await?;
+        if self.options.prefixes.is_empty() {
+            Box::pin(self.queries(&others)).await?;
+            if let Some(acls) = &acls {
+                Box::pin(self.tokens(acls)).await?;
             }
         }
-        let config = &agent["DebugConfig"];
-        Ok(access::Settings {
-            datacenter: own.to_owned(),
-            default_allows: [config, &config["ACLResolverSettings"]]
-                .iter()
-                .any(|it| it["ACLDefaultPolicy"] == "allow"),
-            key_list_policy: config["ACLEnableKeyListPolicy"].as_bool().unwrap_or(true),
-        })
+        Ok(())
+    }
+
+    /// Loads the record of earlier copies, and returns whether the target may receive this datacenter.
+    async fn admits(&self, target: &Target, datacenter: &str, has_acls: bool) -> Result<bool, Error> {
+        let other = self.load_record(target, datacenter).await?;
+        let other = other.filter(|_| self.options.prefixes.is_empty());
+        if let Some(other) = &other {
+            let advice = "the cluster has the copy of this other datacenter, so nothing is copied: check --endpoints, \
+                          or merge keys with --prefix";
+            self.note(Verdict::Blocks, Subject::Datacenters, advice, other, "");
+        }
+        let needs_enforcement = has_acls && !self.options.allows_open_access;
+        let exposes = needs_enforcement && !target.send(target.client.check_access()).await?.enforced;
+        if exposes {
+            let advice = "Consul has ACLs, but here any client may read and write all keys, so nothing is copied: run \
+                          `quorate access enforce`, or pass --allow-open-access";
+            self.note(Verdict::Blocks, Subject::Cluster, advice, "access", "");
+        }
+        Ok(other.is_none() && !exposes)
+    }
+
+    fn has_unseen(&self, subject: Subject) -> bool {
+        let report = self.report.borrow();
+        report
+            .findings
+            .iter()
+            .any(|it| (it.verdict, it.subject) == (Verdict::Unseen, subject))
     }
 
     /// The target, if this run writes.
@@ -169,7 +177,7 @@ impl Migration {
         self.target.as_ref().filter(|_| !self.options.is_dry_run)
     }
 
-    fn note(&self, verdict: Verdict, subject: Subject, advice: &'static str, name: &str, detail: &str) {
+    fn note(&self, verdict: Verdict, subject: Subject, advice: &str, name: &str, detail: &str) {
         self.report.borrow_mut().add(verdict, subject, advice, name, detail);
     }
 
@@ -197,12 +205,13 @@ impl Target {
         }
         // Lists omit the keys that a token may not read.
         let access = target.send(target.client.access_report()).await?;
-        let all: KeyPattern = "default/*".parse().expect("the pattern is valid");
-        let mut rules = access.key_rules.iter();
-        if access.status.enforced && !rules.any(|it| it.action() == KeyAction::Write && it.pattern().covers(&all)) {
-            return Err(target
-                .side
-                .denied("a migration needs `key-write default/*`, as in the role admin"));
+        for namespace in ["default", record::NAMESPACE] {
+            let all: KeyPattern = format!("{namespace}/*").parse().expect("the pattern is valid");
+            let mut rules = access.key_rules.iter();
+            if access.status.enforced && !rules.any(|it| it.action() == KeyAction::Write && it.pattern().covers(&all)) {
+                let problem = format!("a migration needs `key-write {namespace}/*`, as in the role admin");
+                return Err(target.side.denied(problem));
+            }
         }
         Ok(target)
     }

@@ -5,6 +5,7 @@ use std::time::Duration;
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use quorate_model::keys::{KeyPrefix, KeySelection};
 use quorate_tests::{ensure, eventually, skip};
+use rustix::process::Signal;
 use serde_json::{Value, json};
 
 use super::{
@@ -20,7 +21,7 @@ const CAPPED: [&str; 2] = ["prlimit", "--data=157286400"];
 
 const COPIED_WITHIN: Duration = Duration::from_secs(600);
 
-async fn start() -> Option<Site> {
+pub(super) async fn start() -> Option<Site> {
     let Some(binary) = find_consul() else {
         skip("QUORATE_TEST_CONSUL is not the path of Consul 1.8.7");
         return None;
@@ -111,25 +112,28 @@ async fn copy_keeps_different_keys_and_writes_none_unless_they_fit() {
     }
     site.run("key put b mine", 0).await;
     site.run("key put c mine", 0).await;
-    site.migrate("copy --dry-run --overwrite", 1).await;
+    site.migrate("copy --dry-run --overwrite --prefix=", 1).await;
     site.run("quota set --keys 4 default/*", 0).await;
     assert_eq!(
         names(&site.migrate("copy", 1).await, "blocks", "cluster"),
         ["default/*"]
     );
-    assert_eq!(stored_keys(&site).await, 2);
+    let stored = site.keys().list(&KeyPrefix::default(), KeySelection::All).await;
+    assert_eq!(stored.unwrap().value.len(), 2);
 
     site.run("quota set --keys 5 default/*", 0).await;
     let report = site.migrate("copy", 1).await;
     assert_eq!(names(&report, "copied", "keys"), ["a", "good\u{fffd}", "release"]);
     assert_eq!(names(&report, "blocks", "keys"), ["b", "bad\u{fffd}"]);
-    assert_eq!(names(&report, "step", "keys"), ["c"]);
+    assert_eq!(names(&report, "step", "keys"), [""; 0]);
     assert_eq!(names(&report, "step", "locks"), ["delete", "release"]);
     assert_eq!(site.run("key get b", 0).await.trim(), "mine");
     site.wait_for(QUORATE, "/v1/kv/a", "18446744073709551615").await;
 
     consul.send("DELETE", "/v1/kv/bad?recurse", "").await.ok();
-    let report = site.migrate("copy --overwrite --allow-implied-rights", 0).await;
+    consul.send("DELETE", "/v1/kv/a", "").await.ok();
+    let report = site.migrate("copy --overwrite --prefix=", 0).await;
+    assert_eq!(names(&report, "step", "keys"), ["a"]);
     assert_eq!(names(&report, "copied", "keys"), ["b"]);
     site.wait_for(QUORATE, "/v1/kv/b?raw", SECRET).await;
 }
@@ -162,6 +166,34 @@ async fn token_gains_and_changes_rights_only_with_flags_and_is_named_after_its_d
     copy("--allow-implied-rights --overwrite", 0, "copied", 403).await;
     site.consul().send("DELETE", &path, "").await.ok();
     copy("--allow-implied-rights", 1, "blocks", 403).await;
+}
+
+#[tokio::test]
+#[ignore = "long: mirrors"]
+async fn key_that_changes_during_the_copy_blocks() {
+    let Some(site) = start().await else { return };
+    let consul = site.consul();
+    for number in 0..100 {
+        consul
+            .send("PUT", &format!("/v1/kv/{number}"), value(number))
+            .await
+            .ok();
+    }
+    let line = format!(
+        "migrate copy consul://{} --prefix= --output json",
+        site.addresses[CONSUL]
+    );
+    let mut copy = site.spawn(&line, &[]);
+    eventually(COPIED_WITHIN, "the keys are listed", async || {
+        ensure(copy.log().contains("of 100 keys"), copy.log())
+    })
+    .await;
+    copy.signal(Signal::STOP);
+    put_ok(&consul, "/v1/kv/late", SECRET).await;
+    copy.signal(Signal::CONT);
+    assert_eq!(copy.wait_for_exit(COPIED_WITHIN).await.code(), Some(1));
+    let report: Value = serde_json::from_str(&copy.output()).unwrap();
+    assert_eq!(names(&report, "blocks", "keys"), ["late"]);
 }
 
 /// The first values have the maximum length, and exceed the cap together.
@@ -239,7 +271,7 @@ async fn copy_keeps_flags_and_binary_values_and_replaces_a_key_only_with_the_fla
         ("--dry-run", 1, "moves", "a", "mine"),
         ("", 1, "copied", "a", "mine"),
         ("", 1, "blocks", "b", "mine"),
-        ("--overwrite", 0, "copied", "b", "theirs"),
+        ("--overwrite --prefix b", 0, "copied", "b", "theirs"),
     ] {
         let line = format!(
             "migrate copy consul://{} --output json {flags}",

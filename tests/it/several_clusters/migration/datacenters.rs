@@ -110,7 +110,15 @@ async fn follow_the_page(programs: &Programs<'_>, tokens: &[(String, String)]) -
     programs.switch([true, false]).await;
     for (site, other) in sites.iter().zip(["dc2", "dc1"]) {
         for line in commands("1. Check and copy", site) {
+            if line.contains("--prefix") {
+                let report = site.json(&line, 0).await;
+                assert_eq!(names(&report, "present", "keys"), KEYS[..2]);
+                continue;
+            }
             let report = site.json(&line, 1).await;
+            if other == "dc1" && line.contains("check") {
+                assert_eq!(names(&report, "step", "queries"), ["nearest-db"], "{report:#}");
+            }
             assert_eq!(names(&report, "blocks", "tokens"), [tokens[3].0.as_str()], "{report:#}");
             assert_eq!(names(&report, "step", "datacenters"), [other]);
         }

@@ -161,6 +161,11 @@ impl Translator {
         Ok(self.merged(token)?.grants.denied())
     }
 
+    /// Whether a token finds instances in Consul, but not the copies that a mirror writes there.
+    pub(crate) fn misses_copies(&self, token: &AclToken) -> bool {
+        self.merged(token).is_ok_and(|it| it.grants.misses_copies())
+    }
+
     fn merged<'a>(&'a self, token: &'a AclToken) -> Result<Merged<'a>, String> {
         let mut merged = Merged::default();
         self.merge(&token.links, &mut merged)?;

@@ -18,13 +18,19 @@ use self::{
     capacity::Capacity,
     source::{READS_MAX, SourceKey},
 };
-use super::{DIFFERENT, Migration, Subject, Target, Verdict};
+use super::{
+    Migration, Subject, Target, Verdict,
+    record::{KEPT, Mark},
+};
 use crate::Error;
 
 /// The bytes of names and values at which a transaction is sent. With the largest key, it still fits into a request.
 const BATCH_LEN: usize = 384 << 10;
 
-const CHANGED: &str = "Consul's keys changed during the copy: stop their writers, and repeat it with --overwrite";
+const CHANGED: &str = "they changed in Consul during the copy: before their programs move, stop them, and repeat it \
+                       with --overwrite --prefix PREFIX";
+const DIFFERENT: &str = "they differ in Quorate, or were deleted there: pass --overwrite --prefix PREFIX, but only for \
+                         the keys of programs that have not moved";
 
 /// The keys to write, in order, each with the condition that the target still has the compared version.
 type Plan = Vec<(KeyName, Requires)>;
@@ -46,7 +52,13 @@ impl Migration {
         let (index, names) = self.key_names().await?;
         let mut capacity = Capacity::read(self.target.as_ref()).await?;
         let plan = self.plan_keys(&names, &mut capacity).await?;
-        drop(names);
+        for prefix in &self.options.prefixes {
+            if !names.iter().any(|name| name.as_str().starts_with(prefix)) {
+                let advice = "Consul lists no key with these prefixes: check --prefix";
+                self.note(Verdict::Blocks, Subject::Keys, advice, prefix, "");
+            }
+        }
+        capacity.add_record(plan.len());
         let fits = capacity.report(self);
         let Some(target) = self.writable().filter(|_| fits) else {
             for (name, required) in &plan {
@@ -56,9 +68,42 @@ impl Migration {
         };
         Box::pin(self.write_keys(target, &plan)).await?;
         if self.list_keys(|_| true).await?.index != index {
-            self.note(Verdict::Step, Subject::Keys, CHANGED, "*", "");
+            // The second reading would repeat the findings of the first.
+            let first = self.report.take();
+            let missed = Box::pin(self.missed_keys(index, names)).await?;
+            let second = self.report.replace(first);
+            for name in &missed {
+                self.note_key(Verdict::Blocks, CHANGED, name);
+            }
+            if !second.is_ok() && self.report.borrow().is_ok() {
+                self.note(Verdict::Blocks, Subject::Keys, CHANGED, "*", "");
+            }
         }
         Ok(())
+    }
+
+    /// The keys whose changes the target lacks, since Consul listed `names` at `index`.
+    async fn missed_keys(&self, index: Option<u64>, mut names: Vec<KeyName>) -> Result<Vec<KeyName>, Error> {
+        let (_, current) = self.key_names().await?;
+        names.retain(|name| current.binary_search(name).is_err() && self.was_copied(name));
+        for chunk in current.chunks(READS_MAX) {
+            for key in self.read_keys(chunk).await? {
+                let is_new = Some(key.modify_index) > index && !self.knows_version(key.mark());
+                if is_new && self.outlasts_its_lock(&key).await? {
+                    names.push(key.name);
+                }
+            }
+        }
+        Ok(names)
+    }
+
+    fn covers(&self, name: &str) -> bool {
+        let prefixes = &self.options.prefixes;
+        prefixes.is_empty() || prefixes.iter().any(|prefix| name.starts_with(prefix))
+    }
+
+    fn was_copied(&self, name: &KeyName) -> bool {
+        self.knows_name(Mark::new(Subject::Keys, name.as_str(), ""))
     }
 
     async fn plan_keys(&self, names: &[KeyName], capacity: &mut Capacity) -> Result<Plan, Error> {
@@ -84,7 +129,7 @@ impl Migration {
         Ok(plan)
     }
 
-    /// Returns the target's key with this name, and reports the keys before it. Without a name, reports all others.
+    /// Returns the target's key with this name, and reports the copied keys before it, or all without a name.
     async fn advance(&self, stored: &mut Stored, name: Option<&KeyName>) -> Result<Option<Arc<KeyEntry>>, Error> {
         let Some(target) = &self.target else {
             return Ok(None);
@@ -97,8 +142,11 @@ impl Migration {
                 if name.is_some_and(|name| *name < entry.key.name) {
                     return Ok(None);
                 }
-                let advice = "only Quorate has them: delete those that were deleted in Consul after an earlier copy";
-                self.note_key(Verdict::Step, advice, &entry.key.name);
+                let extra = &entry.key.name;
+                if self.covers(extra.as_str()) && self.was_copied(extra) && !self.has_unseen(Subject::Keys) {
+                    let advice = "Consul no longer has them: delete them in Quorate, unless their programs have moved";
+                    self.note_key(Verdict::Step, advice, extra);
+                }
                 stored.page.pop_front();
             }
             let Some(request) = stored.next.take() else {
@@ -115,15 +163,20 @@ impl Migration {
 
     /// Returns the condition for the write of a key, or reports why it is not written.
     fn compare_key(&self, key: &SourceKey, old: Option<&KeyEntry>) -> Option<Requires> {
+        let (mark, replaces) = (key.mark(), self.options.overwrites && !self.options.prefixes.is_empty());
         let (verdict, advice) = match old {
-            None => return Some(Requires::Absent),
-            Some(old) if key.equals(old) => (Verdict::Present, ""),
+            None if replaces || !self.knows_name(mark) => return Some(Requires::Absent),
+            Some(old) if key.equals(old) => {
+                self.remember(mark);
+                (Verdict::Present, "")
+            }
+            _ if !replaces && self.knows_version(mark) => (Verdict::Step, KEPT),
             Some(old) if old.holder.is_some() => {
                 let advice = "they differ, and are held in Quorate: stop their holders, or delete them in Consul";
                 (Verdict::Blocks, advice)
             }
-            Some(old) if self.options.overwrites => return Some(Requires::Revision(old.revision())),
-            Some(_) => (Verdict::Blocks, DIFFERENT),
+            Some(old) if replaces => return Some(Requires::Revision(old.revision())),
+            _ => (Verdict::Blocks, DIFFERENT),
         };
         self.note_key(verdict, advice, &key.name);
         None
@@ -158,6 +211,7 @@ impl Migration {
         while let Some(part) = parts.pop() {
             let Err(error) = Box::pin(keys.transact(transaction(&keys, part))).await else {
                 for (key, required) in part {
+                    self.remember(key.mark());
                     self.note_key(Verdict::Copied, replacement(*required), &key.name);
                 }
                 continue;
@@ -175,13 +229,14 @@ impl Migration {
                 .await?
                 .is_some_and(|it| key.equals(&it))
             {
+                self.remember(key.mark());
                 self.note_key(Verdict::Present, "", &key.name);
             } else {
                 let advice = "they changed in Quorate during the copy, and were kept: repeat the copy";
                 self.note_key(Verdict::Blocks, advice, &key.name);
             }
         }
-        Ok(())
+        self.save_record().await
     }
 
     fn note_key(&self, verdict: Verdict, advice: &'static str, name: &KeyName) {

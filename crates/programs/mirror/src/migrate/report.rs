@@ -25,7 +25,7 @@ pub struct Finding {
     /// Their kind.
     pub subject: Subject,
     /// The cause, and what to do. Empty if there is nothing to do.
-    pub advice: &'static str,
+    pub advice: String,
     /// Their number.
     pub count: usize,
     /// The first 1,000 of them.
@@ -85,15 +85,15 @@ impl Report {
     }
 
     /// Adds an object to the finding with this verdict, subject and advice.
-    pub fn add(&mut self, verdict: Verdict, subject: Subject, advice: &'static str, name: &str, detail: &str) {
-        let order = |it: &Finding| (it.verdict, it.subject, it.advice);
-        let found = self.findings.binary_search_by_key(&(verdict, subject, advice), order);
+    pub fn add(&mut self, verdict: Verdict, subject: Subject, advice: &str, name: &str, detail: &str) {
+        let order = |it: &Finding| (it.verdict, it.subject, it.advice.as_str()).cmp(&(verdict, subject, advice));
+        let found = self.findings.binary_search_by(order);
         let (Ok(index) | Err(index)) = found;
         if found.is_err() {
             let finding = Finding {
                 verdict,
                 subject,
-                advice,
+                advice: advice.to_owned(),
                 count: 0,
                 items: Vec::new(),
             };

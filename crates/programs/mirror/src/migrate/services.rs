@@ -6,7 +6,7 @@ use futures::{StreamExt as _, stream};
 use quorate_consul_mapping::{copies::ORIGIN_KEY, discovery::MEMBERS_SERVICE};
 use quorate_model::{
     Origin,
-    limits::{CHECKS_MAX, INSTANCES_PER_SERVICE_MAX},
+    limits::{CHECKS_MAX, INSTANCES_PER_SERVICE_MAX, LARGE_INSTANCE_LEN_MAX},
 };
 use serde_json::Value;
 
@@ -24,6 +24,12 @@ const MESH: &str = "Quorate has no service mesh: let programs call each other di
                     the proxies and gateways";
 const TOO_LARGE: &str = "they are invalid in Quorate, or exceed a limit: change their registration";
 const UNCHECKED: &str = "nodes do not fail in Quorate, so an instance without a check outlives its host: add a check";
+const EXTERNAL: &str =
+    "no agent has registered them, and `copy` does not: repeat their /v1/catalog/register in Quorate";
+const NODE_NAME: &str = "their address is the name of a node, which Quorate may not know: register an IP address";
+
+/// An estimate of the bytes of a check besides its texts. The catalog does not show its definition.
+const CHECK_LEN: usize = 64;
 
 impl Migration {
     pub(super) async fn services(&self) -> Result<(), Error> {
@@ -69,7 +75,8 @@ impl Migration {
         let mut counts = BTreeMap::<String, usize>::new();
         let visit = |check: Value| {
             let [id, node, kind] = ["CheckID", "Node", "Type"].map(|field| text(&check, field));
-            if is_built_in(&check) {
+            let is_copy = node.starts_with("quorate-") && kind.is_empty() && text(&check, "ServiceID").contains(':');
+            if is_built_in(&check) || is_copy {
                 return;
             }
             let (verdict, advice) = judge_check(kind);
@@ -105,24 +112,36 @@ fn obstacle(mut entry: Value) -> Option<(Verdict, &'static str, String)> {
     }
     let own = checks
         .iter()
-        .filter(|it| !is_built_in(it) && !text(it, "ServiceID").is_empty())
-        .count();
+        .filter(|it| !is_built_in(it) && !text(it, "ServiceID").is_empty());
+    let texts = own
+        .clone()
+        .flat_map(|it| ["CheckID", "Name", "Notes"].map(|field| text(it, field).len()));
+    let own = own.count();
+    let checks_len = texts.sum::<usize>() + own * CHECK_LEN;
+    let labels: Vec<_> = text(service, "Address").trim_end_matches('.').split('.').collect();
+    let names_a_node = matches!(labels[..], [.., "node", "consul"] | [.., "node", _, "consul"]);
     let problem = if own > CHECKS_MAX {
         Some(format!("{own} checks, and the limit is {CHECKS_MAX}"))
     } else if !text(service, "SocketPath").is_empty() || !elements(&service["Ports"]).is_empty() {
         Some("SocketPath and Ports are not supported".to_owned())
     } else {
-        mapping_problem(entry)
+        mapping_problem(entry, checks_len)
     };
     if let Some(problem) = problem {
         return Some((Verdict::Blocks, TOO_LARGE, format!("{place}: {problem}")));
     }
-    let relies_on_its_agent = !checks.is_empty() && checks.iter().all(is_built_in);
+    if !checks.iter().any(|it| it["CheckID"] == "serfHealth") {
+        return Some((Verdict::Step, EXTERNAL, place));
+    }
+    if names_a_node {
+        return Some((Verdict::Step, NODE_NAME, place));
+    }
+    let relies_on_its_agent = checks.iter().all(is_built_in);
     relies_on_its_agent.then_some((Verdict::Step, UNCHECKED, place))
 }
 
-/// Why a mirror would skip the instance.
-fn mapping_problem(entry: Value) -> Option<String> {
+/// Why a mirror would skip the instance, or a member would refuse it with its checks.
+fn mapping_problem(entry: Value, checks_len: usize) -> Option<String> {
     let Ok(entry) = serde_json::from_value::<Entry>(entry) else {
         return Some("its fields have unexpected types".to_owned());
     };
@@ -130,7 +149,11 @@ fn mapping_problem(entry: Value) -> Option<String> {
         origin: Origin::new("old".parse().expect("the name is valid"), false),
         is_consul: false,
     };
-    entry.copy(&format)?.1.err()
+    let len = match entry.copy(&format)?.1 {
+        Ok(copy) => copy.spec.encoded_len() + checks_len,
+        Err(problem) => return Some(problem),
+    };
+    (len > LARGE_INSTANCE_LEN_MAX).then(|| format!("about {len} bytes, and the limit is {LARGE_INSTANCE_LEN_MAX}"))
 }
 
 /// Whether Consul creates the check, and not a registration.
@@ -165,6 +188,16 @@ mod tests {
     use super::*;
 
     #[test]
+    fn external_service_needs_a_step_and_checks_count_towards_the_size() {
+        for (len, expected) in [(0, EXTERNAL), (LARGE_INSTANCE_LEN_MAX, TOO_LARGE)] {
+            let check = json!({"CheckID": "c", "ServiceID": "rds", "Notes": "n".repeat(len)});
+            let service = json!({"ID": "rds", "Service": "rds"});
+            let entry = json!({"Node": {"Node": "a", "Address": "10.0.0.1"}, "Service": service, "Checks": [check]});
+            assert_eq!(obstacle(entry).unwrap().1, expected);
+        }
+    }
+
+    #[test]
     fn instance_is_judged_regardless_of_its_health() {
         for (field, value, checks, expected) in [
             ("Port", json!(80), 8, None),
@@ -172,6 +205,7 @@ mod tests {
             ("Port", json!(80), 9, Some(TOO_LARGE)),
             ("Port", json!(70_000), 1, Some(TOO_LARGE)),
             ("Tags", json!(["x".repeat(200_000)]), 1, Some(TOO_LARGE)),
+            ("Address", json!("a.node.consul"), 1, Some(NODE_NAME)),
             ("Kind", json!("mesh-gateway"), 1, Some(MESH)),
             ("Connect", json!({"Native": true}), 1, Some(MESH)),
         ] {

@@ -65,11 +65,9 @@ impl Migration {
         self.note_denied(own.and_then(|own| translator.denied(&own).ok()).as_deref());
 
         let (mut tokens, mut hidden_tokens) = (Vec::new(), Vec::new());
-        let visit = |mut json: Value| {
+        let mut secrets = Vec::new();
+        let visit = |json: Value| {
             let secret = text(&json, "SecretID").to_owned();
-            if let Some(Value::String(description)) = json.get_mut("Description") {
-                *description = without_secrets(description, &secret);
-            }
             let token: AclToken = self.parse(json)?;
             if is_hidden(&secret) {
                 self.note(
@@ -81,22 +79,23 @@ impl Migration {
                 );
                 hidden_tokens.push(token);
             } else {
+                if !token.is_anonymous() && !is_uuid(&secret) {
+                    secrets.push(secret);
+                }
                 tokens.push(token);
             }
             Ok(())
         };
         self.each_in_full(Subject::Tokens, "token", "AccessorID", visit).await?;
-        let report = self.report.borrow();
-        let has_unseen = report
-            .findings
-            .iter()
-            .any(|it| (it.verdict, it.subject) == (Verdict::Unseen, Subject::Tokens));
+        for token in tokens.iter_mut().chain(&mut hidden_tokens) {
+            token.description = without_secrets(&token.description, &secrets);
+        }
         Ok(Some(Acls {
             translator,
             policies: bearers,
             tokens,
             hidden_tokens,
-            has_all_tokens: !has_unseen,
+            has_all_tokens: !self.has_unseen(Subject::Tokens),
         }))
     }
 
@@ -106,13 +105,14 @@ impl Migration {
             if subject == Subject::Services && self.target.is_some() {
                 continue;
             }
+            let kind = if resource == "node" { "node " } else { "" };
             let Some(denied) = denied else {
                 let detail = format!("{right}, and the rules of the token could not be read");
-                self.note(Verdict::Unseen, subject, HIDDEN, "*", &detail);
+                self.note(Verdict::Unseen, subject, HIDDEN, &format!("{kind}*"), &detail);
                 continue;
             };
             for (_, names) in denied.iter().filter(|it| it.0 == resource) {
-                self.note(Verdict::Unseen, subject, HIDDEN, names, right);
+                self.note(Verdict::Unseen, subject, HIDDEN, &format!("{kind}{names}"), right);
             }
         }
     }
@@ -156,12 +156,24 @@ fn is_hidden(secret: &str) -> bool {
     ["hidden", "redacted"].contains(&word.as_str()) || word.chars().all(|it| matches!(it, '0' | 'x' | '-'))
 }
 
-/// Removes the secret of a token from its description, and every UUID, which may be the secret of another token.
-fn without_secrets(description: &str, secret: &str) -> String {
+pub(super) fn is_uuid(text: &str) -> bool {
+    text.len() == UUID_LEN && text.bytes().all(|byte| byte.is_ascii_hexdigit() || byte == b'-')
+}
+
+/// Removes every UUID from a description, and the `secrets` that have another form.
+fn without_secrets(description: &str, secrets: &[String]) -> String {
     let words = description.split(|it: char| !it.is_ascii_hexdigit() && it != '-');
-    let secrets = std::iter::once(secret).chain(words.filter(|it| it.len() >= UUID_LEN));
-    secrets
-        .filter(|it| !it.is_empty())
+    let mut found: Vec<&str> = words.filter(|it| it.len() >= UUID_LEN).collect();
+    found.extend(
+        secrets
+            .iter()
+            .map(String::as_str)
+            .filter(|it| description.contains(*it)),
+    );
+    // A secret may contain a shorter one.
+    found.sort_unstable_by_key(|it| std::cmp::Reverse(it.len()));
+    found
+        .into_iter()
         .fold(description.to_owned(), |text, it| text.replace(it, "…"))
 }
 
@@ -187,7 +199,11 @@ mod tests {
 
     #[test]
     fn description_loses_secrets() {
-        assert_eq!(without_secrets(&format!("root, was {UUID}."), "root"), "…, was ….");
+        let secrets = ["root", "root-of-another"].map(str::to_owned);
+        assert_eq!(
+            without_secrets(&format!("root, was {UUID}, root-of-another"), &secrets),
+            "…, was …, …"
+        );
     }
 
     #[test]

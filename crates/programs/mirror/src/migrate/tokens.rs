@@ -14,16 +14,21 @@ use quorate_model::{
 use super::{
     DIFFERENT, Migration, REPLACES, Subject, Verdict,
     access::{AclToken, Translation},
-    sight::{Acls, UUID_LEN},
+    record::{KEPT, Mark},
+    sight::{Acls, UUID_LEN, is_uuid},
 };
 use crate::Error;
 
 const SKIPPED: &str = "they are skipped: change them in Consul, or give their programs tokens of Quorate";
-const IMPLIED: &str = "they gain these rights in Quorate, so they are copied only with --allow-implied-rights";
+const IMPLIED: &str = "they gain rights in Quorate, so they are copied only with --allow-implied-rights";
 const STALE: &str = "an earlier copy has imported them, and they keep rights that Consul no longer confirms: run \
                      `quorate token revoke ID`";
 const ANONYMOUS: &str = "for clients without a token, create a token with these roles, and put it into \
                          `consul_token_file` and `dns_token_file`";
+const DEFAULT_TOKEN: &str = "if agents have this token for DNS and for clients without one, put it into \
+                             `consul_token_file` and `dns_token_file`";
+const MISSES_COPIES: &str = "in Consul, they will not find the instances that have moved: first give them \
+                             `node_prefix \"quorate-\" { policy = \"read\" }`";
 
 /// The roles and tokens of the target, including those that this run has written or would write.
 #[derive(Default)]
@@ -41,7 +46,11 @@ struct Stored {
 impl Migration {
     pub(super) async fn tokens(&self, acls: &Acls) -> Result<(), Error> {
         let mut stored = self.stored_access().await?;
+        self.note(Verdict::Step, Subject::Cluster, DEFAULT_TOKEN, "acl.tokens.default", "");
         for (index, token) in acls.tokens.iter().enumerate() {
+            if acls.translator.misses_copies(token) {
+                self.note_token(Verdict::Step, MISSES_COPIES, token, "");
+            }
             match acls.translator.translate(token) {
                 Ok(translation) => Box::pin(self.token(token, &translation, &mut stored)).await?,
                 Err(problem) => self.note_token(Verdict::Blocks, SKIPPED, token, &problem),
@@ -58,14 +67,10 @@ impl Migration {
         for (name, bearer) in &acls.policies {
             let note = |advice, detail: &str| self.note(Verdict::Step, Subject::Policies, advice, name, detail);
             match acls.translator.permissions(bearer) {
-                Ok(permissions) => {
-                    if !permissions.implied.is_empty() {
-                        note(IMPLIED, &permissions.implied.join("; "));
-                    }
-                    if permissions.implied.is_empty() || self.accepts_implied_rights() {
-                        self.roles(&permissions.roles, &mut stored).await?;
-                    }
+                Ok(permissions) if permissions.implied.is_empty() || self.accepts_implied_rights() => {
+                    self.roles(&permissions.roles, &mut stored).await?;
                 }
+                Ok(_) => note(IMPLIED, ""),
                 Err(problem) => note("they get no role of their own; see the findings about tokens", &problem),
             }
         }
@@ -92,11 +97,6 @@ impl Migration {
             stored.roles.insert(RoleName::admin(), Role::admin());
             return Ok(stored);
         };
-        if !target.send(target.client.check_access()).await?.enforced {
-            let advice =
-                "Consul has ACLs, but here any client may read and write all keys: run `quorate access enforce`";
-            self.note(Verdict::Step, Subject::Cluster, advice, "access", "");
-        }
         let roles = target.send(target.client.list_roles()).await?;
         stored.roles = roles.into_iter().map(|role| (role.name().clone(), role)).collect();
         for token in target.send(target.client.list_tokens()).await? {
@@ -118,17 +118,20 @@ impl Migration {
         let is_same = old.is_some_and(|it| {
             it.expires_at_ms == new.expires_at_ms && it.roles.iter().collect::<BTreeSet<_>>() == names
         });
+        let mark = token_mark(token, names.iter().copied(), new.expires_at_ms);
+        let change = self.local_change(mark, old.map(|it| token_mark(token, it.roles.iter(), it.expires_at_ms)));
         let old = old.map(|it| it.id);
-        if !new.lost.is_empty() {
-            let advice = "they lose these rights: check that their programs do not need them";
-            note(Verdict::Step, advice, &new.lost.join("; "));
+        if let Some((verdict, advice)) = change {
+            stored.confirmed.extend(old);
+            note(verdict, advice, "");
+            return Ok(());
         }
-        if !new.implied.is_empty() {
-            if !is_same && !self.accepts_implied_rights() {
-                note(Verdict::Blocks, IMPLIED, &new.implied.join("; "));
+        if !is_same {
+            self.note_rights(token, new);
+            if !new.implied.is_empty() && !self.accepts_implied_rights() {
+                note(Verdict::Blocks, IMPLIED, "");
                 return Ok(());
             }
-            note(Verdict::Step, IMPLIED, &new.implied.join("; "));
         }
         let has_rules = |role: &Role| !role.rules().is_empty() || !role.key_rules().is_empty();
         if token.is_anonymous() && !new.roles.iter().any(has_rules) {
@@ -144,7 +147,12 @@ impl Migration {
                 &format!("a cluster has at most {TOKENS_MAX} tokens"),
             );
         } else if !self.roles(&new.roles, stored).await? {
-            note(Verdict::Blocks, SKIPPED, "one of its roles is not copied");
+            if is_same {
+                stored.confirmed.extend(old);
+                note(Verdict::Step, KEPT, "one of its roles");
+            } else {
+                note(Verdict::Blocks, SKIPPED, "one of its roles is not copied");
+            }
         } else if let Some(secret) = new.secret.clone() {
             stored.token_count += usize::from(old.is_none());
             let (verdict, id) = match self.import(secret, new).await? {
@@ -153,21 +161,29 @@ impl Migration {
                 None => (Verdict::Moves, old),
             };
             stored.confirmed.extend(id);
-            let replaces = if old.is_some() && !is_same { REPLACES } else { "" };
-            note(
-                verdict,
-                if verdict == Verdict::Blocks {
-                    DIFFERENT
-                } else {
-                    replaces
-                },
-                "",
-            );
+            if verdict == Verdict::Blocks {
+                note(verdict, DIFFERENT, "");
+            } else {
+                self.remember(mark);
+                note(verdict, if old.is_some() && !is_same { REPLACES } else { "" }, "");
+            }
         } else {
             let names: Vec<_> = names.into_iter().map(RoleName::as_str).collect();
             note(Verdict::Step, ANONYMOUS, &names.join(", "));
         }
         Ok(())
+    }
+
+    /// Adds a token to the finding of each right that it gains or loses.
+    fn note_rights(&self, token: &AclToken, new: &Translation) {
+        for right in &new.implied {
+            let advice = format!("with --allow-implied-rights, each may also {right}");
+            self.note_token(Verdict::Step, &advice, token, "");
+        }
+        for right in &new.lost {
+            let advice = format!("check that their programs do not need this lost right: {right}");
+            self.note_token(Verdict::Step, &advice, token, "");
+        }
     }
 
     /// Returns `None` unless this run writes. It also sends a known token: only the target can compare secrets.
@@ -202,7 +218,11 @@ impl Migration {
             if !stored.handled.contains_key(role.name()) {
                 let (verdict, advice) = self.role(role, stored).await?;
                 self.note(verdict, Subject::Policies, advice, role.name().as_str(), "");
-                stored.handled.insert(role.name().clone(), verdict != Verdict::Blocks);
+                let is_usable = verdict < Verdict::Step;
+                if is_usable {
+                    self.remember(role_mark(role));
+                }
+                stored.handled.insert(role.name().clone(), is_usable);
             }
             if !stored.handled[role.name()] {
                 return Ok(false);
@@ -219,6 +239,7 @@ impl Migration {
         };
         let advice = match stored.roles.get(role.name()) {
             Some(old) if is_same(old) => return Ok((Verdict::Present, "")),
+            _ if self.knows_name(role_mark(role)) => return Ok((Verdict::Step, KEPT)),
             Some(_) if self.options.overwrites => REPLACES,
             Some(_) => return Ok((Verdict::Blocks, DIFFERENT)),
             // The built-in role does not count.
@@ -248,7 +269,7 @@ impl Migration {
         self.options.allows_implied_rights || self.target.is_none()
     }
 
-    fn note_token(&self, verdict: Verdict, advice: &'static str, token: &AclToken, detail: &str) {
+    fn note_token(&self, verdict: Verdict, advice: &str, token: &AclToken, detail: &str) {
         let description = format!("({})", token.note());
         let description = if token.description.is_empty() { "" } else { &description };
         let detail = format!("{detail} {description}");
@@ -259,6 +280,17 @@ impl Migration {
 /// The accessor in the description of an imported token.
 fn accessor(description: &str) -> Option<String> {
     let id = description.strip_prefix("Consul ")?.get(..UUID_LEN)?;
-    let is_uuid = id.bytes().all(|byte| byte.is_ascii_hexdigit() || byte == b'-');
-    is_uuid.then(|| id.to_owned())
+    is_uuid(id).then(|| id.to_owned())
+}
+
+fn token_mark<'a>(token: &AclToken, roles: impl Iterator<Item = &'a RoleName>, expires_at_ms: Option<u64>) -> Mark {
+    let mut roles: Vec<&str> = roles.map(RoleName::as_str).collect();
+    roles.sort_unstable();
+    let version = format!("{} {}", roles.join(" "), expires_at_ms.unwrap_or_default());
+    Mark::new(Subject::Tokens, &token.accessor_id, &version)
+}
+
+/// A role has only one version, because its name contains the hash of its rules.
+fn role_mark(role: &Role) -> Mark {
+    Mark::new(Subject::Policies, role.name().as_str(), "")
 }

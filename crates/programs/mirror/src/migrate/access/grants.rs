@@ -20,6 +20,8 @@ struct Grant<'a> {
     level: Level,
     /// The name of its policy or identity.
     source: &'a str,
+    /// False for the default policy.
+    is_explicit: bool,
 }
 
 #[derive(Debug, Default)]
@@ -41,7 +43,11 @@ impl Grant<'_> {
 
 impl<'a> Grants<'a> {
     pub(super) fn add(&mut self, scope: Scope, level: Level, source: &'a str) {
-        let grant = Grant { level, source };
+        let grant = Grant {
+            level,
+            source,
+            is_explicit: true,
+        };
         let current = self.0.entry(scope).or_insert(grant);
         // The source breaks ties, so that the order of the policies has no effect on the roles.
         if (level, source) > (current.level, current.source) {
@@ -58,13 +64,18 @@ impl<'a> Grants<'a> {
                 Level::Deny
             };
             let source = "default_policy";
-            self.0.entry(Scope::all(resource)).or_insert(Grant { level, source });
+            self.0.entry(Scope::all(resource)).or_insert(Grant {
+                level,
+                source,
+                is_explicit: false,
+            });
         }
     }
 
     /// The translated rules, by their source.
     pub(super) fn rules(&self) -> Result<BTreeMap<&'a str, Vec<AnyRule>>, String> {
         let mut rules = BTreeMap::<&'a str, Vec<AnyRule>>::new();
+        self.check_denials()?;
         if self.is_management() {
             rules.insert("management", Role::admin().rules().to_vec());
             return Ok(rules);
@@ -81,15 +92,6 @@ impl<'a> Grants<'a> {
                 .or_default()
                 .extend(service_rules(scope, grant.right())?);
         }
-        let denied = self
-            .of("node")
-            .find(|(scope, grant)| grant.level == Level::Deny && !scope.name.is_empty());
-        if let Some((scope, grant)) = denied.filter(|_| self.most("service") > Right::Nothing) {
-            return Err(format!(
-                "{scope} of {:?} hides instances, and rules apply to whole services: remove that rule",
-                grant.source
-            ));
-        }
         for (resource, right, text) in [
             ("node", Right::Read, "read consul/nodes"),
             ("node", Right::Write, "register consul/nodes"),
@@ -103,6 +105,40 @@ impl<'a> Grants<'a> {
             }
         }
         Ok(rules)
+    }
+
+    /// Fails if the rules for keys and services would imply a right that a rule denies.
+    fn check_denials(&self) -> Result<(), String> {
+        let services: Vec<_> = self
+            .of("service")
+            .filter(|(_, it)| it.right() > Right::Nothing)
+            .collect();
+        let has_keys = self.most("key") > Right::Nothing;
+        for (scope, grant) in self
+            .0
+            .iter()
+            .filter(|(_, it)| it.is_explicit && it.level == Level::Deny)
+        {
+            let problem = match scope.resource {
+                "node" if !services.is_empty() => "hides instances, and rules apply to whole services",
+                "session" if has_keys => "denies sessions, which rules for keys allow",
+                "query" if services.iter().any(|(service, _)| service.overlaps(scope)) => {
+                    "denies queries, which rules for services with their names allow"
+                }
+                _ => continue,
+            };
+            return Err(format!("{scope} of {:?} {problem}: remove that rule", grant.source));
+        }
+        Ok(())
+    }
+
+    /// Whether it reads services on some nodes, but not on those of the mirror `new`.
+    pub(super) fn misses_copies(&self) -> bool {
+        let prefixes = self
+            .of("node")
+            .filter(|(scope, _)| !scope.is_exact && "quorate-new".starts_with(&scope.name));
+        let is_denied = prefixes.last().is_none_or(|(_, grant)| grant.level == Level::Deny);
+        is_denied && self.most("service").min(self.most("node")) > Right::Nothing
     }
 
     /// The rights that the translated rules have beyond these. `is_local` is whether they differ between datacenters.

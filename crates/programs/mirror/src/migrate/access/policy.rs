@@ -31,6 +31,12 @@ pub(super) type Rules = Vec<(Scope, Level)>;
 
 /// Parses HCL or JSON. In the legacy syntax, each name is a prefix, and Consul ignores the later kinds of rules.
 pub(super) fn parse(text: &str, is_legacy: bool) -> Result<Rules, String> {
+    // Consul accepts some malformed JSON, and ignores the rules after the mistake.
+    if text.trim_start().starts_with('{')
+        && let Err(error) = serde_json::from_str::<serde::de::IgnoredAny>(text)
+    {
+        return Err(format!("line {}: the JSON is malformed; correct it", error.line()));
+    }
     let root = hcl::parse(text).map_err(|error| format!("line {}: {}", error.line, error.text))?;
     // Consul reads these escapes as bytes, and the parser as characters.
     let has_bytes = ["\\x", "\\2", "\\3"].iter().any(|escape| text.contains(escape));
@@ -118,6 +124,12 @@ impl Scope {
             name: String::new(),
             is_exact: false,
         }
+    }
+
+    /// Whether a name can match both, in any letter case, as the names of queries do.
+    pub(super) fn overlaps(&self, other: &Self) -> bool {
+        let (own, theirs) = (self.name.to_lowercase(), other.name.to_lowercase());
+        own == theirs || !self.is_exact && theirs.starts_with(&own) || !other.is_exact && own.starts_with(&theirs)
     }
 
     pub(super) fn exact(resource: &'static str, name: &str) -> Self {

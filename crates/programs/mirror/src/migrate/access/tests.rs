@@ -165,6 +165,10 @@ fn restriction_or_unknown_syntax_in_another_policy_skips_the_token() {
             r#"key "ab" of "p1" allows less than key_prefix "a" of "p0""#,
         ),
         (r#"node "db" { policy = "deny" }"#, "hides instances"),
+        (r#"node_prefix "" { policy = "deny" }"#, "hides instances"),
+        (r#"query_prefix "" { policy = "deny" }"#, "denies queries"),
+        (r#"session "n" { policy = "deny" }"#, "denies sessions"),
+        (r#"{"key":{"b":{"policy":"read"} "c":{"policy":"write"}}}"#, "malformed"),
         (r#"key "b*" { policy = "read" }"#, "no pattern"),
         (r#"key "b" { policy = "WRITE" }"#, "lower case"),
         (r#"key "\xc3\xa4" { policy = "deny" }"#, "escapes"),
@@ -258,5 +262,24 @@ fn token_keeps_its_expiry_and_shows_no_secret() {
     ] {
         let reason = of(token).unwrap_err();
         assert!(reason.contains(expected) && !reason.contains("s3cret"), "{reason}");
+    }
+}
+
+#[test]
+fn denial_of_an_unrelated_query_keeps_the_token() {
+    let rules = r#"service "web" { policy = "read" } query_prefix "db" { policy = "deny" }"#;
+    assert_eq!(shown(&translate(&[rules]).unwrap()), "read default/web");
+}
+
+#[test]
+fn token_for_some_nodes_misses_the_copies_in_consul() {
+    for (prefix, expected) in [("db", true), ("quorate-", false), ("", false)] {
+        let text = format!(r#"service "a" {{ policy = "read" }} node_prefix "{prefix}" {{ policy = "read" }}"#);
+        let mut grants = Grants::default();
+        for (scope, level) in policy::parse(&text, false).unwrap() {
+            grants.add(scope, level, "p");
+        }
+        grants.add_default(false);
+        assert_eq!(grants.misses_copies(), expected, "{prefix}");
     }
 }

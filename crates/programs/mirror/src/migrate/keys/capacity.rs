@@ -4,11 +4,11 @@ use quorate_model::{
     NamespaceName,
     keys::{
         KeyEntry, KeyPattern, KeyPrefix, KeyRange, KeyScope,
-        limits::{KEYS_MAX, STORE_LEN_DEFAULT, STORE_LEN_MAX},
+        limits::{KEYS_MAX, OPERATIONS_MAX, STORE_LEN_DEFAULT, STORE_LEN_MAX},
     },
 };
 
-use super::source::SourceKey;
+use super::{BATCH_LEN, source::SourceKey};
 use crate::{
     Error,
     migrate::{Migration, Subject, Target, Verdict},
@@ -68,6 +68,15 @@ impl Capacity {
             *keys += u64::from(old.is_none());
             *bytes = (*bytes + key.size() as u64).saturating_sub(old.map_or(0, KeyEntry::size) as u64);
         }
+    }
+
+    /// Reserves room for the record of so many keys: two hashes for each, in one key for each transaction.
+    pub(super) fn add_record(&mut self, count: usize) {
+        let store = &mut self.0[0];
+        let growth = store.needed[1].saturating_sub(store.used[1]);
+        let parts = count.div_ceil(OPERATIONS_MAX) as u64 + (2 * growth).div_ceil(BATCH_LEN as u64);
+        store.needed[0] += parts;
+        store.needed[1] += 16 * count as u64 + 64 * parts;
     }
 
     /// Reports each limit that the writes would exceed, and returns whether they fit.

@@ -14,6 +14,7 @@ use crate::{
     migrate::{
         Migration, Subject, Verdict,
         reader::{HIDDEN, encode, text},
+        record::Mark,
     },
 };
 
@@ -27,6 +28,7 @@ pub(super) struct SourceKey {
     pub(super) name: KeyName,
     pub(super) value: Value,
     pub(super) flags: u64,
+    pub(super) modify_index: u64,
     /// Empty unless it is held.
     session: String,
 }
@@ -37,6 +39,7 @@ struct Pair {
     key: String,
     value: Option<String>,
     flags: u64,
+    modify_index: u64,
     #[serde(default)]
     session: String,
 }
@@ -58,6 +61,10 @@ impl SourceKey {
         self.name.as_str().len() + self.value.len()
     }
 
+    pub(super) fn mark(&self) -> Mark {
+        Mark::new(Subject::Keys, self.name.as_str(), &self.modify_index.to_string())
+    }
+
     pub(super) fn equals(&self, entry: &KeyEntry) -> bool {
         self.flags == entry.flags && self.value == entry.value
     }
@@ -73,6 +80,9 @@ impl Migration {
             let Ok(name) = serde_json::from_slice::<String>(json) else {
                 return false;
             };
+            if !self.covers(&name) {
+                return true;
+            }
             count += 1;
             // Consul escapes the replacement character only where it stands for a byte that is not UTF-8.
             let replaced = |text: &str| text.matches(char::REPLACEMENT_CHARACTER).count();
@@ -143,6 +153,7 @@ impl Migration {
             name: names[position].clone(),
             value,
             flags: pair.flags,
+            modify_index: pair.modify_index,
             session: pair.session,
         });
         if key.is_none() {
