@@ -51,7 +51,8 @@ pub(crate) struct MirrorRunArgs {
     /// The namespaces to copy, instead of that of --namespace. With Consul, exactly one.
     #[arg(long, value_name = "NS,…", value_delimiter = ',')]
     pub(crate) namespaces: Vec<NamespaceName>,
-    /// Let a full comparison, as at the start, remove more than half of the copies.
+    /// Let a full comparison, as at the start, remove more than half of the copies, and a refused mirror take over
+    /// when the other source stops.
     #[arg(long)]
     pub(crate) allow_removal: bool,
     /// Remove the copies of this origin from the target, and exit. Does not contact the source.
