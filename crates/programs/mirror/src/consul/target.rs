@@ -99,11 +99,11 @@ impl ConsulTarget {
     /// Consul has no epoch. Its index goes back in a restore, but the next write hides that, so any change of the index
     /// leads to a list.
     pub(crate) async fn probe(&self) -> Result<Probe, Error> {
-        let ((previous, had_nodes), index) = (self.probed.get(), self.index().await?);
+        let ((previous, was_present), index) = (self.probed.get(), self.index().await?);
         if index != previous {
             let has_nodes = !self.nodes().await?.is_empty();
             self.probed.set((index, has_nodes));
-            if index < previous || (had_nodes && !has_nodes) {
+            if index < previous || (was_present && !has_nodes) {
                 return Ok(Probe::Lost);
             }
         }

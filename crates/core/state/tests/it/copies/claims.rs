@@ -22,19 +22,19 @@ fn request(process: u64, source: u64, action: ClaimAction) -> ClaimRequest {
     ClaimRequest::new(process, vec![source].try_into().expect("valid"), false, action)
 }
 
-fn claiming(request: &ClaimRequest) -> Box<CopyWrite> {
-    Box::new(CopyWrite {
+fn claiming(request: &ClaimRequest) -> CopyWrite {
+    CopyWrite {
         origin: Origin::new("old".parse().expect("valid"), false),
         namespace: web().namespace,
         changes: Vec::new(),
         written_at_ms: 1_000,
         writer: CopyWriter::Claiming(request.clone()),
-    })
+    }
 }
 
 fn claim(node: &mut Node, process: u64, source: u64, action: ClaimAction) -> ClaimRole {
     let request = request(process, source, action);
-    node.apply(&Command::WriteCopies(claiming(&request)));
+    node.apply(&Command::WriteCopies(claiming(&request).into()));
     assert_eq!(snapshot_round_trip(&node.state), node.state);
     node.state.claim_status(&claiming(&request), &request).0.role
 }
@@ -88,7 +88,10 @@ fn copy_that_stays_suspect_is_idle_while_the_service_has_its_minimum() {
 fn suspect_copies_keep_their_traffic_on_request_and_for_a_mirror_without_claims() {
     let mut keeping = request(2, 7, ClaimAction::Take);
     keeping.keeps_suspect = true;
-    for command in [Command::WriteCopies(claiming(&keeping)), write("old", false, &[])] {
+    for command in [
+        Command::WriteCopies(claiming(&keeping).into()),
+        write("old", false, &[]),
+    ] {
         let mut node = mirrored();
         lapse_claim(&mut node);
         node.apply(&command);
@@ -145,7 +148,7 @@ fn claim_from_a_backup_delays_no_process_with_its_source() {
 fn claims_need_level_4() {
     for command in [
         write_as(1, 80),
-        Command::WriteCopies(claiming(&request(1, 7, ClaimAction::Take))),
+        Command::WriteCopies(claiming(&request(1, 7, ClaimAction::Take)).into()),
     ] {
         assert!(is_invalid(
             &Node::at_level(FeatureLevel::MIRRORS).apply_unchanged(&command)
