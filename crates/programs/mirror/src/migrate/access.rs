@@ -298,6 +298,10 @@ fn split(source: &str, rules: &[AnyRule]) -> Vec<Role> {
 
 fn named_role(source: &str, rules: Vec<AnyRule>) -> Role {
     let texts: Vec<String> = rules.iter().map(ToString::to_string).collect();
+    // Each of thousands of nodes may have a policy of its own that results in only these rules.
+    let only_discovers = |text: &String| ["read default/*", "read consul/nodes"].contains(&text.as_str());
+    let is_shared = !texts.is_empty() && texts.iter().all(only_discovers);
+    let source = if is_shared { "discovery" } else { source };
     let allowed = source
         .chars()
         .filter(|it| it.is_ascii_alphanumeric() || matches!(it, '-' | '_'));

@@ -283,3 +283,10 @@ fn token_for_some_nodes_misses_the_copies_in_consul() {
         assert_eq!(grants.misses_copies(), expected, "{prefix}");
     }
 }
+
+#[test]
+fn policies_of_nodes_share_one_role() {
+    let name = |policy, rule: &str| named_role(policy, vec![rule.parse().unwrap()]).name().clone();
+    assert_eq!(name("node-1", "read default/*"), name("node-2", "read default/*"));
+    assert_ne!(name("shop", "read default/web"), name("blog", "read default/web"));
+}
