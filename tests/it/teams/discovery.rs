@@ -71,6 +71,8 @@ async fn wait_for_addresses(client: DnsClient, expected: &[&str]) {
 async fn neighbour_resolves_and_detects_a_failure_beside_invented_tags_and_hanging_checks() {
     let [admin_file, dns_file] = [(); 2].map(|()| NamedTempFile::with_prefix("quorate-test-").unwrap());
     fs::write(admin_file.path(), ADMIN_TOKEN).unwrap();
+    // The member needs a token to start, before any can be created.
+    fs::write(dns_file.path(), "6f1c2a9e-41d7-4b0a-9c53-0e8d7b2f6a14").unwrap();
     let (admin_path, dns_path) = (admin_file.path().display(), dns_file.path().display());
     let cluster = dns::start(
         1,

@@ -216,7 +216,7 @@ async fn orderly_restart_leaves_each_client_missing_that_has_not_exited_before()
     let wait_for_list = async || {
         eventually(SETTLED_WITHIN, "two clients are listed", async || {
             let listed = cluster.run_ok(&["xds", "clients"]).await;
-            let found = ["cut at ", "reached at ", "exited at "].map(|name| listed.contains(name));
+            let found = ["\ncut ", "\nreached ", "\nexited "].map(|name| listed.contains(name));
             ensure(found == [true, true, false], listed)
         })
         .await;
