@@ -4,7 +4,9 @@
 //! up host names itself, in a task of its own, and caches the results. xDS uses the same cache.
 
 use std::{
+    cell::LazyCell,
     collections::{BTreeMap, BTreeSet, HashMap},
+    hash::Hash,
     io,
     net::IpAddr,
     sync::{
@@ -41,6 +43,9 @@ const NAMES_MAX: usize = 16_384;
 const RESERVE: usize = NAMES_MAX / 4;
 const RESERVE_OF_SERVICE: usize = 16;
 
+/// The same once more for the first names of each team, whose services may be many.
+const RESERVE_OF_TEAM: usize = RESERVE / 4;
+
 /// Concurrent lookups. Each needs a thread, which mostly waits.
 const LOOKUPS_MAX: usize = 96;
 
@@ -57,7 +62,10 @@ const SLOW_LOOKUPS_MAX: usize = 32;
 const FAST_LOOKUPS_MAX: usize = 16;
 
 /// Further threads of which each batch gets at most one, so that a service does not wait behind the queues of others.
-const RESERVED_LOOKUPS_MAX: usize = 128;
+const RESERVED_LOOKUPS_MAX: usize = 160;
+
+/// Those of one team.
+const RESERVED_LOOKUPS_OF_TEAM_MAX: usize = 128;
 
 /// A slower lookup has waited for a server that did not respond: the shortest timeout of the C library.
 const SLOW_TIME: Duration = Duration::from_secs(1);
@@ -81,7 +89,7 @@ const WAITING_MAX: usize = CONCURRENT_QUERIES / 2;
 #[derive(Debug, Clone)]
 pub struct Hosts {
     names: Arc<Mutex<HashMap<String, Host>>>,
-    queue: mpsc::Sender<Vec<Lookup>>,
+    queue: mpsc::Sender<(Team, Vec<Lookup>)>,
     waiting: Arc<Semaphore>,
     /// The age up to which this clone returns the last addresses of a name whose lookup has failed.
     kept_age_max: Duration,
@@ -109,6 +117,8 @@ struct Host {
     used: Instant,
     /// Since when clients have needed it without a long pause. An earlier result may be very old.
     used_since: Instant,
+    /// The team for which the latest lookup was started.
+    team: Team,
 }
 
 #[derive(Debug, Clone)]
@@ -120,23 +130,26 @@ struct Resolved {
     at: Instant,
 }
 
+/// See [`ReadableCatalog::team_of`].
+type Team = Option<u64>;
+
 /// A name, and the channel for its result.
 type Lookup = (String, watch::Sender<Option<Resolved>>);
 
 /// The host names that wait for their lookup.
 #[derive(Debug)]
-pub struct HostLookups(mpsc::Receiver<Vec<Lookup>>);
+pub struct HostLookups(mpsc::Receiver<(Team, Vec<Lookup>)>);
 
-/// The limits of concurrent lookups, by the domain above a name.
+/// A limit of concurrent lookups for each domain, or for each team.
 #[derive(Debug, Default)]
-struct Domains(Mutex<HashMap<String, Arc<Semaphore>>>);
+struct Limits<K>(Mutex<HashMap<K, Arc<Semaphore>>>);
 
 // === impl Hosts ===
 
 impl Hosts {
     /// Creates the cache. The node has to run its lookups.
     pub fn new() -> (Self, HostLookups) {
-        let (queue, lookups) = mpsc::channel(NAMES_MAX + RESERVE);
+        let (queue, lookups) = mpsc::channel(NAMES_MAX + 2 * RESERVE);
         let hosts = Self {
             names: Arc::default(),
             queue,
@@ -168,7 +181,7 @@ impl Hosts {
         }
         let endpoints: Vec<_> = names.iter().map(|host| Endpoint::new(host, 0, 0)).collect();
         let foreign = reader.foreign_names(&endpoints);
-        self.refresh(&foreign);
+        self.refresh_for(|| catalog.team_of(&selection.key()), &foreign);
         // Read before the addresses, because a lookup may end in between.
         let pending_since = foreign
             .iter()
@@ -198,12 +211,19 @@ impl Hosts {
         usable.unwrap_or_default()
     }
 
+    /// As [`Hosts::refresh_for`], for names that belong to no team.
+    pub(crate) fn refresh(&self, wanted: &[String]) {
+        self.refresh_for(|| None, wanted);
+    }
+
     /// Starts the lookups of those names of a service that have no recent result. Known names wait until its earlier
     /// lookups have ended, so that repeated queries do not enlarge its share. Slow names form a batch of their own.
-    pub(crate) fn refresh(&self, wanted: &[String]) {
+    pub(crate) fn refresh_for(&self, team: impl FnOnce() -> Team, wanted: &[String]) {
         let (mut names, now) = (self.names(), Instant::now());
+        let (team, mut of_team) = (LazyCell::new(team), 0);
         if names.len() + wanted.len() > NAMES_MAX {
             names.retain(|_, host| host.is_pending() || (host.result.borrow().is_some() && host.is_used(now)));
+            of_team = names.values().filter(|host| host.team == *team).count();
         }
         let (mut is_busy, mut batches) = ([false; 2], [Vec::new(), Vec::new()]);
         for host in wanted.iter().filter_map(|name| names.get(name)) {
@@ -213,12 +233,21 @@ impl Hosts {
             if let Some(host) = names.get_mut(name) {
                 host.record_use(now);
             }
-            let reserve = if index < RESERVE_OF_SERVICE { RESERVE } else { 0 };
+            let reserve = if of_team < RESERVE_OF_TEAM {
+                2 * RESERVE
+            } else if index < RESERVE_OF_SERVICE {
+                RESERVE
+            } else {
+                0
+            };
             let (previous, used_since) = match names.get(name) {
                 Some(host) if is_busy[host.batch()] || host.is_newer(REFRESH_AGE, now) => continue,
                 Some(host) => (host.result.borrow().clone(), host.used_since),
                 None if names.len() >= NAMES_MAX + reserve => continue,
-                None => (None, now),
+                None => {
+                    of_team += 1;
+                    (None, now)
+                }
             };
             let (sender, result) = watch::channel(previous);
             let host = Host {
@@ -226,13 +255,14 @@ impl Hosts {
                 requested: now,
                 used: now,
                 used_since,
+                team: *team,
             };
             batches[host.batch()].push((name.clone(), sender));
             names.insert(name.clone(), host);
         }
         for lookups in batches.into_iter().filter(|lookups| !lookups.is_empty()) {
             // Lookups that are dropped count as ended, and a later query starts them again.
-            let _is_full = self.queue.try_send(lookups);
+            let _is_full = self.queue.try_send((*team, lookups));
         }
     }
 
@@ -306,29 +336,37 @@ impl HostLookups {
     {
         let [threads, slow_threads, fast_threads, reserved_threads] =
             &[LOOKUPS_MAX, SLOW_LOOKUPS_MAX, FAST_LOOKUPS_MAX, RESERVED_LOOKUPS_MAX].map(Semaphore::new);
-        let (domains, resolve) = (&Domains::default(), &resolve);
+        let (domains, teams, resolve) = (&Limits::default(), &Limits::default(), &resolve);
         let services = stream::poll_fn(|context| self.0.poll_recv(context));
-        let done = services.for_each_concurrent(None, move |lookups| async move {
+        let done = services.for_each_concurrent(None, move |(team, lookups)| async move {
             // After a slow lookup, the other names of a service are probably slow too.
             let is_slow = &AtomicBool::new(lookups.iter().any(|(_, result)| was_slow(result.borrow().as_ref())));
-            let own_thread = &Semaphore::new(1);
+            let (own_thread, team_threads) = (&Semaphore::new(1), &teams.limit_of(team, RESERVED_LOOKUPS_OF_TEAM_MAX));
             let look_up = move |(name, result): Lookup| async move {
-                let domain = domains.limit_of(&name);
+                let domain = name.split_once('.').map_or("", |(_, domain)| domain);
+                let domain = domains.limit_of(domain.to_owned(), LOOKUPS_OF_DOMAIN_MAX);
                 let shared = async {
                     if !is_slow.load(Relaxed) {
-                        let permits = (Some(domain.acquire().await), threads.acquire().await);
+                        let permits = vec![domain.acquire().await, threads.acquire().await];
                         if !is_slow.load(Relaxed) {
                             return permits;
                         }
                     }
-                    (None, slow_threads.acquire().await)
+                    vec![slow_threads.acquire().await]
+                };
+                let reserved = async {
+                    vec![
+                        own_thread.acquire().await,
+                        team_threads.acquire().await,
+                        reserved_threads.acquire().await,
+                    ]
                 };
                 let was_fast = result.borrow().as_ref().is_some_and(|resolved| !resolved.was_slow);
                 let _permits = tokio::select! {
                     biased;
                     permits = shared => permits,
-                    permits = async { (Some(own_thread.acquire().await), reserved_threads.acquire().await) } => permits,
-                    permit = fast_threads.acquire(), if was_fast => (None, permit),
+                    permits = reserved => permits,
+                    permit = fast_threads.acquire(), if was_fast => vec![permit],
                 };
                 let previous = result.borrow().clone();
                 let resolved = Resolved::after(&name, resolve(name.clone()), previous).await;
@@ -378,17 +416,15 @@ impl Resolved {
     }
 }
 
-// === impl Domains ===
+// === impl Limits ===
 
-impl Domains {
-    fn limit_of(&self, name: &str) -> Arc<Semaphore> {
+impl<K: Eq + Hash> Limits<K> {
+    fn limit_of(&self, key: K, max: usize) -> Arc<Semaphore> {
         let mut limits = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if limits.len() == limits.capacity() {
             limits.retain(|_, limit| Arc::strong_count(limit) > 1);
         }
-        let domain = name.split_once('.').map_or("", |(_, domain)| domain);
-        let limit = limits.entry(domain.to_owned());
-        Arc::clone(limit.or_insert_with(|| Arc::new(Semaphore::new(LOOKUPS_OF_DOMAIN_MAX))))
+        Arc::clone(limits.entry(key).or_insert_with(|| Arc::new(Semaphore::new(max))))
     }
 }
 
@@ -527,6 +563,19 @@ mod tests {
         while lookups.0.try_recv().is_ok() {}
         hosts.refresh(&names[NAMES_MAX..]);
         assert_eq!(hosts.names().len(), 1);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn team_that_fills_the_cache_and_its_threads_does_not_delay_the_new_name_of_another() {
+        with_resolver(async |hosts| {
+            for service in 0..(NAMES_MAX + RESERVE) / RESERVE_OF_SERVICE {
+                let names = (0..RESERVE_OF_SERVICE).map(|number| format!("silent-{number}.s{service}"));
+                hosts.refresh_for(|| Some(1), &names.collect::<Vec<_>>());
+            }
+            assert_eq!(hosts.names().len(), NAMES_MAX + RESERVE);
+            assert_eq!(query(hosts, "db").await, ("[10.0.0.1]".to_owned(), LOOKUP_TIME));
+        })
+        .await;
     }
 
     #[tokio::test(start_paused = true)]

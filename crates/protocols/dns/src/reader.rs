@@ -77,7 +77,7 @@ pub(crate) struct ResolvedQuery {
 #[derive(Debug)]
 pub(crate) struct Reader<'a> {
     registry: &'a CallerRegistry,
-    catalog: &'a ReadableCatalog,
+    pub(crate) catalog: &'a ReadableCatalog,
     datacenter: &'a str,
     /// The remaining work; none if it did not suffice.
     budget: Option<usize>,

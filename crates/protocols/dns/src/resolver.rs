@@ -367,7 +367,8 @@ impl Resolver {
             return Vec::new();
         }
         let names = reader.foreign_names(endpoints);
-        self.hosts.refresh(&names);
+        self.hosts
+            .refresh_for(|| reader.catalog.team_of(question.services.first()?), &names);
         names
     }
 

@@ -8,8 +8,8 @@ use quorate_model::{LogIndex, MemberId, assigned_probers};
 use quorate_prober::{CONFIRMING_MEMBERS, CheckTarget, Confirmation, PROBES_MAX, Peers, ProbeClient};
 use tokio::sync::{Semaphore, oneshot};
 
-use super::{MovedChecks, target_feed::team_of};
-use crate::{TaskPolicy, Tasks};
+use super::MovedChecks;
+use crate::{TaskPolicy, Tasks, catalog::team::team_of};
 
 /// Concurrent probes on behalf of other members: the share of this member if all probes of the cluster need a
 /// confirmation, and a reserve for an uneven distribution.

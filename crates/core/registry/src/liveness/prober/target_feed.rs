@@ -1,17 +1,13 @@
 //! Derives the target list of this member from the state.
 
-use std::{
-    hash::{DefaultHasher, Hash as _, Hasher as _},
-    sync::Arc,
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
-use quorate_model::{LogIndex, MemberId, ServiceAction, ServiceKey};
-use quorate_prober::{CheckTarget, TargetList, Team};
+use quorate_model::{LogIndex, MemberId, ServiceKey};
+use quorate_prober::{CheckTarget, TargetList};
 use quorate_state::{Probers, Service, State};
 use tokio::{sync::watch, time::sleep};
 
-use crate::consensus_api::ConsensusApi;
+use crate::{catalog::team::team_of, consensus_api::ConsensusApi};
 
 /// How long changes are collected before the list is updated: probes need not start any sooner.
 const BATCH_DELAY: Duration = Duration::from_millis(50);
@@ -85,18 +81,6 @@ fn set_targets(list: &mut TargetList, key: &ServiceKey, targets: Vec<CheckTarget
     } else {
         list.services.insert(key.clone(), targets.into());
     }
-}
-
-/// A hash of the roles that may register a service, apart from their rules for all services.
-pub(super) fn team_of(view: &State, service: &ServiceKey) -> Team {
-    let mut hasher = None;
-    for role in view.access().roles() {
-        let mut patterns = role.service_patterns(ServiceAction::Register);
-        if patterns.any(|pattern| pattern.matches(service) && !pattern.covers_all()) {
-            role.name().as_str().hash(hasher.get_or_insert_with(DefaultHasher::new));
-        }
-    }
-    hasher.as_ref().map(DefaultHasher::finish)
 }
 
 /// Returns the checks of a service that this member runs.
