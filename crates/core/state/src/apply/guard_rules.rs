@@ -8,7 +8,7 @@ use quorate_model::{
 };
 
 use crate::{
-    Counted, Event, Guard, Rejection, State,
+    Counted, Event, Guard, LeaseRecord, Rejection, State,
     guards::{GuardState, UsableInstances, scopes_of},
     leases::TeamToken,
     state::Created,
@@ -37,6 +37,28 @@ pub(super) fn raise_if_needed(state: &mut State, scope: &GuardScope) -> Option<E
     Some(raise_for(state, &cluster, cause, causing.as_ref()))
 }
 
+/// The scopes of the guards of other teams that were raised after the last renewal of a lease that lapses now. The same
+/// fault has probably hit this lease.
+pub(super) fn shared_faults(state: &State, record: &LeaseRecord) -> Vec<GuardScope> {
+    let guards = state.guards();
+    if !guards.has_confined() {
+        return Vec::new();
+    }
+    let checked = state.check_deadlines().check_of(record.lease().id);
+    let mut instances = state.guarded_instances_of(record);
+    instances.extend(checked.and_then(|(key, _)| state.instance(key)));
+    let was_silent = |guard: &Guard| state.log_time() <= guard.raised_at.plus_ms(record.lease().ttl.as_ms());
+    (instances.iter().flat_map(|instance| scopes_of(instance)))
+        .filter(|scope| guards.raised(scope).is_some_and(was_silent) && !guards.protects(scope, record.team()))
+        .collect()
+}
+
+/// Lets a confined guard protect all teams.
+pub(super) fn widen(state: &mut State, scope: &GuardScope) -> Option<Event> {
+    state.guards().confined_to(scope)?;
+    Some(raise_for(state, scope, GuardCause::Share, None))
+}
+
 /// Raises an automatic guard for one team, or else for all.
 fn raise_for(state: &mut State, scope: &GuardScope, cause: GuardCause, only: Option<&TeamToken>) -> Event {
     let event = raise(state, scope, cause, GuardTime::default(), only.map(|it| it.token));
@@ -50,8 +72,8 @@ fn raise_for(state: &mut State, scope: &GuardScope, cause: GuardCause, only: Opt
 fn causing_team(state: &State, scope: &GuardScope) -> Option<TeamToken> {
     let guards = state.guards();
     guards.majority(scope).filter(|it| {
-        let has_enough = guards.tally_of(scope, Some(&it.team)).counted >= limits::GUARD_LAPSES_MIN;
-        matches!(scope, GuardScope::Service(_)) || (has_enough && !guards.affects_other_teams(scope, &it.team))
+        let own = guards.tally_of(scope, Some(&it.team)).counted;
+        matches!(scope, GuardScope::Service(_)) || own == guards.tally(scope).counted
     })
 }
 

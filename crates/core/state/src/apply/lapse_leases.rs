@@ -11,7 +11,7 @@ use crate::{Event, LapseState, LeaseRecord, Outcome, State, guards::scopes_of, i
 /// lapse that a network fault is likely, the same entry raises a guard: no reader sees the lapses without it.
 pub(super) fn apply(state: &mut State, leases: &[(LeaseId, Revision)]) -> (Outcome, Vec<Event>) {
     let mut events = Vec::new();
-    let mut scopes = BTreeSet::new();
+    let (mut scopes, mut widened) = (BTreeSet::new(), BTreeSet::new());
     let (mut count, mut timers) = (0, Vec::new());
     for (id, since) in leases.iter().take(limits::EVENTS_PER_ENTRY_MAX) {
         let Some(record) = state
@@ -22,7 +22,8 @@ pub(super) fn apply(state: &mut State, leases: &[(LeaseId, Revision)]) -> (Outco
             continue;
         };
         let instances = state.guarded_instances_of(record);
-        let new_scopes = instances.iter().flat_map(|instance| scopes_of(instance));
+        let shared = guard_rules::shared_faults(state, record);
+        let new_scopes = (instances.iter().flat_map(|instance| scopes_of(instance))).chain(shared.clone());
         let new_scopes: BTreeSet<GuardScope> = new_scopes.filter(|scope| !scopes.contains(scope)).collect();
         // Each scope may need an event of its own, for its guard, and each timer one for its check.
         let needed = record.instance_count() + record.key_count() + new_scopes.len() + usize::from(is_timer(*id));
@@ -36,9 +37,11 @@ pub(super) fn apply(state: &mut State, leases: &[(LeaseId, Revision)]) -> (Outco
         }
         let lapsed = lapse_state(state, record);
         scopes.extend(new_scopes);
+        widened.extend(shared);
         events.extend(state.set_lapsed(*id, Some(lapsed)));
         timers.extend(Some(*id).filter(|id| is_timer(*id)));
     }
+    events.extend(widened.iter().filter_map(|scope| guard_rules::widen(state, scope)));
     raise_guards(state, &scopes, &mut events);
     events.extend(timers.into_iter().filter_map(|timer| check_rules::expire(state, timer)));
     (Outcome::LeasesLapsed { count }, events)

@@ -48,14 +48,14 @@ impl Tally {
         rest.indicates_fault()
     }
 
-    /// Whether the recent lapses exceed the share, or are all of several instances. Older ones count as long as the guard
+    /// Whether the recent lapses exceed the share. Older ones count as long as the guard
     /// of another team lasts, so unrelated failures would add up.
     pub(crate) fn indicates_fault(&self) -> bool {
         let recent = Self {
             counted: self.recent,
             ..*self
         };
-        recent.exceeds_share(limits::GUARD_SHARE_PERCENT) || (self.recent >= 2 && self.recent == self.leased)
+        recent.exceeds_share(limits::GUARD_SHARE_PERCENT)
     }
 
     /// Whether so few instances are suspect that the guard can be dropped: none, or less than two thirds of the share

@@ -148,12 +148,12 @@ fn guards_of_one_token_leave_a_reserve_and_guard_no_other_token() {
         (fleet.liveness(0), fleet.liveness(5)),
         (Liveness::Suspect, Liveness::Lapsed)
     );
-    assert_eq!(fleet.lapse(1_000, 6..10), [share(service("web"))]);
+    assert_eq!(fleet.lapse(12_000, 6..11), [share(service("web"))]);
     let readable = ReadableServices::matching(["default/w*".parse().unwrap()]);
     assert_eq!(fleet.node.state.visible_guard_count(&readable), 2);
 }
 
-/// The instances 0 to 19 of one token have lapsed, and the instance 20 of the ten of another token.
+/// The instances 0 to 19 of one token have lapsed, and a TTL later the instance 20 of the ten of another token.
 fn after_mass_lapse(level: u8) -> Fleet {
     let mut fleet = Fleet::at_level(level, 0);
     for number in 0..30 {
@@ -161,9 +161,10 @@ fn after_mass_lapse(level: u8) -> Fleet {
         add(&mut fleet, token, &format!("s{number}"), [number]);
     }
     assert_eq!(
-        fleet.lapse(1_000, 0..21),
+        fleet.lapse(1_000, 0..20),
         [namespace_scope(), GuardScope::Cluster].map(share)
     );
+    assert_eq!(fleet.lapse(12_000, [20]), vec![]);
     assert_eq!(snapshot_round_trip(&fleet.node.state), fleet.node.state);
     fleet
 }
@@ -173,7 +174,7 @@ fn mass_lapse_of_one_token_keeps_no_dead_instance_of_another_from_level_4_on() {
     for (level, liveness, remaining) in [(3, Liveness::Suspect, 30), (4, Liveness::Lapsed, 29)] {
         let mut fleet = after_mass_lapse(level);
         assert_eq!((fleet.liveness(0), fleet.liveness(20)), (Liveness::Suspect, liveness));
-        fleet.pass_time(30_000);
+        fleet.pass_time(41_000);
         assert_eq!(fleet.node.state.instance_count(), remaining);
         assert_eq!(snapshot_round_trip(&fleet.node.state), fleet.node.state);
     }
@@ -182,9 +183,9 @@ fn mass_lapse_of_one_token_keeps_no_dead_instance_of_another_from_level_4_on() {
 #[test]
 fn confined_guard_is_widened_by_the_lapses_of_other_tokens_or_by_an_operator() {
     let mut fleet = after_mass_lapse(4);
-    assert_eq!(fleet.lapse(2_000, 21..24), vec![]);
+    assert_eq!(fleet.lapse(13_000, 21..24), vec![]);
     assert_eq!(
-        fleet.lapse(2_000, [24]),
+        fleet.lapse(13_000, [24]),
         [namespace_scope(), GuardScope::Cluster].map(share)
     );
     assert_eq!(fleet.liveness(20), Liveness::Suspect);
@@ -216,25 +217,40 @@ fn tokens_with_the_same_roles_are_one_team_also_after_a_revocation() {
     add(&mut fleet, OTHER, "web", 12..14);
     add(&mut fleet, THIRD, "large", 14..30);
     fleet.node.apply(&revoke_token(CARELESS));
-    fleet.lapse(1_000, 0..13);
+    fleet.lapse(1_000, 0..12);
+    fleet.lapse(12_000, [12]);
     assert_eq!(snapshot_round_trip(&fleet.node.state), fleet.node.state);
     assert_eq!(
         [0, 6, 12].map(|it| fleet.liveness(it)),
         [Liveness::Suspect, Liveness::Suspect, Liveness::Lapsed]
     );
-    fleet.lapse(1_000, [13]);
-    assert_eq!(
-        fleet.liveness(12),
-        Liveness::Suspect,
-        "the fault has hit all of another team"
-    );
-    assert_eq!(snapshot_round_trip(&fleet.node.state), fleet.node.state);
+}
+
+#[test]
+fn guard_protects_all_teams_if_another_was_already_silent_at_its_start() {
+    for (other_ms, liveness) in [
+        (500, Liveness::Suspect),
+        (11_000, Liveness::Suspect),
+        (11_001, Liveness::Lapsed),
+    ] {
+        let mut fleet = Fleet::at_level(4, 0);
+        add(&mut fleet, CARELESS, "jobs", 0..10);
+        add(&mut fleet, OTHER, "db", 10..13);
+        add(&mut fleet, OTHER, "large", 13..33);
+        let mut lapses = [(1_000, 0..10), (other_ms, 10..13)];
+        lapses.sort_by_key(|(ms, _)| *ms);
+        for (ms, instances) in lapses {
+            fleet.lapse(ms, instances);
+        }
+        assert_eq!(fleet.liveness(10), liveness, "at {other_ms} ms");
+        assert_eq!(snapshot_round_trip(&fleet.node.state), fleet.node.state);
+    }
 }
 
 #[test]
 fn unrelated_lapses_of_another_team_do_not_widen_a_confined_guard() {
     let mut fleet = after_mass_lapse(4);
-    assert_eq!(fleet.lapse(12_000, 21..25), vec![]);
+    assert_eq!(fleet.lapse(23_000, 21..25), vec![]);
     assert_eq!(fleet.liveness(20), Liveness::Lapsed);
     assert_eq!(snapshot_round_trip(&fleet.node.state), fleet.node.state);
 }

@@ -92,7 +92,7 @@ impl Naive {
         let is_recent = |it: &InstanceParts| includes(it) && it.lapse.is_some_and(|lapse| self.is_recent(&lapse));
         let leased = self.counted_of(scope, includes).leased;
         let recent = self.counted_of(scope, &is_recent).counted;
-        (recent >= 5 && recent * 100 > leased * 15) || (recent >= 2 && recent == leased)
+        recent >= 5 && recent * 100 > leased * 15
     }
 
     fn affects_other_teams(&self, scope: &GuardScope, team: &[String]) -> bool {
@@ -110,7 +110,7 @@ impl Naive {
             let own = self
                 .counted_of(scope, &|it| self.team_of(it) == Some(record.team.as_slice()))
                 .counted;
-            let is_alone = own >= 5 && !self.affects_other_teams(scope, &record.team);
+            let is_alone = own == self.counted(scope).counted;
             2 * own > self.counted(scope).counted && (is_alone || matches!(scope, GuardScope::Service(_)))
         });
         causing.min_by_key(|record| record.token)
@@ -187,6 +187,15 @@ impl Naive {
     }
 
     /// The sequences of these tests are too short to reach the limit of guards.
+    /// Widens a confined guard if a lease that lapses now was already silent at the start of the guard.
+    pub(super) fn widen_if_shared(&mut self, now: Revision, scope: &GuardScope) -> Option<Event> {
+        let age_ms = self.log_time_ms - self.raised(scope)?.raised_at.as_ms();
+        let was_silent = |lapse: Lapse| lapse.revision == now && age_ms <= lapse.recent_until.ms_since(lapse.at);
+        let is_hit = |it: &InstanceParts| !self.applies_to(scope, it) && it.lapse.is_some_and(was_silent);
+        (self.counted_of(scope, &is_hit).leased > 0)
+            .then(|| self.raise(now, scope, GuardCause::Share, GuardTime::default(), None))
+    }
+
     pub(super) fn raise_if_needed(&mut self, now: Revision, scope: &GuardScope) -> Option<Event> {
         if self.raised(scope).is_some() {
             let is_widened = self.affects_other_teams(scope, self.confined_to(scope)?);

@@ -231,6 +231,7 @@ impl Naive {
         }
         scopes.sort();
         scopes.dedup();
+        events.extend(scopes.iter().filter_map(|scope| self.widen_if_shared(now, scope)));
         let raised: Vec<_> = scopes
             .iter()
             .filter_map(|scope| self.raise_if_needed(now, scope))
