@@ -123,7 +123,10 @@ async fn dropped_record_of_a_missing_service_shortens_its_observation_also_after
     let cluster = start(2).await;
     let (flooded, other) = (HttpApi::of(cluster.member(1)), HttpApi::of(cluster.member(2)));
     register(&flooded, "early", 1, json!({})).await;
-    flooded.get("/v1/services/web/instances").await;
+    // A flood drops only the records of its own address.
+    DnsClient::of(&cluster, 1)
+        .ask("web.service.quorate.", hickory_proto::rr::RecordType::A)
+        .await;
     let looked_up_at = Instant::now();
     assert_eq!(list(&page(&other, "web").await["callers"]).len(), 1);
     let names = u32::try_from(MISSING_MAX).unwrap();
