@@ -1,6 +1,6 @@
 //! Reads the ACLs of Consul, and works out what they hide from this run.
 //!
-//! Consul omits whatever a token may not read, and old versions do not say so. Only the rules of the token show it.
+//! Consul omits unreadable objects, and old versions do not report the omission. Only the token's rules reveal it.
 
 use futures::{StreamExt as _, stream};
 use http::StatusCode;
