@@ -18,8 +18,8 @@ use crate::{
     format::{Object, ObjectV1, SCHEMA},
 };
 
-/// Decodes a snapshot chunk by chunk. Needs little more memory than the decoded state, whatever the header
-/// announces.
+/// Decodes a snapshot chunk by chunk. Needs little more memory than the decoded state, regardless of the sizes
+/// in the header.
 #[derive(Debug, Default)]
 pub struct Decoder {
     stage: Stage,
