@@ -11,15 +11,20 @@ use quorate_model::LogTime;
 use quorate_storage::{CodecError, ENTRY_LEN_MAX, EntryCodec};
 use serde::{Deserialize, Serialize};
 
-use crate::type_config::{EncodedCommand, Entry, LeaderId, LogId, TypeConfig, Vote};
+use crate::type_config::{EncodedCommand, Entry, LeaderId, LogId, Payload, TypeConfig, Vote};
 
+mod cause;
 mod membership;
 
+pub(crate) use cause::{decode_cause, encode_cause};
 use membership::{MembershipV1, MembershipV2, MembershipV3, has_name, has_successor};
 pub(crate) use membership::{decode_membership, encode_membership};
 
-/// Schema of all formats in this file.
+/// Schema of the formats in this file.
 const SCHEMA: u8 = 1;
+
+/// Schema of an entry that is followed by its wall-clock time and its encoded cause.
+const TIMED_SCHEMA: u8 = 2;
 
 /// Encodes the raft values of [`TypeConfig`] for the log.
 #[derive(Debug, Clone, Copy)]
@@ -27,7 +32,7 @@ pub struct Codec;
 
 impl EntryCodec<TypeConfig> for Codec {
     fn encode_entry(entry: &Entry) -> Result<Bytes, CodecError> {
-        let payload = match &entry.payload {
+        let payload = match &entry.payload.content {
             EntryPayload::Blank => PayloadV1::Blank,
             EntryPayload::Normal(command) if command.stamp() == LogTime::ZERO => {
                 PayloadV1::Command(command.as_bytes().clone())
@@ -42,17 +47,26 @@ impl EntryCodec<TypeConfig> for Codec {
             }
             EntryPayload::Membership(membership) => PayloadV1::Membership(membership.into()),
         };
-        encode(&EntryV1 {
+        let stored = EntryV1 {
             log_id: (&entry.log_id).into(),
             payload,
-        })
+        };
+        match (entry.payload.wall_ms, entry.payload.cause) {
+            (0, None) => encode(&stored),
+            (wall_ms, cause) => encode_as(TIMED_SCHEMA, &(stored, wall_ms, encode_cause(cause))),
+        }
     }
 
     fn decode_entry(bytes: Bytes) -> Result<Entry, CodecError> {
-        let entry: EntryV1<&[u8]> = decode(&bytes)?;
+        let (entry, wall_ms, cause) = if bytes.first() == Some(&TIMED_SCHEMA) {
+            let (entry, wall_ms, cause): (EntryV1<&[u8]>, u64, &[u8]) = decode_as(TIMED_SCHEMA, &bytes)?;
+            (entry, wall_ms, decode_cause(cause)?)
+        } else {
+            (decode(&bytes)?, 0, None)
+        };
         // The command is a slice of the input, not a copy.
         let command = |stamp, command| EntryPayload::Normal(EncodedCommand::new(stamp, bytes.slice_ref(command)));
-        let payload = match entry.payload {
+        let content = match entry.payload {
             PayloadV1::Blank => EntryPayload::Blank,
             PayloadV1::Command(bytes) => command(LogTime::ZERO, bytes),
             PayloadV1::StampedCommand { stamp_ms, bytes } => command(LogTime::from_ms(stamp_ms), bytes),
@@ -62,7 +76,11 @@ impl EntryCodec<TypeConfig> for Codec {
         };
         Ok(Entry {
             log_id: entry.log_id.into(),
-            payload,
+            payload: Payload {
+                content,
+                wall_ms,
+                cause,
+            },
         })
     }
 

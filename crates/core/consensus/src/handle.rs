@@ -12,7 +12,7 @@ use openraft::{
     raft::AppendEntriesRequest,
 };
 use quorate_model::{Clock, Counters, ErasedArc, Identity, LogIndex, MemberId, MemberLabel, Revision, Term};
-use quorate_state::State;
+use quorate_state::{State, applied_entry::EntryObserver};
 use quorate_storage::{EntryCodec as _, Log, SnapshotStore};
 use quorate_watch::Hub;
 use tokio::sync::{Semaphore, oneshot, watch};
@@ -34,11 +34,13 @@ use crate::{
     rounds::{NextRound, Rounds},
     runtime::NodeRuntime,
     snapshot::SnapshotCache,
+    stamping_log::StampingLog,
     state_machine::{self, QuorateRaft, StateMachine},
     status::{ClusterView, Member, MemberRole, Role, Status},
     timing::{Retention, Timing},
     type_config::{TargetRole, TypeConfig, Vote, member_id},
     view::{self, Stopping, ViewReader},
+    wall_clock::WallClock,
 };
 
 mod bootstrap;
@@ -57,6 +59,7 @@ mod read_only;
 mod shutdown;
 
 pub use membership::MembershipChange;
+pub(crate) use membership::{member_summaries, member_summary};
 pub(crate) use read_index::Follower;
 
 type Metrics = RaftMetrics<TypeConfig>;
@@ -87,6 +90,8 @@ pub struct ConsensusParts {
     pub clock: Arc<dyn Clock>,
     /// The hub that receives all applied changes. The caller runs its task.
     pub hub: Hub,
+    /// Receives all applied entries, also those that [`Consensus::start`] applies again.
+    pub observer: Option<Arc<dyn EntryObserver>>,
 }
 
 /// The raft node of this process. Cheap to clone.
@@ -110,6 +115,7 @@ pub struct Components {
     retention: Retention,
     log: Log,
     log_clock: Arc<LogClock>,
+    wall_clock: Arc<WallClock>,
     acked_positions: AckedPositions,
     contacts: Contacts,
     disk_reports: Arc<DiskReports>,
@@ -145,12 +151,16 @@ impl Consensus {
         let snapshots = SnapshotCache::new(parts.snapshots);
         log_loss_check::check(identity, &process, &log, &snapshots, &connector).await?;
         let (acked_positions, contacts) = (AckedPositions::default(), Contacts::default());
-        let log_clock = Arc::new(LogClock::new(identity.member_id.get(), Arc::clone(&clock)));
+        let (own, leader_contact) = (identity.member_id.get(), Arc::<LeaderContact>::default());
+        let log_clock = Arc::new(LogClock::new(own, Arc::clone(&clock)));
+        let wall_clock = Arc::new(WallClock::new(own, Arc::clone(&clock)));
         let state_machine = StateMachine::new(state_machine::StateMachineParts {
             views: publisher,
             snapshots: snapshots.clone(),
             log: log.log().clone(),
             log_clock: Arc::clone(&log_clock),
+            wall_clock: Arc::clone(&wall_clock),
+            observer: parts.observer,
             acked_positions: acked_positions.clone(),
             hub: hub.clone(),
         });
@@ -169,9 +179,9 @@ impl Consensus {
             Arc::clone(&health),
             timing,
         );
-        let raft = Box::pin(Raft::new(identity.member_id.get(), config, network, log, state_machine))
-            .await
-            .map_err(|error| StartError::Storage(error.to_string()))?;
+        let log = StampingLog::new(log, own, &wall_clock, &health, &leader_contact);
+        let raft = Box::pin(Raft::new(own, config, network, log, state_machine)).await;
+        let raft = raft.map_err(|error| StartError::Storage(error.to_string()))?;
         let heartbeats = heartbeats::run(raft.clone(), Arc::clone(&health), timing);
         drop(NodeRuntime::spawn(heartbeats));
         let meters = Meters::start(&raft, hub.declared_counters().clone());
@@ -191,10 +201,11 @@ impl Consensus {
             retention,
             log: stored,
             log_clock,
+            wall_clock,
             acked_positions,
             contacts,
             disk_reports: Arc::new(DiskReports::new(clock)),
-            leader_contact: Arc::default(),
+            leader_contact,
             health,
             transfers: watch::Sender::default(),
             hub,
@@ -417,6 +428,10 @@ impl Consensus {
 
     pub(crate) fn log(&self) -> &Log {
         &self.log
+    }
+
+    pub(crate) fn wall_clock(&self) -> &WallClock {
+        &self.wall_clock
     }
 
     pub(crate) fn health(&self) -> &Health {

@@ -12,6 +12,7 @@
 
 mod acked_positions;
 mod backup;
+mod causes;
 mod codec;
 mod contacts;
 mod disk_reports;
@@ -28,6 +29,7 @@ mod process;
 mod rounds;
 pub mod runtime;
 mod snapshot;
+mod stamping_log;
 mod state_machine;
 mod status;
 #[cfg(test)]
@@ -36,8 +38,10 @@ mod timing;
 mod type_config;
 mod view;
 mod voter_sets;
+mod wall_clock;
 
 pub use backup::{Capture, NewCluster, SavedError, SavedMember, SavedState, SnapshotPieces, SnapshotSummary};
+pub use causes::Attribution;
 pub use codec::Codec;
 pub use contacts::SilentMember;
 pub use error::{ChangeError, MembershipError, ProposeError, ReadIndexError, StartError};
@@ -56,7 +60,7 @@ pub use problem::{Problem, ProblemKind};
 pub use process::Process;
 pub use status::{ClusterView, Member, MemberRole, Role, Status};
 pub use timing::{Retention, Timing};
-pub use type_config::{Applied, EncodedCommand, MemberInfo, TargetRole, TypeConfig};
+pub use type_config::{Applied, EncodedCommand, MemberInfo, Payload, TargetRole, TypeConfig};
 pub use view::Stopping;
 pub use voter_sets::VoterSets;
 

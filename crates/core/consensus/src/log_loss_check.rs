@@ -175,7 +175,7 @@ async fn last_membership(
     while end > first {
         let start = end.saturating_sub(PAGE_ENTRIES).max(first);
         let entries = log.try_get_log_entries(start..end).await?;
-        let found = entries.into_iter().rev().find_map(|entry| match entry.payload {
+        let found = entries.into_iter().rev().find_map(|entry| match entry.payload.content {
             EntryPayload::Membership(membership) => Some(membership),
             EntryPayload::Blank | EntryPayload::Normal(_) => None,
         });

@@ -8,14 +8,19 @@ use openraft::{
     EntryPayload, OptionalSend,
     storage::{ApplyResponder, EntryResponder, RaftSnapshotBuilder, RaftStateMachine},
 };
-use quorate_model::{Epoch, FeatureLevel, LogIndex};
-use quorate_state::{EntryPosition, Outcome, State, snapshot::Encoder};
+use quorate_model::{Epoch, FeatureLevel, LogIndex, Revision};
+use quorate_state::{
+    EntryPosition, Outcome, State,
+    applied_entry::{AppliedEntry, EntryObserver, LeaderChange, MembersChange},
+    snapshot::Encoder,
+};
 use quorate_storage::Log;
 use quorate_watch::{AppliedChange, Hub};
 use tokio::{task::yield_now, time::Instant};
 
 use crate::{
     acked_positions::AckedPositions,
+    handle::{member_summaries, member_summary},
     log_clock::LogClock,
     runtime,
     snapshot::{self, Snapshot, SnapshotCache, SnapshotData},
@@ -23,6 +28,7 @@ use crate::{
         Applied, EncodedCommand, Entry, LeaderId, LogId, SnapshotMeta, StoredMembership, TypeConfig, leadership,
     },
     view::ViewWriter,
+    wall_clock::WallClock,
 };
 
 /// Raft with this state machine.
@@ -54,6 +60,8 @@ pub(crate) struct StateMachine {
     /// Feature level of the data directory.
     stored_level: FeatureLevel,
     log_clock: Arc<LogClock>,
+    wall_clock: Arc<WallClock>,
+    observer: Option<Arc<dyn EntryObserver>>,
     acked_positions: AckedPositions,
     hub: Hub,
     /// Changes that the hub receives as soon as readers see them.
@@ -67,6 +75,8 @@ pub(crate) struct StateMachineParts {
     pub(crate) snapshots: SnapshotCache,
     pub(crate) log: Log,
     pub(crate) log_clock: Arc<LogClock>,
+    pub(crate) wall_clock: Arc<WallClock>,
+    pub(crate) observer: Option<Arc<dyn EntryObserver>>,
     pub(crate) acked_positions: AckedPositions,
     pub(crate) hub: Hub,
 }
@@ -91,6 +101,8 @@ impl StateMachine {
             snapshots,
             log,
             log_clock,
+            wall_clock,
+            observer,
             acked_positions,
             hub,
         } = parts;
@@ -103,6 +115,8 @@ impl StateMachine {
             stored_level: log.feature_level(),
             log,
             log_clock,
+            wall_clock,
+            observer,
             acked_positions,
             hub,
             unpublished: Vec::new(),
@@ -116,7 +130,9 @@ impl StateMachine {
             let problem = format!("entry {at} cannot be applied: the next entry is {next}");
             return Err(io::Error::new(io::ErrorKind::InvalidData, problem));
         }
-        let outcome = match entry.payload {
+        self.state.move_wall_time(entry.payload.wall_ms);
+        self.observe_cluster_change(&entry);
+        let outcome = match entry.payload.content {
             EntryPayload::Normal(command) => Some(self.apply_command(at, &entry.log_id.leader_id, &command)?),
             EntryPayload::Blank => {
                 self.state.advance(at);
@@ -134,13 +150,66 @@ impl StateMachine {
         Ok(outcome.map(|outcome| Applied { revision, outcome }))
     }
 
+    /// The revision that the entry at `index` gets.
+    fn revision_at(&self, index: u64) -> Revision {
+        let base = self.state.cluster().map_or(Revision::ZERO, |cluster| cluster.base);
+        Revision::at(base, LogIndex::new(index))
+    }
+
+    /// Describes the next entry to the observer, unless it has a command.
+    fn observe_cluster_change(&self, entry: &Entry) {
+        let next = match &entry.payload.content {
+            EntryPayload::Normal(_) => return,
+            EntryPayload::Blank => None,
+            EntryPayload::Membership(next) => Some(next),
+        };
+        let revision = self.revision_at(entry.log_id.index);
+        let Some(observer) = self.observer.as_ref().filter(|it| it.wants(revision)) else {
+            return;
+        };
+        let (current, leader_id) = (self.membership.membership(), entry.log_id.leader_id);
+        let cause = entry.payload.cause.unwrap_or_default();
+        // The first entry of a cluster has no leader.
+        let previous = self.last_applied.map(|last| last.leader_id).filter(|id| id.term > 0);
+        let leader = (next.is_none() && previous != Some(leader_id)).then(|| LeaderChange {
+            leadership: leadership(&leader_id),
+            member: member_summary(current, leader_id.node_id),
+            previous: previous.and_then(|id| member_summary(current, id.node_id)),
+            cause: cause.leader,
+        });
+        let members = next.map(|next| MembersChange {
+            before: member_summaries(current),
+            after: member_summaries(next),
+        });
+        observer.applied(AppliedEntry {
+            revision,
+            wall_ms: self.state.wall_ms(),
+            author: cause.author,
+            token: cause.author.token(&self.state),
+            leader: leader.map(Box::new),
+            members: members.filter(|it| it.before != it.after).map(Box::new),
+            ..AppliedEntry::default()
+        });
+    }
+
     fn apply_command(&mut self, at: LogIndex, leader_id: &LeaderId, command: &EncodedCommand) -> io::Result<Outcome> {
         let position = EntryPosition {
             index: at,
             time: command.stamp(),
             leadership: leadership(leader_id),
         };
-        let applied = self.state.apply_with_changes(position, command.as_bytes());
+        let (revision, bytes) = (self.revision_at(at.get()), command.as_bytes());
+        let applied = match self.observer.as_ref().filter(|it| it.wants(revision)) {
+            None => self.state.apply_with_changes(position, bytes),
+            Some(observer) => self
+                .state
+                .apply_observed(position, bytes)
+                .map(|(outcome, keys, entry)| {
+                    let changes = entry.changes.clone();
+                    observer.applied(entry);
+                    (outcome, changes, keys)
+                }),
+        };
         let (outcome, changes, keys) = applied.map_err(|error| {
             tracing::error!(log_index = at.get(), %error, "stopping: a committed command cannot be decoded");
             io::Error::new(io::ErrorKind::InvalidData, error)
@@ -172,8 +241,10 @@ impl StateMachine {
     }
 
     fn set_membership(&mut self, membership: StoredMembership) {
-        let members = membership.membership().nodes().map(|(id, _)| *id);
-        self.acked_positions.retain(&members.collect());
+        let members = || membership.membership().nodes().map(|(id, _)| *id);
+        let votes = |id: u64| membership.membership().voter_ids().any(|voter| voter == id);
+        self.acked_positions.retain(&members().collect());
+        self.wall_clock.set_members(members().map(|id| (id, votes(id))));
         self.membership = membership;
     }
 
@@ -184,6 +255,7 @@ impl StateMachine {
 
     /// Publishes the state to readers, then notifies watchers, then sends the outcomes to their proposers.
     fn publish(&mut self, responses: &mut Vec<PendingResponse>) {
+        self.wall_clock.note_applied(self.state.wall_ms());
         drop(self.views.publish(self.state.clone()));
         self.notify_watchers();
         for (responder, applied) in responses.drain(..) {
@@ -255,6 +327,10 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         self.store_level(self.state.feature_level()).await?;
         self.last_applied = meta.last_log_id;
         self.set_membership(meta.last_membership.clone());
+        self.wall_clock.note_applied(self.state.wall_ms());
+        if let Some(observer) = &self.observer {
+            observer.installed(&self.state);
+        }
         let view_before = self.views.publish(self.state.clone());
         discard((before, view_before));
         self.unpublished = vec![AppliedChange::Replaced(self.state.revision())];

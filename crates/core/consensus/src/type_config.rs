@@ -3,11 +3,23 @@
 use std::fmt;
 
 use bytes::Bytes;
-use openraft::{alias, impls};
+use openraft::{EntryPayload, alias, entry::RaftPayload, impls};
 use quorate_model::{
     FeatureLevel, Leadership, LogTime, MemberAddress, MemberId, MemberLabel, MemberName, Revision, Term,
 };
 use quorate_state::Outcome;
+
+use crate::causes::Cause;
+
+/// The content of a log entry, with what its leader has added for the timeline.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Payload {
+    pub(crate) content: Content,
+    /// Milliseconds since the Unix epoch; 0 below feature level 4.
+    pub(crate) wall_ms: u64,
+    /// Only entries without a command have one.
+    pub(crate) cause: Option<Cause>,
+}
 
 /// An encoded command with the timestamp of the leader that proposed it. Followers store and forward both unchanged.
 #[derive(Clone, PartialEq, Eq)]
@@ -58,9 +70,11 @@ openraft::declare_raft_types!(
         R = Option<Applied>,
         NodeId = u64,
         Node = MemberInfo,
+        Payload = Payload,
         AsyncRuntime = crate::runtime::NodeRuntime,
 );
 
+pub(crate) type Content = EntryPayload<EncodedCommand, u64, MemberInfo>;
 pub(crate) type LeaderId = impls::leader_id_adv::LeaderId<u64, u64>;
 pub(crate) type LogId = alias::LogIdOf<TypeConfig>;
 pub(crate) type Vote = alias::VoteOf<TypeConfig>;
@@ -81,6 +95,46 @@ pub(crate) struct RaftPosition {
 /// The member with an id of raft.
 pub(crate) fn member_id(id: Option<u64>) -> Option<MemberId> {
     id.and_then(|id| id.try_into().ok())
+}
+
+// === impl Payload ===
+
+impl From<Content> for Payload {
+    fn from(content: Content) -> Self {
+        Self {
+            content,
+            wall_ms: 0,
+            cause: None,
+        }
+    }
+}
+
+impl RaftPayload for Payload {
+    type D = EncodedCommand;
+    type NodeId = u64;
+    type Node = MemberInfo;
+
+    fn blank() -> Self {
+        Content::Blank.into()
+    }
+
+    fn with_normal(self, data: EncodedCommand) -> Self {
+        Content::Normal(data).into()
+    }
+
+    fn with_membership(self, membership: Membership) -> Self {
+        Content::Membership(membership).into()
+    }
+
+    fn get_membership(&self) -> Option<Membership> {
+        self.content.get_membership()
+    }
+}
+
+impl fmt::Display for Payload {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(&self.content, f)
+    }
 }
 
 // === impl EncodedCommand ===

@@ -110,7 +110,7 @@ impl Gate {
         } else {
             self.limits.command_len_max
         };
-        let len = bytes.len();
+        let len = bytes.len() - access.address_len();
         if len > max {
             return Err(Error::TooLarge { len, max });
         }

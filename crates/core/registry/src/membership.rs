@@ -30,6 +30,7 @@ use quorate_consensus::{
     MembershipHandler, Role,
 };
 use quorate_model::{Clock, MemberId};
+use quorate_state::applied_entry::Author;
 use tokio::sync::{Mutex, watch};
 
 use crate::{Error, Tasks, backoff::LEADER_RETRY, deadline::Deadline, read::Reader, route::Route};
@@ -84,7 +85,12 @@ impl Membership {
     }
 
     /// Executes a request of an operator on the leader. Forwards it at most once.
-    pub(crate) async fn request(&self, request: MemberRequest, deadline: &Deadline) -> Result<MemberOutcome, Error> {
+    pub(crate) async fn request(
+        &self,
+        request: MemberRequest,
+        author: Author,
+        deadline: &Deadline,
+    ) -> Result<MemberOutcome, Error> {
         let mut backoff = LEADER_RETRY;
         let mut attempts = Attempts::new(&request);
         let mut hint = None;
@@ -93,9 +99,9 @@ impl Membership {
             let leader = leader.map_err(|error| attempts.final_error(error))?;
             let time_left = deadline.left().map_err(|_| attempts.final_error(Error::NoLeader))?;
             let result = if leader == self.own_id() {
-                self.change_as_leader(&request, deadline).await
+                self.change_as_leader(&request, author, deadline).await
             } else {
-                self.consensus.request_change(leader, &request, time_left).await
+                self.consensus.request_change(leader, &request, author, time_left).await
             };
             match attempts.on_result(result) {
                 NextStep::Retry(next) => hint = next,
@@ -161,12 +167,13 @@ impl MembershipHandler for Membership {
     fn change(
         &self,
         request: MemberRequest,
+        author: Author,
         time_left: Duration,
     ) -> BoxFuture<'static, Result<MemberOutcome, ChangeError>> {
         let membership = self.clone();
         Box::pin(async move {
             let deadline = membership.deadline(time_left);
-            membership.change_as_leader(&request, &deadline).await
+            membership.change_as_leader(&request, author, &deadline).await
         })
     }
 

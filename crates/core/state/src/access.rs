@@ -1,6 +1,6 @@
 //! Access control: roles, tokens, and whether members enforce them.
 
-use std::sync::Arc;
+use std::{net::IpAddr, sync::Arc};
 
 use imbl::{OrdMap, OrdSet};
 use quorate_model::{
@@ -50,6 +50,8 @@ pub struct Authorization {
     pub rules: Option<Revision>,
     /// The caller, if it has a valid token and the cluster uses [`FeatureLevel::SENDERS`].
     pub sender: Option<Sender>,
+    /// The address of the caller, if the cluster uses [`FeatureLevel::TIMELINE`]. It affects no outcome.
+    pub address: Option<IpAddr>,
 }
 
 /// The caller that sent a command.
@@ -66,6 +68,21 @@ pub enum Sender {
 pub(crate) struct Enforcement {
     pub(crate) enforced: bool,
     pub(crate) narrowed_at: Revision,
+}
+
+// === impl Authorization ===
+
+impl Authorization {
+    /// The bytes that the address adds to an encoded command. Limits do not count them, so that a command which fits at
+    /// one feature level fits at all levels, from any address.
+    pub fn address_len(self) -> usize {
+        let tags = 2 + usize::from(self.sender.is_none());
+        match self.address {
+            None => 0,
+            Some(IpAddr::V4(_)) => tags + 4,
+            Some(IpAddr::V6(_)) => tags + 16,
+        }
+    }
 }
 
 // === impl Access ===
@@ -94,7 +111,7 @@ impl Access {
         authorization: Authorization,
         level: FeatureLevel,
     ) -> Result<(), Rejection> {
-        let Authorization { rules, sender } = authorization;
+        let Authorization { rules, sender, .. } = authorization;
         let is_outdated = rules.is_some_and(|revision| revision < self.enforcement.narrowed_at);
         let is_incomplete = rules.is_none() || (sender.is_none() && level >= FeatureLevel::SENDERS);
         let is_unchecked =

@@ -15,7 +15,10 @@ use quorate_model::{
     keys::{KeyVersion, Operation},
 };
 
-use crate::{Command, EffectiveStates, EntryPosition, Event, Guard, Outcome, Service, State, guards::scopes_of};
+use crate::{
+    Command, EffectiveStates, EntryPosition, Event, Guard, Outcome, Service, State, applied_entry::AppliedEntry,
+    guards::scopes_of,
+};
 
 /// Maximum number of instances that one override or guard changes one by one. Finding them delays the next entry, and
 /// watchers of so many instances are better served by the whole state.
@@ -68,16 +71,27 @@ impl State {
         at: EntryPosition,
         bytes: &[u8],
     ) -> Result<(Outcome, Changes, KeyChanges), DecodeError> {
-        let (command, sender) = match self.decode(bytes)? {
+        self.apply_and_describe(at, bytes, None)
+    }
+
+    /// The same, and fills in the parts of `entry` that need the command, its events or the state before it.
+    pub(crate) fn apply_and_describe(
+        &mut self,
+        at: EntryPosition,
+        bytes: &[u8],
+        entry: Option<&mut AppliedEntry>,
+    ) -> Result<(Outcome, Changes, KeyChanges), DecodeError> {
+        let (command, author) = match self.decode(bytes)? {
             Ok(decoded) => decoded,
             Err(rejection) => return Ok((self.reject(at, rejection), Changes::default(), KeyChanges::default())),
         };
+        let token = entry.as_ref().and_then(|_| author.token(self));
         // While this clone exists, every change copies the nodes that it modifies. Most commands do not need the clone.
         let needs_clone =
             self.raised_guard_count() > 0 || self.has_fallbacks() || command.properties().affects_other_instances;
         let before = needs_clone.then(|| self.clone());
         let scales = self.scales().clone();
-        let (outcome, mut events) = self.apply_from(at, &command, sender);
+        let (outcome, mut events) = self.apply_from(at, &command, author.sender);
         let before = before.or_else(|| (scales != *self.scales()).then(|| self.instances_before(&events, scales)));
         let mut keys = Vec::new();
         events.retain(|event| {
@@ -93,7 +107,18 @@ impl State {
             has_purged: !matches!(outcome, Outcome::Rejected(_))
                 && matches!(&command, Command::WriteKeys(write) if write.transaction.operations.iter().any(is_purge)),
         };
-        Ok((outcome, changes(before.as_ref(), self, &events), keys))
+        let changes = changes(before.as_ref(), self, &events);
+        if let Some(entry) = entry {
+            entry.author = author;
+            entry.token = token;
+            entry.command = (!matches!(outcome, Outcome::Rejected(_))).then_some(command);
+            entry.overrides = events.iter().filter_map(Event::override_change).collect();
+            if !changes.anew.is_empty() {
+                let before = before.unwrap_or_else(|| self.instances_before(&events, self.scales().clone()));
+                entry.states = Some(Box::new((before, self.clone())));
+            }
+        }
+        Ok((outcome, changes, keys))
     }
 }
 

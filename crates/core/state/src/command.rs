@@ -14,7 +14,8 @@ use quorate_model::{
 
 use crate::{
     AtomicBatch, Authorization, ConsulCommand, CopyWrite, KeyWrite, LeaseGrant, Mutation, QuotaLimits, Verbs,
-    format::{CommandV1, SCHEMA, SCHEMA_AUTHORIZED, SCHEMA_WITH_SENDER, SenderV1},
+    applied_entry::Author,
+    format::{AuthorV1, CommandV1, SCHEMA, SCHEMA_AUTHORIZED, SCHEMA_WITH_AUTHOR, SCHEMA_WITH_SENDER, SenderV1},
 };
 
 pub use properties::{CommandProperties, Requirement};
@@ -271,7 +272,12 @@ impl Command {
     /// Encodes the command of a caller, in the oldest schema that can contain its authorization.
     pub fn encode_authorized(&self, authorization: Authorization) -> Result<Bytes, EncodeError> {
         let command = CommandV1::from(self);
-        let sealed = match (authorization.rules.map(Revision::get), authorization.sender) {
+        let Authorization { rules, sender, address } = authorization;
+        let sealed = match (rules.map(Revision::get), sender) {
+            (rules, _) if address.is_some() => {
+                let author = AuthorV1::from(Author { sender, address });
+                envelope::seal(Kind::Command, SCHEMA_WITH_AUTHOR, &(rules, author, command))
+            }
             (None, None) => envelope::seal(Kind::Command, SCHEMA, &command),
             (Some(rules), None) => envelope::seal(Kind::Command, SCHEMA_AUTHORIZED, &(rules, command)),
             (rules, Some(sender)) => envelope::seal(
@@ -289,24 +295,29 @@ impl Command {
     }
 
     /// Decodes the bytes of a log entry, with the authorization of its command.
-    pub(crate) fn decode_authorized(bytes: &[u8]) -> Result<(Self, Authorization), CommandError> {
+    pub fn decode_authorized(bytes: &[u8]) -> Result<(Self, Authorization), CommandError> {
         let envelope = envelope::open(Kind::Command, bytes)?;
-        let (rules, sender, command) = match envelope.schema() {
-            SCHEMA => (None, None, envelope.decode::<CommandV1>()?),
+        let (rules, sender, address, command) = match envelope.schema() {
+            SCHEMA => (None, None, None, envelope.decode::<CommandV1>()?),
             SCHEMA_AUTHORIZED => {
                 let (rules, command) = envelope.decode::<(u64, CommandV1)>()?;
-                (Some(rules), None, command)
+                (Some(rules), None, None, command)
             }
             SCHEMA_WITH_SENDER => {
                 let (rules, sender, command) = envelope.decode::<(Option<u64>, SenderV1, CommandV1)>()?;
-                (rules, Some(sender.try_into()?), command)
+                (rules, Some(sender.try_into()?), None, command)
+            }
+            SCHEMA_WITH_AUTHOR => {
+                let (rules, author, command) = envelope.decode::<(Option<u64>, AuthorV1, CommandV1)>()?;
+                let Author { sender, address } = Author::try_from(author)?;
+                (rules, sender, address, command)
             }
             _ => return Err(envelope.unknown_schema().into()),
         };
         let rules = rules.map(Revision::new);
         Ok((
             Self::try_from(command)?.ensure_supported()?,
-            Authorization { rules, sender },
+            Authorization { rules, sender, address },
         ))
     }
 

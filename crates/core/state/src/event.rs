@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use quorate_model::{AnyOverrideTarget, GuardScope, Instance, InstanceKey, Override, keys::KeyVersion};
 
-use crate::Guard;
+use crate::{Guard, applied_entry::OverrideChange};
 
 /// A change of one instance, override, guard or key. All events of a log entry share its revision.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -89,6 +89,19 @@ impl Event {
             | Self::GuardDropped { .. }
             | Self::Key(_) => None,
         }
+    }
+
+    pub(crate) fn override_change(&self) -> Option<OverrideChange> {
+        let (before, after) = match self {
+            Self::OverrideSet { current, previous } => (previous.clone(), Some(Arc::clone(current))),
+            Self::OverrideCleared { previous } => (Some(Arc::clone(previous)), None),
+            Self::Put { .. }
+            | Self::Delete { .. }
+            | Self::GuardRaised { .. }
+            | Self::GuardDropped { .. }
+            | Self::Key(_) => return None,
+        };
+        Some(OverrideChange { before, after })
     }
 
     /// The target of the override that has changed, if the event is about one.

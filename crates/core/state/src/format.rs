@@ -7,6 +7,7 @@
 
 mod access;
 mod atomic;
+mod author;
 mod check;
 mod command;
 mod consul;
@@ -29,6 +30,7 @@ mod value;
 
 pub(crate) use access::SenderV1;
 pub(crate) use atomic::batch_digest;
+pub use author::AuthorV1;
 pub(crate) use command::CommandV1;
 pub(crate) use keys::{key_objects, transaction_digest};
 pub(crate) use mutation::{item_len, mutation_digest};
@@ -43,3 +45,6 @@ pub(crate) const SCHEMA_AUTHORIZED: u8 = 2;
 
 /// Schema number of a command that follows this revision, if there is one, and its sender.
 pub(crate) const SCHEMA_WITH_SENDER: u8 = 3;
+
+/// Schema number of a command that follows this revision, if there is one, and an author with an address.
+pub(crate) const SCHEMA_WITH_AUTHOR: u8 = 4;

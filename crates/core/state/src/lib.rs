@@ -54,6 +54,7 @@ mod state;
 mod token_shares;
 mod traffic;
 
+pub mod applied_entry;
 pub mod snapshot;
 
 pub use access::{Access, Authorization, Sender};
@@ -69,6 +70,7 @@ pub use consul::{
 };
 pub use effective_states::EffectiveStates;
 pub use event::Event;
+pub use format::AuthorV1;
 pub use governance::{Exemption, Shortfall};
 pub use guards::{Guard, GuardCounts, RaisedGuard};
 pub use keys::{KeyCounts, KeyRejection, KeyStore, KeyWrite, PastVersion, RollbackPreview, TransactionOutcome};

@@ -5,6 +5,7 @@ mod creators;
 mod governance;
 mod keys;
 mod objects;
+mod observed;
 mod queries;
 mod quotas;
 mod restore;
@@ -22,7 +23,9 @@ use quorate_model::{
 };
 
 use crate::{
-    Access, Command, CommandError, EntryPosition, Event, KeyStore, Outcome, Rejection, Sender, apply,
+    Access, Command, CommandError, EntryPosition, Event, KeyStore, Outcome, Rejection, Sender,
+    applied_entry::{Author, KeyChange},
+    apply,
     catalog::Catalog,
     check_deadlines::CheckDeadlines,
     guards::{AgingCursor, Guards},
@@ -50,8 +53,8 @@ const CLOCK_REVISIONS: Range<u64> = 1 << 50..1 << 52;
 /// entries since the snapshot.
 const RESTORE_GAP: u64 = 1 << 32;
 
-/// A command with its sender, or the reason why it is not applied.
-type Decoded = Result<(Command, Option<Sender>), Rejection>;
+/// A command with its author, or the reason why it is not applied.
+type Decoded = Result<(Command, Author), Rejection>;
 
 /// The identity of a cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -76,6 +79,8 @@ pub struct Cluster {
 pub struct State {
     applied: LogIndex,
     log_time: LogTime,
+    /// See [`State::wall_ms`]; 0 if there is none.
+    wall_ms: u64,
     bootstrapped: Option<BootstrappedCluster>,
     catalog: Catalog,
     leases: Leases,
@@ -109,6 +114,8 @@ pub struct State {
     quotas: Quotas,
     /// See [`State::sender_token`]. Absent between entries.
     sender_token: Option<TokenId>,
+    /// The keys that the current entry has changed, if it is observed. Absent between entries.
+    changed_keys: Option<Vec<KeyChange>>,
     /// Without the keys, which have their own.
     hash: StateHash,
 }
@@ -186,7 +193,7 @@ impl State {
     /// this member must stop: its state could differ from that of the others if it applied further entries.
     pub fn apply_encoded(&mut self, at: EntryPosition, bytes: &[u8]) -> Result<(Outcome, Vec<Event>), DecodeError> {
         match self.decode(bytes)? {
-            Ok((command, sender)) => Ok(self.apply_from(at, &command, sender)),
+            Ok((command, author)) => Ok(self.apply_from(at, &command, author.sender)),
             Err(rejection) => Ok((self.reject(at, rejection), Vec::new())),
         }
     }
@@ -199,7 +206,8 @@ impl State {
                 let checked = self
                     .access
                     .check_authorization(&command, authorization, self.feature_level);
-                Ok(checked.map(|()| (command, authorization.sender)))
+                let (sender, address) = (authorization.sender, authorization.address);
+                Ok(checked.map(|()| (command, Author { sender, address })))
             }
             Err(CommandError::Unreadable(error)) => Err(error),
             Err(CommandError::Invalid(error)) => Ok(Err(error.into())),
@@ -236,6 +244,7 @@ impl State {
         self.clear_probers();
         self.bootstrap(Cluster { id, epoch, base }, MemberId::FIRST);
         self.applied = LogIndex::ZERO;
+        self.wall_ms = 0;
         self.break_all_locks();
         self
     }

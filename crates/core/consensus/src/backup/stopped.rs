@@ -20,6 +20,7 @@ use crate::{
     state_machine::{StateMachine, StateMachineParts},
     type_config::{Membership, TypeConfig},
     view,
+    wall_clock::WallClock,
 };
 
 // === impl Capture ===
@@ -43,6 +44,8 @@ impl Capture {
             snapshots,
             log: log.log().clone(),
             log_clock: Arc::new(LogClock::new(identity.member_id.get(), Arc::clone(&clock))),
+            wall_clock: Arc::new(WallClock::new(identity.member_id.get(), Arc::clone(&clock))),
+            observer: None,
             acked_positions: AckedPositions::default(),
             hub: Hub::new(Limits::default(), clock),
         });
@@ -75,7 +78,7 @@ async fn last_membership(log: &mut RaftLog<TypeConfig, Codec>, start: u64) -> io
     let mut entries = pin!(log.entries_stream(start..u64::MAX).await);
     let mut last = None;
     while let Some(entry) = entries.next().await {
-        if let EntryPayload::Membership(membership) = entry?.payload {
+        if let EntryPayload::Membership(membership) = entry?.payload.content {
             last = Some(membership);
         }
     }

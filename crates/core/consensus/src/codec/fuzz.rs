@@ -6,6 +6,7 @@ use proptest::{
     prelude::*,
 };
 use quorate_fuzz::Fuzz;
+use quorate_state::applied_entry::LeaderCause;
 
 use super::*;
 use crate::type_config::{MemberInfo, Membership, StoredMembership, TargetRole};
@@ -40,6 +41,11 @@ fn entry() -> impl Strategy<Value = Entry> {
         command.prop_map(EntryPayload::Normal),
         membership().prop_map(EntryPayload::Membership),
     ];
+    let payload = (payload, option::of(any::<u64>())).prop_map(|(content, wall_ms)| Payload {
+        content,
+        wall_ms: wall_ms.unwrap_or(0),
+        cause: wall_ms.map(|_| LeaderCause::Silent.into()),
+    });
     (log_id(), payload).prop_map(|(log_id, payload)| Entry { log_id, payload })
 }
 

@@ -2,8 +2,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use quorate_state::{
+    Sender,
+    applied_entry::{Author, LeaderCause},
+};
+
 use super::*;
-use crate::type_config::{MemberInfo, Membership, StoredMembership, TargetRole};
+use crate::{
+    causes::Cause,
+    type_config::{MemberInfo, Membership, StoredMembership, TargetRole},
+};
 
 fn log_id() -> LogId {
     LogId::new(LeaderId { term: 3, node_id: 2 }, 300)
@@ -47,14 +55,41 @@ fn entries() -> Vec<Entry> {
         .into_iter()
         .map(|payload| Entry {
             log_id: log_id(),
-            payload,
+            payload: payload.into(),
         })
         .collect()
 }
 
+fn timed_entry() -> Entry {
+    let author = Author {
+        sender: Some(Sender::Administrator),
+        address: Some("10.0.0.7".parse().unwrap()),
+    };
+    let cause = Some(Cause {
+        leader: Some(LeaderCause::Transfer),
+        author,
+    });
+    Entry {
+        log_id: log_id(),
+        payload: Payload {
+            content: EntryPayload::Blank,
+            wall_ms: 200,
+            cause,
+        },
+    }
+}
+
+#[test]
+fn bytes_of_time_and_cause_are_golden() {
+    let bytes = Codec::encode_entry(&timed_entry()).unwrap();
+    assert_eq!(bytes[..8], [2, 3, 2, 251, 44, 1, 0, 200]);
+    // The length and the schema of the cause, then the transfer, the administrator and its address.
+    assert_eq!(bytes[8..], [10, 1, 1, 3, 1, 1, 1, 10, 0, 0, 7]);
+}
+
 #[test]
 fn encoded_values_decode_to_the_same_values() {
-    for entry in entries() {
+    for entry in entries().into_iter().chain([timed_entry()]) {
         let decoded = Codec::decode_entry(Codec::encode_entry(&entry).unwrap()).unwrap();
         assert_eq!((decoded.log_id, decoded.payload), (entry.log_id, entry.payload));
     }
@@ -122,10 +157,10 @@ fn bytes_on_disk_are_golden() {
 
 #[test]
 fn decode_rejects_newer_schema_and_damaged_bytes() {
-    for entry in entries() {
+    for entry in entries().into_iter().chain([timed_entry()]) {
         let bytes = Codec::encode_entry(&entry).unwrap();
         let mut newer = bytes.to_vec();
-        newer[0] = 2;
+        newer[0] = 3;
         assert!(
             Codec::decode_entry(newer.into())
                 .unwrap_err()

@@ -37,6 +37,11 @@ impl Consensus {
         if self.raft.is_initialized().await.map_err(failed)? {
             return Ok(());
         }
+        // The entries before the bootstrap command already have the format of its level.
+        self.log
+            .raise_feature_level(FeatureLevel::NEWEST)
+            .await
+            .map_err(failed)?;
         let members = BTreeMap::from([(self.identity.member_id.get(), info)]);
         self.raft.initialize(members).await.map_err(failed)
     }

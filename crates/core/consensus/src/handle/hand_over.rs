@@ -123,6 +123,7 @@ impl Consensus {
                     note(last.map_or(1, |(last, _)| last.count.saturating_add(1)));
                     let (to, label) = (successor.id, self.label(successor.id));
                     tracing::warn!(%to, name = label.name(), "handing over leadership: {}", successor.reason);
+                    self.health.causes.note_end(term, successor.reason.cause().into());
                     return to;
                 }
             }

@@ -10,6 +10,7 @@ use std::{io, time::Duration};
 use async_recursion::async_recursion as boxed;
 use openraft::{AsyncRuntime as _, async_runtime::WatchReceiver as _, errors::Fatal, raft::TransferLeaderRequest};
 use quorate_net::Backoff;
+use quorate_state::applied_entry::LeaderCause;
 use rand::RngExt as _;
 use tokio::{
     io::AsyncReadExt as _,
@@ -64,7 +65,10 @@ impl Consensus {
             };
             let replacing = async {
                 let failure = tokio::select! {
-                    () = self.wait_process_ended(&leader) => "the process of the leader has ended",
+                    () = self.wait_process_ended(&leader) => {
+                        self.health.causes.note_end(vote.leader_id.term, LeaderCause::ProcessEnded.into());
+                        "the process of the leader has ended"
+                    }
                     () = self.leader_contact.wait_silent(vote.leader_id, silence_max, step) => "the leader is silent",
                 };
                 tracing::info!(leader = %leader.id, name = leader.label().name(), "{failure}: starting a pre-vote");

@@ -17,10 +17,12 @@ use openraft::{
     raft::Precondition,
 };
 use quorate_model::MemberId;
+use quorate_state::applied_entry::{Author, MemberSummary};
 use tokio::time::timeout;
 
 use super::{Consensus, member_id};
 use crate::{
+    causes::Attribution,
     error::MembershipError,
     timing::Timing,
     type_config::{LogId, MemberInfo, Membership, TargetRole, TypeConfig},
@@ -57,6 +59,11 @@ struct Plan {
 }
 
 impl Consensus {
+    /// Names the author of the next membership changes and transfers. The caller makes one change at a time.
+    pub fn attribute_to(&self, author: Author) -> Attribution<'_> {
+        self.health.causes.attribute_to(author)
+    }
+
     /// Adds a learner, without waiting until it has caught up.
     #[boxed]
     pub async fn add_learner(
@@ -221,6 +228,28 @@ fn departing_voters(membership: &Membership) -> BTreeSet<u64> {
             .is_some_and(|info| info.target_role == TargetRole::Learner)
     };
     removed.filter(|id| !is_learner(id)).collect()
+}
+
+/// Returns the members as they will be once an unfinished change is finished.
+pub(crate) fn member_summaries(membership: &Membership) -> Vec<MemberSummary> {
+    let departing = departing_voters(membership);
+    let staying = membership.nodes().filter(|(id, _)| !departing.contains(*id));
+    staying.filter_map(|(id, _)| member_summary(membership, *id)).collect()
+}
+
+pub(crate) fn member_summary(membership: &Membership, id: u64) -> Option<MemberSummary> {
+    let (info, voters) = (membership.get_node(&id)?, membership.get_joint_config().last());
+    Some(MemberSummary {
+        id: member_id(Some(id))?,
+        name: info.name.clone(),
+        peer_address: info.peer_address.clone(),
+        client_address: info.client_address.clone(),
+        is_voter: voters.is_some_and(|voters| voters.contains(&id)),
+        replaces: match info.target_role {
+            TargetRole::Successor(old) => Some(old),
+            TargetRole::Voter | TargetRole::Learner => None,
+        },
+    })
 }
 
 type WriteResult<T> = Result<T, RaftError<TypeConfig, ClientWriteError<TypeConfig>>>;

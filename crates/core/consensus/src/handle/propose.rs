@@ -163,16 +163,15 @@ impl Consensus {
     /// able to decode each command, from any sender. Commands that make the state grow are rejected while a voter is
     /// short of disk.
     async fn check(&self, command: &Bytes, deadline: Instant) -> Result<(), ProposeError> {
-        let decoded = Command::decode(command);
-        let is_transaction = decoded.as_ref().is_ok_and(Command::is_transaction);
-        if command.len()
-            > if is_transaction {
-                TRANSACTION_LEN_MAX
-            } else {
-                LOG_ENTRY_LEN_MAX
-            }
-        {
-            let len = command.len();
+        let decoded = Command::decode_authorized(command);
+        let address_len = decoded.as_ref().map_or(0, |(_, access)| access.address_len());
+        let (len, decoded) = (command.len() - address_len, decoded.map(|(command, _)| command));
+        let len_max = if decoded.as_ref().is_ok_and(Command::is_transaction) {
+            TRANSACTION_LEN_MAX
+        } else {
+            LOG_ENTRY_LEN_MAX
+        };
+        if len > len_max {
             return Err(ProposeError::Refused(format!(
                 "a command of {len} bytes does not fit a log entry"
             )));

@@ -5,10 +5,12 @@ use std::{cmp::Reverse, time::Duration};
 use async_recursion::async_recursion as boxed;
 use openraft::{ServerState, async_runtime::WatchReceiver as _};
 use quorate_model::MemberId;
+use quorate_state::applied_entry::LeaderCause;
 use tokio::time::timeout;
 
 use super::Consensus;
 use crate::{
+    causes::Cause,
     health::rank,
     status::{Member, MemberRole, Role},
 };
@@ -18,17 +20,30 @@ impl Consensus {
     /// member that does not lead or has no responsive follower.
     pub async fn step_down(&self, time_left: Duration) {
         if let Some(successor) = self.transfer_candidate() {
-            self.transfer_leadership(successor, time_left).await;
+            self.hand_over(successor, LeaderCause::Shutdown, time_left).await;
         }
     }
 
     /// Transfers leadership to the voter `to`, and returns the new leader; `None` if there is none in time. Writes fail
     /// in between, so `to` must be reachable and must not lag behind.
-    #[boxed]
     pub async fn transfer_leadership(&self, to: MemberId, time_left: Duration) -> Option<MemberId> {
+        self.hand_over(to, LeaderCause::Transfer, time_left).await
+    }
+
+    /// Like [`Consensus::transfer_leadership`], with the reason that the timeline shows.
+    #[boxed]
+    pub async fn hand_over(&self, to: MemberId, reason: LeaderCause, time_left: Duration) -> Option<MemberId> {
         let label = self.label(to);
         tracing::info!(%to, name = label.name(), "transferring leadership");
         let vote = self.raft.server_metrics().borrow_watched().vote;
+        let mut cause = Cause::from(reason);
+        // A shutdown does not wait for the request of an operator that is in progress.
+        if reason != LeaderCause::Shutdown {
+            cause.author = self.health.causes.requester();
+        }
+        if vote.leader_id.node_id == self.identity.member_id.get() {
+            self.health.causes.note_end(vote.leader_id.term, cause);
+        }
         self.raft().trigger().transfer_leader(to.get()).await.ok()?;
         self.transfers.send_replace(Some((vote, to)));
         let handed_over = self

@@ -3,6 +3,7 @@
 use std::{cmp::Reverse, fmt};
 
 use quorate_model::MemberId;
+use quorate_state::applied_entry::LeaderCause;
 
 use super::{Fitness, LinkState, SLOW_SYNC, Topology};
 
@@ -68,6 +69,18 @@ pub(crate) fn rank(fitness: Fitness) -> impl Ord {
         Reverse(fitness.voters_reached),
         fitness.sync >= SLOW_SYNC,
     )
+}
+
+impl Reason {
+    pub(crate) fn cause(self) -> LeaderCause {
+        match self {
+            Self::NoMajority => LeaderCause::NoMajority,
+            Self::NoNewConnections => LeaderCause::NoNewConnections,
+            Self::CommitStalled => LeaderCause::CommitStalled,
+            Self::PacketLoss => LeaderCause::PacketLoss,
+            Self::FewerVoters => LeaderCause::FewerVoters,
+        }
+    }
 }
 
 impl fmt::Display for Reason {

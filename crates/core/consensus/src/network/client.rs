@@ -493,7 +493,8 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
         option: RPCOption,
     ) -> Result<TransferLeaderResponse<TypeConfig>, RPCError<TypeConfig>> {
         let mut client = self.warm_client.clone();
-        let call = client.transfer_leader(wire::transfer_to_wire(&request));
+        let cause = self.health.causes.end_of(request.from_leader().leader_id.term);
+        let call = client.transfer_leader(wire::transfer_to_wire(&request, cause));
         self.warm_unary(
             "transfer of leadership",
             time_limit(&option),

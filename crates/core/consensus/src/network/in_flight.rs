@@ -81,7 +81,7 @@ mod tests {
     fn blank(index: u64) -> Entry {
         Entry {
             log_id: id(index),
-            payload: EntryPayload::Blank,
+            payload: EntryPayload::Blank.into(),
         }
     }
 

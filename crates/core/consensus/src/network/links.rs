@@ -58,10 +58,12 @@ impl Consensus {
     async fn send_short_tests(&self, peer: &Member) {
         let (health, timing) = (self.health(), self.timing());
         loop {
-            let (request, sent_at) = (gossip_to_wire(&health.gossip_for(peer.id)), Instant::now());
+            let (request, sent_at) = (self.short_test(peer.id), Instant::now());
             let response = self.send_test(peer, ChannelPurpose::ShortTests, request).await;
             let elapsed = sent_at.elapsed();
-            if let Some(gossip) = response.map(gossip_from_wire) {
+            if let Some(response) = response {
+                self.wall_clock().note_peer(peer.id.get(), response.wall_ms);
+                let gossip = gossip_from_wire(response);
                 let lag = gossip.lag + health.lag();
                 health.with_link(peer.id, |link| link.note_response(elapsed, lag));
                 health.receive(peer.id, gossip);
@@ -70,6 +72,13 @@ impl Consensus {
                 health.with_link(peer.id, |link| link.note_failure(sent_at, timing.link_timeout()));
             }
             sleep_until(sent_at + timing.link_interval()).await;
+        }
+    }
+
+    fn short_test(&self, receiver: MemberId) -> pb::LinkTest {
+        pb::LinkTest {
+            wall_ms: self.wall_clock().own_ms(),
+            ..gossip_to_wire(&self.health().gossip_for(receiver))
         }
     }
 
@@ -121,8 +130,9 @@ impl pb::links_server::Links for LinksService {
         }
         let health = self.0.health();
         health.note_call(sender);
+        self.0.wall_clock().note_peer(sender.get(), request.get_ref().wall_ms);
         health.receive(sender, gossip_from_wire(request.into_inner()));
-        Ok(Response::new(gossip_to_wire(&health.gossip_for(sender))))
+        Ok(Response::new(self.0.short_test(sender)))
     }
 }
 
@@ -143,7 +153,7 @@ fn gossip_to_wire(gossip: &Gossip) -> pb::LinkTest {
             age_ms: to_ms(age),
         }),
         lag_ms: to_ms(gossip.lag),
-        padding: Bytes::new(),
+        ..pb::LinkTest::default()
     }
 }
 

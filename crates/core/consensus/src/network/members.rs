@@ -7,11 +7,13 @@ use async_recursion::async_recursion as boxed;
 use futures::future::BoxFuture;
 use quorate_model::{Identity, InvalidValue, LogIndex, MemberAddress, MemberId, MemberName};
 use quorate_proto::peer as pb;
+use quorate_state::applied_entry::Author;
 use tokio::time::timeout;
 use tonic::{Code, Request, Response, Status};
 
 use super::{Connector, PeerChannels, PeerRequestError, channel, forward, wire};
 use crate::{
+    codec::encode_cause,
     error::ChangeError,
     handle::Consensus,
     status::{Member, MemberRole},
@@ -77,6 +79,7 @@ pub trait MembershipHandler: Send + Sync + 'static {
     fn change(
         &self,
         request: MemberRequest,
+        author: Author,
         time_left: Duration,
     ) -> BoxFuture<'static, Result<MemberOutcome, ChangeError>>;
 
@@ -110,7 +113,12 @@ impl pb::members_server::Members for MembersService {
         use pb::change_members_response::{Done, NotFound, Result};
         let request = request.into_inner();
         let time_left = Duration::from_millis(request.timeout_ms.into());
-        let result = match self.members.change(request_from_wire(&request)?, time_left).await {
+        let author = wire::cause_from_wire(&request.cause)?.unwrap_or_default().author;
+        let result = match self
+            .members
+            .change(request_from_wire(&request)?, author, time_left)
+            .await
+        {
             Ok(MemberOutcome { member_id, changed }) => Result::Done(Done {
                 member_id: member_id.get(),
                 changed,
@@ -149,12 +157,13 @@ impl Consensus {
         &self,
         leader: MemberId,
         request: &MemberRequest,
+        author: Author,
         time_left: Duration,
     ) -> Result<MemberOutcome, ChangeError> {
         match self.member(leader) {
             Some(member) => {
                 self.peer_channels()
-                    .change(leader, &member.info, request, time_left)
+                    .change(leader, &member.info, request, author, time_left)
                     .await
             }
             None => Err(ChangeError::NotLeader(None)),
@@ -178,11 +187,16 @@ impl PeerChannels {
         leader: MemberId,
         info: &MemberInfo,
         request: &MemberRequest,
+        author: Author,
         time_left: Duration,
     ) -> Result<MemberOutcome, ChangeError> {
         let mut client = self.members_client(leader.get(), info);
         let leader = info.label(leader.get());
-        let result = timeout(time_left, client.change(request_to_wire(request, time_left))).await;
+        let request = pb::ChangeMembersRequest {
+            cause: encode_cause(Some(author.into())),
+            ..request_to_wire(request, time_left)
+        };
+        let result = timeout(time_left, client.change(request)).await;
         let unknown = |problem: String| ChangeError::OutcomeUnknown(problem);
         let response = result
             .map_err(|_| unknown(format!("leader {leader} did not respond in time")))?
@@ -313,6 +327,7 @@ fn request_to_wire(request: &MemberRequest, time_left: Duration) -> pb::ChangeMe
         change: Some(change),
         // Leaves time for the response: an outcome at the last moment still arrives.
         timeout_ms: u32::try_from((time_left * 9 / 10).as_millis()).unwrap_or(u32::MAX),
+        ..pb::ChangeMembersRequest::default()
     }
 }
 
@@ -446,7 +461,11 @@ mod tests {
         use pb::change_members_request::{Change, Replace};
         let replace = Replace { old_id: 1, new_id: 0 };
         for change in [None, Some(Change::Remove(0)), Some(Change::Replace(replace))] {
-            let request = pb::ChangeMembersRequest { change, timeout_ms: 1 };
+            let request = pb::ChangeMembersRequest {
+                change,
+                timeout_ms: 1,
+                ..pb::ChangeMembersRequest::default()
+            };
             assert!(request_from_wire(&request).is_err(), "{request:?}");
         }
     }

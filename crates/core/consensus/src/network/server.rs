@@ -232,7 +232,12 @@ impl pb::raft_server::Raft for PeerService {
         &self,
         request: Request<pb::TransferLeaderRequest>,
     ) -> Result<Response<pb::TransferLeaderResponse>, Status> {
-        let request = wire::transfer_from_wire(request.into_inner())?;
+        let cause = wire::cause_from_wire(&request.get_ref().cause)?;
+        let request = wire::transfer_from_wire(request.get_ref())?;
+        if let Some(cause) = cause {
+            let term = request.from_leader().leader_id.term;
+            self.consensus.health().causes.note_end(term, cause);
+        }
         let result = self
             .consensus
             .raft()

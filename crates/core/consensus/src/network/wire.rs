@@ -16,8 +16,12 @@ use openraft::{
 use quorate_model::{LogTime, MemberId, MemberName};
 use quorate_proto::peer as pb;
 
-use crate::type_config::{
-    EncodedCommand, Entry, LeaderId, LogId, MemberInfo, Membership, TargetRole, TypeConfig, Vote,
+use crate::{
+    causes::Cause,
+    codec::{decode_cause, encode_cause},
+    type_config::{
+        EncodedCommand, Entry, LeaderId, LogId, MemberInfo, Membership, Payload, TargetRole, TypeConfig, Vote,
+    },
 };
 
 /// Maximum log index in a message. openraft adds to an index: the highest values would overflow.
@@ -92,7 +96,7 @@ fn optional_log_id(log_id: Option<&LogId>) -> Option<pb::LogId> {
 // --- entries and membership ---
 
 fn entry_to_wire(entry: Entry) -> pb::Entry {
-    let payload = match entry.payload {
+    let payload = match entry.payload.content {
         EntryPayload::Blank => pb::entry::Payload::Blank(pb::entry::Blank {}),
         EntryPayload::Normal(command) if command.stamp() == LogTime::ZERO => {
             pb::entry::Payload::Command(command.into_bytes())
@@ -106,12 +110,14 @@ fn entry_to_wire(entry: Entry) -> pb::Entry {
     pb::Entry {
         log_id: Some(log_id_to_wire(&entry.log_id)),
         payload: Some(payload),
+        wall_ms: entry.payload.wall_ms,
+        cause: encode_cause(entry.payload.cause),
     }
 }
 
 fn entry_from_wire(entry: pb::Entry) -> Result<Entry, Malformed> {
     let log_id = log_id_from_wire(required("log_id of an entry", entry.log_id)?)?;
-    let payload = match required("payload of an entry", entry.payload)? {
+    let content = match required("payload of an entry", entry.payload)? {
         pb::entry::Payload::Blank(_) => EntryPayload::Blank,
         pb::entry::Payload::Command(bytes) => EntryPayload::Normal(EncodedCommand::new(LogTime::ZERO, bytes)),
         pb::entry::Payload::StampedCommand(stamped) => {
@@ -120,7 +126,17 @@ fn entry_from_wire(entry: pb::Entry) -> Result<Entry, Malformed> {
         }
         pb::entry::Payload::Membership(membership) => EntryPayload::Membership(membership_from_wire(membership)?),
     };
+    let (wall_ms, cause) = (entry.wall_ms, cause_from_wire(&entry.cause)?);
+    let payload = Payload {
+        content,
+        wall_ms,
+        cause,
+    };
     Ok(Entry { log_id, payload })
+}
+
+pub(crate) fn cause_from_wire(bytes: &[u8]) -> Result<Option<Cause>, Malformed> {
+    decode_cause(bytes).map_err(|error| Malformed(format!("cause: {error}")))
 }
 
 pub(crate) fn membership_to_wire(membership: &Membership) -> pb::Membership {
@@ -311,16 +327,20 @@ pub(crate) fn vote_response_from_wire(response: pb::VoteResponse) -> Result<Vote
 
 // --- leadership transfer ---
 
-pub(crate) fn transfer_to_wire(request: &TransferLeaderRequest<TypeConfig>) -> pb::TransferLeaderRequest {
+pub(crate) fn transfer_to_wire(
+    request: &TransferLeaderRequest<TypeConfig>,
+    cause: Option<Cause>,
+) -> pb::TransferLeaderRequest {
     pb::TransferLeaderRequest {
         from: Some(vote_to_wire(request.from_leader())),
         to: *request.to_node_id(),
         last_log_id: optional_log_id(request.last_log_id()),
+        cause: encode_cause(cause),
     }
 }
 
 pub(crate) fn transfer_from_wire(
-    request: pb::TransferLeaderRequest,
+    request: &pb::TransferLeaderRequest,
 ) -> Result<TransferLeaderRequest<TypeConfig>, Malformed> {
     let last_log_id = request.last_log_id.map(log_id_from_wire).transpose()?;
     Ok(TransferLeaderRequest::new(

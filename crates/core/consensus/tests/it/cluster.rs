@@ -6,7 +6,7 @@ use std::{
     collections::BTreeMap,
     io,
     sync::Arc,
-    time::{Duration, Instant},
+    time::{Duration, Instant, UNIX_EPOCH},
 };
 
 use bytes::Bytes;
@@ -23,13 +23,14 @@ use quorate_model::{
     Clock, ClusterId, Epoch, Identity, JoinNonce, Leadership, LeaseId, Load, LogIndex, MemberAddress, MemberId,
     ReadableServices, Renewal, RunId,
 };
-use quorate_state::Command;
+use quorate_state::{Command, applied_entry::Author};
 use quorate_storage::{MemoryDisk, OnFatal, Storage};
 use quorate_watch::Hub;
 use tokio::{sync::mpsc, task::JoinHandle};
 use tokio_stream::{StreamExt as _, wrappers::UnboundedReceiverStream};
 
 use self::network::{MemberConnector, Network};
+use crate::observer::Observed;
 
 /// Timeout of all operations, long enough for a busy machine.
 pub(crate) const DEADLINE: Duration = Duration::from_secs(30);
@@ -50,6 +51,7 @@ const NO_ELECTIONS: Timing = Timing {
 pub(crate) struct Node {
     pub(crate) consensus: Consensus,
     pub(crate) disk: MemoryDisk,
+    pub(crate) observed: Arc<Observed>,
     address: MemberAddress,
     tasks: Vec<JoinHandle<()>>,
 }
@@ -77,7 +79,7 @@ impl Clock for RealClock {
     }
 
     fn wall_ms(&self) -> u64 {
-        0
+        UNIX_EPOCH.elapsed().unwrap().as_millis().try_into().unwrap()
     }
 }
 
@@ -88,6 +90,7 @@ impl MembershipHandler for RejectAll {
     fn change(
         &self,
         _request: MemberRequest,
+        _author: Author,
         _time_left: Duration,
     ) -> BoxFuture<'static, Result<MemberOutcome, ChangeError>> {
         Box::pin(async { Err(ChangeError::Refused("closed".to_owned())) })
@@ -158,7 +161,9 @@ impl Node {
         let on_fatal: OnFatal = Arc::new(|_| {});
         let Storage { log, writer, snapshots } = disk.open(identity, &clock, &on_fatal).unwrap();
         let writing = tokio::spawn(writer.run_in_task());
+        let observed = Arc::<Observed>::default();
         let parts = ConsensusParts {
+            observer: Some(observed.clone()),
             process: Process {
                 name: "node".parse().unwrap(),
                 run_id: RunId::try_from(id).expect("not 0"),
@@ -204,6 +209,7 @@ impl Node {
         Ok(Self {
             consensus,
             disk,
+            observed,
             address,
             tasks: vec![writing, serving, keeping],
         })

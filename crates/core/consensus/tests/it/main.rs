@@ -13,6 +13,7 @@ mod leader_failover;
 mod log_time;
 mod lost_entries;
 mod network;
+mod observer;
 mod quorum_loss;
 mod read_only;
 mod reads;

@@ -5,7 +5,7 @@ use std::{future, slice, sync::Arc, time::Duration};
 use async_recursion::async_recursion as boxed;
 use quorate_consensus::ClusterView;
 use quorate_model::{AnyPermission, Clock, Consistency, Epoch, ErasedArc, FeatureLevel, LeaseId, Revision, ServiceKey};
-use quorate_state::{Authorization, State};
+use quorate_state::{Authorization, State, applied_entry::Author};
 
 use crate::{
     CallerKey, Error, Header, Leader, Registry,
@@ -175,12 +175,21 @@ impl CallerRegistry {
         self.record_refusals(needs, &judged.refusals, deadline).await?;
         let verdicts = judged.refusals.into_iter();
         let verdicts = verdicts.map(|refusal| refusal.map_or(Ok(()), |refusal| Err(refusal.into())));
-        let sender = self.caller.sender(state.access(), self.shared.clock.wall_ms());
+        let Author { sender, address } = self.author(&state);
         let authorization = Authorization {
             rules: state.access().authorization(),
             sender: sender.filter(|_| state.feature_level() >= FeatureLevel::SENDERS),
+            address: address.filter(|_| state.feature_level() >= FeatureLevel::TIMELINE),
         };
         Ok((verdicts.collect(), authorization))
+    }
+
+    /// The caller as the timeline names it.
+    pub(crate) fn author(&self, state: &State) -> Author {
+        Author {
+            sender: self.caller.sender(state.access(), self.shared.clock.wall_ms()),
+            address: self.caller.source().address.map(|address| address.ip().to_canonical()),
+        }
     }
 
     /// The caller to which limits apply.

@@ -23,6 +23,7 @@ use crate::{
 const REPEATED: Authorization = Authorization {
     rules: Some(Revision::new(9)),
     sender: None,
+    address: None,
 };
 
 fn key(id: u8) -> InstanceKey {

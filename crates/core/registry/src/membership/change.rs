@@ -6,7 +6,10 @@ use quorate_consensus::{
     ChangeError, JoinError, MemberInfo, MemberOutcome, MemberRequest, MembershipChange, MembershipError, Role, Status,
 };
 use quorate_model::{MemberId, MemberLabel};
-use quorate_state::Command;
+use quorate_state::{
+    Command,
+    applied_entry::{Author, LeaderCause},
+};
 
 use super::{
     Membership,
@@ -65,12 +68,13 @@ impl Membership {
     pub(super) async fn change_as_leader(
         &self,
         request: &MemberRequest,
+        author: Author,
         deadline: &Deadline,
     ) -> Result<MemberOutcome, ChangeError> {
         let retry_until = self.clock.now() + RETRY_TIMEOUT;
         let mut backoff = LEADER_RETRY;
         loop {
-            let error = match self.try_change(request, deadline).await {
+            let error = match self.try_change(request, author, deadline).await {
                 Ok(outcome) => return Ok(outcome),
                 Err(ChangeFailure::Final(error)) => return Err(error),
                 Err(ChangeFailure::Retryable(error)) => error,
@@ -81,7 +85,12 @@ impl Membership {
         }
     }
 
-    async fn try_change(&self, request: &MemberRequest, deadline: &Deadline) -> Result<MemberOutcome, ChangeFailure> {
+    async fn try_change(
+        &self,
+        request: &MemberRequest,
+        author: Author,
+        deadline: &Deadline,
+    ) -> Result<MemberOutcome, ChangeFailure> {
         let busy = |problem: &str| ChangeFailure::Retryable(ChangeError::Busy(problem.to_owned()));
         let lock = deadline.wait_for(self.change_lock.lock()).await;
         let _guard = lock.map_err(|_| busy("another membership change is in progress"))?;
@@ -92,6 +101,7 @@ impl Membership {
         if self.consensus.is_joint() {
             return Err(busy("another membership change is incomplete"));
         }
+        let _attribution = self.consensus.attribute_to(author);
         match request {
             MemberRequest::Add(info) => self.add_as_leader(info, &status, deadline).await,
             MemberRequest::Update {
@@ -216,7 +226,7 @@ impl Membership {
         };
         let leader = self
             .consensus
-            .transfer_leadership(successor, time_left.min(TRANSFER_TIMEOUT))
+            .hand_over(successor, LeaderCause::Leaving, time_left.min(TRANSFER_TIMEOUT))
             .await;
         ChangeError::NotLeader(leader).into()
     }

@@ -6,6 +6,7 @@ use std::time::Duration;
 use quorate_consensus::{MembershipChange, Role, Status, TargetRole};
 use quorate_model::limits;
 use quorate_net::Backoff;
+use quorate_state::applied_entry::LeaderCause;
 use tokio::time::sleep;
 
 use super::{
@@ -93,7 +94,9 @@ async fn run_step(membership: &Membership) -> Result<(), String> {
             let Some(successor) = consensus.transfer_candidate() else {
                 return Err("the leader is to be replaced, and no other voter responds".to_owned());
             };
-            consensus.transfer_leadership(successor, CHANGE_TIMEOUT).await;
+            consensus
+                .hand_over(successor, LeaderCause::Leaving, CHANGE_TIMEOUT)
+                .await;
             Ok(())
         }
         Some(PromoterStep::Blocked(reason)) => Err(reason),

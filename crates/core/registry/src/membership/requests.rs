@@ -145,7 +145,8 @@ impl CallerRegistry {
         let now_ms = self.shared.clock.wall_ms();
         let target = || vec![format!("{request:?}")];
         let audit = self.shared.audit.begin(&self.caller, now_ms, target, &deadline).await?;
-        let changed = self.shared.membership.request(request.clone(), &deadline).await;
+        let author = self.author(&self.shared.consensus.view());
+        let changed = self.shared.membership.request(request.clone(), author, &deadline).await;
         audit.finish(
             &changed
                 .clone()

@@ -122,6 +122,8 @@ pub(crate) enum ObjectV1 {
     LeaseOfToken(LeaseOfTokenV1),
     Quota(QuotaV1),
     GuardTeam(GuardTeamV1),
+    /// Milliseconds since the Unix epoch. The only object that is not hashed.
+    WallTime(u64),
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -172,6 +174,7 @@ pub(crate) enum Object {
     },
     Instance(Instance),
     LogTime(LogTime),
+    WallTime(u64),
     Lease(LeaseRecord),
     RetainedOutcome {
         key: OutcomeKey,
@@ -371,6 +374,17 @@ pub(crate) fn is_extended(instance: &Instance) -> bool {
     instance.lease().is_some() || instance.drains_until().is_some() || !instance.spec().checks().is_empty()
 }
 
+fn parse_cluster(id: u128, epoch: u64, base: u64, last_member: u64) -> Result<Object, InvalidValue> {
+    Ok(Object::Cluster {
+        cluster: Cluster {
+            id: ClusterId::new(id),
+            epoch: Epoch::new(epoch),
+            base: Revision::new(base),
+        },
+        last_member: last_member.try_into()?,
+    })
+}
+
 impl TryFrom<ObjectV1> for Object {
     type Error = InvalidValue;
 
@@ -381,14 +395,7 @@ impl TryFrom<ObjectV1> for Object {
                 epoch,
                 base,
                 last_member,
-            } => Self::Cluster {
-                cluster: Cluster {
-                    id: ClusterId::new(id),
-                    epoch: Epoch::new(epoch),
-                    base: Revision::new(base),
-                },
-                last_member: last_member.try_into()?,
-            },
+            } => parse_cluster(id, epoch, base, last_member)?,
             ObjectV1::JoinNonce { member, nonce } => parse_nonce(member, nonce)?,
             ObjectV1::Instance(instance) => Self::Instance(Instance::new(instance.parse(Checks::default())?)),
             ObjectV1::ExtendedInstance(extended) => Self::Instance(Instance::new(extended.parse(Checks::default())?)),
@@ -399,6 +406,7 @@ impl TryFrom<ObjectV1> for Object {
             ObjectV1::RetainedDrain(drain) => Self::RetainedDrain(drain.try_into()?),
             ObjectV1::Quota(quota) => quota.parse(Self::Quota)?,
             ObjectV1::XdsUse => Self::XdsUse,
+            ObjectV1::WallTime(ms) => Self::WallTime(ms),
             ObjectV1::Deadlines(deadlines) => deadlines.parse()?,
             ObjectV1::Governance(object) => object.try_into()?,
             ObjectV1::Keys(object) => Self::Keys(object.try_into()?),

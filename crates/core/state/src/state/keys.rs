@@ -75,6 +75,7 @@ impl State {
 
     /// Writes or deletes a key, and records which lease holds it.
     pub(crate) fn write_key(&mut self, key: &Key, entry: Option<Arc<KeyEntry>>, stamp: &Stamp) -> Event {
+        self.observe_key(key, entry.as_deref(), stamp);
         self.quotas
             .count_key(self.keys.get(key).map(Arc::as_ref), entry.as_deref());
         let lease_of = |entry: Option<&Arc<KeyEntry>>| Some(entry?.holder?.lease);

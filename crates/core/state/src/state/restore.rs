@@ -70,6 +70,7 @@ impl State {
             .chain(confined.map(|(scope, team)| ObjectV1::guard_team(&scope, &team)))
             .chain(drains.map(|drain| ObjectV1::from(&drain)))
             .chain(self.uses_xds.then_some(ObjectV1::XdsUse))
+            .chain(self.wall_ms().map(ObjectV1::WallTime))
             .chain(self.keys.clone().into_objects())
     }
 
@@ -103,6 +104,7 @@ impl State {
             + self.queries.count()
             + self.quotas.all().len()
             + usize::from(self.uses_xds)
+            + usize::from(self.wall_ms > 0)
             + self.keys.object_count()
     }
 
@@ -121,6 +123,7 @@ impl State {
                 absent
             }
             Object::LogTime(time) => self.restore_log_time(time),
+            Object::WallTime(ms) => ms > 0 && std::mem::replace(&mut self.wall_ms, ms) == 0,
             // Must come before all objects that require it.
             Object::FeatureLevel(level) => {
                 let comes_first = self.feature_level == FeatureLevel::ZERO && self.instance_count() == 0;

@@ -153,7 +153,8 @@ pub(crate) fn sender() -> impl Strategy<Value = Sender> {
 /// Any authorization, and therefore any schema of a command.
 pub(crate) fn authorization() -> impl Strategy<Value = Authorization> {
     let rules = option::of(prop_oneof![0_u64..20, any::<u64>()].prop_map(Revision::new));
-    (rules, option::of(sender())).prop_map(|(rules, sender)| Authorization { rules, sender })
+    let address = option::of(any::<std::net::IpAddr>());
+    (rules, option::of(sender()), address).prop_map(|(rules, sender, address)| Authorization { rules, sender, address })
 }
 
 /// Sequences in which callers with different roles use the same leases. Most reach the newest level and enforce access.

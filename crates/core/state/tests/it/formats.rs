@@ -502,7 +502,13 @@ fn authorized_commands_match_the_golden_file() {
     let commands = [deregister("a", None), set_enforcement(false)];
     let encoded = commands.each_ref().map(|command| {
         let (rules, sender) = (Some(Revision::new(300)), None);
-        command.encode_authorized(Authorization { rules, sender }).unwrap()
+        command
+            .encode_authorized(Authorization {
+                rules,
+                sender,
+                address: None,
+            })
+            .unwrap()
     });
     check(
         encoded.iter().map(|bytes| hex(bytes)),
@@ -518,7 +524,13 @@ fn commands_with_a_sender_match_the_golden_file() {
     let command = grant("pod", 1);
     let encoded = [(Some(Revision::new(300)), bearer(300)), (None, Sender::Administrator)].map(|(rules, sender)| {
         let sender = Some(sender);
-        command.encode_authorized(Authorization { rules, sender }).unwrap()
+        command
+            .encode_authorized(Authorization {
+                rules,
+                sender,
+                address: None,
+            })
+            .unwrap()
     });
     check(
         encoded.iter().map(|bytes| hex(bytes)),

@@ -160,7 +160,7 @@ fn entries_of_a_newer_version_are_errors() {
     let mut newer = bytes[HEADER_LEN..].to_vec();
     newer[0] = 200;
     let unknown_command = sealed(Kind::Command, &newer);
-    let unknown_schema = envelope::seal(Kind::Command, 4, &Raw(&bytes[HEADER_LEN..])).unwrap();
+    let unknown_schema = envelope::seal(Kind::Command, 5, &Raw(&bytes[HEADER_LEN..])).unwrap();
     let longer = sealed(Kind::Command, &[&bytes[HEADER_LEN..], &[0]].concat());
     for bytes in [unknown_command, unknown_schema, longer] {
         let mut node = Node::bootstrapped();

@@ -2,6 +2,7 @@
 //! They include a comparison with a naive model.
 
 mod access;
+mod applied_entries;
 mod arbitrary;
 mod atomic;
 mod canonical;

@@ -368,7 +368,11 @@ pub(crate) fn authorize(view: &State, command: &Command) -> Vec<u8> {
 /// The same for a command that may name its sender.
 pub(crate) fn authorize_from(view: &State, command: &Command, sender: Option<Sender>) -> Vec<u8> {
     let rules = view.access().authorization();
-    let encoded = command.encode_authorized(Authorization { rules, sender });
+    let encoded = command.encode_authorized(Authorization {
+        rules,
+        sender,
+        address: None,
+    });
     encoded.expect("short").to_vec()
 }
 

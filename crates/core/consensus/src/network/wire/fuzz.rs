@@ -73,6 +73,8 @@ fn append_messages_reject_damaged_bytes() {
         let entries = (previous.index + 1..).zip(payloads).map(|(index, payload)| pb::Entry {
             log_id: Some(pb::LogId { index, ..previous }),
             payload: Some(payload),
+            wall_ms: index,
+            cause: encode_cause((index % 2 == 0).then(Cause::default)),
         });
         pb::AppendRequest {
             is_heartbeat: false,
@@ -144,9 +146,10 @@ fn transfer_messages_reject_damaged_bytes() {
         from: Some(from),
         to,
         last_log_id,
+        cause: encode_cause(None),
     });
     fuzz("transfer_from_wire", requests, |message| {
-        transfer_from_wire(message).map(|request| transfer_to_wire(&request))
+        transfer_from_wire(&message).map(|request| transfer_to_wire(&request, None))
     });
     let results = prop_oneof![
         Just(Result::Accepted(Accepted {})),

@@ -13,7 +13,7 @@ fn log_id(index: u64) -> LogId {
 fn entry(index: u64, payload: EntryPayload<EncodedCommand, u64, MemberInfo>) -> Entry {
     Entry {
         log_id: log_id(index),
-        payload,
+        payload: payload.into(),
     }
 }
 

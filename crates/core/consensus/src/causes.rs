@@ -1,0 +1,87 @@
+//! The causes of new leaders and of membership changes, until the leader writes them into their entries.
+
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use quorate_state::applied_entry::{Author, LeaderCause};
+
+/// The cause of an entry without a command.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct Cause {
+    /// Absent for a membership change.
+    pub(crate) leader: Option<LeaderCause>,
+    pub(crate) author: Author,
+}
+
+/// The causes that this member knows.
+#[derive(Debug, Default)]
+pub(crate) struct Causes(Mutex<PendingCauses>);
+
+#[derive(Debug, Default)]
+struct PendingCauses {
+    /// The operator whose request this leader is executing.
+    requester: Author,
+    /// The last term whose end has a known cause.
+    end: Option<(u64, Cause)>,
+}
+
+/// Names an operator as the author of membership changes and transfers of leadership, until it is dropped.
+#[derive(Debug)]
+#[must_use = "dropping it ends the attribution"]
+pub struct Attribution<'a>(&'a Causes);
+
+// === impl Cause ===
+
+impl From<LeaderCause> for Cause {
+    fn from(cause: LeaderCause) -> Self {
+        Self {
+            leader: Some(cause),
+            author: Author::default(),
+        }
+    }
+}
+
+impl From<Author> for Cause {
+    fn from(author: Author) -> Self {
+        Self { leader: None, author }
+    }
+}
+
+// === impl Causes ===
+
+impl Causes {
+    pub(crate) fn attribute_to(&self, author: Author) -> Attribution<'_> {
+        self.lock().requester = author;
+        Attribution(self)
+    }
+
+    pub(crate) fn requester(&self) -> Author {
+        self.lock().requester
+    }
+
+    /// Records why the leadership of `term` ends. The end of a process does not hide its earlier hand-over.
+    pub(crate) fn note_end(&self, term: u64, cause: Cause) {
+        let is_hand_over = cause.leader != Some(LeaderCause::ProcessEnded);
+        let end = &mut self.lock().end;
+        if end.is_none_or(|(known, _)| known < term || (known == term && is_hand_over)) {
+            *end = Some((term, cause));
+        }
+    }
+
+    /// Why the leadership of `term`, or a later one, has ended.
+    pub(crate) fn end_of(&self, term: u64) -> Option<Cause> {
+        let (known, cause) = self.lock().end?;
+        (known >= term).then_some(cause)
+    }
+
+    fn lock(&self) -> MutexGuard<'_, PendingCauses> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+// === impl Attribution ===
+
+impl Drop for Attribution<'_> {
+    fn drop(&mut self) {
+        self.0.lock().requester = Author::default();
+    }
+}

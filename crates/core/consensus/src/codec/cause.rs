@@ -1,0 +1,48 @@
+//! Encoding of causes, in the log and in messages.
+
+use bytes::Bytes;
+use quorate_state::{
+    AuthorV1,
+    applied_entry::{Author, LeaderCause},
+};
+use quorate_storage::CodecError;
+
+use super::{decode, encode};
+use crate::causes::Cause;
+
+/// Append only: the position of a cause is its number on disk.
+const LEADER_CAUSES: [LeaderCause; 11] = [
+    LeaderCause::Start,
+    LeaderCause::Silent,
+    LeaderCause::ProcessEnded,
+    LeaderCause::Transfer,
+    LeaderCause::Shutdown,
+    LeaderCause::Leaving,
+    LeaderCause::NoMajority,
+    LeaderCause::NoNewConnections,
+    LeaderCause::CommitStalled,
+    LeaderCause::PacketLoss,
+    LeaderCause::FewerVoters,
+];
+
+/// Returns no bytes if there is no cause.
+pub(crate) fn encode_cause(cause: Option<Cause>) -> Bytes {
+    let Some(Cause { leader, author }) = cause else {
+        return Bytes::new();
+    };
+    let number = LEADER_CAUSES.iter().position(|it| Some(*it) == leader);
+    encode(&(number, AuthorV1::from(author))).expect("a cause is far below the limit of an entry")
+}
+
+/// Decodes the result of [`encode_cause`].
+pub(crate) fn decode_cause(bytes: &[u8]) -> Result<Option<Cause>, CodecError> {
+    if bytes.is_empty() {
+        return Ok(None);
+    }
+    let (number, author): (Option<usize>, AuthorV1) = decode(bytes)?;
+    Ok(Some(Cause {
+        // No rule depends on a cause, so one of a newer version is no error.
+        leader: number.and_then(|number| LEADER_CAUSES.get(number).copied()),
+        author: Author::try_from(author).map_err(CodecError::new)?,
+    }))
+}

@@ -1,0 +1,147 @@
+//! The wall-clock time that a leader writes into its entries.
+//!
+//! The time of the state never decreases, so a single entry from the future would stop it. A leader therefore compares
+//! its clock with those of the other voters, which the tests of links carry, and uses their median if its own is wrong.
+
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+};
+
+use quorate_model::Clock;
+
+/// A clock counts as right within this distance from the median. Readings of peers are late by the delay of a message.
+const SKEW_MS_MAX: i128 = 5_000;
+
+/// How far a leader may advance the time before it knows the clock of another voter: enough for a restart of all.
+const UNCONFIRMED_MS_MAX: i128 = 60_000;
+
+/// The wall clock of this member, corrected by those of the other voters.
+#[derive(Debug)]
+pub(crate) struct WallClock {
+    member_id: u64,
+    clock: Arc<dyn Clock>,
+    offsets: Mutex<Offsets>,
+}
+
+/// Wall-clock times minus the monotonic clock of this member, in milliseconds. They stay valid as time passes.
+#[derive(Debug, Default)]
+struct Offsets {
+    /// The other members: whether each votes, and its clock.
+    peers: BTreeMap<u64, (bool, Option<i128>)>,
+    /// The highest of the applied entries: a lower bound of the real time.
+    applied: Option<i128>,
+}
+
+impl WallClock {
+    pub(crate) fn new(member_id: u64, clock: Arc<dyn Clock>) -> Self {
+        Self {
+            member_id,
+            clock,
+            offsets: Mutex::default(),
+        }
+    }
+
+    /// Sets the members, and whether each of them votes.
+    pub(crate) fn set_members(&self, members: impl Iterator<Item = (u64, bool)>) {
+        let peers = &mut self.lock().peers;
+        *peers = members
+            .filter(|(id, _)| *id != self.member_id)
+            .map(|(id, votes)| (id, (votes, peers.get(&id).and_then(|(_, offset)| *offset))))
+            .collect();
+    }
+
+    /// Records the clock of a peer. It is 0 if the peer has sent none.
+    pub(crate) fn note_peer(&self, id: u64, wall_ms: u64) {
+        if let Some((_, offset)) = self.lock().peers.get_mut(&id).filter(|_| wall_ms > 0) {
+            *offset = Some(self.offset_of(wall_ms));
+        }
+    }
+
+    /// Records the time of the applied state.
+    pub(crate) fn note_applied(&self, wall_ms: Option<u64>) {
+        let mut offsets = self.lock();
+        offsets.applied = offsets.applied.max(wall_ms.map(|ms| self.offset_of(ms)));
+    }
+
+    /// The clock of this member, without a correction.
+    pub(crate) fn own_ms(&self) -> u64 {
+        self.clock.wall_ms()
+    }
+
+    /// The time for an entry that is appended now.
+    pub(crate) fn stamp(&self) -> u64 {
+        self.correct(self.own_ms())
+    }
+
+    fn correct(&self, own_ms: u64) -> u64 {
+        let (own, offsets) = (self.offset_of(own_ms), self.lock());
+        let voters = || offsets.peers.values().filter(|(votes, _)| *votes);
+        let mut clocks: Vec<i128> = voters().filter_map(|(_, offset)| *offset).chain([own]).collect();
+        let is_unconfirmed = clocks.len() == 1 && voters().next().is_some();
+        // The time of the log decides between two clocks.
+        if is_unconfirmed || clocks.len().is_multiple_of(2) {
+            clocks.extend(offsets.applied);
+        }
+        clocks.sort_unstable();
+        let error = own - clocks[(clocks.len() - 1) / 2];
+        let error_max = if is_unconfirmed {
+            UNCONFIRMED_MS_MAX
+        } else {
+            SKEW_MS_MAX
+        };
+        if error.abs() <= error_max {
+            return own_ms;
+        }
+        u64::try_from(i128::from(own_ms) - error).unwrap_or(own_ms)
+    }
+
+    fn offset_of(&self, wall_ms: u64) -> i128 {
+        i128::from(wall_ms) - self.clock.now().as_millis().cast_signed()
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Offsets> {
+        self.offsets.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+    use crate::testing::ManualClock;
+
+    const NOW: u64 = 1_800_000_000_000;
+    const DAY: u64 = 86_400_000;
+
+    /// The stamp of one of three voters, a second after it has received the other times.
+    fn stamp(own: u64, peers: &[u64], applied: u64) -> u64 {
+        let clock = Arc::new(ManualClock::default());
+        let wall_clock = WallClock::new(1, clock.clone());
+        wall_clock.set_members((1..=3).map(|id| (id, true)));
+        wall_clock.note_applied(Some(applied - 1_000));
+        for (id, wall_ms) in (2..).zip(peers) {
+            wall_clock.note_peer(id, wall_ms - 1_000);
+        }
+        clock.advance(Duration::from_secs(1));
+        wall_clock.correct(own)
+    }
+
+    #[test]
+    fn one_wrong_clock_does_not_move_the_time() {
+        for wrong in [NOW - DAY, NOW + DAY] {
+            assert_eq!(stamp(wrong, &[NOW, NOW], NOW), NOW);
+            assert_eq!(stamp(wrong, &[NOW], NOW), NOW);
+            assert_eq!(stamp(NOW, &[wrong, NOW - 30], NOW), NOW);
+            assert_eq!(stamp(NOW, &[wrong], NOW - 30), NOW);
+        }
+    }
+
+    #[test]
+    fn long_downtime_counts_once_another_voter_confirms_it() {
+        assert_eq!(stamp(NOW, &[], NOW - 30_000), NOW);
+        assert_eq!(stamp(NOW, &[], NOW - DAY), NOW - DAY);
+        assert_eq!(stamp(NOW, &[NOW - 30], NOW - DAY), NOW);
+    }
+}

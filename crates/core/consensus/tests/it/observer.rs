@@ -1,0 +1,81 @@
+//! All members observe the same times, authors and causes.
+
+use std::sync::Mutex;
+
+use quorate_consensus::MembershipChange;
+use quorate_state::{
+    Sender, State,
+    applied_entry::{AppliedEntry, Author, EntryObserver, LeaderCause},
+};
+
+use crate::cluster::{Cluster, DEADLINE};
+
+/// The entries that a member has applied, without their commands and changes.
+#[derive(Debug, Default)]
+pub(crate) struct Observed(Mutex<Vec<AppliedEntry>>);
+
+impl EntryObserver for Observed {
+    fn applied(&self, entry: AppliedEntry) {
+        self.0.lock().unwrap().push(AppliedEntry {
+            revision: entry.revision,
+            wall_ms: entry.wall_ms,
+            author: entry.author,
+            leader: entry.leader,
+            members: entry.members,
+            ..AppliedEntry::default()
+        });
+    }
+
+    fn installed(&self, _: &State) {}
+}
+
+#[tokio::test]
+async fn members_observe_the_same_times_and_causes_also_after_a_restart() {
+    let mut cluster = Cluster::without_elections(3).await;
+    let operator = Author {
+        sender: Some(Sender::Administrator),
+        address: "10.0.0.7".parse().ok(),
+    };
+    let (second, third) = (2.try_into().unwrap(), 3.try_into().unwrap());
+    let attribution = cluster.node(1).attribute_to(operator);
+    cluster
+        .node(1)
+        .change_membership(MembershipChange::Demote(third), DEADLINE)
+        .await
+        .unwrap();
+    cluster.converge().await;
+    assert_eq!(
+        cluster.node(1).transfer_leadership(second, DEADLINE).await,
+        Some(second)
+    );
+    drop(attribution);
+    cluster.write(2, 1).await;
+    let disk = cluster.crash(3).await;
+    cluster.restart(3, disk).await;
+    cluster.converge().await;
+
+    let observed = |id: u64| cluster.nodes[&id].observed.0.lock().unwrap().clone();
+    let entries = observed(1);
+    for id in [2, 3] {
+        assert_eq!(format!("{:?}", observed(id)), format!("{entries:?}"));
+    }
+    let revisions = 0..=cluster.node(1).view().revision().get();
+    assert!(entries.iter().map(|it| it.revision.get()).eq(revisions), "{entries:?}");
+    assert!(entries.is_sorted_by_key(|it| it.wall_ms.unwrap()), "{entries:?}");
+    let causes = entries
+        .iter()
+        .filter_map(|it| Some((it.leader.as_ref()?.cause?, it.author)));
+    let expected = [
+        (LeaderCause::Start, Author::default()),
+        (LeaderCause::Transfer, operator),
+    ];
+    assert_eq!(causes.collect::<Vec<_>>(), expected);
+    let requested = entries
+        .iter()
+        .filter(|it| it.author == operator)
+        .filter_map(|it| it.members.as_ref());
+    let votes: Vec<_> = requested
+        .map(|it| (it.before[2].is_voter, it.after[2].is_voter))
+        .collect();
+    assert_eq!(votes, [(true, false)]);
+}

@@ -1,0 +1,90 @@
+//! Describes entries for an observer, and keeps their wall-clock time.
+
+use quorate_model::{
+    Availability,
+    envelope::DecodeError,
+    keys::{HistoryDepth, Key, KeyEntry, Stamp},
+};
+
+use super::State;
+use crate::{
+    Effect, EntryPosition, KeyChanges, Outcome, QuotaOutcome,
+    applied_entry::{AppliedEntry, KeyChange, KeyChangeKind},
+};
+
+impl State {
+    /// The latest wall-clock time of the applied entries, in milliseconds since the Unix epoch. Absent below feature
+    /// level 4. No rule depends on it, and the hash does not include it.
+    pub fn wall_ms(&self) -> Option<u64> {
+        (self.wall_ms > 0).then_some(self.wall_ms)
+    }
+
+    /// Records the wall-clock time of the next entry. An earlier time changes nothing.
+    pub fn move_wall_time(&mut self, wall_ms: u64) {
+        self.wall_ms = self.wall_ms.max(wall_ms);
+    }
+
+    /// Like [`State::apply_with_changes`], but describes the whole entry.
+    pub fn apply_observed(
+        &mut self,
+        at: EntryPosition,
+        bytes: &[u8],
+    ) -> Result<(Outcome, KeyChanges, AppliedEntry), DecodeError> {
+        let mut entry = AppliedEntry::default();
+        self.changed_keys = Some(Vec::new());
+        let applied = self.apply_and_describe(at, bytes, Some(&mut entry));
+        entry.keys = self.changed_keys.take().unwrap_or_default();
+        let (outcome, changes, keys) = applied?;
+        for key in &mut entry.keys {
+            key.is_lock_lost = key.holder_before.is_some_and(|id| self.strict_lease(id).is_none());
+        }
+        let present = changes.instances.iter().filter_map(|change| change.after.as_ref());
+        for resolved in present.filter(|it| it.standing.availability != Availability::Enabled) {
+            let key = resolved.instance.key();
+            let states = self.effective_states_without_failover(&key.service_key());
+            let disabling = states.shared_disabling_override(&resolved.instance);
+            entry.disabling.extend(disabling.map(|it| (key.clone(), it)));
+        }
+        entry.revision = self.revision();
+        entry.wall_ms = self.wall_ms();
+        entry.is_unchanged = is_unchanged(&outcome);
+        entry.command_len = bytes.len();
+        entry.changes = changes;
+        Ok((outcome, keys, entry))
+    }
+
+    /// Records the write of a key before it is made, if the entry is observed.
+    pub(super) fn observe_key(&mut self, key: &Key, new: Option<&KeyEntry>, stamp: &Stamp) {
+        let Some(changed) = &mut self.changed_keys else { return };
+        let old = self.keys.get(key);
+        changed.push(KeyChange {
+            key: key.clone(),
+            kind: match (old, new) {
+                (_, None) => KeyChangeKind::Deleted,
+                (None, Some(_)) => KeyChangeKind::Created,
+                (Some(old), Some(new)) if old.flags == new.flags && old.value == new.value => KeyChangeKind::Touched,
+                (Some(_), Some(_)) => KeyChangeKind::Changed,
+            },
+            stamp: stamp.clone(),
+            has_history: self.keys.depth_of(key) != HistoryDepth::NONE,
+            holder_before: old.and_then(|it| it.holder).map(|holder| holder.lease),
+            holder_after: new.and_then(|it| it.holder).map(|holder| holder.lease),
+            is_lock_lost: false,
+        });
+    }
+}
+
+fn is_unchanged(outcome: &Outcome) -> bool {
+    if let Outcome::SettingsSet { effect, .. }
+    | Outcome::MinimumSet { effect, .. }
+    | Outcome::FeatureLevelRaised { effect, .. }
+    | Outcome::AccessChanged { effect }
+    | Outcome::QueryWritten(effect) = outcome
+    {
+        return *effect == Effect::Unchanged;
+    }
+    matches!(
+        outcome,
+        Outcome::AccessRemoved { existed: false } | Outcome::QuotaSet(QuotaOutcome { changed: false, .. })
+    )
+}

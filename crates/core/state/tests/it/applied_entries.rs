@@ -1,0 +1,103 @@
+//! Authors, wall-clock times, and the descriptions of entries for an observer.
+
+use quorate_model::{ClusterId, Epoch, FeatureLevel, LeaseId, Revision, envelope::HEADER_LEN};
+use quorate_state::{
+    Authorization, Command, Sender, State,
+    applied_entry::{AppliedEntry, KeyChangeKind},
+};
+
+use crate::{
+    keys::{acquire, grant_strict, put, write},
+    samples::{self, Node, authorize_from, bearer, position, snapshot_round_trip},
+};
+
+/// Applies a command, and checks that the observation has no effect on the state.
+fn observe(state: &mut State, sender: Option<Sender>, command: &Command) -> AppliedEntry {
+    let (at, bytes) = (
+        position(state.applied().get() + 1),
+        authorize_from(state, command, sender),
+    );
+    let mut unobserved = state.clone();
+    let (expected, changes, _) = unobserved.apply_with_changes(at, &bytes).expect("readable");
+    let (outcome, _, entry) = state.apply_observed(at, &bytes).expect("readable");
+    assert_eq!((outcome, &entry.changes, &*state), (expected, &changes, &unobserved));
+    entry
+}
+
+#[test]
+fn address_has_fixed_bytes_that_limits_do_not_count() {
+    let encode = |access| Command::PassTime.encode_authorized(access).expect("short");
+    let (rules, sender) = (Some(Revision::new(9)), Some(bearer(7)));
+    let address = "10.0.0.3".parse().ok();
+    let bytes = encode(Authorization { rules, sender, address });
+    assert_eq!(bytes[HEADER_LEN..][..10], [1, 9, 1, 0, 7, 1, 10, 0, 0, 3]);
+    for (rules, sender) in [(None, None), (rules, None), (None, sender), (rules, sender)] {
+        for address in [address, "2001:db8::1".parse().ok()] {
+            let access = Authorization { rules, sender, address };
+            let (with, without) = (
+                encode(access),
+                encode(Authorization {
+                    address: None,
+                    ..access
+                }),
+            );
+            assert_eq!(with.len() - access.address_len(), without.len());
+            assert_eq!(Command::decode_authorized(&with), Ok((Command::PassTime, access)));
+        }
+    }
+}
+
+#[test]
+fn wall_time_never_decreases_across_snapshots_and_ends_with_a_restore() {
+    let mut state = Node::at_level(FeatureLevel::TIMELINE).state;
+    assert_eq!(state.wall_ms(), None);
+    state.move_wall_time(2_000);
+    let mut loaded = snapshot_round_trip(&state);
+    loaded.move_wall_time(1_000);
+    assert_eq!(observe(&mut loaded, None, &Command::PassTime).wall_ms, Some(2_000));
+    assert_eq!(
+        loaded.into_restored(ClusterId::new(9), Epoch::new(9), 0).wall_ms(),
+        None
+    );
+}
+
+#[test]
+fn entry_names_a_token_that_revokes_itself() {
+    let state = &mut Node::at_level(FeatureLevel::TIMELINE).state;
+    observe(state, None, &samples::create_token(7, &["admin"], 0));
+    let entry = observe(state, Some(bearer(7)), &samples::revoke_token(7));
+    assert_eq!(
+        (entry.token.map(|it| it.id.get()), entry.is_unchanged),
+        (Some(7), false)
+    );
+    assert!(observe(state, None, &samples::revoke_token(7)).is_unchanged);
+}
+
+#[test]
+fn entry_has_the_override_that_disables_an_instance() {
+    let state = &mut Node::at_level(FeatureLevel::TIMELINE).state;
+    let set = observe(state, None, &samples::set_override(samples::disable_target("a"), 0));
+    let current = set.overrides[0].after.clone().expect("it is set");
+    let registered = observe(state, None, &samples::register_with_ttl("a", 10_000));
+    assert_eq!(registered.disabling, [(samples::key("a"), current)]);
+}
+
+#[test]
+fn entry_tells_a_lapsed_lock_from_other_changes_of_a_key() {
+    let state = &mut Node::at_level(FeatureLevel::TIMELINE).state;
+    let id = observe(state, None, &grant_strict(1, 0)).revision.get();
+    let commands = [
+        write(put("a", "1")),
+        write(put("a", "2")),
+        write(acquire("a", LeaseId::new(id))),
+        samples::lapse(&[(id, id)]),
+    ];
+    let changes = commands.map(|command| observe(state, None, &command).keys.remove(0));
+    let expected = [
+        (KeyChangeKind::Created, false),
+        (KeyChangeKind::Changed, false),
+        (KeyChangeKind::Touched, false),
+        (KeyChangeKind::Touched, true),
+    ];
+    assert_eq!(changes.map(|it| (it.kind, it.is_lock_lost)), expected);
+}
