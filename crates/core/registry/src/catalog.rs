@@ -2,7 +2,6 @@
 
 pub(crate) mod address_index;
 pub(crate) mod available;
-pub(crate) mod causes;
 mod explain;
 pub(crate) mod follower;
 mod known_origins;

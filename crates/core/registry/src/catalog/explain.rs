@@ -6,9 +6,9 @@ use quorate_model::{
     Cause, Consistency, ExplainedInstance, Filter, Instance, InstanceId, PageRequest, ResolveRule, ServiceKey, limits,
     traffic::Impairment,
 };
-use quorate_state::State;
+use quorate_state::{State, causes::explain};
 
-use super::{causes::explain, reads::read_service};
+use super::reads::read_service;
 use crate::{CallerRegistry, Error, ExplainedPage, WithHeader};
 
 impl CallerRegistry {

@@ -3,16 +3,15 @@
 use std::sync::Arc;
 
 use quorate_model::{
-    Availability, Cause, ExplainedInstance, Filter, Health, Instance, LeaseId, Liveness, Mismatch, OverrideKind,
-    ResolveRule, ResolvedInstance, Selector, Tag, claim::DEMOTE_AFTER_MS,
+    Availability, Cause, ExplainedInstance, Filter, Health, Instance, LeaseId, Liveness, Mismatch, Override,
+    OverrideKind, ResolveRule, ResolvedInstance, Selector, Tag, claim::DEMOTE_AFTER_MS, traffic::CONSUL_KEY,
 };
-use quorate_state::EffectiveStates;
+use serde::Deserialize;
 
-pub(crate) fn explain(
-    effective_states: &EffectiveStates,
-    filter: &Filter,
-    instance: &Arc<Instance>,
-) -> ExplainedInstance {
+use crate::EffectiveStates;
+
+/// Explains why a resolve with `filter` returns an instance or not.
+pub fn explain(effective_states: &EffectiveStates, filter: &Filter, instance: &Arc<Instance>) -> ExplainedInstance {
     let standing = effective_states.effective_state(instance);
     let resolved = ResolvedInstance {
         instance: Arc::clone(instance),
@@ -47,7 +46,7 @@ pub(crate) fn explain(
 }
 
 /// The cause of a mismatch that does not depend on overrides.
-pub(crate) fn excluded(mismatch: Mismatch, filter: &Filter, instance: &Instance) -> Cause {
+pub fn excluded(mismatch: Mismatch, filter: &Filter, instance: &Instance) -> Cause {
     let changed = instance.modify_revision();
     let (rule, explanation, since) = match mismatch {
         Mismatch::Version => (ResolveRule::Filter, wrong_version(filter, instance), changed),
@@ -83,6 +82,11 @@ fn unavailable(effective_states: &EffectiveStates, filter: &Filter, resolved: &R
     let Some(disabling) = disabling else {
         return excluded(Mismatch::Availability, filter, instance);
     };
+    disabled_by(disabling)
+}
+
+/// The cause for an instance that an override disables.
+pub fn disabled_by(disabling: &Override) -> Cause {
     let (target, reason) = (disabling.spec.target(), disabling.spec.reason());
     let explanation = match target.kind() {
         _ if target.is_version() => format!("an override disables version {}: {reason}", target.subject()),
@@ -180,7 +184,8 @@ fn wrong_health(instance: &Instance) -> String {
     }
 }
 
-pub(crate) fn lapsed_lease(instance: &Instance) -> String {
+/// The explanation for an instance whose lease has lapsed.
+pub fn lapsed_lease(instance: &Instance) -> String {
     if let Some(origin) = instance.origin() {
         return format!(
             "the mirror {} has not confirmed the copy in time, so it may be outdated",
@@ -189,4 +194,18 @@ pub(crate) fn lapsed_lease(instance: &Instance) -> String {
     }
     let lease = instance.lease().map_or(0, LeaseId::get);
     format!("its lease {lease} was not renewed in time")
+}
+
+/// The reason that was given for a maintenance of the Consul API, which the metadata of the instance contains.
+pub fn maintenance_reason(instance: &Instance) -> Option<String> {
+    #[derive(Deserialize)]
+    struct Attributes {
+        maintenance: String,
+    }
+    if !instance.is_in_maintenance() {
+        return None;
+    }
+    let (_, text) = (instance.spec().metadata().iter()).find(|(key, _)| key.as_str() == CONSUL_KEY)?;
+    let attributes: Attributes = serde_json::from_str(text.as_str()).ok()?;
+    Some(attributes.maintenance)
 }
