@@ -2,7 +2,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak, atomic::Ordering},
+    sync::{Arc, Mutex, MutexGuard, PoisonError, atomic::Ordering},
     time::Duration,
 };
 
@@ -16,7 +16,7 @@ use tokio::{
 };
 
 use crate::{
-    Delivery, Limits, Observer, StateSnapshot, WrittenScope,
+    Delivery, Limits, StateSnapshot, WrittenScope,
     counters::{Counters, HubStatus},
     delivery::Deliveries,
     disconnected::{AckStatus, DisconnectedSession, DisconnectedSessions},
@@ -59,7 +59,6 @@ struct Shared {
     /// Locked for the changes of one log entry or for one update, never across an await.
     keys: Mutex<KeyWatches>,
     proxies: Proxies,
-    observer: OnceLock<Weak<dyn Observer>>,
     position: watch::Sender<(Epoch, Revision)>,
     counters: Arc<Counters>,
     deliveries: Deliveries,
@@ -129,7 +128,6 @@ impl Hub {
             }),
             keys: Mutex::new(KeyWatches::new(limits)),
             proxies: Proxies::new(limits),
-            observer: OnceLock::new(),
             position: watch::Sender::new((Epoch::ZERO, Revision::ZERO)),
             counters,
             deliveries: Deliveries::new(Arc::clone(&clock)),
@@ -152,17 +150,6 @@ impl Hub {
     /// Queues changes of the state that readers see, which are complete up to the revision `reached`. Never waits.
     pub fn feed(&self, epoch: Epoch, applied: Vec<AppliedChange>, reached: Revision) {
         self.shared.feed.push(epoch, applied, reached);
-    }
-
-    /// Sets the only observer of all changes. The hub does not keep it alive.
-    pub fn observe(&self, observer: &Arc<dyn Observer>) {
-        self.shared.observer.get_or_init(|| Arc::downgrade(observer));
-    }
-
-    fn notify(&self, notify: impl FnOnce(&dyn Observer)) {
-        if let Some(observer) = self.shared.observer.get().and_then(Weak::upgrade) {
-            notify(&*observer);
-        }
     }
 
     /// Sorts the queued changes into topics. Never returns.
@@ -421,7 +408,6 @@ impl Hub {
         });
         let mut applied = queue.applied;
         if queue.has_gap {
-            self.notify(|observer| observer.skipped(reached));
             self.core().reset_all(reached, ResetReason::Compacted);
             self.proxies().change_all(self.position().1);
         } else {
@@ -451,7 +437,6 @@ impl Hub {
     fn apply(&self, epoch: Epoch, entry: AppliedChange) {
         match entry {
             AppliedChange::Changed(revision, changes) => {
-                self.notify(|observer| observer.changed(revision, &changes));
                 // Outside the lock, because it measures all changes.
                 let entry = Arc::new(EntryChanges::new(epoch, revision, changes));
                 self.core().apply_changes(&entry);
@@ -470,7 +455,6 @@ impl Hub {
                     .add(self.keys().waiters.wake_for_sessions(revision));
             }
             AppliedChange::Replaced(revision) => {
-                self.notify(|observer| observer.skipped(revision));
                 self.core().reset_all(revision, ResetReason::Installed);
                 self.proxies().change_all(self.position().1);
                 self.keys().reset_all(revision, ResetReason::Installed);

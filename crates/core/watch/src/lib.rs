@@ -24,7 +24,6 @@ mod feed;
 mod hub;
 mod keys;
 mod limits;
-mod observer;
 mod proxies;
 mod ring;
 mod session;
@@ -44,7 +43,6 @@ pub use feed::AppliedChange;
 pub use hub::{Hub, SubscribeError};
 pub use keys::{Awaited, KeyPart, KeySession, KeyTarget, KeyUpdate, Waiter};
 pub use limits::Limits;
-pub use observer::Observer;
 pub use proxies::{
     Dismissal, LastStreams, ProxyAccess, ProxyClient, ProxyCounts, ProxyPresence, ProxySession, ProxyStatus,
     RosterClient, RosterPage, RosterPosition, Rosters, StoredRosters, UsedServices, lower_case,
