@@ -7,7 +7,7 @@ use std::{ops::Bound, sync::Arc};
 
 use imbl::{OrdMap, ordmap::DiffItem};
 use quorate_model::{
-    EffectiveState, Instance, InstanceId, InstanceKey, NamespaceName, ServiceKey, ServiceName, limits,
+    EffectiveState, Instance, InstanceId, InstanceKey, NamespaceName, ServiceKey, ServiceName, Version, limits,
 };
 
 use crate::{Limit, Rejection, Usage, spelling};
@@ -29,7 +29,15 @@ pub struct Service {
     standby_with_port: usize,
     /// The demoted copies.
     demoted: usize,
+    versions: VersionCounts,
     usage: Usage,
+}
+
+/// The number of instances of each version. Most services have at most one version, which needs no allocation.
+#[derive(Debug, Clone, PartialEq, Eq)]
+enum VersionCounts {
+    AtMostOne(Option<(Version, usize)>),
+    Several(OrdMap<Version, usize>),
 }
 
 /// All services that have instances.
@@ -65,6 +73,7 @@ impl Service {
             standby: 0,
             standby_with_port: 0,
             demoted: 0,
+            versions: VersionCounts::AtMostOne(None),
             usage: Usage::default(),
         }
     }
@@ -134,6 +143,11 @@ impl Service {
         self.standby_with_port > 0
     }
 
+    /// The number of instances with this version.
+    pub(crate) fn version_count(&self, version: &Version) -> usize {
+        self.versions.get(version)
+    }
+
     /// Adds an instance to the counts, or subtracts it.
     fn count(&mut self, instance: &Instance, sign: isize) {
         let usage = Usage::of_instance(instance);
@@ -154,6 +168,40 @@ impl Service {
         add(&mut self.demoted, instance.traffic().is_demoted);
         add(&mut self.standby, instance.is_standby());
         add(&mut self.standby_with_port, instance.is_standby() && has_port);
+        if let Some(version) = instance.version() {
+            self.versions.add(version, sign);
+        }
+    }
+}
+
+// === impl VersionCounts ===
+
+impl VersionCounts {
+    fn get(&self, version: &Version) -> usize {
+        match self {
+            Self::AtMostOne(Some((only, count))) if only == version => *count,
+            Self::AtMostOne(_) => 0,
+            Self::Several(counts) => counts.get(version).copied().unwrap_or(0),
+        }
+    }
+
+    fn add(&mut self, version: &Version, sign: isize) {
+        let count = self.get(version).saturating_add_signed(sign);
+        match self {
+            Self::AtMostOne(Some((other, other_count))) if *other != *version => {
+                *self = Self::Several(OrdMap::unit(other.clone(), *other_count).update(version.clone(), count));
+            }
+            Self::AtMostOne(only) => *only = (count > 0).then(|| (version.clone(), count)),
+            Self::Several(counts) if count > 0 => {
+                counts.insert(version.clone(), count);
+            }
+            Self::Several(counts) => {
+                counts.remove(version);
+                if counts.len() == 1 {
+                    *self = Self::AtMostOne(counts.get_min().cloned());
+                }
+            }
+        }
     }
 }
 

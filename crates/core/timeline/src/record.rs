@@ -68,8 +68,8 @@ pub enum Subject {
     Key(Key),
     /// All services of a namespace: guards and overrides, which the readers of any of these services may see.
     Namespace(NamespaceName),
-    /// The cluster. The readers of any service may see its guards; [`Category::Access`] requires `access-manage`, and
-    /// all other categories `cluster-read`.
+    /// The cluster. The readers of any service may see its guards; [`Category::Access`] requires `access-manage`,
+    /// [`Category::Quota`] `cluster-manage`, and all other categories `cluster-read`.
     Cluster,
 }
 

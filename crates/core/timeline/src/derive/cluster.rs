@@ -1,0 +1,143 @@
+//! The events of the cluster: leaders, members, access control, quotas and settings.
+
+use quorate_model::{MemberId, MemberLabel, Token};
+use quorate_state::{
+    Command, ConsulCommand,
+    applied_entry::{AppliedEntry, LeaderChange, MemberSummary, MembersChange},
+};
+
+use super::{list, with_reason};
+use crate::record::{Category, Event, EventAddress, Kind, Subject};
+
+pub(super) fn add_events(entry: &AppliedEntry, events: &mut Vec<Event>) {
+    events.extend(entry.leader.as_deref().map(of_leader));
+    if let Some(members) = &entry.members {
+        add_members(members, events);
+    }
+    events.extend(of_command(entry.command.as_ref().filter(|_| !entry.is_unchanged)));
+}
+
+fn of_leader(change: &LeaderChange) -> Event {
+    let (id, term) = (change.leadership.leader, change.leadership.term);
+    let leader = change
+        .member
+        .as_ref()
+        .map_or_else(|| MemberLabel::new(id.get(), None), label);
+    let what = match &change.previous {
+        Some(previous) if previous.id == id => "became the leader again".to_owned(),
+        Some(previous) => format!("replaced member {} as the leader", label(previous)),
+        None => "became the leader".to_owned(),
+    };
+    let cause = change.cause.map(|cause| cause.to_string()).unwrap_or_default();
+    let explanation = with_reason(format!("member {leader} {what} in term {term}"), &cause);
+    let event = Event::new(Subject::Cluster, Category::Leader, Kind::Elected, explanation);
+    with_members(event, id, change.member.iter().chain(&change.previous))
+}
+
+fn add_members(change: &MembersChange, events: &mut Vec<Event>) {
+    let mut add = |kind: Kind, member: &MemberSummary, old: Option<&MemberSummary>, what: &str| {
+        let explanation = format!("member {} {what}", label(member));
+        let event = Event::new(Subject::Cluster, Category::Member, kind, explanation);
+        events.push(with_members(event, member.id, [member].into_iter().chain(old)));
+    };
+    for member in &change.after {
+        let role = if member.is_voter { "voter" } else { "learner" };
+        let (peer, client) = (&member.peer_address, &member.client_address);
+        let old = change.before.iter().find(|old| old.id == member.id);
+        let parts = [
+            old.is_none().then(|| format!("joined as a {role} at {peer}")),
+            old.filter(|old| old.is_voter != member.is_voter)
+                .map(|_| format!("became a {role}")),
+            old.filter(|old| (&old.peer_address, &old.client_address) != (peer, client))
+                .map(|_| format!("moved to {peer} for members and {client} for clients")),
+            old.and_then(|old| old.name.as_ref())
+                .filter(|name| Some(*name) != member.name.as_ref())
+                .map(|name| format!("was renamed from {name}")),
+            (member.replaces)
+                .filter(|_| old.is_none_or(|old| old.replaces != member.replaces))
+                .map(|id| format!("replaces member {id}")),
+        ];
+        let parts: Vec<String> = parts.into_iter().flatten().collect();
+        if !parts.is_empty() {
+            let kind = if old.is_some() { Kind::Changed } else { Kind::Added };
+            add(kind, member, old, &parts.join(", and "));
+        }
+    }
+    for old in &change.before {
+        if change.after.iter().all(|member| member.id != old.id) {
+            add(Kind::Removed, old, None, "was removed");
+        }
+    }
+}
+
+fn label(member: &MemberSummary) -> MemberLabel {
+    MemberLabel::new(member.id.get(), member.name.as_ref())
+}
+
+/// Sets the id of an event, and adds the addresses of `members`.
+fn with_members<'a>(mut event: Event, id: MemberId, members: impl Iterator<Item = &'a MemberSummary>) -> Event {
+    event.id = id.to_string().parse().ok();
+    for address in members.flat_map(|member| [&member.client_address, &member.peer_address]) {
+        event.add_address(EventAddress {
+            address: address.host().clone(),
+            port: Some(address.port()),
+        });
+    }
+    event
+}
+
+fn of_command(command: Option<&Command>) -> Option<Event> {
+    let of_token = |token: &Token, what: &str| {
+        let text = format!(
+            "the token {} was {what} with the roles {}",
+            token.id,
+            list(token.roles())
+        );
+        (
+            Category::Access,
+            Kind::Added,
+            with_reason(text, token.description.as_str()).into_owned(),
+        )
+    };
+    let (category, kind, explanation) = match command {
+        Some(Command::RaiseFeatureLevel { level, .. }) => {
+            let text = format!("the feature level was raised to {level}");
+            (Category::Settings, Kind::Changed, text)
+        }
+        Some(Command::SetStoreSize(size)) => {
+            let text = format!("the size of the key store was set to {} bytes", size.get());
+            (Category::Settings, Kind::Changed, text)
+        }
+        Some(Command::SetQuota(pattern, limits)) if limits.is_empty() => {
+            let text = format!("the quota of {pattern} was removed");
+            (Category::Quota, Kind::Removed, text)
+        }
+        Some(Command::SetQuota(pattern, limits)) => {
+            let text = format!("the quota of {pattern} was set to {limits}");
+            (Category::Quota, Kind::Changed, text)
+        }
+        Some(Command::SetEnforcement { enforced }) => {
+            let text = format!("access control was turned {}", if *enforced { "on" } else { "off" });
+            (Category::Access, Kind::Changed, text)
+        }
+        Some(Command::SetRole { role } | Command::SetRoleIf(role, _)) => {
+            let text = format!(
+                "the role {} was set with the rules: {}",
+                role.name(),
+                list(role.rules())
+            );
+            (Category::Access, Kind::Changed, text)
+        }
+        Some(Command::DeleteRole { name }) => (Category::Access, Kind::Removed, format!("the role {name} was deleted")),
+        Some(Command::CreateToken { token }) => of_token(token, "created"),
+        Some(Command::RevokeToken { id }) => (Category::Access, Kind::Removed, format!("the token {id} was revoked")),
+        Some(Command::Consul(command)) => {
+            let ConsulCommand::ImportToken(token, _) = &**command else {
+                return None;
+            };
+            of_token(token, "imported")
+        }
+        _ => return None,
+    };
+    Some(Event::new(Subject::Cluster, category, kind, explanation))
+}

@@ -1,0 +1,339 @@
+//! The events of instances, with the rules and the words of explanations.
+
+use std::{borrow::Cow, collections::BTreeSet, sync::Arc};
+
+use quorate_model::{
+    Availability, Changes, Endpoint, Filter, Health, Instance, InstanceChange, InstanceKey, Liveness, Mismatch,
+    Override, OverrideKind, ResolveRule, ResolvedInstance, Resync, ServiceKey, WatchScope, Weight,
+};
+use quorate_state::{
+    Command, EffectiveStates, Mutation, ServiceChange, State,
+    applied_entry::AppliedEntry,
+    causes::{disabled_by, excluded, lapsed_lease, maintenance_reason},
+};
+
+use super::{list, services, shorten, with_reason};
+use crate::record::{Category, Event, EventAddress, Kind, Subject, Target};
+
+/// The bytes of a cause. The outputs of checks would otherwise determine the size of the timeline.
+const CAUSE_LEN_MAX: usize = 384;
+
+/// Whether default responses contain an instance, and why.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Status {
+    /// With the weight of an override.
+    Available(Option<Weight>),
+    /// Available with another weight, because it warns.
+    Warning(Weight),
+    Suspect,
+    Unhealthy(Health),
+    Lapsed,
+    Unavailable(Availability),
+    Overridden,
+    /// A standby copy that is not needed.
+    Idle,
+}
+
+/// The command that has changed instances.
+#[derive(Debug)]
+struct Context<'a> {
+    command: Option<&'a Command>,
+    /// The instances for which it overrules the minimum.
+    forced: BTreeSet<&'a InstanceKey>,
+}
+
+type Description = (Option<ResolveRule>, Cow<'static, str>);
+
+/// Adds the events of instances, and the deployments and failovers that follow from them.
+pub(super) fn add_events(entry: &AppliedEntry, events: &mut Vec<Event>) {
+    let context = Context::new(entry.command.as_ref());
+    if let Some((before, after)) = entry.states.as_deref() {
+        for service in affected_services(&entry.changes, [before, after]) {
+            context.compare(&service, [before, after], events);
+        }
+        return;
+    }
+    let mut overrides = entry.disabling.iter().peekable();
+    for change in &entry.changes.instances {
+        let disabling = overrides.next_if(|(key, _)| key == change.key());
+        events.extend(context.event(change, disabling.map(|(_, it)| &**it)));
+    }
+    events.extend(entry.services.iter().map(services::of_change));
+}
+
+/// The services that an entry may have changed, if it has changed too many instances to list them all.
+fn affected_services(changes: &Changes, states: [&State; 2]) -> BTreeSet<ServiceKey> {
+    let mut services: BTreeSet<_> = changes.instances.iter().map(|it| it.key().service_key()).collect();
+    let mut namespaces = BTreeSet::new();
+    for scope in &changes.anew {
+        match scope {
+            Resync::All => {
+                let all = states.into_iter().flat_map(State::all_services);
+                return all.map(|service| service.key().clone()).collect();
+            }
+            Resync::Scope(WatchScope::Service(service)) => services.insert(service.clone()),
+            Resync::Scope(scope) => namespaces.insert(scope.namespace()),
+        };
+    }
+    for namespace in namespaces {
+        for state in states {
+            services.extend(state.services(namespace).map(|service| service.key().clone()));
+        }
+    }
+    services
+}
+
+fn resolve(instance: Option<&Arc<Instance>>, states: &EffectiveStates) -> Option<ResolvedInstance> {
+    instance.map(|instance| ResolvedInstance {
+        standing: states.effective_state(instance),
+        instance: Arc::clone(instance),
+    })
+}
+
+/// Describes a new version, address, zone and weight. `needs_weight` includes a weight that the owner has not changed.
+fn differences(before: &ResolvedInstance, after: &ResolvedInstance, needs_weight: bool) -> Vec<String> {
+    let (old, new) = (&*before.instance, &*after.instance);
+    let mut texts = Vec::new();
+    let mut add = |name: &str, [from, to]: [String; 2]| texts.push(format!("its {name} changed from {from} to {to}"));
+    if old.version() != new.version() {
+        add("version", [old.version(), new.version()].map(list));
+    }
+    if old.spec().endpoints() != new.spec().endpoints() || old.main_endpoint() != new.main_endpoint() {
+        add("address", [old, new].map(endpoints_text));
+    }
+    let zones = [old, new].map(|it| it.spec().locality().zone.as_ref());
+    if zones[0] != zones[1] {
+        add("zone", zones.map(list));
+    }
+    if before.weight() != after.weight() && (needs_weight || old.exact_weights() != new.exact_weights()) {
+        add("weight", [before, after].map(|it| it.weight().to_string()));
+        if before.scale() != after.scale() {
+            texts.push("the weights of the service have a new scale".to_owned());
+        }
+    }
+    texts
+}
+
+/// Each endpoint with its address, which omits a port that is a placeholder.
+fn addresses(instance: &Instance) -> impl Iterator<Item = (&Endpoint, EventAddress)> {
+    let has_no_port = instance.traffic().has_no_port;
+    instance
+        .spec()
+        .endpoints()
+        .iter()
+        .enumerate()
+        .map(move |(index, endpoint)| {
+            let has_port = (index > 0 || !has_no_port) && (endpoint.takes_traffic() || endpoint.is_for_checks());
+            let (address, port) = (endpoint.address.clone(), has_port.then_some(endpoint.port));
+            (endpoint, EventAddress { address, port })
+        })
+}
+
+fn endpoints_text(instance: &Instance) -> String {
+    list(addresses(instance).map(|(endpoint, address)| match &endpoint.protocol {
+        Some(protocol) => format!("{address} ({protocol})"),
+        None => address.to_string(),
+    }))
+}
+
+fn became_available(is_standby: bool, before: Option<Status>, weight: Option<Weight>) -> Description {
+    let (rule, explanation) = match (before, weight) {
+        (None, _) => return (None, "it was registered".into()),
+        (Some(Status::Available(_) | Status::Warning(_)), Some(weight)) => {
+            let explanation = format!("an override sets its weight to {weight}");
+            return (Some(ResolveRule::Override), explanation.into());
+        }
+        (Some(Status::Available(_)), None) => (ResolveRule::Override, "no override sets its weight any more"),
+        (Some(Status::Suspect | Status::Lapsed), _) => (ResolveRule::Lease, "it has a live lease again"),
+        (Some(Status::Unhealthy(_) | Status::Warning(_)), _) => (ResolveRule::Health, "its checks pass"),
+        (Some(Status::Unavailable(_)), _) => (ResolveRule::Availability, "it is enabled"),
+        (Some(Status::Idle), _) if !is_standby => (ResolveRule::Lease, "its mirror renews the copy again"),
+        (Some(Status::Idle), _) => (
+            ResolveRule::Override,
+            "it is a standby copy, and no local instance is live",
+        ),
+        (Some(Status::Overridden), _) => (ResolveRule::Override, "no override disables it any more"),
+    };
+    (Some(rule), explanation.into())
+}
+
+// === impl Context ===
+
+impl<'a> Context<'a> {
+    fn new(command: Option<&'a Command>) -> Self {
+        let if_forced = |mutation: &'a Mutation| mutation.is_forced().then(|| mutation.key());
+        let mut forced = BTreeSet::new();
+        match command {
+            Some(Command::Mutate(mutation)) => forced.extend(if_forced(mutation)),
+            Some(Command::Batch { items, .. }) => forced.extend(items.iter().filter_map(|(_, item)| if_forced(item))),
+            Some(Command::Atomic(batch)) => forced.extend(batch.mutations().filter_map(if_forced)),
+            _ => {}
+        }
+        Self { command, forced }
+    }
+
+    /// Adds the events of a service by comparing all its instances in two states.
+    fn compare(&self, key: &ServiceKey, [before, after]: [&State; 2], events: &mut Vec<Event>) {
+        let [old, new] = [before, after].map(|state| state.service(key));
+        let [old_states, new_states] = [before, after].map(|state| state.effective_states(key));
+        let instances = old.iter().chain(&new).flat_map(|service| service.instances());
+        let ids: BTreeSet<_> = instances.map(|instance| &instance.key().id).collect();
+        let changes = ids.into_iter().map(|id| InstanceChange {
+            before: resolve(old.as_ref().and_then(|service| service.get(id)), &old_states),
+            after: resolve(new.as_ref().and_then(|service| service.get(id)), &new_states),
+        });
+        let changes: Vec<_> = changes.filter(InstanceChange::has_changed).collect();
+        for change in &changes {
+            let disabling = change
+                .after
+                .as_ref()
+                .and_then(|it| new_states.disabling_override(&it.instance));
+            events.extend(self.event(change, disabling));
+        }
+        events.extend(ServiceChange::find(after, &changes).iter().map(services::of_change));
+    }
+
+    /// `disabling` is the override that disables the instance after the change.
+    fn event(&self, change: &InstanceChange, disabling: Option<&Override>) -> Option<Event> {
+        let (old, new) = (change.before.as_ref(), change.after.as_ref());
+        let (before, after) = (old.map(Status::of), new.map(Status::of));
+        let needs_weight = before == after && after.is_some_and(Status::is_returned);
+        let differences = old
+            .zip(new)
+            .map_or_else(Vec::new, |(old, new)| differences(old, new, needs_weight));
+        if before == after && differences.is_empty() {
+            return None;
+        }
+        let kind = match [before, after].map(|status| status.is_some_and(Status::is_returned)) {
+            [false, true] => Kind::Entered,
+            [true, false] => Kind::Left,
+            [true, true] if before != after && after == Some(Status::Suspect) => Kind::Kept,
+            [false, false] if after.is_none() => Kind::Removed,
+            [true, true] | [false, false] => Kind::Changed,
+        };
+        let (rule, mut explanation): Description = match new.zip(after) {
+            None => (None, self.removal(&old?.instance).into()),
+            Some(_) if before == after => (None, "".into()),
+            Some((new, Status::Available(weight))) => became_available(new.instance.is_standby(), before, weight),
+            Some((new, status)) => {
+                let (rule, cause) = self.cause((before, status), &new.instance, disabling);
+                let registered = if before.is_none() { "it was registered; " } else { "" };
+                (Some(rule), format!("{registered}{cause}").into())
+            }
+        };
+        shorten(&mut explanation, CAUSE_LEN_MAX);
+        if !differences.is_empty() {
+            // The cause comes last, because it may end with the text of a user.
+            let separator = if explanation.is_empty() { "" } else { "; " };
+            explanation = format!("{}{separator}{explanation}", differences.join("; ")).into();
+        }
+        let key = change.key();
+        let mut event = Event {
+            id: Some(key.id.clone()),
+            rule,
+            before: old.and_then(Target::of),
+            after: new.and_then(Target::of),
+            ..Event::new(
+                Subject::Service(key.service_key()),
+                Category::Instance,
+                kind,
+                explanation,
+            )
+        };
+        for (_, address) in new.into_iter().chain(old).flat_map(|it| addresses(&it.instance)) {
+            event.add_address(address);
+        }
+        Some(event)
+    }
+
+    fn removal(&self, instance: &Instance) -> &'static str {
+        match self.command {
+            _ if instance.lapse().is_some() => "it was removed after its lease had lapsed",
+            _ if instance.origin().is_some() => "its mirror removed it",
+            Some(Command::RevokeLease { .. } | Command::EndLeases(_)) => {
+                "it was removed, because its lease was revoked"
+            }
+            Some(Command::PassTime) if instance.health() == Health::Critical => {
+                "it was removed, because a check stayed critical"
+            }
+            _ => "it was removed",
+        }
+    }
+
+    /// Why an instance is not simply available.
+    fn cause(
+        &self,
+        (before, after): (Option<Status>, Status),
+        instance: &Instance,
+        disabling: Option<&Override>,
+    ) -> (ResolveRule, Cow<'static, str>) {
+        let explain = |mismatch| excluded(mismatch, &Filter::default(), instance).explanation;
+        match after {
+            Status::Idle if instance.traffic().is_demoted => {
+                let text = "the copy has stayed suspect, and other instances serve the service";
+                (ResolveRule::Override, text.into())
+            }
+            Status::Idle => {
+                let text = "it is a standby copy, and other instances serve the service";
+                (ResolveRule::Override, text.into())
+            }
+            Status::Suspect if instance.origin().is_none() => {
+                let text = format!("{}, and a guard keeps it in responses", lapsed_lease(instance));
+                (ResolveRule::Guard, text.into())
+            }
+            Status::Lapsed if before == Some(Status::Suspect) => {
+                let text = format!("{}, and no guard keeps it any more", lapsed_lease(instance));
+                (ResolveRule::Lease, text.into())
+            }
+            Status::Suspect | Status::Lapsed => (ResolveRule::Lease, lapsed_lease(instance).into()),
+            Status::Overridden => {
+                let text = disabling.map(|it| Cow::Owned(disabled_by(it).explanation));
+                (
+                    ResolveRule::Override,
+                    text.unwrap_or(Cow::Borrowed("an override disables it")),
+                )
+            }
+            Status::Warning(weight) => {
+                let text = format!("it warns, so its weight is {weight}; {}", explain(Mismatch::Health));
+                (ResolveRule::Health, text.into())
+            }
+            Status::Unhealthy(_) => (ResolveRule::Health, explain(Mismatch::Health).into()),
+            Status::Available(_) | Status::Unavailable(_) => {
+                let mut text = explain(Mismatch::Availability);
+                let was_draining = before == Some(Status::Unavailable(Availability::Draining));
+                if self.forced.contains(instance.key()) {
+                    text.push_str(" (forced)");
+                } else if was_draining && matches!(self.command, Some(Command::PassTime)) {
+                    text.push_str(", because its drain has ended");
+                }
+                let reason = maintenance_reason(instance).unwrap_or_default();
+                (ResolveRule::Availability, with_reason(text, &reason))
+            }
+        }
+    }
+}
+
+// === impl Status ===
+
+impl Status {
+    fn of(instance: &ResolvedInstance) -> Self {
+        let own = instance.instance.availability();
+        match Filter::default().mismatch(&instance.instance, &instance.standing) {
+            Some(Mismatch::Health) => Self::Unhealthy(instance.health()),
+            Some(Mismatch::Liveness) => Self::Lapsed,
+            Some(_) if instance.is_idle() => Self::Idle,
+            Some(_) if own == Availability::Enabled => Self::Overridden,
+            Some(_) => Self::Unavailable(own),
+            None if instance.liveness() == Liveness::Suspect => Self::Suspect,
+            None if instance.overrides().contains(OverrideKind::Weight) => Self::Available(Some(instance.weight())),
+            None if instance.weight() != instance.scale().apply(instance.exact_weights().passing) => {
+                Self::Warning(instance.weight())
+            }
+            None => Self::Available(None),
+        }
+    }
+
+    const fn is_returned(self) -> bool {
+        matches!(self, Self::Available(_) | Self::Warning(_) | Self::Suspect)
+    }
+}

@@ -1,0 +1,39 @@
+//! The events of keys and locks.
+
+use quorate_state::{
+    Command,
+    applied_entry::{KeyChange, KeyChangeKind},
+};
+
+use super::with_reason;
+use crate::record::{Category, Event, Kind, Subject};
+
+/// Keys without a history, and locks that are acquired and released, change too often to have events.
+pub(super) fn event(change: &KeyChange, command: Option<&Command>) -> Option<Event> {
+    let reason = change.stamp.comment.as_str();
+    let subject = || Subject::Key(change.key.clone());
+    if let Some(lease) = change.holder_before.filter(|_| change.is_lock_lost) {
+        let (kind, what) = match command {
+            Some(Command::LapseLeases { .. } | Command::PassTime) => (Kind::Expired, "was lost"),
+            Some(Command::WriteKeys(_)) => (Kind::Broken, "was broken"),
+            _ => (Kind::Broken, "was lost"),
+        };
+        let explanation = with_reason(format!("the lock of lease {lease} {what}"), reason);
+        return Some(Event::new(subject(), Category::Lock, kind, explanation));
+    }
+    if !change.has_history {
+        return None;
+    }
+    let is_locking = change.holder_before != change.holder_after;
+    let (kind, what) = match (change.kind, is_locking) {
+        (KeyChangeKind::Created, false) => (Kind::Added, "it was created"),
+        (KeyChangeKind::Changed, false) => (Kind::Changed, "it was changed"),
+        (KeyChangeKind::Deleted, false) => (Kind::Removed, "it was deleted"),
+        // In the Consul API, a release deletes no key, and any writer may delete a locked one.
+        (KeyChangeKind::Deleted, true) if command.and_then(Command::verbs).is_some() => {
+            (Kind::Removed, "it was deleted while a session held its lock")
+        }
+        (KeyChangeKind::Touched, _) | (_, true) => return None,
+    };
+    Some(Event::new(subject(), Category::Key, kind, with_reason(what, reason)))
+}
