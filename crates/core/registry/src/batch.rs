@@ -136,6 +136,7 @@ fn concerns_request(error: &Error) -> bool {
         | Error::MemberNotFound { .. }
         | Error::SubscriptionInUse { .. }
         | Error::TooManySubscriptions { .. }
+        | Error::OutsideTimeline { .. }
         | Error::Internal { .. } => true,
     }
 }

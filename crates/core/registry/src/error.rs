@@ -186,6 +186,12 @@ pub enum Error {
         /// The limit.
         max: usize,
     },
+    /// The timeline does not cover the requested time.
+    #[error("{problem}")]
+    OutsideTimeline {
+        /// The reason, with the nearest possible time.
+        problem: String,
+    },
     /// A bug.
     #[error("internal error: {problem}; please report this bug")]
     Internal {

@@ -94,6 +94,8 @@ pub use status::{
     security::{ConnectionSecurity, ListenerSecurity, SecurityStatus, Traffic},
 };
 pub use tasks::{StillRunning, TaskFailure, TaskPolicy, Tasks};
-pub use timeline::{EventKind, EventList, ServiceEvent};
+pub use timeline::{
+    Chart, ChartPoint, ChartQuery, EventCursor, EventPage, EventQuery, EventRange, ListedEvent, Moment, PastInstances,
+};
 pub use types::*;
 pub use watches::{KeyWatch, KeyWatchUpdate, LoadChange, LoadChanges, WatchStream, WatchUpdate, Watcher};

@@ -1,4 +1,4 @@
-//! Requests for the callers, the events and the metrics of services.
+//! Requests for the callers and the metrics of services.
 
 use quorate_model::{InvalidValue, NamespaceName, PageRequest, ServiceKey, ServiceName, Version, WatchScope};
 
@@ -20,13 +20,6 @@ pub struct ListCallers {
     pub service: Option<(ServiceName, Option<Version>)>,
     /// The requested page.
     pub page: PageRequest<u64>,
-}
-
-/// See `Governance.ListEvents`.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ListEvents {
-    /// The service.
-    pub service: ServiceKey,
 }
 
 /// See `Governance.ListServiceMetrics`.
@@ -54,15 +47,6 @@ impl TryFrom<pb::ListCallersRequest> for ListCallers {
             service: service.map(|service| (service, version)),
             page: page(message.page_size, &message.page_token, |token| token.parse().ok())?,
         })
-    }
-}
-
-impl TryFrom<pb::ListEventsRequest> for ListEvents {
-    type Error = InvalidField;
-
-    fn try_from(message: pb::ListEventsRequest) -> Result<Self, InvalidField> {
-        let service = service_key(message.namespace, message.service)?;
-        Ok(Self { service })
     }
 }
 

@@ -74,6 +74,9 @@ pub fn services(registry: &Registry, serving: watch::Receiver<bool>, stopping: &
     let locks = LocksService {
         stopping: stopping.clone(),
     };
+    let governance = GovernanceService {
+        stopping: stopping.clone(),
+    };
     let generated = Routes::default()
         .add_service(RegistryServer::new(RegistryService::new(limits)).max_decoding_message_size(len_max))
         .add_service(LeasesServer::new(leases).max_decoding_message_size(limits.lease_request_len_max))
@@ -82,7 +85,7 @@ pub fn services(registry: &Registry, serving: watch::Receiver<bool>, stopping: &
         .add_service(ClusterServer::new(ClusterService).max_decoding_message_size(len_max))
         .add_service(OperatorServer::new(OperatorService).max_decoding_message_size(len_max))
         .add_service(AccessServer::new(AccessService).max_decoding_message_size(len_max))
-        .add_service(GovernanceServer::new(GovernanceService).max_decoding_message_size(len_max))
+        .add_service(GovernanceServer::new(governance).max_decoding_message_size(len_max))
         .add_service(MirrorsServer::new(MirrorsService { limits }).max_decoding_message_size(len_max))
         .add_service(QueriesServer::new(QueriesService).max_decoding_message_size(len_max))
         .add_service(QuotasServer::new(QuotasService).max_decoding_message_size(len_max))

@@ -166,7 +166,7 @@ fn reason(error: &registry::Error) -> Reason {
         Error::AccessChangeRefused { .. } => Reason::AccessChangeRefused,
         // Another member may still have space.
         Error::AuditUnavailable => Reason::NotReady,
-        Error::SubscriptionInUse { .. } => Reason::InvalidArgument,
+        Error::SubscriptionInUse { .. } | Error::OutsideTimeline { .. } => Reason::InvalidArgument,
         Error::TooManySubscriptions { .. } => Reason::LimitExceeded,
         Error::Internal { .. } => Reason::Internal,
     }

@@ -18,7 +18,7 @@ use quorate_tests::{Cluster, report_figure};
 use serde_json::{Value, json};
 
 use self::{
-    cluster::{access_rows, cluster_rows, governance_rows, operator_rows},
+    cluster::{access_rows, cluster_rows, governance_rows, operator_rows, timeline_rows},
     interface::{Caller, Interface, Outcome},
     keys::{key_rows, lock_rows},
     mirrors::mirror_rows,
@@ -215,6 +215,7 @@ async fn check_all_methods(interface: Interface) {
     rows.extend(lock_rows(&objects));
     rows.extend(operator_rows());
     rows.extend(governance_rows());
+    rows.extend(timeline_rows());
     rows.extend(mirror_rows());
     rows.extend(queries::rows());
     rows.extend(quotas::rows());

@@ -1,24 +1,33 @@
 //! The service that reports on services: callers, events and metrics.
 
+mod parse;
+mod timeline;
+
 use std::time::Duration;
 
 use quorate_model::{MemberId, ServiceKey, WatchScope};
 use quorate_proto::{
     cluster::{self as pb, governance_server},
-    convert,
-    request::{ListCallers, ListEvents, ListServiceMetrics},
+    request::{ListCallers, ListServiceMetrics},
 };
 use quorate_registry::{
-    CallerQuery, EventKind, MissingRecords, NameSource, Observation, ServiceCaller, ServiceEvent, ServiceMetrics,
-    WithHeader,
+    CallerQuery, MissingRecords, NameSource, Observation, ServiceCaller, ServiceMetrics, WithHeader,
 };
+use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status};
 
-use super::{admission::accept, error::status, response};
+use super::{
+    admission::{accept, accept_call},
+    error::status,
+    response,
+};
 
 /// Implements the service.
 #[derive(Debug, Clone)]
-pub(super) struct GovernanceService;
+pub(super) struct GovernanceService {
+    /// Ends the requests that wait for events.
+    pub(super) stopping: CancellationToken,
+}
 
 #[tonic::async_trait]
 impl governance_server::Governance for GovernanceService {
@@ -66,15 +75,25 @@ impl governance_server::Governance for GovernanceService {
         &self,
         request: Request<pb::ListEventsRequest>,
     ) -> Result<Response<pb::ListEventsResponse>, Status> {
-        let (registry, message, time_left) = accept(request);
-        let ListEvents { service } = message.try_into()?;
-        let WithHeader { header, value } = registry.list_events(&service, time_left).await.map_err(status)?;
-        Ok(Response::new(pb::ListEventsResponse {
-            header: Some(response::header(header)),
-            events: value.events.into_iter().map(event).collect(),
-            since_ms: value.since_ms,
-            dropped: value.has_dropped,
-        }))
+        let (call, message) = accept_call(request);
+        let listed = timeline::list_events(&call, message, &self.stopping);
+        listed.await.map(Response::new)
+    }
+
+    async fn resolve_at(
+        &self,
+        request: Request<pb::ResolveAtRequest>,
+    ) -> Result<Response<pb::ResolveAtResponse>, Status> {
+        let (call, message) = accept_call(request);
+        timeline::resolve_at(&call, message).await.map(Response::new)
+    }
+
+    async fn get_service_chart(
+        &self,
+        request: Request<pb::GetServiceChartRequest>,
+    ) -> Result<Response<pb::GetServiceChartResponse>, Status> {
+        let (call, message) = accept_call(request);
+        timeline::chart(&call, message).await.map(Response::new)
     }
 
     async fn list_service_metrics(
@@ -135,27 +154,6 @@ fn caller(caller: ServiceCaller, now_ms: u64) -> pb::Caller {
         last_lookup_at_ms: now_ms.saturating_sub(idle_ms),
         watching: record.idle.is_none(),
         service_missing: caller.is_service_missing,
-    }
-}
-
-fn event(event: ServiceEvent) -> pb::ServiceEvent {
-    let kind = match event.kind {
-        EventKind::Entered => pb::EventKind::Entered,
-        EventKind::Left => pb::EventKind::Left,
-        EventKind::Kept => pb::EventKind::Kept,
-        EventKind::Removed => pb::EventKind::Removed,
-        EventKind::Changed => pb::EventKind::Changed,
-        EventKind::GuardRaised => pb::EventKind::GuardRaised,
-        EventKind::GuardDropped => pb::EventKind::GuardDropped,
-        EventKind::Gap => pb::EventKind::Gap,
-    };
-    pb::ServiceEvent {
-        at_ms: event.at_ms,
-        revision: event.revision.get(),
-        kind: kind.into(),
-        id: event.id.map(String::from).unwrap_or_default(),
-        rule: event.rule.map(convert::rule_to_wire).unwrap_or_default().into(),
-        explanation: event.explanation.into_owned(),
     }
 }
 

@@ -144,7 +144,9 @@ const CLUSTER: &[Method] = methods! {
 const GOVERNANCE: &[Method] = methods! {
     "quorate.cluster.v1", for_operators: true;
     Governance.ListCallers        one Unary OPERATE Reads;
-    Governance.ListEvents         one Unary READ    Reads;
+    Governance.ListEvents         one Unary TOKEN   Reads;
+    Governance.ResolveAt          one Unary READ    Reads;
+    Governance.GetServiceChart    one Unary READ    Reads;
     Governance.ListServiceMetrics one Unary TOKEN   Reads;
 };
 

@@ -121,9 +121,12 @@ const OPERATOR: [Route; 6] = [
     delete("/v1/guards", "cluster.v1.Operator/DropGuard").nested("scope"),
 ];
 
-const GOVERNANCE: [Route; 3] = [
+const GOVERNANCE: [Route; 6] = [
     get("/v1/callers", "cluster.v1.Governance/ListCallers"),
     get("/v1/services/{service}/events", "cluster.v1.Governance/ListEvents"),
+    get("/v1/events", "cluster.v1.Governance/ListEvents"),
+    get("/v1/services/{service}/at", "cluster.v1.Governance/ResolveAt"),
+    get("/v1/services/{service}/chart", "cluster.v1.Governance/GetServiceChart"),
     get("/v1/service-metrics", "cluster.v1.Governance/ListServiceMetrics"),
 ];
 

@@ -137,18 +137,69 @@ pub(super) fn governance_rows() -> Vec<Row> {
         callers(""),
         dismissal(SERVICE, operate),
         dismissal("", &["operate */*"]),
-        row(
-            "cluster.v1.Governance/ListEvents",
-            read,
-            "......xx",
-            reads(|message| message["events"][0].is_object()),
-            cl::ListEventsRequest {
-                namespace: String::new(),
-                service: SERVICE.to_owned(),
-            },
-        ),
         metrics(SERVICE),
         metrics(""),
+    ]
+}
+
+pub(super) fn timeline_rows() -> Vec<Row> {
+    const LIST: &str = "cluster.v1.Governance/ListEvents";
+    let read: &[_] = &["read default/payments"];
+    let events = |service: &str, kind: Option<&str>| cl::ListEventsRequest {
+        service: service.to_owned(),
+        kinds: kind.into_iter().map(str::to_owned).collect(),
+        ..cl::ListEventsRequest::default()
+    };
+    let has = |list: &'static str| reads(move |message| message[list][0].is_object());
+    let has_author = shows(r#""author":{"#);
+    let at = cl::ResolveAtRequest {
+        service: SERVICE.to_owned(),
+        time: "0s".to_owned(),
+        ..cl::ResolveAtRequest::default()
+    };
+    let chart = cl::GetServiceChartRequest {
+        service: SERVICE.to_owned(),
+        ..cl::GetServiceChartRequest::default()
+    };
+    vec![
+        row(LIST, read, "......xx", has("events"), events(SERVICE, None)),
+        row(
+            LIST,
+            &["operate default/payments"],
+            ".......x",
+            has_author,
+            events(SERVICE, None),
+        ),
+        row(LIST, read, "......xx", shows(SERVICE), events("", None)),
+        row(
+            LIST,
+            &["key-read default/payments/*"],
+            "......xx",
+            shows(SERVICE),
+            events("", Some("key")),
+        ),
+        row(
+            LIST,
+            &["cluster-read"],
+            ".......x",
+            has("events"),
+            events("", Some("leader")),
+        ),
+        row(
+            LIST,
+            &["access-manage"],
+            ".......x",
+            has("events"),
+            events("", Some("access")),
+        ),
+        row("cluster.v1.Governance/ResolveAt", read, "......xx", responds(), at),
+        row(
+            "cluster.v1.Governance/GetServiceChart",
+            read,
+            "......xx",
+            has("points"),
+            chart,
+        ),
     ]
 }
 

@@ -156,6 +156,9 @@ fn json_of(descriptor: &MessageDescriptor, message: &[u8]) -> Value {
 /// The HTTP method and the path for a request. The parameters of the path are fields of the request.
 fn route(method: &str, request: &Value) -> (String, String) {
     let (_, name) = method.split_once('/').expect("a method has a service");
+    if name == "ListEvents" && request["service"] == "" {
+        return ("GET".to_owned(), "/v1/events".to_owned());
+    }
     let operation = format!("{}{}", name[..1].to_lowercase(), &name[1..]);
     // The route of SetAvailability is one of three.
     let operations = [operation.clone(), format!("{operation}-disabled")];

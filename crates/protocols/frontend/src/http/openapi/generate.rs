@@ -246,6 +246,8 @@ fn operation_id(path: &str, method: &str, fixed: Option<&str>) -> String {
     let fixed = fixed.map(|value| format!("-{value}")).unwrap_or_default();
     let namespace = if path.contains("{namespace}") {
         "-in-namespace"
+    } else if path == "/v1/events" {
+        "-all"
     } else {
         ""
     };
