@@ -92,6 +92,11 @@ const LAYERS: &[Layer] = &[
         may_use: &["files", "model", "net", "proto", "tls"],
     },
     Layer {
+        name: "timeline",
+        level: 2,
+        may_use: &["model", "state"],
+    },
+    Layer {
         name: "prober",
         level: 2,
         may_use: &["model", "net"],
@@ -109,7 +114,17 @@ const LAYERS: &[Layer] = &[
     Layer {
         name: "registry",
         level: 3,
-        may_use: &["model", "net", "state", "trace", "watch", "consensus", "prober", "tls"],
+        may_use: &[
+            "model",
+            "net",
+            "state",
+            "trace",
+            "watch",
+            "consensus",
+            "prober",
+            "tls",
+            "timeline",
+        ],
     },
     Layer {
         name: "gateway",
@@ -130,6 +145,7 @@ const LAYERS: &[Layer] = &[
             "registry",
             "state",
             "watch",
+            "timeline",
             "gateway",
             "consul-mapping",
         ],
@@ -163,6 +179,7 @@ const LAYERS: &[Layer] = &[
             "net",
             "storage",
             "watch",
+            "timeline",
             "tls",
             "trace",
             "consensus",
