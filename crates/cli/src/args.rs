@@ -40,6 +40,7 @@ mod run;
 mod server;
 mod snapshot;
 mod target;
+mod timeline;
 mod tls;
 mod upgrade;
 mod watch;
@@ -56,7 +57,7 @@ pub(crate) use condition::ConditionArgs;
 pub(crate) use connection::TOKEN as TOKEN_VARIABLE;
 pub(crate) use context::{ContextArgs, ContextNameArgs, ContextSetArgs, ContextVerb};
 pub(crate) use dev::DevArgs;
-pub(crate) use governance::{CallersArgs, EventsArgs};
+pub(crate) use governance::CallersArgs;
 pub(crate) use guard::{GuardArgs, GuardDropArgs, GuardRaiseArgs, GuardVerb};
 pub(crate) use key::{
     KeyArgs, KeyDeleteArgs, KeyDiffArgs, KeyEditArgs, KeyExportArgs, KeyGetArgs, KeyImportArgs, KeyListArgs,
@@ -82,6 +83,7 @@ pub(crate) use run::RunArgs;
 pub(crate) use server::ServerArgs;
 pub(crate) use snapshot::{RestoreArgs, SaveArgs, SnapshotArgs, SnapshotVerb};
 pub(crate) use target::TargetArgs;
+pub(crate) use timeline::EventsArgs;
 pub(crate) use tls::{TlsArgs, TlsCaArgs, TlsIssueArgs, TlsPurpose, TlsVerb};
 pub(crate) use upgrade::{UpgradeArgs, UpgradeVerb};
 pub(crate) use watch::WatchArgs;
@@ -263,10 +265,11 @@ pub(crate) enum ClientVerb {
     /// Each member counts lookups in its memory, so the output states the time that it covers. A client can keep
     /// calling an address without another lookup. Exits with 4 if a member does not respond.
     Callers(CallersArgs),
-    /// List when instances entered or left responses, and why.
+    /// List what has changed, why, and who did it.
     ///
-    /// Each member keeps its own history in memory. The output is that of the first member that responds.
-    Events(EventsArgs),
+    /// The timeline has instances, deployments, overrides, guards, failovers, keys, locks, members and leaders. Times
+    /// are in the zone of this machine, or of the variable `TZ`. Authors need the permission `operate`.
+    Events(Box<EventsArgs>),
     /// Show the leases of clients.
     Lease(LeaseArgs),
     /// List, raise or drop guards (self-preservation).

@@ -87,7 +87,7 @@ pub(crate) use quota::{QuotaClearedView, QuotaSetView, QuotasView, UsageReportVi
 pub(crate) use search::{FoundView, HostChangedView, NamespacesView};
 pub(crate) use snapshot::{NewerSnapshotView, SnapshotView};
 pub(crate) use status::StatusView;
-pub(crate) use timeline::TimelineView;
+pub(crate) use timeline::{PastInstancesView, TimelineView};
 pub(crate) use tls::{CertificatesView, NewCertificateView};
 pub(crate) use upgrade::{UpgradeFinishedView, UpgradeStatusView};
 pub(crate) use view::{Detail, View};

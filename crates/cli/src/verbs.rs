@@ -21,6 +21,7 @@ mod read;
 mod run;
 mod server;
 mod snapshot;
+mod timeline;
 mod tls;
 mod upgrade;
 mod watch;
@@ -175,7 +176,7 @@ impl Context {
             ClientVerb::Override(args) => operator::overrides(self, &args).await,
             ClientVerb::Service(args) => operator::service(self, &args).await,
             ClientVerb::Callers(args) => Box::pin(governance::callers(self, &args)).await,
-            ClientVerb::Events(args) => governance::events(self, &args).await,
+            ClientVerb::Events(args) => Box::pin(timeline::events(self, &args)).await,
             ClientVerb::Lease(args) => lease::run(self, &args).await,
             ClientVerb::Usage(args) => Box::pin(quota::usage(self, &args)).await,
             ClientVerb::Quota(args) => Box::pin(quota::run(self, &args)).await,

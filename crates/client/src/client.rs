@@ -31,6 +31,7 @@ mod reads;
 mod snapshot;
 #[cfg(test)]
 mod tests;
+mod timeline;
 mod writes;
 mod xds;
 
@@ -38,6 +39,7 @@ pub(crate) use batch::{check_outcome_count, not_sent};
 pub use leases::LeaseOptions;
 pub(crate) use reads::Paged;
 pub use snapshot::SnapshotStream;
+pub use timeline::{EventQuery, PointInTime, TimelineFollower};
 
 /// A client for one cluster and one namespace. Cheap to clone; clones share their connections.
 ///

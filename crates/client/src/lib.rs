@@ -239,7 +239,7 @@ pub use quorate_proto::{
 pub use quorate_tls::TlsMode;
 
 pub use builder::{Builder, CONNECT_TIMEOUT_DEFAULT, DEADLINE_DEFAULT, DEADLINE_MAX, PROGRESS_INTERVAL_DEFAULT};
-pub use client::{Client, LeaseOptions, SnapshotStream};
+pub use client::{Client, EventQuery, LeaseOptions, PointInTime, SnapshotStream, TimelineFollower};
 pub use connector::{Connecting, Connector, TcpConnector};
 pub use error::Error;
 pub use lease_keeper::KeepAliveState;
@@ -249,17 +249,17 @@ pub use registration::{LostReason, Registration, RegistrationBuilder, Registrati
 pub use renamed::{Added, Answer, Calling, Change, Changed, Lost, Removed, Transferred, Vitality};
 pub use response::{
     AccessReport, AccessStatus, Caller, CallerEdge, Callers, CheckReported, ClusterResponse, Deregistered,
-    EnforcementSet, EventKind, Explained, GuardDropped, GuardRaised, GuardState, Header, InstanceUpdated, Instances,
-    Laggard, LaggingSession, Leader, LeaderTransferred, LeaseGranted, LeaseReport, LeaseRevoked, LeaseState,
+    EnforcementSet, EventAuthor, EventKind, Explained, GuardDropped, GuardRaised, GuardState, Header, InstanceUpdated,
+    Instances, Laggard, LaggingSession, Leader, LeaderTransferred, LeaseGranted, LeaseReport, LeaseRevoked, LeaseState,
     LeaseStatus, LimitUsage, ListenerSecurity, Member, MemberAdded, MemberList, MemberObservation, MemberRemoved,
     MemberVersion, NameSource, NamedUsage, NamespaceSummary, Observation, OriginStatus, OverrideCleared, OverrideSet,
-    OverrideState, Overrides, PeerSecurity, Picked, PreparedQuery, Problem, ProcessStatus, Propagation, QueryPut,
-    Quota, QuotaCleared, QuotaLimits, QuotaSet, RefusedCaller, RefusedCallers, RefusedCopy, RegisterChange, Registered,
-    Renewed, RevocationReport, Role, RoleDeleted, RoleReplaced, RoleSet, SecurityStatus, ServiceConfig,
+    OverrideState, Overrides, PastInstances, PeerSecurity, Picked, PreparedQuery, Problem, ProcessStatus, Propagation,
+    QueryPut, Quota, QuotaCleared, QuotaLimits, QuotaSet, RefusedCaller, RefusedCallers, RefusedCopy, RegisterChange,
+    Registered, Renewed, RevocationReport, Role, RoleDeleted, RoleReplaced, RoleSet, SecurityStatus, ServiceConfig,
     ServiceConfigured, ServiceEvent, ServiceMetrics, ServiceSummary, SessionsEnded, SettingsSet, SettingsState,
-    SilentMember, Status, StatusReport, TargetRole, Timeline, TokenCreated, TokenRevoked, TokenState, TokenStored,
-    TokenUsage, UpgradeFinished, UpgradeReport, UpgradeStatus, Usage, UsageReport, Verdict, VersionOverrideState,
-    XdsClient, XdsRejection,
+    SilentMember, Status, StatusReport, TargetRole, Timeline, TimelineGap, TokenCreated, TokenRevoked, TokenState,
+    TokenStored, TokenUsage, TrafficTarget, UpgradeFinished, UpgradeReport, UpgradeStatus, Usage, UsageReport, Verdict,
+    VersionOverrideState, XdsClient, XdsRejection,
 };
 pub use service_cache::{CacheBuilder, CacheState, ServiceCache};
 pub use service_channel::{ChannelBuilder, INSTANCE_WAIT_DEFAULT, ServiceChannel, ServiceUri};

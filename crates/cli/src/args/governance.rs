@@ -1,4 +1,4 @@
-//! Flags of `callers` and `events`.
+//! Flags of `callers`.
 
 use clap::Args;
 use quorate_model::{ServiceName, Version};
@@ -17,11 +17,4 @@ pub(crate) struct CallersArgs {
     /// Print the graph of callers and services in the DOT language of Graphviz.
     #[arg(long)]
     pub(crate) dot: bool,
-}
-
-/// See [`ClientVerb::Events`](super::ClientVerb::Events).
-#[derive(Debug, Args)]
-pub(crate) struct EventsArgs {
-    /// The service, which need not exist any more.
-    pub(crate) service: ServiceName,
 }

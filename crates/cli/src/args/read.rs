@@ -1,13 +1,34 @@
 //! Options of the commands that read the catalog.
 
+use std::num::NonZeroU64;
+
 use clap::Args;
+use quorate_client::PointInTime;
 use quorate_model::{
     Address, Availability, Consistency, Epoch, Filter, Health, Include, MaxStaleness, OriginFilter, Port, ProtocolName,
     RegionName, Revision, Selector, Selectors, ServiceName, Tag, VersionRequirement, ZoneName,
 };
 
-use super::{duration, tag_set};
+use super::{duration, tag_set, timeline};
 use crate::failure::Failure;
+
+/// The flags of `resolve` that do not apply to the past: the timeline has only the response without a filter.
+const PRESENT_ONLY: [&str; 14] = [
+    "zone",
+    "region",
+    "explain",
+    "version",
+    "tags",
+    "metadata",
+    "address",
+    "port",
+    "protocol",
+    "origin",
+    "health",
+    "availability",
+    "all",
+    "consistency",
+];
 
 /// Options of all commands that read.
 #[derive(Debug, Clone, Copy, Args)]
@@ -66,6 +87,12 @@ pub(crate) struct ResolveArgs {
     /// List all instances, each with the reason why it is returned or not.
     #[arg(long)]
     pub(crate) explain: bool,
+    /// List the instances that were returned at this time, such as `10m`, `03:12`, a date, or RFC 3339. Takes no filter.
+    #[arg(long, value_name = "TIME", value_parser = timeline::time, conflicts_with_all = PRESENT_ONLY)]
+    at: Option<u64>,
+    /// The same for a revision.
+    #[arg(long, value_name = "REV", conflicts_with = "at", conflicts_with_all = PRESENT_ONLY)]
+    at_revision: Option<NonZeroU64>,
     #[command(flatten)]
     filter: FilterArgs,
     #[command(flatten)]
@@ -111,6 +138,14 @@ pub(super) struct FilterArgs {
 // === impl ResolveArgs ===
 
 impl ResolveArgs {
+    /// The requested point in the timeline; absent for the present.
+    pub(crate) fn point_in_time(&self) -> Option<PointInTime> {
+        let revision = self
+            .at_revision
+            .map(|revision| PointInTime::Revision(Revision::new(revision.get())));
+        self.at.map(PointInTime::UnixMs).or(revision)
+    }
+
     /// The filter that selects the instances.
     pub(crate) fn filter(&self) -> Result<Filter, Failure> {
         Ok(Filter {

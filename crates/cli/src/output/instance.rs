@@ -92,7 +92,7 @@ struct OriginView {
 /// An endpoint.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
-struct EndpointView {
+pub(super) struct EndpointView {
     address: String,
     port: u16,
     protocol: String,
@@ -228,7 +228,7 @@ impl From<&ResolvedInstance> for InstanceView {
 
 impl EndpointView {
     /// The endpoint as a URL, or host and port if it has no protocol.
-    fn url(&self) -> String {
+    pub(super) fn url(&self) -> String {
         let Self {
             protocol, authority, ..
         } = self;

@@ -1,13 +1,13 @@
-//! Commands that report on services: their callers, events and metrics.
+//! Commands that report on services: their callers and metrics.
 
 use quorate_client::Observation;
 use quorate_model::{Filter, Include, ServiceName, Version};
 
 use super::{Context, all_members::member_list};
 use crate::{
-    args::{CallersArgs, EventsArgs, OutputFormat, ServiceMetricsArgs},
+    args::{CallersArgs, OutputFormat, ServiceMetricsArgs},
     failure::Failure,
-    output::{self, CallersView, GraphView, MetricsView, TimelineView},
+    output::{self, CallersView, GraphView, MetricsView},
 };
 
 pub(super) async fn callers(context: &Context, args: &CallersArgs) -> Result<(), Failure> {
@@ -37,14 +37,6 @@ pub(super) async fn callers(context: &Context, args: &CallersArgs) -> Result<(),
         "the callers of {} are missing: no response",
         member_list(&silent)
     )))
-}
-
-pub(super) async fn events(context: &Context, args: &EventsArgs) -> Result<(), Failure> {
-    let response = context.send(context.client.events(&args.service)).await?;
-    if response.value.events.is_empty() {
-        warn_if_absent(context, &args.service, None).await;
-    }
-    context.print(&TimelineView::from(&response))
 }
 
 pub(super) async fn metrics(context: &Context, args: &ServiceMetricsArgs) -> Result<(), Failure> {

@@ -5,7 +5,7 @@ pub(super) mod member_statuses;
 use quorate_client::{ClusterResponse, Instances, Picked};
 use quorate_model::{InstanceSearch, OriginFilter, RegionName, ResolvedInstance, ServiceName};
 
-use super::Context;
+use super::{Context, timeline};
 use crate::{
     args::{InstancesArgs, PickArgs, ReadArgs, ResolveArgs, ServicesArgs, StatusArgs},
     failure::Failure,
@@ -15,6 +15,9 @@ use crate::{
 };
 
 pub(super) async fn resolve(context: &Context, args: &ResolveArgs) -> Result<(), Failure> {
+    if let Some(at) = args.point_in_time() {
+        return Box::pin(timeline::resolve_at(context, &args.service, at)).await;
+    }
     let client = context.client.with_consistency(args.read.consistency);
     if args.explain {
         let response = context.send(client.explain(&args.service, args.filter()?)).await?;

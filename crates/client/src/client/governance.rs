@@ -45,8 +45,8 @@ impl Client {
         Ok(response)
     }
 
-    /// Lists when the instances of a service entered or left default responses, as recorded by the member that
-    /// responds. The service need not exist.
+    /// Lists the newest 1,000 events of the instances and guards of a service, which need not exist.
+    /// [`timeline`](Self::timeline) has filters, and all other events.
     ///
     /// # Errors
     ///
@@ -55,6 +55,7 @@ impl Client {
         let request = pb::ListEventsRequest {
             namespace: self.namespace.to_string(),
             service: service.to_string(),
+            ..pb::ListEventsRequest::default()
         };
         let send = |channel, request| async move { governance_client(channel).list_events(request).await };
         self.rpc.call(RequestKind::Lookup, request, send).await
@@ -95,6 +96,6 @@ impl Client {
     }
 }
 
-fn governance_client(channel: MemberService) -> GovernanceClient<MemberService> {
+pub(super) fn governance_client(channel: MemberService) -> GovernanceClient<MemberService> {
     GovernanceClient::new(channel).max_decoding_message_size(RESPONSE_LEN_MAX)
 }

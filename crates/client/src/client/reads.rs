@@ -226,7 +226,7 @@ impl Paged for Explained {
 
 /// Sets `token` to the next page, and returns whether there is one. Returns an error if the token does not change,
 /// which would be an infinite loop.
-fn advance_page(token: &mut String, next: String, header: &Header) -> Result<bool, Error> {
+pub(super) fn advance_page(token: &mut String, next: String, header: &Header) -> Result<bool, Error> {
     if next.is_empty() {
         return Ok(false);
     }

@@ -12,9 +12,9 @@ use super::{
     AccessReport, Callers, CheckReported, ClusterResponse, Deregistered, EnforcementSet, Explained, GuardDropped,
     GuardRaised, GuardState, InstanceUpdated, Instances, ItemOutcomes, LeaderTransferred, LeaseGranted, LeaseReport,
     LeaseRevoked, LeaseState, MemberAdded, MemberList, MemberRemoved, OverrideCleared, OverrideSet, OverrideState,
-    Overrides, Picked, RefusedCallers, Registered, Renewed, ResponsePage, RoleDeleted, RoleSet, ServiceConfig,
-    ServiceConfigured, ServiceMetrics, ServiceSummary, Status, Timeline, TokenCreated, TokenRevoked, TokenState,
-    UpgradeReport, UpgradeStatus, XdsClient,
+    Overrides, PastInstances, Picked, RefusedCallers, Registered, Renewed, ResponsePage, RoleDeleted, RoleSet,
+    ServiceConfig, ServiceConfigured, ServiceMetrics, ServiceSummary, Status, Timeline, TokenCreated, TokenRevoked,
+    TokenState, UpgradeReport, UpgradeStatus, XdsClient,
 };
 use crate::keys::{KeyPage, KeyStore, Written};
 
@@ -447,6 +447,14 @@ fn reports_on_services_reject_damaged_messages() {
         events: vec![cluster::ServiceEvent::default(); 3]
     });
     fuzz::<ClusterResponse<Timeline>, _>("ListEventsResponse", events);
+    let past = messages!(cluster::ResolveAtResponse {
+        instances: vec![cluster::TrafficTarget {
+            id: "web-1".to_owned(),
+            version: "1.0.0".to_owned(),
+            ..cluster::TrafficTarget::default()
+        }]
+    });
+    fuzz::<ClusterResponse<ResponsePage<PastInstances>>, _>("ResolveAtResponse, TrafficTarget", past);
     let metrics = messages!(cluster::ListServiceMetricsResponse {
         services: vec![cluster::ServiceMetrics::default(); 3]
     });

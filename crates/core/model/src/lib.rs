@@ -53,6 +53,8 @@ pub mod envelope;
 pub mod keys;
 pub mod limits;
 pub mod prepared_query;
+#[cfg(feature = "time-text")]
+pub mod time_text;
 
 pub use access::{
     AnyPermission, AnyRule, ClusterAction, MirrorPermission, MirrorRule, Permission, ReadableServices, Role,
