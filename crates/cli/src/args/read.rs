@@ -87,7 +87,7 @@ pub(crate) struct ResolveArgs {
     /// List all instances, each with the reason why it is returned or not.
     #[arg(long)]
     pub(crate) explain: bool,
-    /// List the instances that were returned at this time, such as `10m`, `03:12`, a date, or RFC 3339. Takes no filter.
+    /// List the instances of this earlier time, such as `10m`, `03:12`, a date, or RFC 3339. Takes no filter.
     #[arg(long, value_name = "TIME", value_parser = timeline::time, conflicts_with_all = PRESENT_ONLY)]
     at: Option<u64>,
     /// The same for a revision.

@@ -99,7 +99,7 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// [`Error::Refused`] with `UNIMPLEMENTED` from a member before 0.4.0, which supports only [`events`](Self::events).
+    /// [`Error::Refused`] with `UNIMPLEMENTED` from a member before 0.4.0, which has only [`events`](Self::events).
     pub async fn timeline(&self, query: &EventQuery) -> Result<ClusterResponse<Timeline>, Error> {
         let is_forward = query.revision.is_some() || query.after_revision.is_some();
         let mut request = self.events_request(query)?;
@@ -124,8 +124,8 @@ impl Client {
         })
     }
 
-    /// Follows the timeline. The follower first returns the result of [`timeline`](Self::timeline), unless the query has
-    /// `after_revision`, and then all later events.
+    /// Follows the timeline. The follower first returns the result of [`timeline`](Self::timeline), unless the query
+    /// has `after_revision`, and then all later events.
     pub fn follow_timeline(&self, query: EventQuery) -> TimelineFollower {
         TimelineFollower {
             client: self.clone(),
@@ -139,8 +139,8 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// [`Error::Refused`] with `INVALID_ARGUMENT` for a future time, and if the timeline is not complete since then: the
-    /// message names the earliest possible time. With `REVISION_AHEAD` for a future revision, and with
+    /// [`Error::Refused`] with `INVALID_ARGUMENT` for a future time, and if the timeline is not complete since then:
+    /// the message names the earliest possible time. With `REVISION_AHEAD` for a future revision, and with
     /// `UNIMPLEMENTED` from a member before 0.4.0.
     pub async fn resolve_at(
         &self,

@@ -13,8 +13,8 @@ const LEN_MAX: usize = 80;
 
 /// Parses an age, a time of day, a date with or without a time, or the milliseconds since the Unix epoch.
 ///
-/// Texts without an offset are in `zone`. A time of day, and a time that a change of the clocks repeats, mean the latest
-/// occurrence up to `now_ms`. Times before the epoch become 0.
+/// Texts without an offset are in `zone`. A time of day, and a time that a change of the clocks repeats, mean the
+/// latest occurrence up to `now_ms`. Times before the epoch become 0.
 pub fn parse(text: &str, now_ms: u64, zone: &TimeZone) -> Result<u64, InvalidValue> {
     let text = text.trim();
     if text.len() > LEN_MAX {
