@@ -17,7 +17,7 @@ use prost_types::FileDescriptorSet;
 #[path = "generated/elements.rs"]
 mod elements;
 
-const FILES: [&str; 15] = [
+const FILES: [&str; 16] = [
     "quorate/registry/v1/registry.proto",
     "quorate/registry/v1/lease.proto",
     "quorate/registry/v1/watch.proto",
@@ -33,6 +33,7 @@ const FILES: [&str; 15] = [
     "quorate/cluster/v1/queries.proto",
     "quorate/peer/v1/peer.proto",
     "quorate/peer/v1/probes.proto",
+    "quorate/peer/v1/timeline.proto",
 ];
 
 #[test]

@@ -23,6 +23,7 @@ mod rosters;
 mod server;
 mod slow_peers;
 mod starting;
+mod timeline;
 mod warm;
 mod wire;
 
@@ -46,6 +47,7 @@ pub use renewals::{
 pub use rosters::{RosterResponse, decode_rosters, encode_rosters};
 pub use server::{JoinError, JoinHandler, peer_routes};
 pub use starting::{CallingMember, starting_routes};
+pub use timeline::{TimelineHandler, TimelineRange, with_timeline_service};
 
 /// Maximum length of a message between members. The longest ones are appends, which the storage limits to one page of
 /// the log, and chunks of snapshots.

@@ -62,6 +62,8 @@ pub(super) enum ChannelPurpose {
     ShortTests,
     /// Long tests of the link. A lost packet holds up all later data of its connection.
     LongTests,
+    /// Pages of the timeline, which are large and not urgent.
+    Timeline,
 }
 
 /// Whether a node is a member of the cluster, as far as this member knows.
