@@ -6,7 +6,7 @@ use std::{sync::Arc, time::Duration};
 use quorate_client::Client;
 use quorate_consensus::runtime::{ClockRate, Gate, SimulationContext};
 use quorate_model::{Clock, MemberAddress};
-use quorate_server::{Config, ConfigOverrides, Disk, Node, Parts, Runtimes, TcpDial};
+use quorate_server::{Config, ConfigOverrides, Disk, MemoryFiles, Node, Parts, Runtimes, TcpDial};
 use quorate_storage::MemoryDisk;
 use quorate_tests::{READY_WITHIN, ensure, eventually};
 use rand::{SeedableRng as _, rngs::StdRng};
@@ -100,7 +100,7 @@ impl Cluster {
     fn parts(&self, number: u64) -> Parts {
         let handle = self.runtime.handle().clone();
         Parts {
-            disk: Disk::Memory(MemoryDisk::new()),
+            disk: Disk::Memory(MemoryDisk::new(), MemoryFiles::default()),
             dns_sockets: None,
             consul_listener: None,
             eureka_listener: None,

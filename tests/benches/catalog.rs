@@ -102,7 +102,7 @@ async fn snapshots_are_written(cluster: &Cluster) {
         eventually(LONG, "the snapshots are written", async || {
             let entries = fs::read_dir(member.data().join("snapshots")).unwrap();
             let names: Vec<_> = entries.map(|entry| entry.unwrap().file_name()).collect();
-            let is_whole = |name: &std::ffi::OsString| name.to_string_lossy().ends_with(".snap");
+            let is_whole = |name: &std::ffi::OsString| name == "timeline" || name.to_string_lossy().ends_with(".snap");
             ensure(names.iter().all(is_whole), format!("{names:?}"))
         })
         .await;

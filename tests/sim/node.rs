@@ -15,7 +15,7 @@ use futures::future::BoxFuture;
 use quorate_consensus::runtime::{ClockRate, Gate, SimulationContext};
 use quorate_model::{Clock, MemberId};
 use quorate_registry::{BoxIo, Dial};
-use quorate_server::{Config, ConfigOverrides, Disk, Node, Parts, Runtimes};
+use quorate_server::{Config, ConfigOverrides, Disk, MemoryFiles, Node, Parts, Runtimes};
 use quorate_storage::MemoryDisk;
 use rand::{SeedableRng as _, rngs::StdRng};
 use tokio::{runtime::Handle, time::Instant};
@@ -40,6 +40,8 @@ pub(crate) struct Host {
     pub(crate) name: Arc<str>,
     /// Survives restarts of the node.
     pub(crate) disk: MemoryDisk,
+    /// The files of the timeline, which also survive restarts.
+    pub(crate) timeline: MemoryFiles,
     /// Suspends the node.
     pub(crate) gate: Gate,
     pub(crate) instances: Arc<ProbedInstances>,
@@ -140,6 +142,7 @@ impl Host {
         Self {
             name: format!("node-{number}").into(),
             disk,
+            timeline: MemoryFiles::default(),
             gate: Gate::default(),
             instances: Arc::default(),
             seed: seed.wrapping_mul(0x9E37_79B9_7F4A_7C15).wrapping_add(number as u64),
@@ -263,7 +266,7 @@ impl Host {
     async fn parts(&self, seed: u64) -> io::Result<Parts> {
         let handle = Handle::current();
         Ok(Parts {
-            disk: Disk::Memory(self.disk.clone()),
+            disk: Disk::Memory(self.disk.clone(), self.timeline.clone()),
             dns_sockets: None,
             consul_listener: None,
             eureka_listener: None,
@@ -324,10 +327,10 @@ impl Clock for ClientClock {
 pub(crate) fn write_config(directory: &Path, hosts: &[Arc<str>], plan: &Plan) -> io::Result<PathBuf> {
     let path = directory.join("quorate.toml");
     let peers: Vec<String> = hosts.iter().map(|host| format!("\"{}\"", peer_address(host))).collect();
-    // Retain a short log, so that members that were away need snapshots.
+    // Retain a short log, so that members that were away need snapshots. Wall clocks differ by more than a week.
     let text = format!(
         "peers = [{}]\nsnapshot_every_entries = 100\nlog_keep_entries = {}\nwatch_ring_changes_max = {}\n\
-         disk_ballast_bytes = 0\n",
+         disk_ballast_bytes = 0\ntimeline_age_ms = \"365d\"\n",
         peers.join(", "),
         plan.keep_entries,
         plan.retained_changes

@@ -28,6 +28,7 @@ mod retention;
 mod settings;
 mod start;
 mod suggestion;
+mod timeline;
 mod timing;
 mod tls;
 mod traces;
@@ -74,6 +75,7 @@ pub struct Config {
     rejoins: bool,
     timing: Timing,
     retention: Retention,
+    timeline: Option<quorate_timeline::Retention>,
     limits: Limits,
     gateway: quorate_gateway::Settings,
     probes: ProbeConfig,
@@ -115,6 +117,7 @@ impl Config {
             rejoins: start::parse_rejoin(&settings, &layers)?,
             timing: timing::parse(&settings, &layers)?,
             retention: retention::parse(&settings, &layers)?,
+            timeline: timeline::parse(&settings, &layers, data_location == DataLocation::Memory)?,
             gateway: gateway::parse(&settings, &layers, limits)?,
             probes: ProbeConfig::parse(&settings, &layers)?,
             logging: Logging::parse(&settings, &layers)?,
@@ -190,6 +193,11 @@ impl Config {
     /// When the raft log is compacted.
     pub fn retention(&self) -> Retention {
         self.retention
+    }
+
+    /// The limits of the timeline, if it is on.
+    pub fn timeline(&self) -> Option<quorate_timeline::Retention> {
+        self.timeline
     }
 
     /// Resource limits of the node.

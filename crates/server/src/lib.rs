@@ -40,4 +40,5 @@ pub use node::{Disk, Node, NodeError, Parts, Runtimes};
 pub use process::run;
 pub use quorate_consensus::{MemberInfo, SavedMember, SnapshotPieces, SnapshotSummary, TargetRole};
 pub use quorate_storage::{SNAPSHOT_FORMAT, StorageEngine};
+pub use quorate_timeline::MemoryFiles;
 pub use readiness::probe_readiness;

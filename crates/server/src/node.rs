@@ -28,6 +28,7 @@ mod servers;
 mod serving_status;
 mod shared_listener;
 mod startup_peer_server;
+mod timeline;
 mod waiting;
 mod watchdogs;
 mod xds_outage;

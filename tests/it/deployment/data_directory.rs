@@ -200,14 +200,16 @@ async fn data_of_another_cluster_is_rejected() {
     assert_eq!(listed.value.instances.len(), 1);
 }
 
-/// The file below `directory` that contains `needle`.
+/// The file below `directory` that contains `needle`, apart from those of the timeline.
 fn file_with(directory: &Path, needle: &[u8]) -> PathBuf {
     let mut pending = vec![directory.to_owned()];
     while let Some(directory) = pending.pop() {
         for entry in fs::read_dir(directory).expect("readable").flatten() {
             let path = entry.path();
             if path.is_dir() {
-                pending.push(path);
+                if !path.ends_with("timeline") {
+                    pending.push(path);
+                }
             } else if position(&fs::read(&path).expect("readable"), needle).is_some() {
                 return path;
             }

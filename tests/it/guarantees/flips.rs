@@ -159,8 +159,10 @@ async fn every_flipped_bit_in_the_file_of_a_joining_node_is_detected() {
 
 /// The data directory of a node that has written, purged its log and stopped.
 async fn node_data(engine: &str) -> TempDir {
+    // The worker does not read the timeline, so flips in its files would test nothing.
     let often = format!(
-        "storage_engine = \"{engine}\"\nsnapshot_every_entries = 100\nlog_keep_entries = 10\ndisk_ballast_bytes = 0\n"
+        "storage_engine = \"{engine}\"\nsnapshot_every_entries = 100\nlog_keep_entries = 10\ndisk_ballast_bytes = 0\n\
+         timeline_bytes_max = 0\n"
     );
     let cluster = Cluster::start_with(1, &often).await;
     let client = cluster.client();

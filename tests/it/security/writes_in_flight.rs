@@ -16,7 +16,7 @@ use quorate_consensus::{
 use quorate_model::Clock;
 use quorate_proto::{cluster as cluster_pb, registry as pb};
 use quorate_registry::Limits;
-use quorate_server::{Config, ConfigOverrides, Disk, Node, Parts, Runtimes, TcpDial};
+use quorate_server::{Config, ConfigOverrides, Disk, MemoryFiles, Node, Parts, Runtimes, TcpDial};
 use quorate_storage::MemoryDisk;
 use quorate_tests::{READY_WITHIN, eventually};
 use rand::{SeedableRng as _, rngs::StdRng};
@@ -60,7 +60,7 @@ fn start_node(network: &MemoryNetwork, disk: &MemoryDisk) -> JoinSet<()> {
         ..ConfigOverrides::default()
     };
     let parts = Parts {
-        disk: Disk::Memory(disk.clone()),
+        disk: Disk::Memory(disk.clone(), MemoryFiles::default()),
         dns_sockets: None,
         consul_listener: None,
         eureka_listener: None,

@@ -7,7 +7,8 @@ use std::{
 
 use quorate_consensus::{Connector, Consensus, ProbeHandler};
 use quorate_model::{Clock, Counters, ErasedArc};
-use quorate_watch::{Hub, Observer};
+use quorate_timeline::Store;
+use quorate_watch::Hub;
 use rand::rngs::StdRng;
 use tokio::sync::{Semaphore, watch};
 
@@ -26,7 +27,7 @@ use crate::{
     read::Reader,
     readiness::Readiness,
     route::Route,
-    timeline::Timeline,
+    timeline::fill,
     watches::{LoadTopics, TopicShares},
 };
 
@@ -67,6 +68,8 @@ pub struct Parts {
     pub secrets: StdRng,
     /// Counts and logs the limits that callers reach. The listener for clients uses it before the registry starts.
     pub limit_reports: Arc<LimitReports>,
+    /// The events of this member, unless its timeline is off.
+    pub timeline: Option<Store>,
 }
 
 /// The registry, as this member provides it. Cheap to clone.
@@ -119,7 +122,7 @@ pub(crate) struct Shared {
     pub(crate) addresses: AddressIndex,
     pub(crate) lookups: Lookups,
     pub(crate) caller_lists: CallerListPermits,
-    pub(crate) timeline: Arc<Timeline>,
+    pub(crate) timeline: Option<Store>,
 }
 
 // === impl Registry ===
@@ -127,23 +130,22 @@ pub(crate) struct Shared {
 impl Registry {
     /// Creates a registry and starts its tasks.
     pub fn start(parts: Parts) -> Self {
+        let had_state_at_start = parts.consensus.view().cluster().is_some();
         let Parts {
             consensus,
             connector,
             clock,
             limits,
             seed,
-            usage,
-            security,
             tasks,
             probing,
             urgent_tasks,
-            admin_token,
             audit,
             secrets,
             limit_reports,
+            timeline,
+            ..
         } = parts;
-        let had_state_at_start = consensus.view().cluster().is_some();
         // Requests of clients are batched on the runtime that serves them: the busier it is, the larger the batches.
         let reader = Reader::start(consensus.clone(), Arc::clone(&clock), limits, &tasks);
         let urgent_reader = reader.start_another(limits, &urgent_tasks);
@@ -169,7 +171,7 @@ impl Registry {
             confirmations: prober::start(prober_parts, &tasks),
             lookups: Lookups::new(Arc::clone(&clock)),
             caller_lists: CallerListPermits::default(),
-            timeline: start_timeline(&consensus, &clock, &readiness, &tasks),
+            timeline: timeline.inspect(|store| fill::start(store, &consensus, &tasks)),
             watch_streams: new_limit(CallerLimit::WatchStreams, consensus.hub().sessions_max()),
             renewals: new_limit(CallerLimit::Renewals, RENEWALS_MAX),
             watch_topics: TopicShares::new(new_limit(CallerLimit::WatchTopics, consensus.hub().topics_max())),
@@ -177,14 +179,14 @@ impl Registry {
             gate: Gate::new(limits),
             snapshot_permits: Arc::new(Semaphore::new(limits.snapshot_streams_max)),
             free_disk_bytes: watch::Sender::default(),
-            usage,
-            admin_token,
+            usage: parts.usage,
+            admin_token: parts.admin_token,
             audit: Audit::new(consensus.identity().member_id, audit, consensus.counters()),
             refused_callers: RefusedCallers::default(),
             secrets: Mutex::new(secrets),
             guard_counts: Mutex::default(),
             had_state_at_start,
-            security,
+            security: parts.security,
             route: Route::start(consensus.clone(), &tasks),
             loads: Arc::new(LoadTopics::new(consensus.clone(), lessor.clone())),
             consensus,
@@ -230,25 +232,6 @@ impl Registry {
     pub fn clock(&self) -> &Arc<dyn Clock> {
         &self.shared.clock
     }
-}
-
-/// Starts a timeline, whose history begins when the member is ready for the first time.
-fn start_timeline(
-    consensus: &Consensus,
-    clock: &Arc<dyn Clock>,
-    readiness: &Readiness,
-    tasks: &Tasks,
-) -> Arc<Timeline> {
-    let timeline = Arc::new(Timeline::new(consensus.clone(), Arc::clone(clock)));
-    let observer: Arc<dyn Observer> = timeline.clone();
-    consensus.hub().observe(&observer);
-    let (waiting, mut readiness) = (Arc::clone(&timeline), readiness.subscribe());
-    tasks.spawn("timeline", TaskPolicy::Expendable, async move {
-        if readiness.wait_for(|is_ready| *is_ready).await.is_ok() {
-            waiting.begin();
-        }
-    });
-    timeline
 }
 
 fn start_propagation(

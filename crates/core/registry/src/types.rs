@@ -144,6 +144,8 @@ pub struct MemberMetrics {
     pub keys: quorate_state::KeyCounts,
     /// The sessions of the Consul API.
     pub sessions: quorate_state::SessionCounts,
+    /// The state of its timeline.
+    pub timeline: quorate_timeline::Stats,
     /// The counters and durations of its raft node.
     pub consensus: Measurements,
 }

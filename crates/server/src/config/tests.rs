@@ -439,6 +439,9 @@ fn numbers_out_of_range_are_rejected() {
         "snapshot_every_bytes = 1048575\n",
         "snapshot_every_bytes = 17179869185\n",
         "log_keep_entries = 10000001\n",
+        "timeline_age_ms = 59999\n",
+        "timeline_bytes_max = 1048575\n",
+        "timeline_bytes_max = 4294967297\n",
     ] {
         let text = format!("memory = true\nbootstrap = true\n{entries}");
         assert_rejected(file(text.leak()), " in file FILE: ");

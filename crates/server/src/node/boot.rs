@@ -4,6 +4,7 @@ use std::{path::Path, sync::Arc, time::Duration};
 
 use quorate_consensus::{
     Addresses, Connector, Consensus, Process, RaftLog, TargetRole, peer_routes, with_probe_service,
+    with_timeline_service,
 };
 use quorate_files::read_text;
 use quorate_model::{Clock, Epoch, Identity, MemberId, RunId};
@@ -12,6 +13,7 @@ use quorate_registry::{
     Tasks, Trust,
 };
 use quorate_storage::{FatalError, OnFatal};
+use quorate_timeline::Store;
 use quorate_watch::Hub;
 use rand::{Rng, RngExt as _, SeedableRng as _, rngs::StdRng};
 use tokio::sync::watch;
@@ -38,6 +40,7 @@ struct ProcessParts {
     audit: Option<AuditLog>,
     tls: MemberTls,
     limit_reports: Arc<LimitReports>,
+    timeline: Option<Store>,
 }
 
 /// Boots the node `identity`.
@@ -65,18 +68,19 @@ pub(super) async fn boot(
     // Read first, so that an error leaves nothing to clean up.
     let probing = probe_config(&config, dial)?;
     let tasks = &client_ports.tasks;
+    let admin_token = token_file::start("admin_token_file", config.access().admin_token_file(), &tasks.main)?;
+    let (on_fatal, fatal) = fatal_hook();
+    let (reserve, main) = (config.limits().disk_reserve(), &runtimes.main);
+    let opening = disk.open(identity, Arc::clone(&clock), on_fatal, &config, &tasks.writer, main);
+    let disk = opening.await?;
     let process = ProcessParts {
         usage,
-        admin_token: token_file::start("admin_token_file", config.access().admin_token_file(), &tasks.main)?,
+        admin_token,
         audit,
         tls: tls.clone(),
         limit_reports: Arc::clone(&client_ports.limit_reports),
+        timeline: disk.timeline_store(),
     };
-    let (on_fatal, fatal) = fatal_hook();
-    let reserve = config.limits().disk_reserve();
-    let disk = disk
-        .open(identity, Arc::clone(&clock), on_fatal, reserve, &tasks.writer)
-        .await?;
     let had_data = disk.log.last().is_some();
     let run_id = peer_server.run_id();
     let consensus = start_raft(&config, (identity, run_id), &disk, &connector, &clock, &runtimes).await?;
@@ -85,6 +89,9 @@ pub(super) async fn boot(
     consensus.report_disk(super::disk::space::shortage(&disk.handle, reserve).await);
     let instances = InstanceClient::new(probing.clone(), Arc::clone(&clock));
     let registry = start_registry(&consensus, &connector, &clock, &mut *random, probing, process, tasks);
+    if let Some(timeline) = &disk.timeline {
+        timeline.attach(&consensus, &registry);
+    }
     xds_outage::start(&disk.handle, consensus.hub(), &registry, &clock, &tasks.clients);
     let rosters = xds_rosters::RosterKeeper::start(&disk.handle, &consensus, run_id, &config, &tasks.clients);
     peer_server.stop().await;
@@ -166,6 +173,7 @@ fn start_registry(
         audit: process.audit,
         usage: process.usage,
         limit_reports: process.limit_reports,
+        timeline: process.timeline,
         security: Arc::new(process.tls),
         tasks: tasks.main.clone(),
         probing,
@@ -204,7 +212,10 @@ fn serve_peers(
         registry.propagation_handler(),
         registry.caller_handler(),
     );
-    let routes = with_probe_service(routes, consensus, registry.probe_handler());
+    let mut routes = with_probe_service(routes, consensus, registry.probe_handler());
+    if let Some(handler) = registry.timeline_handler() {
+        routes = with_timeline_service(routes, consensus, handler);
+    }
     let incoming = listener::peer_connections(listener, tls.peer(), servers::PEER_CONNECTIONS_MAX, tasks.stopping());
     servers::serve_peers(routes, incoming, tasks);
 }
@@ -244,6 +255,7 @@ async fn start_raft(
         retention: config.retention(),
         log: RaftLog::new(disk.log.clone()),
         snapshots: disk.snapshots.clone(),
+        observer: disk.timeline.as_ref().map(|it| Arc::new(it.recorder.clone()) as _),
         connector,
         hub,
         clock,

@@ -4,14 +4,19 @@ pub(crate) mod space;
 
 use std::{sync::Arc, thread, time::Duration};
 
+use futures::future::OptionFuture;
 use quorate_model::{Clock, Identity, JoinNonce};
 use quorate_registry::{TaskPolicy, Tasks};
 use quorate_storage::{DataDir, DataDirError, Log, MemoryDisk, OnFatal, SnapshotStore, Storage, WRITER_THREAD, Writer};
+use quorate_timeline::{MemoryFiles, Store};
 use rand::{Rng, RngExt as _};
-use tokio::{task::spawn_blocking, time::timeout};
+use tokio::{join, runtime::Handle, task::spawn_blocking, time::timeout};
 
-use super::NodeError;
-use crate::{DataLocation, DiskReserve};
+use super::{
+    NodeError,
+    timeline::{self, Timeline, TimelineLocation},
+};
+use crate::{Config, DataLocation};
 
 /// How long the last writes may take.
 const CLOSE_MAX: Duration = Duration::from_secs(3);
@@ -21,8 +26,8 @@ const CLOSE_MAX: Duration = Duration::from_secs(3);
 pub enum Disk {
     /// A directory.
     Directory(DataDir),
-    /// Memory: the data is lost at exit.
-    Memory(MemoryDisk),
+    /// Memory, for the data of raft and for the timeline. Both are lost at exit.
+    Memory(MemoryDisk, MemoryFiles),
 }
 
 /// The data location of a running node.
@@ -40,6 +45,8 @@ pub(super) struct OpenDisk {
     pub(super) log: Log,
     pub(super) snapshots: SnapshotStore,
     pub(super) handle: DiskHandle,
+    /// Absent if it is off.
+    pub(super) timeline: Option<Timeline>,
     /// The thread of the writer, unless it runs as a task.
     writer: Option<thread::JoinHandle<()>>,
 }
@@ -54,7 +61,7 @@ impl Disk {
                 let directory = DataDir::lock(path)?.with_engine(*engine);
                 Ok(Self::Directory(directory))
             }
-            DataLocation::Memory => Ok(Self::Memory(MemoryDisk::new())),
+            DataLocation::Memory => Ok(Self::Memory(MemoryDisk::new(), MemoryFiles::default())),
         }
     }
 
@@ -62,7 +69,7 @@ impl Disk {
     pub(crate) fn identity(&self) -> Option<Identity> {
         match self {
             Self::Directory(directory) => directory.identity(),
-            Self::Memory(disk) => disk.identity(),
+            Self::Memory(disk, _) => disk.identity(),
         }
     }
 
@@ -79,25 +86,35 @@ impl Disk {
                 Some(nonce) => Ok(nonce),
                 None => directory.save_join_nonce(new_nonce).map(|()| new_nonce),
             },
-            Self::Memory(disk) => Ok(disk.join_nonce(new_nonce)),
+            Self::Memory(disk, _) => Ok(disk.join_nonce(new_nonce)),
         }
     }
 
     /// Opens the log and the snapshots of `identity`, and starts the writer: on its own thread, or as one of `tasks` if
-    /// it never blocks on a disk.
+    /// it never blocks on a disk. Also starts the timeline, whose tasks use `runtime`.
     pub(super) async fn open(
         self,
         identity: Identity,
         clock: Arc<dyn Clock>,
         on_fatal: OnFatal,
-        reserve: DiskReserve,
+        config: &Config,
         tasks: &Tasks,
+        runtime: &Handle,
     ) -> Result<OpenDisk, NodeError> {
+        let (reserve, retention) = (config.limits().disk_reserve(), config.timeline());
+        let start_timeline = |location: TimelineLocation<'_>| {
+            retention.map(|retention| Timeline::start(location, retention, Arc::clone(&clock), runtime))
+        };
         match self {
             Self::Directory(mut directory) => {
+                let clock = Arc::clone(&clock);
                 let opening = spawn_blocking(move || {
-                    space::delete_ballast_if_full(&directory, reserve);
+                    space::free_space_if_full(&directory, reserve);
                     let storage = directory.open(identity, &clock, &on_fatal)?;
+                    timeline::adopt_former(directory.path(), identity.cluster_id);
+                    if retention.is_none() {
+                        timeline::delete_files(directory.path(), u64::MAX);
+                    }
                     Ok::<_, DataDirError>((storage, directory))
                 });
                 let opened = opening.await.expect("opening catches panics, and is not aborted");
@@ -106,16 +123,18 @@ impl Disk {
                 Ok(OpenDisk {
                     log,
                     snapshots,
+                    timeline: start_timeline(TimelineLocation::Directory(directory.path())),
                     handle: DiskHandle::Directory(Arc::new(directory)),
                     writer,
                 })
             }
-            Self::Memory(disk) => {
+            Self::Memory(disk, files) => {
                 let Storage { log, writer, snapshots } = disk.open(identity, &clock, &on_fatal)?;
                 tasks.spawn_finishing(WRITER_THREAD, TaskPolicy::Expendable, writer.run_in_task());
                 Ok(OpenDisk {
                     log,
                     snapshots,
+                    timeline: start_timeline(TimelineLocation::Memory(files)),
                     handle: DiskHandle::Memory(disk),
                     writer: None,
                 })
@@ -127,9 +146,15 @@ impl Disk {
 // === impl OpenDisk ===
 
 impl OpenDisk {
-    /// Makes all entries durable and stops the writer.
+    pub(super) fn timeline_store(&self) -> Option<Store> {
+        self.timeline.as_ref().map(|timeline| timeline.store.clone())
+    }
+
+    /// Makes all entries durable, and stops the writer and the timeline.
     pub(super) async fn close(self) {
-        let Self { log, writer, .. } = self;
+        let Self {
+            log, writer, timeline, ..
+        } = self;
         let closing = async {
             log.close().await.map_err(|error| error.to_string())?;
             match writer {
@@ -140,7 +165,9 @@ impl OpenDisk {
                 None => Ok(()),
             }
         };
-        match timeout(CLOSE_MAX, closing).await {
+        let timeline = OptionFuture::from(timeline.map(Timeline::close));
+        let (closed, _) = join!(timeout(CLOSE_MAX, closing), timeline);
+        match closed {
             Ok(Ok(())) => {}
             Ok(Err(error)) => tracing::error!(%error, "cannot close the log: it will be verified at the next start"),
             Err(_) => tracing::error!("the log did not close in time: it will be verified at the next start"),

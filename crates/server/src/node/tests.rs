@@ -211,7 +211,13 @@ async fn node_that_waits_to_join_can_be_stopped() {
 #[tokio::test(flavor = "multi_thread")]
 async fn node_stops_with_an_error_if_its_disk_fails() {
     let disk = MemoryDisk::new();
-    let node = start_on(Some(Disk::Memory(disk.clone())), None, None, bootstrap()).await;
+    let node = start_on(
+        Some(Disk::Memory(disk.clone(), crate::MemoryFiles::default())),
+        None,
+        None,
+        bootstrap(),
+    )
+    .await;
     let second = start(None, join(&[&node.peer_address])).await;
     second.identity().await;
     disk.fail_syncs_after(0, std::io::ErrorKind::StorageFull);

@@ -17,7 +17,7 @@ const WRITER_INTERVAL: Duration = Duration::from_secs(1);
 pub(super) fn start(disk: &OpenDisk, registry: &Registry, clock: Arc<dyn Clock>, reserve: DiskReserve, tasks: &Tasks) {
     let watchdog = Watchdog::new(disk.log.clone(), clock);
     tasks.spawn("log-watchdog", TaskPolicy::Expendable, check_writer(watchdog));
-    if let Some(monitor) = DiskMonitor::new(&disk.handle, reserve, registry.clone()) {
+    if let Some(monitor) = DiskMonitor::new(disk, reserve, registry.clone()) {
         tasks.spawn("disk-watch", TaskPolicy::Essential, monitor.run());
     }
 }

@@ -270,6 +270,12 @@ impl CallerRegistry {
             consensus: self.shared.consensus.measurements(),
             keys: self.shared.consensus.view().keys().counts(),
             sessions: self.shared.consensus.view().session_counts(),
+            timeline: self
+                .shared
+                .timeline
+                .as_ref()
+                .map(quorate_timeline::Store::stats)
+                .unwrap_or_default(),
         })
     }
 

@@ -80,6 +80,7 @@ fn render(
         origins,
         keys,
         sessions,
+        timeline,
         consensus,
     } = metrics;
     let recorder = PrometheusBuilder::new().build_recorder();
@@ -94,6 +95,7 @@ fn render(
         record_leases(&status.value.leases);
         record_keys(keys);
         record_sessions(*sessions);
+        record_timeline(*timeline);
         record_watches(&status.value.watches);
         record_xds(&status.value.watches.proxies);
         record_security(&status.value.security);
@@ -144,6 +146,21 @@ fn record_consensus(measured: &Measurements) {
         "Bytes of proposed commands that are not committed yet",
         float(measured.proposed_bytes),
     );
+}
+
+fn record_timeline(stats: quorate_timeline::Stats) {
+    set_gauge("quorate_timeline_bytes", "The size of the timeline", float(stats.bytes));
+    set_gauge("quorate_timeline_gaps", "Gaps in the timeline", float(stats.gaps));
+    set_gauge(
+        "quorate_timeline_failing",
+        "Whether the member cannot write its timeline",
+        flag(stats.is_failing),
+    );
+    describe_counter!(
+        "quorate_timeline_write_errors_total",
+        "Failed attempts to write the timeline"
+    );
+    counter!("quorate_timeline_write_errors_total").absolute(stats.write_errors);
 }
 
 fn record_origin(origin: &quorate_registry::OriginStatus) {

@@ -21,6 +21,15 @@ fn durations_and_sizes_may_have_units() {
 }
 
 #[test]
+fn timeline_has_units_is_smaller_in_memory_and_can_be_off() {
+    let timeline = |text: &'static str| file(text).load().unwrap().timeline();
+    assert_eq!(timeline("data_dir = 'd'"), Some(quorate_timeline::Retention::default()));
+    assert_eq!(timeline("data_dir = 'd'\ntimeline_bytes_max = 0"), None);
+    let in_memory = timeline("memory = true\nbootstrap = true\ntimeline_age_ms = '1d'").unwrap();
+    assert_eq!((in_memory.age.as_secs(), in_memory.bytes_max), (86_400, 16 << 20));
+}
+
+#[test]
 fn wrong_units_are_rejected_with_examples() {
     for text in [
         "heartbeat_ms = '1MiB'",

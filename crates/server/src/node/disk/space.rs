@@ -1,16 +1,17 @@
-//! Monitors free disk space: reports a shortage, and manages the ballast file.
+//! Monitors free disk space: shrinks the timeline, reports a shortage, and manages the ballast file.
 
 use std::{io, sync::Arc, time::Duration};
 
 use quorate_registry::{DiskSpace, Registry};
 use quorate_storage::{Ballast, DataDir, MemoryDisk};
+use quorate_timeline::Store;
 use tokio::{
     task::spawn_blocking,
-    time::{MissedTickBehavior, interval},
+    time::{MissedTickBehavior, interval, timeout},
 };
 
-use super::DiskHandle;
-use crate::config::DiskReserve;
+use super::{DiskHandle, OpenDisk};
+use crate::{config::DiskReserve, node::timeline};
 
 /// The interval between two samples. At a write rate of 1 GB/s, part of the reserve is left when a shortage is
 /// detected.
@@ -25,6 +26,9 @@ pub(in crate::node) struct DiskMonitor {
     disk: Arc<MonitoredDisk>,
     reserve: DiskReserve,
     registry: Registry,
+    timeline: Option<Store>,
+    /// Whether the timeline has had to give way. It is logged once.
+    has_shrunk_timeline: bool,
     /// Whether space was low in the last sample.
     low: bool,
     /// Whether a failure to create the ballast was logged. It is logged once.
@@ -59,11 +63,13 @@ enum BallastAction {
 
 impl DiskMonitor {
     /// Returns `None` if the disk has no known limit.
-    pub(in crate::node) fn new(disk: &DiskHandle, reserve: DiskReserve, registry: Registry) -> Option<Self> {
+    pub(in crate::node) fn new(disk: &OpenDisk, reserve: DiskReserve, registry: Registry) -> Option<Self> {
         Some(Self {
-            disk: Arc::new(MonitoredDisk::new(disk, reserve)?),
+            disk: Arc::new(MonitoredDisk::new(&disk.handle, reserve)?),
             reserve,
             registry,
+            timeline: disk.timeline_store(),
+            has_shrunk_timeline: false,
             low: false,
             failure_logged: false,
         })
@@ -74,11 +80,34 @@ impl DiskMonitor {
         tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             tick.tick().await;
-            match self.blocking(MonitoredDisk::sample).await {
+            match self.sample().await {
                 Ok(sample) => self.apply(sample).await,
                 Err(error) => tracing::warn!(%error, "cannot determine the free disk space"),
             }
         }
+    }
+
+    /// Samples the free space that remains after the timeline has given way.
+    async fn sample(&mut self) -> io::Result<DiskSpaceSample> {
+        let sample = self.blocking(MonitoredDisk::sample).await?;
+        let excess = self.reserve.timeline_excess(sample);
+        let Some(store) = self.timeline.as_ref().filter(|_| excess > 0) else {
+            return Ok(sample);
+        };
+        let has_files = store.stats().bytes > 0;
+        store.give_way(excess);
+        if !has_files {
+            return Ok(sample);
+        }
+        if !std::mem::replace(&mut self.has_shrunk_timeline, true) {
+            tracing::warn!(
+                free_bytes = sample.free,
+                "the disk is filling up: deleting the oldest events of the timeline"
+            );
+        }
+        // A hanging timeline must not hold up the report of a shortage.
+        let _has_timed_out = timeout(INTERVAL, store.flush()).await;
+        self.blocking(MonitoredDisk::sample).await
     }
 
     async fn apply(&mut self, sample: DiskSpaceSample) {
@@ -204,8 +233,11 @@ pub(in crate::node) async fn shortage(disk: &DiskHandle, reserve: DiskReserve) -
     reserve.shortage(reserve.is_low(sample, false))
 }
 
-/// Deletes the ballast of a directory if its disk is too full to open the log.
-pub(in crate::node) fn delete_ballast_if_full(directory: &DataDir, reserve: DiskReserve) {
+/// Deletes files of the timeline, and then the ballast, if the disk is too full to open the log.
+pub(in crate::node) fn free_space_if_full(directory: &DataDir, reserve: DiskReserve) {
+    if directory.free_bytes().is_ok_and(|free| free < CRITICAL_FREE_BYTES) {
+        timeline::delete_files(directory.path(), CRITICAL_FREE_BYTES);
+    }
     let ballast = directory.ballast(reserve.ballast_bytes);
     let deleted = directory.free_bytes().and_then(|free| {
         let sample = DiskSpaceSample {
@@ -254,6 +286,12 @@ impl DiskReserve {
 
     fn recovery_bytes(self) -> u64 {
         self.floor_bytes.saturating_add(self.floor_bytes / 8)
+    }
+
+    /// The bytes that the timeline has to free, so that the cluster stays writable and the ballast stays.
+    fn timeline_excess(self, sample: DiskSpaceSample) -> u64 {
+        let required = self.recovery_bytes().max(CRITICAL_FREE_BYTES);
+        required.saturating_sub(self.usable_bytes(sample))
     }
 
     fn ballast_action(self, sample: DiskSpaceSample, low: bool) -> BallastAction {
@@ -312,6 +350,14 @@ mod tests {
             most.is_low(sample(1, 0), true),
             "the largest floor overflows when the recovery margin is added"
         );
+    }
+
+    #[test]
+    fn timeline_gives_way_before_a_shortage_and_before_the_ballast() {
+        assert_eq!(reserve(256, 64).timeline_excess(sample(288, 64)), 0);
+        assert_eq!(reserve(256, 64).timeline_excess(sample(280, 64)), 8 * MIB);
+        assert_eq!(reserve(256, 64).timeline_excess(sample(288, 0)), 64 * MIB);
+        assert_eq!(reserve(0, 64).timeline_excess(sample(31, 64)), MIB);
     }
 
     #[test]

@@ -142,6 +142,12 @@ fn metrics(scopes: impl IntoIterator<Item = GuardScope>) -> MemberMetrics {
             history_bytes: 9_000,
         },
         sessions: SessionCounts { all: 7, endless: 4 },
+        timeline: quorate_timeline::Stats {
+            bytes: 900,
+            gaps: 2,
+            write_errors: 3,
+            is_failing: true,
+        },
         guards: guards(scopes),
         namespaces: [("default".parse().unwrap(), counts)].into(),
         consensus: Measurements {
@@ -218,6 +224,10 @@ const LINES: &[&str] = &[
     "quorate_leader_changes_total 2",
     "quorate_log_queue_entries 6",
     "quorate_proposed_bytes 700",
+    "quorate_timeline_bytes 900",
+    "quorate_timeline_gaps 2",
+    "quorate_timeline_failing 1",
+    "quorate_timeline_write_errors_total 3",
     "quorate_mirror_copies{origin=\"east\",namespace=\"default\"} 9",
     "quorate_mirror_suspect_copies{origin=\"east\",namespace=\"default\"} 4",
     "quorate_mirror_renewal_age_seconds{origin=\"east\",namespace=\"default\"} 1.5",
