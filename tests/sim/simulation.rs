@@ -3,6 +3,7 @@
 mod connected;
 mod injection;
 mod lasting_phase;
+mod past;
 mod propagation;
 mod recovery;
 
@@ -79,6 +80,7 @@ pub(crate) struct Simulation<'a> {
     running_clients: Arc<AtomicU32>,
     invariants: Invariants,
     liveness: Liveness,
+    past: past::PastCounts,
     progress: Rc<Progress>,
     /// Time that the cluster needed to recover from the lasting fault.
     recovery: Option<Duration>,
@@ -144,6 +146,7 @@ impl Simulation<'_> {
             running_clients: Arc::default(),
             invariants: Invariants::default(),
             liveness: Liveness::default(),
+            past: past::PastCounts::default(),
             progress: Rc::default(),
             recovery: None,
             pending: plan.faults.clone(),
@@ -219,7 +222,8 @@ impl Simulation<'_> {
         }
         self.recover()?;
         self.read_all()?;
-        self.finish_watchers()
+        self.finish_watchers()?;
+        self.compare_timelines()
     }
 
     fn bootstrap(&mut self) -> Result<(), String> {

@@ -8,6 +8,7 @@ mod durable;
 mod linearizable;
 mod model;
 mod once;
+mod past;
 mod revision_range;
 mod revisions;
 #[cfg(test)]
@@ -25,6 +26,7 @@ use std::{collections::BTreeMap, fmt};
 pub use durable::durable;
 pub use linearizable::{linearizable, linearizable_within};
 pub use once::once;
+pub use past::PastRead;
 pub use revisions::revisions;
 pub use shape::shape;
 pub use stale::stale;

@@ -256,7 +256,11 @@ impl Simulation<'_> {
             .iter()
             .map(|(kind, count)| (kind.name().to_owned(), *count))
             .collect();
-        let counts = counts.into_iter().chain(key_counts);
+        let past = [
+            ("past/reads compared", self.past.compared),
+            ("past/gaps reported", self.past.gaps),
+        ];
+        let counts = counts.into_iter().chain(key_counts).chain(past);
         result
             .counts
             .extend(counts.map(|(what, count)| (what.to_owned(), count)));
