@@ -18,6 +18,7 @@ mod monitoring;
 mod security;
 mod several_clusters;
 mod teams;
+mod timeline;
 mod traffic;
 mod upgrades;
 mod xds;

@@ -2,4 +2,4 @@
 
 mod programs;
 mod release_data;
-mod rolling;
+pub(crate) mod rolling;

@@ -20,7 +20,7 @@ const WRITES: usize = 20;
 const CONCURRENT_CLUSTERS: usize = 3;
 
 /// Starts a cluster of a release.
-pub(super) async fn start(release: &Release) -> Cluster {
+pub(crate) async fn start(release: &Release) -> Cluster {
     let mut cluster = Cluster::empty();
     let founder = cluster.addresses(1);
     let join = format!("--join={}", founder.peer);
@@ -48,7 +48,7 @@ async fn wait_until_ready(member: &Member) {
         .await;
 }
 
-pub(super) async fn restart(member: &Member, environment: ProcessEnvironment) {
+pub(crate) async fn restart(member: &Member, environment: ProcessEnvironment) {
     member.terminate().await;
     member.set_environment(environment);
     member.start();

@@ -6,8 +6,8 @@ use serde_json::{Value, json};
 use super::{change, line, list, register, run_ok};
 use crate::http::client::HttpApi;
 
-/// Waits until all members have these events, each as `kind id rule`, and checks that their revisions and explanations
-/// agree. Returns the events.
+/// Waits until all members have these events, each as `kind id rule`, and checks that their revisions, times and
+/// explanations agree. Returns the events.
 async fn wait_for_events(cluster: &Cluster, service: &str, expected: &[&str]) -> Vec<Value> {
     let mut timelines = Vec::new();
     for member in cluster.members() {
@@ -22,9 +22,9 @@ async fn wait_for_events(cluster: &Cluster, service: &str, expected: &[&str]) ->
             let lines: Vec<String> = lines.map(|line| line.replace(" null", "").trim().to_owned()).collect();
             ensure(lines == expected, format!("{lines:?}")).map(|()| events)
         });
-        let mut events = events.await;
-        for event in &mut events {
-            assert!(event["atMs"].take().as_u64() > Some(0), "{event}");
+        let events = events.await;
+        for event in &events {
+            assert!(event["atMs"].as_u64() > Some(0), "{event}");
         }
         timelines.push(events);
     }
@@ -110,7 +110,7 @@ async fn every_member_has_the_causes_of_a_lapse_a_failed_check_a_drain_a_guard_a
 }
 
 #[tokio::test]
-async fn timeline_begins_again_after_a_restart_without_the_replayed_log() {
+async fn timeline_survives_a_crash_and_the_replayed_log_repeats_no_event() {
     let cluster = Cluster::start(1).await;
     let (member, path) = (cluster.member(1), "/v1/services/web/events");
     let api = HttpApi::of(member);
@@ -121,26 +121,32 @@ async fn timeline_begins_again_after_a_restart_without_the_replayed_log() {
     member.restart();
     member.wait_ready().await;
     change(&api, "web", 1, "drain").await.ok();
-    wait_for_events(&cluster, "web", &["left 1 availability"]).await;
+    wait_for_events(&cluster, "web", &["entered 1", "left 1 availability"]).await;
     let after = api.get(path).await.ok();
+    assert_eq!(after["events"][0], before["events"][0]);
     assert!(
-        after["sinceMs"].as_u64() > before["events"][0]["atMs"].as_u64(),
-        "{before}\n{after}"
+        after["sinceMs"].as_u64().unwrap() <= before["events"][0]["atMs"].as_u64().unwrap(),
+        "{after}"
     );
 }
 
 #[tokio::test]
-#[ignore = "long: clusters"]
-async fn timeline_has_a_gap_where_the_member_has_installed_a_snapshot() {
+#[ignore = "long: timeline"]
+async fn member_that_installs_a_snapshot_fetches_the_skipped_events() {
     let cluster = Cluster::start_with(3, "snapshot_every_entries = 100\nlog_keep_entries = 10\n").await;
     let (leader, follower) = (HttpApi::of(cluster.leader().await), cluster.followers().await[0]);
     register(&leader, "steady", 1, json!({})).await;
     wait_for_events(&cluster, "steady", &["entered 1"]).await;
-    // A restart would erase the timeline. Raft delays purging the log while it tries to send from it.
+    let mut expected = vec!["entered 1"];
+    // Raft delays purging the log while it tries to send from it.
     for _ in 0..5 {
         follower.pause_and_wait().await;
         let load = Load::start(&cluster, 4, seed());
-        load.wait_for_acknowledged(2_000, 4 * SETTLED_WITHIN).await;
+        load.wait_for_acknowledged(1_000, 4 * SETTLED_WITHIN).await;
+        change(&leader, "steady", 1, "drain").await.ok();
+        change(&leader, "steady", 1, "enable").await.ok();
+        expected.extend(["left 1 availability", "entered 1 availability"]);
+        load.wait_for_acknowledged(1_000, 4 * SETTLED_WITHIN).await;
         follower.resume();
         load.stop().await;
         cluster.converge(SETTLED_WITHIN).await;
@@ -149,13 +155,5 @@ async fn timeline_has_a_gap_where_the_member_has_installed_a_snapshot() {
         }
     }
     assert!(follower.log().contains("installed a snapshot"), "{}", follower.log());
-
-    change(&leader, "steady", 1, "drain").await.ok();
-    eventually(READY_WITHIN, "the gap is between the events", async || {
-        let page = HttpApi::of(follower).get("/v1/services/steady/events").await.ok();
-        let mut kinds: Vec<_> = list(&page["events"]).iter().map(|it| line(it, &["kind"])).collect();
-        kinds.dedup();
-        ensure(kinds == ["entered", "gap", "left"], page.to_string())
-    })
-    .await;
+    wait_for_events(&cluster, "steady", &expected).await;
 }
