@@ -15,6 +15,7 @@ mod http_api;
 mod http_client;
 mod leases;
 mod mirror;
+mod timeline;
 mod tls;
 mod xds;
 #[path = "../it/xds/client.rs"]
@@ -42,6 +43,7 @@ const MEASUREMENTS: &[(&str, Measurement)] = &[
     ("mass-lapse", || Box::pin(leases::mass_lapse())),
     ("million", || Box::pin(catalog::million())),
     ("mirror", || Box::pin(mirror::changes_and_restart())),
+    ("timeline", || Box::pin(timeline::costs())),
     ("tls", || Box::pin(tls::rates())),
     ("xds", || Box::pin(xds::changes())),
 ];
