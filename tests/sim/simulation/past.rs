@@ -56,7 +56,7 @@ impl Simulation<'_> {
             let PastCounts { compared, gaps } = result.map_err(|violation| format!("past: {name}: {violation}"))?;
             if compared < COMPARED_MIN && !self.plan.faults.is_empty() {
                 self.problems.push(format!(
-                    "past: {name} answered {compared} reads instead of at least {COMPARED_MIN}, and reported {gaps} gaps"
+                    "past: {name} answered {compared} reads instead of at least {COMPARED_MIN}, with {gaps} gaps"
                 ));
             }
             self.past.compared += compared;
