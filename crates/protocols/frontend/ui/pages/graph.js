@@ -14,6 +14,9 @@ import { callerTable, missingMembers, observation, readerCard } from "./callers.
 /** A larger drawing cannot be read. */
 const EDGES_MAX = 60;
 
+/** A wider drawing scrolls instead of shrinking, which would make its text too small. */
+const FITTED_WIDTH_MAX = 1400;
+
 /** The characters of a name that fit a node. */
 const NAME_MAX = 17;
 
@@ -78,7 +81,7 @@ function drawing(edges, services) {
   );
   const svg = h(
     "svg",
-    { width, height },
+    { width, height, viewBox: `0 0 ${width} ${height}`, class: width <= FITTED_WIDTH_MAX && "fitted" },
     arrow,
     paths.map((d) => h("path", { class: "edge", d, "marker-end": "url(#arrow)" })),
     boxes,
