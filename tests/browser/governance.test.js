@@ -12,8 +12,8 @@ export async function start_page_shows_the_problems_of_the_demo({ start, open })
 export async function demo_has_a_timeline_callers_a_graph_keys_and_a_lock({ start, open }) {
   const cluster = await start({ nodes: 3, flags: ["--demo"] });
   const tab = await open(`${cluster.url()}/ui/#/services/payments`);
-  await tab.click("Timeline", "link");
-  await tab.sees("payments-3", "HTTP 503");
+  await tab.page.locator("main").getByRole("link", { name: "Timeline" }).click();
+  await tab.sees("payments/payments-3", "HTTP 503", "Available instances by version");
   await tab.audit();
   await tab.go("#/services/checkout?tab=callers");
   await tab.seesRows("Callers", ["storefront"]);
@@ -22,6 +22,9 @@ export async function demo_has_a_timeline_callers_a_graph_keys_and_a_lock({ star
   await tab.go("#/graph");
   await tab.sees("The complete observation began");
   assert.equal(await tab.page.locator(".edge").count(), 10);
+  await tab.page.setViewportSize({ width: 1300, height: 900 });
+  const hiddenPixels = await tab.page.locator(".graph").evaluate((box) => box.scrollWidth - box.clientWidth);
+  assert.equal(hiddenPixels, 0, "the graph fits the window");
   await tab.audit();
   await tab.page
     .locator(".graph")

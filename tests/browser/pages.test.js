@@ -9,6 +9,7 @@ export async function every_empty_page_is_accessible({ start, open }) {
   const tab = await open((await start()).url());
   for (const page of [
     "overview",
+    "timeline",
     "services",
     "services/none",
     "graph",
@@ -45,9 +46,10 @@ export async function every_page_shows_markup_and_control_characters_as_text_and
   const tab = await open(cluster.url());
   const pages = {
     overview: SHOWN,
+    timeline: `${SHOWN}\\u{7}?#%+/a`,
     services: service,
     [`services/${service}?instance=${"i".repeat(128)}`]: `markup=${SHOWN}`,
-    [`services/${service}?tab=timeline`]: "history of this member",
+    [`services/${service}?tab=timeline`]: SHOWN,
     [`services/${service}?tab=callers`]: "observation",
     graph: "observation",
     hosts: "fd00::1",

@@ -1,4 +1,4 @@
-// A cluster of `quorate dev`, and nginx in front of it.
+// A cluster of `quorate dev` or of separate servers, and nginx in front of it.
 
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
@@ -46,9 +46,13 @@ export class Cluster {
   /** The token of the requests of `call`. */
   token = "";
   #stops = [];
+  /** The data of separate servers. */
+  #directory = "";
 
+  /** With 0 nodes, the test starts each with `serve`. */
   static async start({ nodes = 1, flags = [], binary = BINARY } = {}) {
     const cluster = Object.assign(new Cluster(), { base: await freeBasePort() });
+    if (nodes === 0) return cluster;
     const child = cluster.#run(binary, [
       "dev",
       "--memory",
@@ -70,6 +74,30 @@ export class Cluster {
     const exited = once(child, "exit");
     this.#stops.push(() => child.kill() && exited);
     return child;
+  }
+
+  /**
+   * Starts a server on the ports of a member. Its name selects its data, which outlives the process.
+   * @param {number} member @param {string} name @param {string[]} flags
+   * @returns {() => Promise<unknown>} Kills the process, and waits for its end.
+   */
+  serve(member, name, flags) {
+    if (!this.#directory) {
+      this.#directory = mkdtempSync(`${tmpdir()}/quorate-browser-`);
+      this.#stops.push(() => rmSync(this.#directory, { recursive: true }));
+    }
+    const listeners = [`--listen-client=127.0.0.1:${this.base + member}`, `--listen-peer=${this.peer(member)}`];
+    const args = ["server", `--name=${name}`, `--data-dir=${this.#directory}/${name}`, "--log-level=error"];
+    const child = spawn(BINARY, [...args, ...listeners, ...flags], { stdio: ["ignore", "ignore", "inherit"] });
+    const exited = once(child, "exit");
+    const kill = async () => child.kill("SIGKILL") && exited;
+    this.#stops.push(kill);
+    return kill;
+  }
+
+  /** @param {number} member */
+  peer(member) {
+    return `127.0.0.1:${this.base + 100 + member}`;
   }
 
   url(member = 1) {

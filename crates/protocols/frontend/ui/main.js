@@ -17,6 +17,7 @@ import { overviewPage } from "./pages/overview.js";
 import { searchPage } from "./pages/search.js";
 import { servicePage } from "./pages/service.js";
 import { servicesPage } from "./pages/services.js";
+import { timelinePage } from "./pages/timeline.js";
 import { usagePage } from "./pages/usage.js";
 import { empty, heading, link, loaded } from "./view/components.js";
 import { onRedraw, redraw, render, visible } from "./view/dom.js";
@@ -32,6 +33,7 @@ const CATALOG_DELAY_MS = 1500;
 /** The title of each page, its content, and that of its items. @type {Map<string, [string, () => Child, ((item: string) => Child)?]>} */
 const PAGES = new Map([
   ["overview", ["Overview", overviewPage]],
+  ["timeline", ["Timeline", timelinePage]],
   ["services", ["Services", servicesPage, servicePage]],
   ["graph", ["Graph", graphPage]],
   ["hosts", ["Hosts", hostsPage, hostPage]],

@@ -149,8 +149,29 @@ type UsageReport = {
   tokens: TokenUsage[];
   truncated: boolean;
 };
-type TimelineEvent = { atMs: number; revision: number; id: string; kind: string; explanation: string };
-type Timeline = { events: TimelineEvent[]; sinceMs: number };
+type TrafficTarget = { endpoint: Endpoint | null; version: string; zone: string; weight: number };
+type TimelineEvent = {
+  atMs: number;
+  localTime: boolean;
+  revision: number;
+  namespace: string;
+  service: string;
+  key: string;
+  id: string;
+  category: string;
+  action: string;
+  explanation: string;
+  author: { name: string; tokenId: string; team: string; address: string } | null;
+  /** More than 1 for the summary of a revision. */
+  count: number;
+  addresses: string[];
+  before: TrafficTarget | null;
+  after: TrafficTarget | null;
+};
+type TimelineGap = { firstRevision: number; lastRevision: number; sinceMs: number; untilMs: number };
+type Timeline = { events: TimelineEvent[]; gaps: TimelineGap[]; sinceMs: number; dropped: boolean } & Paged;
+type ChartPoint = { atMs: number; counts: number[]; lowest: number };
+type Chart = { versions: string[]; points: ChartPoint[]; truncated: boolean };
 type Caller = {
   name: string;
   address: string;

@@ -45,10 +45,12 @@ const FILES: &[(&str, &str, &str)] = &files! {
     "data/health.js" JAVASCRIPT;
     "data/resources.js" JAVASCRIPT;
     "data/services.js" JAVASCRIPT;
+    "data/timeline.js" JAVASCRIPT;
     "data/values.js" JAVASCRIPT;
     "main.js" JAVASCRIPT;
     "pages/access.js" JAVASCRIPT;
     "pages/callers.js" JAVASCRIPT;
+    "pages/chart.js" JAVASCRIPT;
     "pages/graph.js" JAVASCRIPT;
     "pages/hosts.js" JAVASCRIPT;
     "pages/key.js" JAVASCRIPT;
@@ -66,10 +68,12 @@ const FILES: &[(&str, &str, &str)] = &files! {
     "style/forms.css" CSS;
     "style/layout.css" CSS;
     "style/tables.css" CSS;
+    "style/timeline.css" CSS;
     "view/components.js" JAVASCRIPT;
     "view/dialog.js" JAVASCRIPT;
     "view/difference.js" JAVASCRIPT;
     "view/dom.js" JAVASCRIPT;
+    "view/events.js" JAVASCRIPT;
     "view/format.js" JAVASCRIPT;
     "view/instances.js" JAVASCRIPT;
     "view/layers.js" JAVASCRIPT;

@@ -50,7 +50,7 @@ export const mayDrain = (service) => allows(["register", "operate"], service);
 /** @type {Permission} */
 export const mayOperate = (service, space) => allows(["operate"], service, space);
 /** @type {Permission} */
-export const mayReadKey = (key) => allows(["key-read", "key-write"], key);
+export const mayReadKey = (key, space) => allows(["key-read", "key-write"], key, space);
 /** @type {Permission} */
 export const mayWriteKey = (key) => allows(["key-write"], key);
 export const mayReadCluster = () => allows(["cluster-read"]);

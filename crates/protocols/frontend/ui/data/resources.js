@@ -12,6 +12,9 @@ const RARE_MS = 10_000;
 /** Large resources are read less often, so that a tab costs a member little. */
 const BYTES_PER_MS = 50;
 
+/** After a scan of the timeline, a tab waits this many times as long as the scan took. */
+const SCAN_PAUSE_FACTOR = 5;
+
 /** While the revision stays the same, only remaining times and loads change. */
 const UNCHANGED_MS = 30_000;
 
@@ -19,7 +22,7 @@ const UNCHANGED_MS = 30_000;
 const PAGES_MAX = 20;
 
 /**
- * @typedef {"volatile" | "normal" | "rare"} Pace A volatile resource changes without a new revision.
+ * @typedef {"volatile" | "normal" | "rare" | "scan"} Pace A volatile resource changes without a new revision.
  * @typedef {(path: string, params?: Params, lists?: string[]) => Promise<unknown>} Get
  * @typedef {{ load: (get: Get) => Promise<unknown>, pace: Pace, isUsed: boolean, isLoading: boolean,
  *   readAt: number, pauseMs: number, revision: string, writes: number } & Resource<unknown>} Entry
@@ -62,7 +65,7 @@ export function use(key, load, pace = "normal") {
 }
 
 /**
- * The response of a route. The fields that `lists` names contain the items of all pages.
+ * The response of a route. The fields that `lists` names contain the items of all pages; without any, one page is read.
  * @template T @param {string} path @param {Params} params @param {string[]} lists @param {Pace} pace
  * @returns {Resource<T>}
  */
@@ -97,18 +100,19 @@ export function readDue() {
 /** @param {Entry} entry */
 async function refresh(entry) {
   Object.assign(entry, { isLoading: true, revision, writes });
+  const startedAt = performance.now();
   let bytes = 0;
   /** @type {Get} */
   const get = async (path, params = {}, lists = []) => {
     /** @type {Record<string, unknown[]>} */
     const items = {};
-    for (let pages = 1, pageToken = ""; ; pages += 1) {
+    for (let pages = 1, pageToken = params.pageToken; ; pages += 1) {
       const text = await send("GET", url(path, { ...params, pageToken }));
       bytes += text.length;
       const page = JSON.parse(text);
       for (const list of lists) items[list] = [...(items[list] ?? []), ...page[list]];
       pageToken = page.nextPageToken;
-      if (!pageToken || pages === PAGES_MAX) return { ...page, ...items };
+      if (!pageToken || lists.length === 0 || pages === PAGES_MAX) return { ...page, ...items };
     }
   };
   try {
@@ -117,10 +121,15 @@ async function refresh(entry) {
     // The old data would show dead members and instances as healthy.
     Object.assign(entry, { data: null, error: problemOf(error) });
   }
+  const scanMs = entry.pace === "scan" && !entry.error ? performance.now() - startedAt : 0;
   Object.assign(entry, {
     isLoading: false,
     readAt: performance.now(),
-    pauseMs: Math.max(entry.pace === "rare" && !entry.error ? RARE_MS : READ_MS, bytes / BYTES_PER_MS),
+    pauseMs: Math.max(
+      entry.pace === "rare" && !entry.error ? RARE_MS : READ_MS,
+      bytes / BYTES_PER_MS,
+      scanMs * SCAN_PAUSE_FACTOR,
+    ),
   });
   redraw();
 }

@@ -41,7 +41,7 @@ export function useOverrides(service = "") {
 }
 
 /** @param {string} service @returns {Resource<Timeline>} */
-export const useTimeline = (service) => read("services/_/events", { namespace: namespace(), service });
+export const useTimeline = (service) => read("services/_/events", { namespace: namespace(), service }, [], "scan");
 
 /** Merges the records that differ only in their address. @param {Caller[]} records */
 function merged(records) {

@@ -1,4 +1,4 @@
-// The start page: everything that is wrong, the worst first.
+// The start page: everything that is wrong, the worst first, and the latest changes.
 
 import { scopeText } from "../actions/overrides.js";
 import { namespace } from "../api.js";
@@ -33,6 +33,7 @@ import { count, duration, number, some } from "../view/format.js";
 import { failure } from "../view/instances.js";
 import { href } from "../view/route.js";
 import { table } from "../view/table.js";
+import { latestChangesCard } from "./timeline.js";
 
 /** The cause of a problem needs the instances of its service, so only the worst services show it, and only small ones. */
 const CAUSES_MAX = 6;
@@ -217,5 +218,6 @@ export function overviewPage() {
       all.data?.nextPageToken &&
         note("The cluster has more services than this page reads. Each namespace lists its own."),
     ),
+    latestChangesCard(),
   ];
 }

@@ -29,6 +29,7 @@ import { number, some } from "../view/format.js";
 import { instanceTable } from "../view/instances.js";
 import { href, param } from "../view/route.js";
 import { callerCards } from "./callers.js";
+import { chartCard } from "./chart.js";
 import { overrideTable } from "./overrides.js";
 import { timelineCard } from "./timeline.js";
 
@@ -77,7 +78,11 @@ export function servicePage(name) {
       ["Timeline", href("services", name, { tab: "timeline" }), tab === "timeline"],
       ["Callers", href("services", name, { tab: "callers" }), tab === "callers"],
     ]),
-    tab === "timeline" ? timelineCard(name) : tab === "callers" ? callerCards(name) : instanceCards(name, resource),
+    tab === "timeline"
+      ? [chartCard(name), timelineCard(name)]
+      : tab === "callers"
+        ? callerCards(name)
+        : instanceCards(name, resource),
   ];
 }
 
@@ -106,5 +111,6 @@ function instanceCards(name, resource) {
   return [
     card("Instances", [problemsSwitch(), filterField("Filter instances")], content),
     overrides.length > 0 && card("Overrides", null, overrideTable(overrides, "overrides-")),
+    chartCard(name),
   ];
 }

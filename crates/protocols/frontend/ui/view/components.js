@@ -155,16 +155,18 @@ export function filterField(label) {
   });
 }
 
-/** A switch for the parameter `problems`. */
-export function problemsSwitch() {
-  const onchange = () => setParams({ problems: param("problems") ? "" : "1", page: "" });
+/** A switch for a parameter. It also sets those in `reset`. @param {string} label @param {string} name @param {Record<string, string>} reset */
+export function paramSwitch(label, name, reset = {}) {
+  const onchange = () => setParams({ [name]: param(name) ? "" : "1", ...reset });
   return h(
     "label",
     { class: "switch" },
-    h("input", { type: "checkbox", checked: param("problems") !== "", onchange }),
-    "Only problems",
+    h("input", { type: "checkbox", checked: param(name) !== "", onchange }),
+    label,
   );
 }
+
+export const problemsSwitch = () => paramSwitch("Only problems", "problems", { page: "" });
 
 /** Links to the parts of a page. @param {string} label @param {[title: string, address: string, isCurrent: boolean][]} items */
 export function tabs(label, items) {

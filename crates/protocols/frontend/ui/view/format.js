@@ -1,4 +1,4 @@
-// Numbers, sizes and durations as text.
+// Numbers, sizes, times and durations as text.
 
 const NUMBERS = new Intl.NumberFormat("en");
 
@@ -14,6 +14,12 @@ export function duration(ms) {
   if (seconds < 120) return `${seconds} s`;
   if (seconds < 7200) return `${Math.round(seconds / 60)} min`;
   return seconds < 172_800 ? `${Math.round(seconds / 3600)} h` : `${Math.round(seconds / 86_400)} days`;
+}
+
+/** A time in the zone of the browser, such as `2026-01-31 03:12:00`. @param {number} atMs */
+export function localTime(atMs) {
+  const shifted = new Date(atMs - new Date(atMs).getTimezoneOffset() * 60_000);
+  return shifted.toISOString().slice(0, 19).replace("T", " ");
 }
 
 /** @param {number} bytes */

@@ -10,6 +10,7 @@ import { go, href, param, route, setParams } from "./route.js";
 
 const NAVIGATION = [
   "Overview",
+  "Timeline",
   "Services",
   "Graph",
   "Hosts",

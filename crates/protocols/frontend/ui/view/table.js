@@ -19,18 +19,19 @@ export const compare = (one, other) =>
  * parameters of several tables on a page, and `details` may return the content of a further row.
  * @template T
  * @param {{ label: string, columns: Column<T>[], rows: T[], key: (row: T) => string | number, order?: string, prefix?: string,
- *   details?: (row: T) => Child, reveal?: string }} table `reveal` is the key of a row whose page is the default.
+ *   details?: (row: T) => Child, reveal?: string, pageRows?: number }} table
+ *   `reveal` is the key of a row whose page is the default.
  */
-export function table({ label, columns, rows, key, order = "", prefix = "", details, reveal }) {
+export function table({ label, columns, rows, key, order = "", prefix = "", details, reveal, pageRows = PAGE_ROWS }) {
   const chosen = param(`${prefix}sort`) || order;
   const sort = columns.find(({ title }) => title === chosen.replace(/^-/, ""))?.sort;
   const sign = chosen.startsWith("-") ? -1 : 1;
   const keyed = rows.map((row) => ({ row, value: sort?.(row) ?? 0 }));
   const sorted = keyed.sort((one, other) => sign * compare(one.value, other.value)).map(({ row }) => row);
-  const revealed = reveal ? Math.floor(sorted.findIndex((row) => key(row) === reveal) / PAGE_ROWS) + 1 : 1;
-  const pages = Math.ceil(rows.length / PAGE_ROWS);
+  const revealed = reveal ? Math.floor(sorted.findIndex((row) => key(row) === reveal) / pageRows) + 1 : 1;
+  const pages = Math.ceil(rows.length / pageRows);
   const page = Math.max(1, Math.min(pages, Number.parseInt(param(`${prefix}page`), 10) || revealed));
-  const body = sorted.slice((page - 1) * PAGE_ROWS, page * PAGE_ROWS).map((row) => {
+  const body = sorted.slice((page - 1) * pageRows, page * pageRows).map((row) => {
     const cells = columns.map(({ title, kind, cell }) =>
       h("td", { class: kind && `is-${kind}`, "data-label": title }, h("div", {}, cell(row))),
     );
@@ -47,7 +48,7 @@ export function table({ label, columns, rows, key, order = "", prefix = "", deta
   );
   return [
     h("table", { "aria-label": label }, h("thead", {}, head), h("tbody", {}, body)),
-    pages > 1 && pager(page, pages, rows.length, prefix),
+    pages > 1 && pager(page, pageRows, rows.length, prefix),
   ];
 }
 
@@ -60,14 +61,14 @@ function header({ title, sort, kind }, chosen, prefix) {
   return h("th", { scope: "col", class: kind && `is-${kind}`, "aria-sort": direction }, content);
 }
 
-/** @param {number} page @param {number} pages @param {number} total @param {string} prefix */
-function pager(page, pages, total, prefix) {
+/** @param {number} page @param {number} pageRows @param {number} total @param {string} prefix */
+function pager(page, pageRows, total, prefix) {
   const turn = (/** @type {number} */ to) => () => setParams({ [`${prefix}page`]: String(to) });
-  const range = `${number((page - 1) * PAGE_ROWS + 1)}–${number(Math.min(total, page * PAGE_ROWS))} of ${number(total)}`;
+  const range = `${number((page - 1) * pageRows + 1)}–${number(Math.min(total, page * pageRows))} of ${number(total)}`;
   return h(
     "div",
     { class: "pager" },
     range,
-    actions(page > 1 && button("Previous", turn(page - 1)), page < pages && button("Next", turn(page + 1))),
+    actions(page > 1 && button("Previous", turn(page - 1)), page * pageRows < total && button("Next", turn(page + 1))),
   );
 }
