@@ -92,8 +92,12 @@ async fn examples_of_the_manual_work() {
 /// Makes the program parse a command line without executing it.
 async fn parse(command: &Command) -> Finished {
     let mut words = command.words.clone();
+    // For `resolve`, `--at` is a time and not an address.
+    let is_resolve = words.iter().any(|word| word == "resolve");
     for flag in ["--endpoints", "--at"] {
-        if let Some(place) = words.iter().position(|word| word == flag) {
+        if let Some(place) = words.iter().position(|word| word == flag)
+            && !(is_resolve && flag == "--at")
+        {
             CLOSED.clone_into(&mut words[place + 1]);
         }
     }

@@ -56,6 +56,7 @@ pub use network::{
     peer_routes, request_join, request_removal_status, resolve_all, starting_routes,
 };
 pub use network::{ProbeHandler, ProbeOutcome, ProbeRequest, Substitutes, with_probe_service};
+pub use network::{TimelineHandler, TimelineRange, with_timeline_service};
 pub use problem::{Problem, ProblemKind};
 pub use process::Process;
 pub use status::{ClusterView, Member, MemberRole, Role, Status};

@@ -84,6 +84,7 @@ pub(crate) struct StateMachineParts {
 /// Writes a snapshot of the state at the time when the builder was created.
 #[derive(Debug)]
 pub(crate) struct SnapshotBuilder {
+    observer: Option<Arc<dyn EntryObserver>>,
     state: State,
     last_applied: Option<LogId>,
     membership: StoredMembership,
@@ -310,6 +311,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
 
     async fn get_snapshot_builder(&mut self) -> SnapshotBuilder {
         SnapshotBuilder {
+            observer: self.observer.clone(),
             state: self.state.clone(),
             last_applied: self.last_applied,
             membership: self.membership.clone(),
@@ -368,6 +370,9 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
     type SnapshotData = SnapshotData;
 
     async fn build_snapshot(&mut self) -> Result<Snapshot, io::Error> {
+        if let Some(observer) = &self.observer {
+            observer.flush().await;
+        }
         let snapshot = self
             .snapshots
             .build(&self.state, self.last_applied, self.membership.clone())

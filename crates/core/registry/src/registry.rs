@@ -122,6 +122,7 @@ pub(crate) struct Shared {
     pub(crate) addresses: AddressIndex,
     pub(crate) lookups: Lookups,
     pub(crate) caller_lists: CallerListPermits,
+    pub(crate) timeline_scans: Arc<crate::FairQueue>,
     pub(crate) timeline: Option<Store>,
 }
 
@@ -171,6 +172,7 @@ impl Registry {
             confirmations: prober::start(prober_parts, &tasks),
             lookups: Lookups::new(Arc::clone(&clock)),
             caller_lists: CallerListPermits::default(),
+            timeline_scans: Arc::new(crate::FairQueue::with_reserve(crate::timeline::SCANS_MAX)),
             timeline: timeline.inspect(|store| fill::start(store, &consensus, &tasks)),
             watch_streams: new_limit(CallerLimit::WatchStreams, consensus.hub().sessions_max()),
             renewals: new_limit(CallerLimit::Renewals, RENEWALS_MAX),

@@ -1,13 +1,14 @@
 //! What a log entry has done, for the timeline. All members get the same values for a revision.
 
-use std::{fmt, net::IpAddr, sync::Arc};
+use std::{fmt, net::IpAddr, pin::Pin, sync::Arc};
 
 use quorate_model::{
-    Changes, InstanceKey, Leadership, LeaseId, MemberAddress, MemberId, MemberName, Override, Revision, Token,
+    Changes, InstanceKey, Leadership, LeaseId, MemberAddress, MemberId, MemberName, Override, Revision, ServiceKey,
+    Token,
     keys::{Key, Stamp},
 };
 
-use crate::{Command, Sender, State};
+use crate::{Command, Sender, ServiceChange, State};
 
 /// Receives each revision in order, also while the log is replayed.
 ///
@@ -23,6 +24,12 @@ pub trait EntryObserver: fmt::Debug + Send + Sync {
 
     /// A snapshot has replaced the state, at a start or later. The next entry follows its revision.
     fn installed(&self, state: &State);
+
+    /// Stores the results of all applied entries, within a bounded time. A new snapshot waits for this, and writes do
+    /// not: the entries of a snapshot are not replayed after a crash.
+    fn flush(&self) -> Pin<Box<dyn Future<Output = ()> + Send + '_>> {
+        Box::pin(async {})
+    }
 }
 
 /// An applied log entry.
@@ -48,6 +55,8 @@ pub struct AppliedEntry {
     pub overrides: Vec<OverrideChange>,
     /// The instances in `changes` that an override disables after the entry, in the same order.
     pub disabling: Vec<(InstanceKey, Arc<Override>)>,
+    /// The deployments and failovers. Empty if `states` is present.
+    pub services: Vec<(ServiceKey, ServiceChange)>,
     /// The changed keys.
     pub keys: Vec<KeyChange>,
     /// The states before and after the entry, if `changes.anew` is not empty. Only the instances and their effective

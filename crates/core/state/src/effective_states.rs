@@ -1,5 +1,7 @@
 //! Effective states of instances, which result from their leases, overrides, guards and the failover to standby copies.
 
+use std::sync::Arc;
+
 use quorate_model::{EffectiveState, Instance, Liveness, LogTime, MinAvailable, Override, traffic::Scale};
 
 use crate::{Guard, Service, guards::ServiceGuards, overrides::ServiceOverrides};
@@ -133,6 +135,10 @@ impl EffectiveStates {
     /// The override that disables an instance of the service, if there is one.
     pub fn disabling_override(&self, instance: &Instance) -> Option<&Override> {
         self.overrides.disabling(instance).map(AsRef::as_ref)
+    }
+
+    pub(crate) fn shared_disabling_override(&self, instance: &Instance) -> Option<Arc<Override>> {
+        self.overrides.disabling(instance).cloned()
     }
 
     /// The guard that covers the lapse of an instance of the service, if there is one. It keeps the instance suspect,

@@ -49,12 +49,14 @@ mod probers;
 mod quotas;
 mod rejection;
 mod retained_drains;
+mod service_changes;
 mod spelling;
 mod state;
 mod token_shares;
 mod traffic;
 
 pub mod applied_entry;
+pub mod causes;
 pub mod snapshot;
 
 pub use access::{Access, Authorization, Sender};
@@ -85,5 +87,6 @@ pub use quotas::{
     PatternIndex, QUOTAS_MAX, Quota, QuotaLimits, QuotaOutcome, QuotaRejection, Resource, Usage, part_matches,
 };
 pub use rejection::{Limit, Rejection};
+pub use service_changes::ServiceChange;
 pub use state::{Cluster, NamedUsage, Queries, QueryWrite, State};
 pub use token_shares::{Counted, TokenUsage};

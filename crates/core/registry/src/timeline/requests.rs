@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, time::Duration};
 use async_recursion::async_recursion as boxed;
 use quorate_model::{Consistency, Filter, InstanceId, PageRequest, Permission, Revision, ServiceKey};
 use quorate_state::State;
-use quorate_timeline::{Gap, Selection, Target};
+use quorate_timeline::{Gap, Selection, Store, Target};
 
 use super::{Chart, ChartQuery, EventPage, EventQuery, Moment, PastInstances, rewind::Rewind};
 use crate::{
@@ -39,21 +39,22 @@ impl CallerRegistry {
         };
         let (view, grants, _admission) = self.begin_scan(permission, query.known_revision(), &deadline).await?;
         let (header, slice) = (self.header(&view), self.deadline(PAGE_TIME.min(deadline.left()? / 2)));
-        let page = query.run(&self.shared.timeline, grants, header.revision, &slice);
+        let page = query.run(self.timeline_store()?, grants, header.revision, &slice);
         let value = deadline.wait_for(page).await?;
         Ok(WithHeader { header, value })
     }
 
     /// Waits until the timeline has a revision after this one.
     pub async fn timeline_passed(&self, revision: Revision) {
-        let mut recorded = self.shared.timeline.subscribe();
+        let Some(store) = &self.shared.timeline else { return };
+        let mut recorded = store.subscribe();
         let _is_open = recorded.wait_for(|last| *last > revision).await.is_ok();
     }
 
     /// Whether this member still asks the others for a part of these gaps.
     pub fn may_fill(&self, gaps: &[Gap]) -> bool {
         let overlaps = |missing: &Gap| (gaps.iter()).any(|gap| gap.first <= missing.last && missing.first <= gap.last);
-        !gaps.is_empty() && self.shared.timeline.missing().iter().any(overlaps)
+        !gaps.is_empty() && self.timeline_store().is_ok_and(|it| it.missing().iter().any(overlaps))
     }
 
     /// Lists the instances that a default resolve returned at `moment`.
@@ -71,7 +72,7 @@ impl CallerRegistry {
             Moment::Revision(revision) => Some(revision),
         };
         let (view, _, _admission) = self.begin_scan(read_service(service), known, &deadline).await?;
-        let (header, rewind) = (self.header(&view), self.rewind(&view.state, service));
+        let (header, rewind) = (self.header(&view), self.rewind(&view.state, service)?);
         let instances = rewind.instances(targets(&view.state, service), moment, page);
         let value = deadline.wait_for(instances).await??;
         Ok(WithHeader { header, value })
@@ -87,7 +88,7 @@ impl CallerRegistry {
     ) -> Result<WithHeader<Chart>, Error> {
         let deadline = self.deadline(time_left);
         let (view, _, _admission) = self.begin_scan(read_service(service), None, &deadline).await?;
-        let (header, rewind) = (self.header(&view), self.rewind(&view.state, service));
+        let (header, rewind) = (self.header(&view), self.rewind(&view.state, service)?);
         let chart = query.run(&rewind, targets(&view.state, service));
         let value = deadline.wait_for(chart).await?;
         Ok(WithHeader { header, value })
@@ -107,7 +108,7 @@ impl CallerRegistry {
         let at_least = |revision| Consistency::AtLeast { epoch: None, revision };
         let consistency = known.map_or(Consistency::Stale, at_least);
         let (view, grants) = self.authorize_read(permission, consistency, deadline).await?;
-        let recorded = self.shared.timeline.recorded(view.state.revision());
+        let recorded = self.timeline_store()?.recorded(view.state.revision());
         if !deadline.wait_for(recorded).await? {
             return Err(overloaded("changes that its timeline has not loaded or recorded yet"));
         }
@@ -118,13 +119,19 @@ impl CallerRegistry {
         Ok((view, grants, admission))
     }
 
-    fn rewind<'a>(&'a self, state: &State, service: &'a ServiceKey) -> Rewind<'a> {
-        Rewind {
-            store: &self.shared.timeline,
+    fn timeline_store(&self) -> Result<&Store, Error> {
+        self.shared.timeline.as_ref().ok_or_else(|| Error::OutsideTimeline {
+            problem: "the timeline of this member is off: set timeline_bytes_max, or use another member".to_owned(),
+        })
+    }
+
+    fn rewind<'a>(&'a self, state: &State, service: &'a ServiceKey) -> Result<Rewind<'a>, Error> {
+        Ok(Rewind {
+            store: self.timeline_store()?,
             service,
             revision: state.revision(),
             now_ms: self.shared.clock.wall_ms().max(state.wall_ms().unwrap_or(0)),
-        }
+        })
     }
 }
 

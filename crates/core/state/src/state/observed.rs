@@ -8,7 +8,7 @@ use quorate_model::{
 
 use super::State;
 use crate::{
-    Effect, EntryPosition, KeyChanges, Outcome, QuotaOutcome,
+    Effect, EntryPosition, KeyChanges, MutationOutcome, Outcome, QuotaOutcome, ServiceChange,
     applied_entry::{AppliedEntry, KeyChange, KeyChangeKind},
 };
 
@@ -44,6 +44,9 @@ impl State {
             let states = self.effective_states_without_failover(&key.service_key());
             let disabling = states.shared_disabling_override(&resolved.instance);
             entry.disabling.extend(disabling.map(|it| (key.clone(), it)));
+        }
+        if entry.states.is_none() {
+            entry.services = ServiceChange::find(self, &changes.instances);
         }
         entry.revision = self.revision();
         entry.wall_ms = self.wall_ms();
@@ -82,6 +85,9 @@ fn is_unchanged(outcome: &Outcome) -> bool {
     | Outcome::QueryWritten(effect) = outcome
     {
         return *effect == Effect::Unchanged;
+    }
+    if let Outcome::Mutated(MutationOutcome::Transacted(transaction)) = outcome {
+        return transaction.changed == 0;
     }
     matches!(
         outcome,
