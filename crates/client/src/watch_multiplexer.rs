@@ -15,7 +15,7 @@ use std::{
     task::{Context, Poll},
 };
 
-use quorate_model::{Owner, WatchTarget};
+use quorate_model::{Owner, SessionId, WatchTarget};
 use quorate_proto::request::watch::ProgressInterval;
 use tokio::{
     sync::{mpsc, oneshot},
@@ -95,6 +95,7 @@ struct NewWatch {
     target: WatchTarget,
     from: Option<WatchPosition>,
     loads: bool,
+    mirror: (Option<SessionId>, Option<SessionId>),
     queue: Arc<EventQueue>,
 }
 
@@ -117,6 +118,7 @@ impl WatchMultiplexer {
         target: WatchTarget,
         from: Option<WatchPosition>,
         loads: bool,
+        mirror: (Option<SessionId>, Option<SessionId>),
     ) -> WatchHandle {
         let token = self.next_token.fetch_add(1, Ordering::Relaxed);
         let queue = Arc::new(EventQueue::default());
@@ -125,6 +127,7 @@ impl WatchMultiplexer {
             target,
             from,
             loads,
+            mirror,
             queue: Arc::clone(&queue),
         }));
         let mut running = self.running.lock().unwrap_or_else(PoisonError::into_inner);

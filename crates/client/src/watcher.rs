@@ -6,7 +6,7 @@ use std::{
     task::{Context, Poll},
 };
 
-use quorate_model::{Filter, NamePrefix, ServiceName, WatchScope, WatchTarget};
+use quorate_model::{Filter, NamePrefix, ServiceName, SessionId, WatchScope, WatchTarget};
 use tokio::time::timeout;
 use tokio_stream::Stream;
 
@@ -27,6 +27,7 @@ pub struct WatchBuilder {
     target: WatchTarget,
     from: Option<WatchPosition>,
     loads: bool,
+    mirror: (Option<SessionId>, Option<SessionId>),
     manual_acks: bool,
 }
 
@@ -120,6 +121,7 @@ impl WatchBuilder {
             target: WatchTarget { scope, filter },
             from: None,
             loads: false,
+            mirror: (None, None),
             manual_acks: false,
         }
     }
@@ -147,6 +149,14 @@ impl WatchBuilder {
         self
     }
 
+    /// Sets the `mirror_id` and the `former_mirror_id` of the subscription.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn for_mirror(mut self, id: Option<SessionId>, former: Option<SessionId>) -> Self {
+        self.mirror = (id, former);
+        self
+    }
+
     /// Starts the watch. It runs in the background until the watcher is dropped.
     ///
     /// # Panics
@@ -158,10 +168,11 @@ impl WatchBuilder {
             target,
             from,
             loads,
+            mirror,
             manual_acks,
         } = self;
         Watcher {
-            handle: client.watches.watch(&client.rpc, target, from, loads),
+            handle: client.watches.watch(&client.rpc, target, from, loads, mirror),
             manual_acks,
             unacknowledged: None,
             position: from,

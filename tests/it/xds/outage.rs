@@ -284,3 +284,33 @@ async fn barrier_after_a_restore_names_the_former_member_until_the_dismissal() {
     restored.run_ok(&["xds", "dismiss", "--address", &address]).await;
     restored.run_ok(&drain("60s")).await;
 }
+
+#[tokio::test]
+#[ignore = "long: xds"]
+async fn only_the_first_client_of_a_cluster_needs_a_quorum() {
+    let cluster = Cluster::start(3).await;
+    register(&HttpApi::of(cluster.member(1)), "web", 80, json!({})).await;
+    cluster.converge(SETTLED_WITHIN).await;
+    let connect = async || {
+        let mut ads = open(cluster.member(1), false, node("edge", &[])).await;
+        ads.subscribe(ENDPOINTS, &["web"]);
+        ads.try_next().await.map(|update| update.ports())
+    };
+    let others = [cluster.member(2), cluster.member(3)];
+    for member in others {
+        member.pause_and_wait().await;
+    }
+    let refusal = connect().await.unwrap_err();
+    assert_eq!(refusal.code(), Code::Unavailable);
+    assert!(refusal.message().contains("the first xDS client"), "{refusal}");
+
+    for member in others {
+        member.resume();
+    }
+    cluster.converge(SETTLED_WITHIN).await;
+    let ports = connect().await.unwrap();
+    for member in others {
+        member.pause_and_wait().await;
+    }
+    assert_eq!(connect().await.unwrap(), ports);
+}

@@ -242,6 +242,7 @@ impl WatcherRun {
                     revision: Revision::new(at.revision),
                 }),
                 loads: false,
+                mirror: (None, None),
             }));
         }
         first_messages

@@ -55,7 +55,7 @@ pub(crate) struct MirrorRunArgs {
     /// when the other source stops.
     #[arg(long)]
     pub(crate) allow_removal: bool,
-    /// Remove the copies of this origin from the target, and exit. Does not contact the source.
+    /// Remove the copies of this origin from the target, and exit. With --from or --to, also try to tell the source.
     #[arg(long)]
     pub(crate) remove: bool,
     /// Serve /metrics, /livez and /readyz at this IP address and port, without authentication.

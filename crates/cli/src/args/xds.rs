@@ -26,7 +26,7 @@ pub(crate) enum XdsVerb {
     ///
     /// Exits with 4 after the list if a member did not respond.
     Clients,
-    /// Stop waiting for xDS clients that are gone.
+    /// Stop waiting for xDS clients and mirrors that are gone.
     ///
     /// --wait names a client that has fallen silent or lost its member, because the client may still call its last
     /// endpoints. Dismiss it when you know that it has stopped. Connected clients are not affected.

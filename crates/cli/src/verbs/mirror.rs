@@ -54,7 +54,12 @@ async fn mirror(context: &Context, args: &MirrorRunArgs) -> Result<(), Failure> 
         None => local(context, args, "target")?,
     };
     let result = if args.remove {
-        Box::pin(quorate_mirror::remove(target, options)).await
+        // The copies are removed even if the files for the source are gone.
+        let source = match &args.from {
+            Some(address) => remote(context, args, address).ok(),
+            None => args.to.as_ref().and_then(|_| local(context, args, "source").ok()),
+        };
+        Box::pin(quorate_mirror::remove(source, target, options)).await
     } else {
         let source = match &args.from {
             Some(address) => remote(context, args, address)?,

@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use quorate_model::{SubscriptionId, WatchTarget};
+use quorate_model::{SessionId, SubscriptionId, WatchTarget};
 use quorate_proto::{
     registry::watch_response::Told,
     request::watch::{ResumePoint, Subscribe, WatchMessage},
@@ -29,6 +29,7 @@ pub(crate) const FIRST_MESSAGE_TIMEOUT_MIN: Duration = Duration::from_secs(7);
 pub(super) struct Entry {
     target: WatchTarget,
     loads: bool,
+    mirror: (Option<SessionId>, Option<SessionId>),
     queue: Arc<EventQueue>,
     resume: ResumeState,
     /// The id of its subscription on the current stream, if there is one.
@@ -61,6 +62,7 @@ impl Entry {
             target,
             from,
             loads,
+            mirror,
             queue,
             token: _,
         } = watch;
@@ -68,6 +70,7 @@ impl Entry {
             resume: ResumeState::new(target.scope.clone(), from),
             target,
             loads,
+            mirror,
             queue,
             subscription: None,
             last_received: Instant::now(),
@@ -94,6 +97,7 @@ impl Entry {
                 revision: position.revision,
             }),
             loads: self.loads,
+            mirror: self.mirror,
         })
     }
 

@@ -18,13 +18,16 @@ use std::{
 };
 
 use quorate_consensus::Consensus;
-use quorate_model::{Clock, Epoch, ResetReason, ResumePoint, Revision, SubscriptionId, VisibleTarget, WatchTarget};
+use quorate_model::{
+    Clock, Epoch, ResetReason, ResumePoint, Revision, SessionId, SubscriptionId, VisibleTarget, WatchScope, WatchTarget,
+};
 use quorate_watch::{
-    AckBeyondSent, Batch, Delivery, Hub, SessionUpdate, SnapshotRequest, StateSnapshot, SubscribeError, WatchSession,
+    AckBeyondSent, Batch, Delivery, Hub, Mirror, MirrorSubscription, SessionUpdate, SnapshotRequest, StateSnapshot,
+    SubscribeError, WatchSession,
 };
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at};
 
-use crate::{CallerRegistry, Error, Share, Watching, catalog::selection::watched_instances, read::Reader};
+use crate::{CallerKey, CallerRegistry, Error, Share, Watching, catalog::selection::watched_instances, read::Reader};
 use access::WatchAccess;
 use catch_up::{CatchUp, FreshnessMark};
 use loads::LoadSubscriptions;
@@ -86,6 +89,9 @@ pub struct WatchStream {
     access: WatchAccess,
     /// Keeps the client among the present callers of each subscription, and retains the share of its topic.
     watching: BTreeMap<SubscriptionId, (Option<Watching>, Arc<Share>)>,
+    /// Each with whether it began with the whole state. A mirror that resumes has not compared its copies with the
+    /// services that it may read now.
+    mirrors: BTreeMap<SubscriptionId, (MirrorSubscription, bool)>,
     /// Subscriptions that have ended because the watcher lost permissions.
     narrowed: VecDeque<(SubscriptionId, Error)>,
     /// Whether the client sends no more requests, but still receives updates.
@@ -131,6 +137,7 @@ impl WatchStream {
             catch_up,
             access: WatchAccess::new(caller),
             watching: BTreeMap::new(),
+            mirrors: BTreeMap::new(),
             narrowed: VecDeque::new(),
             is_one_way: false,
             _share: share,
@@ -153,13 +160,15 @@ impl WatchStream {
     }
 
     /// Subscribes: resumes at `from`, or starts with a snapshot. The subscription only contains services that the
-    /// caller may read. It contains the loads of the instances if `with_loads` is set.
+    /// caller may read. It contains the loads of the instances if `with_loads` is set. `mirror` has the current and the
+    /// former id of a mirror.
     pub async fn subscribe(
         &mut self,
         id: SubscriptionId,
         watched: WatchTarget,
         from: Option<ResumePoint>,
         with_loads: bool,
+        mirror: (Option<SessionId>, Option<SessionId>),
     ) -> Result<(), Error> {
         let readable = self.access.authorize(&watched.scope).await?;
         let watched = VisibleTarget::new(watched, &readable);
@@ -172,7 +181,9 @@ impl WatchStream {
             what: reached.to_string(),
             retry_after: TOPIC_RETRY_AFTER,
         })?;
+        let mirror = self.open_mirror(&watched, mirror)?;
         self.start_subscription(id, watched, from)?;
+        self.mirrors.extend(mirror.map(|mirror| (id, (mirror, from.is_none()))));
         let client = self.session.watcher().client.as_ref();
         let watching = self.access.caller().count_watch(scope, version.as_ref(), client);
         self.watching.insert(id, (watching, topic));
@@ -180,6 +191,33 @@ impl WatchStream {
             self.loads.add(id, watched);
         }
         Ok(())
+    }
+
+    fn open_mirror(
+        &self,
+        watched: &VisibleTarget,
+        (id, former): (Option<SessionId>, Option<SessionId>),
+    ) -> Result<Option<MirrorSubscription>, Error> {
+        let (Some(id), WatchScope::Namespace(namespace)) = (id.or(former), &watched.scope) else {
+            return Ok(None);
+        };
+        if !watched.readable.reaches(namespace) {
+            return Ok(None);
+        }
+        let mirror = Mirror {
+            id,
+            namespace: namespace.clone(),
+            readable: watched.readable.within(&watched.scope),
+            token: match self.access.caller().caller_key() {
+                CallerKey::Token(token) => Some(token),
+                CallerKey::Administrator | CallerKey::Address(_) | CallerKey::Unknown => None,
+            },
+        };
+        let opened = MirrorSubscription::open(&self.hub, &self.session, mirror, former);
+        opened.map(Some).map_err(|limit| Error::Overloaded {
+            what: format!("{limit} mirrored namespaces of this token (`quorate xds dismiss` removes stopped mirrors)"),
+            retry_after: TOPIC_RETRY_AFTER,
+        })
     }
 
     fn start_subscription(
@@ -217,13 +255,18 @@ impl WatchStream {
         self.load_update.take_if(|(other, _)| *other == id);
         self.loads.remove(id);
         self.watching.remove(&id);
+        self.mirrors.remove(&id);
         // No short circuit: both have to be called.
         self.pending.remove(id) | self.session.unsubscribe(id)
     }
 
     /// Records that the client has applied all changes up to a revision.
     pub fn acknowledge(&self, id: SubscriptionId, revision: Revision) -> Result<(), AckBeyondSent> {
-        self.session.acknowledge(id, revision)
+        self.session.acknowledge(id, revision)?;
+        if let Some((mirror, true)) = self.mirrors.get(&id) {
+            mirror.acknowledge();
+        }
+        Ok(())
     }
 
     /// Requests a progress marker that covers everything that was acknowledged before this call.

@@ -50,6 +50,8 @@ pub struct LaggingSession {
     pub rejection: Option<String>,
     /// The member at which a missing xDS client was last seen. Without a session, it has any number of unknown clients.
     pub former_member: Option<MemberId>,
+    /// Whether this is the record of a [mirror](crate::Mirror), whose id is the session.
+    pub is_mirror: bool,
 }
 
 /// The subscriptions of a disconnected session, or those that an open session was refused.
@@ -324,6 +326,7 @@ impl LaggingSession {
             connected,
             rejection: None,
             former_member: None,
+            is_mirror: false,
         }
     }
 }

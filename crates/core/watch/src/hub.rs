@@ -304,9 +304,15 @@ impl Hub {
         drop(core);
         let sessions = least_acknowledged(&subscribers)
             .filter(|(session, _)| session.has_client && !closing.contains(&session.number));
-        let connected = sessions.map(|(session, acknowledged)| (&session.watcher, acknowledged));
+        let sessions: Vec<_> = sessions.collect();
+        let current = sessions.iter().filter(|(_, acknowledged)| *acknowledged >= revision);
+        let current: Vec<_> = current.map(|(session, _)| session.number).collect();
+        let mirrors = self.proxies().mirror_status(scope, &current);
+        let connected = sessions
+            .into_iter()
+            .map(|(session, acknowledged)| (&session.watcher, acknowledged));
         let proxies = self.proxies().ack_status(&services, revision, lagging_elsewhere, now);
-        AckStatus::new(connected, absent, revision, lagging_elsewhere).merge(proxies)
+        AckStatus::new(connected, absent, revision, lagging_elsewhere).merge(proxies.merge(mirrors))
     }
 
     pub(crate) fn proxies(&self) -> &Proxies {

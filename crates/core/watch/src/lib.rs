@@ -46,8 +46,9 @@ pub use keys::{Awaited, KeyPart, KeySession, KeyTarget, KeyUpdate, Waiter};
 pub use limits::Limits;
 pub use observer::Observer;
 pub use proxies::{
-    Dismissal, LastStreams, ProxyAccess, ProxyClient, ProxyCounts, ProxyPresence, ProxySession, ProxyStatus,
-    RosterClient, RosterPage, RosterPosition, Rosters, StoredRosters, UsedServices, lower_case,
+    Dismissal, LastStreams, Mirror, MirrorSubscription, ProxyAccess, ProxyClient, ProxyCounts, ProxyPresence,
+    ProxySession, ProxyStatus, RosterClient, RosterPage, RosterPosition, Rosters, StoredRosters, UsedServices,
+    lower_case,
 };
 pub use session::{AckBeyondSent, SessionUpdate, WatchSession, Watcher};
 pub use state_snapshot::{SnapshotPart, SnapshotRequest, StateSnapshot};

@@ -6,6 +6,7 @@
 //!
 //! Names in xDS ignore case, so the keys of services are in lower case here.
 
+mod mirrors;
 mod missing;
 mod presence;
 mod roster;
@@ -27,6 +28,7 @@ use tokio::sync::{Notify, mpsc};
 use self::{missing::MissingKey, roster::PageRequest, roster_copies::RosterCopies};
 use crate::{AckStatus, LaggingSession, Limits, Watcher, disconnected::DisconnectedSessions, ring::EntryChanges};
 
+pub use mirrors::{Mirror, MirrorSubscription};
 pub use missing::Dismissal;
 pub use presence::{ProxyPresence, UsedServices};
 pub use roster::{LastStreams, RosterClient, RosterPage, RosterPosition, Rosters};

@@ -186,6 +186,10 @@ impl WatchSession {
         &self.session.watcher
     }
 
+    pub(crate) fn number(&self) -> u64 {
+        self.session.number
+    }
+
     /// The targets of all subscriptions.
     pub fn targets(&self) -> Vec<(SubscriptionId, VisibleTarget)> {
         let subscriptions = self.subscriptions();

@@ -7,6 +7,7 @@ mod acks;
 mod claim;
 mod consul;
 mod copy;
+mod identity;
 mod large;
 mod listener;
 pub mod migrate;
@@ -62,15 +63,18 @@ pub async fn run(
     result
 }
 
-/// Removes all copies of the origin from the target. Fails if a mirror still renews them.
-pub async fn remove(target: Side, options: Options) -> Result<(), Error> {
+/// Removes all copies of the origin from the target, and tells the source. Fails if a mirror still renews them.
+pub async fn remove(source: Option<Side>, target: Side, options: Options) -> Result<(), Error> {
     let (side, options) = (Rc::new(target), Rc::new(options));
     for namespace in &options.namespaces {
         // An observer does not use its source.
         let claim = Claim::new(&side, &side, &options, namespace)?;
         Box::pin(claim.await_end(namespace)).await?;
     }
+    let mut withdrawals = Vec::new();
     for namespace in &options.namespaces {
+        let id = Box::pin(identity::read(&side, &options.origin.name, namespace)).await?;
+        withdrawals.push(identity::withdraw(source.as_ref(), namespace, id));
         let count = Target::new(&side, namespace, &options.origin)?.remove_all().await?;
         let name = &options.origin.name;
         let target = &side.name;
@@ -79,6 +83,9 @@ pub async fn remove(target: Side, options: Options) -> Result<(), Error> {
             1 => format!("mirror {name}: removed 1 copy in {namespace} from {target}"),
             _ => format!("mirror {name}: removed {count} copies in {namespace} from {target}"),
         });
+    }
+    if join_all(withdrawals).await.contains(&false) {
+        (options.log)("the source was not told: if --wait there names this mirror, run the command that it prints");
     }
     Ok(())
 }

@@ -7,7 +7,7 @@ use std::rc::Rc;
 
 use quorate_model::{ClusterId, NamespaceName, ServiceName};
 
-pub(crate) use self::quorate::Checkpoint;
+pub(crate) use self::quorate::{Checkpoint, no_instances};
 use self::{consul::ConsulSource, quorate::QuorateSource};
 use crate::{
     Error, Registry, Side,

@@ -15,13 +15,20 @@ use tokio::{
 };
 
 use crate::{
-    Error, ErrorKind, claim::Claim, copy::Format, listener::Status, source::Source, target::Target, worker::Worker,
+    Error, ErrorKind, Registry,
+    claim::Claim,
+    copy::Format,
+    identity::{self, Identity},
+    listener::Status,
+    source::Source,
+    target::Target,
+    worker::Worker,
 };
 
 /// The interval of the requests about the claim: a sixth of its TTL.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The interval at which the source is identified again, because a restore changes its identity.
+/// The interval at which both sides are identified again, because a restore changes their identities.
 const IDENTIFY_INTERVAL: Duration = Duration::from_secs(5);
 
 /// How long a worker keeps the claim while it reads both sides: less than the time until copies are demoted.
@@ -51,6 +58,7 @@ struct Context<'a> {
     claim: Rc<Claim>,
     slots: Rc<Semaphore>,
     status: &'a Status,
+    identity: Rc<Cell<Identity>>,
     /// Whether no tenure has ended yet. A new process replaces the holder, so that a restart does not wait for a lapse.
     is_new: bool,
     /// Identifies the last line in the log.
@@ -93,6 +101,7 @@ impl<'a> Supervisor<'a> {
             claim: Rc::new(claim),
             slots: Rc::clone(slots),
             status,
+            identity: Rc::default(),
             is_new: true,
             logged: Cell::default(),
         };
@@ -184,7 +193,11 @@ impl<'a> Context<'a> {
             let listing = target.prepare().await?;
             self.check_distinct(source_id, listing.header.as_ref().map(|it| it.cluster_id))?;
             let (options, slots) = (Rc::clone(options), Rc::clone(&self.slots));
-            let source = starting.take().expect("it was set above");
+            Box::pin(self.identify_target()).await?;
+            let mut source = starting.take().expect("it was set above");
+            if let Some(source) = source.quorate() {
+                source.set_identity(&self.identity);
+            }
             worker
                 .insert(Worker::new(source, target, listing, options, slots, self.status))
                 .run()
@@ -194,7 +207,7 @@ impl<'a> Context<'a> {
         tokio::select! {
             result = Box::pin(work) => result,
             () = Box::pin(self.hold()) => Ok(()),
-            () = Box::pin(self.follow_source()) => Ok(()),
+            () = Box::pin(self.follow_identities()) => Ok(()),
         }
     }
 
@@ -276,12 +289,25 @@ impl<'a> Context<'a> {
         }
     }
 
-    /// Never returns. The worker reports the failures of the source.
-    async fn follow_source(&self) {
+    /// Never returns. The worker reports the failures of both sides.
+    async fn follow_identities(&self) {
         loop {
             sleep(IDENTIFY_INTERVAL).await;
             drop(self.claim.identify().await);
+            drop(Box::pin(self.identify_target()).await);
         }
+    }
+
+    async fn identify_target(&self) -> Result<(), Error> {
+        let Claim { from, to, options, .. } = &*self.claim;
+        if matches!(from.registry, Registry::Quorate(_)) {
+            let current = identity::read(to, &options.origin.name, &self.status.namespace).await?;
+            let former = self.identity.get().current;
+            if current.is_some() && current != former {
+                self.identity.set(Identity { current, former });
+            }
+        }
+        Ok(())
     }
 
     /// Updates the metrics and the log of a process without a worker.

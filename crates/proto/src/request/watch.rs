@@ -61,6 +61,8 @@ pub struct Subscribe {
     pub from: Option<ResumePoint>,
     /// Whether to send the load of the instances as well.
     pub loads: bool,
+    /// The `mirror_id` and the `former_mirror_id`.
+    pub mirror: (Option<SessionId>, Option<SessionId>),
 }
 
 // === impl ProgressInterval ===
@@ -188,6 +190,10 @@ impl TryFrom<wire::Subscribe> for Subscribe {
                 revision: Revision::new(from.revision),
             }),
             loads: message.loads,
+            mirror: (
+                message.mirror_id.try_into().ok(),
+                message.former_mirror_id.try_into().ok(),
+            ),
         })
     }
 }
@@ -211,6 +217,8 @@ impl From<Subscribe> for wire::Subscribe {
                 revision: from.revision.get(),
             }),
             loads: subscribe.loads,
+            mirror_id: subscribe.mirror.0.map_or(0, SessionId::get),
+            former_mirror_id: subscribe.mirror.1.map_or(0, SessionId::get),
         }
     }
 }

@@ -33,6 +33,9 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 /// How long a member that is behind tries to catch up for a new stream. Without a quorum, its state has to do.
 const CATCH_UP_TIME: Duration = Duration::from_secs(1);
 
+/// How long the first stream of a cluster waits for a leader: enough for an election.
+const RECORD_TIME: Duration = Duration::from_secs(3);
+
 /// The staleness above which a member is behind. It is longer than an election takes.
 const STALENESS_MAX_MS: u64 = 5_000;
 
@@ -170,6 +173,12 @@ impl Stream {
         });
         stream.check_token().await?;
         stream.catalog()?;
+        let recorded = stream.call.registry().record_xds_use(RECORD_TIME).await;
+        recorded.map_err(|error| {
+            let message =
+                format!("the first xDS client of a cluster needs a quorum: retry, or use another member ({error})");
+            Error::new(Reason::NoQuorum, message)
+        })?;
         Ok(stream)
     }
 

@@ -186,6 +186,9 @@ async fn follow(consensus: &Consensus, rosters: &Rosters, mut member: Member) ->
             was_unobserved = false;
             true
         } else {
+            if consensus.view().uses_xds() {
+                rosters.set_uses_xds();
+            }
             // A stopped voter may start again out of reach. A shrink demotes members, and then deletes their hosts.
             let stays_closed = has_stopped && member.role == MemberRole::Learner;
             !rosters.uses_xds() || is_port_closed(&address).await.unwrap_or(stays_closed)
@@ -207,7 +210,7 @@ async fn follow(consensus: &Consensus, rosters: &Rosters, mut member: Member) ->
     }
 }
 
-/// Returns when the replicated state has the use of xDS, for new members and for snapshots.
+/// Returns when the replicated state has the use of xDS. Records the clients that came below feature level 4.
 async fn record_use(consensus: &Consensus, rosters: &Rosters) {
     while !consensus.view().uses_xds() {
         if rosters.uses_xds() {

@@ -240,6 +240,7 @@ fn waiting_to_wire(waiting: LaggingSession) -> pb::await_response::Waiting {
         connected: waiting.connected,
         rejection: waiting.rejection,
         former_member_id: waiting.former_member.map_or(0, MemberId::get),
+        mirror: waiting.is_mirror,
     }
 }
 
@@ -256,6 +257,7 @@ fn waiting_from_wire(message: pb::await_response::Waiting) -> Result<LaggingSess
         connected: message.connected,
         rejection: message.rejection,
         former_member: message.former_member_id.try_into().ok(),
+        is_mirror: message.mirror,
     })
 }
 
@@ -284,6 +286,7 @@ mod tests {
         (names, any::<(u64, bool)>()).prop_map(|((client, session, address), (acknowledged, connected))| {
             LaggingSession {
                 former_member: (acknowledged % 3).try_into().ok(),
+                is_mirror: !connected,
                 client: client.map(|client| client.parse().unwrap()),
                 session,
                 address,
@@ -356,6 +359,7 @@ mod tests {
             connected: true,
             rejection: None,
             former_member: u64::MAX.try_into().ok(),
+            is_mirror: true,
         };
         let status = PropagationStatus {
             applied: true,

@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use async_recursion::async_recursion as boxed;
 use prost::Message as _;
-use quorate_model::{MemberId, SessionId};
+use quorate_model::{MemberId, ReadableServices, SessionId, TokenId};
 use quorate_proto::peer as pb;
 use quorate_state::Command;
-use quorate_watch::{LastStreams, RosterClient, RosterPage, RosterPosition, Rosters, StoredRosters, Watcher};
+use quorate_watch::{LastStreams, Mirror, RosterClient, RosterPage, RosterPosition, Rosters, StoredRosters, Watcher};
 use tokio::time::timeout;
 use tonic::{Code, Status};
 
@@ -86,16 +86,26 @@ pub fn encode_rosters(stored: &StoredRosters) -> Vec<u8> {
         roster: Some(page_to_wire(page)),
     });
     let (entries, missing) = (copies.collect(), stored.missing.iter().map(client_to_wire).collect());
-    pb::StoredRosters { entries, missing }.encode_to_vec()
+    pb::StoredRosters {
+        entries,
+        missing,
+        only_mirrors: stored.only_mirrors,
+    }
+    .encode_to_vec()
 }
 
 /// The inverse of [`encode_rosters`]. `None` if the bytes are damaged.
 pub fn decode_rosters(bytes: &[u8]) -> Option<StoredRosters> {
-    let pb::StoredRosters { entries, missing } = pb::StoredRosters::decode(bytes).ok()?;
+    let pb::StoredRosters {
+        entries,
+        missing,
+        only_mirrors,
+    } = pb::StoredRosters::decode(bytes).ok()?;
     let copies = (entries.into_iter()).map(|it| Some((it.member_id.try_into().ok()?, page_from_wire(it.roster?)?)));
     Some(StoredRosters {
         copies: copies.collect::<Option<_>>()?,
         missing: missing.into_iter().map(client_from_wire).collect(),
+        only_mirrors,
     })
 }
 
@@ -112,6 +122,12 @@ fn client_to_wire(client: &RosterClient) -> pb::read_roster_response::Client {
         session_id: client.watcher.session.map_or(0, SessionId::get),
         address: client.watcher.address.clone(),
         services: client.services.to_vec(),
+        mirror: client.mirror.as_ref().map(|mirror| pb::read_roster_response::Mirror {
+            id: mirror.id.get(),
+            namespace: mirror.namespace.to_string(),
+            readable: mirror.patterns(),
+            token_id: mirror.token.map(TokenId::get),
+        }),
     }
 }
 
@@ -138,7 +154,17 @@ fn client_from_wire(client: pb::read_roster_response::Client) -> RosterClient {
             address: client.address,
         },
         services: client.services.into(),
+        mirror: client.mirror.and_then(mirror_from_wire).map(Box::new),
     }
+}
+
+fn mirror_from_wire(mirror: pb::read_roster_response::Mirror) -> Option<Mirror> {
+    Some(Mirror {
+        id: mirror.id.try_into().ok()?,
+        namespace: mirror.namespace.try_into().ok()?,
+        readable: ReadableServices::matching(mirror.readable.iter().filter_map(|it| it.parse().ok())),
+        token: mirror.token_id.and_then(|id| id.try_into().ok()),
+    })
 }
 
 fn page_from_wire(message: pb::ReadRosterResponse) -> Option<RosterPage> {
@@ -175,6 +201,12 @@ mod tests {
                 services,
                 stream,
                 former_member_id,
+                mirror: (stream % 2 == 1).then(|| pb::read_roster_response::Mirror {
+                    id: stream,
+                    namespace: "shop".to_owned(),
+                    readable: vec!["shop/w*".to_owned()],
+                    token_id: Some(1),
+                }),
             }
         });
         let entry = (1..9_u64, 1..=u64::MAX, vec(client.clone(), 0..4)).prop_map(|(member_id, run_id, changed)| {
@@ -185,8 +217,14 @@ mod tests {
             });
             pb::stored_rosters::Entry { member_id, roster }
         });
-        let file = (vec(entry, 1..4), vec(client, 0..2))
-            .prop_map(|(entries, missing)| pb::StoredRosters { entries, missing }.encode_to_vec());
+        let file = (vec(entry, 1..4), vec(client, 0..2)).prop_map(|(entries, missing)| {
+            pb::StoredRosters {
+                only_mirrors: missing.is_empty(),
+                entries,
+                missing,
+            }
+            .encode_to_vec()
+        });
         Fuzz::new("decode_rosters", file).round_trips(decode_rosters, |stored| encode_rosters(&stored));
     }
 }

@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use quorate_consensus::{PropagationQuery, PropagationStatus};
-use quorate_model::{Clock, LogIndex};
+use quorate_model::{Clock, FeatureLevel, LogIndex};
 use tokio::{sync::watch, time::sleep};
 
 use super::{AckStatus, ConsensusApi, Deadline, WatchSessions};
@@ -50,13 +50,17 @@ impl<Q: ConsensusApi, S: WatchSessions> LocalProgress<Q, S> {
         loop {
             changes.mark_unchanged();
             let started_at = self.clock.now();
-            let ack_status = self
+            let mut ack_status = self
                 .sessions
                 .progress(&query.scope, query.revision, &query.waiting_elsewhere);
             let duration = self.clock.now().saturating_sub(started_at);
             if is_last || !ack_status.lagging.iter().any(|session| session.connected) {
                 if !ack_status.applied_in.is_zero() {
                     sleep(ack_status.applied_in).await;
+                }
+                // A mirror may be at a member of an earlier release, which does not report its acknowledgements.
+                if self.consensus.view().feature_level() < FeatureLevel::TRAFFIC {
+                    ack_status.lagging.retain(|session| !session.is_mirror);
                 }
                 return status(ack_status);
             }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_consensus::PropagationStatus;
 use quorate_model::{MemberId, Revision, SessionId};
-use quorate_watch::LaggingSession;
+use quorate_watch::{LaggingSession, Mirror};
 
 use super::{Laggard, Propagation};
 
@@ -127,13 +127,12 @@ impl PropagationProgress {
     /// The result for the caller.
     pub(super) fn into_result(self) -> Propagation {
         // A disconnected session that has resumed at another member is reported there only.
-        let elsewhere: BTreeSet<SessionId> = {
-            let waiting = self.members.values().flat_map(MemberReport::waiting_sessions);
-            let connected = waiting.filter(|session| session.connected);
-            connected.filter_map(|session| session.session).collect()
-        };
+        let waiting = self.members.values().flat_map(MemberReport::waiting_sessions);
+        let connected = waiting.filter(|session| session.connected && !self.has_resumed(session));
+        let (elsewhere, names): (BTreeSet<_>, BTreeSet<_>) = connected.map(|it| (it.session, &it.client)).unzip();
         let is_elsewhere = |session: &LaggingSession| {
-            !session.connected && session.session.is_some_and(|session| elsewhere.contains(&session))
+            (session.is_mirror && names.contains(&session.client))
+                || (!session.connected && session.session.is_some() && elsewhere.contains(&session.session))
         };
         let (mut propagation, mut missing) = (Propagation::default(), BTreeSet::new());
         for (member, report) in &self.members {
@@ -148,14 +147,18 @@ impl PropagationProgress {
             let waiting = report
                 .waiting_sessions()
                 .filter(|session| !self.has_resumed(session) && !is_elsewhere(session))
-                // All members report the clients of a removed member.
+                // All members report the clients of a removed member, and several may have recorded a mirror.
                 .filter(|session| {
-                    session.former_member.is_none() || missing.insert((session.former_member, session.session))
+                    let member = session.former_member.filter(|_| !session.is_mirror);
+                    session.former_member.is_none() || missing.insert((member, session.session))
                 });
             for session in waiting {
                 propagation.add_laggard(|| Laggard {
                     member: session.former_member.unwrap_or(*member),
-                    session: (!is_unknown(session)).then(|| session.clone()),
+                    session: (!is_unknown(session)).then(|| LaggingSession {
+                        session: session.session.filter(|_| !session.is_mirror),
+                        ..session.clone()
+                    }),
                     problem: self.problem_of(session),
                 });
             }
@@ -182,6 +185,12 @@ impl PropagationProgress {
                  no member knows: once that earlier process has ended and its clients have moved, run `quorate xds \
                  dismiss --address {0}`",
                 session.address
+            )
+        } else if let Some(id) = session.session.filter(|_| session.is_mirror) {
+            format!(
+                "the mirror is stopped or disconnected, and its copies may still get traffic: start it, or remove its \
+                 copies and run `quorate xds dismiss --address {}`",
+                Mirror::label(id)
             )
         } else if session.former_member.is_some() {
             "the xDS client has fallen silent or lost its member, and may still call its last endpoints: restart the \

@@ -82,6 +82,7 @@ impl FakeSessions {
             connected: true,
             rejection: None,
             former_member: None,
+            is_mirror: false,
         };
         self.change(|all| all.push((scope(), waiting)));
     }

@@ -7,11 +7,13 @@ use quorate_model::{
     ClusterAction, Consistency, FeatureLevel, PageRequest, Permission, ReadableServices, ResumePoint, ServiceAction,
     keys::KeyScope,
 };
+use quorate_state::{Command, Outcome};
 use quorate_watch::{Dismissal, ProxyAccess, Rosters, lower_case};
 
 use crate::{
     CallerRegistry, Error, Header, ProxyClient, ProxySession, ProxyStatus, Share, WithHeader,
     registry::Shared,
+    route::Retry,
     watches::{KeyWatch, Parts, WatchStream, Watcher},
 };
 
@@ -49,6 +51,25 @@ impl CallerRegistry {
         let session = ProxySession::open(hub, client, Box::new(self.clone()));
         let session = session.ok_or_else(|| self.too_many(format!("{} watch streams", hub.sessions_max())))?;
         Ok((session, share))
+    }
+
+    /// Records the use of xDS before the first client gets endpoints. The other members could otherwise remove this
+    /// member while it is cut off, and assume that it has no clients.
+    #[boxed]
+    pub async fn record_xds_use(&self, time_left: Duration) -> Result<(), Error> {
+        let (state, rosters) = (self.shared.consensus.view(), Rosters::of(self.shared.consensus.hub()));
+        if state.uses_xds() || state.feature_level() < FeatureLevel::TRAFFIC || rosters.uses_xds() {
+            return Ok(());
+        }
+        let refused = |problem: String| Error::Refused { problem };
+        let command = Command::RecordXdsUse.encode().map_err(|it| refused(it.to_string()))?;
+        let deadline = self.deadline(time_left);
+        let applied = self.shared.route.propose(command, Retry::Idempotent, &deadline).await?;
+        if let Outcome::Rejected(rejection) = applied.outcome {
+            return Err(rejection.into());
+        }
+        rosters.set_uses_xds();
+        Ok(())
     }
 
     /// Lists the xDS streams of this member in the order of their opening. Also returns the number of the last one, if

@@ -5,9 +5,9 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use quorate_model::{MemberId, Revision, ServiceKey, SessionId, WatchScope};
+use quorate_model::{MemberId, ServiceKey, SessionId, WatchScope};
 
-use super::{RosterClient, lower_case, roster::service_hash};
+use super::{Mirror, RosterClient, lower_case, roster::service_hash};
 use crate::LaggingSession;
 
 /// The clients of five full members. At this limit, the older half is merged into summaries of their services.
@@ -58,12 +58,26 @@ impl Dismissal {
         self.address.as_deref().is_none_or(|wanted| forms.contains(&wanted))
     }
 
+    fn selects(&self, client: &RosterClient) -> bool {
+        let has_address = self.has_address(&client.watcher.address);
+        client.mirror.as_ref().map_or(has_address, |mirror| {
+            (has_address || self.has_address(&Mirror::label(mirror.id)))
+                && (self.service.clone()).is_none_or(|key| mirror.copies(&WatchScope::Service(key)))
+        })
+    }
+
     /// Adds the sessions of the selected clients to `dismissed`.
-    pub(super) fn apply<K: Ord>(&self, clients: &mut BTreeMap<K, RosterClient>, dismissed: &mut BTreeSet<MissingKey>) {
+    pub(super) fn apply<K: Ord>(
+        &self,
+        clients: &mut BTreeMap<K, RosterClient>,
+        is_exempt: impl Fn(&RosterClient) -> bool,
+        dismissed: &mut BTreeSet<MissingKey>,
+    ) {
         let hash = self.service.as_ref().map(|key| service_hash(&lower_case(key)));
         clients.retain(|_, client| {
-            let is_selected = self.has_address(&client.watcher.address)
-                && hash.is_none_or(|hash| client.services.binary_search(&hash).is_ok() != client.is_unknown());
+            let is_selected = self.selects(client)
+                && !is_exempt(client)
+                && hash.is_none_or(|hash| client.services.binary_search(&hash).is_ok() != client.lists_dismissed());
             let Some(member) = client.former_member.filter(|_| is_selected) else {
                 return true;
             };
@@ -100,7 +114,7 @@ impl MissingClients {
         let recent: BTreeSet<_> = self.recent.iter().copied().collect();
         let mut used = BTreeMap::<MemberId, BTreeSet<u64>>::new();
         self.clients.retain(|key, client| {
-            let is_kept = client.is_unknown() || recent.contains(key);
+            let is_kept = client.lists_dismissed() || recent.contains(key);
             if !is_kept {
                 used.entry(key.0).or_default().extend(client.services.iter());
             }
@@ -127,7 +141,13 @@ impl MissingClients {
             return;
         }
         if let Some(earlier) = self.clients.get(&(member, client.watcher.session)) {
-            let services: BTreeSet<_> = earlier.services.iter().chain(&*client.services).copied().collect();
+            let mut services: BTreeSet<_> = client.services.iter().copied().collect();
+            if client.mirror.is_some() {
+                // A mirror that has returned since a dismissal is awaited again.
+                services.retain(|hash| earlier.services.binary_search(hash).is_ok());
+            } else {
+                services.extend(earlier.services.iter().copied());
+            }
             client.services = services.into_iter().collect();
         }
         client.former_member = Some(member);
@@ -148,14 +168,10 @@ impl MissingClients {
         self.clients.len() != count
     }
 
-    /// The clients that use a service of a scope in lower case.
+    /// The xDS clients that use a service of a scope in lower case.
     pub(super) fn lagging(&self, scope: &WatchScope) -> Vec<LaggingSession> {
-        let users = self.clients.values().filter(|client| client.uses(scope));
-        let lagging = users.map(|client| LaggingSession {
-            former_member: client.former_member,
-            ..LaggingSession::of(&client.watcher, Revision::ZERO, false)
-        });
-        lagging.collect()
+        let users = self.clients.values().filter(|it| it.mirror.is_none() && it.uses(scope));
+        users.map(RosterClient::lagging).collect()
     }
 }
 

@@ -8,12 +8,12 @@ use std::{
     time::Duration,
 };
 
-use quorate_model::{MemberId, NamespaceName, RunId, ServiceKey, SessionId, WatchScope};
+use quorate_model::{MemberId, NamespaceName, Revision, RunId, ServiceKey, SessionId, WatchScope};
 use tokio::sync::{mpsc, oneshot};
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::{Dismissal, Presence, Proxy, StoredRosters, Table, lower_case, missing::MissingKey};
-use crate::{Hub, Watcher};
+use super::{Dismissal, Mirror, Presence, Proxy, StoredRosters, Table, lower_case, missing::MissingKey};
+use crate::{Hub, LaggingSession, Watcher};
 
 /// The services after which a page takes no further client. Listing them locks the hub for about a millisecond.
 const PAGE_SERVICES: usize = 10_000;
@@ -56,7 +56,8 @@ pub struct RosterPage {
     pub has_more: bool,
     /// The clients whose services have changed.
     pub changed: Vec<RosterClient>,
-    /// All clients that have arrived at the member, and have therefore left their previous member.
+    /// All clients that have arrived at the member, and have therefore left their previous member. Also the
+    /// records of mirrors that its subscriptions replace.
     pub arrived: Vec<SessionId>,
     /// The numbers of all streams, including those of silent clients.
     pub streams: Vec<u64>,
@@ -71,7 +72,7 @@ pub struct LastStreams {
     pub numbers: Vec<u64>,
 }
 
-/// An xDS client of a member.
+/// An xDS client of a member, or the record of a mirror.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RosterClient {
     /// The number of its stream. Several streams may have the same session.
@@ -80,9 +81,11 @@ pub struct RosterClient {
     pub former_member: Option<MemberId>,
     /// Its identity.
     pub watcher: Watcher,
-    /// The hashes of the services that it uses and may read, in ascending order. For the unknown clients of a member:
-    /// the services for which they were dismissed.
+    /// The hashes of the services that it uses and may read, in ascending order. For the unknown clients of a member,
+    /// and for a mirror: the services for which they were dismissed.
     pub services: Arc<[u64]>,
+    /// Present in the record of a mirror.
+    pub mirror: Option<Box<Mirror>>,
 }
 
 /// A client that a page may contain.
@@ -107,7 +110,8 @@ impl Rosters {
         while let Some((after, response)) = requests.recv().await {
             let sequence = after.filter(|after| after.run == run).map_or(0, |after| after.sequence);
             let after = RosterPosition { run, sequence };
-            let page = self.0.proxies().table().page(after, address, self.0.now());
+            let mut page = self.0.proxies().table().page(after, address, self.0.now());
+            page.arrived.extend(self.0.proxies().copies().replaced_mirrors());
             drop(response.send(page));
         }
     }
@@ -236,7 +240,8 @@ impl Rosters {
         dismissed.len()
     }
 
-    /// The content to store, if that has changed since the last call. A cluster without xDS stores nothing.
+    /// The content to store, if that has changed since the last call. A cluster without xDS and mirrors
+    /// stores nothing.
     pub fn take_changed(&self) -> Option<StoredRosters> {
         self.0.proxies().copies().take_changed()
     }
@@ -278,11 +283,24 @@ impl RosterClient {
                 address: address.to_owned(),
             },
             services: Arc::default(),
+            mirror: None,
         }
     }
 
     pub(super) fn is_unknown(&self) -> bool {
         self.watcher.session.is_none()
+    }
+
+    /// Whether its `services` are those for which it was dismissed.
+    pub(super) fn lists_dismissed(&self) -> bool {
+        self.is_unknown() || self.mirror.is_some()
+    }
+
+    pub(super) fn lagging(&self) -> LaggingSession {
+        LaggingSession {
+            former_member: self.former_member,
+            ..LaggingSession::of(&self.watcher, Revision::ZERO, false)
+        }
     }
 
     fn of(stream: u64, proxy: &Proxy, member: Option<MemberId>) -> Self {
@@ -294,6 +312,7 @@ impl RosterClient {
             former_member: member.filter(|_| proxy.presence == Presence::Absent && !services.is_empty()),
             watcher: proxy.watcher.clone(),
             services: services.into(),
+            mirror: None,
         }
     }
 
@@ -337,9 +356,10 @@ impl Table {
                 Source::Stream(number, proxy) => (RosterClient::of(number, proxy, self.member), proxy.services.len()),
                 Source::Adopted(client) => (client.clone(), client.services.len()),
             };
+            let patterns = client.mirror.as_ref().map_or(0, |it| it.patterns().concat().len());
             changed.push(client);
             position.sequence = *sequence;
-            count += examined;
+            count += examined + patterns / size_of::<u64>();
             if count >= PAGE_SERVICES {
                 break;
             }

@@ -10,6 +10,7 @@ use quorate_model::{MemberId, RunId, SessionId};
 
 use super::{
     Dismissal, RosterClient, RosterPage, RosterPosition,
+    mirrors::Subscribed,
     missing::{MissingClients, MissingKey},
     roster::UNKNOWN_STREAM,
 };
@@ -23,6 +24,10 @@ pub(super) struct RosterCopies {
     pub(super) missing: MissingClients,
     /// Whether the cluster has ever had an xDS client.
     pub(super) uses_xds: bool,
+    /// Whether it has ever had a mirror.
+    pub(super) has_mirrors: bool,
+    /// The subscriptions of mirrors at this member.
+    pub(super) subscribed: BTreeMap<u64, Subscribed>,
     pub(super) has_changed: bool,
 }
 
@@ -45,6 +50,8 @@ pub struct StoredRosters {
     pub copies: Vec<(MemberId, RosterPage)>,
     /// The missing clients, each with its former member.
     pub missing: Vec<RosterClient>,
+    /// Whether the cluster has had no xDS client.
+    pub only_mirrors: bool,
 }
 
 // === impl RosterCopies ===
@@ -52,6 +59,11 @@ pub struct StoredRosters {
 impl RosterCopies {
     pub(super) fn position(&self, member: MemberId) -> Option<RosterPosition> {
         Some(self.members.get(&member)?.position)
+    }
+
+    pub(super) fn all_clients(&self) -> impl Iterator<Item = &RosterClient> {
+        let copied = self.members.values().flat_map(|copy| copy.clients.values());
+        copied.chain(self.missing.clients.values())
     }
 
     pub(super) fn record(&mut self, member: MemberId, page: Option<RosterPage>) {
@@ -69,8 +81,10 @@ impl RosterCopies {
             if client.services.is_empty() && client.former_member.is_none() {
                 self.has_changed |= copy.clients.remove(&client.stream).is_some();
             } else {
+                self.uses_xds |= client.mirror.is_none();
+                self.has_mirrors |= client.mirror.is_some();
+                self.has_changed = true;
                 copy.clients.insert(client.stream, client);
-                (self.has_changed, self.uses_xds) = (true, true);
             }
         }
         self.remove_arrived(&page.arrived);
@@ -120,7 +134,9 @@ impl RosterCopies {
 
     /// Removes clients from the missing clients, and from the copies that their members no longer update.
     fn remove_arrived(&mut self, arrived: &[SessionId]) {
-        let arrived: BTreeSet<_> = arrived.iter().copied().map(Some).collect();
+        let subscribed = self.subscribed_mirrors();
+        let arrived = arrived.iter().copied().map(Some);
+        let arrived: BTreeSet<_> = arrived.filter(|id| !subscribed.contains(id)).collect();
         self.has_changed |= (self.missing).remove_if(|client| arrived.contains(&client.watcher.session));
         for copy in self.members.values_mut().filter(|copy| !copy.is_responding) {
             let count = copy.clients.len();
@@ -156,9 +172,12 @@ impl RosterCopies {
 
     /// Also changes the copies, because their members may stop before they report the dismissal.
     pub(super) fn dismiss(&mut self, dismissal: &Dismissal, dismissed: &mut BTreeSet<MissingKey>) {
-        dismissal.apply(&mut self.missing.clients, dismissed);
+        let subscribed = self.subscribed_mirrors();
+        let is_subscribed = |client: &RosterClient| subscribed.contains(&client.watcher.session);
+        dismissal.apply(&mut self.missing.clients, is_subscribed, dismissed);
         for copy in self.members.values_mut() {
-            dismissal.apply(&mut copy.clients, dismissed);
+            // Only its member knows whether a mirror is subscribed.
+            dismissal.apply(&mut copy.clients, |client| client.mirror.is_some(), dismissed);
         }
         self.has_changed |= !dismissed.is_empty();
     }
@@ -173,14 +192,16 @@ impl RosterCopies {
             streams: Vec::new(),
         };
         let copies = self.members.iter().filter(|(_, copy)| !copy.clients.is_empty());
-        (mem::take(&mut self.has_changed) && self.uses_xds).then(|| StoredRosters {
+        (mem::take(&mut self.has_changed) && (self.uses_xds || self.has_mirrors)).then(|| StoredRosters {
+            only_mirrors: !self.uses_xds,
             copies: copies.map(|(member, copy)| (*member, page(copy))).collect(),
             missing: self.missing.clients.values().cloned().collect(),
         })
     }
 
     pub(super) fn restore(&mut self, stored: StoredRosters) {
-        self.uses_xds = true;
+        self.uses_xds |= !stored.only_mirrors;
+        self.has_mirrors |= stored.only_mirrors;
         for (member, page) in stored.copies {
             let mut copy = RosterCopy::new(page.position, &page.address);
             copy.clients

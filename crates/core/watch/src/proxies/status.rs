@@ -58,7 +58,7 @@ impl Proxies {
             .filter(|proxy| proxy.presence == Presence::Connected);
         let silent = table.open.values().filter(|proxy| proxy.presence == Presence::Absent);
         ProxyCounts {
-            missing: table.adopted.len() + silent.count(),
+            missing: table.adopted.values().filter(|(_, it)| it.mirror.is_none()).count() + silent.count(),
             streams: connected.clone().count(),
             rejecting: connected.filter(|proxy| proxy.is_rejecting).count(),
         }
@@ -78,7 +78,7 @@ impl ProxyStatus {
         let mut listed: BTreeMap<_, _> = streams.take(size + 1).collect();
         for (_, client) in hub.proxies().table().adopted.values() {
             let fits = listed.len() <= size || listed.last_key_value().is_some_and(|(last, _)| client.stream < *last);
-            if client.stream > after && fits {
+            if client.stream > after && fits && client.mirror.is_none() {
                 listed.insert(client.stream, Self::missing(client));
                 if listed.len() > size + 1 {
                     listed.pop_last();

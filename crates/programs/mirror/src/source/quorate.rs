@@ -1,6 +1,6 @@
 //! A namespace of Quorate as the source: a watch that is acknowledged by hand.
 
-use std::{collections::BTreeMap, future::pending, mem, rc::Rc, time::Duration};
+use std::{cell::Cell, collections::BTreeMap, future::pending, mem, rc::Rc, time::Duration};
 
 use futures::{
     FutureExt as _, StreamExt as _,
@@ -22,6 +22,7 @@ use crate::{
     Error, ErrorKind, Side,
     consul::NodeMeta,
     copy::{Format, Item, Items, Key},
+    identity::Identity,
 };
 
 /// The largest staleness of a current source: longer than an election.
@@ -72,6 +73,7 @@ struct Cluster {
     namespace: NamespaceName,
     /// Whether the copies get the metadata of their nodes.
     copies_nodes: bool,
+    identity: Rc<Cell<Identity>>,
 }
 
 /// The nodes of the Consul API that have metadata, by name.
@@ -169,12 +171,15 @@ impl Cluster {
         Ok((access, nodes))
     }
 
-    /// Waits until the access or the nodes differ from those of the running watch, if there is one.
-    async fn prepare_watch(self, known: Option<(Access, Nodes)>, pause: Duration) -> Result<Start, Error> {
+    /// Waits until the access, the nodes or the identity differ from those of the running watch, if there is one.
+    async fn prepare_watch(self, known: Option<((Access, Nodes), Identity)>, pause: Duration) -> Result<Start, Error> {
         sleep(pause).await;
         let (access, nodes) = loop {
             match Box::pin(self.access_and_nodes()).await {
-                Ok(found) if known.as_ref() == Some(&found) => {}
+                Ok(found)
+                    if known
+                        .as_ref()
+                        .is_some_and(|it| it.0 == found && it.1 == self.identity.get()) => {}
                 // The running watch notices an outage by itself.
                 Err(error) if known.is_some() && error.kind == ErrorKind::Unavailable => {}
                 result => break result?,
@@ -213,6 +218,7 @@ impl QuorateSource {
             side: Rc::clone(side),
             namespace: namespace.clone(),
             copies_nodes: format.is_consul && *namespace == *SERVICES,
+            identity: Rc::default(),
         };
         Self {
             opening: cluster.clone().prepare_watch(None, Duration::ZERO).boxed_local(),
@@ -241,18 +247,19 @@ impl QuorateSource {
         }
     }
 
-    /// Blocks all barriers of the namespace until the first watch has a state. The filter matches no instance.
+    /// Blocks all barriers of the namespace until the first watch has a state.
     pub(crate) async fn block(&mut self) {
         if self.is_blocking() {
             return;
         }
-        let nothing = Filter {
-            address: Some("mirror.invalid".parse().expect("it is a host name")),
-            ..filter()
-        };
-        let watch = self.cluster.client.watch_namespace(nothing);
+        let watch = self.cluster.client.watch_namespace(no_instances());
         // The first watch reports the same error.
         drop(Watcher::next(self.replaced.insert(watch.acknowledge_by_hand().open())).await);
+    }
+
+    /// Lets the watches state this identity, and follow its changes.
+    pub(crate) fn set_identity(&mut self, identity: &Rc<Cell<Identity>>) {
+        self.cluster.identity = Rc::clone(identity);
     }
 
     pub(crate) fn is_blocking(&self) -> bool {
@@ -295,7 +302,9 @@ impl QuorateSource {
     }
 
     fn open(&mut self, start: Start) -> Option<Event> {
+        let identity = self.cluster.identity.get();
         let watch = self.cluster.client.watch_namespace(filter());
+        let watch = watch.for_mirror(identity.current, identity.former);
         let previous = self.watcher.replace(watch.acknowledge_by_hand().open());
         self.replaced = self.replaced.take().or(previous);
         self.generation += 1;
@@ -303,7 +312,7 @@ impl QuorateSource {
         self.nodes.clone_from(&start.nodes);
         let cluster = self.cluster.clone();
         self.opening = cluster
-            .prepare_watch(Some((start.access, start.nodes)), RULES_INTERVAL)
+            .prepare_watch(Some(((start.access, start.nodes), identity)), RULES_INTERVAL)
             .boxed_local();
         (self.generation == 1).then_some(Event::Listed(start.services))
     }
@@ -379,13 +388,15 @@ impl QuorateSource {
         self.holds.remove(service);
     }
 
-    /// Ends all subscriptions, so that barriers do not wait for a process that has exited.
+    /// Ends all subscriptions, so that barriers wait only for the next process. The holds end last, because the watch
+    /// has acknowledged their changes.
     pub(crate) async fn close(&mut self) {
         let mut holds = mem::take(&mut self.holds);
         let services: Vec<_> = holds.keys().cloned().collect();
         let holds = services.iter().filter_map(|service| holds.remove(service));
-        let watchers = holds.chain(self.watcher.take()).chain(self.replaced.take());
+        let watchers = self.replaced.take().into_iter().chain(self.watcher.take());
         join_all(watchers.map(Watcher::close)).await;
+        join_all(holds.map(Watcher::close)).await;
     }
 }
 
@@ -404,6 +415,13 @@ fn filter() -> Filter {
         ..Filter::default()
     };
     all.with_origin(OriginFilter::Local)
+}
+
+pub(crate) fn no_instances() -> Filter {
+    Filter {
+        address: Some("mirror.invalid".parse().expect("it is a host name")),
+        ..filter()
+    }
 }
 
 fn reaches(rule: &Rule, namespace: &NamespaceName) -> bool {

@@ -262,6 +262,7 @@ fn damaged_watch_requests_do_not_panic() {
             watched,
             from,
             loads,
+            mirror: ((id.get() % 3).try_into().ok(), (id.get() % 5).try_into().ok()),
         })
     });
     let acknowledge = (subscription(), any::<u64>()).prop_map(|(id, revision)| WatchMessage::Acknowledge {

@@ -92,6 +92,7 @@ mod tests {
             connected: true,
             rejection: None,
             former_member: None,
+            is_mirror: false,
         };
         let laggard = |session: Option<LaggingSession>| Laggard {
             member: MemberId::FIRST,

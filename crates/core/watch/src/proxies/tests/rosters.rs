@@ -1,5 +1,7 @@
 //! The clients of member 2 in the barriers of member 1.
 
+mod mirrors;
+
 use futures::FutureExt as _;
 use quorate_model::MemberId;
 

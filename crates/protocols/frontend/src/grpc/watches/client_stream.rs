@@ -260,11 +260,12 @@ impl<S: Stream<Item = Message> + Send + Unpin> ClientStream<S> {
             watched,
             from,
             loads,
+            mirror,
         } = subscribe;
         let subscribed = match self.call.retain(filter_memory) {
             Ok(memory) => {
                 self.filters.extend(memory.map(|memory| (id, memory)));
-                let subscribed = self.watch.subscribe(id, watched, from, loads).await;
+                let subscribed = self.watch.subscribe(id, watched, from, loads, mirror).await;
                 subscribed.map_err(status)
             }
             Err(error) => Err(error.into()),

@@ -1,0 +1,222 @@
+//! The mirrors that have subscribed at this member. Their copies get traffic even while no process maintains them.
+//!
+//! The record of a mirror is among the missing clients from its first subscription on, so the rosters and their file keep
+//! it. A barrier names it unless a subscription with its id has acknowledged the write, at any member. A disconnect or a
+//! takeover therefore changes no record, and cannot race with a barrier.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use quorate_model::{NamespaceName, ReadableServices, ServicePattern, SessionId, TokenId, WatchScope};
+use xxhash_rust::xxh3::xxh3_64;
+
+use super::{
+    Proxies, RosterClient, lower_case, missing::MissingKey, roster::service_hash, roster_copies::RosterCopies,
+};
+use crate::{AckStatus, Hub, LaggingSession, WatchSession, WrittenScope};
+
+/// The records of a token, and its subscriptions: 16 mirrors with the most namespaces.
+const PER_TOKEN_MAX: usize = 1_024;
+
+/// Each barrier reads all records. Beyond this number, a token gets only [`RESERVED_PER_TOKEN`].
+const SHARED_MAX: usize = 4_096;
+
+/// One mirror with the most namespaces, during a change of its rules.
+const RESERVED_PER_TOKEN: usize = 128;
+
+/// A mirror of one namespace.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Mirror {
+    /// Identifies its copies, across processes. Clients do not get it, because they could acknowledge with it.
+    pub id: SessionId,
+    /// The namespace.
+    pub namespace: NamespaceName,
+    /// The services that it may read, as far as they matter for the namespace.
+    pub readable: ReadableServices,
+    /// Its token.
+    pub token: Option<TokenId>,
+}
+
+/// The subscription of a mirror. Its record stays when it is dropped.
+#[derive(Debug)]
+pub struct MirrorSubscription {
+    hub: Hub,
+    number: u64,
+}
+
+/// The state of a [`MirrorSubscription`].
+#[derive(Debug)]
+pub(super) struct Subscribed {
+    /// The number of its watch session.
+    session: u64,
+    mirror: Mirror,
+    former: Option<SessionId>,
+    /// Absent if the mirror has no copies any more.
+    record: Option<MissingKey>,
+    /// Whether the target has followed this subscription, and so has no copies of other services.
+    has_acknowledged: bool,
+}
+
+// === impl Mirror ===
+
+impl Mirror {
+    /// Selects a mirror in a dismissal, instead of the changing addresses of its processes.
+    pub fn label(id: SessionId) -> String {
+        format!("mirror-{:06x}", id.get() >> 40)
+    }
+
+    /// The readable services as texts.
+    pub fn patterns(&self) -> Vec<String> {
+        match &self.readable {
+            ReadableServices::All => vec![ServicePattern::all().to_string()],
+            ReadableServices::Matching(patterns) => patterns.iter().map(ToString::to_string).collect(),
+        }
+    }
+
+    pub(super) fn copies(&self, scope: &WatchScope) -> bool {
+        *scope.namespace() == self.namespace && self.readable.within(scope).reaches(&self.namespace)
+    }
+
+    /// Differs for other permissions, so that a client cannot narrow the record of another one.
+    fn record_id(&self) -> Option<SessionId> {
+        let text = format!("{} {} {}", self.id.get(), self.namespace, self.patterns().join(" "));
+        (xxh3_64(text.as_bytes()) | 1).try_into().ok()
+    }
+
+    fn may_replace(&self, other: &Self) -> bool {
+        (self.token.is_some() && self.token == other.token)
+            || match (&self.readable, &other.readable) {
+                (ReadableServices::All, _) => true,
+                (ReadableServices::Matching(_), ReadableServices::All) => false,
+                (ReadableServices::Matching(own), ReadableServices::Matching(others)) => {
+                    others.iter().all(|pattern| own.binary_search(pattern).is_ok())
+                }
+            }
+    }
+}
+
+// === impl MirrorSubscription ===
+
+impl MirrorSubscription {
+    /// Records a mirror, unless its own id is the `former` one. The error is the limit that its token has reached.
+    pub fn open(hub: &Hub, session: &WatchSession, mirror: Mirror, former: Option<SessionId>) -> Result<Self, usize> {
+        let mut copies = hub.proxies().copies();
+        let member = hub.proxies().table().member.filter(|_| former != Some(mirror.id));
+        let record = member.map(|member| (member, mirror.record_id()));
+        check_limit(copies.subscribed.values().map(|it| it.mirror.token), mirror.token)?;
+        if let Some((member, id)) = record {
+            if !copies.missing.clients.contains_key(&(member, id)) {
+                let own = copies.missing.clients.iter().filter(|(key, _)| key.0 == member);
+                check_limit(own.filter_map(|(_, it)| Some(it.mirror.as_ref()?.token)), mirror.token)?;
+            }
+            let mut client = RosterClient::unknown(&session.watcher().address);
+            client.watcher.client.clone_from(&session.watcher().client);
+            (client.watcher.session, client.mirror) = (id, Some(Box::new(mirror.clone())));
+            copies.missing.add(member, client);
+            (copies.has_changed, copies.has_mirrors) = (true, true);
+        }
+        let number = copies.subscribed.last_key_value().map_or(0, |(last, _)| last + 1);
+        let subscribed = Subscribed {
+            session: session.number(),
+            mirror,
+            former,
+            record,
+            has_acknowledged: false,
+        };
+        copies.subscribed.insert(number, subscribed);
+        Ok(Self {
+            hub: hub.clone(),
+            number,
+        })
+    }
+
+    /// Records an acknowledgement. From then on, the subscription replaces the earlier records of the mirror.
+    pub fn acknowledge(&self) {
+        if let Some(subscribed) = self.hub.proxies().copies().subscribed.get_mut(&self.number) {
+            subscribed.has_acknowledged = true;
+        }
+    }
+}
+
+impl Drop for MirrorSubscription {
+    fn drop(&mut self) {
+        self.hub.proxies().copies().subscribed.remove(&self.number);
+    }
+}
+
+fn check_limit(tokens: impl Iterator<Item = Option<TokenId>>, token: Option<TokenId>) -> Result<(), usize> {
+    let (all, own) = tokens.fold((0, 0), |(all, own), it| (all + 1, own + usize::from(it == token)));
+    let limit = if all < SHARED_MAX {
+        PER_TOKEN_MAX
+    } else {
+        RESERVED_PER_TOKEN
+    };
+    if own < limit { Ok(()) } else { Err(limit) }
+}
+
+// === impl Proxies ===
+
+impl Proxies {
+    /// The mirrors in a barrier. `acknowledged` has the numbers of the watch sessions that have the write, in order.
+    pub(crate) fn mirror_status(&self, written: &WrittenScope, acknowledged: &[u64]) -> AckStatus {
+        let mut status = AckStatus::default();
+        // Mirrors copy neither keys nor copies.
+        let WrittenScope::Services(scope) = written else {
+            return status;
+        };
+        let copies = self.copies();
+        let current = (copies.subscribed.values()).filter(|it| {
+            it.record.is_some() && acknowledged.binary_search(&it.session).is_ok() && it.mirror.copies(scope)
+        });
+        let mut seen: BTreeSet<_> = current.map(|it| it.mirror.id).collect();
+        status.resumed.extend(seen.iter().copied());
+        let hash = match scope {
+            WatchScope::Service(key) => Some(service_hash(&lower_case(key))),
+            WatchScope::Prefix(..) | WatchScope::Namespace(_) => None,
+        };
+        for client in copies.missing.clients.values() {
+            if let Some(mirror) = &client.mirror
+                && mirror.copies(scope)
+                && hash.is_none_or(|hash| client.services.binary_search(&hash).is_err())
+                && seen.insert(mirror.id)
+            {
+                status.lagging.push(LaggingSession {
+                    session: Some(mirror.id),
+                    is_mirror: true,
+                    ..client.lagging()
+                });
+            }
+        }
+        status
+    }
+}
+
+// === impl RosterCopies ===
+
+impl RosterCopies {
+    /// The records, of any member, that the subscriptions at this member replace.
+    pub(super) fn replaced_mirrors(&self) -> BTreeSet<SessionId> {
+        let (mut records, mut replaced) = (BTreeMap::<_, Vec<_>>::new(), BTreeSet::new());
+        for client in self.all_clients().take_while(|_| !self.subscribed.is_empty()) {
+            if let Some(mirror) = client.mirror.as_deref() {
+                records
+                    .entry((mirror.id, &mirror.namespace))
+                    .or_default()
+                    .push((client.watcher.session, mirror));
+            }
+        }
+        for own in self.subscribed.values().filter(|it| it.has_acknowledged) {
+            let ids = own.former.into_iter().chain([own.mirror.id]);
+            for &(record, mirror) in ids.filter_map(|id| records.get(&(id, &own.mirror.namespace))).flatten() {
+                if own.record.is_none_or(|key| key.1 != record) && own.mirror.may_replace(mirror) {
+                    replaced.extend(record);
+                }
+            }
+        }
+        replaced
+    }
+
+    /// The records of the subscriptions at this member. They cannot be removed.
+    pub(super) fn subscribed_mirrors(&self) -> BTreeSet<Option<SessionId>> {
+        self.subscribed.values().filter_map(|it| Some(it.record?.1)).collect()
+    }
+}

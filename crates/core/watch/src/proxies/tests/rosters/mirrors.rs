@@ -1,0 +1,90 @@
+//! The records of the mirror with the id 7.
+
+use quorate_model::TokenId;
+
+use super::*;
+use crate::WrittenScope;
+
+impl TestHub {
+    fn mirror(&self, (id, former): (u64, u64), token: u64, readable: &str) -> Result<MirrorSubscription, usize> {
+        let mirror = Mirror {
+            id: id.try_into().unwrap(),
+            namespace: "shop".parse().unwrap(),
+            readable: ReadableServices::matching(readable.parse().ok()),
+            token: Some(TokenId::from_random(token)),
+        };
+        MirrorSubscription::open(
+            &self.hub,
+            &self.hub.open_internal_session(),
+            mirror,
+            former.try_into().ok(),
+        )
+    }
+
+    fn awaits(&self, name: &str) -> bool {
+        self.missing_in(WatchScope::Service(service(name))) == [7]
+    }
+}
+
+#[tokio::test]
+async fn mirror_is_named_for_its_services_after_a_restart_and_the_removal_of_its_member() {
+    let (own, other) = (TestHub::new(), TestHub::serving(1));
+    drop(other.mirror((7, 0), 1, "shop/w*").unwrap());
+    other.rosters().update(&[id(2)]);
+    own.copy(2, &other).await;
+    for hub in [own.restarted(), other.restarted(), own] {
+        assert_eq!([hub.awaits("web"), hub.awaits("db")], [true, false]);
+        assert_eq!((hub.rosters().uses_xds(), hub.hub.status().proxies.missing), (false, 0));
+        let copies = WrittenScope::Copies(service("web"));
+        assert_eq!(hub.hub.ack_status(&copies, Revision::new(1), &[]).lagging, []);
+    }
+}
+
+#[tokio::test]
+async fn dismissal_applies_only_while_the_mirror_is_away() {
+    let hub = TestHub::serving(1);
+    drop(hub.mirror((7, 0), 1, "shop/*").unwrap());
+    assert_eq!(hub.dismiss(Some("web"), None), 1);
+    assert_eq!([hub.awaits("web"), hub.awaits("db")], [false, true]);
+    let returned = hub.mirror((7, 0), 1, "shop/*").unwrap();
+    assert_eq!(hub.dismiss(None, None), 0);
+    drop(returned);
+    assert!(hub.awaits("web"));
+    assert_eq!(hub.dismiss(None, Some("mirror-000000")), 1);
+    assert!(!hub.awaits("web"));
+}
+
+#[tokio::test]
+async fn record_is_replaced_after_an_acknowledgement_with_its_token_or_its_permissions() {
+    for (ids, token, readable, stays) in [
+        ((7, 0), 2, "shop/web", true),
+        ((7, 0), 2, "shop/db", true),
+        ((7, 7), 2, "shop/db", true),
+        ((8, 0), 1, "shop/web", true),
+        ((7, 0), 1, "shop/db", false),
+        ((7, 7), 2, "shop/web", false),
+        ((8, 7), 2, "*/*", false),
+    ] {
+        let (own, other) = (TestHub::serving(1), TestHub::serving(2));
+        drop(own.mirror((7, 0), 1, "shop/web").unwrap());
+        own.rosters().update(&[id(2)]);
+        other.copy(1, &own).await;
+        let successor = other.mirror(ids, token, readable).unwrap();
+        own.copy(3, &other).await;
+        assert!(own.awaits("web"));
+        successor.acknowledge();
+        own.copy(3, &other).await;
+        assert_eq!(own.awaits("web"), stays, "{ids:?} with token {token} for {readable}");
+    }
+}
+
+#[tokio::test]
+async fn token_at_its_limit_of_mirrors_keeps_its_own_and_leaves_room_for_others() {
+    let hub = TestHub::serving(1);
+    let refusal = |mirror: u64, token: u64| hub.mirror((mirror, 0), token, "shop/*").err();
+    assert_eq!((1..=1_024).find_map(|mirror| refusal(mirror, 1)), None);
+    assert_eq!(
+        [refusal(2_000, 1), refusal(7, 1), refusal(2_000, 2)],
+        [Some(1_024), None, None]
+    );
+}
