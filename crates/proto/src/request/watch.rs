@@ -17,6 +17,7 @@ pub use quorate_model::ResumePoint;
 
 /// A message of a watching client.
 #[derive(Debug, Clone, PartialEq, Eq)]
+#[allow(clippy::large_enum_variant, reason = "messages are converted one at a time")]
 pub enum WatchMessage {
     /// Identifies the client.
     Open(Open),
