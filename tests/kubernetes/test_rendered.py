@@ -18,10 +18,10 @@ class Rendered(release.Namespace):
     def setUp(self) -> None:
         super().setUp()
         *self.preparation, self.installation = manual("TLS and tokens")
-        self.render, self.delete_jobs, self.apply, self.demote = manual("Other tools than Helm")
+        self.render, self.delete_jobs, *self.before, self.apply, self.demote = manual("Other tools than Helm")
 
     def deploy(self, values: str = "", flags: str = "") -> None:
-        self.follow([f"{self.render} {values}", self.delete_jobs, f"{self.apply} {flags}", WAIT])
+        self.follow([f"{self.render} {values}", self.delete_jobs, *self.before, f"{self.apply} {flags}", WAIT])
 
     def fill(self) -> None:
         self.cluster = Release(self)
@@ -67,7 +67,8 @@ class Rendered(release.Namespace):
         self.deploy("--set stopped=true")
         self.follow([manual("Restore a backup")[1]])
         self.deploy("--set restore.snapshot=newest")
-        self.deploy()
+        self.deploy(flags="--prune --selector app.kubernetes.io/instance=quorate")
+        self.assertNotIn("deletionTimestamp", self.get("pvc/data-quorate-0")["metadata"])
         self.cluster_id = self.cluster.wait_for_voters(3)
         self.assert_intact()
 
@@ -78,11 +79,11 @@ class Rendered(release.Namespace):
         self.follow(self.preparation)
         self.deploy()
         self.fill()
-        for replicas in (5, 3):
+        for replicas in (5, 1, 3):
             self.deploy(f"--set replicas={replicas}")
             self.assert_intact(replicas)
         self.cluster.execute(0, *self.demote.replace("registry", self.namespace).split(" -- quorate ")[1].split())
-        self.deploy("--set replicas=1")
+        self.follow([f"{self.render} --set replicas=1", self.delete_jobs, self.apply, WAIT])
         self.assert_intact(1)
 
     def test_phases_of_argo_cd_protect_a_cluster_in_the_namespace_of_kustomize(self):

@@ -116,6 +116,15 @@ impl Api {
         .map_err(|failure| failure.problem(&format!("get the namespace kube-system from {}", self.server)))
     }
 
+    /// Creates a volume claim by server-side apply, which a role can limit to one name.
+    pub(crate) async fn apply_claim(&self, namespace: &str, claim: &Value) -> Result<(), Problem> {
+        let name = claim["metadata"]["name"].as_str().unwrap_or_default();
+        let claims = Request::new(format!("/api/v1/namespaces/{namespace}/persistentvolumeclaims"));
+        let request = claims.patch(name, &patch_params(), &Patch::Apply(claim));
+        let applied = self.send::<serde::de::IgnoredAny>(request).await.map(drop);
+        applied.map_err(|failure| failure.problem(&format!("create the claim {name}")))
+    }
+
     async fn send<T: DeserializeOwned>(&self, request: BuiltRequest) -> Result<T, Failure> {
         let request = request.map_err(kube::Error::BuildRequest)?;
         with_deadline(self.client.request(request)).await

@@ -24,6 +24,9 @@ pub(crate) struct Record {
     /// The config map together with which Kubernetes deletes it.
     #[arg(long)]
     owner: String,
+    /// A volume claim to create first.
+    #[arg(long, value_name = "JSON", value_parser = str::parse::<Value>)]
+    claim: Option<Value>,
     /// The keys to set. Other keys stay.
     #[arg(value_name = "KEY=VALUE", required = true, value_parser = parse_entry)]
     entries: Vec<(String, String)>,
@@ -33,7 +36,12 @@ pub(crate) struct Record {
 
 impl Record {
     pub(crate) async fn run(&self) -> Result<(), String> {
-        let maps = self.kubernetes.api()?.collection(Kind::ConfigMap, &self.namespace);
+        let api = self.kubernetes.api()?;
+        if let Some(claim) = &self.claim {
+            let applied = api.apply_claim(&self.namespace, claim).await;
+            applied.map_err(|problem| problem.message)?;
+        }
+        let maps = api.collection(Kind::ConfigMap, &self.namespace);
         let action = format!("write the ConfigMap {}", self.name);
         let written = self.write(&maps).await;
         written.map_err(|failure| failure.problem(&action).message)

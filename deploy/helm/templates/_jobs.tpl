@@ -19,6 +19,9 @@ apiVersion: batch/v1
 kind: Job
 metadata:
   {{- include "quorate.metadata" (list $root $suffix $component) | nindent 2 }}
+    {{- if hasPrefix "pre-" (get $annotations "helm.sh/hook") }}
+    quorate.io/phase: before
+    {{- end }}
   annotations:
     # For changes after the rendering, such as another image.
     kustomize.toolkit.fluxcd.io/force: enabled

@@ -64,6 +64,9 @@ rules:
   - {apiGroups: [""], resources: [configmaps], resourceNames: [{{ $name }}-members], verbs: [get]}
   # Some clusters require `delete` for setting an owner.
   - {apiGroups: [""], resources: [configmaps], resourceNames: [{{ $name }}-created], verbs: [create, patch, delete]}
+  {{- if .Values.restore.snapshot }}
+  - {apiGroups: [""], resources: [persistentvolumeclaims], resourceNames: [data-{{ $name }}-0], verbs: [create, patch]}
+  {{- end }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding

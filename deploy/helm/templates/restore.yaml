@@ -39,19 +39,43 @@ template:
         persistentVolumeClaim: {claimName: {{ include "quorate.backupClaim" . | quote }}}
 {{- end -}}
 
-{{- if .Values.restore.snapshot }}
-# The volume of the first member, under the name that the StatefulSet uses.
+{{- /* The volume of the first member, under the name that the StatefulSet uses. Helm can adopt it in a second attempt. */ -}}
+{{- define "quorate.restoreClaim" -}}
 apiVersion: v1
 kind: PersistentVolumeClaim
 metadata:
   name: data-{{ include "quorate.name" . }}-0
-  namespace: {{ quote .Release.Namespace }}
   labels:
     {{- include "quorate.labels" (list . "member") | nindent 4 }}
+    app.kubernetes.io/managed-by: Helm
   annotations:
+    meta.helm.sh/release-name: {{ quote .Release.Name }}
+    meta.helm.sh/release-namespace: {{ quote .Release.Namespace }}
     {{- include "quorate.retained" . | nindent 4 }}
 spec:
   {{- include "quorate.claim" .Values.storage | nindent 2 }}
+{{- end -}}
+
+{{- define "quorate.claimJob" -}}
+{{- $flag := include "quorate.restoreClaim" . | fromYaml | toJson | print "--claim=" | quote -}}
+template:
+  metadata:
+    {{- include "quorate.podMetadata" (list . "claim") | nindent 4 }}
+  spec:
+    {{- include "quorate.podWithAccount" (list . "-record") | nindent 4 }}
+    restartPolicy: OnFailure
+    containers:
+      - {{ include "quorate.record" (list . $flag) | indent 8 | trim }}
+{{- end -}}
+
+{{- if .Values.restore.snapshot }}
+{{- if gt .Release.Revision 1 }}
+# Only Helm renders later revisions. It keeps the claim, and refuses to stop the members if they still have theirs.
+{{ include "quorate.restoreClaim" . }}
+{{- else }}
+# The claim is in no manifest, because the next `kubectl apply --prune` would delete it with the restored data.
+{{ include "quorate.job" (list . "-claim" dict (include "quorate.claimJob" .)) }}
+{{- end }}
 ---
 # The command never overwrites data. Argo CD must not wait for the claim, which may be bound only for this pod.
 {{- $hook := dict "helm.sh/hook" "post-install,post-upgrade" "helm.sh/hook-output-log-policy" "hook-succeeded,hook-failed"
