@@ -169,7 +169,7 @@ impl Site {
         let (delayed_before, mut mirror) = (delayed(), self.spawn(&name, &[&command, flags].concat()));
         eventually(SETTLED_WITHIN, &format!("{name} is current"), async || {
             assert_eq!(mirror.process.exit_status(), None, "{name} has exited");
-            ensure(mirror.process.output().contains("are current"), mirror.process.log())
+            ensure(mirror.process.output().contains(" current"), mirror.process.log())
         })
         .await;
         assert!(delayed() > delayed_before, "{name} has bypassed the delay");

@@ -171,7 +171,7 @@ async fn start_mirrors(cluster: &Cluster, consul: SocketAddr) -> Vec<Program> {
     for words in documented_commands("2. Start both mirrors", consul) {
         let mirror = Program::start(&environment, cluster.files(), &words[2], &words);
         eventually(READY_WITHIN, "the mirror is current", async || {
-            ensure(mirror.process.output().contains("are current"), mirror.process.log())
+            ensure(mirror.process.output().contains(" current"), mirror.process.log())
         })
         .await;
         mirrors.push(mirror);

@@ -139,8 +139,11 @@ impl InstanceView {
 
     /// An idle copy has the availability `disabled`, although no operator has disabled it.
     fn availability_text(&self) -> &'static str {
-        let is_idle = self.origin.as_ref().is_some_and(|origin| origin.idle);
-        if is_idle { "standby" } else { self.availability }
+        let idle = self.origin.as_ref().filter(|origin| origin.idle);
+        idle.map_or(
+            self.availability,
+            |origin| if origin.standby { "standby" } else { "demoted" },
+        )
     }
 
     pub(super) fn id(&self) -> &str {

@@ -55,7 +55,7 @@ pub enum ClaimRole {
     Released,
     /// Another process was the last to take the claim.
     Spare,
-    /// A process with another source still renews the claim or the copies.
+    /// A process with another source still renews the claim or the copies. An observer also gets this role afterwards.
     Refused,
 }
 

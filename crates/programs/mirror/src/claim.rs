@@ -1,5 +1,6 @@
 //! The claim of one namespace at the target, which lets only one process of an origin write.
 
+mod recognition;
 mod sessions;
 
 use std::{
@@ -57,6 +58,8 @@ enum Admission {
     Admitted,
     /// The process only observes the claim. It would otherwise take the name in an outage of the right source.
     Barred,
+    /// The same, because a comparison at this time has shown that the copies have another source.
+    Stopped(Instant),
 }
 
 enum Link {
@@ -193,11 +196,34 @@ impl Claim {
 
     /// Updates [`last`](Self::last). Returns the id of a cluster that has claims.
     pub(crate) async fn send(&self, action: ClaimAction) -> Result<Option<ClusterId>, Error> {
-        let is_barred = || self.admission.get() == Admission::Barred;
+        let is_barred = || matches!(self.admission.get(), Admission::Barred | Admission::Stopped(_));
         let action = if is_barred() { ClaimAction::Observe } else { action };
-        let (source, started) = (self.source_id.borrow().clone(), Instant::now());
+        if self.is_redundant(action) {
+            return Ok(None);
+        }
+        let started = Instant::now();
+        let (status, cluster) = self.exchange(action).await?;
+        self.admission.update(|it| it.after(action, status.unwrap_or_default()));
+        let refused = ClaimStatus::new(ClaimRole::Refused, false, false);
+        self.last.set(if is_barred() { Some(refused) } else { status });
+        if action != ClaimAction::Observe {
+            self.renewed_at.set(Some(started));
+        }
+        Ok(cluster)
+    }
+
+    /// Whether the action only repeats a recent renewal, which costs two requests in Consul.
+    fn is_redundant(&self, action: ClaimAction) -> bool {
+        matches!(self.target, Link::Consul(..))
+            && matches!(action, ClaimAction::Keep | ClaimAction::Confirm)
+            && self.last.get().is_some_and(|it| it.role == ClaimRole::Holder)
+            && self.renewed_at.get().is_some_and(|at| at.elapsed() < TRUSTED_FOR)
+    }
+
+    async fn exchange(&self, action: ClaimAction) -> Result<(Option<ClaimStatus>, Option<ClusterId>), Error> {
+        let source = self.source_id.borrow().clone();
         let request = ClaimRequest::new(self.process.get(), source, self.options.keeps_suspect, action);
-        let (status, cluster) = match &self.target {
+        Ok(match &self.target {
             Link::Quorate(client) => match Box::pin(client.claim_origin(&self.options.origin.name, request)).await {
                 Ok(response) => (Some(response.value), Some(response.header.cluster_id)),
                 Err(error) if matches!(error.reason(), Some(Reason::Unimplemented | Reason::UpgradePending)) => {
@@ -206,14 +232,7 @@ impl Claim {
                 Err(error) => return Err(self.to.error(&error)),
             },
             Link::Consul(api, _) => (Box::pin(self.send_to_consul(api, &request)).await?, None),
-        };
-        self.admission.update(|it| it.after(action, status.unwrap_or_default()));
-        let refused = ClaimStatus::new(ClaimRole::Refused, false, false);
-        self.last.set(if is_barred() { Some(refused) } else { status });
-        if action != ClaimAction::Observe {
-            self.renewed_at.set(Some(started));
-        }
-        Ok(cluster)
+        })
     }
 
     /// Fails if a process keeps renewing the claim.
@@ -260,6 +279,25 @@ impl Claim {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn holder_renews_its_session_in_consul_only_when_the_last_renewal_has_aged() {
+        let (side, namespace) = (Rc::new(Side::for_tests().0), "default".parse().unwrap());
+        let options = Rc::new(Options {
+            origin: quorate_model::Origin::new("east".parse().unwrap(), false),
+            namespaces: Vec::new(),
+            allows_removal: false,
+            keeps_suspect: false,
+            log: |_| {},
+            print: |_| {},
+        });
+        let claim = Claim::new(&side, &side, &options, &namespace).unwrap();
+        claim.last.set(Some(ClaimStatus::new(ClaimRole::Holder, true, false)));
+        claim.renewed_at.set(Some(Instant::now()));
+        assert!(claim.is_redundant(ClaimAction::Confirm) && !claim.is_redundant(ClaimAction::Release));
+        sleep(TRUSTED_FOR).await;
+        assert!(!claim.is_redundant(ClaimAction::Keep));
+    }
 
     #[test]
     fn refusal_lasts_until_the_own_source_serves_the_origin() {

@@ -3,7 +3,7 @@
 use std::{fmt::Display, path::PathBuf, time::Duration};
 
 use quorate_client::{Client, Reason};
-use quorate_model::{MemberAddress, NamespaceName, Origin};
+use quorate_model::{MemberAddress, NamespaceName, Origin, OriginName};
 
 /// Each namespace needs subscriptions at the source, and a client has at most 1,000.
 pub const NAMESPACES_MAX: usize = 64;
@@ -65,6 +65,8 @@ pub struct ConsulOptions {
     pub token_file: Option<PathBuf>,
     /// The time limit of a request, in addition to the wait of a blocking query.
     pub timeout: Duration,
+    /// For a source: the origin whose copies count as instances of Consul.
+    pub included_origin: Option<OriginName>,
 }
 
 /// A failure of one side. The message says what to do.
@@ -148,6 +150,7 @@ mod tests {
                 identity: None,
                 token_file: None,
                 timeout: Duration::ZERO,
+                included_origin: None,
             };
             let side = Self {
                 registry: Registry::Consul(Box::new(options.clone())),

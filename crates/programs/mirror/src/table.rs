@@ -46,6 +46,8 @@ struct Entry {
     stored: Stored,
     /// Whether the target has refused the desired copy.
     is_refused: bool,
+    /// Whether a list has found a version that this worker has not written, as after a restore. It is probably dead.
+    is_outdated: bool,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -252,14 +254,18 @@ impl Table {
         }
     }
 
-    /// Returns all necessary changes, with puts before removals. Each needs a call of [`finish`](Self::finish).
+    /// Returns all necessary changes, with outdated copies first, then the other puts of their services, and else
+    /// with puts before removals. Each needs a call of [`finish`](Self::finish).
     pub(crate) fn take_changes(&mut self) -> Vec<Change> {
-        let mut changes = Vec::new();
+        let (mut changes, mut repaired) = (Vec::new(), BTreeSet::new());
         for key in mem::take(&mut self.dirty) {
             if let Some(entry) = self.entries.get_mut(&key)
                 && entry.needs_write()
                 && !self.withheld.contains(&key)
             {
+                if entry.is_outdated {
+                    repaired.insert(key.0.clone());
+                }
                 changes.push(Change {
                     key,
                     desired: entry.wanted().cloned(),
@@ -267,7 +273,17 @@ impl Table {
                 });
             }
         }
-        changes.sort_by_key(|change| change.desired.is_none());
+        changes.sort_by_cached_key(|change| {
+            let (is_put, is_repaired) = (change.desired.is_some(), repaired.contains(&change.key.0));
+            let is_outdated = is_repaired && self.entries[&change.key].is_outdated;
+            match (is_outdated, is_put) {
+                (true, false) => 0_u8,
+                (true, true) => 1,
+                (false, true) if is_repaired => 2,
+                (false, true) => 3,
+                (false, false) => 4,
+            }
+        });
         changes
     }
 
@@ -286,6 +302,7 @@ impl Table {
             Outcome::Refused(_) | Outcome::Unknown => Stored::Unknown,
         };
         let is_settled = entry.stored != Stored::Unknown;
+        entry.is_outdated &= !is_settled;
         if desired.is_none() && is_settled {
             // The removals after refused updates make room in a quota for most of them.
             entry.is_refused = false;
@@ -314,6 +331,8 @@ impl Table {
     /// Records the hashes of the target's copies, or that the list has failed.
     /// Returns the number of copies that need a repair.
     pub(crate) fn finish_list(&mut self, listed: Option<BTreeMap<Key, u64>>) -> usize {
+        // The first list finds the copies of the previous process, which may be in use.
+        let is_repair = self.written_during_list.is_some();
         let written = self.written_during_list.take().unwrap_or_default();
         let Some(mut listed) = listed else { return 0 };
         let (mut changed, mut repairs) = (Vec::new(), 0);
@@ -321,13 +340,15 @@ impl Table {
             let stored = listed.remove(key).map_or(Stored::Absent, Stored::Hash);
             if entry.stored != Stored::Unknown && entry.stored != stored && !written.contains(key) {
                 entry.stored = stored;
+                entry.is_outdated = stored != Stored::Absent && entry.needs_write();
                 repairs += usize::from(entry.needs_write() && !self.withheld.contains(key));
                 changed.push(key.clone());
             }
         }
         let is_stopped = !self.withheld.is_empty();
         for (key, hash) in listed.into_iter().filter(|(key, _)| !written.contains(key)) {
-            self.entries.entry(key.clone()).or_default().stored = Stored::Hash(hash);
+            let entry = self.entries.entry(key.clone()).or_default();
+            (entry.stored, entry.is_outdated) = (Stored::Hash(hash), is_repair);
             if is_stopped && !self.uncopied.contains(&key) {
                 self.withheld.insert(key.clone());
             } else {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorate_tests::{Cluster, Loopback, Process};
+use quorate_tests::{Cluster, Loopback, Process, SETTLED_WITHIN, ensure, eventually};
 use rustix::process::Signal;
 use tokio::time::sleep;
 
@@ -89,5 +89,31 @@ async fn refused_process_leaves_a_vacant_name_to_the_first_source() {
     assert_eq!(metric(listener, "refused").await, 1);
     other.run_ok(&["drain", "web", "--id=2", "--wait"]).await;
     let _again = start(&target, "again", &pull(&source, &target), 1).await;
+    assert_eq!(instances(&target.client()).await, "web/east.1:80");
+}
+
+#[tokio::test]
+#[ignore = "long: mirrors"]
+async fn wrong_source_leaves_a_suspect_copy_to_the_first_source() {
+    let (source, other, target) = tokio::join!(
+        Box::pin(Cluster::start(1)),
+        Box::pin(Cluster::start(1)),
+        Box::pin(Cluster::start(1))
+    );
+    register(&source.client(), "web/1", 80).await;
+    register(&other.client(), "web/1", 81).await;
+    stop(start(&target, "first", &pull(&source, &target), 1).await).await;
+    eventually(SETTLED_WITHIN, "the copy is suspect", async || {
+        let found = origin(&target).await;
+        ensure(found["suspect"] == 1, found.to_string())
+    })
+    .await;
+    let loopback = Loopback::claim();
+    let listener = loopback.port(9000);
+    let line = format!("{} --listen={listener}", pull(&other, &target));
+    let _second = Process::start(target.files(), "second", words(&line));
+    wait_for_metric(listener, "refused", 1).await;
+    let _again = start(&target, "again", &pull(&source, &target), 1).await;
+    assert_eq!(metric(listener, "writes_total").await, 0);
     assert_eq!(instances(&target.client()).await, "web/east.1:80");
 }

@@ -111,3 +111,36 @@ async fn drain_waits_while_a_second_process_takes_over_in_consul() {
         .await;
     assert_eq!(target.get("/v1/health/service/web").await.ok(), json!([]));
 }
+
+#[tokio::test]
+#[ignore = "long: mirrors"]
+async fn large_origin_in_consul_records_its_source_and_replaces_a_reverted_mark() {
+    let Some(binary) = consul::find_consul() else {
+        return skip("QUORATE_TEST_CONSUL is not the path of Consul 1.8.7");
+    };
+    let (cluster, host) = (consul::start(1, "").await, Loopback::claim());
+    let (remote, source) = (host.port(8_500), consul::api(&cluster, 1));
+    let (_consul, target) = consul::comparison::start_consul(&binary, remote.ip(), cluster.files()).await;
+    for number in 1..=25 {
+        let (name, ip) = (format!("n{number}"), format!("192.0.2.{number}"));
+        let service = json!({ "Service": "web", "Port": 80 });
+        let body = json!({ "Node": name, "Address": ip, "NodeMeta": { "rack": name }, "Service": service });
+        put_ok(&source, "/v1/catalog/register", body).await;
+    }
+    let line = format!(
+        "mirror run east --to=consul://{remote} --endpoints={}",
+        address(&cluster)
+    );
+    let _mirror = start(&cluster, "mirror", &line, 25).await;
+    let node = "quorate-east-0000000000000001";
+    for _ in 0..2 {
+        eventually(SETTLED_WITHIN, "the mirror writes a mark", async || {
+            let found = target.get(&format!("/v1/catalog/node/{node}")).await.ok();
+            ensure(found["Node"]["Meta"]["quorate-mark"].is_string(), found.to_string())
+        })
+        .await;
+        put_ok(&target, "/v1/catalog/deregister", json!({ "Node": node })).await;
+    }
+    let sessions = target.get("/v1/session/node/quorate-east").await.ok().to_string();
+    assert!(sessions.contains("quorate-source "), "{sessions}");
+}

@@ -16,7 +16,7 @@ async fn mirror_copies_each_listed_namespace_and_no_other() {
     let mirror = Process::start(target.files(), "mirror", words(&line));
     eventually(SETTLED_WITHIN, "both namespaces are current", async || {
         let output = mirror.output();
-        let is_current = output.contains("in a are current") && output.contains("in b are current");
+        let is_current = output.contains("1 copy in a is current") && output.contains("1 copy in b is current");
         ensure(is_current, mirror.log())
     })
     .await;

@@ -136,6 +136,15 @@ async fn follow_the_page(programs: &Programs<'_>, tokens: &[(String, String)]) -
         register(&site.api(QUORATE, programs.token), service, HOSTS[QUORATE]).await;
         site.wait_for(CONSUL, &health(service), HOSTS[QUORATE]).await;
     }
+    sites[0].wait_for(QUORATE, QUERY, HOSTS[QUORATE]).await;
+    for (site, service) in sites.iter().zip(["web", "db"]) {
+        put_ok(&site.consul(), &format!("/v1/agent/service/deregister/{service}"), "").await;
+    }
+    eventually(SETTLED_WITHIN, "the failover has only the new instance", async || {
+        let found = sites[0].api(QUORATE, programs.token).get(QUERY).await.ok().to_string();
+        ensure(!found.contains(HOSTS[CONSUL]), found)
+    })
+    .await;
     stop_mirror(&mut from_consul).await;
     eventually(SETTLED_WITHIN, "the copies of dc2 are suspect", async || {
         let list = sites[0].json("mirror list", 0).await;
@@ -146,10 +155,6 @@ async fn follow_the_page(programs: &Programs<'_>, tokens: &[(String, String)]) -
     let line = remote[1].replace("10.1.0.7:7300", &sites[1].cluster.addresses(1).client.to_string());
     let line = format!("{line} --remote-token-file {}", sites[1].admin_file().display());
     let from_cluster = start_mirror(&sites[0], &line).await;
-    sites[0].wait_for(QUORATE, QUERY, HOSTS[QUORATE]).await;
-    for (site, service) in sites.iter().zip(["web", "db"]) {
-        put_ok(&site.consul(), &format!("/v1/agent/service/deregister/{service}"), "").await;
-    }
     programs.switch([true, true]).await;
 
     programs.switch([false, true]).await;

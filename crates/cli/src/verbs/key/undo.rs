@@ -83,9 +83,14 @@ fn warn_of_skipped(names: &[KeyName], count: usize) {
         output::print_message(format_args!("warning: skipped {:?}", name.as_str()));
     }
     if let unnamed @ 1.. = count.saturating_sub(names.len().min(NAMED_MAX)) {
-        output::print_message(format_args!(
-            "warning: skipped {unnamed} not named here; --dry-run lists the names that the cluster remembers"
-        ));
+        let advice = if names.len() > NAMED_MAX {
+            "; --dry-run lists more names"
+        } else {
+            ", unknown by name"
+        };
+        let keys = if unnamed == 1 { "key" } else { "keys" };
+        let other = if names.is_empty() { "" } else { "other " };
+        output::print_message(format_args!("warning: skipped {unnamed} {other}{keys}{advice}"));
     }
 }
 

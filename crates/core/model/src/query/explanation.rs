@@ -57,10 +57,13 @@ impl ExplainedInstance {
         has_rule && (self.included || self.instance.is_idle())
     }
 
-    /// The name of the rule of the cause: `standby`, or that of a [`ResolveRule`].
+    /// The name of the rule of the cause: `standby`, `demoted` for an active copy, or that of a [`ResolveRule`].
     pub fn rule_name(&self) -> Option<&'static str> {
         let rule = self.cause.as_ref()?.rule;
-        Some(if self.is_standby_rule() {
+        let is_active = self.instance.origin().is_some_and(|origin| !origin.standby);
+        Some(if self.is_standby_rule() && is_active {
+            "demoted"
+        } else if self.is_standby_rule() {
             "standby"
         } else {
             rule.as_str()

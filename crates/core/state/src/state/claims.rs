@@ -62,9 +62,11 @@ impl State {
         let (is_own, is_active) = (claim.process == request.process, self.is_active(claim));
         let copies = self.origin(&write.namespace, &write.origin.name);
         let is_renewed = is_active || copies.is_some_and(|it| it.suspect < it.count);
+        // An observer learns of another source in any case, so that it can compare the copies before it takes over.
+        let checks_source = is_renewed || request.action == ClaimAction::Observe;
         let role = if is_own && claim.phase == Phase::Released {
             ClaimRole::Released
-        } else if !is_own && is_renewed && !claim.source.overlaps(&request.source) {
+        } else if !is_own && checks_source && !claim.source.overlaps(&request.source) {
             ClaimRole::Refused
         } else if self.precedes_restore(claim) {
             ClaimRole::Vacant

@@ -1,4 +1,5 @@
 //! Claims in Consul: the oldest session on the node of the origin. Its name has the process and the source.
+//! A further session without a TTL records the source of the copies while no process runs.
 
 use std::cell::Cell;
 
@@ -14,6 +15,8 @@ use crate::{
 };
 
 const PREFIX: &str = "quorate-mirror ";
+
+const RECORD_PREFIX: &str = "quorate-source ";
 
 /// Ends the name of the session that a stopped process leaves, so that no other source takes over during a restart.
 const RELEASED: &str = " released";
@@ -58,15 +61,26 @@ fn status_of(request: &ClaimRequest, sessions: &[Session], own_index: u64) -> Cl
     ClaimStatus::new(role, !holder.name.ends_with(RELEASED), false)
 }
 
-/// The oldest first.
-async fn list(api: &Api, node: &str) -> Result<Vec<Session>, Failure> {
+/// The sessions of processes, with the oldest first, and the records of sources.
+async fn list(api: &Api, node: &str) -> Result<(Vec<Session>, Vec<Session>), Failure> {
     let (_, listed) = api
         .get::<Option<Vec<Session>>>(&format!("/v1/session/node/{node}"), None)
         .await?;
     let mut sessions = listed.unwrap_or_default();
-    sessions.retain(|it| it.name.starts_with(PREFIX));
+    sessions.retain(|it| it.name.starts_with(PREFIX) || it.name.starts_with(RECORD_PREFIX));
     sessions.sort_by_key(|it| it.create_index);
-    Ok(sessions)
+    Ok(sessions.into_iter().partition(|it| it.name.starts_with(PREFIX)))
+}
+
+/// Creates a session, and then destroys others. With an empty `ttl`, it lasts as long as the node.
+async fn replace(api: &Api, node: &str, name: &str, ttl: &str, others: &[Session]) -> Result<(), Failure> {
+    let body = json!({ "Node": node, "Name": name, "TTL": ttl, "Checks": [], "NodeChecks": [] });
+    api.put("/v1/session/create", &body).await?;
+    for other in others {
+        api.put(&format!("/v1/session/destroy/{}", other.id), &json!({}))
+            .await?;
+    }
+    Ok(())
 }
 
 async fn exchange(
@@ -76,12 +90,18 @@ async fn exchange(
     own_index: &Cell<u64>,
 ) -> Result<Option<ClaimStatus>, Failure> {
     let known_index = own_index.get();
-    let (mut sessions, mut name) = (list(api, node).await?, name_of(request));
+    let ((mut sessions, records), mut name) = (list(api, node).await?, name_of(request));
     // The start refuses the Consul API of Quorate as a target.
     if api.cluster_id.get().is_some() {
         return Ok(None);
     }
     let before = status_of(request, &sessions, known_index);
+    let is_foreign = records
+        .last()
+        .is_some_and(|it| role_of(request, &it.name) == ClaimRole::Refused);
+    if request.action == ClaimAction::Observe && sessions.is_empty() && is_foreign {
+        return Ok(Some(ClaimStatus::new(ClaimRole::Refused, false, false)));
+    }
     let is_free = matches!(before.role, ClaimRole::Vacant | ClaimRole::Holder);
     let writes = match request.action {
         ClaimAction::Observe => false,
@@ -98,21 +118,20 @@ async fn exchange(
     if !writes {
         return Ok(Some(before));
     }
+    let record = name.replace(PREFIX, RECORD_PREFIX);
+    if request.action != ClaimAction::Release && records.last().is_none_or(|it| it.name != record) {
+        replace(api, node, &record, "", &records).await?;
+    }
     if let Some(own) = sessions.first().filter(|it| it.name == name) {
         own_index.set(own.create_index);
         api.put(&format!("/v1/session/renew/{}", own.id), &json!({})).await?;
         return Ok(Some(before));
     }
-    let body = json!({ "Node": node, "Name": name, "TTL": TTL, "Checks": [], "NodeChecks": [] });
-    api.put("/v1/session/create", &body).await?;
-    for replaced in &sessions {
-        api.put(&format!("/v1/session/destroy/{}", replaced.id), &json!({}))
-            .await?;
-    }
+    replace(api, node, &name, TTL, &sessions).await?;
     if before.role == ClaimRole::Spare {
         sleep(TRUSTED_FOR).await;
     }
-    let sessions = list(api, node).await?;
+    let (sessions, _) = list(api, node).await?;
     let own = sessions.first().filter(|it| it.name == name);
     own_index.set(own.map_or(0, |it| it.create_index));
     Ok(Some(status_of(request, &sessions, own_index.get())))

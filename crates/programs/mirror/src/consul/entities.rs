@@ -152,6 +152,20 @@ impl Entry {
         fingerprint(node, (service.id.as_str(), service.modify_index), checks.iter())
     }
 
+    /// Turns a copy of this origin into an ordinary instance. That cannot loop: no mirror copies a copy out of Quorate.
+    pub(crate) fn include(&mut self, origin: &OriginName) {
+        let Self { node, service, .. } = self;
+        if node.meta.get(ORIGIN_KEY).map(String::as_str) != Some(origin.as_str()) {
+            return;
+        }
+        node.meta.remove(ORIGIN_KEY);
+        service.meta.retain(|key, _| key != ORIGIN_KEY && key != STATUS_KEY);
+        service.tags.retain(|tag| tag != WARNING_TAG);
+        // The node changes with its metadata, and the id may be too long for another encoding.
+        node.name = format!("quorate-{origin}");
+        service.id = format!("{:016x}", xxh3_64(service.id.as_bytes()));
+    }
+
     /// As [`copy`](Self::copy), but an instance without a copy has its key: it has not vanished.
     pub(crate) fn listed(&self, format: &Format) -> Option<(Key, Option<Item>)> {
         if let Some((key, item)) = self.copy(format) {
@@ -360,6 +374,18 @@ mod tests {
         let entry = json!({ "Node": { "Node": "a" }, "Service": service, "Checks": [{ "Status": "critical" }] });
         let listed = serde_json::from_value::<Entry>(entry).unwrap().listed(&format());
         assert_eq!(listed, Some((copy("a", "passing", &json!({})).unwrap().0, None)));
+    }
+
+    #[test]
+    fn only_copies_of_the_included_origin_are_copied_again() {
+        for (origin, expected) in [("new", Some(true)), ("other", None)] {
+            let meta = json!({ "quorate-origin": origin });
+            let service = json!({ "ID": "x".repeat(200), "Service": "web", "Address": "10.0.0.1", "Meta": meta });
+            let entry = json!({ "Node": { "Node": "n", "Meta": meta }, "Service": service });
+            let mut entry: Entry = serde_json::from_value(entry).unwrap();
+            entry.include(&"new".parse().unwrap());
+            assert_eq!(entry.copy(&format()).map(|it| it.1.is_ok()), expected, "{origin}");
+        }
     }
 
     #[test]

@@ -3,6 +3,7 @@
 use std::{
     cell::{Cell, RefCell},
     collections::BTreeMap,
+    hash::{BuildHasher as _, RandomState},
     rc::Rc,
     time::Duration,
 };
@@ -39,6 +40,11 @@ const LIST_PAUSE_PER_NODE_MS: usize = 100;
 /// The hash of a copy that has to be written again.
 const DAMAGED: u64 = 0;
 
+/// The id of a node without services, and the key of its metadata that gets a random value after writes. A restore that
+/// undoes a write also reverts that value. Only an origin with rare lists has this node.
+const MARK_NODE: u64 = 1;
+const MARK_KEY: &str = "quorate-mark";
+
 pub(crate) struct ConsulTarget {
     api: Api,
     pub(crate) claim: Option<Rc<Claim>>,
@@ -46,8 +52,14 @@ pub(crate) struct ConsulTarget {
     /// The name of the plain node.
     node: String,
     placements: RefCell<Placements>,
-    /// The index of the catalog at the last probe, and whether the origin had a node then.
-    probed: Cell<(u64, bool)>,
+    /// The index of the catalog at the last probe, or else 0.
+    probed: Cell<u64>,
+    /// Whether the pause between lists exceeds its minimum.
+    lists_rarely: Cell<bool>,
+    /// The value of [`MARK_KEY`] that Consul has acknowledged.
+    mark: Cell<Option<u64>>,
+    /// Whether that value is older than a write.
+    needs_mark: Cell<bool>,
     /// The index before the last list, and the earliest time for the next one.
     listed: Cell<(u64, Instant)>,
     /// Whether a copy was written since that list started. A restore can undo the write, and its change of the index.
@@ -71,7 +83,10 @@ impl ConsulTarget {
             origin: origin.clone(),
             node: format!("quorate-{origin}"),
             placements: RefCell::default(),
-            probed: Cell::new((0, true)),
+            probed: Cell::new(0),
+            lists_rarely: Cell::new(false),
+            mark: Cell::new(None),
+            needs_mark: Cell::new(true),
             listed: Cell::new((0, Instant::now())),
             has_written: Cell::new(false),
             has_warned: Cell::new(false),
@@ -93,23 +108,53 @@ impl ConsulTarget {
                 return Err(self.api.side.denied(problem));
             }
         }
+        self.probed.set(self.index().await?);
         self.list().await
     }
 
     /// Consul has no epoch. Its index goes back in a restore, but the next write hides that, so any change of the index
     /// leads to a list.
     pub(crate) async fn probe(&self) -> Result<Probe, Error> {
-        let ((previous, was_present), index) = (self.probed.get(), self.index().await?);
-        if index != previous {
-            let has_nodes = !self.nodes().await?.is_empty();
-            self.probed.set((index, has_nodes));
-            if index < previous || (was_present && !has_nodes) {
-                return Ok(Probe::Lost);
-            }
+        let (previous, index) = (self.probed.get(), self.index().await?);
+        let may_differ = index != previous || self.has_written.get();
+        let is_lost = index < previous || (may_differ && self.lists_rarely.get() && self.is_reverted().await?);
+        self.probed.set(index);
+        if is_lost {
+            self.mark.set(None);
+            self.needs_mark.set(true);
+            // The next list shows whether the origin still has many copies.
+            self.lists_rarely.set(false);
+            return Ok(Probe::Lost);
+        }
+        if self.lists_rarely.get() && self.needs_mark.take() {
+            Box::pin(self.write_mark()).await?;
         }
         let (listed, due) = self.listed.get();
         let needs_list = (index != listed || self.has_written.get()) && due <= Instant::now();
         Ok(if needs_list { Probe::Changed } else { Probe::Unchanged })
+    }
+
+    /// Whether the origin has lost its mark, or all other nodes.
+    async fn is_reverted(&self) -> Result<bool, Error> {
+        let nodes = self.read_nodes().await?;
+        let name = self.node_name(MARK_NODE);
+        let marked = nodes.iter().find(|node| node.name == name);
+        let found = marked.and_then(|node| node.meta.get(MARK_KEY)?.parse::<u64>().ok());
+        Ok(nodes.iter().all(|node| node.name == name) || self.mark.get().is_some_and(|mark| found != Some(mark)))
+    }
+
+    /// If the policy allows only the plain node, lists have to find a restore.
+    async fn write_mark(&self) -> Result<(), Error> {
+        let mark = RandomState::new().hash_one(0_u8);
+        let pairs = BTreeMap::from([(MARK_KEY.to_owned(), mark.to_string())]);
+        let body = self.registration(Some(&NodeMeta { pairs, id: MARK_NODE }));
+        let result = self.put(REGISTER_PATH, &body).await;
+        self.mark.set(result.is_ok().then_some(mark));
+        if let Err(Failure { error, refusal: None }) = result {
+            self.needs_mark.set(true);
+            return Err(error);
+        }
+        Ok(())
     }
 
     /// The index of the last change of any node or service. No origin has this name, so the response is empty.
@@ -118,10 +163,14 @@ impl ConsulTarget {
         Ok(self.get::<IgnoredAny>(&path).await?.0)
     }
 
+    async fn read_nodes(&self) -> Result<Vec<Node>, Error> {
+        let path = format!("/v1/catalog/nodes?node-meta={ORIGIN_KEY}:{}", self.origin);
+        Ok(self.get::<Vec<Node>>(&path).await?.1)
+    }
+
     /// The ids of the nodes of the origin.
     async fn nodes(&self) -> Result<Vec<u64>, Error> {
-        let path = format!("/v1/catalog/nodes?node-meta={ORIGIN_KEY}:{}", self.origin);
-        let (_, nodes) = self.get::<Vec<Node>>(&path).await?;
+        let nodes = self.read_nodes().await?;
         let ids = nodes.iter().filter_map(|node| {
             let digits = node.name.strip_prefix(&self.node)?.trim_start_matches('-');
             let id = u64::from_str_radix(digits, 16).unwrap_or(PLAIN);
@@ -140,9 +189,13 @@ impl ConsulTarget {
     /// A missing node has no copies. The next put creates it again.
     pub(crate) async fn list(&self) -> Result<Listing, Error> {
         self.has_written.set(false);
-        let (index, nodes) = (self.index().await?, self.nodes().await?);
+        let (index, nodes) = (self.probed.get(), self.nodes().await?);
         let mut listing = Listing::default();
-        let ids = nodes.iter().copied().filter(|id| *id != PLAIN).chain([PLAIN]);
+        let ids = nodes
+            .iter()
+            .copied()
+            .filter(|id| ![PLAIN, MARK_NODE].contains(id))
+            .chain([PLAIN]);
         let mut reads = stream::iter(ids).map(|id| self.list_node(id)).buffered(REQUESTS_MAX);
         while let Some(copies) = reads.next().await {
             for (key, hash) in copies? {
@@ -152,6 +205,7 @@ impl ConsulTarget {
         }
         let pause_ms = listing.copies.len() / LISTED_COPIES_PER_MS + nodes.len() * LIST_PAUSE_PER_NODE_MS;
         let pause = Duration::from_millis(pause_ms.max(LIST_PAUSE_MIN_MS) as u64);
+        self.lists_rarely.set(pause_ms > LIST_PAUSE_MIN_MS);
         self.listed.set((index, Instant::now() + pause));
         Ok(listing)
     }
@@ -221,6 +275,7 @@ impl ConsulTarget {
         for run in changes.chunk_by(|one, next| one.desired.is_some() == next.desired.is_some()) {
             let mut writes = stream::iter(run).map(|it| self.write_one(it)).buffered(REQUESTS_MAX);
             while let Some(outcome) = writes.next().await {
+                self.needs_mark.set(true);
                 outcomes.push(outcome?);
             }
         }

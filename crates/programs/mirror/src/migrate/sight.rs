@@ -17,6 +17,8 @@ use crate::{Error, consul::REQUESTS_MAX};
 /// The length of accessors, and of the secrets that Consul generates.
 pub(super) const UUID_LEN: usize = 36;
 
+const NO_ACCESSOR: &str = "Consul has not given a new legacy token its accessor yet: repeat the command";
+
 /// The resources of Consul's rules, with the objects that they hide and the right that shows all of them.
 const RESOURCES: [(&str, Subject, &str); 6] = [
     ("service", Subject::Services, "needs read for these services"),
@@ -126,7 +128,10 @@ impl Migration {
         mut visit: impl FnMut(Value) -> Result<(), Error>,
     ) -> Result<(), Error> {
         let mut paths = Vec::new();
-        let add = |stub: Value| paths.push(format!("/v1/acl/{kind}/{}", encode(text(&stub, id_field))));
+        let add = |stub: Value| match text(&stub, id_field) {
+            "" => self.note(Verdict::Unseen, subject, NO_ACCESSOR, "(no accessor)", ""),
+            id => paths.push(format!("/v1/acl/{kind}/{}", encode(id))),
+        };
         self.each(subject, &format!("/v1/acl/{}", subject.as_str()), add)
             .await?;
         let reads = paths.iter().map(|path| self.read(path));

@@ -11,7 +11,7 @@ use std::{
 
 use futures::{FutureExt as _, StreamExt as _, future::LocalBoxFuture, future::join4, stream};
 use quorate_consul_mapping::discovery::MEMBERS_SERVICE;
-use quorate_model::{ClusterId, ServiceName};
+use quorate_model::{ClusterId, OriginName, ServiceName};
 use serde::de::{DeserializeOwned, IgnoredAny};
 use tokio::{
     sync::{mpsc, watch},
@@ -82,6 +82,7 @@ struct Version {
 struct Reader {
     api: Rc<Api>,
     format: Format,
+    included_origin: Option<OriginName>,
     events: mpsc::Sender<Event>,
     /// The results of the queries that the last complete round has covered.
     catalog: Rc<Catalog>,
@@ -124,6 +125,7 @@ impl ConsulSource {
         let reader = Reader {
             api: Rc::clone(&api),
             format,
+            included_origin: options.included_origin.clone(),
             events: sender,
             catalog: Rc::default(),
             health: Rc::default(),
@@ -365,6 +367,11 @@ impl Reader {
         entries.retain(|entry| entry.service.name == name);
         let count = entries.len();
         let fingerprint = entries.iter().map(Entry::fingerprint).fold(0, u64::wrapping_add);
+        if let Some(origin) = &self.included_origin {
+            for entry in &mut entries {
+                entry.include(origin);
+            }
+        }
         let mut items: Items = entries.iter().filter_map(|entry| entry.listed(&self.format)).collect();
         if let Some(problem) = problem {
             let (key, item) = consul::skipped(name, "", problem);

@@ -118,7 +118,7 @@ fn list_repairs_the_target_but_ignores_concurrent_writes() {
     table.set(&key("a/3"), Some(Ok(copy(1))));
     assert_eq!(write(&mut table), "+a/3 -a/2");
     assert_eq!(list(&mut table, "a/2 a/4"), 2);
-    assert_eq!(write(&mut table), "+a/1 -a/4");
+    assert_eq!(write(&mut table), "-a/4 +a/1");
 }
 
 #[test]
@@ -218,4 +218,16 @@ fn each_removal_retries_one_refused_put_and_prefers_its_service() {
         table.retry_after_removals(&changes);
         assert_eq!(write(&mut table), retried);
     }
+}
+
+#[test]
+fn repair_begins_with_dead_copies_also_after_a_failed_write() {
+    let mut table = compared("a/1 b/1 c/1", "a/1 b/1 c/1");
+    table.start_list();
+    table.finish_list(Some([(key("b/1"), 2), (key("c/2"), 1)].into()));
+    for outcome in [Outcome::Unknown, Outcome::Done] {
+        assert_eq!(write_with(&mut table, &outcome), "-c/2 +b/1 +c/1 +a/1");
+    }
+    table.set_service(&key("b/1").0, items("b/2"));
+    assert_eq!(write(&mut table), "+b/2 -b/1");
 }

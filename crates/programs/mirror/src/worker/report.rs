@@ -75,7 +75,8 @@ impl Report {
             State::Current => {
                 self.has_been_current = true;
                 let (name, count, namespace) = (&self.options.origin.name, count_copies(), &self.namespace);
-                let line = format!("mirror {name}: {count} copies in {namespace} are current");
+                let (copies, are) = if count == 1 { ("copy", "is") } else { ("copies", "are") };
+                let line = format!("mirror {name}: {count} {copies} in {namespace} {are} current");
                 (self.options.print)(&match skipped {
                     0 => line,
                     _ => format!("{line}; skipped instances: {skipped}"),

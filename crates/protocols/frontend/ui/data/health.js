@@ -35,6 +35,7 @@ export const isProblem = (instance) =>
 
 /** @param {Instance} instance @returns {State} */
 export function instanceState({ availability, health, liveness, weight, origin }) {
+  if (origin?.idle && !origin.standby) return { tone: "warn", label: "demoted, suspect" };
   if (origin?.idle)
     return liveness === "suspect" ? { tone: "warn", label: "standby, suspect" } : { tone: "idle", label: "standby" };
   const also = availability === "enabled" ? "" : `, ${availability}`;

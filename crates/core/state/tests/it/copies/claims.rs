@@ -131,6 +131,8 @@ fn other_source_is_refused_until_the_copies_are_suspect() {
     lapse_claim(&mut node);
     assert_eq!(claim(&mut node, 2, 8, ClaimAction::Take), ClaimRole::Refused);
     lapse_of(&mut node, "old.a");
+    assert_eq!(claim(&mut node, 2, 8, ClaimAction::Observe), ClaimRole::Refused);
+    assert_eq!(claim(&mut node, 2, 7, ClaimAction::Observe), ClaimRole::Spare);
     assert_eq!(claim(&mut node, 2, 8, ClaimAction::Take), ClaimRole::Holder);
 }
 
