@@ -1,12 +1,6 @@
 //! Keeps the services of a directory registered.
 
-use std::{
-    fs, io,
-    os::{fd::OwnedFd, unix::ffi::OsStrExt as _},
-    path,
-    sync::Arc,
-    time::Duration,
-};
+use std::{fs, io, os::unix::ffi::OsStrExt as _, path, sync::Arc, time::Duration};
 
 use quorate_client::{Error, LeaseOptions};
 use quorate_model::{Address, Consistency, LeaseTtl, Propagate, RemoveAfter};
@@ -50,7 +44,7 @@ pub struct Agent {
     options: AgentOptions,
     /// The absolute path of the directory.
     identity: path::PathBuf,
-    claim: Vec<OwnedFd>,
+    claim: exclusion::Claim,
 }
 
 /// The way in which an agent stops.
@@ -69,7 +63,7 @@ impl Agent {
     pub async fn open(host: Host, mut options: AgentOptions) -> io::Result<Self> {
         options.directory.scan()?;
         let identity: path::PathBuf = path::absolute(options.directory.path())?.components().collect();
-        let claim = exclusion::claim(&identity).await?;
+        let claim = exclusion::claim(&identity, host.log).await?;
         Ok(Self {
             host,
             options,
