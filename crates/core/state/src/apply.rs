@@ -108,7 +108,10 @@ pub(crate) fn dispatch(
         } => set_service_settings::apply(state, service, (patch, *min_available), *reset),
         Command::ClaimMember { id, reserved, nonce } => claim_member::apply(state, *id, *reserved, *nonce),
         // Findings of another leader have no effect.
-        Command::LapseLeases { by, leases } => Ok(lapse_leases::apply(state, if_current(*by, leadership, leases))),
+        Command::LapseLeases { by, leases, wall_ms } => {
+            let leases = if_current(*by, leadership, leases);
+            Ok(lapse_leases::apply(state, leases, *by, *wall_ms))
+        }
         Command::ReviveLeases { by, leases } => Ok(revive_leases::apply(state, if_current(*by, leadership, leases))),
         Command::RecordXdsUse => Ok(record_xds_use::apply(state)),
         Command::PassTime => Ok(pass_time::apply(state)),
@@ -126,7 +129,7 @@ pub(crate) fn dispatch(
         Command::SetRoleIf(role, expected) => set_role::apply_if(state, role, *expected),
         Command::DeleteRole { name } => delete_role::apply(state, name),
         Command::CreateToken { token } => create_token::apply(state, token),
-        Command::RevokeToken { id } => Ok(revoke_token::apply(state, *id)),
+        Command::RevokeToken { id } => Ok(revoke_token::apply(state, *id, leadership.term)),
         Command::WriteKeys(write) => keys::apply(state, write, sender),
         Command::GrantStrictLease(grant, lock_delay) => keys::grant(state, (grant, *lock_delay), sender),
         Command::SetQuota(pattern, limits) => quota_rules::set(state, pattern, *limits),

@@ -125,6 +125,8 @@ pub enum Command {
         /// The leases, each with the revision at which it was last granted or revived. Leases whose instances do not
         /// fit into one entry are skipped.
         leases: Vec<(LeaseId, Revision)>,
+        /// The wall clock of the leader, by which tokens expire. Needs feature level 4.
+        wall_ms: Option<u64>,
     },
     /// Restores lapsed leases that were renewed. Has no effect if the leader has changed since it received the
     /// renewals, nor on a lease that has lapsed again.

@@ -6,13 +6,14 @@
 //! can be rebuilt from the instances. The instances of unguarded leases are in no tally, and no guard covers their
 //! lapses, which are never recent.
 //!
-//! If the leases of one [`Team`] alone raise the guard of a zone, a namespace or the cluster, the guard is *confined* to
-//! that team. Otherwise it could keep the dead instances of all teams in responses.
+//! If a zone, a namespace or the cluster has leases of a [`Team`], its automatic guard is *confined* to [`Fault`]s.
+//! Otherwise one team could keep the dead instances of all others in responses.
 
 mod counts;
+mod faults;
 mod tally;
 
-use std::ops::Bound;
+use std::{ops::Bound, sync::Arc};
 
 use imbl::{OrdMap, OrdSet};
 use quorate_model::{
@@ -23,6 +24,8 @@ use quorate_model::{
 use crate::leases::{Team, TeamToken};
 
 pub use counts::GuardCounts;
+use faults::{Cohort, Confinement};
+pub(crate) use faults::{Fault, FaultKind};
 pub(crate) use tally::{Tally, UsableInstances};
 
 /// A raised guard.
@@ -73,8 +76,8 @@ pub(crate) struct Guards {
     services: OrdSet<ServiceKey>,
     /// The raised guards of zones.
     zones: OrdMap<ZoneName, Guard>,
-    /// The teams of the confined guards.
-    confined: OrdMap<GuardScope, Team>,
+    /// The faults of the confined guards.
+    confined: OrdMap<GuardScope, Confinement>,
     /// The tokens of the leases of lapsed instances.
     lapsed_tokens: OrdMap<InstanceKey, TeamToken>,
     tallies: OrdMap<(GuardScope, Part), Tally>,
@@ -88,6 +91,8 @@ enum Part {
     Team(Team),
     /// The lapsed ones of a token.
     Token(TeamToken),
+    /// The lapsed ones of a cohort. Not in a service.
+    Cohort(Arc<Cohort>),
 }
 
 /// The guards that affect the instances of one service. Immutable and cheap to clone.
@@ -101,10 +106,10 @@ pub(crate) struct ServiceGuards {
     tokens: Option<GuardTokens>,
 }
 
-/// The teams of confined guards, and the tokens of lapsed instances.
+/// The faults of confined guards, and the tokens of lapsed instances.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct GuardTokens {
-    confined: OrdMap<GuardScope, Team>,
+    confined: OrdMap<GuardScope, Confinement>,
     lapsed: OrdMap<InstanceKey, TeamToken>,
 }
 
@@ -238,34 +243,18 @@ impl Guards {
         services.chain(zones.chain(wider).filter(move |scope| readable.shows_guard(scope)))
     }
 
-    /// Confines a guard to a team. Returns false unless it is automatic, wider than a service, and not confined yet.
-    pub(crate) fn confine(&mut self, scope: &GuardScope, team: &Team) -> bool {
-        let is_automatic = self
-            .raised(scope)
-            .is_some_and(|guard| guard.cause != GuardCause::Operator);
-        let is_possible =
-            is_automatic && !matches!(scope, GuardScope::Service(_)) && !self.confined.contains_key(scope);
-        if is_possible {
-            self.confined.insert(scope.clone(), team.clone());
-        }
-        is_possible
-    }
-
-    pub(crate) fn confined(&self) -> &OrdMap<GuardScope, Team> {
+    pub(crate) fn confined(&self) -> &OrdMap<GuardScope, Confinement> {
         &self.confined
-    }
-
-    pub(crate) fn confined_to(&self, scope: &GuardScope) -> Option<&Team> {
-        self.confined.get(scope)
     }
 
     pub(crate) fn has_confined(&self) -> bool {
         !self.confined.is_empty()
     }
 
-    /// Whether the guard of a scope is raised, and applies to the leases of a team.
-    pub(crate) fn protects(&self, scope: &GuardScope, team: Option<&Team>) -> bool {
-        self.raised(scope).is_some() && self.confined_to(scope).is_none_or(|only| Some(only) == team)
+    /// Whether the guard of a scope is raised, and applies to a lapse of a team.
+    pub(crate) fn protects(&self, scope: &GuardScope, team: Option<&Team>, lapse: &Lapse) -> bool {
+        let has_failed = team.is_some() && self.faults(scope).iter().any(|fault| fault.team() == team);
+        self.raised(scope).is_some() && (has_failed || self.confined.get(scope).is_none_or(|it| it.covers(lapse, team)))
     }
 
     /// The guard of a scope with its tally, if it is raised.
@@ -298,9 +287,12 @@ impl Guards {
         self.tallies.get(&(scope.clone(), part)).copied().unwrap_or_default()
     }
 
-    /// The tally of the instances to which the guard of a scope applies.
+    /// The tally of a scope without the lapses that its faults do not cover.
     pub(crate) fn protected_tally(&self, scope: &GuardScope) -> Tally {
-        self.tally_of(scope, self.confined_to(scope))
+        let whole = self.tally(scope);
+        self.confined
+            .get(scope)
+            .map_or(whole, |it| Tally::of(it.suspect, whole.leased))
     }
 
     /// The team that has more than half of the lapses that count in a scope, and the first of its tokens with some.
@@ -308,16 +300,8 @@ impl Guards {
         let all = self.tally(scope).counted;
         self.counted_in(scope).find_map(|(part, _)| match part {
             Part::Token(token) => (2 * self.tally_of(scope, Some(&token.team)).counted > all).then(|| token.clone()),
-            Part::Whole | Part::Team(_) => None,
+            Part::Whole | Part::Team(_) | Part::Cohort(_) => None,
         })
-    }
-
-    /// Whether the lapses of all other teams together, or of one of them, indicate a network fault as well.
-    pub(crate) fn affects_other_teams(&self, scope: &GuardScope, team: &Team) -> bool {
-        self.tally(scope).is_exceeded_without(self.tally_of(scope, Some(team)))
-            || self
-                .counted_in(scope)
-                .any(|(part, tally)| matches!(part, Part::Team(other) if other != team) && tally.indicates_fault())
     }
 
     /// The tallies of a scope in which lapses count.
@@ -366,7 +350,6 @@ impl Guards {
     }
 
     fn reindex(&mut self, scope: &GuardScope, from: Option<&GuardState>, to: Option<&GuardState>) {
-        self.confined.remove(scope);
         match (scope, to.and_then(GuardState::raised)) {
             (GuardScope::Service(key), Some(_)) => drop(self.services.insert(key.clone())),
             (GuardScope::Service(key), None) => drop(self.services.remove(key)),
@@ -375,7 +358,9 @@ impl Guards {
             (GuardScope::Namespace(_) | GuardScope::Cluster, _) => {}
         }
         if let Some(from) = from {
-            self.deadlines.remove(&(from.deadline(), scope.clone()));
+            let deadline = self.deadline(scope, from);
+            self.deadlines.remove(&(deadline, scope.clone()));
+            self.confined.remove(scope);
             self.raised -= usize::from(from.raised().is_some());
         }
         if let Some(to) = to {
@@ -399,6 +384,7 @@ impl Guards {
     /// Adds an instance to the tallies of its scopes if it is attached to a lease. `token` is that of the lease.
     pub(crate) fn add(&mut self, instance: &Instance, token: Option<TeamToken>, cursor: AgingCursor) {
         self.update_tallies(instance, token.as_ref(), cursor, Tally::add);
+        self.count_covered(instance, token.as_ref(), cursor, |count| *count += 1);
         if let Some(token) = instance.lapse().and(token) {
             self.lapsed_tokens.insert(instance.key().clone(), token);
         }
@@ -407,6 +393,7 @@ impl Guards {
     /// Removes an instance from the tallies of its scopes.
     pub(crate) fn remove(&mut self, instance: &Instance, token: Option<&TeamToken>, cursor: AgingCursor) {
         self.update_tallies(instance, token, cursor, Tally::remove);
+        self.count_covered(instance, token, cursor, |count| *count -= 1);
         if instance.lapse().and(token).is_some() {
             self.lapsed_tokens.remove(instance.key());
         }
@@ -465,6 +452,10 @@ impl Guards {
                 self.change_tally(&(scope.clone(), Part::Token(token.clone())), &change);
             }
         }
+        if let Some(lapse) = instance.lapse().filter(|_| !matches!(scope, GuardScope::Service(_))) {
+            let cohort = Arc::new(Cohort::of(lapse, token.map(|it| &it.team)));
+            self.change_tally(&(scope.clone(), Part::Cohort(cohort)), &change);
+        }
         self.change_tally(&(scope, Part::Whole), change);
     }
 
@@ -514,8 +505,8 @@ impl ServiceGuards {
         let of_zone = zone.and_then(|zone| Some((GuardScope::Zone(zone.clone()), *self.zones.as_ref()?.get(zone)?)));
         let applies = |scope: &GuardScope| {
             self.tokens.as_ref().is_none_or(|tokens| {
-                let only = tokens.confined.get(scope);
-                only.is_none() || only == tokens.lapsed.get(instance.key()).map(|token| &token.team)
+                let team = tokens.lapsed.get(instance.key()).map(|token| &token.team);
+                tokens.confined.get(scope).is_none_or(|it| it.covers(lapse, team))
             })
         };
         let mut guards = self.wide.iter().chain(&of_zone);

@@ -110,8 +110,8 @@ fn start_timer(state: &mut State, ttl: LeaseTtl) -> Option<LeaseId> {
 pub(super) fn expire(state: &mut State, timer: LeaseId) -> Option<Event> {
     let (key, name) = state.check_deadlines().check_of(timer)?.clone();
     let (instance, ttl) = (state.instance(&key)?, state.lease(timer)?.lease().ttl);
-    let team = state.lease(timer)?.team();
-    if scopes_of(&instance).any(|scope| state.guards().protects(&scope, team)) {
+    let (team, lapse) = (state.lease(timer)?.team(), state.lease(timer)?.lapsed()?.lapse);
+    if scopes_of(&instance).any(|scope| state.guards().protects(&scope, team, &lapse)) {
         state.postpone_expiry(timer, state.log_time().plus_ms(ttl.as_ms()));
         return None;
     }

@@ -8,73 +8,82 @@ use quorate_model::{
 };
 
 use crate::{
-    Counted, Event, Guard, LeaseRecord, Rejection, State,
-    guards::{GuardState, UsableInstances, scopes_of},
-    leases::TeamToken,
+    Counted, Event, Guard, Rejection, State,
+    guards::{Fault, FaultKind, GuardState, UsableInstances, scopes_of},
     state::Created,
 };
 
 /// Raises the guard of a scope in which a lease has just lapsed, if the lapses exceed its limits.
 pub(super) fn raise_if_needed(state: &mut State, scope: &GuardScope) -> Option<Event> {
     if state.guards().raised(scope).is_some() {
-        let is_widened = state
-            .guards()
-            .affects_other_teams(scope, state.guards().confined_to(scope)?);
-        return is_widened.then(|| raise_for(state, scope, GuardCause::Share, None));
+        return add_faults(state, scope);
     }
     let cause = cause_to_raise(state, scope)?;
-    let causing = causing_team(state, scope);
-    if check_capacity(state, scope, causing.as_ref().map(|it| it.token)).is_ok() || matches!(scope, GuardScope::Cluster)
-    {
-        return Some(raise_for(state, scope, cause, causing.as_ref()));
+    let (guards, now) = (state.guards(), state.log_time());
+    let (token, team) = guards.majority(scope).map(|it| (it.token, it.team)).unzip();
+    // If no more guards can be stored for the token, that of the cluster takes the faults.
+    let target = check_capacity(state, scope, token).map_or(GuardScope::Cluster, |()| scope.clone());
+    let mut faults = guards.faults(&target).to_vec();
+    if faults.is_empty() {
+        if guards.raised(&target).is_some() {
+            return None;
+        }
+        if !guards.can_confine(&target) {
+            return Some(raise(state, &target, cause, GuardTime::default(), token));
+        }
     }
-    // No more guards can be stored for the token: guard the leases of its team in the whole cluster instead.
-    let cluster = GuardScope::Cluster;
-    if state.guards().protects(&cluster, causing.as_ref().map(|it| &it.team)) {
+    guards.detect_faults(scope, now, &mut faults);
+    if let Some(team) = team.filter(|_| target != *scope) {
+        Fault::record(&mut faults, FaultKind::Team(team), now);
+    } else if (faults.is_empty() || matches!(scope, GuardScope::Service(_)))
+        && let Some((kind, _)) = guards.network_fault(&target, now, &faults)
+    {
+        Fault::record(&mut faults, kind, now);
+    }
+    if faults == guards.faults(&target) {
         return None;
     }
-    let causing = causing.filter(|_| state.guards().raised(&cluster).is_none());
-    Some(raise_for(state, &cluster, cause, causing.as_ref()))
+    raise(state, &target, cause, GuardTime::default(), token);
+    Some(set_faults(state, &target, &faults))
 }
 
-/// The scopes of the guards of other teams that were raised after the last renewal of a lease that lapses now. The same
-/// fault has probably hit this lease.
-pub(super) fn shared_faults(state: &State, record: &LeaseRecord) -> Vec<GuardScope> {
-    let guards = state.guards();
-    if !guards.has_confined() {
-        return Vec::new();
+/// Adds the faults that have just begun to a confined guard.
+fn add_faults(state: &mut State, scope: &GuardScope) -> Option<Event> {
+    let mut faults = state.guards().confined().get(scope)?.faults.to_vec();
+    state.guards().detect_faults(scope, state.log_time(), &mut faults);
+    (faults != state.guards().faults(scope)).then(|| set_faults(state, scope, &faults))
+}
+
+/// Confines a raised guard to these faults. Drops it if there are none.
+fn set_faults(state: &mut State, scope: &GuardScope, faults: &[Fault]) -> Event {
+    let end = faults.iter().map(Fault::ends_at).max();
+    let Some((guard, drops_at)) = state.guards().raised(scope).copied().zip(end) else {
+        return drop_guard(state, scope);
+    };
+    let guard = Guard { drops_at, ..guard };
+    state.put_guard(scope, GuardState::Raised(guard));
+    state.confine_guard(scope, faults);
+    Event::GuardRaised {
+        scope: scope.clone(),
+        guard,
     }
-    let checked = state.check_deadlines().check_of(record.lease().id);
-    let mut instances = state.guarded_instances_of(record);
-    instances.extend(checked.and_then(|(key, _)| state.instance(key)));
-    let was_silent = |guard: &Guard| state.log_time() <= guard.raised_at.plus_ms(record.lease().ttl.as_ms());
-    (instances.iter().flat_map(|instance| scopes_of(instance)))
-        .filter(|scope| guards.raised(scope).is_some_and(was_silent) && !guards.protects(scope, record.team()))
-        .collect()
 }
 
-/// Lets a confined guard protect all teams.
-pub(super) fn widen(state: &mut State, scope: &GuardScope) -> Option<Event> {
-    state.guards().confined_to(scope)?;
-    Some(raise_for(state, scope, GuardCause::Share, None))
+/// Ends the expired faults of a due guard, and drops it unless others remain.
+pub(super) fn expire(state: &mut State, scope: &GuardScope) -> Event {
+    let mut faults = state.guards().faults(scope).to_vec();
+    faults.retain(|fault| fault.ends_at() > state.log_time());
+    set_faults(state, scope, &faults)
 }
 
-/// Raises an automatic guard for one team, or else for all.
-fn raise_for(state: &mut State, scope: &GuardScope, cause: GuardCause, only: Option<&TeamToken>) -> Event {
-    let event = raise(state, scope, cause, GuardTime::default(), only.map(|it| it.token));
-    if let Some(only) = only {
-        state.confine_guard(scope, &only.team);
-    }
-    event
-}
-
-/// The team whose lapses raise the guard of a scope, unless they are those of several teams.
-fn causing_team(state: &State, scope: &GuardScope) -> Option<TeamToken> {
-    let guards = state.guards();
-    guards.majority(scope).filter(|it| {
-        let own = guards.tally_of(scope, Some(&it.team)).counted;
-        matches!(scope, GuardScope::Service(_)) || own == guards.tally(scope).counted
-    })
+/// Ends the recovered faults of a confined guard.
+fn end_recovered_faults(state: &mut State, scope: &GuardScope) -> Option<Event> {
+    // The share of the cluster is irrelevant for a fault that replaces a narrower guard.
+    let replaces = matches!(scope, GuardScope::Cluster) && has_used_share(state, scope);
+    let has_token = state.creator(&Created::Guard(scope.clone())).is_some();
+    let needs_all = |fault: &Fault| replaces && (fault.team().is_some() || !has_token);
+    let faults = state.guards().lasting_faults(scope, needs_all);
+    (faults != state.guards().faults(scope)).then(|| set_faults(state, scope, &faults))
 }
 
 /// Rejects the guard of a scope if it cannot be stored for a token.
@@ -144,7 +153,9 @@ pub(super) fn drop_recovered(state: &mut State, events: &mut Vec<Event>) {
         if events.len() >= limits::EVENTS_PER_ENTRY_MAX {
             return;
         }
-        if can_drop(state, &scope) {
+        if state.guards().confined().contains_key(&scope) {
+            events.extend(end_recovered_faults(state, &scope));
+        } else if can_drop(state, &scope) {
             events.push(drop_guard(state, &scope));
         }
     }
@@ -227,7 +238,7 @@ fn can_drop(state: &State, scope: &GuardScope) -> bool {
     let Some(guard) = state.guards().raised(scope) else {
         return false;
     };
-    let tally = state.guards().protected_tally(scope);
+    let tally = state.guards().tally(scope);
     match (guard.cause, scope) {
         (GuardCause::Operator, _) => false,
         // This guard may replace guards of narrower scopes that cannot be stored. The share of the whole cluster is

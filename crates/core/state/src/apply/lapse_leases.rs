@@ -2,16 +2,21 @@
 
 use std::collections::BTreeSet;
 
-use quorate_model::{GuardScope, Lapse, LeaseId, LogTime, Revision, limits};
+use quorate_model::{GuardScope, Lapse, Leadership, LeaseId, LogTime, Revision, limits};
 
 use super::{LeaseEnd, check_rules, end_strict_lease, guard_rules};
-use crate::{Event, LapseState, LeaseRecord, Outcome, State, guards::scopes_of, is_timer};
+use crate::{Event, LapseState, LeaseRecord, Outcome, State, guards::scopes_of, is_timer, state::LapseContext};
 
 /// Marks the leases that have not changed since the leader examined them, as many as fit into one entry. If so many
 /// lapse that a network fault is likely, the same entry raises a guard: no reader sees the lapses without it.
-pub(super) fn apply(state: &mut State, leases: &[(LeaseId, Revision)]) -> (Outcome, Vec<Event>) {
+pub(super) fn apply(
+    state: &mut State,
+    leases: &[(LeaseId, Revision)],
+    by: Leadership,
+    wall_ms: Option<u64>,
+) -> (Outcome, Vec<Event>) {
     let mut events = Vec::new();
-    let (mut scopes, mut widened) = (BTreeSet::new(), BTreeSet::new());
+    let (mut scopes, context) = (BTreeSet::new(), LapseContext::new(by.term, wall_ms));
     let (mut count, mut timers) = (0, Vec::new());
     for (id, since) in leases.iter().take(limits::EVENTS_PER_ENTRY_MAX) {
         let Some(record) = state
@@ -22,8 +27,7 @@ pub(super) fn apply(state: &mut State, leases: &[(LeaseId, Revision)]) -> (Outco
             continue;
         };
         let instances = state.guarded_instances_of(record);
-        let shared = guard_rules::shared_faults(state, record);
-        let new_scopes = (instances.iter().flat_map(|instance| scopes_of(instance))).chain(shared.clone());
+        let new_scopes = instances.iter().flat_map(|instance| scopes_of(instance));
         let new_scopes: BTreeSet<GuardScope> = new_scopes.filter(|scope| !scopes.contains(scope)).collect();
         // Each scope may need an event of its own, for its guard, and each timer one for its check.
         let needed = record.instance_count() + record.key_count() + new_scopes.len() + usize::from(is_timer(*id));
@@ -37,11 +41,9 @@ pub(super) fn apply(state: &mut State, leases: &[(LeaseId, Revision)]) -> (Outco
         }
         let lapsed = lapse_state(state, record);
         scopes.extend(new_scopes);
-        widened.extend(shared);
-        events.extend(state.set_lapsed(*id, Some(lapsed)));
+        events.extend(state.set_lapsed(*id, Some((lapsed, &context))));
         timers.extend(Some(*id).filter(|id| is_timer(*id)));
     }
-    events.extend(widened.iter().filter_map(|scope| guard_rules::widen(state, scope)));
     raise_guards(state, &scopes, &mut events);
     events.extend(timers.into_iter().filter_map(|timer| check_rules::expire(state, timer)));
     (Outcome::LeasesLapsed { count }, events)

@@ -77,9 +77,8 @@ impl Command {
             }
             Self::GrantUnguardedLease(grant) => {
                 let requirement = Requirement::Grant(grant.owner.as_ref(), grant.incarnation);
-                CommandProperties::new(requirement)
-                    .growing()
-                    .at(FeatureLevel::UNGUARDED_LEASES)
+                let properties = CommandProperties::new(requirement).growing();
+                properties.at(FeatureLevel::UNGUARDED_LEASES)
             }
             Self::RevokeLease { id } => CommandProperties::new(Requirement::Lease(*id)),
             Self::SetOverride { spec, force, .. } => {
@@ -118,6 +117,7 @@ impl Command {
             Self::SetEnforcement { .. } | Self::DeleteRole { .. } | Self::RevokeToken { .. } => access(),
             Self::EndLeases(_) => access().at(FeatureLevel::TOKEN_SHARES),
             Self::RecordXdsUse => member().at(FeatureLevel::TRAFFIC),
+            Self::LapseLeases { wall_ms: Some(_), .. } => member().affecting_others().at(FeatureLevel::TOKEN_SHARES),
             Self::ExpireOverrides | Self::LapseLeases { .. } | Self::PassTime => member().affecting_others(),
             Self::ReportChecks { items, .. } => {
                 let levels = items.iter().map(|report| report.key.id.required_level());

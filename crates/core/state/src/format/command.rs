@@ -130,6 +130,8 @@ pub(crate) enum CommandV1 {
     EndLeases(super::lease::EndLeasesV1),
     SetRoleIf(SetRoleIfV1),
     SetQuota(QuotaV1),
+    /// With the wall clock of the leader.
+    LapseLeasesAt(LeadershipV1, Vec<(u64, u64)>, u64),
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -207,7 +209,7 @@ impl From<&Command> for CommandV1 {
                 reset,
             } => settings_v1(service, patch, *min_available, *reset),
             Command::ClaimMember { id, reserved, nonce } => claim_v1(*id, *reserved, *nonce),
-            Command::LapseLeases { by, leases } => lapse_leases_v1(*by, leases),
+            Command::LapseLeases { by, leases, wall_ms } => lapse_leases_v1(*by, leases, *wall_ms),
             Command::ReviveLeases { by, leases } => revive_leases_v1(*by, leases),
             Command::RecordXdsUse => Self::RecordXdsUse,
             Command::PassTime => Self::PassTime,
@@ -276,10 +278,8 @@ impl TryFrom<CommandV1> for Command {
             CommandV1::ExpireOverrides => Self::ExpireOverrides,
             CommandV1::SetServiceSettings { service, patch, reset } => parse_settings(service, patch, None, reset)?,
             CommandV1::ClaimMember { id, reserved, nonce } => parse_claim(id, reserved, nonce)?,
-            CommandV1::LapseLeases { by, leases } => Self::LapseLeases {
-                by: by.try_into()?,
-                leases: parse_leases(leases),
-            },
+            CommandV1::LapseLeases { by, leases } => parse_lapses(by, leases, None)?,
+            CommandV1::LapseLeasesAt(by, leases, wall_ms) => parse_lapses(by, leases, Some(wall_ms))?,
             CommandV1::ReviveLeases { by, leases } => Self::ReviveLeases {
                 by: by.try_into()?,
                 leases: parse_leases(leases),
@@ -341,11 +341,17 @@ fn revive_leases_v1(by: Leadership, leases: &[(LeaseId, Revision)]) -> CommandV1
     CommandV1::ReviveLeases { by, leases }
 }
 
-fn lapse_leases_v1(by: Leadership, leases: &[(LeaseId, Revision)]) -> CommandV1 {
-    CommandV1::LapseLeases {
-        by: by.into(),
-        leases: leases_v1(leases),
+fn lapse_leases_v1(by: Leadership, leases: &[(LeaseId, Revision)], wall_ms: Option<u64>) -> CommandV1 {
+    let (by, leases) = (by.into(), leases_v1(leases));
+    match wall_ms {
+        Some(wall_ms) => CommandV1::LapseLeasesAt(by, leases, wall_ms),
+        None => CommandV1::LapseLeases { by, leases },
     }
+}
+
+fn parse_lapses(by: LeadershipV1, leases: Vec<(u64, u64)>, wall_ms: Option<u64>) -> Result<Command, InvalidValue> {
+    let (by, leases) = (by.try_into()?, parse_leases(leases));
+    Ok(Command::LapseLeases { by, leases, wall_ms })
 }
 
 fn set_role_v1(role: &Role) -> CommandV1 {

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use quorate_model::{
     GuardScope, InvalidValue, Lapse, Lease, LeaseId, LeaseKind, LeaseTtl, LogTime, RemoveAfter, Revision, RoleName,
-    ServicePattern,
+    ServicePattern, Term, TokenId,
 };
 use serde::{Deserialize, Serialize};
 
@@ -14,7 +14,11 @@ use super::{
     keys::StrictLeaseV1,
     value::{Text, optional_text, parse_optional},
 };
-use crate::{EndLeases, Grantor, LapseState, LeaseRecord, leases::Team};
+use crate::{
+    EndLeases, Grantor, LapseState, LeaseRecord,
+    guards::{Fault, FaultKind},
+    leases::Team,
+};
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct ExtendedLeaseV1 {
@@ -36,11 +40,26 @@ pub(crate) struct LeaseOfTokenV1 {
     roles: Vec<Text>,
 }
 
-/// The team to whose leases a guard is confined.
+/// The objects that decide which lapsed instances a guard keeps in responses.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct GuardTeamV1 {
-    scope: GuardScopeV1,
-    roles: Vec<Text>,
+pub(crate) enum GuardingV1 {
+    /// Each with the time of its detection.
+    Faults(GuardScopeV1, Vec<(u64, FaultKindV1)>),
+    Adopter {
+        lease: u64,
+        token: u64,
+    },
+    Revocation {
+        token: u64,
+        at_ms: u64,
+        term: u64,
+    },
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum FaultKindV1 {
+    Team(Vec<Text>),
+    Network(u64),
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -142,21 +161,50 @@ fn parse_team(names: &[Text]) -> Result<Option<Team>, InvalidValue> {
     Ok(Team::new(&roles?))
 }
 
-// === impl GuardTeamV1 ===
+fn parse_fault((at_ms, kind): (u64, FaultKindV1)) -> Result<Fault, InvalidValue> {
+    let no_roles = || InvalidValue::new("roles of a guard", "there are none");
+    let kind = match kind {
+        FaultKindV1::Team(roles) => FaultKind::Team(parse_team(&roles)?.ok_or_else(no_roles)?),
+        FaultKindV1::Network(from_ms) => FaultKind::Network(LogTime::from_ms(from_ms)),
+    };
+    let at = LogTime::from_ms(at_ms);
+    Ok(Fault { at, kind })
+}
+
+// === impl GuardingV1 ===
 
 impl ObjectV1 {
-    pub(crate) fn guard_team(scope: &GuardScope, team: &Team) -> Self {
-        Self::GuardTeam(GuardTeamV1 {
-            scope: scope.into(),
-            roles: role_names(team),
-        })
+    pub(crate) fn guard_faults(scope: &GuardScope, faults: &[Fault]) -> Self {
+        let faults = faults.iter().map(|fault| match &fault.kind {
+            FaultKind::Team(team) => (fault.at.as_ms(), FaultKindV1::Team(role_names(team))),
+            FaultKind::Network(from) => (fault.at.as_ms(), FaultKindV1::Network(from.as_ms())),
+        });
+        Self::Guarding(GuardingV1::Faults(scope.into(), faults.collect()))
+    }
+
+    pub(crate) fn adopter(lease: LeaseId, token: TokenId) -> Self {
+        let (lease, token) = (lease.get(), token.get());
+        Self::Guarding(GuardingV1::Adopter { lease, token })
+    }
+
+    pub(crate) fn revocation(token: TokenId, (at, term): (LogTime, Term)) -> Self {
+        let (token, at_ms, term) = (token.get(), at.as_ms(), term.get());
+        Self::Guarding(GuardingV1::Revocation { token, at_ms, term })
     }
 }
 
-impl GuardTeamV1 {
+impl GuardingV1 {
     pub(super) fn parse(self) -> Result<Object, InvalidValue> {
-        let team = parse_team(&self.roles)?.ok_or_else(|| InvalidValue::new("roles of a guard", "there are none"))?;
-        Ok(Object::GuardTeam(self.scope.try_into()?, team))
+        Ok(match self {
+            Self::Faults(scope, faults) => {
+                let faults: Result<Vec<Fault>, InvalidValue> = faults.into_iter().map(parse_fault).collect();
+                Object::GuardFaults(scope.try_into()?, faults?)
+            }
+            Self::Adopter { lease, token } => Object::Adopter(LeaseId::new(lease), token.try_into()?),
+            Self::Revocation { token, at_ms, term } => {
+                Object::Revocation(token.try_into()?, LogTime::from_ms(at_ms), Term::new(term))
+            }
+        })
     }
 }
 

@@ -16,7 +16,7 @@ use super::{
     governance::GovernanceObjectV1,
     guard::{GuardScopeV1, GuardStateV1},
     keys::{KeyObjectV1, StrictLeaseV1},
-    lease::{ExtendedLeaseV1, GuardTeamV1, LapseV1, LeaseOfTokenV1, LeaseV1},
+    lease::{ExtendedLeaseV1, GuardingV1, LapseV1, LeaseOfTokenV1, LeaseV1},
     outcome::ItemOutcomeV1,
     overrides::{OverrideTargetV1, OverrideV1},
     quota::QuotaV1,
@@ -121,7 +121,7 @@ pub(crate) enum ObjectV1 {
     XdsUse,
     LeaseOfToken(LeaseOfTokenV1),
     Quota(QuotaV1),
-    GuardTeam(GuardTeamV1),
+    Guarding(GuardingV1),
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -196,7 +196,9 @@ pub(crate) enum Object {
     Keys(KeyObject),
     BackupToken(TokenId),
     Creator(Created, TokenId),
-    GuardTeam(GuardScope, crate::leases::Team),
+    GuardFaults(GuardScope, Vec<crate::guards::Fault>),
+    Adopter(LeaseId, TokenId),
+    Revocation(TokenId, LogTime, quorate_model::Term),
     Origin(crate::origins::OriginObject),
     Minimum(ServiceKey, MinAvailable),
     RetainedDrain(RetainedDrain),
@@ -403,7 +405,7 @@ impl TryFrom<ObjectV1> for Object {
             ObjectV1::Governance(object) => object.try_into()?,
             ObjectV1::Keys(object) => Self::Keys(object.try_into()?),
             ObjectV1::StrictLease(lease, strict) => Self::Lease(lease.parse_strict(strict)?),
-            ObjectV1::GuardTeam(team) => team.parse()?,
+            ObjectV1::Guarding(object) => object.parse()?,
             ObjectV1::LeaseOfToken(lease) => Self::Lease(lease.parse()?),
             ObjectV1::RoleWithKeys(role, rules) => Self::Role(role.with_key_rules(&rules)?),
             ObjectV1::BackupToken { id } => Self::BackupToken(id.try_into()?),

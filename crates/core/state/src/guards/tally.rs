@@ -18,6 +18,14 @@ pub(crate) struct Tally {
 // === impl Tally ===
 
 impl Tally {
+    pub(super) fn of(counted: usize, leased: usize) -> Self {
+        Self {
+            leased,
+            counted,
+            ..Self::default()
+        }
+    }
+
     pub(super) fn add(&mut self, lapsed: bool, counted: bool, recent: bool) {
         self.leased += 1;
         self.lapsed += usize::from(lapsed);
@@ -37,25 +45,10 @@ impl Tally {
         self.counted >= limits::GUARD_LAPSES_MIN && self.counted * 100 > self.leased * usize::from(share_percent)
     }
 
-    /// Whether the instances outside of `part` indicate a network fault as well.
-    pub(crate) fn is_exceeded_without(&self, part: Self) -> bool {
-        let rest = Self {
-            leased: self.leased - part.leased,
-            lapsed: self.lapsed - part.lapsed,
-            counted: self.counted - part.counted,
-            recent: self.recent - part.recent,
-        };
-        rest.indicates_fault()
-    }
-
     /// Whether the recent lapses exceed the share. Older ones count as long as the guard
     /// of another team lasts, so unrelated failures would add up.
     pub(crate) fn indicates_fault(&self) -> bool {
-        let recent = Self {
-            counted: self.recent,
-            ..*self
-        };
-        recent.exceeds_share(limits::GUARD_SHARE_PERCENT)
+        Self::of(self.recent, self.leased).exceeds_share(limits::GUARD_SHARE_PERCENT)
     }
 
     /// Whether so few instances are suspect that the guard can be dropped: none, or less than two thirds of the share

@@ -57,7 +57,8 @@ pub(crate) fn hash(naive: &Naive) -> StateHash {
         .chain(settings)
         .chain(naive.guards.iter().map(guard))
         .chain(naive.guards.iter().filter_map(guard_token))
-        .chain(naive.guards.iter().filter_map(guard_team))
+        .chain(naive.guards.iter().filter_map(guard_faults))
+        .chain(holders(naive))
         .chain(naive.probers.iter().map(|(revision, members)| {
             let bytes = Canonical::of(12).number(revision.get()).number(members.len() as u64);
             members.iter().fold(bytes, |bytes, member| bytes.number(member.get()))
@@ -240,11 +241,31 @@ fn team(bytes: Canonical, roles: &[String]) -> Canonical {
         .fold(bytes.number(roles.len() as u64), |bytes, name| bytes.text(name))
 }
 
-fn guard_team(current: &NaiveGuard) -> Option<Canonical> {
-    Some(team(
-        guard_scope(Canonical::of(33), &current.scope),
-        current.team.as_deref()?,
-    ))
+fn guard_faults(current: &NaiveGuard) -> Option<Canonical> {
+    let mut bytes = guard_scope(Canonical::of(33).number(0_u64), &current.scope).number(current.faults.len() as u64);
+    for fault in &current.faults {
+        bytes = if fault.team.is_empty() {
+            bytes.number(fault.at_ms).number(1_u64).number(fault.from_ms)
+        } else {
+            team(bytes.number(fault.at_ms).number(0_u64), &fault.team)
+        };
+    }
+    (!current.faults.is_empty()).then_some(bytes)
+}
+
+fn holders(naive: &Naive) -> impl Iterator<Item = Canonical> {
+    let term = crate::samples::LEADERSHIP.term.get();
+    let adopters = naive
+        .leases
+        .iter()
+        .filter_map(|it| Some(vec![1, it.lease.id.get(), it.adopter?.get()]));
+    let revocations = naive
+        .revocations
+        .iter()
+        .map(move |(id, at_ms)| vec![2, id.get(), *at_ms, term]);
+    adopters
+        .chain(revocations)
+        .map(|numbers: Vec<u64>| numbers.into_iter().fold(Canonical::of(33), Canonical::number))
 }
 
 fn guard_token(current: &NaiveGuard) -> Option<Canonical> {

@@ -51,6 +51,8 @@ pub(crate) struct Naive {
     pub(crate) tokens: Vec<Token>,
     /// The tokens that could save snapshots when the cluster reached level 3.
     pub(crate) backup_tokens: Vec<TokenId>,
+    /// The revoked tokens, each with the log time.
+    pub(crate) revocations: Vec<(TokenId, u64)>,
 }
 
 #[derive(Debug)]
@@ -64,15 +66,25 @@ pub(crate) struct NaiveLease {
     /// The `register` patterns of its grantor; empty if they are not recorded.
     pub(crate) patterns: Vec<ServicePattern>,
     pub(crate) is_unguarded: bool,
+    pub(crate) adopter: Option<TokenId>,
     /// The roles of its token at the grant.
     pub(crate) team: Vec<String>,
     pub(crate) token: Option<TokenId>,
 }
 
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct NaiveFault {
+    pub(crate) at_ms: u64,
+    /// Empty for a network fault.
+    pub(crate) team: Vec<String>,
+    /// The earliest start of a network fault.
+    pub(crate) from_ms: u64,
+}
+
 #[derive(Debug, Clone)]
 pub(crate) struct NaiveGuard {
-    /// The roles of the team to which it is confined.
-    pub(crate) team: Option<Vec<String>>,
+    /// Empty unless it is confined.
+    pub(crate) faults: Vec<NaiveFault>,
     pub(crate) scope: GuardScope,
     pub(crate) state: NaiveGuardState,
     pub(crate) token: Option<TokenId>,
@@ -132,6 +144,7 @@ impl Naive {
             roles: vec![],
             tokens: vec![],
             backup_tokens: vec![],
+            revocations: vec![],
         }
     }
 
@@ -212,7 +225,7 @@ impl Naive {
             Command::SetServiceSettings {
                 service, patch, reset, ..
             } => self.set_settings(service, patch, *reset),
-            Command::LapseLeases { by, leases } => self.lapse(now, *by, leases),
+            Command::LapseLeases { by, leases, .. } => self.lapse(now, *by, leases),
             Command::ReviveLeases { by, leases } => self.revive(now, *by, leases),
             Command::PassTime => self.pass_time(now),
             Command::RaiseGuard { scope, lasts } => self.raise_by_operator(now, scope, *lasts),

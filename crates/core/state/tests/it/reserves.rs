@@ -118,6 +118,10 @@ fn origins_of_one_token_leave_a_reserve() {
 
 /// Registers instances of a service, each with its own lease.
 fn add(fleet: &mut Fleet, token: u64, service: &str, numbers: impl IntoIterator<Item = usize>) {
+    add_with_ttl(fleet, token, service, numbers, 10_000);
+}
+
+fn add_with_ttl(fleet: &mut Fleet, token: u64, service: &str, numbers: impl IntoIterator<Item = usize>, ttl_ms: u64) {
     let role = format!("team-{}", token % 10);
     fleet.node.apply(&set_role(&role, &["register */*"]));
     fleet.node.apply(&create_token(token, &[role.as_str()], 0));
@@ -128,7 +132,7 @@ fn add(fleet: &mut Fleet, token: u64, service: &str, numbers: impl IntoIterator<
             key: key.clone(),
             spec: spec(parts(80)),
             takeover: Takeover::Forbidden,
-            lifetime: Lifetime::Ttl(ttl(10_000)),
+            lifetime: Lifetime::Ttl(ttl(ttl_ms)),
             registered_at_ms: 0,
         };
         send(&mut fleet.node, token, &Command::Mutate(register));
@@ -227,7 +231,7 @@ fn tokens_with_the_same_roles_are_one_team_also_after_a_revocation() {
 }
 
 #[test]
-fn guard_protects_all_teams_if_another_was_already_silent_at_its_start() {
+fn guard_protects_another_team_that_was_already_silent_at_its_start() {
     for (other_ms, liveness) in [
         (500, Liveness::Suspect),
         (11_000, Liveness::Suspect),
@@ -253,6 +257,70 @@ fn unrelated_lapses_of_another_team_do_not_widen_a_confined_guard() {
     assert_eq!(fleet.lapse(23_000, 21..25), vec![]);
     assert_eq!(fleet.liveness(20), Liveness::Lapsed);
     assert_eq!(snapshot_round_trip(&fleet.node.state), fleet.node.state);
+}
+
+/// `CARELESS` has the instances 0 to 19, `OTHER` 20 to 29, and `THIRD` 30 to 39, each in its own service.
+fn three_teams() -> Fleet {
+    let mut fleet = Fleet::at_level(4, 0);
+    for number in 0..40_usize {
+        let token = [CARELESS, CARELESS, OTHER, THIRD][number / 10];
+        add(&mut fleet, token, &format!("s{number}"), [number]);
+    }
+    fleet
+}
+
+#[track_caller]
+fn assert_kept(fleet: &Fleet, expected: impl IntoIterator<Item = usize>) {
+    let existing = (0..fleet.members.len()).filter(|it| fleet.node.state.instance(&fleet.members[*it].0).is_some());
+    let kept: Vec<usize> = existing.filter(|it| fleet.liveness(*it) == Liveness::Suspect).collect();
+    assert_eq!(kept, expected.into_iter().collect::<Vec<_>>());
+    assert_eq!(fleet.raised().last().map_or(0, |it| it.suspect), kept.len());
+    assert_eq!(snapshot_round_trip(&fleet.node.state), fleet.node.state);
+}
+
+#[test]
+fn faults_of_two_teams_keep_no_earlier_or_later_death_of_a_third_and_expire_separately() {
+    let mut fleet = three_teams();
+    fleet.lapse(20_000, 0..20);
+    fleet.lapse(40_000, [30]);
+    fleet.lapse(60_000, 20..30);
+    fleet.lapse(80_000, [31]);
+    assert_kept(&fleet, 0..30);
+    fleet.pass_time(620_000);
+    assert_kept(&fleet, 20..30);
+    assert_eq!(fleet.pass_time(660_000), [namespace_scope(), GuardScope::Cluster]);
+}
+
+#[test]
+fn repeated_mass_lapses_keep_only_a_death_at_their_onset_until_the_team_recovers() {
+    let mut fleet = three_teams();
+    fleet.lapse(20_000, (0..10).chain([30]));
+    fleet.lapse(40_000, (10..20).chain([20, 31]));
+    assert_kept(&fleet, (0..20).chain([30]));
+    fleet.revive(0..20);
+    assert_kept(&fleet, []);
+    fleet.lapse(50_000, 0..20);
+    assert_kept(&fleet, 0..20);
+}
+
+#[test]
+fn recovered_team_is_not_protected_by_the_fault_of_another() {
+    let mut fleet = three_teams();
+    fleet.lapse(20_000, 0..30);
+    fleet.revive(20..30);
+    fleet.lapse(40_000, [20]);
+    assert_kept(&fleet, 0..20);
+}
+
+#[test]
+fn partition_under_an_older_guard_protects_small_groups_and_long_ttls_but_returns_no_old_death() {
+    let mut fleet = three_teams();
+    add_with_ttl(&mut fleet, 4, "slow", 40..42, 60_000);
+    fleet.lapse(20_000, 0..20);
+    fleet.lapse(100_000, [41]);
+    fleet.lapse(130_000, 27..33);
+    fleet.lapse(180_000, [33, 40]);
+    assert_kept(&fleet, (0..20).chain(27..33).chain([40]));
 }
 
 #[test]

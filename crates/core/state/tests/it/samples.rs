@@ -207,6 +207,7 @@ pub(crate) fn lapse(leases: &[(u64, u64)]) -> Command {
     Command::LapseLeases {
         by: LEADERSHIP,
         leases: pairs(leases),
+        wall_ms: None,
     }
 }
 

@@ -6,7 +6,7 @@ use quorate_model::{
 };
 use quorate_state::{Effect, Event, Guard, Outcome};
 
-use super::{Applied, Naive, NaiveGuard, NaiveGuardState, NaiveLease};
+use super::{Applied, Naive, NaiveFault, NaiveGuard, NaiveGuardState, NaiveLease};
 
 /// Numbers of instances in a scope.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -75,17 +75,28 @@ impl Naive {
         self.guards.iter().find(|stored| stored.scope == *scope)?.token
     }
 
-    fn confined_to(&self, scope: &GuardScope) -> Option<&[String]> {
-        self.guards
-            .iter()
-            .find(|stored| stored.scope == *scope)?
-            .team
-            .as_deref()
+    fn faults(&self, scope: &GuardScope) -> Vec<NaiveFault> {
+        let stored = self.guards.iter().find(|stored| stored.scope == *scope);
+        stored.map(|stored| stored.faults.clone()).unwrap_or_default()
+    }
+
+    fn is_in_team(&self, instance: &InstanceParts, team: &[String]) -> bool {
+        !team.is_empty() && self.team_of(instance) == Some(team)
+    }
+
+    fn covers(&self, fault: &NaiveFault, instance: &InstanceParts) -> bool {
+        let (renewed, lapsed, recent_until) = times(instance);
+        let was_silent = fault.team.is_empty() && renewed <= fault.at_ms && lapsed >= fault.from_ms;
+        recent_until > fault.at_ms && (was_silent || self.is_in_team(instance, &fault.team))
     }
 
     fn applies_to(&self, scope: &GuardScope, instance: &InstanceParts) -> bool {
-        self.confined_to(scope)
-            .is_none_or(|only| self.team_of(instance) == Some(only))
+        let faults = self.faults(scope);
+        faults.is_empty() || faults.iter().any(|fault| self.covers(fault, instance))
+    }
+
+    fn has_failed(&self, faults: &[NaiveFault], instance: &InstanceParts) -> bool {
+        faults.iter().any(|fault| self.is_in_team(instance, &fault.team))
     }
 
     fn indicates_fault(&self, scope: &GuardScope, includes: &dyn Fn(&InstanceParts) -> bool) -> bool {
@@ -95,11 +106,67 @@ impl Naive {
         recent >= 5 && recent * 100 > leased * 15
     }
 
-    fn affects_other_teams(&self, scope: &GuardScope, team: &[String]) -> bool {
-        let teams = self.leases.iter().map(|record| record.team.as_slice());
-        let mut others = teams.filter(|other| !other.is_empty() && *other != team);
-        self.indicates_fault(scope, &|it| self.team_of(it) != Some(team))
-            || others.any(|other| self.indicates_fault(scope, &|it| self.team_of(it) == Some(other)))
+    /// The faults of a guard after the current lapses: at least one.
+    fn detect_faults(&self, scope: &GuardScope) -> Vec<NaiveFault> {
+        let (mut faults, at_ms) = (self.faults(scope), self.log_time_ms);
+        let mut recent: Vec<&InstanceParts> = self.instances.iter().collect();
+        recent.retain(|it| times(it).2 > at_ms && self.counted_of(scope, &|other| other.key == it.key).counted > 0);
+        let current = recent.iter().filter(|it| times(it).1 == at_ms);
+        let mut teams: Vec<&[String]> = current.filter_map(|it| self.team_of(it)).collect();
+        teams.sort_unstable();
+        teams.dedup();
+        teams.retain(|team| faults.iter().all(|it| it.team != *team));
+        teams.retain(|team| self.indicates_fault(scope, &|it| self.is_in_team(it, team)));
+        for fault in &faults {
+            recent.retain(|it| !self.covers(fault, it) || (!fault.team.is_empty() && times(it).0 <= fault.at_ms));
+        }
+        let current = recent.iter().filter(|it| times(it).1 == at_ms);
+        if let Some(from_ms) = current.map(|it| times(it).0).min() {
+            recent.retain(|it| times(it).1 >= from_ms);
+            let is_hit = |it: &InstanceParts| recent.iter().any(|other| self.team_of(other) == self.team_of(it));
+            let leased = self
+                .counted_of(scope, &|it| is_hit(it) || !self.has_failed(&faults, it))
+                .leased;
+            let is_new = faults.iter().all(|it| !it.team.is_empty() || it.from_ms != from_ms);
+            if (is_new && recent.len() >= 5 && recent.len() * 100 > leased * 15) || faults.len() + teams.len() == 0 {
+                faults.push(NaiveFault {
+                    at_ms,
+                    team: vec![],
+                    from_ms,
+                });
+            }
+        }
+        faults.extend(teams.into_iter().map(|team| NaiveFault {
+            at_ms,
+            team: team.to_vec(),
+            from_ms: 0,
+        }));
+        faults
+    }
+
+    fn lasting_faults(&self, scope: &GuardScope) -> Vec<NaiveFault> {
+        let lasts = |fault: &NaiveFault, least: usize, among: Counted| {
+            let covered = self.counted_of(scope, &|it| self.covers(fault, it)).counted;
+            covered >= least && covered * 10 >= among.leased
+        };
+        let mut faults = self.faults(scope);
+        faults.retain(|fault| {
+            fault.team.is_empty() || lasts(fault, 1, self.counted_of(scope, &|it| self.is_in_team(it, &fault.team)))
+        });
+        let others = self.counted_of(scope, &|it| !self.has_failed(&faults, it));
+        faults.retain(|fault| !fault.team.is_empty() || lasts(fault, 5, others));
+        faults
+    }
+
+    fn set_faults(&mut self, now: Revision, scope: &GuardScope, faults: Vec<NaiveFault>) -> Event {
+        let Some((mut guard, last)) = self.raised(scope).zip(faults.last()) else {
+            return self.drop_raised(now, scope);
+        };
+        guard.drops_at = end_of(last);
+        self.put_guard(scope, Some(NaiveGuardState::Raised(guard)), self.guard_token(scope));
+        self.guards.last_mut().expect("it was just added").faults = faults;
+        let scope = scope.clone();
+        Event::GuardRaised { scope, guard }
     }
 
     fn causing_lease(&self, scope: &GuardScope) -> Option<&NaiveLease> {
@@ -110,14 +177,16 @@ impl Naive {
             let own = self
                 .counted_of(scope, &|it| self.team_of(it) == Some(record.team.as_slice()))
                 .counted;
-            let is_alone = own == self.counted(scope).counted;
-            2 * own > self.counted(scope).counted && (is_alone || matches!(scope, GuardScope::Service(_)))
+            2 * own > self.counted(scope).counted
         });
         causing.min_by_key(|record| record.token)
     }
 
     pub(crate) fn counted(&self, scope: &GuardScope) -> Counted {
-        self.counted_of(scope, &|instance| self.applies_to(scope, instance))
+        Counted {
+            leased: self.counted_of(scope, &|_| true).leased,
+            counted: self.counted_of(scope, &|it| self.applies_to(scope, it)).counted,
+        }
     }
 
     fn counted_of(&self, scope: &GuardScope, includes: &dyn Fn(&InstanceParts) -> bool) -> Counted {
@@ -187,19 +256,10 @@ impl Naive {
     }
 
     /// The sequences of these tests are too short to reach the limit of guards.
-    /// Widens a confined guard if a lease that lapses now was already silent at the start of the guard.
-    pub(super) fn widen_if_shared(&mut self, now: Revision, scope: &GuardScope) -> Option<Event> {
-        let age_ms = self.log_time_ms - self.raised(scope)?.raised_at.as_ms();
-        let was_silent = |lapse: Lapse| lapse.revision == now && age_ms <= lapse.recent_until.ms_since(lapse.at);
-        let is_hit = |it: &InstanceParts| !self.applies_to(scope, it) && it.lapse.is_some_and(was_silent);
-        (self.counted_of(scope, &is_hit).leased > 0)
-            .then(|| self.raise(now, scope, GuardCause::Share, GuardTime::default(), None))
-    }
-
     pub(super) fn raise_if_needed(&mut self, now: Revision, scope: &GuardScope) -> Option<Event> {
         if self.raised(scope).is_some() {
-            let is_widened = self.affects_other_teams(scope, self.confined_to(scope)?);
-            return is_widened.then(|| self.raise(now, scope, GuardCause::Share, GuardTime::default(), None));
+            let (known, faults) = (self.faults(scope), self.detect_faults(scope));
+            return (!known.is_empty() && faults != known).then(|| self.set_faults(now, scope, faults));
         }
         let Counted { leased, counted } = self.counted(scope);
         let cause = if counted >= 5 && counted * 100 > leased * self.share_percent(scope) {
@@ -209,10 +269,13 @@ impl Naive {
         } else {
             return None;
         };
-        let (token, team) = self.causing_lease(scope).map(|it| (it.token, it.team.clone())).unzip();
-        let event = self.raise(now, scope, cause, GuardTime::default(), token.flatten());
-        self.guards.last_mut()?.team = team.filter(|_| !matches!(scope, GuardScope::Service(_)));
-        Some(event)
+        let token = self.causing_lease(scope).and_then(|it| it.token);
+        let event = self.raise(now, scope, cause, GuardTime::default(), token);
+        let has_team = |it: &InstanceParts| self.team_of(it).is_some_and(|team| !team.is_empty());
+        if matches!(scope, GuardScope::Service(_)) || self.counted_of(scope, &has_team).leased == 0 {
+            return Some(event);
+        }
+        Some(self.set_faults(now, scope, self.detect_faults(scope)))
     }
 
     fn raise(
@@ -252,7 +315,7 @@ impl Naive {
         self.guards.retain(|stored| stored.scope != *scope);
         let scope = scope.clone();
         self.guards.extend(state.map(|state| NaiveGuard {
-            team: None,
+            faults: vec![],
             scope,
             state,
             token,
@@ -313,6 +376,11 @@ impl Naive {
             let Some(cause) = self.raised(&scope).map(|guard| guard.cause) else {
                 continue;
             };
+            let (known, faults) = (self.faults(&scope), self.lasting_faults(&scope));
+            if !known.is_empty() {
+                events.extend((faults != known).then(|| self.set_faults(now, &scope, faults)));
+                continue;
+            }
             let Counted { leased, counted } = self.counted(&scope);
             let share = self.share_percent(&scope);
             let is_recovered = if cause == GuardCause::Floor && self.level > 0 {
@@ -340,7 +408,10 @@ impl Naive {
         due.sort_by_key(|stored| (deadline(stored), stored.scope.clone()));
         for stored in &due {
             match stored.state {
-                NaiveGuardState::Raised(_) => events.push(self.drop_raised(now, &stored.scope)),
+                NaiveGuardState::Raised(_) => {
+                    let faults = stored.faults.iter().filter(|fault| end_of(fault) > time);
+                    events.push(self.set_faults(now, &stored.scope, faults.cloned().collect()));
+                }
                 NaiveGuardState::Dropped { .. } => self.put_guard(&stored.scope, None, None),
             }
         }
@@ -353,7 +424,7 @@ impl Naive {
         let scopes = instances.flat_map(|it| {
             scopes_of(it)
                 .into_iter()
-                .filter(move |scope| self.applies_to(scope, it))
+                .filter(move |scope| self.applies_to(scope, it) || self.has_failed(&self.faults(scope), it))
         });
         let restarts = scopes.filter_map(|scope| match self.guard(&scope)? {
             NaiveGuardState::Raised(_) => Some(self.log_time()),
@@ -369,7 +440,7 @@ impl Naive {
 /// When a guard drops at the latest, or its record is deleted.
 pub(super) fn deadline(stored: &NaiveGuard) -> LogTime {
     match stored.state {
-        NaiveGuardState::Raised(guard) => guard.drops_at,
+        NaiveGuardState::Raised(guard) => stored.faults.first().map_or(guard.drops_at, end_of),
         NaiveGuardState::Dropped { at_ms, .. } => LogTime::from_ms(at_ms).plus_ms(172_800_000),
     }
 }
@@ -382,4 +453,16 @@ fn is_healthy(instance: &InstanceParts) -> bool {
 
 fn is_suspect_by(guard: &Guard, lapse: &Lapse) -> bool {
     lapse.revision > guard.counts_from && lapse.recent_until > guard.raised_at
+}
+
+fn end_of(fault: &NaiveFault) -> LogTime {
+    LogTime::from_ms(fault.at_ms).plus_ms(600_000)
+}
+
+/// The last renewal, the lapse, and until when it is recent. All are 0 without a lapse.
+fn times(instance: &InstanceParts) -> (u64, u64, u64) {
+    instance.lapse.map_or((0, 0, 0), |lapse| {
+        let (at, until) = (lapse.at.as_ms(), lapse.recent_until.as_ms());
+        (at.saturating_sub(until.saturating_sub(at)), at, until)
+    })
 }

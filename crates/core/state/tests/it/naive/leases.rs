@@ -78,6 +78,7 @@ impl Naive {
             lapsed: None,
             patterns: vec![],
             token: self.sender_token,
+            adopter: None,
             team: self.sender_roles(),
             is_unguarded: false,
         });
@@ -231,7 +232,6 @@ impl Naive {
         }
         scopes.sort();
         scopes.dedup();
-        events.extend(scopes.iter().filter_map(|scope| self.widen_if_shared(now, scope)));
         let raised: Vec<_> = scopes
             .iter()
             .filter_map(|scope| self.raise_if_needed(now, scope))

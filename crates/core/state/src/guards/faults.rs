@@ -1,0 +1,272 @@
+//! The faults to which an automatic guard is confined. Each one starts and ends by itself, so that the lapses of one
+//! team neither start nor prolong the protection of another.
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use quorate_model::{GuardCause, GuardScope, GuardTime, Instance, Lapse, LogTime, limits};
+
+use super::{AgingCursor, GuardState, Guards, Part, Tally, scopes_of};
+use crate::leases::{Team, TeamToken};
+
+/// The faults of each kind in one guard. Each read of a lapsed instance compares it with all of them. A partition of
+/// more teams is one network fault.
+const FAULTS_MAX: usize = 32;
+
+/// A mass lapse.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Fault {
+    /// When the lapses met the trigger.
+    pub(crate) at: LogTime,
+    pub(crate) kind: FaultKind,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum FaultKind {
+    /// Covers all recent and later lapses of this team.
+    Team(Team),
+    /// Covers the leases of all teams that were silent between this time and the detection.
+    Network(LogTime),
+}
+
+/// The lapses that no fault can tell apart.
+#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Cohort {
+    recent_until: LogTime,
+    at: LogTime,
+    team: Option<Team>,
+}
+
+/// The faults of a guard.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Confinement {
+    pub(crate) faults: Arc<[Fault]>,
+    /// The instances that each fault covers.
+    covered: Vec<usize>,
+    /// The instances that any fault covers.
+    pub(super) suspect: usize,
+}
+
+// === impl Cohort ===
+
+impl Cohort {
+    pub(super) fn of(lapse: &Lapse, team: Option<&Team>) -> Self {
+        Self {
+            recent_until: lapse.recent_until,
+            at: lapse.at,
+            team: team.cloned(),
+        }
+    }
+
+    /// The last renewal: a lapse is recent for one TTL.
+    fn silent_from(&self) -> LogTime {
+        LogTime::from_ms(self.at.as_ms().saturating_sub(self.recent_until.ms_since(self.at)))
+    }
+}
+
+// === impl Fault ===
+
+impl Fault {
+    pub(crate) fn ends_at(&self) -> LogTime {
+        self.at.plus_ms(GuardTime::default().as_ms())
+    }
+
+    pub(crate) fn team(&self) -> Option<&Team> {
+        match &self.kind {
+            FaultKind::Team(team) => Some(team),
+            FaultKind::Network(_) => None,
+        }
+    }
+
+    fn covers(&self, cohort: &Cohort) -> bool {
+        cohort.recent_until > self.at
+            && match &self.kind {
+                FaultKind::Team(team) => cohort.team.as_ref() == Some(team),
+                FaultKind::Network(from) => cohort.at >= *from && cohort.silent_from() <= self.at,
+            }
+    }
+
+    /// Whether these lapses are no evidence of a new network fault.
+    fn explains(&self, cohort: &Cohort) -> bool {
+        self.covers(cohort) && (self.team().is_none() || cohort.silent_from() > self.at)
+    }
+
+    /// Adds a fault unless it is known, or its kind is at the limit.
+    pub(crate) fn record(faults: &mut Vec<Self>, kind: FaultKind, at: LogTime) {
+        let fault = Self { at, kind };
+        let alike = faults.iter().filter(|it| it.team().is_some() == fault.team().is_some());
+        if alike.count() < FAULTS_MAX && faults.iter().all(|it| it.kind != fault.kind) {
+            faults.push(fault);
+        }
+    }
+}
+
+// === impl Confinement ===
+
+impl Confinement {
+    pub(super) fn covers(&self, lapse: &Lapse, team: Option<&Team>) -> bool {
+        let cohort = Cohort::of(lapse, team);
+        self.faults.iter().any(|fault| fault.covers(&cohort))
+    }
+
+    fn count(&mut self, cohort: &Cohort, change: impl Fn(&mut usize)) {
+        let mut is_covered = false;
+        for (fault, count) in self.faults.iter().zip(&mut self.covered) {
+            if fault.covers(cohort) {
+                change(count);
+                is_covered = true;
+            }
+        }
+        if is_covered {
+            change(&mut self.suspect);
+        }
+    }
+}
+
+// === impl Guards ===
+
+impl Guards {
+    /// Confines a guard to faults. Returns false unless it is automatic, wider than a service, and not confined yet.
+    pub(crate) fn confine(&mut self, scope: &GuardScope, faults: &[Fault]) -> bool {
+        let Some(guard) = self.raised(scope).copied() else {
+            return false;
+        };
+        if guard.cause == GuardCause::Operator
+            || matches!(scope, GuardScope::Service(_))
+            || self.confined.contains_key(scope)
+            || faults.is_empty()
+            || faults.iter().any(|fault| fault.at < guard.raised_at)
+        {
+            return false;
+        }
+        let mut confinement = Confinement {
+            faults: faults.into(),
+            covered: vec![0; faults.len()],
+            suspect: 0,
+        };
+        for (cohort, size) in self.recent_cohorts(scope, guard.raised_at) {
+            confinement.count(cohort, |count| *count += size);
+        }
+        self.deadlines.remove(&(guard.drops_at, scope.clone()));
+        self.confined.insert(scope.clone(), confinement);
+        let deadline = self.deadline(scope, &GuardState::Raised(guard));
+        self.deadlines.insert((deadline, scope.clone()));
+        true
+    }
+
+    /// Empty unless the guard of the scope is confined.
+    pub(crate) fn faults(&self, scope: &GuardScope) -> &[Fault] {
+        self.confined.get(scope).map(|it| &*it.faults).unwrap_or_default()
+    }
+
+    /// When the first fault of a guard ends, or else its state.
+    pub(super) fn deadline(&self, scope: &GuardScope, state: &GuardState) -> LogTime {
+        let ends = self.faults(scope).iter().map(Fault::ends_at);
+        ends.min().unwrap_or_else(|| state.deadline())
+    }
+
+    /// Whether a scope that is wider than a service has a lease of a team.
+    pub(crate) fn can_confine(&self, scope: &GuardScope) -> bool {
+        let second = self.tallies.range((scope.clone(), Part::Whole)..).nth(1);
+        !matches!(scope, GuardScope::Service(_))
+            && second.is_some_and(|((other, part), _)| other == scope && matches!(part, Part::Team(_)))
+    }
+
+    /// Changes the counts of the faults that cover an instance.
+    pub(super) fn count_covered(
+        &mut self,
+        instance: &Instance,
+        token: Option<&TeamToken>,
+        cursor: AgingCursor,
+        change: fn(&mut usize),
+    ) {
+        let Some(lapse) = instance.lease().and(instance.lapse()) else {
+            return;
+        };
+        for scope in scopes_of(instance) {
+            if self.counts(&scope, lapse, cursor)
+                && let Some(confinement) = self.confined.get_mut(&scope)
+            {
+                confinement.count(&Cohort::of(lapse, token.map(|it| &it.team)), change);
+            }
+        }
+    }
+
+    /// The counted lapses that are recent at a time, with their numbers. None in a service.
+    fn recent_cohorts(&self, scope: &GuardScope, at: LogTime) -> Vec<(&Cohort, usize)> {
+        let first = Part::Cohort(Arc::new(Cohort {
+            recent_until: at.plus_ms(1),
+            ..Cohort::default()
+        }));
+        let tallies = self.tallies.range((scope.clone(), first)..);
+        let cohorts = tallies.map_while(|((other, part), tally)| match part {
+            Part::Cohort(cohort) => (other == scope).then_some((&**cohort, tally.counted)),
+            Part::Whole | Part::Team(_) | Part::Token(_) => None,
+        });
+        cohorts.filter(|(_, size)| *size > 0).collect()
+    }
+
+    fn leased_without<'a>(&self, scope: &GuardScope, teams: impl Iterator<Item = &'a Team>) -> usize {
+        let excluded: usize = teams.map(|team| self.tally_of(scope, Some(team)).leased).sum();
+        self.tally(scope).leased.saturating_sub(excluded)
+    }
+
+    /// Adds the faults that the lapses at `now` indicate.
+    pub(crate) fn detect_faults(&self, scope: &GuardScope, now: LogTime, faults: &mut Vec<Fault>) {
+        if let Some((kind, true)) = self.network_fault(scope, now, faults) {
+            Fault::record(faults, kind, now);
+        }
+        let cohorts = self.recent_cohorts(scope, now);
+        let current = cohorts.iter().filter(|(it, _)| it.at == now);
+        let teams: BTreeSet<&Team> = current.filter_map(|(it, _)| it.team.as_ref()).collect();
+        for team in teams {
+            if self.tally_of(scope, Some(team)).indicates_fault() {
+                Fault::record(faults, FaultKind::Team(team.clone()), now);
+            }
+        }
+    }
+
+    /// The network fault that would explain the lapses at `now`, and whether it meets the trigger. Ignores the lapses
+    /// that known faults explain, so that a team whose leases keep lapsing causes only one.
+    pub(crate) fn network_fault(&self, scope: &GuardScope, now: LogTime, known: &[Fault]) -> Option<(FaultKind, bool)> {
+        let mut cohorts = self.recent_cohorts(scope, now);
+        cohorts.retain(|(cohort, _)| !known.iter().any(|fault| fault.explains(cohort)));
+        let current = cohorts.iter().filter(|(it, _)| it.at == now);
+        let from = current.map(|(it, _)| it.silent_from()).min()?;
+        cohorts.retain(|(it, _)| it.at >= from);
+        let failed = known.iter().filter_map(Fault::team);
+        let unrelated = failed.filter(|team| cohorts.iter().all(|(it, _)| it.team.as_ref() != Some(*team)));
+        let tally = Tally::of(
+            cohorts.iter().map(|(_, size)| *size).sum(),
+            self.leased_without(scope, unrelated),
+        );
+        Some((
+            FaultKind::Network(from),
+            tally.exceeds_share(limits::GUARD_SHARE_PERCENT),
+        ))
+    }
+
+    /// The faults that have not recovered. One for which `needs_all` holds lasts while it covers any instance.
+    pub(crate) fn lasting_faults(&self, scope: &GuardScope, needs_all: impl Fn(&Fault) -> bool) -> Vec<Fault> {
+        let Some(confinement) = self.confined.get(scope) else {
+            return Vec::new();
+        };
+        let is_held = |fault: &Fault, count: usize| count > 0 && needs_all(fault);
+        let lasts = |count: usize, leased: usize| !Tally::of(count, leased).is_recovered(limits::GUARD_SHARE_PERCENT);
+        let mut faults: Vec<(&Fault, usize)> = confinement
+            .faults
+            .iter()
+            .zip(confinement.covered.iter().copied())
+            .collect();
+        faults.retain(|&(fault, count)| {
+            fault.team().is_none() || is_held(fault, count) || lasts(count, self.tally_of(scope, fault.team()).leased)
+        });
+        let others = self.leased_without(scope, faults.iter().filter_map(|(fault, _)| fault.team()));
+        // In a small scope, one coincident death would exceed the share.
+        faults.retain(|&(fault, count)| {
+            fault.team().is_some()
+                || is_held(fault, count)
+                || (count >= limits::GUARD_LAPSES_MIN && lasts(count, others))
+        });
+        faults.into_iter().map(|(fault, _)| fault.clone()).collect()
+    }
+}
