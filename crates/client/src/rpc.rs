@@ -90,6 +90,7 @@ pub(crate) struct CallOutcome<T> {
 }
 
 /// The parts of an [`RpcClient`].
+#[derive(Debug, Clone)]
 pub(crate) struct RpcClientParts {
     /// The configured client addresses of members. At least one.
     pub(crate) endpoints: Vec<MemberAddress>,
@@ -108,6 +109,7 @@ pub(crate) struct RpcClientParts {
 /// Sends requests to members of the cluster, and retries them on other members.
 #[derive(Debug)]
 pub(crate) struct RpcClient {
+    pub(crate) parts: RpcClientParts,
     members: Arc<MemberPool>,
     probes: Mutex<LeaderProbes>,
     comparisons: Mutex<Comparisons>,
@@ -132,6 +134,7 @@ impl RequestKind {
 
 impl RpcClient {
     pub(crate) fn new(parts: RpcClientParts) -> Self {
+        let copy = parts.clone();
         let factory = ChannelFactory {
             connector: parts.connector,
             credentials: parts.credentials,
@@ -139,6 +142,7 @@ impl RpcClient {
         };
         let members = MemberPool::new(parts.endpoints, parts.cluster_id, parts.discovers, factory);
         Self {
+            parts: copy,
             members: Arc::new(members),
             probes: Mutex::default(),
             comparisons: Mutex::default(),

@@ -588,3 +588,65 @@ async fn refused_endpoint_is_critical_after_a_restart_until_the_definition_is_re
     define("a", "port = 1");
     wait_for_states(&cluster, &["a passing enabled", "b passing enabled"]).await;
 }
+
+#[tokio::test]
+#[ignore = "long: agent"]
+async fn refused_check_decides_the_health_if_it_is_renamed_or_new() {
+    let cluster = Cluster::start(1).await;
+    let directory = new_directory(&cluster, "services");
+    let check = r#"check { id = "old", args = ["true"], interval = "1s" }"#;
+    for (name, check) in [("a", check), ("b", "")] {
+        let text = format!("service {{ name = {name:?}, port = 80\n {check} }}");
+        write(&directory, &format!("{name}.hcl"), &text);
+    }
+    let running = agent(&cluster, "agent", &directory, "--allow-scripts --ttl=6s");
+    wait_for_states(&cluster, &["a passing enabled", "b passing enabled"]).await;
+    cluster.run_ok(&["quota", "set", "*/*", "--bytes=1"]).await;
+    for name in ["a", "b"] {
+        write(cluster.files(), &format!("{name}.down"), "");
+        let args = serde_json::json!(["sh", "-c", counting(&cluster), name]);
+        let check = format!(r#"check {{ id = "new", args = {args}, interval = "1s" }}"#);
+        let text = format!(r#"service {{ name = {name:?}, port = 80, tags = ["new"], {check} }}"#);
+        write(&directory, &format!("{name}.hcl"), &text);
+        wait_for_log(&running, &format!("cannot write default/{name}/")).await;
+    }
+    wait_for_states(&cluster, &["a critical enabled", "b critical enabled"]).await;
+    for name in ["a.down", "b.down"] {
+        fs::remove_file(cluster.files().join(name)).unwrap();
+    }
+    wait_for_states(&cluster, &["a passing enabled", "b passing enabled"]).await;
+}
+
+#[tokio::test]
+#[ignore = "long: agent"]
+async fn service_is_critical_under_a_guard_while_the_token_file_has_a_narrower_token() {
+    let cluster = Cluster::start(1).await;
+    let admin = enforce(&cluster).await;
+    set_role(&admin, "wide", &["register default/*"]).await;
+    set_role(&admin, "narrow", &["register default/other", "read default/*"]).await;
+    let issue = async |file: &str, role: &str| {
+        write(cluster.files(), file, &create_token(&admin, &[role], 0).await.secret);
+        format!("--token-file={}/{file}", cluster.files().display())
+    };
+    let (reader, token) = (issue("reader", "admin").await, issue("token", "wide").await);
+    let directory = new_directory(&cluster, "services");
+    write_service(&directory, "web", 0, "true", ("1s", "30s"));
+    let running = agent(
+        &cluster,
+        "agent",
+        &directory,
+        &format!("--allow-scripts --ttl=3s {token}"),
+    );
+    wait_for_log(&running, "registered default/web/").await;
+    cluster.run_ok(&["guard", "raise", "--service=web", &reader]).await;
+    for (role, is_critical) in [("narrow", true), ("wide", false)] {
+        issue("token", role).await;
+        eventually(SETTLED_WITHIN, "the response changes", async || {
+            let listed = cluster.run_ok(&["instances", "web", "-o", "json", &reader]).await;
+            let is_returned = cluster.run(&["resolve", "web", &reader]).await.stdout.contains(":80");
+            let has_reason = listed.contains("token was replaced");
+            ensure(has_reason == is_critical && is_returned != is_critical, listed)
+        })
+        .await;
+    }
+}

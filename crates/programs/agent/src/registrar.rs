@@ -6,6 +6,7 @@
 mod adoption;
 mod leases;
 mod outdated;
+mod replaced_token;
 mod unread;
 
 use std::{
@@ -27,7 +28,7 @@ use tokio::{
     time::{Instant, sleep},
 };
 
-use self::{leases::Leases, unread::Unread};
+use self::{leases::Leases, replaced_token::ReplacedToken, unread::Unread};
 use crate::{
     Host, Log,
     monitor::Monitors,
@@ -76,8 +77,9 @@ pub(crate) struct Registrar {
     catalog: Arc<Catalog>,
     /// The number of the last lease of each instance. After an expiry, only the same incarnation gets a drain back.
     homes: BTreeMap<InstanceKey, usize>,
-    /// Whether a write was denied since the leases were last confirmed.
-    was_denied: bool,
+    /// Whether a write was denied or the token replaced since the leases were last confirmed.
+    must_confirm: bool,
+    replaced_token: Option<ReplacedToken>,
     records: BTreeMap<InstanceKey, Record>,
     refusals: BTreeMap<InstanceKey, Refusal>,
     /// The interval between comparisons of the records with the cluster.
@@ -170,7 +172,8 @@ impl Registrar {
             inspected: BTreeSet::new(),
             catalog: Arc::default(),
             homes: BTreeMap::new(),
-            was_denied: false,
+            must_confirm: false,
+            replaced_token: None,
             records: BTreeMap::new(),
             refusals: BTreeMap::new(),
             verify_interval,
@@ -193,7 +196,12 @@ impl Registrar {
                 self.inspected.retain(|key| self.catalog.services.contains_key(key));
                 self.refusals.clear();
             }
-            match Box::pin(self.pass()).await {
+            self.follow_token();
+            let passed = Box::pin(self.pass()).await;
+            if matches!(passed, Ok(()) | Err(Error::AccessDenied { .. })) {
+                Box::pin(self.withdraw_denied(passed.is_err())).await;
+            }
+            match passed {
                 Ok(()) if reported.take().is_some() => (self.log)("the cluster accepts requests again"),
                 Ok(()) => {}
                 Err(error) => {
@@ -291,9 +299,9 @@ impl Registrar {
     }
 
     async fn pass(&mut self) -> Result<(), Error> {
-        if self.was_denied {
+        if self.must_confirm {
             self.leases.confirm().await?;
-            self.was_denied = false;
+            self.must_confirm = false;
         }
         if !self.leases.is_lost() && Instant::now() >= self.verify_at {
             self.verify().await?;
@@ -576,7 +584,7 @@ impl Registrar {
             (self.log)(&format!("cannot write {key}, retrying: {message}"));
         }
         let is_held = self.records.get(key).is_some_and(Record::is_held);
-        self.was_denied |= reason == Some(Reason::PermissionDenied) && (is_held || earlier.is_none());
+        self.must_confirm |= reason == Some(Reason::PermissionDenied) && (is_held || earlier.is_none());
         // An id has to be taken over between a missed renewal and the lapse.
         let delay_max = (self.verify_interval / 6).clamp(PASS_INTERVAL, REFUSAL_DELAY_MAX);
         let delay = earlier.map_or(PASS_INTERVAL, |earlier| delay_max.min(earlier.delay * 2));
@@ -594,6 +602,14 @@ impl Registrar {
 
     fn is_delayed(&self, key: &InstanceKey) -> bool {
         self.refusals.get(key).is_some_and(|it| it.at.elapsed() < it.delay)
+    }
+}
+
+// === impl Refusal ===
+
+impl Refusal {
+    fn is_denial(&self) -> bool {
+        matches!(self.reason, Some(Reason::PermissionDenied | Reason::Unauthenticated))
     }
 }
 

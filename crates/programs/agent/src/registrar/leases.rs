@@ -109,12 +109,13 @@ impl Leases {
     }
 
     /// Sets the leases lost if the token may not use one of them any more. Renewals succeed even then.
+    /// The grants also tell the cluster which token this process uses.
     pub(super) async fn confirm(&self) -> Result<(), Error> {
-        let numbers: Vec<usize> = self.by_number().keys().copied().collect();
-        for number in numbers {
+        let ids = self.by_number().clone();
+        for (number, id) in ids {
             match self.grant(number).await {
-                Ok(_) => {}
-                Err(Error::AccessDenied { .. }) => self.set_lost(true),
+                Ok(granted) if granted == id => {}
+                Ok(_) | Err(Error::AccessDenied { .. }) => self.set_lost(true),
                 Err(error) => return Err(error),
             }
         }

@@ -1,14 +1,31 @@
-//! Takes an instance out of traffic while the cluster refuses its new endpoint or a new check.
+//! Takes an instance out of traffic while the cluster refuses its new endpoint, or a new check that fails.
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use quorate_client::{Error, Lifetime, Reason, RegisterOptions};
+use quorate_client::{Error, Lifetime, RegisterOptions};
 use quorate_model::{
-    Checks, Holder, InstanceKey, InstanceSpec, InvalidValue, ResolvedInstance, Takeover, Verdict, limits,
+    CheckName, CheckOutput, Checks, Health, Holder, InstanceKey, InstanceSpec, InvalidValue, ResolvedInstance,
+    Takeover, Verdict, limits,
 };
 
 use super::{Origin, Registrar, is_refusal, unread::is_added};
-use crate::service::{Service, misses_check};
+use crate::service::{CheckKind, Service};
+
+/// The registered checks whose results come from this process.
+pub(super) fn reported_checks(instance: &ResolvedInstance) -> Vec<(CheckName, Health)> {
+    let checks = instance
+        .instance
+        .checks()
+        .enumerate()
+        .filter(|(index, (check, state))| {
+            !check.probe.is_active()
+                && !is_added(check, state)
+                && instance.spec().checks().options(*index).ttl.is_none()
+        });
+    checks
+        .map(|(_, (check, state))| (check.name.clone(), state.health))
+        .collect()
+}
 
 // === impl Registrar ===
 
@@ -17,35 +34,73 @@ impl Registrar {
     pub(super) async fn withdraw_outdated(&mut self, delayed: &BTreeSet<InstanceKey>) -> Result<(), Error> {
         let refused: Vec<(InstanceKey, String)> = (self.refusals.iter())
             .filter(|(key, _)| !delayed.contains(*key))
-            .filter(|(_, it)| !matches!(it.reason, Some(Reason::PermissionDenied | Reason::Unauthenticated)))
+            .filter(|(_, it)| !it.is_denial())
             .map(|(key, it)| (key.clone(), format!("the definition is refused: {}", it.message)))
             .collect();
         for (key, reason) in refused {
             let Some((record, wanted)) = self.records.get(&key).zip(self.catalog.services.get(&key)) else {
                 continue;
             };
-            if (record.registered.as_ref()).is_some_and(|(service, _)| service == wanted || service.is_incomplete()) {
+            let registered = record.registered.as_ref().map(|(service, _)| service);
+            if registered == Some(wanted) {
                 continue;
             }
-            let found = self.own_instance(&key).await?;
-            if let Some(instance) = found.filter(|it| self.is_outdated(it, wanted))
-                && let Err(error) = self.withdraw(&instance, &reason).await
-            {
+            let (wanted, is_withdrawn) = (Arc::clone(wanted), registered.is_some_and(|it| it.is_incomplete()));
+            let written = match self.own_instance(&key).await? {
+                Some(it) if !self.is_outdated(&it, &wanted) => Box::pin(self.substitute(&it, &wanted, &reason)).await,
+                Some(it) if !is_withdrawn => self.withdraw(&it, &reason).await,
+                Some(_) | None => Ok(()),
+            };
+            if let Err(error) = written {
                 self.note_error(&key, error)?;
             }
         }
         Ok(())
     }
 
+    /// Reports the worst result of the unregistered checks under the names that are no longer defined.
+    async fn substitute(&mut self, instance: &ResolvedInstance, wanted: &Service, reason: &str) -> Result<(), Error> {
+        let (key, mut spare) = (instance.key(), reported_checks(instance));
+        // As for an adopted instance, `report` now sends the results of the defined checks.
+        if let Some(record) = self.records.get_mut(key) {
+            record.origin = Origin::Inspected;
+            record.registered = None;
+            record.reported.retain(|name, _| wanted.has_check(name));
+        }
+        let undecided = || (Verdict::Critical, CheckOutput::from_lossy(reason));
+        let worst = (wanted.active_checks())
+            .filter(|check| spare.iter().all(|(name, _)| *name != check.name))
+            .map(|check| self.monitors.result(check).unwrap_or_else(undecided))
+            .max_by_key(|(verdict, _)| *verdict)
+            .unwrap_or_else(|| (Verdict::Passing, CheckOutput::default()));
+        spare.retain(|(name, _)| !wanted.has_check(name));
+        if spare.is_empty() && worst.0 == Verdict::Critical {
+            return self.withdraw(instance, reason).await;
+        }
+        spare.retain(|(_, health)| *health != Health::from(worst.0));
+        let (client, generation) = (
+            self.client.with_namespace(key.namespace.clone()),
+            Some(instance.generation()),
+        );
+        for (name, _) in spare {
+            Box::pin(client.report_check(&key.service, &key.id, generation, &name, worst.clone())).await?;
+        }
+        Ok(())
+    }
+
+    /// Whether the local checks cannot decide the health of the registered instance.
     fn is_outdated(&self, instance: &ResolvedInstance, wanted: &Service) -> bool {
         let mut endpoints = wanted.parts.endpoints.as_slice().to_vec();
         if wanted.uses_host_address {
             endpoints[0].address = self.address.clone();
         }
-        let registered = instance.spec();
-        misses_check(instance)
-            || registered.endpoints().as_slice() != endpoints.as_slice()
-            || (wanted.checks.iter()).any(|check| registered.checks().iter().all(|it| it.name != check.name))
+        let checks = instance.spec().checks();
+        let has_ttl = |name: &CheckName| {
+            let index = checks.iter().position(|it| it.name == *name);
+            index.is_some_and(|index| checks.options(index).ttl.is_some())
+        };
+        instance.spec().endpoints().as_slice() != endpoints.as_slice()
+            || (wanted.checks.iter()).any(|check| matches!(check.kind, CheckKind::Ttl(..)) && !has_ttl(&check.name))
     }
 
     /// Adds a critical check, which no quota refuses. Deregisters the instance if even that is impossible.
