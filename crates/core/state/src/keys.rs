@@ -2,6 +2,7 @@
 //!
 //! See docs/adr/0034-keys.md.
 
+mod eviction;
 mod gaps;
 mod group;
 mod history;

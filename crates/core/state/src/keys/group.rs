@@ -102,8 +102,17 @@ impl<T: Ord + Clone> EvictionQueue<T> {
 
     /// An item by its position, counted from the one to drop next.
     pub(super) fn get(&self, position: usize) -> Option<&T> {
-        let first: (Group, Option<T>) = (Group(self.weights.next_to_evict().clone()), None);
+        self.get_from(self.weights.next_to_evict(), position)
+    }
+
+    /// The same, counted from the lowest item of the group with this path.
+    pub(super) fn get_from(&self, path: &Bytes, position: usize) -> Option<&T> {
+        let first: (Group, Option<T>) = (Group(path.clone()), None);
         self.items.range(first..).nth(position)?.1.as_ref()
+    }
+
+    pub(super) fn weights(&self) -> &Weights {
+        &self.weights
     }
 }
 

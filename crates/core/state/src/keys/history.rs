@@ -10,7 +10,12 @@ use quorate_model::{
     },
 };
 
-use super::{Gap, GapKind, KeyStore, Settings, rollback::has_lock_flags, within};
+use super::{
+    Gap, GapKind, KeyStore, Settings,
+    eviction::{Eviction, KeyTeams},
+    rollback::has_lock_flags,
+    within,
+};
 
 /// Vault stores its keyrings here. Old ones must disappear when it rotates them.
 const WITHOUT_HISTORY: &str = "vault/";
@@ -160,13 +165,14 @@ impl KeyStore {
         KeyVersion::Put(entry)
     }
 
-    /// Drops the oldest deletions and the oldest versions of the heaviest group, while they exceed their limits. The work
+    /// Drops the oldest deletions and the oldest versions of the heaviest team, while they exceed their limits. The work
     /// is limited to twice what a transaction can add, and the next transactions continue it.
-    pub(crate) fn enforce_history_limits(&mut self) {
+    pub(super) fn evict(&mut self, teams: &KeyTeams) {
+        let mut deletions = Eviction::new(teams, DELETIONS_MAX);
+        let mut versions = Eviction::new(teams, usize::try_from(HISTORY_LEN_MAX).unwrap_or(usize::MAX));
         let mut dropped = 0;
         while dropped < 2 * CHANGES_MAX
-            && self.deletions.len() > DELETIONS_MAX
-            && let Some((_, until, key)) = self.deletions_by_age.get(0).cloned()
+            && let Some((_, until, key)) = deletions.select(&self.deletions_by_age)
         {
             self.record_loss(&key, until);
             self.remove_deletion(&key);
@@ -177,8 +183,7 @@ impl KeyStore {
             dropped = 0;
         }
         while dropped < 2 * CHANGES_MAX
-            && self.history_len > HISTORY_LEN_MAX
-            && let Some((_, key, revision)) = self.history_by_age.get(0).cloned()
+            && let Some((_, key, revision)) = versions.select(&self.history_by_age)
         {
             self.remove_version(&(key, revision));
             dropped += 1;

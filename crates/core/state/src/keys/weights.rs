@@ -34,12 +34,35 @@ impl Weights {
         if self.total == 0 {
             *self = Self::default();
         }
-        let Some(mut index) = self.branch_to(path) else {
+        let Some(index) = self.branch_to(path) else {
             self.update_largest();
             return;
         };
+        Arc::make_mut(&mut self.branches)[index].subtract(path, amount);
+        self.demote(index);
+    }
+
+    pub(super) fn total(&self) -> usize {
+        self.total
+    }
+
+    /// Removes and returns the paths with this beginning, if there are any.
+    pub(super) fn split_off(&mut self, beginning: &[u8]) -> Option<Self> {
+        if self.path.starts_with(beginning) {
+            return Some(mem::take(self));
+        }
+        let index = self
+            .branch_to(beginning)
+            .filter(|_| beginning.starts_with(&self.path))?;
+        let part = Arc::make_mut(&mut self.branches)[index].split_off(beginning)?;
+        self.total -= part.total;
+        self.demote(index);
+        Some(part)
+    }
+
+    /// Restores the shape after a branch has lost weight.
+    fn demote(&mut self, mut index: usize) {
         let branches = Arc::make_mut(&mut self.branches);
-        branches[index].subtract(path, amount);
         while index + 1 < branches.len() && branches[index].rank() < branches[index + 1].rank() {
             branches.swap(index, index + 1);
             index += 1;
@@ -143,6 +166,14 @@ mod tests {
         assert_eq!(all.next_to_evict(), &Bytes::from("ci/log/"));
         all.subtract(b"ci/log/", 5);
         assert_eq!(all.next_to_evict(), &Bytes::from("n/c/"));
+    }
+
+    #[test]
+    fn split_leaves_two_trees_of_the_usual_shape() {
+        let mut all = weights(&[("n/a1/", 9), ("n/b/", 5), ("n/a2/", 2)]);
+        assert_eq!(all.split_off(b"m/a"), None);
+        assert_eq!(all.split_off(b"n/a"), Some(weights(&[("n/a1/", 9), ("n/a2/", 2)])));
+        assert_eq!(all, weights(&[("n/b/", 5)]));
     }
 
     #[test]

@@ -164,7 +164,7 @@ impl Plan {
                 store.remove_version(id);
             }
         }
-        store.enforce_history_limits();
+        state.enforce_history_limits();
         outcome.changed = u32::try_from(changed).unwrap_or(u32::MAX);
         outcome
     }

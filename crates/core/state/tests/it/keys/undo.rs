@@ -7,9 +7,9 @@ use quorate_model::{
         limits::{DELETIONS_MAX, DEPTH_RULES_PER_GROUP_MAX, HISTORY_LEN_MAX, VALUE_LEN_MAX},
     },
 };
-use quorate_state::{Command, RollbackPreview};
+use quorate_state::{Command, QuotaLimits, RollbackPreview};
 
-use super::{Store, depth, history::gone, keyed, name, prefix, put, transacted, transaction, value};
+use super::{Store, depth, history::gone, keyed, name, prefix, put, set_key_rules, transacted, transaction, value};
 use crate::samples::LEADERSHIP;
 
 const LOCK_FLAGS: u64 = 3_304_740_253_564_472_344;
@@ -233,4 +233,50 @@ fn preview_counts_the_neighbours_of_a_key() {
     let good = store.put("app", "1");
     store.run(put("app", "2").put(name("apple/a"), value("")));
     assert_eq!(store.state.preview_rollback(&scope("app"), good).unwrap().neighbours, 1);
+}
+
+#[test]
+fn flood_over_many_prefixes_evicts_only_the_history_of_its_team() {
+    let mut store = Store::at_level(FeatureLevel::UNDO);
+    let long = Value::new(vec![b'x'; VALUE_LEN_MAX]).unwrap();
+    let replace = |store: &mut Store, key: &str| {
+        store.run(transaction().put(name(key), long.clone()));
+        store.run(transaction().delete(name(key)));
+    };
+    // Neither half of the flood is larger than the other team.
+    for number in 0..42 {
+        for start in ["a", "c", "b/"] {
+            replace(&mut store, &format!("{start}{number}/k"));
+        }
+    }
+    let limits = QuotaLimits {
+        keys: Some(100),
+        ..QuotaLimits::default()
+    };
+    store.apply(&set_key_rules("operator", &["key-write default/*"]));
+    for boundary in [
+        set_key_rules("ci", &["key-write default/a*", "key-write default/c*"]),
+        set_key_rules("b", &["key-write default/b/*"]),
+        Command::SetQuota("default/b*".parse().unwrap(), limits),
+    ] {
+        let mut store = store.clone();
+        store.apply(&boundary);
+        for key in ["b/x", "b/y", "a-more/k", "c-more/k"] {
+            replace(&mut store, key);
+        }
+        assert!(store.state.keys().counts().history_bytes <= HISTORY_LEN_MAX);
+        assert_eq!(store.versions("b/0/k").len(), 2, "{boundary:?}");
+    }
+}
+
+#[test]
+#[ignore = "long: routes"]
+fn flood_over_many_prefixes_forgets_only_the_deletions_of_its_team() {
+    let mut store = Store::at_level(FeatureLevel::UNDO);
+    store.apply(&set_key_rules("a", &["key-write default/a*"]));
+    let good = churn(&mut store, "b/", DELETIONS_MAX / 10, 0);
+    churn(&mut store, "a", DELETIONS_MAX, 0);
+    assert!(store.state.keys().names(&scope(""), None).count() <= DELETIONS_MAX);
+    assert_eq!(store.run(rollback("b/0-", good)).changed, 1_000);
+    store.verify();
 }

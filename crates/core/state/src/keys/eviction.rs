@@ -1,0 +1,138 @@
+//! The choice of the team that loses versions or remembered deletions at their limit.
+//!
+//! Names alone do not tell one team with many prefixes from many teams. Roles and quotas do, also across rotations of tokens.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use quorate_model::{
+    RoleName,
+    keys::{
+        KeyAction, KeyPattern,
+        limits::{DELETIONS_MAX, HISTORY_LEN_MAX},
+    },
+};
+
+use super::{EvictionQueue, weights::Weights};
+use crate::State;
+
+/// A comparison of teams examines all their patterns. So it frees this fraction of the limit for the next writes.
+const MARGIN_FRACTION: usize = 1_024;
+
+/// The teams are compared again after one has lost this fraction of the limit.
+const ROUND_FRACTION: usize = 64;
+
+/// Beginnings of paths, each with the roles that have a rule to write it. A group belongs to its longest beginning.
+///
+/// Beginnings with the same roles form a team. One that only a quota names is a team, and so are all other groups together.
+#[derive(Debug, Default)]
+pub(super) struct KeyTeams(BTreeMap<String, Vec<RoleName>>);
+
+/// Selects the items that one transaction drops from a queue.
+#[derive(Debug)]
+pub(super) struct Eviction<'a> {
+    teams: &'a KeyTeams,
+    limit: usize,
+    /// The groups that lose items until the total of the queue is `round_end`.
+    part: Weights,
+    round_end: usize,
+    /// The group of the last item, and the total before its removal.
+    last: Option<(Bytes, usize)>,
+}
+
+/// The common beginning of the groups that a pattern can match; none if these are all.
+fn beginning(pattern: &KeyPattern) -> Option<String> {
+    let [(namespace, spans_namespaces), (name, is_prefix)] = pattern.parts();
+    if spans_namespaces {
+        return (!namespace.is_empty()).then(|| namespace.to_owned());
+    }
+    Some(match name.split_once('/') {
+        Some((top, _)) => format!("{namespace}/{top}/"),
+        None if is_prefix => format!("{namespace}/{name}"),
+        None => format!("{namespace}/{name}\0"),
+    })
+}
+
+// === impl State ===
+
+impl State {
+    /// Drops versions and remembered deletions beyond their limits.
+    pub(crate) fn enforce_history_limits(&mut self) {
+        let (store, mut teams) = (self.keys(), KeyTeams::default());
+        if store.deletions.len() <= DELETIONS_MAX && store.history_len <= HISTORY_LEN_MAX {
+            return;
+        }
+        if store.isolates_prefixes {
+            let quotas = self.all_quotas().filter_map(|(pattern, _)| beginning(pattern));
+            teams.0.extend(quotas.map(|path| (path, Vec::new())));
+            for role in self.access().roles() {
+                for path in role.key_patterns(KeyAction::Write).filter_map(beginning) {
+                    let roles = teams.0.entry(path).or_default();
+                    if roles.last() != Some(role.name()) {
+                        roles.push(role.name().clone());
+                    }
+                }
+            }
+        }
+        self.keys_mut().evict(&teams);
+    }
+}
+
+// === impl KeyTeams ===
+
+impl KeyTeams {
+    /// The groups of the heaviest beginning of the heaviest team.
+    fn heaviest_part(&self, mut rest: Weights) -> Weights {
+        let mut teams: BTreeMap<_, Vec<Weights>> = BTreeMap::new();
+        // In this order, each beginning precedes the shorter ones that contain it.
+        for (path, roles) in self.0.iter().rev() {
+            if let Some(part) = rest.split_off(path.as_bytes()) {
+                let team = (roles, roles.is_empty().then_some(path));
+                teams.entry(team).or_default().push(part);
+            }
+        }
+        let all = teams.into_values().chain([vec![rest]]);
+        let heaviest = all.max_by_key(|parts| parts.iter().map(Weights::total).sum::<usize>());
+        heaviest
+            .into_iter()
+            .flatten()
+            .max_by_key(Weights::total)
+            .unwrap_or_default()
+    }
+}
+
+// === impl Eviction ===
+
+impl<'a> Eviction<'a> {
+    pub(super) fn new(teams: &'a KeyTeams, limit: usize) -> Self {
+        Self {
+            teams,
+            limit,
+            part: Weights::default(),
+            round_end: 0,
+            last: None,
+        }
+    }
+
+    /// The next item to drop. The caller removes it, and no other, before the next call.
+    pub(super) fn select<T: Ord + Clone>(&mut self, queue: &EvictionQueue<T>) -> Option<T> {
+        let (total, mut target) = (queue.weights().total(), self.limit);
+        if let Some((group, before)) = self.last.take() {
+            self.part.subtract(&group, before - total);
+            target -= self.limit / MARGIN_FRACTION;
+        }
+        if total <= target {
+            return None;
+        }
+        if self.teams.0.is_empty() {
+            return queue.get(0).cloned();
+        }
+        if self.part.total() == 0 || total <= self.round_end {
+            self.part = self.teams.heaviest_part(queue.weights().clone());
+            self.round_end = total - self.limit / ROUND_FRACTION;
+        }
+        let group = self.part.next_to_evict();
+        self.last = Some((group.clone(), total));
+        queue.get_from(group, 0).cloned()
+    }
+}
