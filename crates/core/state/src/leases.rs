@@ -27,6 +27,7 @@ use crate::{
     guards::AgingCursor,
     is_timer,
     largest_holder::RankedShares,
+    schedule::Schedule,
     token_shares::{TokenShares, has_room},
 };
 
@@ -72,6 +73,7 @@ pub(crate) struct Leases {
     lapsed: OrdSet<LeaseId>,
     /// The lapsed leases by expiry.
     expiries: OrdSet<(LogTime, LeaseId)>,
+    expiries_by_token: Schedule<Option<TokenId>, LeaseId>,
     /// The strict leases, including those that have ended.
     strict: OrdSet<LeaseId>,
     sessions: Sessions,
@@ -234,7 +236,7 @@ impl Leases {
         }
         if let Some(lapsed) = record.lapsed() {
             self.lapsed.insert(id);
-            self.expiries.insert((lapsed.expires_at, id));
+            self.set_expiry(record.token(), (lapsed.expires_at, id), true);
         }
         self.strict.extend(record.strict().map(|_| id));
         self.sessions.insert(&record);
@@ -258,7 +260,7 @@ impl Leases {
         if let Some(token) = record.token() {
             self.by_token.remove(&(token, id));
         }
-        self.remove_lapse(id, record.lapsed());
+        self.remove_lapse(id, record.token(), record.lapsed());
         Some(record)
     }
 
@@ -268,11 +270,12 @@ impl Leases {
             return;
         };
         let before = record.set_lapse(at, lapsed);
-        self.remove_lapse(id, before.as_ref());
+        let token = record.token();
+        self.remove_lapse(id, token, before.as_ref());
         if let Some(lapsed) = lapsed {
             self.add_recent(&lapsed.lapse, id, cursor);
             self.lapsed.insert(id);
-            self.expiries.insert((lapsed.expires_at, id));
+            self.set_expiry(token, (lapsed.expires_at, id), true);
         }
     }
 
@@ -282,15 +285,25 @@ impl Leases {
             return;
         };
         let before = std::mem::replace(&mut lapsed.expires_at, expires_at);
-        self.expiries.remove(&(before, id));
-        self.expiries.insert((expires_at, id));
+        let token = self.get(id).and_then(LeaseRecord::token);
+        self.set_expiry(token, (before, id), false);
+        self.set_expiry(token, (expires_at, id), true);
     }
 
-    fn remove_lapse(&mut self, id: LeaseId, lapsed: Option<&LapseState>) {
+    fn set_expiry(&mut self, token: Option<TokenId>, expiry: (LogTime, LeaseId), is_scheduled: bool) {
+        self.expiries_by_token.set(&token, expiry, is_scheduled);
+        if is_scheduled {
+            self.expiries.insert(expiry);
+        } else {
+            self.expiries.remove(&expiry);
+        }
+    }
+
+    fn remove_lapse(&mut self, id: LeaseId, token: Option<TokenId>, lapsed: Option<&LapseState>) {
         if let Some(lapsed) = lapsed {
             self.recent.remove(&(AgingCursor::at(&lapsed.lapse), id));
             self.lapsed.remove(&id);
-            self.expiries.remove(&(lapsed.expires_at, id));
+            self.set_expiry(token, (lapsed.expires_at, id), false);
         }
     }
 
@@ -328,6 +341,11 @@ impl Leases {
             .range(..=(now, LeaseId::new(u64::MAX)))
             .rev()
             .map(|(_, id)| *id)
+    }
+
+    /// The same, of each token in turn.
+    pub(crate) fn due_in_turn(&self, now: LogTime, revision: Revision) -> Vec<LeaseId> {
+        self.expiries_by_token.due(now, revision)
     }
 
     /// Number of lapsed leases.

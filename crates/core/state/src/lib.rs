@@ -49,6 +49,7 @@ mod probers;
 mod quotas;
 mod rejection;
 mod retained_drains;
+mod schedule;
 mod spelling;
 mod state;
 mod token_shares;

@@ -33,6 +33,7 @@ use crate::{
     probers::Probers,
     quotas::Quotas,
     retained_drains::RetainedDrains,
+    schedule::Schedule,
     traffic::TrafficIndex,
 };
 
@@ -84,6 +85,9 @@ pub struct State {
     aging_cursor: Option<AgingCursor>,
     /// Draining instances with a time limit, in the order in which the drains end.
     drains: OrdSet<(LogTime, InstanceKey)>,
+    /// The same by the token of their lease, and by service, which also separates instances without a lease.
+    drains_by_token: Schedule<Option<TokenId>, InstanceKey>,
+    drains_by_service: Schedule<ServiceKey, InstanceKey>,
     retained_drains: RetainedDrains,
     check_deadlines: CheckDeadlines,
     /// The instances with ids of the form `NODE:ID`, by the revision of their creation, for conditions on sets.

@@ -1,6 +1,6 @@
 //! `PassTime`: performs the changes that are due by the log time.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque};
 
 use quorate_model::{Availability, FeatureLevel, GuardScope, InstanceKey, LeaseId, LogTime, limits};
 
@@ -10,6 +10,7 @@ use crate::{
     guards::{GuardState, scopes_of},
     is_timer,
     leases::Team,
+    schedule::alternate,
 };
 
 /// Performs the due changes, as many as fit into one entry. The others remain due.
@@ -39,12 +40,19 @@ fn has_backlog(state: &State, mut costs: impl Iterator<Item = usize>, max: usize
     state.feature_level() >= FeatureLevel::TOKEN_SHARES && costs.try_fold(max, usize::checked_sub).is_none()
 }
 
-/// Alternates between the oldest and the newest due changes, so that a burst of one caller does not delay the changes
-/// that become due after it. Returns as many as `oldest` has.
-fn from_both_ends<T: Ord + Clone>(oldest: Vec<T>, mut newest: impl Iterator<Item = T>) -> Vec<T> {
-    let (count, mut seen) = (oldest.len(), BTreeSet::new());
-    let both = oldest.into_iter().flat_map(|old| [Some(old), newest.next()]).flatten();
-    both.filter(|item| seen.insert(item.clone())).take(count).collect()
+/// Selects `count` due changes from several orders in turn. The newest are one of these, so that a burst does not delay
+/// the later changes of callers that share its token.
+fn in_turn<T: Ord + Clone>(
+    count: usize,
+    orders: impl IntoIterator<Item = Vec<T>>,
+    newest: impl Iterator<Item = T>,
+) -> Vec<T> {
+    let (newest, mut seen): (Vec<T>, _) = (newest.take(count).collect(), BTreeSet::new());
+    let orders: VecDeque<_> = orders.into_iter().chain([newest]).map(Vec::into_iter).collect();
+    alternate(orders)
+        .filter(|item| seen.insert(item.clone()))
+        .take(count)
+        .collect()
 }
 
 fn expire_overrides(state: &mut State, now: LogTime, events: &mut Vec<Event>) -> usize {
@@ -60,8 +68,7 @@ fn disable_drained(state: &mut State, now: LogTime, events: &mut Vec<Event>) -> 
     // The other half remains for guards and leases.
     let half = remaining_events(events) / 2;
     if has_backlog(state, keys.iter().map(|_| 1), half) {
-        keys.truncate(half);
-        keys = from_both_ends(keys, state.last_drained(now).cloned());
+        keys = in_turn(half, state.drained_in_turn(now), state.last_drained(now).cloned());
     }
     for key in &keys {
         let Some(instance) = state.instance(key) else {
@@ -100,7 +107,8 @@ fn expire_leases(state: &mut State, now: LogTime, events: &mut Vec<Event>) -> us
         records.map(|it| it.instance_count().max(1)),
         remaining_events(events),
     ) {
-        due = from_both_ends(due, state.leases().last_due(now));
+        let by_token = state.leases().due_in_turn(now, state.revision());
+        due = in_turn(due.len(), [by_token], state.leases().last_due(now));
     }
     let (mut count, mut examined) = (0, 0);
     for id in due {

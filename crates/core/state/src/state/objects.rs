@@ -205,6 +205,7 @@ impl State {
             }
             if let Some(at) = before.drains_until() {
                 self.drains.remove(&(at, before.key().clone()));
+                self.schedule_drain(before, at, false);
             }
         }
         if let Some(after) = after {
@@ -214,6 +215,7 @@ impl State {
             }
             if let Some(at) = after.drains_until() {
                 self.drains.insert((at, after.key().clone()));
+                self.schedule_drain(after, at, true);
             }
         }
         let created = |instance: &Instance| {
@@ -239,6 +241,18 @@ impl State {
         {
             self.remove_lease(lease);
         }
+    }
+
+    fn schedule_drain(&mut self, instance: &Instance, at: LogTime, is_scheduled: bool) {
+        let (token, key) = (self.lease_token_of(instance), instance.key());
+        self.drains_by_token.set(&token, (at, key.clone()), is_scheduled);
+        (self.drains_by_service).set(&key.service_key(), (at, key.clone()), is_scheduled);
+    }
+
+    /// Instances with a drain that has ended at `now`: of each token in turn, and of each service.
+    pub(crate) fn drained_in_turn(&self, now: LogTime) -> [Vec<InstanceKey>; 2] {
+        let at = self.revision();
+        [self.drains_by_token.due(now, at), self.drains_by_service.due(now, at)]
     }
 
     /// The instances with a drain that has ended at `now`, the oldest first.

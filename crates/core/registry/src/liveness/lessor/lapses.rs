@@ -9,8 +9,8 @@ use tokio::time::{Instant, sleep};
 
 use super::{Lessor, Shared, lease_clock::TICK, promotion::GRACE};
 
-/// Lapses that are proposed at the same time.
-const PENDING_LAPSES_MAX: usize = 16_384;
+/// The changes of the lapses that are proposed at the same time. A lease that becomes due meanwhile waits for them.
+const PENDING_CHANGES_MAX: usize = 16_384;
 
 /// How long a quorum has to confirm this leader, and how long an entry may take.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(5);
@@ -46,8 +46,10 @@ async fn lapse_due_leases(lessor: &Lessor, leadership: Leadership) -> bool {
         return false;
     }
     shared.sync_leases().await;
-    let now = shared.clock.now();
-    let due = shared.table().take_due(now, PENDING_LAPSES_MAX);
+    let due = {
+        let (view, now) = (shared.consensus.view(), shared.clock.now());
+        shared.table().take_due(&view, now, PENDING_CHANGES_MAX)
+    };
     shared.propose_lapses(leadership, &due).await;
     shared.settle_lapses(&due).await;
     !due.is_empty()

@@ -9,6 +9,7 @@
 //!   removed.
 //! - A live lease is checked by the wheel no later than it is due, or it is already due, or its lapse is proposed.
 
+mod due_leases;
 mod renewal_log;
 
 use std::{
@@ -31,6 +32,7 @@ use super::{
     wheel::{SlotNumber, Wheel},
 };
 use crate::ascending::AscendingLookup;
+use due_leases::{DueLeases, TokenTag};
 use renewal_log::RenewalLog;
 
 /// How long a member that does not lead waits before it checks a lease again that seems to have lapsed.
@@ -43,7 +45,7 @@ pub(super) struct LeaseTable {
     entries: BTreeMap<LeaseId, LeaseEntry>,
     wheel: Wheel,
     /// Leases that seem to have lapsed, while this member leads.
-    due: Vec<LeaseId>,
+    due: DueLeases,
     /// Leases with a proposed lapse.
     proposed: BTreeSet<LeaseId>,
     /// Leases that were reported or renewed before a synchronization has seen their grant.
@@ -77,6 +79,7 @@ struct LeaseEntry {
     /// The wheel slot of the next check. Entries of the lease in other slots are outdated.
     wheel_slot: Option<SlotNumber>,
     phase: LapsePhase,
+    token: TokenTag,
     /// The load that the holder has reported last.
     load: Option<Load>,
 }
@@ -150,7 +153,7 @@ impl LeaseTable {
             clock,
             entries: BTreeMap::new(),
             wheel,
-            due: Vec::new(),
+            due: DueLeases::default(),
             proposed: BTreeSet::new(),
             early: BTreeSet::new(),
             synced_revision: Revision::ZERO,
@@ -196,6 +199,7 @@ impl LeaseTable {
         };
         let now_ms = self.clock.read_ms(now);
         let entry = self.entries.entry(id).or_insert(LeaseEntry::new(now_ms, true));
+        entry.token = TokenTag::of(record.token());
         if record.lapsed().is_some() {
             // An entry that is still in the wheel is ignored later.
             (entry.phase, entry.ttl) = (LapsePhase::Idle, None);
@@ -268,7 +272,7 @@ impl LeaseTable {
                 entry.schedule_check(id, at_ms, &mut self.wheel);
             } else if self.updates.is_some() {
                 entry.phase = LapsePhase::Due;
-                self.due.push(id);
+                self.due.push(entry.token, id);
             } else {
                 entry.schedule_check(id, now_ms + RECHECK_MS, &mut self.wheel);
             }
@@ -281,13 +285,18 @@ impl LeaseTable {
         !self.due.is_empty()
     }
 
-    /// Returns leases that are still due. Their lapse counts as proposed from now on.
-    pub(super) fn take_due(&mut self, now: Duration, limit: usize) -> Vec<LeaseId> {
+    /// Returns leases that are still due, until their lapses cause `limit` changes of `state`. Their lapse counts as
+    /// proposed from now on.
+    pub(super) fn take_due(&mut self, state: &State, now: Duration, limit: usize) -> Vec<LeaseId> {
         let now_ms = self.clock.read_ms(now);
-        let rest = self.due.len().saturating_sub(limit);
-        let candidates = self.due.split_off(rest);
-        let mut taken = Vec::with_capacity(candidates.len());
-        for id in candidates {
+        let (mut taken, mut changes) = (Vec::new(), 0);
+        while changes < limit
+            && let Some(id) = self.due.next()
+        {
+            changes += state
+                .lease(id)
+                .map_or(0, |it| it.instance_count() + it.key_count())
+                .max(1);
             let Some(entry) = self.entries.get_mut(&id).filter(|entry| entry.phase == LapsePhase::Due) else {
                 continue;
             };
@@ -513,7 +522,7 @@ impl LeaseTable {
     pub(super) fn stop_leading(&mut self, now: Duration) {
         let now_ms = self.clock.read_ms(now);
         self.updates = None;
-        let due = std::mem::take(&mut self.due).into_iter();
+        let due = std::mem::take(&mut self.due);
         for id in due.chain(std::mem::take(&mut self.proposed)) {
             if let Some(entry) = self
                 .entries
@@ -579,6 +588,7 @@ impl LeaseEntry {
             is_estimate,
             wheel_slot: None,
             phase: LapsePhase::Idle,
+            token: TokenTag::default(),
             load: None,
         }
     }

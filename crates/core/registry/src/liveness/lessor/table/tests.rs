@@ -1,9 +1,9 @@
 //! The renewals in the table, their replication, and due leases.
 
 use quorate_model::{
-    ClusterId, Epoch, FeatureLevel, Incarnation, LeaseTtl, LogIndex, LogTime, MemberId, RemoveAfter, Term,
+    ClusterId, Epoch, FeatureLevel, Incarnation, LeaseTtl, LogIndex, LogTime, MemberId, RemoveAfter, Term, TokenId,
 };
-use quorate_state::{Command, EntryPosition, State};
+use quorate_state::{Command, EntryPosition, Sender, State};
 
 use super::*;
 
@@ -124,7 +124,7 @@ impl Node {
     }
 
     fn due(&mut self) -> Vec<LeaseId> {
-        self.table.take_due(self.now, 100)
+        self.table.take_due(&self.state, self.now, 100)
     }
 }
 
@@ -418,7 +418,7 @@ fn due_and_proposed_leases_are_due_again_in_the_next_leadership() {
     node.table.start_leading();
     let (due, proposed) = (node.grant(), node.grant());
     node.advance(Duration::from_secs(11));
-    let taken = node.table.take_due(node.now, 1);
+    let taken = node.table.take_due(&node.state, node.now, 1);
     assert_eq!(taken, [proposed]);
     node.table.stop_leading(node.now);
     node.table.start_leading();
@@ -610,4 +610,26 @@ fn new_leader_merges_the_load_of_the_newest_renewal() {
     node.renew_with_load(ids[1], None, Duration::ZERO);
     let (updates, _) = node.table.updates_from(0, 10, node.now).unwrap();
     assert_eq!(updates, [last(ids[0], 0, load(9)), last(ids[1], 0, load(1))]);
+}
+
+#[test]
+fn lease_in_the_middle_of_the_mass_lapse_of_another_token_does_not_wait() {
+    let mut node = Node::new();
+    node.table.start_leading();
+    let leases = [1, 1, 1, 1, 1, 1, 2, 1, 1, 1, 1, 1, 1].map(|token| {
+        let at = EntryPosition {
+            index: LogIndex::new(node.state.applied().get() + 1),
+            time: LogTime::ZERO,
+            leadership: leadership(1),
+        };
+        let (grant, sender) = (node.next_grant(), Sender::Token(TokenId::from_random(token)));
+        node.state.apply_from(at, &grant, Some(sender));
+        let id = LeaseId::new(node.state.revision().get());
+        node.table.sync_lease(id, node.state.lease(id), node.now);
+        id
+    });
+    node.advance(Duration::from_secs(11));
+    let taken = node.table.take_due(&node.state, node.now, 2);
+    assert!(taken.contains(&leases[6]), "{taken:?}");
+    assert_eq!(node.due().len(), 11);
 }
