@@ -153,7 +153,7 @@ impl ReadableUsage {
                 token: it.token,
                 used: it.count as u64,
                 // The reserve rule, solved for the count of the token.
-                limit: it.counted.limit().saturating_sub(others / 2) as u64,
+                limit: it.counted.limit().saturating_sub(others / 2).max(it.counted.floor()) as u64,
             }
         });
         let mut counts: Vec<TokenCount> = counts.collect();

@@ -163,6 +163,13 @@ impl<'a> UsageChange<'a> {
         }
     }
 
+    /// The same change if so many bytes do not count before and after it.
+    pub(crate) fn without_bytes(mut self, before: u64, after: u64) -> Self {
+        self.before.bytes = self.before.bytes.saturating_sub(before);
+        self.after.bytes = self.after.bytes.saturating_sub(after);
+        self
+    }
+
     pub(crate) fn added_bytes(&self) -> u64 {
         (self.after - self.before).bytes
     }
@@ -218,9 +225,9 @@ impl Quotas {
         patterns.all(|pattern| self.excess(pattern, added).is_none())
     }
 
-    /// The most bytes by which a quota of a key is above its limit.
-    pub(crate) fn excess_bytes(&self, key: &Key) -> u64 {
-        let patterns = self.index.matching(key.namespace.as_str(), key.name.as_str());
+    /// The most bytes by which a quota of a key or a service is above its limit.
+    pub(crate) fn excess_bytes(&self, namespace: &str, name: &str) -> u64 {
+        let patterns = self.index.matching(namespace, name);
         let excesses = patterns.filter_map(|pattern| {
             let quota = self.all.get(pattern)?;
             quota.usage.bytes.checked_sub(quota.limits.bytes?)

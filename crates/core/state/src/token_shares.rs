@@ -1,7 +1,8 @@
 //! Limits that are counted by token. See docs/adr/0051-shares-of-tokens.md.
 //!
 //! With a limit `L`, a token may add one more object while `own + total < 2 * L`. A single token reaches `L`, a second
-//! one then `L / 2`, and a third one `L / 4`.
+//! one then `L / 2`, and a third one `L / 4`. A dozen leaking tokens would leave nothing, so each token also has a
+//! *floor* of `L / 1000`.
 //!
 //! Objects without a token share one count: those of administrators and anonymous callers, and all that were created
 //! below [`FeatureLevel::TOKEN_SHARES`](quorate_model::FeatureLevel::TOKEN_SHARES).
@@ -10,6 +11,9 @@ use imbl::OrdMap;
 use quorate_model::{TokenId, limits::ORIGINS_MAX, prepared_query::QUERIES_MAX};
 
 use crate::{LeaseRecord, Limit, Rejection, State};
+
+/// The tokens whose floors add up to the limit.
+const FLOORS_MAX: usize = 1_000;
 
 /// A kind of object that is counted by token.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -62,13 +66,18 @@ pub(crate) struct TokenShares {
 // === impl Counted ===
 
 impl Counted {
-    /// The number that a single token can reach. All tokens together reach at most twice as many.
+    /// The number that a single token can reach. All tokens together reach at most three times as many.
     pub fn limit(self) -> usize {
         if self == Self::Queries {
             return QUERIES_MAX;
         }
         let max = self.cluster_limit().map(Limit::max);
         max.map_or(ORIGINS_MAX, |max| usize::try_from(max).unwrap_or(usize::MAX))
+    }
+
+    /// The number that a token can reach even if others have used up the reserve.
+    pub fn floor(self) -> usize {
+        self.limit() / FLOORS_MAX
     }
 
     /// The name in the API and in metrics.
@@ -181,6 +190,11 @@ impl TokenShares {
         if may_exceed && own + more <= limit && has_room(limit, own + more - 1, within_limits() + more - 1) {
             return Ok(());
         }
+        let floor = limit / FLOORS_MAX;
+        let within_floors = || self.counts.values().map(|count| floor.min(*count)).sum::<usize>();
+        if own + more <= floor && (may_exceed || self.total + more <= 3 * limit) && within_floors() + more <= limit {
+            return Ok(());
+        }
         Err(match counted.cluster_limit() {
             Some(limit) if token.is_none() && own == self.total => Rejection::LimitExceeded { limit },
             Some(_) | None => Rejection::ShareExhausted {
@@ -218,7 +232,7 @@ impl State {
         };
         let counts = shares.counts.iter().filter(|(token, _)| token.is_some_and(is_own));
         let own: usize = counts.map(|(_, count)| count).sum();
-        if has_room(counted.limit(), own + more - 1, shares.total + more - 1) {
+        if own + more <= counted.floor() || has_room(counted.limit(), own + more - 1, shares.total + more - 1) {
             return Ok(());
         }
         let (own, total) = (own as u64, shares.total as u64);
@@ -263,6 +277,18 @@ mod tests {
             assert_eq!(shares.check(counted, token, 1), Err(refusal));
             assert_eq!(shares.check(counted, token, 0), Ok(()));
         }
+    }
+
+    #[test]
+    fn many_leaking_tokens_leave_a_floor_to_the_next_one() {
+        let mut shares = TokenShares::default();
+        for token in (1..=1_100).map(|id| Some(TokenId::from_random(id))) {
+            while shares.check(Counted::Origins, token, 1).is_ok() {
+                shares.add(token, 1);
+            }
+        }
+        let counts = [1_000, 1_100].map(|id| shares.of(Some(TokenId::from_random(id))));
+        assert_eq!(counts, [Counted::Origins.floor(), 0]);
     }
 
     #[test]

@@ -36,8 +36,8 @@ const STATUS_LEN_MAX: u64 = 4 << 10;
 /// More than the encoding adds to the key and the value of an entry of metadata.
 const ENTRY_OVERHEAD_LEN: usize = 32;
 
-/// The excess of a quota up to which releases may store longer values: enough for 1,000 small locks.
-const RELEASE_EXCESS_MAX: u64 = 1 << 20;
+/// The excess of a quota up to which exempt writes may also store values, tags and metadata: enough for 1,000 small locks.
+const EXCESS_MAX: u64 = 1 << 20;
 
 pub(super) fn set(state: &mut State, pattern: &KeyPattern, limits: QuotaLimits) -> Applied {
     Ok((Outcome::QuotaSet(state.set_quota(pattern, limits)?), Vec::new()))
@@ -64,8 +64,7 @@ pub(super) fn write_instance(
     }
     let mut before = state.clone();
     let applied = write(state)?;
-    let change = judged_change(&mut before, state, key);
-    let checked = before.quotas().check(change.into_iter());
+    let checked = check_instances(&mut before, state, &[key]);
     if checked.is_err() {
         *state = before;
     }
@@ -75,9 +74,18 @@ pub(super) fn write_instance(
 /// Judges the net effect of an atomic batch that has changed `before` to `after`.
 pub(super) fn check_batch(before: &mut State, after: &State, batch: &AtomicBatch) -> Result<(), Rejection> {
     let mut seen = BTreeSet::new();
-    let keys = batch.mutations().map(Mutation::key).filter(|key| seen.insert(*key));
+    let keys: Vec<&InstanceKey> = batch
+        .mutations()
+        .map(Mutation::key)
+        .filter(|key| seen.insert(*key))
+        .collect();
+    check_instances(before, after, &keys)
+}
+
+fn check_instances(before: &mut State, after: &State, keys: &[&InstanceKey]) -> Result<(), Rejection> {
     let quotas = before.quotas().clone();
-    quotas.check(keys.filter_map(|key| judged_change(before, after, key)))
+    quotas.check(keys.iter().filter_map(|key| judged_change(before, after, key)))?;
+    quotas.check(keys.iter().filter_map(|key| excessive_change(before, after, key)))
 }
 
 /// Judges the net effect of planned writes of keys.
@@ -92,8 +100,9 @@ pub(super) fn check_keys(state: &State, writes: &BTreeMap<Key, Option<Arc<KeyEnt
 
 /// A release stores a comment, and in the Consul API also a value.
 fn is_release(state: &State, old: &KeyEntry, new: &KeyEntry) -> bool {
+    let (namespace, name) = (new.key.namespace.as_str(), new.key.name.as_str());
     let may_grow =
-        || new.value.len() <= SMALL_LOCK_LEN_MAX && state.quotas().excess_bytes(&new.key) < RELEASE_EXCESS_MAX;
+        || new.value.len() <= SMALL_LOCK_LEN_MAX && state.quotas().excess_bytes(namespace, name) < EXCESS_MAX;
     old.holder.is_some() && new.holder.is_none() && (new.value.len() <= old.value.len() || may_grow())
 }
 
@@ -111,6 +120,36 @@ fn judged_change<'a>(before: &mut State, after: &State, key: &'a InstanceKey) ->
         (_, None) => false,
     };
     (!is_exempt).then_some(change)
+}
+
+/// The change of an instance whose quota is exceeded by more than [`EXCESS_MAX`]. Only [`STATUS_LEN_MAX`] bytes of each
+/// instance are exempt then, so that no sequence of exempt writes adds more than that.
+fn excessive_change<'a>(before: &State, after: &State, key: &'a InstanceKey) -> Option<UsageChange<'a>> {
+    if after
+        .quotas()
+        .excess_bytes(key.namespace.as_str(), key.service.as_str())
+        <= EXCESS_MAX
+    {
+        return None;
+    }
+    let (old, new) = (before.instance(key), after.instance(key));
+    let (old, new) = (old.as_deref(), new.as_deref());
+    let change = UsageChange::of_instance(key, old, new);
+    if old.is_none() && key.service_key() == *NODES {
+        return (change.added_bytes() > STATUS_LEN_MAX).then_some(change);
+    }
+    let exempt = |it: &Instance| ((it.spec().encoded_len() - labels_len(it)) as u64).min(STATUS_LEN_MAX);
+    Some(change.without_bytes(old.map_or(0, exempt), new.map_or(0, exempt)))
+}
+
+/// The length of the tags, and of the metadata that records no status.
+fn labels_len(instance: &Instance) -> usize {
+    let entries = instance.spec().metadata().iter();
+    entries
+        .filter(|(key, _)| !STATUS_KEYS.contains(&key.as_str()))
+        .map(|(key, value)| key.as_str().len() + value.as_str().len())
+        .chain(instance.spec().tags().iter().map(|tag| tag.as_str().len()))
+        .sum()
 }
 
 /// Whether a change adds a reason to withhold traffic. A further reason counts too, because the first may end earlier.
@@ -132,7 +171,7 @@ fn takes_out(old: &Instance, new: &Instance) -> bool {
         })
 }
 
-/// Whether a change adds only a few attributes of a status, such as a warning or the return to traffic.
+/// Whether a change adds only a few attributes of a status, such as a warning, or the reason of a maintenance.
 fn records_status(old: &Instance, new: &Instance, added: u64) -> bool {
     let status_len = |instance: &Instance| -> u64 {
         let entries = instance.spec().metadata().iter();
@@ -141,9 +180,9 @@ fn records_status(old: &Instance, new: &Instance, added: u64) -> bool {
             .map(|(key, value)| (ENTRY_OVERHEAD_LEN + key.as_str().len() + value.as_str().len()) as u64)
             .sum()
     };
-    (old.health() != new.health() || !gets_traffic(old))
-        && added <= STATUS_GROWTH_MAX
-        && (status_len(old) + added..=STATUS_LEN_MAX).contains(&status_len(new))
+    let is_small = added <= STATUS_GROWTH_MAX && status_len(new) <= STATUS_LEN_MAX;
+    let is_status = new.is_in_maintenance() || (is_small && (old.health() != new.health() || !gets_traffic(old)));
+    is_status && status_len(old) + added <= status_len(new)
 }
 
 fn fails_node(record: &Instance) -> bool {

@@ -309,3 +309,31 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn drains_exceed_a_quota_by_a_limited_amount_that_leaves_room_for_a_maintenance() {
+    let mut node = Node::at_level(FeatureLevel::QUOTAS);
+    let ids: Vec<String> = (0..100).map(|number| format!("i{number}")).collect();
+    for id in &ids {
+        node.apply(&plain(id));
+    }
+    let limit = recount(&node.state, "*/*").bytes;
+    accept(&mut node, &quota("*/*", [None, None, Some(limit)]));
+    let disable = |id: &str| set_availability(id, Availability::Disabled, None);
+    for id in &ids {
+        node.apply(&atomic(vec![annotate(id, 16_000), disable(id)]));
+    }
+    assert_eq!((recount(&node.state, "*/*").bytes - limit) / 16_000, 65);
+
+    let maintenance = |len: usize| {
+        let (mut parts, text) = (parts(80), format!(r#"{{"maintenance":"{}"}}"#, "x".repeat(len)));
+        parts.metadata = Metadata::parse([("consul.attributes".to_owned(), text)]).unwrap();
+        atomic(vec![register("i99", spec(parts)), disable("i99")])
+    };
+    for command in [quota("*/*", [Some(0); 3]), maintenance(10), maintenance(3_000)] {
+        accept(&mut node, &command);
+    }
+    refuse(&mut node, &maintenance(5_000), "allows 0 bytes");
+    // Metadata in place of the status would make room for another status.
+    refuse(&mut node, &annotate("i99", 2_000), "allows 0 bytes");
+}
