@@ -5,6 +5,7 @@
 
 mod directory;
 mod hosts;
+mod labels;
 mod message;
 mod name;
 mod read_queues;

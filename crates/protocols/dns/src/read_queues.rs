@@ -28,6 +28,11 @@ pub(crate) struct ReadQueues<K> {
     waiting: Arc<()>,
 }
 
+/// Whether more queries wait behind a turn than a single client sends.
+pub(crate) fn has_backlog(turn: &OwnedMutexGuard<()>) -> bool {
+    Arc::strong_count(OwnedMutexGuard::mutex(turn)) > 2 * QUEUED_MIN
+}
+
 impl<K: Eq + Hash> ReadQueues<K> {
     pub(crate) fn new() -> Self {
         Self {

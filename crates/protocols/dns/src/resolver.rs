@@ -19,15 +19,16 @@ use quorate_gateway::{
 use quorate_model::{Address, Consistency, NamespaceName, Permission, Revision, ServiceAction, ServiceKey};
 use quorate_registry::{CallerKey, CallerLimit, CallerRegistry, ReadableCatalog, Shares, domain_name::Selection};
 use rand::{Rng as _, SeedableRng as _, rngs::SmallRng};
-use tokio::time::Instant;
+use tokio::{sync::OwnedMutexGuard, time::Instant};
 
 use super::{
     Parts, TimesToLive,
     directory::{Directory, NodeName},
     hosts::Hosts,
+    labels::{Labels, ReadKind},
     message::{Answer, Request},
     name::{self, Domain, Subject},
-    read_queues::ReadQueues,
+    read_queues::{ReadQueues, has_backlog},
     reader::{self, Endpoint, LONG_BUDGET, Reader, ResolvedQuery, SHORT_BUDGET, Sources},
     records::{self, Records},
     server::CONCURRENT_QUERIES,
@@ -56,6 +57,9 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 /// The memory of cached records: enough for the SRV records of more than 100,000 instances.
 const CACHE_LEN_MAX: usize = 16 << 20;
 
+/// The memory for the labels of the services that have had a backlog of queries.
+const LABELS_LEN_MAX: usize = 4 << 20;
+
 /// How long the records of host names and of nodes are cached. Their versions cover neither lookups nor the directory.
 const UNVERSIONED_AGE_MAX: Duration = Duration::from_secs(1);
 
@@ -75,8 +79,10 @@ pub(crate) struct Resolver {
     directory: Directory,
     /// The queries over UDP in progress.
     pub(crate) datagrams: Arc<Shares>,
-    /// By caller, services, and whether the name has a filter. Regular expressions wait without services.
-    reads: ReadQueues<(CallerKey, Vec<ServiceKey>, bool)>,
+    /// By caller, services, and kind. Regular expressions wait without services.
+    reads: ReadQueues<(CallerKey, Vec<ServiceKey>, ReadKind)>,
+    /// With the time from which they are read again.
+    labels: ResponseCache<Vec<ServiceKey>, Instant, Arc<Labels>>,
 }
 
 /// The conditions under which cached records are the answer.
@@ -112,6 +118,7 @@ impl Resolver {
         Self {
             datagrams: parts.gateway.new_limit(CallerLimit::Requests, CONCURRENT_QUERIES),
             reads: ReadQueues::new(),
+            labels: ResponseCache::new(LABELS_LEN_MAX),
             gateway: parts.gateway,
             ttl: parts.ttl,
             datacenter: parts.datacenter,
@@ -256,7 +263,10 @@ impl Resolver {
         let catalog = readable_catalog(call).await?;
         let resolved = match catalog.all_queries().find(&name) {
             Some(stored) if queries::has_regexp(stored) => {
-                let _turn = self.reads.enter((call.caller(), Vec::new(), true)).await?;
+                let _turn = self
+                    .reads
+                    .enter((call.caller(), Vec::new(), ReadKind::PreparedQuery))
+                    .await?;
                 if let Some((_, records)) = self.cached(call.registry(), &question.key, None) {
                     return Ok(Some(records));
                 }
@@ -314,19 +324,13 @@ impl Resolver {
         let mut catalog = registry.catalog_with(permission.clone())?;
         question.services = services_of(&catalog, &permission);
         count_lookups(registry, &question.services);
-        let instances: usize = question.services.iter().map(|key| catalog.instance_count(key)).sum();
-        let is_filtered = has_filter(&question.subject);
-        let turn = if instances > UNQUEUED_INSTANCES_MAX || (is_filtered && instances > 0) {
-            let queue = (call.caller(), question.services.clone(), is_filtered);
-            let turn = self.reads.enter(queue).await?;
+        let turn = self.wait_for_turn(call, &catalog, &question, &permission).await?;
+        if turn.is_some() {
             if let Some((_, records)) = self.cached(registry, &question.key, Some(catalog.revision())) {
                 return Ok(Some(records));
             }
             catalog = registry.catalog_with(permission.clone())?;
-            Some(turn)
-        } else {
-            None
-        };
+        }
         let mut reader = Reader::new(registry, &catalog, &self.datacenter, SHORT_BUDGET);
         reader.resolved.clone_from(&question.resolved);
         reader.needs_instances = question.kind == RecordType::SRV || asks_for_hosts(question.kind);
@@ -359,6 +363,44 @@ impl Resolver {
             Some(this.store(question, permission, reader, &endpoints, &names))
         };
         worker.run(work).await
+    }
+
+    /// Waits for the earlier reads of the same kind, unless this one is cheap and cannot have an invented name.
+    async fn wait_for_turn(
+        self: &Arc<Self>,
+        call: &Call,
+        catalog: &ReadableCatalog,
+        question: &Question,
+        permission: &Permission,
+    ) -> Result<Option<OwnedMutexGuard<()>>, Error> {
+        let services = &question.services;
+        let instances: usize = services.iter().map(|key| catalog.instance_count(key)).sum();
+        let Some(first) = services.first().filter(|_| instances > 0) else {
+            return Ok(None);
+        };
+        let known = self.labels.get(services, |_| true).unwrap_or_default();
+        let kind = known.classify(&question.subject, first.service.as_str());
+        if kind == ReadKind::Unfiltered && instances <= UNQUEUED_INSTANCES_MAX {
+            return Ok(None);
+        }
+        let turn = self.reads.enter((call.caller(), services.clone(), kind)).await?;
+        let now = Instant::now();
+        if kind == ReadKind::UnknownLabels
+            && has_backlog(&turn)
+            && self.labels.get(services, |until| now < *until).is_none()
+        {
+            let worker = call.worker().await?;
+            let (this, services) = (Arc::clone(self), services.clone());
+            let current = call.registry().catalog_with(permission.clone())?;
+            // The worker stores the result, because this query may be about to time out.
+            let work = move || {
+                let labels = Arc::new(Labels::read(&current, &services));
+                let memory = labels.memory();
+                this.labels.insert(services, now + UNVERSIONED_AGE_MAX, labels, memory);
+            };
+            worker.run(work).await?;
+        }
+        Ok(Some(turn))
     }
 
     /// Looks up the host names whose addresses the answer needs, and returns them.
@@ -501,16 +543,6 @@ fn services_of(catalog: &ReadableCatalog, permission: &Permission) -> Vec<Servic
     };
     let others = catalog.services_in_any_case(&key.namespace, &key.service);
     others.filter(|other| *other != key).chain([key]).cloned().collect()
-}
-
-/// Whether a name may select only some instances of its service.
-fn has_filter(subject: &Subject) -> bool {
-    let Subject::Service { selections, origin, .. } = subject else {
-        return matches!(subject, Subject::Query { .. });
-    };
-    let filters =
-        |it: &Selection| !it.tags.is_empty() || it.version.is_some() || it.zone.is_some() || it.protocol.is_some();
-    origin.is_some() || selections.iter().any(filters)
 }
 
 /// Whether the name of a prepared query ends with these labels (RFC 8020).
