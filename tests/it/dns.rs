@@ -2,7 +2,7 @@
 
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-mod resolvers;
+pub(crate) mod resolvers;
 mod rules;
 
 use std::{collections::BTreeSet, net::SocketAddr};

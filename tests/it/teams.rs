@@ -2,31 +2,42 @@
 //!
 //! Both use the same member, so that they also share its memory. The tests of the state machine reach the limits that
 //! are too high for an unoptimized member, in `full_cluster.rs`.
+//!
+//! `TEAMS_PHASES=xds,audit` runs only these of the [`PHASES`]. Each has a member of its own.
 
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod connection;
 mod discovery;
+mod floods;
+mod lapses;
 mod member;
 mod neighbour;
 mod stored;
 
-use std::{cell::Cell, fs, net::SocketAddr};
+use std::{cell::Cell, env, fs, net::SocketAddr};
 
+use futures::FutureExt as _;
 use quorate_tests::{Cluster, ProcessEnvironment, Release, SETTLED_WITHIN, peak_resident, report_figure};
 use serde_json::{Value, json};
-use tempfile::NamedTempFile;
+use tempfile::TempDir;
 use tokio::{
     sync::watch,
     task::JoinSet,
     time::{Instant, timeout},
 };
 
-use crate::{consul, http::client::HttpApi};
+use crate::{
+    consul,
+    dns::{DnsClient, resolvers::is_isolated_as},
+    http::client::HttpApi,
+};
 use connection::Connection;
 use neighbour::Neighbour;
 
 const ADMIN_TOKEN: &str = "0123456789abcdef0123456789abcdef";
+
+const PHASES: [&str; 8] = ["tags", "hosts", "callers", "audit", "xds", "lapses", "drains", "limits"];
 
 /// The member crashes if it allocates more.
 const MEMORY_BYTES_MAX: u64 = 2 << 30;
@@ -49,7 +60,8 @@ struct Site {
     /// The number of rounds that the neighbour has completed, if there is one.
     rounds: Option<watch::Receiver<u64>>,
     phase_began: Cell<Instant>,
-    _token_file: NamedTempFile,
+    /// Contains a file for each key of the configuration that names one.
+    files: TempDir,
 }
 
 /// Sends a request such as `PUT /v1/quotas`, which must succeed.
@@ -81,16 +93,30 @@ fn endpoints() -> Value {
 
 impl Site {
     /// Starts a member, and creates the token for all names that begin with `names`.
-    async fn start(mut environment: ProcessEnvironment, names: &str) -> Self {
-        let token_file = NamedTempFile::with_prefix("quorate-test-").unwrap();
-        fs::write(token_file.path(), ADMIN_TOKEN).unwrap();
-        let mut cluster = Cluster::empty_with(&format!(
-            "admin_token_file = '{}'\nclient_connections_max = {CONNECTIONS_MAX}",
-            token_file.path().display()
-        ));
+    async fn start(environment: ProcessEnvironment, names: &str) -> Self {
+        Self::start_with(environment, names, None).await
+    }
+
+    /// The same with `audit_file` or `dns_token_file`.
+    async fn start_with(mut environment: ProcessEnvironment, names: &str, file_key: Option<&str>) -> Self {
+        let files = TempDir::with_prefix("quorate-test-").unwrap();
+        fs::write(files.path().join("admin_token_file"), ADMIN_TOKEN).unwrap();
+        // The member needs a token to start, before any can be created.
+        fs::write(
+            files.path().join("dns_token_file"),
+            "6f1c2a9e-41d7-4b0a-9c53-0e8d7b2f6a14",
+        )
+        .unwrap();
+        let mut lines = vec![format!("client_connections_max = {CONNECTIONS_MAX}")];
+        for key in file_key.into_iter().chain(["admin_token_file"]) {
+            lines.push(format!("{key} = '{}'", files.path().join(key).display()));
+        }
+        let mut cluster = Cluster::empty_with(&lines.join("\n"));
         environment.wrapper = vec!["prlimit".to_owned(), format!("--data={MEMORY_BYTES_MAX}")];
         let listen = format!("--listen-consul={}", consul::address(&cluster, 1));
-        let (addresses, flags) = (cluster.addresses(1), ["--bootstrap".to_owned(), listen]);
+        let dns = format!("--listen-dns={}", DnsClient::of(&cluster, 1).0);
+        let (addresses, mut flags) = (cluster.addresses(1), vec!["--bootstrap".to_owned(), listen]);
+        flags.extend((file_key == Some("dns_token_file")).then_some(dns));
         cluster.add_with(environment, addresses, &flags).wait_ready().await;
         let admin = HttpApi::of(cluster.member(1)).with_token(ADMIN_TOKEN);
         call(&admin, "PATCH /v1/key-store", json!({"maxBytes": STORE_MIB << 20})).await;
@@ -100,7 +126,7 @@ impl Site {
             admin,
             rounds: None,
             phase_began: Cell::new(Instant::now()),
-            _token_file: token_file,
+            files,
         };
         site.enforce(true).await;
         site
@@ -141,6 +167,14 @@ impl Site {
         Connection::open(consul::address(&self.cluster, 1), &self.token).await
     }
 
+    async fn metric(&self, name: &str) -> u64 {
+        let metrics = self.admin.get("/metrics").await.body;
+        let mut lines = str::from_utf8(&metrics).unwrap().lines();
+        lines
+            .find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')?.parse().ok())
+            .unwrap()
+    }
+
     /// Waits until the neighbour has begun and completed a round.
     async fn full_round(&self) {
         if let Some(mut rounds) = self.rounds.clone() {
@@ -163,37 +197,83 @@ impl Site {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "long: teams"]
-async fn neighbour_has_no_failure_while_a_team_exhausts_each_shared_limit() {
-    let mut site = Site::start(ProcessEnvironment::default(), "a").await;
+fn is_selected(phase: &str) -> bool {
+    let selected = env::var("TEAMS_PHASES").unwrap_or_else(|_| PHASES.join(","));
+    assert!(
+        selected.split(',').all(|it| PHASES.contains(&it)),
+        "the phases are {PHASES:?}"
+    );
+    selected.split(',').any(|it| it == phase)
+}
+
+/// Runs one of the [`PHASES`] beside the neighbour.
+async fn run(phase: &str) {
+    let file_key = match phase {
+        "audit" => Some("audit_file"),
+        "tags" | "hosts" => Some("dns_token_file"),
+        _ => None,
+    };
+    let instances = if phase == "limits" { QUOTA_INSTANCES } else { 60_000 };
+    let mut site = Site::start_with(ProcessEnvironment::default(), "a", file_key).await;
     for (pattern, mib) in [("default/a*", QUOTA_MIB), ("default/b*", STORE_MIB - QUOTA_MIB)] {
         let quota =
-            json!({"pattern": pattern, "maxInstances": QUOTA_INSTANCES, "maxKeys": QUOTA_KEYS, "maxBytes": mib << 20});
+            json!({"pattern": pattern, "maxInstances": instances, "maxKeys": QUOTA_KEYS, "maxBytes": mib << 20});
         call(&site.admin, "PUT /v1/quotas", quota).await;
     }
     let neighbour = Neighbour::join(&site).await;
-    let before_mistake = neighbour.delete_by_mistake("b/early/").await;
     let (mut tasks, (completed, rounds)) = (JoinSet::new(), watch::channel(0));
     site.rounds = Some(rounds);
     tasks.spawn(neighbour.clone().renew_forever());
     tasks.spawn(neighbour.clone().work_forever(completed));
 
-    let phases = Box::pin(async {
-        Box::pin(member::exhaust_all(&site)).await;
-        stored::bytes(&site, QUOTA_MIB, "the quota default/a* allows").await;
-        stored::quota_of_keys(&site).await;
-        stored::deletions(&site).await;
-        Box::pin(stored::exhaust_released_limits(&site)).await;
-        stored::quota_of_instances(&site).await;
-        neighbour.roll_back("b/early/", before_mistake).await;
-        neighbour.operate().await;
-    });
+    let flood = match phase {
+        "tags" => discovery::invented_tags(&site).boxed_local(),
+        "hosts" => discovery::silent_hosts(&site, &neighbour).boxed_local(),
+        "callers" => floods::caller_records(&site, &neighbour).boxed_local(),
+        "audit" => floods::audit_queue(&site).boxed_local(),
+        "xds" => floods::xds_names(&site, &neighbour).boxed_local(),
+        "lapses" => lapses::mass_lapse(&site, &neighbour).boxed_local(),
+        "drains" => lapses::retained_drains(&site, &neighbour).boxed_local(),
+        _ => exhaust_limits(&site, &neighbour).boxed_local(),
+    };
     tokio::select! {
-        () = phases => {}
-        ended = tasks.join_next() => panic!("the neighbour has failed: {ended:?}"),
+        () = flood => {}
+        ended = tasks.join_next() => panic!("the neighbour has failed in the phase {phase}: {ended:?}"),
     }
     assert!(!site.cluster.member(1).log().contains("panicked"));
+    tasks.shutdown().await;
+}
+
+/// Exhausts the limits that refuse, one after the other.
+async fn exhaust_limits(site: &Site, neighbour: &Neighbour) {
+    let before_mistake = neighbour.delete_by_mistake("b/early/").await;
+    Box::pin(member::exhaust_all(site)).await;
+    stored::bytes(site, QUOTA_MIB, "the quota default/a* allows").await;
+    stored::quota_of_keys(site).await;
+    stored::deletions(site).await;
+    Box::pin(stored::exhaust_released_limits(site)).await;
+    stored::quota_of_instances(site).await;
+    neighbour.roll_back("b/early/", before_mistake).await;
+    neighbour.operate().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long: teams"]
+async fn neighbour_has_no_failure_while_a_team_exhausts_each_shared_limit() {
+    for phase in PHASES {
+        if phase != "hosts" && is_selected(phase) {
+            Box::pin(run(phase)).await;
+        }
+    }
+}
+
+/// This phase needs a network of its own, in which the test is the name server.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long: teams"]
+async fn neighbour_has_no_failure_beside_silent_host_names() {
+    if is_selected("hosts") && is_isolated_as("teams::neighbour_has_no_failure_beside_silent_host_names", &[]).await {
+        Box::pin(run("hosts")).await;
+    }
 }
 
 #[tokio::test]

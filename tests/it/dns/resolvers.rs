@@ -27,6 +27,11 @@ const PROXY: &str = "127.0.0.1:9000";
 
 /// Runs the test again in new namespaces for the network, mounts and processes. Returns true only in these.
 pub(super) async fn is_isolated(test: &str, programs: &[&str]) -> bool {
+    is_isolated_as(&format!("dns::{test}"), programs).await
+}
+
+/// The same with the full name of the test.
+pub(crate) async fn is_isolated_as(test: &str, programs: &[&str]) -> bool {
     if env::var_os(ISOLATED).is_some() {
         return true;
     }
@@ -51,7 +56,7 @@ pub(super) async fn is_isolated(test: &str, programs: &[&str]) -> bool {
         script,
     ]);
     command.arg(resolvers).arg(env::current_exe().unwrap());
-    command.args(["--ignored", "--exact", &format!("dns::{test}")]);
+    command.args(["--ignored", "--exact", test]);
     let output = command.env(ISOLATED, "1").kill_on_drop(true).output().await.unwrap();
     let report = String::from_utf8_lossy(&output.stdout) + String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success() && report.contains(" 1 passed"), "{report}");

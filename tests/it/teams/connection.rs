@@ -22,6 +22,9 @@ use tokio::{
     time::timeout,
 };
 
+/// The last byte of the usual loopback address of the team.
+const HOST: u8 = 66;
+
 /// The requests in flight, which share the syncs of the log.
 const CONCURRENT: usize = 64;
 
@@ -45,8 +48,12 @@ pub(super) struct Connection {
 
 /// Connects from another address than the neighbour, because connections are counted by address.
 pub(super) async fn connect(address: SocketAddr) -> TcpStream {
+    connect_from(HOST, address).await
+}
+
+async fn connect_from(host: u8, address: SocketAddr) -> TcpStream {
     let socket = TcpSocket::new_v4().unwrap();
-    socket.bind(([127, 0, 0, 66], 0).into()).unwrap();
+    socket.bind(([127, 0, 0, host], 0).into()).unwrap();
     socket.connect(address).await.unwrap()
 }
 
@@ -64,7 +71,11 @@ pub(super) fn stalled(beginning: Option<Bytes>) -> Body {
 
 impl Connection {
     pub(super) async fn open(address: SocketAddr, token: &str) -> Self {
-        let socket = connect(address).await.into_std().unwrap();
+        Self::open_from(HOST, address, token).await
+    }
+
+    pub(super) async fn open_from(host: u8, address: SocketAddr, token: &str) -> Self {
+        let socket = connect_from(host, address).await.into_std().unwrap();
         socket.set_nodelay(true).unwrap();
         let io = TokioIo::new(TcpStream::from_std(socket.try_clone().unwrap()).unwrap());
         let mut builder = http2::Builder::new(TokioExecutor::new());

@@ -1,6 +1,12 @@
-//! The lookups and the checks of a team beside a flood of invented DNS tags, and services whose checks hang.
+//! The lookups and the checks of a team beside a flood of invented DNS tags, silent host names, and services whose checks hang.
 
-use std::{fs, net::SocketAddr, time::Duration};
+use std::{
+    cell::{Cell, RefCell},
+    collections::BTreeSet,
+    fs,
+    net::SocketAddr,
+    time::Duration,
+};
 
 use hickory_proto::{
     op::{Message, ResponseCode},
@@ -11,10 +17,10 @@ use serde_json::{Value, json};
 use tempfile::NamedTempFile;
 use tokio::{
     net::{TcpListener, TcpSocket, UdpSocket},
-    time::timeout,
+    time::{sleep, timeout},
 };
 
-use super::{ADMIN_TOKEN, call, create_token, endpoints};
+use super::{ADMIN_TOKEN, Neighbour, Site, call, create_token, endpoints, stored::batch};
 use crate::{
     dns::{self, DnsClient},
     http::client::HttpApi,
@@ -25,6 +31,9 @@ const LONG_SLOTS: usize = 64 + 8;
 
 /// The unanswered queries of the flood. They fit in the buffer of the member's socket, so that no query is lost.
 const FLOOD_WINDOW: usize = 100;
+
+/// The lookups of new host names that one team can have at a time.
+const LOOKUPS_OF_TEAM: usize = 96 + 128;
 
 fn listen(ip: [u8; 4]) -> TcpListener {
     let socket = TcpSocket::new_v4().unwrap();
@@ -64,6 +73,117 @@ async fn wait_for_addresses(client: DnsClient, expected: &[&str]) {
         ensure(found == expected, format!("{found:?}"))
     })
     .await;
+}
+
+/// Lets DNS read the services of both teams.
+async fn enable_dns(site: &Site) -> DnsClient {
+    let (client, token) = (DnsClient::of(&site.cluster, 1), create_token(&site.admin, "").await);
+    fs::write(site.files.path().join("dns_token_file"), token).unwrap();
+    eventually(SETTLED_WITHIN, "the member has read the token for DNS", async || {
+        let (code, _) = client.ask("b-steady.service.consul.", RecordType::A).await;
+        ensure(code == ResponseCode::NoError, format!("{code:?}"))
+    })
+    .await;
+    client
+}
+
+/// Overfills the queue for invented tags. The same address still resolves the real tags of the same service.
+pub(super) async fn invented_tags(site: &Site) {
+    let (client, api) = (enable_dns(site).await, site.native().await);
+    let item = |id: usize| {
+        let id = format!("real{id}");
+        json!({"register": {"service": "a-large", "id": id, "tags": [id], "endpoints": endpoints()}})
+    };
+    for first in (0..5_000).step_by(250) {
+        batch(&api, (first..first + 250).map(item).collect()).await;
+    }
+    let (socket, failures) = (UdpSocket::bind((client.0.ip(), 0)).await.unwrap(), Cell::new(0_usize));
+    let flood = async {
+        let mut buffer = vec![0; 512];
+        for tag in 0..usize::MAX {
+            let query = dns::query(&format!("t{tag}.a-large.service.consul."), RecordType::A);
+            socket.send_to(&query.to_vec().unwrap(), client.0).await.unwrap();
+            // A burst would overflow the buffer of the member's socket instead.
+            sleep(Duration::from_millis(1)).await;
+            while let Ok(len) = socket.try_recv(&mut buffer) {
+                let code = Message::from_vec(&buffer[..len]).unwrap().metadata.response_code;
+                failures.set(failures.get() + usize::from(code == ResponseCode::ServFail));
+            }
+        }
+    };
+    let lookups = async {
+        for id in 0..20 {
+            failures.set(0);
+            eventually(SETTLED_WITHIN, "invented tags fail", async || {
+                ensure(failures.get() > 0, id)
+            })
+            .await;
+            let (code, found) = client
+                .ask(&format!("real{id}.a-large.service.consul."), RecordType::A)
+                .await;
+            assert_eq!((code, found.len()), (ResponseCode::NoError, 1), "tag {id}");
+        }
+        site.exhausted("invented tags").await;
+    };
+    tokio::select! {
+        () = flood => panic!("the flood has ended"),
+        () = lookups => {}
+    }
+}
+
+/// A name server that knows `good.test`, and only records the other names. Never returns.
+async fn serve_names(socket: UdpSocket, silent: &RefCell<BTreeSet<Vec<u8>>>) {
+    let mut buffer = vec![0; 512];
+    loop {
+        let (len, client) = socket.recv_from(&mut buffer).await.unwrap();
+        let (name, is_ipv4) = (&buffer[12..len - 4], buffer[len - 3] == 1);
+        if !name.starts_with(b"\x04good") {
+            silent.borrow_mut().insert(name.to_vec());
+            continue;
+        }
+        let mut response = buffer[..len].to_vec();
+        response[2..8].copy_from_slice(&[0x81, 0x80, 0, 1, 0, u8::from(is_ipv4)]);
+        if is_ipv4 {
+            response.extend([0xc0, 12, 0, 1, 0, 1, 0, 0, 0, 5, 0, 4, 127, 9, 9, 9]);
+        }
+        socket.send_to(&response, client).await.unwrap();
+    }
+}
+
+/// Occupies the team's threads for lookups. The first query for a host name of the neighbour still gets its address.
+pub(super) async fn silent_hosts(site: &Site, neighbour: &Neighbour) {
+    let (client, silent) = (enable_dns(site).await, RefCell::new(BTreeSet::new()));
+    let server = UdpSocket::bind("127.0.0.1:53").await.unwrap();
+    let item = |number: usize| {
+        let endpoint = json!({"address": format!("host.d{number}.test"), "port": 80});
+        json!({"register": {"service": format!("a-{number}"), "id": "0", "endpoints": [endpoint]}})
+    };
+    batch(&site.native().await, (0..500).map(item).collect()).await;
+    let named = json!({"endpoints": [{"address": "good.test", "port": 80}]});
+    call(&neighbour.native, "PUT /v1/services/b-named/instances/0", named).await;
+    let lookups = async {
+        let socket = UdpSocket::bind((client.0.ip(), 0)).await.unwrap();
+        for number in 0..500 {
+            let query = dns::query(&format!("a-{number}.service.consul."), RecordType::A);
+            socket.send_to(&query.to_vec().unwrap(), client.0).await.unwrap();
+            sleep(Duration::from_millis(2)).await;
+        }
+        eventually(SETTLED_WITHIN, "the lookups of the team hang", async || {
+            let started = silent.borrow().len();
+            ensure(started >= LOOKUPS_OF_TEAM, started)
+        })
+        .await;
+        assert_eq!(
+            client.ask("b-named.service.consul.", RecordType::A).await.1,
+            ["127.9.9.9"]
+        );
+        assert!(silent.borrow().len() < 500, "no lookup of the team has had to wait");
+        site.exhausted("silent host names").await;
+    };
+    tokio::select! {
+        () = serve_names(server, &silent) => {}
+        () = lookups => {}
+    }
 }
 
 #[tokio::test]

@@ -103,7 +103,7 @@ async fn watch_keys(api: Connection) -> (Connection, JoinSet<()>) {
 }
 
 /// Takes more of a limit until the member refuses that both before and after a round of the neighbour.
-async fn occupy<T>(site: &Site, limit: &str, mut take: impl AsyncFnMut() -> T) {
+pub(super) async fn occupy<T>(site: &Site, limit: &str, mut take: impl AsyncFnMut() -> T) -> Vec<T> {
     let (mut held, mut was_refused) = (Vec::new(), false);
     let mut known = refusals(site, limit).await;
     for _ in 0..STEPS_MAX {
@@ -111,7 +111,7 @@ async fn occupy<T>(site: &Site, limit: &str, mut take: impl AsyncFnMut() -> T) {
         let is_refused = refusals(site, limit).await > known;
         if is_refused && was_refused {
             site.report(limit);
-            return;
+            return held;
         }
         if is_refused {
             site.full_round().await;
@@ -123,10 +123,8 @@ async fn occupy<T>(site: &Site, limit: &str, mut take: impl AsyncFnMut() -> T) {
 }
 
 async fn refusals(site: &Site, limit: &str) -> u64 {
-    let metrics = site.admin.get("/metrics").await.body;
-    let name = format!("quorate_requests_limited_total{{limit={limit:?}}} ");
-    let mut lines = str::from_utf8(&metrics).unwrap().lines();
-    lines.find_map(|line| line.strip_prefix(&name)?.parse().ok()).unwrap()
+    site.metric(&format!("quorate_requests_limited_total{{limit={limit:?}}}"))
+        .await
 }
 
 /// Lets writes wait for a watcher that never acknowledges.

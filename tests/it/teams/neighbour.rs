@@ -13,9 +13,13 @@ const TTL: Duration = Duration::from_secs(2);
 /// The pause between two rounds, which leaves the processors to the other team.
 const PAUSE: Duration = Duration::from_millis(250);
 
+/// The requests of a round that write.
+pub(super) const WRITES_PER_ROUND: u64 = 22;
+
 #[derive(Clone)]
 pub(super) struct Neighbour {
-    native: HttpApi,
+    pub(super) token: String,
+    pub(super) native: HttpApi,
     consul: HttpApi,
 }
 
@@ -26,7 +30,7 @@ impl Neighbour {
         let (line, service) = stored::checked_service("b-checked");
         call(&consul, &line, service).await;
         let native = HttpApi::at(site.client_port()).with_token(&token);
-        Self { native, consul }
+        Self { token, native, consul }
     }
 
     pub(super) async fn renew_forever(self) {

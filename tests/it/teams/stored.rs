@@ -137,15 +137,20 @@ pub(super) async fn quota_of_instances(site: &Site) {
     register(site, "a-more", QUOTA_INSTANCES - 10_001, &limit).await;
 }
 
+/// Sends a batch of which each item must succeed.
+pub(super) async fn batch(api: &Connection, items: Value) {
+    let written = api.call(("POST /v1/batch".to_owned(), json!({"items": items}))).await;
+    for outcome in written["outcomes"].as_array().unwrap() {
+        assert!(outcome["failed"].is_null(), "{outcome}");
+    }
+}
+
 async fn register(site: &Site, service: &str, count: usize, limit: &str) {
     let api = site.native().await;
     let item = |id: usize| json!({"register": {"service": service, "id": id.to_string(), "endpoints": endpoints()}});
     for first in (0..count).step_by(INSTANCES_PER_BATCH) {
         let items: Value = (first..count).take(INSTANCES_PER_BATCH).map(item).collect();
-        let written = api.call(("POST /v1/batch".to_owned(), json!({"items": items}))).await;
-        for outcome in written["outcomes"].as_array().unwrap() {
-            assert!(outcome["failed"].is_null(), "{outcome}");
-        }
+        batch(&api, items).await;
     }
     let line = format!("PUT /v1/services/{service}/instances/more");
     api.assert_refused((line, json!({"endpoints": endpoints()})), limit)
