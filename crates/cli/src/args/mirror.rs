@@ -48,6 +48,9 @@ pub(crate) struct MirrorRunArgs {
     /// Active copies keep their traffic after 30 seconds as suspect. By default, only those from Consul do.
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     pub(crate) keep_suspect: Option<bool>,
+    /// Also copy the copies that the mirror with this name has written to the Consul of --from.
+    #[arg(long, value_name = "NAME")]
+    pub(crate) include_origin: Option<OriginName>,
     /// The namespaces to copy, instead of that of --namespace. With Consul, exactly one.
     #[arg(long, value_name = "NS,…", value_delimiter = ',')]
     pub(crate) namespaces: Vec<NamespaceName>,

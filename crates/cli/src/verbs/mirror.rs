@@ -40,6 +40,10 @@ async fn mirror(context: &Context, args: &MirrorRunArgs) -> Result<(), Failure> 
         let message = "Consul has no standby copies; remove --standby";
         return Err(Failure::Usage(message.to_owned()));
     }
+    if args.include_origin.is_some() && !args.from.as_ref().is_some_and(RemoteAddress::is_consul) {
+        let message = "--include-origin needs Consul as the source; give --from consul://HOST:PORT";
+        return Err(Failure::Usage(message.to_owned()));
+    }
     let options = Options {
         origin: Origin::new(args.name.clone(), args.standby),
         namespaces: namespaces(context, args)?,
@@ -115,7 +119,11 @@ fn remote(context: &Context, args: &MirrorRunArgs, address: &RemoteAddress) -> R
         None => format!("the source (--from {address})"),
     };
     let connect = |builder, name: &str| cluster(builder, args, name);
-    remote_side(context, &args.remote, address, name, connect)
+    let mut side = remote_side(context, &args.remote, address, name, connect)?;
+    if let Registry::Consul(options) = &mut side.registry {
+        options.included_origin.clone_from(&args.include_origin);
+    }
+    Ok(side)
 }
 
 /// A registry with the remote options. `connect` creates the client if it is a cluster.
@@ -136,6 +144,7 @@ pub(super) fn remote_side(
             identity,
             token_file: remote.token_file.clone(),
             timeout: context.timeout,
+            included_origin: None,
         })),
         RemoteAddress::Quorate(urls) => {
             // The addresses that members advertise in another network may belong to other hosts in this one.

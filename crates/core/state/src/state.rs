@@ -3,6 +3,7 @@
 mod claims;
 mod creators;
 mod governance;
+mod holders;
 mod keys;
 mod objects;
 mod queries;
@@ -42,6 +43,7 @@ pub use quotas::NamedUsage;
 
 pub(crate) use creators::Created;
 use creators::Creators;
+pub(crate) use unreported::LapseContext;
 
 /// The wall-clock times in microseconds that a restore accepts as its revision: the years 2005 to 2112. As many revisions
 /// again remain exact in a JSON number.
@@ -97,6 +99,7 @@ pub struct State {
     traffic: TrafficIndex,
     overrides: Overrides,
     creators: Creators,
+    holders: holders::Holders,
     /// Settings that differ from the defaults.
     settings: OrdMap<ServiceKey, ServiceSettings>,
     /// The minimums of available instances that are set.

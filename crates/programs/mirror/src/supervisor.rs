@@ -40,7 +40,7 @@ const RELEASE_TIME: Duration = Duration::from_secs(3);
 /// The wait of a stopping process for its successor: less than the 30 seconds that Kubernetes allows.
 const HAND_OVER_TIME: Duration = Duration::from_secs(20);
 
-const REFUSED: &str = "error: refused, because a mirror from another source renews the copies with this name; give \
+const REFUSED: &str = "error: refused, because a mirror from another source wrote the copies with this name; give \
                        this mirror another name, or correct its source. To replace the other one, stop it, and run this \
                        one with --allow-removal";
 const SPARE: &str = "another process writes the copies; waiting as a spare";
@@ -232,6 +232,7 @@ impl<'a> Context<'a> {
             let attempt = async {
                 if identified_at.is_none_or(|at| at.elapsed() >= IDENTIFY_INTERVAL) {
                     self.claim.identify().await?;
+                    Box::pin(self.claim.check_source(&self.status.namespace)).await?;
                     identified_at = Some(Instant::now());
                 }
                 if action == ClaimAction::Take {

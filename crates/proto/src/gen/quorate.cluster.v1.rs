@@ -5930,7 +5930,7 @@ pub enum ClaimRole {
     Released = 3,
     /// Another process was the last to take the claim.
     Spare = 4,
-    /// A process with another source still renews the claim or the copies.
+    /// A process with another source still renews the claim or the copies. An observer also gets this role afterwards.
     Refused = 5,
 }
 impl ClaimRole {

@@ -1081,6 +1081,9 @@ pub mod await_response {
         /// The removed or moved member at which an xDS client was last seen; 0 for a client of this member.
         #[prost(uint64, tag = "7")]
         pub former_member_id: u64,
+        /// Whether this is the record of a mirror, whose id is `session_id`.
+        #[prost(bool, tag = "8")]
+        pub mirror: bool,
     }
 }
 /// See `Propagation.ReadRoster`.
@@ -1145,6 +1148,25 @@ pub mod read_roster_response {
         /// The member at which a missing client was last seen; 0 for a connected client.
         #[prost(uint64, tag = "6")]
         pub former_member_id: u64,
+        /// Present in the record of a mirror. Its `services` are those for which it was dismissed.
+        #[prost(message, optional, tag = "7")]
+        pub mirror: ::core::option::Option<Mirror>,
+    }
+    /// A mirror of one namespace.
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Mirror {
+        /// The `mirror_id` of its subscription.
+        #[prost(fixed64, tag = "1")]
+        pub id: u64,
+        /// The namespace.
+        #[prost(string, tag = "2")]
+        pub namespace: ::prost::alloc::string::String,
+        /// The patterns of the services that it may read.
+        #[prost(string, repeated, tag = "3")]
+        pub readable: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+        /// The id of its token.
+        #[prost(uint64, optional, tag = "4")]
+        pub token_id: ::core::option::Option<u64>,
     }
 }
 /// The file in which a member keeps the xDS clients of all members.
@@ -1156,6 +1178,9 @@ pub struct StoredRosters {
     /// The clients that no member reaches.
     #[prost(message, repeated, tag = "2")]
     pub missing: ::prost::alloc::vec::Vec<read_roster_response::Client>,
+    /// Whether the cluster has had mirrors, but no xDS client.
+    #[prost(bool, tag = "3")]
+    pub only_mirrors: bool,
 }
 /// Nested message and enum types in `StoredRosters`.
 pub mod stored_rosters {

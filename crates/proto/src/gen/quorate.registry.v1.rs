@@ -4102,6 +4102,14 @@ pub mod watch_request {
         /// Whether to send the load of the instances as well, see `Loads`.
         #[prost(bool, tag = "8")]
         pub loads: bool,
+        /// Set by a mirror, with the scope `all`: identifies its copies. At feature level 4, writes to the services that it
+        /// may read then wait for a subscription with this id, even while none exists. 0 for other watchers.
+        #[prost(uint64, tag = "9")]
+        pub mirror_id: u64,
+        /// A `mirror_id` whose copies no longer exist. Members forget it while this subscription is open and has
+        /// acknowledged, if the client has the token of that mirror, or may read the same services.
+        #[prost(uint64, tag = "10")]
+        pub former_mirror_id: u64,
         /// The services to watch.
         #[prost(oneof = "subscribe::Scope", tags = "3, 4, 5")]
         pub scope: ::core::option::Option<subscribe::Scope>,

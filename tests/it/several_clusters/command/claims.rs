@@ -117,3 +117,37 @@ async fn wrong_source_leaves_a_suspect_copy_to_the_first_source() {
     assert_eq!(metric(listener, "writes_total").await, 0);
     assert_eq!(instances(&target.client()).await, "web/east.1:80");
 }
+
+#[tokio::test]
+#[ignore = "long: mirrors"]
+async fn drain_names_a_stopped_mirror_until_it_returns_is_dismissed_or_removes_its_copies() {
+    let (source, target, other) = tokio::join!(
+        Box::pin(Cluster::start(3)),
+        Box::pin(Cluster::start(1)),
+        Box::pin(Cluster::start(1))
+    );
+    register(&source.client(), "web/1", 80).await;
+    let line = pull(&source, &target);
+    let _same_name = start(&other, "other", &pull(&source, &other), 1).await;
+    let drain = |timeout| ["drain", "web", "--id=1", "--wait", "--wait-timeout", timeout];
+    stop(start(&target, "first", &line, 1).await).await;
+    let output = source.run(&drain("5s")).await.exited_with(4).stdout;
+    for expected in ["1 laggard,", "mirror east", "is stopped or disconnected"] {
+        assert!(output.contains(expected), "{output}");
+    }
+    let label = output
+        .split([' ', '`'])
+        .find(|word| word.starts_with("mirror-"))
+        .unwrap();
+    source.run_ok(&["xds", "dismiss", "--address", label]).await;
+    source.run_ok(&drain("25s")).await;
+
+    let second = start(&target, "second", &line, 0).await;
+    source.run_ok(&drain("25s")).await;
+    stop(second).await;
+    source.run(&drain("1s")).await.exited_with(4);
+    quorate_tests::run(words(&format!("{line} --remove")))
+        .await
+        .exited_with(0);
+    source.run_ok(&drain("25s")).await;
+}

@@ -91,7 +91,7 @@ fn drop_guards(state: &mut State, now: LogTime, events: &mut Vec<Event>) -> usiz
     let scopes: Vec<GuardScope> = due.cloned().collect();
     for scope in &scopes {
         match state.guards().state(scope) {
-            Some(GuardState::Raised(_)) => events.push(guard_rules::drop_guard(state, scope)),
+            Some(GuardState::Raised(_)) => events.push(guard_rules::expire(state, scope)),
             Some(GuardState::Dropped { .. }) => state.remove_guard(scope),
             None => {}
         }
@@ -165,7 +165,7 @@ fn expiry_restart(
     now: LogTime,
 ) -> Option<LogTime> {
     match state.guards().state(scope)? {
-        GuardState::Raised(_) => state.guards().protects(scope, team).then_some(now),
+        GuardState::Raised(_) => state.guards().protects(scope, team, &lapsed.lapse).then_some(now),
         GuardState::Dropped { revision, at } => (lapsed.lapse.revision <= *revision).then_some(*at),
     }
 }

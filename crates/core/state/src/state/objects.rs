@@ -8,15 +8,15 @@ use quorate_model::{
     ServiceSettings, Token, TokenId, limits,
 };
 
-use super::{BootstrappedCluster, Cluster, Created, State};
+use super::{BootstrappedCluster, Cluster, Created, LapseContext, State};
 use crate::{
     Event, LeaseRecord, Limit, Rejection,
     access::Enforcement,
     catalog::Catalog,
     check_deadlines::{CheckDeadlines, CheckKey, Deadlines},
     format::{ObjectV1, object_hash},
-    guards::{AgingCursor, GuardState, Guards},
-    leases::{LapseState, Leases, OutcomeKey, RetainedOutcome, Team},
+    guards::{AgingCursor, Fault, GuardState, Guards},
+    leases::{LapseState, Leases, OutcomeKey, RetainedOutcome},
     member_ids::MemberIds,
     overrides::Overrides,
     probers::Probers,
@@ -333,6 +333,7 @@ impl State {
     /// Removes a lease and its retained outcomes. Returns whether it existed.
     pub(crate) fn remove_lease(&mut self, id: LeaseId) -> bool {
         self.remove_outcomes_below(id, None);
+        self.set_adopter(id, None);
         let removed = self.leases.remove(id);
         self.follow_lease_of_mirror(id);
         if let Some(record) = &removed {
@@ -342,12 +343,13 @@ impl State {
     }
 
     /// Marks a lease and its instances as lapsed or live.
-    pub(crate) fn set_lapsed(&mut self, id: LeaseId, lapsed: Option<LapseState>) -> Vec<Event> {
+    pub(crate) fn set_lapsed(&mut self, id: LeaseId, lapsed: Option<(LapseState, &LapseContext)>) -> Vec<Event> {
+        let (lapsed, context) = lapsed.unzip();
         let (at, cursor) = (self.revision(), self.aging_cursor());
         self.change_lease(id, |leases| leases.set_lapse(id, at, lapsed, cursor));
         self.follow_lease_of_mirror(id);
         let instances = self.instances_of(id);
-        let rights = lapsed.and_then(|_| self.rights_of_holder(id));
+        let rights = context.and_then(|context| self.rights_of_holder(id, context));
         let changed = instances.into_iter().map(|instance| {
             let mut parts = Instance::clone(&instance).into_parts();
             parts.checks = self.checks_after_lapse(&instance, rights.as_ref());
@@ -445,8 +447,8 @@ impl State {
 
     /// Sets the state of the guard of a scope, which is then not confined.
     pub(crate) fn put_guard(&mut self, scope: &GuardScope, state: GuardState) {
-        if let Some(team) = self.guards.confined_to(scope).cloned() {
-            self.remove_from_hash(&ObjectV1::guard_team(scope, &team));
+        if let Some(confinement) = self.guards.confined().get(scope).cloned() {
+            self.remove_from_hash(&ObjectV1::guard_faults(scope, &confinement.faults));
         }
         let previous = self.guards.set(scope, state);
         self.count_created(&Created::Guard(scope.clone()), previous.is_some());
@@ -456,11 +458,11 @@ impl State {
         }
     }
 
-    /// Confines a guard to a team. Returns false if that is not possible, see [`Guards::confine`].
-    pub(crate) fn confine_guard(&mut self, scope: &GuardScope, team: &Team) -> bool {
-        let is_confined = self.feature_level >= FeatureLevel::TOKEN_SHARES && self.guards.confine(scope, team);
+    /// Confines a guard to faults. Returns false if that is not possible, see [`Guards::confine`].
+    pub(crate) fn confine_guard(&mut self, scope: &GuardScope, faults: &[Fault]) -> bool {
+        let is_confined = self.feature_level >= FeatureLevel::TOKEN_SHARES && self.guards.confine(scope, faults);
         if is_confined {
-            self.add_to_hash(&ObjectV1::guard_team(scope, team));
+            self.add_to_hash(&ObjectV1::guard_faults(scope, faults));
         }
         is_confined
     }

@@ -434,3 +434,30 @@ fn listings_skip_the_services_that_are_not_readable() {
         assert!(lookups <= found.len() + 7, "{lookups} lookups for {patterns:?}");
     }
 }
+
+#[test]
+fn due_changes_in_the_middle_of_the_burst_of_another_token_do_not_wait() {
+    let mut node = Node::at_level(FeatureLevel::TOKEN_SHARES);
+    let mut others = Vec::new();
+    for ms in 1_000..2_000 {
+        let (id, token) = (format!("i{ms}"), if ms == 1_500 { OTHER } else { CARELESS });
+        let lapsed = node.state.revision().get() + 1;
+        send(&mut node, token, &grant_with_remove_after(&id, ms));
+        send(&mut node, token, &register_with_lease(&format!("l{ms}"), lapsed));
+        let since = node.state.lease(LeaseId::new(lapsed)).unwrap().changed_at();
+        node.apply(&lapse(&[(lapsed, since.get())]));
+        send(&mut node, token, &crate::samples::register_with_ttl(&id, 10_000));
+        node.apply(&drain(&id, ms));
+        others.extend((token == OTHER).then_some(LeaseId::new(lapsed)));
+    }
+    assert_eq!(snapshot_round_trip(&node.state), node.state);
+    let expiry = |state: &State| state.lease(others[0]).and_then(|it| Some(it.lapsed()?.expires_at));
+    let before = expiry(&node.state);
+    node.apply_stamped(5_000, &Command::PassTime);
+    let availability = |id: &str| node.state.instance(&key(id)).unwrap().availability();
+    assert_eq!(
+        ["i1499", "i1500"].map(availability),
+        [Availability::Draining, Availability::Disabled]
+    );
+    assert_ne!(expiry(&node.state), before, "neither expired nor postponed by a guard");
+}
