@@ -3,6 +3,7 @@
 mod claims;
 mod creators;
 mod governance;
+mod holders;
 mod keys;
 mod objects;
 mod observed;
@@ -36,6 +37,7 @@ use crate::{
     probers::Probers,
     quotas::Quotas,
     retained_drains::RetainedDrains,
+    schedule::Schedule,
     traffic::TrafficIndex,
 };
 
@@ -44,6 +46,7 @@ pub use quotas::NamedUsage;
 
 pub(crate) use creators::Created;
 use creators::Creators;
+pub(crate) use unreported::LapseContext;
 
 /// The wall-clock times in microseconds that a restore accepts as its revision: the years 2005 to 2112. As many revisions
 /// again remain exact in a JSON number.
@@ -89,6 +92,9 @@ pub struct State {
     aging_cursor: Option<AgingCursor>,
     /// Draining instances with a time limit, in the order in which the drains end.
     drains: OrdSet<(LogTime, InstanceKey)>,
+    /// The same by the token of their lease, and by service, which also separates instances without a lease.
+    drains_by_token: Schedule<Option<TokenId>, InstanceKey>,
+    drains_by_service: Schedule<ServiceKey, InstanceKey>,
     retained_drains: RetainedDrains,
     check_deadlines: CheckDeadlines,
     /// The instances with ids of the form `NODE:ID`, by the revision of their creation, for conditions on sets.
@@ -98,6 +104,7 @@ pub struct State {
     traffic: TrafficIndex,
     overrides: Overrides,
     creators: Creators,
+    holders: holders::Holders,
     /// Settings that differ from the defaults.
     settings: OrdMap<ServiceKey, ServiceSettings>,
     /// The minimums of available instances that are set.

@@ -3,14 +3,14 @@
 use std::time::Duration;
 
 use quorate_consensus::ProposeError;
-use quorate_model::{Leadership, LeaseId, Revision, limits};
+use quorate_model::{FeatureLevel, Leadership, LeaseId, Revision, limits};
 use quorate_state::{Command, Outcome};
 use tokio::time::{Instant, sleep};
 
 use super::{Lessor, Shared, lease_clock::TICK, promotion::GRACE};
 
-/// Lapses that are proposed at the same time.
-const PENDING_LAPSES_MAX: usize = 16_384;
+/// The changes of the lapses that are proposed at the same time. A lease that becomes due meanwhile waits for them.
+const PENDING_CHANGES_MAX: usize = 16_384;
 
 /// How long a quorum has to confirm this leader, and how long an entry may take.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(5);
@@ -46,8 +46,10 @@ async fn lapse_due_leases(lessor: &Lessor, leadership: Leadership) -> bool {
         return false;
     }
     shared.sync_leases().await;
-    let now = shared.clock.now();
-    let due = shared.table().take_due(now, PENDING_LAPSES_MAX);
+    let due = {
+        let (view, now) = (shared.consensus.view(), shared.clock.now());
+        shared.table().take_due(&view, now, PENDING_CHANGES_MAX)
+    };
     shared.propose_lapses(leadership, &due).await;
     shared.settle_lapses(&due).await;
     !due.is_empty()
@@ -85,10 +87,12 @@ impl Shared {
             let record = view.lease(*id).filter(|record| record.lapsed().is_none())?;
             Some((*id, record.changed_at()))
         };
+        let judges_tokens = view.feature_level() >= FeatureLevel::TOKEN_SHARES && view.access().is_enforced();
+        let (by, wall_ms) = (leadership, judges_tokens.then(|| self.clock.wall_ms()));
         let instance_count = |id: LeaseId| view.lease(id).map_or(0, |it| it.instance_count() + it.key_count());
         for leases in pack_entries(leases.iter().filter_map(live), instance_count) {
             let count = leases.len();
-            let command = Command::LapseLeases { by: leadership, leases };
+            let command = Command::LapseLeases { by, leases, wall_ms };
             let Ok(encoded) = command.encode() else {
                 continue;
             };
