@@ -4,6 +4,7 @@ use crate::elements::Field;
 pub(crate) const REQUESTS: &[(fn() -> std::any::TypeId, &[Field])] = &[
     (std::any::TypeId::of::<crate::generated::cluster::v1::CreateTokenRequest>, CLUSTER_V1_CREATE_TOKEN_REQUEST),
     (std::any::TypeId::of::<crate::generated::cluster::v1::ImportTokenRequest>, CLUSTER_V1_IMPORT_TOKEN_REQUEST),
+    (std::any::TypeId::of::<crate::generated::cluster::v1::ListEventsRequest>, CLUSTER_V1_LIST_EVENTS_REQUEST),
     (std::any::TypeId::of::<crate::generated::cluster::v1::SetRoleRequest>, CLUSTER_V1_SET_ROLE_REQUEST),
     (std::any::TypeId::of::<crate::generated::cluster::v1::WriteCopiesRequest>, CLUSTER_V1_WRITE_COPIES_REQUEST),
     (std::any::TypeId::of::<crate::generated::peer::v1::AppendRequest>, PEER_V1_APPEND_REQUEST),
@@ -40,6 +41,9 @@ const CLUSTER_V1_IMPORT_TOKEN_REQUEST: &[Field] = &[
 ];
 const CLUSTER_V1_KEY_RULES: &[Field] = &[
     Field::repeated::<String>(1, &[]),
+];
+const CLUSTER_V1_LIST_EVENTS_REQUEST: &[Field] = &[
+    Field::repeated::<String>(6, &[]),
 ];
 const CLUSTER_V1_MIRROR_RULES: &[Field] = &[
     Field::repeated::<String>(1, &[]),

@@ -4440,9 +4440,45 @@ pub struct ListEventsRequest {
     /// The namespace; empty means "default".
     #[prost(string, tag = "1")]
     pub namespace: ::prost::alloc::string::String,
-    /// The service.
+    /// The service; empty for the services and keys of the namespace, and the events of the whole cluster.
     #[prost(string, tag = "2")]
     pub service: ::prost::alloc::string::String,
+    /// List all namespaces. Ignores `namespace`, and cannot be combined with `service`.
+    #[prost(bool, tag = "3")]
+    pub all_namespaces: bool,
+    /// Only events at or after this time: an age such as "10m", a time of day or a date in UTC, RFC 3339, or milliseconds
+    /// since the Unix epoch.
+    #[prost(string, tag = "4")]
+    pub since: ::prost::alloc::string::String,
+    /// Only events at or before this time, in the same forms.
+    #[prost(string, tag = "5")]
+    pub until: ::prost::alloc::string::String,
+    /// Only events whose `category` or `action` is one of these words: at most 64.
+    #[prost(string, repeated, tag = "6")]
+    pub kinds: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Only events of instances and members that have or had this IP address or host name, with or without a port.
+    #[prost(string, tag = "7")]
+    pub address: ::prost::alloc::string::String,
+    /// The maximum number of events; 0 means 1,000, which is also the maximum. A page may have fewer, or none.
+    #[prost(uint32, tag = "8")]
+    pub page_size: u32,
+    /// `next_page_token` of the previous page, from any member; empty for the first page. The first page has the newest
+    /// events. With `revision` or `after_revision`, it has the oldest.
+    #[prost(string, tag = "9")]
+    pub page_token: ::prost::alloc::string::String,
+    /// Only the events of this revision, which expands a summary; 0 for all.
+    #[prost(uint64, tag = "10")]
+    pub revision: u64,
+    /// Return one summary in place of the events of a revision that has more than 10.
+    #[prost(bool, tag = "11")]
+    pub grouped: bool,
+    /// Only events after this revision. To follow the timeline on any member, send `next_page_token` while there is one,
+    /// and then `last_revision` in this field.
+    #[prost(uint64, optional, tag = "12")]
+    pub after_revision: ::core::option::Option<u64>,
+    /// How long to wait for an event, in milliseconds: at most 60,000. Requires `after_revision`.
+    #[prost(uint64, tag = "13")]
+    pub wait_ms: u64,
 }
 /// See `Governance.ListEvents`.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -4450,29 +4486,61 @@ pub struct ListEventsResponse {
     /// Response header.
     #[prost(message, optional, tag = "1")]
     pub header: ::core::option::Option<super::super::registry::v1::ResponseHeader>,
-    /// The events, the oldest first: at most 1,000 of the service itself.
+    /// The events of this page, the oldest first.
     #[prost(message, repeated, tag = "2")]
     pub events: ::prost::alloc::vec::Vec<ServiceEvent>,
-    /// When the history begins, in milliseconds since the Unix epoch, by the clock of the member.
+    /// When the timeline begins, in milliseconds since the Unix epoch.
     #[prost(uint64, tag = "3")]
     pub since_ms: u64,
-    /// Whether the member has dropped earlier events. Otherwise, the history begins with its start.
+    /// Whether there were earlier events.
     #[prost(bool, tag = "4")]
     pub dropped: bool,
+    /// Always true. Members up to version 0.3.0 do not set it, and ignore all fields but `namespace` and `service`.
+    #[prost(bool, tag = "5")]
+    pub filters_applied: bool,
+    /// The token of the next page; empty if this is the last one.
+    #[prost(string, tag = "6")]
+    pub next_page_token: ::prost::alloc::string::String,
+    /// The ranges within this page whose events this member lacks, the oldest first.
+    #[prost(message, repeated, tag = "7")]
+    pub gaps: ::prost::alloc::vec::Vec<TimelineGap>,
+    /// The revision with which the timeline begins.
+    #[prost(uint64, tag = "8")]
+    pub first_revision: u64,
+    /// The newest revision that the listing covers completely, also if it has no event. If the newest page comes first,
+    /// use the value of that page.
+    #[prost(uint64, tag = "9")]
+    pub last_revision: u64,
 }
-/// An event in the timeline of a service.
+/// A range of revisions whose events a member lacks.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TimelineGap {
+    /// The first missing revision.
+    #[prost(uint64, tag = "1")]
+    pub first_revision: u64,
+    /// The last missing revision.
+    #[prost(uint64, tag = "2")]
+    pub last_revision: u64,
+    /// The last known time before it, in milliseconds since the Unix epoch; 0 if there is none.
+    #[prost(uint64, tag = "3")]
+    pub since_ms: u64,
+    /// The first known time after it.
+    #[prost(uint64, tag = "4")]
+    pub until_ms: u64,
+}
+/// An event in the timeline, or a summary of the events of one revision.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ServiceEvent {
-    /// When this member applied the change, in milliseconds since the Unix epoch, by its clock.
+    /// The time of the change in milliseconds since the Unix epoch, by the clock of the leader.
     #[prost(uint64, tag = "1")]
     pub at_ms: u64,
     /// The revision of the change, which the audit file has too.
     #[prost(uint64, tag = "2")]
     pub revision: u64,
-    /// What happened.
+    /// What happened to an instance or a guard; "changed" for all other events, which `action` tells apart.
     #[prost(enumeration = "EventKind", tag = "3")]
     pub kind: i32,
-    /// The id of the instance; empty for guards and gaps.
+    /// The id of the instance or the member; otherwise empty.
     #[prost(string, tag = "4")]
     pub id: ::prost::alloc::string::String,
     /// The rule that excludes or keeps the instance, or that no longer excludes it. Not specified for a registration, a
@@ -4482,6 +4550,163 @@ pub struct ServiceEvent {
     /// The cause in words.
     #[prost(string, tag = "6")]
     pub explanation: ::prost::alloc::string::String,
+    /// The namespace; empty for events of the whole cluster. A summary has this and the next two fields if its events agree.
+    #[prost(string, tag = "7")]
+    pub namespace: ::prost::alloc::string::String,
+    /// The service, if the event belongs to one.
+    #[prost(string, tag = "8")]
+    pub service: ::prost::alloc::string::String,
+    /// The key, if the event belongs to one.
+    #[prost(string, tag = "9")]
+    pub key: ::prost::alloc::string::String,
+    /// The topic in one word, such as "instance", "key" or "leader". Later versions may add words.
+    #[prost(string, tag = "10")]
+    pub category: ::prost::alloc::string::String,
+    /// What happened in one word, such as "entered". Later versions may add words.
+    #[prost(string, tag = "11")]
+    pub action: ::prost::alloc::string::String,
+    /// The author of the change. Absent if it has none, or if the caller lacks the permission `operate`.
+    #[prost(message, optional, tag = "12")]
+    pub author: ::core::option::Option<EventAuthor>,
+    /// Whether `at_ms` is by the clock of a member that applied the change, as below feature level 4.
+    #[prost(bool, tag = "13")]
+    pub local_time: bool,
+    /// The number of events that this one stands for: more than 1 for a summary.
+    #[prost(uint32, tag = "14")]
+    pub count: u32,
+    /// The addresses of the instance or the member, before and after the change.
+    #[prost(string, repeated, tag = "15")]
+    pub addresses: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The instance before the change, if default responses contained it.
+    #[prost(message, optional, tag = "16")]
+    pub before: ::core::option::Option<TrafficTarget>,
+    /// The instance after the change, if default responses contain it.
+    #[prost(message, optional, tag = "17")]
+    pub after: ::core::option::Option<TrafficTarget>,
+}
+/// The author of a change.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct EventAuthor {
+    /// The description of the token; empty without a token.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// The id of the token; empty if it has none.
+    #[prost(string, tag = "2")]
+    pub token_id: ::prost::alloc::string::String,
+    /// The team of the token; empty if it has none.
+    #[prost(string, tag = "3")]
+    pub team: ::prost::alloc::string::String,
+    /// The IP address of the caller; empty if it is not known.
+    #[prost(string, tag = "4")]
+    pub address: ::prost::alloc::string::String,
+}
+/// An instance in a default response.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TrafficTarget {
+    /// The id of the instance.
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+    /// Its main endpoint.
+    #[prost(message, optional, tag = "2")]
+    pub endpoint: ::core::option::Option<super::super::registry::v1::Endpoint>,
+    /// Its version; empty if it has none.
+    #[prost(string, tag = "3")]
+    pub version: ::prost::alloc::string::String,
+    /// Its zone; empty if it has none.
+    #[prost(string, tag = "4")]
+    pub zone: ::prost::alloc::string::String,
+    /// Its effective weight.
+    #[prost(uint32, tag = "5")]
+    pub weight: u32,
+}
+/// See `Governance.ResolveAt`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ResolveAtRequest {
+    /// The namespace; empty means "default".
+    #[prost(string, tag = "1")]
+    pub namespace: ::prost::alloc::string::String,
+    /// The service.
+    #[prost(string, tag = "2")]
+    pub service: ::prost::alloc::string::String,
+    /// The time, in the forms of `ListEventsRequest.since`. Set either this or `revision`.
+    #[prost(string, tag = "3")]
+    pub time: ::prost::alloc::string::String,
+    /// The revision.
+    #[prost(uint64, tag = "4")]
+    pub revision: u64,
+    /// The maximum number of instances; 0 means 5,000, which is also the maximum.
+    #[prost(uint32, tag = "5")]
+    pub page_size: u32,
+    /// `next_page_token` of the previous page; empty for the first page. All pages describe the same revision.
+    #[prost(string, tag = "6")]
+    pub page_token: ::prost::alloc::string::String,
+}
+/// See `Governance.ResolveAt`.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ResolveAtResponse {
+    /// Response header.
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<super::super::registry::v1::ResponseHeader>,
+    /// The instances.
+    #[prost(message, repeated, tag = "2")]
+    pub instances: ::prost::alloc::vec::Vec<TrafficTarget>,
+    /// A revision at which the service had these instances: the requested one, if there is one.
+    #[prost(uint64, tag = "3")]
+    pub revision: u64,
+    /// The requested time in milliseconds since the Unix epoch; 0 if a revision was requested.
+    #[prost(uint64, tag = "4")]
+    pub at_ms: u64,
+    /// The token of the next page; empty if this is the last one.
+    #[prost(string, tag = "5")]
+    pub next_page_token: ::prost::alloc::string::String,
+}
+/// See `Governance.GetServiceChart`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetServiceChartRequest {
+    /// The namespace; empty means "default".
+    #[prost(string, tag = "1")]
+    pub namespace: ::prost::alloc::string::String,
+    /// The service.
+    #[prost(string, tag = "2")]
+    pub service: ::prost::alloc::string::String,
+    /// The beginning, in the forms of `ListEventsRequest.since`; empty means an hour before `until`.
+    #[prost(string, tag = "3")]
+    pub since: ::prost::alloc::string::String,
+    /// The end; empty means now.
+    #[prost(string, tag = "4")]
+    pub until: ::prost::alloc::string::String,
+    /// The maximum number of points: from 2 to 1,000; 0 means 120.
+    #[prost(uint32, tag = "5")]
+    pub points: u32,
+}
+/// See `Governance.GetServiceChart`.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct GetServiceChartResponse {
+    /// Response header.
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<super::super::registry::v1::ResponseHeader>,
+    /// The versions: at most 16, and then "\*" for all others. An empty one stands for instances without a version.
+    #[prost(string, repeated, tag = "2")]
+    pub versions: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The points at equal distances, the oldest first.
+    #[prost(message, repeated, tag = "3")]
+    pub points: ::prost::alloc::vec::Vec<ChartPoint>,
+    /// Whether the chart begins later than requested, because the timeline is not complete before.
+    #[prost(bool, tag = "4")]
+    pub truncated: bool,
+}
+/// The instances of a service at one time.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ChartPoint {
+    /// The time in milliseconds since the Unix epoch.
+    #[prost(uint64, tag = "1")]
+    pub at_ms: u64,
+    /// The number of instances for each of `versions`.
+    #[prost(uint32, repeated, tag = "2")]
+    pub counts: ::prost::alloc::vec::Vec<u32>,
+    /// The lowest total since the previous point, which shows an outage between two points.
+    #[prost(uint32, tag = "3")]
+    pub lowest: u32,
 }
 /// See `Governance.ListServiceMetrics`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -4698,9 +4923,9 @@ pub mod governance_client {
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
-    /// Reports on services: their callers, their recent events, and their metrics.
+    /// Reports on services: their callers, their timeline, and their metrics.
     ///
-    /// Each member counts lookups and records events in its own memory.
+    /// Each member counts lookups in its own memory, and stores the timeline in its own files.
     #[derive(Debug, Clone)]
     pub struct GovernanceClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -4797,7 +5022,11 @@ pub mod governance_client {
                 .insert(GrpcMethod::new("quorate.cluster.v1.Governance", "ListCallers"));
             self.inner.unary(req, path, codec).await
         }
-        /// Lists when the instances of a service entered or left default responses, the oldest event first.
+        /// Lists the events of the timeline that the caller may read. Works without a quorum; with one, the response includes
+        /// all earlier writes.
+        ///
+        /// A request that sets only `service` and `namespace` returns the newest 1,000 events of instances and guards, and
+        /// gaps as events.
         pub async fn list_events(
             &mut self,
             request: impl tonic::IntoRequest<super::ListEventsRequest>,
@@ -4820,6 +5049,60 @@ pub mod governance_client {
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("quorate.cluster.v1.Governance", "ListEvents"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Lists the instances that a default resolve returned at an earlier time or revision, ordered by id. Fails with
+        /// REVISION_AHEAD for a future revision. Fails with INVALID_ARGUMENT for a future time, and if the timeline is not
+        /// complete since then: the message names the earliest possible time.
+        pub async fn resolve_at(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ResolveAtRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ResolveAtResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::MessageCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/quorate.cluster.v1.Governance/ResolveAt",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("quorate.cluster.v1.Governance", "ResolveAt"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Counts the instances that a default resolve returned, by version and over time.
+        pub async fn get_service_chart(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GetServiceChartRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::GetServiceChartResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::MessageCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/quorate.cluster.v1.Governance/GetServiceChart",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("quorate.cluster.v1.Governance", "GetServiceChart"),
+                );
             self.inner.unary(req, path, codec).await
         }
         /// Lists the metrics of the services that the caller may read, ordered by namespace and name. A service with settings
@@ -4878,12 +5161,34 @@ pub mod governance_server {
             tonic::Response<super::ListCallersResponse>,
             tonic::Status,
         >;
-        /// Lists when the instances of a service entered or left default responses, the oldest event first.
+        /// Lists the events of the timeline that the caller may read. Works without a quorum; with one, the response includes
+        /// all earlier writes.
+        ///
+        /// A request that sets only `service` and `namespace` returns the newest 1,000 events of instances and guards, and
+        /// gaps as events.
         async fn list_events(
             &self,
             request: tonic::Request<super::ListEventsRequest>,
         ) -> std::result::Result<
             tonic::Response<super::ListEventsResponse>,
+            tonic::Status,
+        >;
+        /// Lists the instances that a default resolve returned at an earlier time or revision, ordered by id. Fails with
+        /// REVISION_AHEAD for a future revision. Fails with INVALID_ARGUMENT for a future time, and if the timeline is not
+        /// complete since then: the message names the earliest possible time.
+        async fn resolve_at(
+            &self,
+            request: tonic::Request<super::ResolveAtRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ResolveAtResponse>,
+            tonic::Status,
+        >;
+        /// Counts the instances that a default resolve returned, by version and over time.
+        async fn get_service_chart(
+            &self,
+            request: tonic::Request<super::GetServiceChartRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::GetServiceChartResponse>,
             tonic::Status,
         >;
         /// Lists the metrics of the services that the caller may read, ordered by namespace and name. A service with settings
@@ -4896,9 +5201,9 @@ pub mod governance_server {
             tonic::Status,
         >;
     }
-    /// Reports on services: their callers, their recent events, and their metrics.
+    /// Reports on services: their callers, their timeline, and their metrics.
     ///
-    /// Each member counts lookups and records events in its own memory.
+    /// Each member counts lookups in its own memory, and stores the timeline in its own files.
     #[derive(Debug)]
     pub struct GovernanceServer<T> {
         inner: Arc<T>,
@@ -5050,6 +5355,96 @@ pub mod governance_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ListEventsSvc(inner);
+                        let codec = crate::codec::MessageCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/quorate.cluster.v1.Governance/ResolveAt" => {
+                    #[allow(non_camel_case_types)]
+                    struct ResolveAtSvc<T: Governance>(pub Arc<T>);
+                    impl<
+                        T: Governance,
+                    > tonic::server::UnaryService<super::ResolveAtRequest>
+                    for ResolveAtSvc<T> {
+                        type Response = super::ResolveAtResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ResolveAtRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Governance>::resolve_at(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ResolveAtSvc(inner);
+                        let codec = crate::codec::MessageCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/quorate.cluster.v1.Governance/GetServiceChart" => {
+                    #[allow(non_camel_case_types)]
+                    struct GetServiceChartSvc<T: Governance>(pub Arc<T>);
+                    impl<
+                        T: Governance,
+                    > tonic::server::UnaryService<super::GetServiceChartRequest>
+                    for GetServiceChartSvc<T> {
+                        type Response = super::GetServiceChartResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GetServiceChartRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Governance>::get_service_chart(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = GetServiceChartSvc(inner);
                         let codec = crate::codec::MessageCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -31,6 +31,12 @@ pub struct Entry {
     /// Its identity.
     #[prost(message, optional, tag = "1")]
     pub log_id: ::core::option::Option<LogId>,
+    /// Milliseconds since the Unix epoch at which the leader appended it; 0 below feature level 4.
+    #[prost(uint64, tag = "6")]
+    pub wall_ms: u64,
+    /// The cause of a new leader or of a membership change, in the encoding of the log. May be empty.
+    #[prost(bytes = "bytes", tag = "7")]
+    pub cause: ::prost::bytes::Bytes,
     /// Its content.
     #[prost(oneof = "entry::Payload", tags = "2, 3, 4, 5")]
     pub payload: ::core::option::Option<entry::Payload>,
@@ -174,6 +180,9 @@ pub struct LinkTest {
     /// Makes the message longer than a packet.
     #[prost(bytes = "bytes", tag = "4")]
     pub padding: ::prost::bytes::Bytes,
+    /// The wall clock of the sender in milliseconds since the Unix epoch; 0 in long tests and from older versions.
+    #[prost(uint64, tag = "5")]
+    pub wall_ms: u64,
 }
 /// The observations of one member. The lists contain the members to which it has opened connections with a fault.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -305,7 +314,7 @@ pub struct InstallSnapshotResponse {
     pub vote: ::core::option::Option<Vote>,
 }
 /// See `Raft.TransferLeader`.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TransferLeaderRequest {
     /// The vote of the leader that steps down.
     #[prost(message, optional, tag = "1")]
@@ -316,6 +325,9 @@ pub struct TransferLeaderRequest {
     /// The last log entry of the leader.
     #[prost(message, optional, tag = "3")]
     pub last_log_id: ::core::option::Option<LogId>,
+    /// The `Entry.cause` for the next leader. Older versions send none.
+    #[prost(bytes = "bytes", tag = "4")]
+    pub cause: ::prost::bytes::Bytes,
 }
 /// See `Raft.TransferLeader`.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -649,6 +661,9 @@ pub struct ChangeMembersRequest {
     /// The sender's deadline, in milliseconds from now.
     #[prost(uint32, tag = "7")]
     pub timeout_ms: u32,
+    /// The operator, encoded like `Entry.cause`. Older versions send none.
+    #[prost(bytes = "bytes", tag = "10")]
+    pub cause: ::prost::bytes::Bytes,
     /// The change.
     #[prost(oneof = "change_members_request::Change", tags = "1, 2, 3, 4, 5, 6, 8, 9")]
     pub change: ::core::option::Option<change_members_request::Change>,
@@ -4917,6 +4932,318 @@ pub mod probes_server {
     /// Generated gRPC service name
     pub const SERVICE_NAME: &str = "quorate.peer.v1.Probes";
     impl<T> tonic::server::NamedService for ProbesServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
+/// See `Timeline.Export`.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ExportTimelineRequest {
+    /// The revision of the first event.
+    #[prost(uint64, tag = "1")]
+    pub first_revision: u64,
+    /// Its index among the events of that revision.
+    #[prost(uint32, tag = "2")]
+    pub first_index: u32,
+    /// The last revision, inclusive.
+    #[prost(uint64, tag = "3")]
+    pub last_revision: u64,
+}
+/// See `Timeline.Export`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ExportTimelineResponse {
+    /// The events in the format of their files, and the position of the next page.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub page: ::prost::bytes::Bytes,
+}
+/// Generated client implementations.
+pub mod timeline_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// Fills the gaps in the timelines of other members. Since version 0.4.0.
+    #[derive(Debug, Clone)]
+    pub struct TimelineClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl<T> TimelineClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> TimelineClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            TimelineClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Returns the first page of the events that this member has in a range.
+        pub async fn export(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ExportTimelineRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ExportTimelineResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::MessageCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/quorate.peer.v1.Timeline/Export",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("quorate.peer.v1.Timeline", "Export"));
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod timeline_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with TimelineServer.
+    #[async_trait]
+    pub trait Timeline: std::marker::Send + std::marker::Sync + 'static {
+        /// Returns the first page of the events that this member has in a range.
+        async fn export(
+            &self,
+            request: tonic::Request<super::ExportTimelineRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ExportTimelineResponse>,
+            tonic::Status,
+        >;
+    }
+    /// Fills the gaps in the timelines of other members. Since version 0.4.0.
+    #[derive(Debug)]
+    pub struct TimelineServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> TimelineServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for TimelineServer<T>
+    where
+        T: Timeline,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/quorate.peer.v1.Timeline/Export" => {
+                    #[allow(non_camel_case_types)]
+                    struct ExportSvc<T: Timeline>(pub Arc<T>);
+                    impl<
+                        T: Timeline,
+                    > tonic::server::UnaryService<super::ExportTimelineRequest>
+                    for ExportSvc<T> {
+                        type Response = super::ExportTimelineResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ExportTimelineRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Timeline>::export(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ExportSvc(inner);
+                        let codec = crate::codec::MessageCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for TimelineServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "quorate.peer.v1.Timeline";
+    impl<T> tonic::server::NamedService for TimelineServer<T> {
         const NAME: &'static str = SERVICE_NAME;
     }
 }

@@ -258,8 +258,9 @@ impl Naive {
     /// The sequences of these tests are too short to reach the limit of guards.
     pub(super) fn raise_if_needed(&mut self, now: Revision, scope: &GuardScope) -> Option<Event> {
         if self.raised(scope).is_some() {
-            let (known, faults) = (self.faults(scope), self.detect_faults(scope));
-            return (!known.is_empty() && faults != known).then(|| self.set_faults(now, scope, faults));
+            let known = Some(self.faults(scope)).filter(|known| !known.is_empty())?;
+            let faults = self.detect_faults(scope);
+            return (faults != known).then(|| self.set_faults(now, scope, faults));
         }
         let Counted { leased, counted } = self.counted(scope);
         let cause = if counted >= 5 && counted * 100 > leased * self.share_percent(scope) {
@@ -376,8 +377,9 @@ impl Naive {
             let Some(cause) = self.raised(&scope).map(|guard| guard.cause) else {
                 continue;
             };
-            let (known, faults) = (self.faults(&scope), self.lasting_faults(&scope));
+            let known = self.faults(&scope);
             if !known.is_empty() {
+                let faults = self.lasting_faults(&scope);
                 events.extend((faults != known).then(|| self.set_faults(now, &scope, faults)));
                 continue;
             }
