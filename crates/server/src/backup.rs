@@ -153,6 +153,7 @@ fn new_cluster(saved: &SavedState, addresses: RestoredAddresses, random: &mut im
         member: MemberInfo {
             // The member records its name when it starts.
             name: None,
+            zone: None,
             peer_address: addresses.peer,
             client_address: addresses.client,
             target_role: TargetRole::Voter,

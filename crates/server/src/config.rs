@@ -33,11 +33,11 @@ mod timing;
 mod tls;
 mod traces;
 
-use std::path::Path;
+use std::{path::Path, time::Duration};
 
 use quorate_consensus::{Retention, Timing};
 use quorate_files::expand_home;
-use quorate_model::MemberName;
+use quorate_model::{MemberName, ZoneName};
 
 use environment::Environment;
 use layers::Layers;
@@ -63,6 +63,7 @@ pub use traces::TraceConfig;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Config {
     name: MemberName,
+    zone: Option<ZoneName>,
     listeners: ListenerConfigs,
     dns: Option<DnsConfig>,
     consul: Option<ConsulConfig>,
@@ -74,6 +75,7 @@ pub struct Config {
     start_mode: StartMode,
     rejoins: bool,
     timing: Timing,
+    replace_after: Duration,
     retention: Retention,
     timeline: Option<quorate_timeline::Retention>,
     limits: Limits,
@@ -108,6 +110,7 @@ impl Config {
         let tls = TlsConfigs::parse(&settings, &layers)?;
         Ok(Self {
             name: name::parse(&settings, &layers)?,
+            zone: name::parse_zone(&settings, &layers)?,
             dns: DnsConfig::parse(&settings, &layers)?,
             consul: ConsulConfig::parse(&settings, &layers)?,
             eureka: EurekaConfig::parse(&settings, &layers)?,
@@ -116,6 +119,7 @@ impl Config {
             start_mode: StartMode::parse(&settings, &layers, &data_location, &listeners)?,
             rejoins: start::parse_rejoin(&settings, &layers)?,
             timing: timing::parse(&settings, &layers)?,
+            replace_after: timing::parse_replace_after(&settings, &layers)?,
             retention: retention::parse(&settings, &layers)?,
             timeline: timeline::parse(&settings, &layers, data_location == DataLocation::Memory)?,
             gateway: gateway::parse(&settings, &layers, limits)?,
@@ -133,6 +137,11 @@ impl Config {
     /// The name of the member.
     pub fn name(&self) -> &MemberName {
         &self.name
+    }
+
+    /// The zone of the member, if it has one.
+    pub fn zone(&self) -> Option<&ZoneName> {
+        self.zone.as_ref()
     }
 
     /// The addresses that the node listens on and advertises.
@@ -188,6 +197,11 @@ impl Config {
     /// The raft timing.
     pub fn timing(&self) -> Timing {
         self.timing
+    }
+
+    /// The silence after which a voter is replaced by a spare.
+    pub fn replace_after(&self) -> Duration {
+        self.replace_after
     }
 
     /// When the raft log is compacted.

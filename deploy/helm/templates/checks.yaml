@@ -78,7 +78,7 @@
 {{- fail "restore.snapshot needs backup.enabled or backup.existingClaim: the snapshot is read from that volume" -}}
 {{- end -}}
 
-{{- $owned := list "name" "data_dir" "memory" "peers" "expect" "bootstrap" "join" "rejoin" "learner" "replace"
+{{- $owned := list "name" "data_dir" "memory" "peers" "expect" "bootstrap" "join" "rejoin" "learner" "spare" "replace"
     "listen_client" "listen_peer" "listen_dns" "listen_consul" "listen_eureka" "advertise_client" "advertise_peer"
     "tls_cert_file" "tls_key_file" "peer_tls_cert_file" "peer_tls_key_file" "peer_tls_client_ca_file"
     "admin_token_file" "dns_token_file" "consul_token_file" "eureka_token_file"

@@ -19,6 +19,9 @@ pub(crate) struct ServerArgs {
     /// The name of the member in tables, messages and commands. By default, the host name.
     #[arg(long)]
     name: Option<String>,
+    /// The failure domain of the member, such as a rack or an availability zone.
+    #[arg(long)]
+    zone: Option<String>,
     /// The data directory, created if it is missing.
     #[arg(long, value_name = "DIR")]
     data_dir: Option<String>,
@@ -67,6 +70,12 @@ pub(crate) struct ServerArgs {
     /// Join as a read replica that never votes.
     #[arg(long)]
     learner: bool,
+    /// Join as a read replica that takes the vote of a silent voter. Ignored by a node that has data.
+    #[arg(long)]
+    spare: bool,
+    /// As the leader, replace a voter by a spare after this time of silence. By default, 5m.
+    #[arg(long, value_name = "DURATION")]
+    replace_after: Option<String>,
     /// Join as the replacement of the member with this name or id, which is lost permanently. The node gets its vote,
     /// and may use its address.
     #[arg(long, value_name = "MEMBER")]
@@ -100,6 +109,7 @@ impl ServerArgs {
         let if_set = |flag: bool| flag.then_some(true);
         ConfigOverrides {
             name: self.name.clone(),
+            zone: self.zone.clone(),
             expect: self.expect,
             data_dir: self.data_dir.clone(),
             memory: if_set(self.memory),
@@ -114,6 +124,8 @@ impl ServerArgs {
             bootstrap: if_set(self.bootstrap),
             join: self.join.clone(),
             learner: if_set(self.learner),
+            spare: if_set(self.spare),
+            replace_after: self.replace_after.clone(),
             replace: self.replace.clone(),
             rejoin: if_set(self.rejoin),
             probe_allow: self.probe_allow.clone(),

@@ -173,6 +173,7 @@ mod tests {
             id: MemberId::try_from(id).unwrap(),
             info: MemberInfo {
                 name: voter.then(|| "node-a".parse().unwrap()),
+                zone: None,
                 peer_address: format!("127.0.0.1:740{id}").parse().unwrap(),
                 client_address: format!("127.0.0.1:730{id}").parse().unwrap(),
                 target_role: if voter { TargetRole::Voter } else { TargetRole::Learner },

@@ -2,13 +2,15 @@
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use quorate_state::applied_entry::{Author, LeaderCause};
+use quorate_state::applied_entry::{Author, ExchangeCause, LeaderCause};
 
 /// The cause of an entry without a command.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Cause {
     /// Absent for a membership change.
     pub(crate) leader: Option<LeaderCause>,
+    /// Present if the leader exchanges a voter for a spare.
+    pub(crate) exchange: Option<ExchangeCause>,
     pub(crate) author: Author,
 }
 
@@ -18,8 +20,8 @@ pub(crate) struct Causes(Mutex<PendingCauses>);
 
 #[derive(Debug, Default)]
 struct PendingCauses {
-    /// The operator whose request this leader is executing.
-    requester: Author,
+    /// The cause of the change that this leader is making.
+    change: Cause,
     /// The last term whose end has a known cause.
     end: Option<(u64, Cause)>,
 }
@@ -35,27 +37,39 @@ impl From<LeaderCause> for Cause {
     fn from(cause: LeaderCause) -> Self {
         Self {
             leader: Some(cause),
-            author: Author::default(),
+            ..Self::default()
         }
     }
 }
 
 impl From<Author> for Cause {
     fn from(author: Author) -> Self {
-        Self { leader: None, author }
+        Self {
+            author,
+            ..Self::default()
+        }
+    }
+}
+
+impl From<ExchangeCause> for Cause {
+    fn from(cause: ExchangeCause) -> Self {
+        Self {
+            exchange: Some(cause),
+            ..Self::default()
+        }
     }
 }
 
 // === impl Causes ===
 
 impl Causes {
-    pub(crate) fn attribute_to(&self, author: Author) -> Attribution<'_> {
-        self.lock().requester = author;
+    pub(crate) fn attribute_to(&self, cause: impl Into<Cause>) -> Attribution<'_> {
+        self.lock().change = cause.into();
         Attribution(self)
     }
 
-    pub(crate) fn requester(&self) -> Author {
-        self.lock().requester
+    pub(crate) fn of_change(&self) -> Cause {
+        self.lock().change
     }
 
     /// Records why the leadership of `term` ends. The end of a process does not hide its earlier hand-over.
@@ -82,6 +96,6 @@ impl Causes {
 
 impl Drop for Attribution<'_> {
     fn drop(&mut self) {
-        self.0.lock().requester = Author::default();
+        self.0.lock().change = Cause::default();
     }
 }

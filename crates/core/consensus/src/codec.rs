@@ -17,7 +17,7 @@ mod cause;
 mod membership;
 
 pub(crate) use cause::{decode_cause, encode_cause};
-use membership::{MembershipV1, MembershipV2, MembershipV3, has_name, has_successor};
+use membership::{MembershipV1, MembershipV2, MembershipV3, MembershipV4, has_name, has_spare_or_zone, has_successor};
 pub(crate) use membership::{decode_membership, encode_membership};
 
 /// Schema of the formats in this file.
@@ -41,6 +41,9 @@ impl EntryCodec<TypeConfig> for Codec {
                 stamp_ms: command.stamp().as_ms(),
                 bytes: command.as_bytes().clone(),
             },
+            EntryPayload::Membership(membership) if has_spare_or_zone(membership) => {
+                PayloadV1::MembershipV4(membership.into())
+            }
             EntryPayload::Membership(membership) if has_name(membership) => PayloadV1::MembershipV3(membership.into()),
             EntryPayload::Membership(membership) if has_successor(membership) => {
                 PayloadV1::MembershipV2(membership.into())
@@ -73,6 +76,7 @@ impl EntryCodec<TypeConfig> for Codec {
             PayloadV1::Membership(membership) => EntryPayload::Membership(membership.try_into()?),
             PayloadV1::MembershipV2(membership) => EntryPayload::Membership(membership.try_into()?),
             PayloadV1::MembershipV3(membership) => EntryPayload::Membership(membership.try_into()?),
+            PayloadV1::MembershipV4(membership) => EntryPayload::Membership(membership.try_into()?),
         };
         Ok(Entry {
             log_id: entry.log_id.into(),
@@ -176,6 +180,7 @@ enum PayloadV1<B> {
     MembershipV2(MembershipV2),
     StampedCommand { stamp_ms: u64, bytes: B },
     MembershipV3(MembershipV3),
+    MembershipV4(MembershipV4),
 }
 
 // --- conversions ---

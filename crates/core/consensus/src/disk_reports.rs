@@ -109,6 +109,12 @@ impl DiskReports {
         }
     }
 
+    /// Whether `member` has recently reported a shortage to this member as its leader.
+    pub(crate) fn is_short(&self, member: MemberId) -> bool {
+        let (now, reports) = (self.clock.now(), self.lock());
+        reports.of_members.get(&member).is_some_and(|it| it.is_fresh(now))
+    }
+
     /// Records the report of the leader. An empty reason removes the report.
     pub(crate) fn note_leader(&self, reason: &str) {
         let report = self.report(reason);

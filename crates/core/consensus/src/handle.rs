@@ -50,6 +50,7 @@ mod heartbeats;
 mod leader_failover;
 mod leadership;
 mod log_retention;
+mod member_health;
 mod membership;
 mod monitor;
 mod pings;
@@ -58,7 +59,8 @@ mod read_index;
 mod read_only;
 mod shutdown;
 
-pub use membership::MembershipChange;
+pub use member_health::MemberHealth;
+pub use membership::{Exchange, MembershipChange};
 pub(crate) use membership::{member_summaries, member_summary};
 pub(crate) use read_index::Follower;
 
@@ -248,6 +250,7 @@ impl Consensus {
         let names = established.filter_map(|member| Some((member.id, member.info.name.clone()?)));
         NodeReport {
             name: Some(self.process.name.clone()),
+            zone: self.process.zone.clone(),
             member_names: names.collect(),
             identity: Some(self.identity),
             level: view.feature_level(),

@@ -45,7 +45,7 @@ pub use causes::Attribution;
 pub use codec::Codec;
 pub use contacts::SilentMember;
 pub use error::{ChangeError, MembershipError, ProposeError, ReadIndexError, StartError};
-pub use handle::{Consensus, ConsensusParts, MembershipChange};
+pub use handle::{Consensus, ConsensusParts, Exchange, MemberHealth, MembershipChange};
 pub use meters::Measurements;
 pub use network::{
     Addresses, Applicant, BootstrapProgress, BoxIo, CallerHandler, CallerQuery, CallerRecord, CallerRecords,

@@ -1,6 +1,6 @@
 //! The properties of the process around a raft node.
 
-use quorate_model::{MemberAddress, MemberName, RunId};
+use quorate_model::{MemberAddress, MemberName, RunId, ZoneName};
 
 use crate::network::Addresses;
 
@@ -11,6 +11,8 @@ pub struct Process {
     pub run_id: RunId,
     /// The name in its configuration.
     pub name: MemberName,
+    /// The zone in its configuration.
+    pub zone: Option<ZoneName>,
     /// The addresses that the process advertises.
     pub addresses: Addresses,
     /// Whether its peer port accepts only members with a valid certificate.

@@ -78,7 +78,7 @@ impl StampingLog {
                 entry.payload.cause = match entry.payload.content {
                     EntryPayload::Normal(_) => None,
                     EntryPayload::Blank => Some(self.election_cause()),
-                    EntryPayload::Membership(_) => Some(self.health.causes.requester().into()),
+                    EntryPayload::Membership(_) => Some(self.health.causes.of_change()),
                 };
             }
             self.last_term = entry.log_id.leader_id.term;

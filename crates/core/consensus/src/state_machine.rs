@@ -181,6 +181,7 @@ impl StateMachine {
         let members = next.map(|next| MembersChange {
             before: member_summaries(current),
             after: member_summaries(next),
+            exchange: cause.exchange,
         });
         observer.applied(AppliedEntry {
             revision,

@@ -5,7 +5,7 @@ use std::fmt;
 use bytes::Bytes;
 use openraft::{EntryPayload, alias, entry::RaftPayload, impls};
 use quorate_model::{
-    FeatureLevel, Leadership, LogTime, MemberAddress, MemberId, MemberLabel, MemberName, Revision, Term,
+    FeatureLevel, Leadership, LogTime, MemberAddress, MemberId, MemberLabel, MemberName, Revision, Term, ZoneName,
 };
 use quorate_state::Outcome;
 
@@ -42,6 +42,8 @@ pub struct Applied {
 pub struct MemberInfo {
     /// The name. Absent below feature level 3, and until the node of a member that an operator added has started.
     pub name: Option<MemberName>,
+    /// The failure domain in its configuration. Absent below feature level 4.
+    pub zone: Option<ZoneName>,
     /// The address for other members.
     pub peer_address: MemberAddress,
     /// The address for clients.
@@ -61,6 +63,8 @@ pub enum TargetRole {
     Learner,
     /// The successor of this member. It replaces that member in one membership change, and takes over its role.
     Successor(MemberId),
+    /// A learner that may get the vote of a silent voter. The two then exchange their target roles.
+    Spare,
 }
 
 openraft::declare_raft_types!(
@@ -172,6 +176,15 @@ impl fmt::Debug for EncodedCommand {
 impl fmt::Display for EncodedCommand {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "command of {} bytes at {}", self.bytes.len(), self.stamp)
+    }
+}
+
+// === impl TargetRole ===
+
+impl TargetRole {
+    /// Whether a member in this role stays in the cluster without a vote.
+    pub fn stays_learner(self) -> bool {
+        matches!(self, Self::Learner | Self::Spare)
     }
 }
 

@@ -36,6 +36,7 @@ impl FeatureLevel {
     /// | 4 | conditions for the writes of roles |
     /// | 4 | claims of mirrors; copies that stay suspect lose their traffic; no copy counts for a drain |
     /// | 4 | quotas |
+    /// | 4 | spares, and zones of members |
     /// | 4 | log entries have a wall-clock time, the address of their caller, and the cause of a new leader |
     /// | 4 | tokens with imported secrets |
     /// | 4 | prepared queries |
@@ -96,6 +97,9 @@ impl FeatureLevel {
 
     /// The level from which log entries have the times, authors and causes for the timeline.
     pub const TIMELINE: Self = Self(4);
+
+    /// The level from which the membership contains spares and zones.
+    pub const SPARES: Self = Self(4);
 
     /// The level from which there are quotas.
     pub const QUOTAS: Self = Self(4);

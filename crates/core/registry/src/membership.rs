@@ -20,6 +20,7 @@ mod removal_check;
 pub(crate) mod requests;
 mod reservation;
 mod rules;
+mod spares;
 mod upgrade;
 
 use std::{sync::Arc, time::Duration};
@@ -71,9 +72,10 @@ impl Membership {
         }
     }
 
-    /// Starts the background tasks. On the leader, they promote learners and record addresses and names. On every member, they
-    /// locate members that do not respond, and check whether this member was removed.
-    pub(crate) fn start(&self, reader: Reader<Consensus>, tasks: &Tasks) {
+    /// Starts the background tasks. On the leader, they promote learners and spares, and record addresses, names and
+    /// zones. On every member, they locate members that do not respond, and check whether this member was removed.
+    pub(crate) fn start(&self, reader: Reader<Consensus>, replace_after: Duration, tasks: &Tasks) {
+        spares::start(self.clone(), replace_after, tasks);
         promoter::start(self.clone(), tasks);
         addresses::start(self.clone(), tasks);
         removal_check::start(self.clone(), reader, tasks);

@@ -48,6 +48,8 @@ pub struct Parts {
     pub clock: Arc<dyn Clock>,
     /// Limits on concurrent operations.
     pub limits: Limits,
+    /// The silence after which this member, as the leader, replaces a voter by a spare.
+    pub replace_after: Duration,
     /// The seed of its random numbers.
     pub seed: u64,
     /// Returns the resource usage of the process, if it is available.
@@ -153,7 +155,7 @@ impl Registry {
         let readiness = Readiness::default();
         urgent_reader.start_meter(&readiness, &urgent_tasks, &tasks);
         let membership = Membership::new(consensus.clone(), connector, Arc::clone(&clock));
-        membership.start(reader.clone(), &tasks);
+        membership.start(reader.clone(), parts.replace_after, &tasks);
         let lessor = Lessor::start(consensus.clone(), urgent_reader, Arc::clone(&clock), &urgent_tasks);
         start_leader_failover(consensus.clone(), &urgent_tasks);
         tasks.spawn("hub", TaskPolicy::Essential, consensus.hub().clone().run());

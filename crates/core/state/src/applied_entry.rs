@@ -4,7 +4,7 @@ use std::{fmt, net::IpAddr, pin::Pin, sync::Arc};
 
 use quorate_model::{
     Changes, InstanceKey, Leadership, LeaseId, MemberAddress, MemberId, MemberName, Override, Revision, ServiceKey,
-    Token,
+    Token, ZoneName,
     keys::{Key, Stamp},
 };
 
@@ -165,6 +165,17 @@ pub struct MembersChange {
     pub before: Vec<MemberSummary>,
     /// The members after the entry, by id.
     pub after: Vec<MemberSummary>,
+    /// Present if the leader has exchanged a voter for a spare.
+    pub exchange: Option<ExchangeCause>,
+}
+
+/// Why a leader has exchanged a voter for a spare.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ExchangeCause {
+    /// The voter was silent for `replace_after`.
+    Silent,
+    /// The cluster would not have survived the loss of the voter's zone.
+    Spread,
 }
 
 /// A member.
@@ -180,6 +191,10 @@ pub struct MemberSummary {
     pub client_address: MemberAddress,
     /// Whether it votes.
     pub is_voter: bool,
+    /// Whether it is a spare.
+    pub is_spare: bool,
+    /// Its zone, if that is recorded.
+    pub zone: Option<ZoneName>,
     /// The member that it replaces once it has caught up.
     pub replaces: Option<MemberId>,
 }

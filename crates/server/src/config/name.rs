@@ -1,6 +1,6 @@
-//! The name of the member.
+//! The name and the zone of the member.
 
-use quorate_model::{InvalidValue, MemberName};
+use quorate_model::{InvalidValue, MemberName, ZoneName};
 
 use super::{ConfigError, layers::Layers, settings::Settings};
 
@@ -12,4 +12,9 @@ pub(super) fn parse(settings: &Settings, layers: &Layers) -> Result<MemberName, 
     };
     let parsed = name.trim().parse();
     parsed.map_err(|error: InvalidValue| layers.invalid_value("name", error.problem()))
+}
+
+pub(super) fn parse_zone(settings: &Settings, layers: &Layers) -> Result<Option<ZoneName>, ConfigError> {
+    let parsed = settings.zone.as_ref().map(|zone| zone.trim().parse()).transpose();
+    parsed.map_err(|error: InvalidValue| layers.invalid_value("zone", error.problem()))
 }

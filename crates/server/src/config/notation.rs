@@ -60,7 +60,7 @@ fn is_size(key: &str) -> bool {
     key.contains("_bytes")
 }
 
-fn milliseconds(text: &str) -> Option<u64> {
+pub(super) fn milliseconds(text: &str) -> Option<u64> {
     text.parse().ok().or_else(|| {
         let span: Span = text.parse().ok()?;
         let duration = span.to_duration(SpanRelativeTo::days_are_24_hours()).ok()?;

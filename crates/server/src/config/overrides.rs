@@ -7,6 +7,8 @@ use serde::Serialize;
 pub struct ConfigOverrides {
     /// `--name`: the name of the member.
     pub name: Option<String>,
+    /// `--zone`: the failure domain of the member.
+    pub zone: Option<String>,
     /// `--data-dir`: the data directory.
     pub data_dir: Option<String>,
     /// `--memory`: keep all data in memory, and lose it at exit.
@@ -35,6 +37,10 @@ pub struct ConfigOverrides {
     pub join: Option<Vec<String>>,
     /// `--learner`: join as a read replica that never votes.
     pub learner: Option<bool>,
+    /// `--spare`: join as a learner that may get the vote of a silent voter.
+    pub spare: Option<bool>,
+    /// `--replace-after`: the silence after which a voter is replaced by a spare.
+    pub replace_after: Option<String>,
     /// `--replace`: join as the replacement of the member with this name or id, which is lost permanently.
     pub replace: Option<String>,
     /// `--rejoin`: join again after the loss of the data, or a removal.

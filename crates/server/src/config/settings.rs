@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 #[expect(clippy::struct_excessive_bools, reason = "each is a key, as the user writes it")]
 pub(super) struct Settings {
     pub(super) name: Option<String>,
+    pub(super) zone: Option<String>,
     pub(super) data_dir: Option<String>,
     pub(super) memory: bool,
     pub(super) storage_engine: String,
@@ -47,6 +48,8 @@ pub(super) struct Settings {
     pub(super) expect: u32,
     pub(super) join: Vec<String>,
     pub(super) learner: bool,
+    pub(super) spare: bool,
+    pub(super) replace_after: String,
     pub(super) replace: IdOrName,
     pub(super) rejoin: bool,
     pub(super) heartbeat_ms: u64,
@@ -85,6 +88,7 @@ impl Default for Settings {
     fn default() -> Self {
         Self {
             name: None,
+            zone: None,
             data_dir: None,
             memory: false,
             storage_engine: StorageEngine::default().to_string(),
@@ -122,6 +126,8 @@ impl Default for Settings {
             expect: 0,
             join: Vec::new(),
             learner: false,
+            spare: false,
+            replace_after: "5m".to_owned(),
             replace: IdOrName::Id(0),
             rejoin: false,
             heartbeat_ms: 100,

@@ -55,6 +55,8 @@ pub enum JoinRole {
     Voter,
     /// A read replica.
     Learner,
+    /// A read replica that may get the vote of a silent voter.
+    Spare,
     /// The replacement of this member.
     Replacement(MemberRef),
 }
@@ -112,7 +114,13 @@ impl StartMode {
             JoinRole::Learner if is_forced => {
                 conflict_with("bootstrap", "learner", "the first member of a cluster must be a voter")
             }
-            JoinRole::Replacement(_) | JoinRole::Learner if !peers.is_empty() => {
+            JoinRole::Spare if is_forced => {
+                conflict_with("bootstrap", "spare", "the first member of a cluster must be a voter")
+            }
+            JoinRole::Spare if has_peers && peers.is_empty() => {
+                conflict("spare", "requires --join, or other nodes in --peers")
+            }
+            JoinRole::Replacement(_) | JoinRole::Learner | JoinRole::Spare if !peers.is_empty() => {
                 Ok(Self::Join { members: peers, role })
             }
             _ if has_peers || is_forced => Ok(Self::Bootstrap(Formation {
@@ -124,7 +132,7 @@ impl StartMode {
                 "memory",
                 "requires --peers, --bootstrap or --join: the node has no data to start from",
             ),
-            JoinRole::Voter | JoinRole::Learner | JoinRole::Replacement(_) => Ok(Self::ExistingData),
+            JoinRole::Voter | JoinRole::Learner | JoinRole::Spare | JoinRole::Replacement(_) => Ok(Self::ExistingData),
         }
     }
 }
@@ -176,13 +184,21 @@ fn join_role(settings: &Settings, layers: &Layers) -> Result<JoinRole, ConfigErr
         IdOrName::Id(id) => id.to_string(),
         IdOrName::Name(name) => name.clone(),
     };
-    match (replaced.trim(), settings.learner) {
+    if settings.learner && settings.spare {
+        return Err(ConfigError::Conflict(format!(
+            "{} and {} conflict: a learner never votes, and a spare may",
+            layers.describe("learner"),
+            layers.describe("spare"),
+        )));
+    }
+    match (replaced.trim(), settings.learner || settings.spare) {
         ("0", false) => Ok(JoinRole::Voter),
+        ("0", true) if settings.spare => Ok(JoinRole::Spare),
         ("0", true) => Ok(JoinRole::Learner),
         // Next to `peers`, the replacement takes precedence.
         (_, true) if !settings.join.is_empty() => Err(ConfigError::Conflict(format!(
             "{} and {} conflict: a replacement has the role of the replaced member",
-            layers.describe("learner"),
+            layers.describe(if settings.spare { "spare" } else { "learner" }),
             layers.describe("replace"),
         ))),
         (replaced, _) => (replaced.parse().map(JoinRole::Replacement))

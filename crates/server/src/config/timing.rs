@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use quorate_consensus::Timing;
 
-use super::{ConfigError, layers::Layers, settings::Settings};
+use super::{ConfigError, layers::Layers, notation::milliseconds, settings::Settings};
 
 /// With shorter intervals, heartbeats use too much of the network and the processor.
 const HEARTBEAT_MS_MIN: u64 = 10;
@@ -45,4 +45,17 @@ pub(super) fn parse(settings: &Settings, layers: &Layers) -> Result<Timing, Conf
         election_min: Duration::from_millis(min_ms),
         election_max: Duration::from_millis(max_ms),
     })
+}
+
+/// Parses `replace_after`. Its minimum is the time after which a leader counts a member as not responding.
+pub(super) fn parse_replace_after(settings: &Settings, layers: &Layers) -> Result<Duration, ConfigError> {
+    let text = settings.replace_after.trim();
+    let lowest_ms = settings.election_timeout_max_ms.saturating_mul(2);
+    // The name of the key has no unit, so a plain number is ambiguous.
+    let problem = match milliseconds(text).filter(|_| text.ends_with(char::is_alphabetic)) {
+        Some(ms) if ms >= lowest_ms => return Ok(Duration::from_millis(ms)),
+        Some(_) => format!("{text} is too short; the minimum is 2 × election_timeout_max_ms = {lowest_ms} ms"),
+        None => "expected a duration with a unit, such as \"5m\" or \"90s\"".to_owned(),
+    };
+    Err(layers.invalid_value("replace_after", problem))
 }

@@ -41,6 +41,7 @@ struct ProcessParts {
     tls: MemberTls,
     limit_reports: Arc<LimitReports>,
     timeline: Option<Store>,
+    replace_after: Duration,
 }
 
 /// Boots the node `identity`.
@@ -80,6 +81,7 @@ pub(super) async fn boot(
         tls: tls.clone(),
         limit_reports: Arc::clone(&client_ports.limit_reports),
         timeline: disk.timeline_store(),
+        replace_after: config.replace_after(),
     };
     let had_data = disk.log.last().is_some();
     let run_id = peer_server.run_id();
@@ -174,6 +176,7 @@ fn start_registry(
         usage: process.usage,
         limit_reports: process.limit_reports,
         timeline: process.timeline,
+        replace_after: process.replace_after,
         security: Arc::new(process.tls),
         tasks: tasks.main.clone(),
         probing,
@@ -247,6 +250,7 @@ async fn start_raft(
         process: Process {
             run_id,
             name: config.name().clone(),
+            zone: config.zone().cloned(),
             addresses: identity::addresses(config),
             is_peer_port_secure: identity::is_peer_port_secure(config),
             configured_peers: config.start_mode().other_nodes().to_vec(),

@@ -79,7 +79,7 @@ async fn join(
 ) -> Result<Identity, NodeError> {
     let mut replacement = match role {
         JoinRole::Replacement(member) => Some(Replacement::begin(member, &parts.disk)?),
-        JoinRole::Voter | JoinRole::Learner => None,
+        JoinRole::Voter | JoinRole::Learner | JoinRole::Spare => None,
     };
     tracing::info!(members = members.len(), "requesting to join the cluster");
     loop {
@@ -87,6 +87,7 @@ async fn join(
         let target_role = match role {
             JoinRole::Voter => Ok(TargetRole::Voter),
             JoinRole::Learner => Ok(TargetRole::Learner),
+            JoinRole::Spare => Ok(TargetRole::Spare),
             JoinRole::Replacement(MemberRef::Id(id)) => Ok(TargetRole::Successor(*id)),
             JoinRole::Replacement(MemberRef::Name(name)) => successor_of(name, &addresses, &parts.connector).await?,
         };
@@ -185,6 +186,7 @@ pub(super) fn member_info(config: &Config, target_role: TargetRole) -> MemberInf
     let Addresses { peer, client } = addresses(config);
     MemberInfo {
         name: Some(config.name().clone()),
+        zone: config.zone().cloned(),
         peer_address: peer,
         client_address: client,
         target_role,
@@ -194,6 +196,9 @@ pub(super) fn member_info(config: &Config, target_role: TargetRole) -> MemberInf
 fn log_ignored_flag(start: &StartMode, identity: Identity) {
     let flag = match start {
         StartMode::Bootstrap(formation) if formation.rule == BootstrapRule::Force => "--bootstrap",
+        StartMode::Join {
+            role: JoinRole::Spare, ..
+        } => "--spare",
         StartMode::Join { .. } => "--join",
         StartMode::Bootstrap(_) | StartMode::ExistingData => return,
     };

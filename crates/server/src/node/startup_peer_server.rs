@@ -53,6 +53,7 @@ impl StartupPeerServer {
             identity,
             bootstrap_progress: progress,
             name: Some(config.name().clone()),
+            zone: config.zone().cloned(),
             addresses: Some(super::identity::addresses(config)),
             is_peer_port_secure: super::identity::is_peer_port_secure(config),
             ..NodeReport::without_data(run_id)

@@ -20,6 +20,7 @@ use crate::{
 fn info() -> MemberInfo {
     MemberInfo {
         name: None,
+        zone: None,
         peer_address: "10.0.0.1:7400".parse().unwrap(),
         client_address: "db.example:7300".parse().unwrap(),
         target_role: TargetRole::Voter,

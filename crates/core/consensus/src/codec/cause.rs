@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use quorate_state::{
     AuthorV1,
-    applied_entry::{Author, LeaderCause},
+    applied_entry::{Author, ExchangeCause, LeaderCause},
 };
 use quorate_storage::CodecError;
 
@@ -25,12 +25,22 @@ const LEADER_CAUSES: [LeaderCause; 11] = [
     LeaderCause::FewerVoters,
 ];
 
+/// The numbers on disk, which leave room for more causes of leaders.
+const EXCHANGE_CAUSES: [(usize, ExchangeCause); 2] = [(128, ExchangeCause::Silent), (129, ExchangeCause::Spread)];
+
 /// Returns no bytes if there is no cause.
 pub(crate) fn encode_cause(cause: Option<Cause>) -> Bytes {
-    let Some(Cause { leader, author }) = cause else {
+    let Some(Cause {
+        leader,
+        exchange,
+        author,
+    }) = cause
+    else {
         return Bytes::new();
     };
     let number = LEADER_CAUSES.iter().position(|it| Some(*it) == leader);
+    let exchange = EXCHANGE_CAUSES.iter().find(|(_, it)| Some(*it) == exchange);
+    let number = number.or(exchange.map(|(number, _)| *number));
     encode(&(number, AuthorV1::from(author))).expect("a cause is far below the limit of an entry")
 }
 
@@ -40,9 +50,11 @@ pub(crate) fn decode_cause(bytes: &[u8]) -> Result<Option<Cause>, CodecError> {
         return Ok(None);
     }
     let (number, author): (Option<usize>, AuthorV1) = decode(bytes)?;
+    let exchange = EXCHANGE_CAUSES.iter().find(|(it, _)| Some(*it) == number);
     Ok(Some(Cause {
         // No rule depends on a cause, so one of a newer version is no error.
         leader: number.and_then(|number| LEADER_CAUSES.get(number).copied()),
+        exchange: exchange.map(|(_, cause)| *cause),
         author: Author::try_from(author).map_err(CodecError::new)?,
     }))
 }

@@ -19,10 +19,12 @@ fn membership() -> impl Strategy<Value = Membership> {
     let target_role = prop_oneof![
         Just(TargetRole::Voter),
         Just(TargetRole::Learner),
+        Just(TargetRole::Spare),
         Just(TargetRole::Successor(9.try_into().unwrap())),
     ];
     let info = (1..=u16::MAX, target_role).prop_map(|(port, target_role)| MemberInfo {
         name: (port % 3 == 0).then(|| "db".parse().unwrap()),
+        zone: (port % 7 == 0).then(|| "a".parse().unwrap()),
         peer_address: format!("10.0.0.1:{port}").parse().unwrap(),
         client_address: "db.example:7300".parse().unwrap(),
         target_role,

@@ -1,4 +1,4 @@
-//! Encoding of memberships. There are three formats; a newer one is used only for what the older ones cannot represent.
+//! Encoding of memberships. There are four formats; a newer one is used only for what the older ones cannot represent.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,11 +15,17 @@ const SUCCESSORS_SCHEMA: u8 = 2;
 /// Schema of a stored membership that contains a name.
 const NAMES_SCHEMA: u8 = 3;
 
+/// Schema of a stored membership that contains a spare or a zone.
+const SPARES_SCHEMA: u8 = 4;
+
 /// Encodes the membership for a snapshot, with the log id of its entry.
 pub(crate) fn encode_membership(membership: &StoredMembership) -> Result<Vec<u8>, CodecError> {
     let log_id = membership.log_id().as_ref().map(Into::into);
     let membership = membership.membership();
-    let bytes = if has_name(membership) {
+    let bytes = if has_spare_or_zone(membership) {
+        let membership = membership.into();
+        encode_as(SPARES_SCHEMA, &StoredMembershipV4 { log_id, membership })?
+    } else if has_name(membership) {
         let membership = membership.into();
         encode_as(NAMES_SCHEMA, &StoredMembershipV3 { log_id, membership })?
     } else if has_successor(membership) {
@@ -34,7 +40,10 @@ pub(crate) fn encode_membership(membership: &StoredMembership) -> Result<Vec<u8>
 
 /// Decodes the result of [`encode_membership`].
 pub(crate) fn decode_membership(bytes: &[u8]) -> Result<StoredMembership, CodecError> {
-    let (log_id, membership) = if bytes.first() == Some(&NAMES_SCHEMA) {
+    let (log_id, membership) = if bytes.first() == Some(&SPARES_SCHEMA) {
+        let stored: StoredMembershipV4 = decode_as(SPARES_SCHEMA, bytes)?;
+        (stored.log_id, stored.membership.try_into()?)
+    } else if bytes.first() == Some(&NAMES_SCHEMA) {
         let stored: StoredMembershipV3 = decode_as(NAMES_SCHEMA, bytes)?;
         (stored.log_id, stored.membership.try_into()?)
     } else if bytes.first() == Some(&SUCCESSORS_SCHEMA) {
@@ -45,6 +54,12 @@ pub(crate) fn decode_membership(bytes: &[u8]) -> Result<StoredMembership, CodecE
         (stored.log_id, stored.membership.try_into()?)
     };
     Ok(StoredMembership::new(log_id.map(Into::into), membership))
+}
+
+/// Whether the membership needs the fourth format.
+pub(super) fn has_spare_or_zone(membership: &Membership) -> bool {
+    let mut infos = membership.nodes().map(|(_, info)| info);
+    infos.any(|info| info.zone.is_some() || info.target_role == TargetRole::Spare)
 }
 
 /// Whether the membership needs the third format.
@@ -76,6 +91,12 @@ struct StoredMembershipV2 {
 struct StoredMembershipV3 {
     log_id: Option<LogIdV1>,
     membership: MembershipV3,
+}
+
+#[derive(Serialize, Deserialize)]
+struct StoredMembershipV4 {
+    log_id: Option<LogIdV1>,
+    membership: MembershipV4,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -113,12 +134,20 @@ pub(super) struct MembershipV3 {
     members: Vec<(MemberV2, Option<String>)>,
 }
 
+#[derive(Serialize, Deserialize)]
+pub(super) struct MembershipV4 {
+    configs: Vec<Vec<u64>>,
+    /// Each member with its name and its zone.
+    members: Vec<(MemberV2, Option<String>, Option<String>)>,
+}
+
 /// Append only: the position of a variant is its number on disk.
 #[derive(Serialize, Deserialize)]
 enum TargetRoleV2 {
     Voter,
     Learner,
     Successor(u64),
+    Spare,
 }
 
 // --- conversions ---
@@ -185,6 +214,34 @@ impl TryFrom<MembershipV3> for Membership {
     }
 }
 
+impl From<&Membership> for MembershipV4 {
+    fn from(membership: &Membership) -> Self {
+        let members = membership.nodes().map(|(id, info)| {
+            let name = info.name.as_ref().map(ToString::to_string);
+            let zone = info.zone.as_ref().map(ToString::to_string);
+            (MemberV2::new(*id, info), name, zone)
+        });
+        Self {
+            configs: configs(membership),
+            members: members.collect(),
+        }
+    }
+}
+
+impl TryFrom<MembershipV4> for Membership {
+    type Error = CodecError;
+
+    fn try_from(membership: MembershipV4) -> Result<Self, CodecError> {
+        let members = membership.members.into_iter().map(|(member, name, zone)| {
+            let (id, info) = member.parse()?;
+            let name = name.map(|name| name.parse()).transpose().map_err(CodecError::new)?;
+            let zone = zone.map(|zone| zone.parse()).transpose().map_err(CodecError::new)?;
+            Ok((id, MemberInfo { name, zone, ..info }))
+        });
+        parse(membership.configs, members.collect::<Result<_, CodecError>>()?)
+    }
+}
+
 impl MemberV1 {
     fn new(id: u64, info: &MemberInfo) -> Self {
         Self {
@@ -214,6 +271,7 @@ impl MemberV2 {
             target_role: match info.target_role {
                 TargetRole::Voter => TargetRoleV2::Voter,
                 TargetRole::Learner => TargetRoleV2::Learner,
+                TargetRole::Spare => TargetRoleV2::Spare,
                 TargetRole::Successor(of) => TargetRoleV2::Successor(of.get()),
             },
         }
@@ -223,6 +281,7 @@ impl MemberV2 {
         let target_role = match self.target_role {
             TargetRoleV2::Voter => TargetRole::Voter,
             TargetRoleV2::Learner => TargetRole::Learner,
+            TargetRoleV2::Spare => TargetRole::Spare,
             TargetRoleV2::Successor(of) => TargetRole::Successor(MemberId::try_from(of).map_err(CodecError::new)?),
         };
         member(self.id, &self.peer_address, &self.client_address, target_role)
@@ -232,6 +291,7 @@ impl MemberV2 {
 fn member(id: u64, peer: &str, client: &str, target_role: TargetRole) -> Result<(u64, MemberInfo), CodecError> {
     let info = MemberInfo {
         name: None,
+        zone: None,
         peer_address: peer.parse().map_err(CodecError::new)?,
         client_address: client.parse().map_err(CodecError::new)?,
         target_role,

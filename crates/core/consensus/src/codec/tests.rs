@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_state::{
     Sender,
-    applied_entry::{Author, LeaderCause},
+    applied_entry::{Author, ExchangeCause, LeaderCause},
 };
 
 use super::*;
@@ -29,6 +29,7 @@ fn membership_with(target_role: TargetRole) -> Membership {
 fn named_membership(target_role: TargetRole, name: Option<&str>) -> Membership {
     let info = |port: u16, target_role| MemberInfo {
         name: name.filter(|_| port == 7401).map(|name| name.parse().unwrap()),
+        zone: None,
         peer_address: format!("10.0.0.1:{port}").parse().unwrap(),
         client_address: "db.example:7300".parse().unwrap(),
         target_role,
@@ -67,6 +68,7 @@ fn timed_entry() -> Entry {
     };
     let cause = Some(Cause {
         leader: Some(LeaderCause::Transfer),
+        exchange: None,
         author,
     });
     Entry {
@@ -176,5 +178,39 @@ fn decode_rejects_newer_schema_and_damaged_bytes() {
         }
         let longer = [&bytes[..], &[0]].concat();
         assert!(Codec::decode_entry(longer.into()).is_err());
+    }
+}
+
+#[test]
+fn spare_or_zone_selects_the_fourth_format() {
+    let mut info = membership().get_node(&1).unwrap().clone();
+    info.zone = Some("a".parse().unwrap());
+    let zoned = Membership::new(vec![BTreeSet::from([1])], BTreeMap::from([(1, info)])).unwrap();
+    // The target role, the name and the zone of the last member.
+    let cases = [
+        (membership_with(TargetRole::Spare), vec![3, 0, 0]),
+        (zoned, vec![0, 0, 1, 1, b'a']),
+    ];
+    for (membership, end) in cases {
+        let stored = StoredMembership::new(Some(log_id()), membership.clone());
+        let bytes = encode_membership(&stored).unwrap();
+        assert!(bytes[0] == 4 && bytes.ends_with(&end), "{bytes:?}");
+        assert_eq!(decode_membership(&bytes).unwrap(), stored);
+        let entry = Entry {
+            log_id: log_id(),
+            payload: EntryPayload::Membership(membership).into(),
+        };
+        let bytes = Codec::encode_entry(&entry).unwrap();
+        assert!(bytes[6] == 6 && bytes.ends_with(&end), "{bytes:?}");
+        assert_eq!(Codec::decode_entry(bytes).unwrap().payload, entry.payload);
+    }
+}
+
+#[test]
+fn bytes_of_exchange_causes_are_golden() {
+    for (exchange, number) in [(ExchangeCause::Silent, 128), (ExchangeCause::Spread, 129)] {
+        let cause = Some(Cause::from(exchange));
+        assert_eq!(encode_cause(cause)[..3], [1, 1, number]);
+        assert_eq!(decode_cause(&encode_cause(cause)).unwrap(), cause);
     }
 }

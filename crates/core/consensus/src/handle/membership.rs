@@ -1,7 +1,7 @@
 //! Membership changes. The leader makes them, one at a time, and records the target role of each member.
 //!
 //! The target roles are part of the membership, and determine which members stay after a change of the voters: a
-//! removed voter with the target role learner stays as a learner, any other leaves the cluster. So a new leader can
+//! removed voter with the target role learner or spare stays, any other leaves the cluster. So a new leader can
 //! finish an interrupted change as it was intended.
 
 use std::{
@@ -17,13 +17,14 @@ use openraft::{
     raft::Precondition,
 };
 use quorate_model::MemberId;
-use quorate_state::applied_entry::{Author, MemberSummary};
+use quorate_state::applied_entry::{Author, ExchangeCause, MemberSummary};
 use tokio::time::timeout;
 
-use super::{Consensus, member_id};
+use super::{Consensus, Metrics, member_id, member_in};
 use crate::{
     causes::Attribution,
     error::MembershipError,
+    status::{Member, Status},
     timing::Timing,
     type_config::{LogId, MemberInfo, Membership, TargetRole, TypeConfig},
 };
@@ -48,6 +49,17 @@ pub enum MembershipChange {
     },
     /// Finishes the change that an earlier leader began.
     Finish,
+}
+
+/// A voter and a spare exchange their roles.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Exchange {
+    /// The member that loses its vote.
+    pub voter: MemberId,
+    /// The member that gets it.
+    pub spare: MemberId,
+    /// The reason, for the timeline.
+    pub cause: ExchangeCause,
 }
 
 /// Arguments of a membership change in openraft.
@@ -91,6 +103,36 @@ impl Consensus {
         let changing = self.raft().change_membership_if(plan.change, plan.retain, [unchanged]);
         let result = membership_result(timeout(time_left, changing).await);
         result.map_err(|error| check_partial_change(error, based_on == self.membership_log_id()))
+    }
+
+    /// Makes an exchange in one joint change, unless the term or the members differ from those in `judged`.
+    #[boxed]
+    pub async fn exchange(
+        &self,
+        exchange: Exchange,
+        judged: &Status,
+        time_left: Duration,
+    ) -> Result<(), MembershipError> {
+        let (change, unchanged) = {
+            let metrics = self.metrics();
+            let metrics = metrics.borrow_watched();
+            if !is_current(judged, &metrics) {
+                return Err(MembershipError::InProgress);
+            }
+            let stored = &metrics.membership_config;
+            let unchanged = [
+                Precondition::LastMembershipLogId {
+                    last_membership_log_id: *stored.log_id(),
+                },
+                Precondition::CommittedLeaderId {
+                    committed_leader_id: metrics.vote.leader_id,
+                },
+            ];
+            (plan_exchange(stored.membership(), exchange), unchanged)
+        };
+        let _attribution = self.health.causes.attribute_to(exchange.cause);
+        let changing = self.raft().change_membership_if(change, true, unchanged);
+        membership_result(timeout(time_left, changing).await)
     }
 
     /// Records new addresses or names of members in one membership change, unless the membership has changed since this
@@ -188,6 +230,27 @@ fn plan(membership: &Membership, change: MembershipChange) -> Plan {
     Plan { change, retain }
 }
 
+fn plan_exchange(membership: &Membership, Exchange { voter, spare, .. }: Exchange) -> Change {
+    let changes = [
+        with_target_role(membership, voter, TargetRole::Spare),
+        with_target_role(membership, spare, TargetRole::Voter),
+        Some(ChangeMembers::RemoveVoters(BTreeSet::from([voter.get()]))),
+        Some(ChangeMembers::AddVoterIds(BTreeSet::from([spare.get()]))),
+    ];
+    ChangeMembers::Batch(changes.into_iter().flatten().collect())
+}
+
+/// Whether `judged` has the current term and members, and no change is unfinished.
+fn is_current(judged: &Status, metrics: &Metrics) -> bool {
+    let membership = metrics.membership_config.membership();
+    let is_same =
+        |old: &Member| member_in(metrics, old.id.get()).is_some_and(|it| it.role == old.role && it.info == old.info);
+    judged.term.get() == metrics.current_term
+        && membership.get_joint_config().len() == 1
+        && membership.nodes().count() == judged.members.len()
+        && judged.members.iter().all(is_same)
+}
+
 /// Sets the target role of a member, unless it has that role already.
 fn with_target_role(membership: &Membership, id: MemberId, target_role: TargetRole) -> Option<Change> {
     let info = membership.get_node(&id.get())?;
@@ -225,7 +288,7 @@ fn departing_voters(membership: &Membership) -> BTreeSet<u64> {
     let is_learner = |id: &u64| {
         membership
             .get_node(id)
-            .is_some_and(|info| info.target_role == TargetRole::Learner)
+            .is_some_and(|info| info.target_role.stays_learner())
     };
     removed.filter(|id| !is_learner(id)).collect()
 }
@@ -245,9 +308,11 @@ pub(crate) fn member_summary(membership: &Membership, id: u64) -> Option<MemberS
         peer_address: info.peer_address.clone(),
         client_address: info.client_address.clone(),
         is_voter: voters.is_some_and(|voters| voters.contains(&id)),
+        is_spare: info.target_role == TargetRole::Spare,
+        zone: info.zone.clone(),
         replaces: match info.target_role {
             TargetRole::Successor(old) => Some(old),
-            TargetRole::Voter | TargetRole::Learner => None,
+            TargetRole::Voter | TargetRole::Learner | TargetRole::Spare => None,
         },
     })
 }

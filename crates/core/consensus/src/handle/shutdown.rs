@@ -39,7 +39,7 @@ impl Consensus {
         let mut cause = Cause::from(reason);
         // A shutdown does not wait for the request of an operator that is in progress.
         if reason != LeaderCause::Shutdown {
-            cause.author = self.health.causes.requester();
+            cause.author = self.health.causes.of_change().author;
         }
         if vote.leader_id.node_id == self.identity.member_id.get() {
             self.health.causes.note_end(vote.leader_id.term, cause);

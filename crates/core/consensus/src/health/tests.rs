@@ -52,6 +52,7 @@ fn problems(topology: &Topology, replication_waits: BTreeMap<MemberId, Duration>
         id,
         info: MemberInfo {
             name: Some(format!("n{id}").parse().unwrap()),
+            zone: None,
             peer_address: format!("10.0.0.{id}:7400").parse().unwrap(),
             client_address: format!("10.0.0.{id}:7300").parse().unwrap(),
             target_role: TargetRole::Voter,

@@ -17,7 +17,7 @@ use tonic::{Code, Status, transport::Channel};
 use super::{
     Connector, Locator, MESSAGE_LEN_MAX, channel,
     client::RaftClient,
-    identify::identity_from_wire,
+    identify::{identify, identity_from_wire},
     identity::{AttachIdentity, IdentifiedChannel, SenderInfo},
     wire,
 };
@@ -25,7 +25,7 @@ use crate::{
     disk_reports::DiskReports,
     error::{ProposeError, ReadIndexError},
     network::proposed_command::{ForwardedCommands, ProposedCommand},
-    type_config::{Applied, MemberInfo, RaftPosition},
+    type_config::{Applied, MemberInfo, RaftPosition, TargetRole},
 };
 
 type CallersClient = pb::callers_client::CallersClient<IdentifiedChannel>;
@@ -111,6 +111,27 @@ pub enum PeerRequestError {
         /// Reason of the member.
         problem: String,
     },
+}
+
+// === impl Applicant ===
+
+impl Applicant {
+    /// The reason why it cannot join a cluster at `level`. A zone never prevents a repair by `replace` or `rejoin`: the
+    /// leader records it after the upgrade.
+    pub fn needs_upgrade(&self, level: FeatureLevel) -> Option<String> {
+        let key = match self.info.target_role {
+            TargetRole::Spare => "spare",
+            TargetRole::Voter | TargetRole::Learner if self.info.zone.is_some() && !self.rejoins => "zone",
+            TargetRole::Voter | TargetRole::Learner | TargetRole::Successor(_) => return None,
+        };
+        let required = FeatureLevel::SPARES;
+        (level < required).then(|| {
+            format!(
+                "a {key} needs feature level {required}, and the cluster uses {level}: upgrade all members and run \
+                 `quorate upgrade finish` first, or start this node without --{key}"
+            )
+        })
+    }
 }
 
 // === impl PeerChannels ===
@@ -298,6 +319,16 @@ pub async fn request_join(
     applicant: &Applicant,
     time_left: Duration,
 ) -> Result<Identity, PeerRequestError> {
+    if applicant.needs_upgrade(FeatureLevel::ZERO).is_some() {
+        // An older version would ignore the fields, and admit a spare as a learner that never gets a vote.
+        let report = identify(connector, address, time_left).await?;
+        if report.supported_level < FeatureLevel::SPARES
+            && let Some(problem) = applicant.needs_upgrade(report.level)
+        {
+            let address = address.clone();
+            return Err(PeerRequestError::Refused { address, problem });
+        }
+    }
     let mut client = joining_client(connector, address);
     let response = send_request(address, time_left, client.join(join_request(applicant))).await?;
     identity(address, &response.cluster_id, response.member_id)
@@ -315,6 +346,8 @@ pub(super) fn join_request(applicant: &Applicant) -> pb::JoinRequest {
         supported_feature_level: applicant.supported_level.get().into(),
         name: wire::name_to_wire(applicant.info.name.as_ref()),
         rejoin: applicant.rejoins,
+        zone: wire::name_to_wire(applicant.info.zone.as_ref()),
+        spare: applicant.info.target_role == TargetRole::Spare,
     }
 }
 

@@ -6,6 +6,7 @@ use async_recursion::async_recursion as boxed;
 use futures::future::join_all;
 use quorate_model::{
     ClusterId, FeatureLevel, Identity, InvalidValue, LogIndex, MemberAddress, MemberId, MemberName, MemberNames, RunId,
+    ZoneName,
 };
 use quorate_proto::peer as pb;
 
@@ -40,6 +41,8 @@ pub struct NodeReport {
     pub is_peer_port_secure: bool,
     /// The name in its configuration; versions before 0.3.0 do not report it.
     pub name: Option<MemberName>,
+    /// The zone in its configuration.
+    pub zone: Option<ZoneName>,
     /// The recorded names of the members, without those of replacements that have not taken over yet.
     pub member_names: MemberNames,
 }
@@ -124,6 +127,7 @@ impl NodeReport {
             addresses: None,
             is_peer_port_secure: false,
             name: None,
+            zone: None,
             member_names: MemberNames::default(),
         }
     }
@@ -165,6 +169,7 @@ pub(super) fn report_to_wire(report: &NodeReport) -> pb::IdentifyResponse {
         client_address: address(|addresses| &addresses.client).unwrap_or_default(),
         peer_port_secure: report.is_peer_port_secure,
         name: wire::name_to_wire(report.name.as_ref()),
+        zone: wire::name_to_wire(report.zone.as_ref()),
         member_names: (report.member_names.iter())
             .map(|(id, name)| pb::identify_response::Named {
                 member_id: id.get(),
@@ -205,6 +210,7 @@ fn report_from_wire(response: pb::IdentifyResponse) -> Result<NodeReport, Malfor
         addresses: addresses.map(|(peer, client)| Addresses { peer, client }),
         is_peer_port_secure: response.peer_port_secure,
         name: wire::name_from_wire(&response.name)?,
+        zone: wire::name_from_wire(&response.zone)?,
         member_names: (response.member_names.iter())
             .filter_map(|named| Some((named.member_id.try_into().ok()?, named.name.parse().ok()?)))
             .collect(),
@@ -269,6 +275,7 @@ mod tests {
                     addresses,
                     is_peer_port_secure,
                     name: is_alone.then(|| "db".parse().unwrap()),
+                    zone: is_peer_port_secure.then(|| "a".parse().unwrap()),
                     member_names: identity
                         .map(|own| (own.member_id, "db".parse().unwrap()))
                         .into_iter()

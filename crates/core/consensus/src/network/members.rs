@@ -337,7 +337,7 @@ fn request_from_wire(request: &pb::ChangeMembersRequest) -> Result<MemberRequest
     let change = change.ok_or_else(|| Status::invalid_argument("the change is missing"))?;
     Ok(match change {
         Change::Add(add) => {
-            let target_role = wire::target_role_from_wire(add.promote, 0);
+            let target_role = wire::target_role_from_wire(add.promote, 0, false);
             MemberRequest::Add(wire::member_info(&add.peer_address, &add.client_address, target_role)?)
         }
         Change::Remove(id) => MemberRequest::Remove(member_id(*id)?),

@@ -375,9 +375,10 @@ impl pb::joining_server::Joining for JoiningService {
 fn applicant(request: &pb::JoinRequest) -> Result<Applicant, Status> {
     let nonce = <[u8; 16]>::try_from(request.nonce.as_ref())
         .map_err(|_| Status::invalid_argument("the nonce of a join has 16 bytes"))?;
-    let target_role = wire::target_role_from_wire(request.promote, request.replaces);
+    let target_role = wire::target_role_from_wire(request.promote, request.replaces, request.spare);
     let mut info = wire::member_info(&request.peer_address, &request.client_address, target_role)?;
     info.name = wire::name_from_wire(&request.name)?;
+    info.zone = wire::name_from_wire(&request.zone)?;
     Ok(Applicant {
         nonce: JoinNonce::new(u128::from_be_bytes(nonce)),
         info,
@@ -401,7 +402,7 @@ mod tests {
         let numbers = (any::<u32>(), any::<u8>(), any::<bool>());
         let applicants = (any::<u128>(), 1..=u16::MAX, any::<bool>(), 0..3_u64, numbers);
         let applicants = applicants.prop_map(|(nonce, port, promote, replaces, (quota, level, rejoins))| {
-            let target_role = wire::target_role_from_wire(promote, replaces);
+            let target_role = wire::target_role_from_wire(promote, replaces, port < 30_000);
             Applicant {
                 nonce: JoinNonce::new(nonce),
                 info: wire::member_info(&format!("10.0.0.1:{port}"), "db.example:7300", target_role).unwrap(),

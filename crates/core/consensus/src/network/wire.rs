@@ -3,7 +3,10 @@
 //! Commands are passed on as encoded bytes. A message that lacks a required field is reported as [`Malformed`], never
 //! as a panic.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    str::FromStr,
+};
 
 use openraft::{
     EntryPayload,
@@ -13,7 +16,7 @@ use openraft::{
         TransferLeaderResponse, VoteRequest, VoteResponse,
     },
 };
-use quorate_model::{LogTime, MemberId, MemberName};
+use quorate_model::{InvalidValue, LogTime, MemberId};
 use quorate_proto::peer as pb;
 
 use crate::{
@@ -178,22 +181,25 @@ pub(crate) fn member_to_wire(id: u64, info: &MemberInfo) -> pb::membership::Memb
         promote,
         replaces,
         name: name_to_wire(info.name.as_ref()),
+        zone: name_to_wire(info.zone.as_ref()),
+        spare: info.target_role == TargetRole::Spare,
     }
 }
 
 pub(crate) fn member_from_wire(member: &pb::membership::Member) -> Result<(u64, MemberInfo), Malformed> {
-    let target_role = target_role_from_wire(member.promote, member.replaces);
+    let target_role = target_role_from_wire(member.promote, member.replaces, member.spare);
     let info = member_info(&member.peer_address, &member.client_address, target_role)?;
     let name = name_from_wire(&member.name)?;
-    Ok((member.id, MemberInfo { name, ..info }))
+    let zone = name_from_wire(&member.zone)?;
+    Ok((member.id, MemberInfo { name, zone, ..info }))
 }
 
-pub(crate) fn name_to_wire(name: Option<&MemberName>) -> String {
+pub(crate) fn name_to_wire(name: Option<&impl ToString>) -> String {
     name.map(ToString::to_string).unwrap_or_default()
 }
 
-pub(crate) fn name_from_wire(name: &str) -> Result<Option<MemberName>, Malformed> {
-    let parsed = (!name.is_empty()).then(|| name.parse());
+pub(crate) fn name_from_wire<T: FromStr<Err = InvalidValue>>(name: &str) -> Result<Option<T>, Malformed> {
+    let parsed = (!name.is_empty()).then(|| name.parse::<T>());
     parsed.transpose().map_err(|error| Malformed(format!("{error}")))
 }
 
@@ -206,6 +212,7 @@ pub(crate) fn member_info(
     let parsed = |text: &str| text.parse().map_err(|error| Malformed(format!("{error}")));
     Ok(MemberInfo {
         name: None,
+        zone: None,
         peer_address: parsed(peer_address)?,
         client_address: parsed(client_address)?,
         target_role,
@@ -216,16 +223,17 @@ pub(crate) fn member_info(
 pub(crate) fn target_role_to_wire(target_role: TargetRole) -> (bool, u64) {
     match target_role {
         TargetRole::Voter => (true, 0),
-        TargetRole::Learner => (false, 0),
+        TargetRole::Learner | TargetRole::Spare => (false, 0),
         TargetRole::Successor(old) => (true, old.get()),
     }
 }
 
-pub(crate) fn target_role_from_wire(promote: bool, replaces: u64) -> TargetRole {
+pub(crate) fn target_role_from_wire(promote: bool, replaces: u64, spare: bool) -> TargetRole {
     match MemberId::try_from(replaces) {
         Ok(old) => TargetRole::Successor(old),
         // 0: the member replaces no other one.
         Err(_) if promote => TargetRole::Voter,
+        Err(_) if spare => TargetRole::Spare,
         Err(_) => TargetRole::Learner,
     }
 }

@@ -32,6 +32,7 @@ async fn restore(path: &Path, cluster_id: ClusterId) -> (MemoryDisk, SnapshotSum
         wall_ms: 0,
         member: MemberInfo {
             name: None,
+            zone: None,
             peer_address: "10.0.0.1:7400".parse().unwrap(),
             client_address: "10.0.0.1:7300".parse().unwrap(),
             target_role: TargetRole::Voter,

@@ -166,6 +166,7 @@ impl Node {
             observer: Some(observed.clone()),
             process: Process {
                 name: "node".parse().unwrap(),
+                zone: None,
                 run_id: RunId::try_from(id).expect("not 0"),
                 addresses: Addresses {
                     peer: address.clone(),
@@ -218,6 +219,7 @@ impl Node {
     fn info(&self) -> MemberInfo {
         MemberInfo {
             name: None,
+            zone: None,
             peer_address: self.address.clone(),
             client_address: self.address.clone(),
             target_role: TargetRole::Voter,

@@ -2,10 +2,10 @@
 
 use std::sync::Mutex;
 
-use quorate_consensus::MembershipChange;
+use quorate_consensus::{Exchange, MembershipChange, MembershipError};
 use quorate_state::{
     Sender, State,
-    applied_entry::{AppliedEntry, Author, EntryObserver, LeaderCause},
+    applied_entry::{AppliedEntry, Author, EntryObserver, ExchangeCause, LeaderCause},
 };
 
 use crate::cluster::{Cluster, DEADLINE};
@@ -78,4 +78,31 @@ async fn members_observe_the_same_times_and_causes_also_after_a_restart() {
         .map(|it| (it.before[2].is_voter, it.after[2].is_voter))
         .collect();
     assert_eq!(votes, [(true, false)]);
+}
+
+#[tokio::test]
+async fn exchange_needs_the_judged_membership_and_has_its_cause_on_all_members() {
+    let cluster = Cluster::without_elections(3).await;
+    let (leader, cause) = (cluster.node(1), ExchangeCause::Spread);
+    let (voter, spare) = (2.try_into().unwrap(), 3.try_into().unwrap());
+    let exchange = Exchange { voter, spare, cause };
+    cluster.converge().await;
+    let outdated = leader.status();
+    leader
+        .change_membership(MembershipChange::Demote(spare), DEADLINE)
+        .await
+        .unwrap();
+    cluster.converge().await;
+    let refused = leader.exchange(exchange, &outdated, DEADLINE).await;
+    assert!(matches!(refused, Err(MembershipError::InProgress)), "{refused:?}");
+
+    leader.exchange(exchange, &leader.status(), DEADLINE).await.unwrap();
+    cluster.converge().await;
+    for node in cluster.nodes.values() {
+        let entries = node.observed.0.lock().unwrap();
+        let change = entries.iter().rev().find_map(|it| it.members.as_ref()).unwrap();
+        let roles: Vec<_> = change.after.iter().map(|it| (it.is_voter, it.is_spare)).collect();
+        assert_eq!(roles, [(true, false), (false, true), (true, false)]);
+        assert_eq!(change.exchange, Some(cause));
+    }
 }

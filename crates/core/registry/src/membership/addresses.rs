@@ -56,7 +56,7 @@ async fn run(membership: Membership) {
                 if is_new_problem(&mut last_problem, &problem) {
                     tracing::warn!(
                         problem,
-                        "the new addresses or the name of a member are not recorded yet"
+                        "the new addresses, name or zone of a member are not recorded yet"
                     );
                 }
                 backoff.wait().await;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use quorate_consensus::{
     Applicant, JoinError, Member, MemberInfo, MembershipError, PeerRequestError, Status, TargetRole, request_join,
 };
-use quorate_model::{FeatureLevel, JoinNonce, MemberId, MemberName, limits};
+use quorate_model::{FeatureLevel, JoinNonce, MemberId, MemberName, ZoneName, limits};
 use quorate_state::{Command, Outcome, Rejection, snapshot::MEMBERSHIP_LEN_MAX};
 
 use super::{
@@ -21,7 +21,7 @@ const REPLACEABLE_AFTER: Duration = Duration::from_secs(3);
 /// The encoded length of a membership without its members: two sets of voters, and a log position.
 const MEMBERSHIP_FRAME_LEN_MAX: usize = 512;
 
-/// The encoded length of a member without its name and addresses: its id, its target role, and three lengths.
+/// The encoded length of a member without its name, zone and addresses: its id, its target role, and four lengths.
 const MEMBER_FRAME_LEN_MAX: usize = 32;
 
 const NO_QUORUM_ADVICE: &str =
@@ -118,6 +118,10 @@ impl Membership {
         let _guard = lock.map_err(|_| retry("other membership changes are in progress"))?;
         // Check the node before an id is assigned to it: a rejected node may retry for ever.
         self.catch_up(deadline).await?;
+        // A founder has no feature level before its first command.
+        if self.consensus.view().cluster().is_none() {
+            return Err(retry(Rejection::NotBootstrapped.to_string()));
+        }
         let level = self.consensus.view().feature_level();
         if applicant.supported_level < level {
             return Err(JoinError::Refused(format!(
@@ -125,6 +129,10 @@ impl Membership {
                 applicant.supported_level
             )));
         }
+        if let Some(reason) = applicant.needs_upgrade(level) {
+            return Err(JoinError::Refused(reason));
+        }
+        applicant.info.zone.take_if(|_| level < FeatureLevel::SPARES);
         applicant.info.name.take_if(|_| !self.has_names());
         let assigned_id = self.consensus.view().member_of(applicant.nonce);
         if assigned_id.is_none()
@@ -319,7 +327,8 @@ pub(super) fn needs_upgrade(info: &MemberInfo, level: FeatureLevel) -> Option<St
 pub(super) fn addresses_too_long<'a>(infos: impl Iterator<Item = &'a MemberInfo>) -> Option<String> {
     let addresses = infos.map(|info| {
         let name = info.name.as_ref().map_or("", MemberName::as_str);
-        name.len() + info.peer_address.to_string().len() + info.client_address.to_string().len()
+        let zone = info.zone.as_ref().map_or("", ZoneName::as_str);
+        name.len() + zone.len() + info.peer_address.to_string().len() + info.client_address.to_string().len()
     });
     let len = MEMBERSHIP_FRAME_LEN_MAX + addresses.map(|len| len + MEMBER_FRAME_LEN_MAX).sum::<usize>();
     (len > MEMBERSHIP_LEN_MAX).then(|| {
@@ -407,7 +416,7 @@ impl LeaderView<'_> {
 fn replaced_member(target_role: TargetRole) -> Option<MemberId> {
     match target_role {
         TargetRole::Successor(of) => Some(of),
-        TargetRole::Voter | TargetRole::Learner => None,
+        TargetRole::Voter | TargetRole::Learner | TargetRole::Spare => None,
     }
 }
 
@@ -419,6 +428,12 @@ pub(super) fn check_reservation(member: &Member, info: &MemberInfo) -> Result<()
             "member {id} was added for the peer address {} with the client address {}, not {}: start the node with \
              that address, or remove member {id}",
             member.info.peer_address, member.info.client_address, info.client_address
+        ));
+    }
+    if info.target_role == TargetRole::Spare {
+        return Err(format!(
+            "member {id} was added for this node, and is not a spare: remove member {id} first, or start the node \
+             without --spare"
         ));
     }
     if let TargetRole::Successor(old) = info.target_role {

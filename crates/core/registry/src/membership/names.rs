@@ -1,17 +1,17 @@
-//! Names of members. The leader records the name that a member has in its configuration: after an upgrade, a restore
-//! or a change of the host name.
+//! Names and zones of members. The leader records those that a member has in its configuration: after an upgrade, a
+//! restore, or a restart with other values.
 
 use std::collections::BTreeMap;
 
 use quorate_consensus::{MemberInfo, Role};
-use quorate_model::{FeatureLevel, MemberId, MemberName};
+use quorate_model::{FeatureLevel, MemberName, ZoneName};
 
 use super::{Membership, join::addresses_too_long, promoter::CHANGE_TIMEOUT};
 
 // === impl Membership ===
 
 impl Membership {
-    /// Records the names that members report in place of those in the membership, if this member leads.
+    /// Records the names and zones that members report in place of those in the membership, if this member leads.
     pub(super) async fn record_names(&self) -> Result<(), String> {
         if self.consensus.leader() != Some(self.own_id()) || !self.has_names() {
             return Ok(());
@@ -21,12 +21,19 @@ impl Membership {
         if status.role != Role::Leader || self.consensus.is_joint() || self.rules(&status).cannot_commit().is_some() {
             return Ok(());
         }
-        let (mut members, mut changes) = (status.members, BTreeMap::<MemberId, MemberName>::new());
+        let has_zones = self.consensus.view().feature_level() >= FeatureLevel::SPARES;
+        let (mut members, mut changes) = (status.members, BTreeMap::new());
         for member in &mut members {
-            let reported = reports.remove(&member.id).and_then(|report| report.name);
-            if let Some(name) = reported.filter(|name| member.info.name.as_ref() != Some(name)) {
-                set_name(&mut member.info, &name);
-                changes.insert(member.id, name);
+            let Some(report) = reports.remove(&member.id) else {
+                continue;
+            };
+            let zone = report.zone.filter(|_| has_zones);
+            if let Some(name) = report.name
+                && (member.info.name.as_ref() != Some(&name) || member.info.zone != zone)
+            {
+                let labels = (name, zone);
+                set_labels(&mut member.info, &labels);
+                changes.insert(member.id, labels);
             }
         }
         if changes.is_empty() {
@@ -35,10 +42,14 @@ impl Membership {
         if let Some(reason) = addresses_too_long(members.iter().map(|member| &member.info)) {
             return Err(reason);
         }
-        let recorded = self.consensus.update_members(&changes, set_name, CHANGE_TIMEOUT).await;
+        let recorded = self
+            .consensus
+            .update_members(&changes, set_labels, CHANGE_TIMEOUT)
+            .await;
         recorded.map_err(|error| error.to_string())?;
-        for (member, name) in changes {
-            tracing::info!(%member, %name, "recorded the name of a member");
+        for (member, (name, zone)) in changes {
+            let zone = zone.as_ref().map(ZoneName::as_str);
+            tracing::info!(%member, %name, zone, "recorded the name and the zone of a member");
         }
         Ok(())
     }
@@ -49,6 +60,7 @@ impl Membership {
     }
 }
 
-fn set_name(info: &mut MemberInfo, name: &MemberName) {
+fn set_labels(info: &mut MemberInfo, (name, zone): &(MemberName, Option<ZoneName>)) {
     info.name = Some(name.clone());
+    info.zone.clone_from(zone);
 }

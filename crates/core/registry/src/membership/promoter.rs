@@ -108,6 +108,10 @@ fn next_step(rules: &MembershipRules<'_>, is_joint: bool) -> Option<PromoterStep
     if is_joint {
         return Some(PromoterStep::Apply(MembershipChange::Finish));
     }
+    // A member that was elected during a change may have lost its own vote by finishing it.
+    if rules.find(rules.leader).is_some_and(|own| !is_voter(own)) {
+        return Some(PromoterStep::TransferLeadership);
+    }
     let mut blocked = None;
     for decision in pending_promotions(rules) {
         match decision {
@@ -131,7 +135,7 @@ fn pending_promotions<'a>(rules: &'a MembershipRules<'_>) -> impl Iterator<Item 
     ready.filter_map(move |member| match member.info.target_role {
         TargetRole::Successor(old) if rules.find(old).is_some() => Some(rules.replace(old, member.id)),
         TargetRole::Voter | TargetRole::Successor(_) if has_capacity => Some(rules.promote(member.id)),
-        TargetRole::Voter | TargetRole::Successor(_) | TargetRole::Learner => None,
+        TargetRole::Voter | TargetRole::Successor(_) | TargetRole::Learner | TargetRole::Spare => None,
     })
 }
 

@@ -67,7 +67,7 @@ fn next_step(view: LeaderView<'_>, JoiningNode { info, assigned_id }: JoiningNod
             info.peer_address
         ));
     }
-    let is_catching_up = |member: &&Member| !is_voter(member) && member.info.target_role != TargetRole::Learner;
+    let is_catching_up = |member: &&Member| !is_voter(member) && !member.info.target_role.stays_learner();
     match (holders().find(is_catching_up), holders().next()) {
         (Some(unfinished), _) => RejoinStep::Remove(unfinished.id),
         (None, Some(lost)) => RejoinStep::Join(TargetRole::Successor(lost.id)),

@@ -27,6 +27,7 @@ pub(super) fn member(number: u64, port: u16, role: MemberRole) -> Member {
 pub(super) fn info(port: u16) -> MemberInfo {
     MemberInfo {
         name: None,
+        zone: None,
         peer_address: format!("127.0.0.1:{port}").parse().unwrap(),
         client_address: format!("127.0.0.1:{}", port - 1).parse().unwrap(),
         target_role: TargetRole::Voter,
@@ -156,6 +157,7 @@ fn long_addresses_reduce_the_maximum_number_of_members() {
         let address = |port: u16| format!("{host}:{port}").parse().unwrap();
         MemberInfo {
             name: None,
+            zone: None,
             peer_address: address(17_401),
             client_address: address(17_301),
             target_role: TargetRole::Voter,
@@ -272,4 +274,40 @@ fn reservation_matches_the_node_with_the_same_addresses() {
 fn replacement_of_a_removed_member_joins_as_an_additional_member() {
     let members = [member(1, 7401, MemberRole::Voter), member(3, 7403, MemberRole::Voter)];
     assert_eq!(decide(&members, None, &successor(2, 7402)), JoinDecision::Admit);
+}
+
+#[test]
+fn spare_and_zone_need_level_4_but_a_zone_prevents_no_repair() {
+    let cases = [
+        (TargetRole::Spare, true, Some("a spare needs feature level 4")),
+        (TargetRole::Voter, false, Some("a zone needs feature level 4")),
+        (TargetRole::Voter, true, None),
+        (TargetRole::Successor(id(2)), false, None),
+    ];
+    for (target_role, rejoins, expected) in cases {
+        let applicant = Applicant {
+            nonce: quorate_model::JoinNonce::new(1),
+            info: MemberInfo {
+                zone: Some("a".parse().unwrap()),
+                target_role,
+                ..info(7402)
+            },
+            quota: 0,
+            supported_level: FeatureLevel::NEWEST,
+            rejoins,
+        };
+        let problem = applicant.needs_upgrade(FeatureLevel::new(3));
+        assert_eq!(problem.as_ref().and_then(|text| text.split(',').next()), expected);
+        assert_eq!(applicant.needs_upgrade(FeatureLevel::SPARES), None);
+    }
+}
+
+#[test]
+fn spare_cannot_claim_a_reservation() {
+    let spare = MemberInfo {
+        target_role: TargetRole::Spare,
+        ..info(7402)
+    };
+    let problem = check_reservation(&member(2, 7402, MemberRole::Learner), &spare).unwrap_err();
+    assert!(problem.contains("is not a spare"), "{problem}");
 }

@@ -3,7 +3,7 @@
 use quorate_model::{MemberId, MemberLabel, Token};
 use quorate_state::{
     Command, ConsulCommand,
-    applied_entry::{AppliedEntry, LeaderChange, MemberSummary, MembersChange},
+    applied_entry::{AppliedEntry, ExchangeCause, LeaderChange, MemberSummary, MembersChange},
 };
 
 use super::{list, with_reason};
@@ -41,13 +41,17 @@ fn add_members(change: &MembersChange, events: &mut Vec<Event>) {
         events.push(with_members(event, member.id, [member].into_iter().chain(old)));
     };
     for member in &change.after {
-        let role = if member.is_voter { "voter" } else { "learner" };
+        let role = role_of(member);
         let (peer, client) = (&member.peer_address, &member.client_address);
         let old = change.before.iter().find(|old| old.id == member.id);
         let parts = [
             old.is_none().then(|| format!("joined as a {role} at {peer}")),
-            old.filter(|old| old.is_voter != member.is_voter)
-                .map(|_| format!("became a {role}")),
+            old.filter(|old| role_of(old) != role)
+                .map(|_| describe_exchange(change, member).unwrap_or_else(|| format!("became a {role}"))),
+            old.filter(|old| old.zone != member.zone).map(|_| match &member.zone {
+                Some(zone) => format!("is now in zone {zone}"),
+                None => "has no zone any more".to_owned(),
+            }),
             old.filter(|old| (&old.peer_address, &old.client_address) != (peer, client))
                 .map(|_| format!("moved to {peer} for members and {client} for clients")),
             old.and_then(|old| old.name.as_ref())
@@ -68,6 +72,28 @@ fn add_members(change: &MembersChange, events: &mut Vec<Event>) {
             add(Kind::Removed, old, None, "was removed");
         }
     }
+}
+
+fn role_of(member: &MemberSummary) -> &'static str {
+    match (member.is_voter, member.is_spare) {
+        (true, _) => "voter",
+        (false, true) => "spare",
+        (false, false) => "learner",
+    }
+}
+
+/// Describes the new role of `member`, if the leader has exchanged a voter for a spare.
+fn describe_exchange(change: &MembersChange, member: &MemberSummary) -> Option<String> {
+    let cause = match change.exchange? {
+        ExchangeCause::Silent => "was silent for too long",
+        ExchangeCause::Spread => "was in a zone with too many voters",
+    };
+    if member.is_spare {
+        return Some(format!("became a spare: it {cause}"));
+    }
+    let has_voted = |id| change.before.iter().any(|old| old.id == id && old.is_voter);
+    let replaced = change.after.iter().find(|it| it.is_spare && has_voted(it.id))?;
+    Some(format!("became a voter: member {} {cause}", label(replaced)))
 }
 
 fn label(member: &MemberSummary) -> MemberLabel {

@@ -12,7 +12,7 @@ use quorate_model::{
 };
 use quorate_state::{
     Command, CopyWrite, CopyWriter, EntryPosition, Exemption, KeyWrite, LeaseGrant, Mutation, Sender, State,
-    applied_entry::{AppliedEntry, LeaderCause, LeaderChange, MemberSummary, MembersChange},
+    applied_entry::{AppliedEntry, ExchangeCause, LeaderCause, LeaderChange, MemberSummary, MembersChange},
 };
 
 use self::samples::{Node, deregister, key, lapse, parts, register, set_override, spec, web, zone_out_target};
@@ -137,6 +137,8 @@ fn member(id: u64, is_voter: bool) -> MemberSummary {
         peer_address: format!("10.0.0.{id}:7400").parse().unwrap(),
         client_address: format!("10.0.0.{id}:7300").parse().unwrap(),
         is_voter,
+        is_spare: false,
+        zone: None,
         replaces: None,
     }
 }
@@ -314,6 +316,7 @@ fn leaders_have_their_cause_and_members_their_change() {
         members: Some(Box::new(MembersChange {
             before: vec![member(1, true), member(2, true), member(3, false)],
             after: vec![member(1, true), member(3, true), member(4, false)],
+            exchange: None,
         })),
         ..AppliedEntry::default()
     };
@@ -324,6 +327,27 @@ fn leaders_have_their_cause_and_members_their_change() {
         "member changed: member 3 (m3) became a voter",
         "member added: member 4 (m4) joined as a learner at 10.0.0.4:7400",
         "member removed: member 2 (m2) was removed",
+    ];
+    assert_eq!(lines(&entry), expected);
+}
+
+#[test]
+fn exchange_for_a_spare_names_the_voter_and_the_cause() {
+    let spare = |id| MemberSummary {
+        is_spare: true,
+        ..member(id, false)
+    };
+    let entry = AppliedEntry {
+        members: Some(Box::new(MembersChange {
+            before: vec![spare(1), member(2, true), spare(3)],
+            after: vec![spare(1), spare(2), member(3, true)],
+            exchange: Some(ExchangeCause::Silent),
+        })),
+        ..AppliedEntry::default()
+    };
+    let expected = [
+        "member changed: member 2 (m2) became a spare: it was silent for too long",
+        "member changed: member 3 (m3) became a voter: member 2 (m2) was silent for too long",
     ];
     assert_eq!(lines(&entry), expected);
 }

@@ -82,3 +82,27 @@ fn enforce_access_needs_an_administrator_and_a_protected_peer_port() {
     let config = load(&format!("{with_token}\npeer_network_is_private = true")).unwrap();
     assert!(config.access().enforces_access());
 }
+
+#[test]
+fn spare_joins_its_peers_and_invalid_settings_are_named() {
+    let config = load("peers = ['a:1']\nspare = true\nzone = 'b'").unwrap();
+    let StartMode::Join { role, .. } = config.start_mode() else {
+        panic!("a spare must not create a cluster");
+    };
+    assert_eq!(*role, JoinRole::Spare);
+    assert_eq!(config.zone().unwrap().as_str(), "b");
+    assert_eq!(config.replace_after().as_secs(), 300);
+    for (text, expected) in [
+        ("spare = true\nlearner = true", "a learner never votes"),
+        ("spare = true\nbootstrap = true", "must be a voter"),
+        ("spare = true\npeers = ['127.0.0.1:7400']", "requires --join"),
+        ("spare = true\njoin = ['a:1']\nreplace = 2", "role of the replaced"),
+        ("zone = 'a b'", "zone"),
+        ("replace_after = '1s'", "is too short"),
+        ("replace_after = '3600'", "with a unit"),
+        ("replace_after = '-5m'", "with a unit"),
+    ] {
+        let error = load(text).unwrap_err();
+        assert!(error.contains(expected), "{text}: {error}");
+    }
+}

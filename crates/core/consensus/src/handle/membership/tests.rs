@@ -9,6 +9,7 @@ fn id(id: u64) -> MemberId {
 fn info(id: u64, target_role: TargetRole) -> MemberInfo {
     MemberInfo {
         name: None,
+        zone: None,
         peer_address: format!("10.0.0.{id}:7400").parse().unwrap(),
         client_address: format!("10.0.0.{id}:7300").parse().unwrap(),
         target_role,
@@ -95,6 +96,11 @@ fn finish_removes_departed_voters_but_not_demoted_ones() {
     let leave = |ids: &[u64]| batch([ChangeMembers::RemoveNodes(ids.iter().copied().collect())], true);
     assert_eq!(finish([V, V, V, V]), leave(&[3]), "member 3 was removed or replaced");
     assert_eq!(finish([V, V, L, V]), leave(&[]), "member 3 was demoted");
+    assert_eq!(
+        finish([V, V, TargetRole::Spare, V]),
+        leave(&[]),
+        "member 3 became a spare"
+    );
 }
 
 #[test]

@@ -31,7 +31,7 @@ fn log_id() -> impl Strategy<Value = pb::LogId> {
 
 pub(in crate::network) fn member() -> impl Strategy<Value = pb::membership::Member> {
     (any::<u64>(), 1..=u16::MAX, any::<bool>(), 0..3_u64).prop_map(|(id, port, promote, replaces)| {
-        let (promote, replaces) = target_role_to_wire(target_role_from_wire(promote, replaces));
+        let (promote, replaces) = target_role_to_wire(target_role_from_wire(promote, replaces, false));
         pb::membership::Member {
             id,
             peer_address: format!("10.0.0.1:{port}"),
@@ -39,6 +39,8 @@ pub(in crate::network) fn member() -> impl Strategy<Value = pb::membership::Memb
             promote,
             replaces,
             name: if promote { "db".to_owned() } else { String::new() },
+            zone: if port < 20_000 { "a".to_owned() } else { String::new() },
+            spare: !promote && port < 40_000,
         }
     })
 }

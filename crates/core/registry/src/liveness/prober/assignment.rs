@@ -106,6 +106,7 @@ mod tests {
             id: member(*id),
             info: MemberInfo {
                 name: None,
+                zone: None,
                 client_address: "127.0.0.1:7300".parse().unwrap(),
                 peer_address: "127.0.0.1:7400".parse().unwrap(),
                 target_role: TargetRole::Voter,

@@ -21,6 +21,7 @@ fn members(count: u64) -> Vec<Member> {
             id: id(number),
             info: MemberInfo {
                 name: None,
+                zone: None,
                 peer_address: peer,
                 client_address: client,
                 target_role: TargetRole::Voter,

@@ -144,3 +144,13 @@ fn successor_of_the_only_voter_is_blocked_and_logged_once() {
     assert!(!is_new_problem(&mut last_problem, &reason));
     assert!(is_new_problem(&mut last_problem, "something else"));
 }
+
+#[test]
+fn spare_is_not_promoted_and_does_not_stay_the_leader() {
+    let spare = |number| with_target_role(TargetRole::Spare, learner(number, Some(LAST_LOG)));
+    assert_eq!(next(vec![voter(1), spare(2)], false), None);
+    assert_eq!(
+        next(vec![spare(1), voter(2)], false),
+        Some(PromoterStep::TransferLeadership)
+    );
+}

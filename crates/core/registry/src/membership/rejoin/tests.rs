@@ -66,3 +66,12 @@ fn replacement_that_has_lost_its_data_too_is_removed_first() {
     // The replacement itself repeats its request.
     assert_eq!(step(&members, 7403, Some(id(4))), RejoinStep::Join(successor));
 }
+
+#[test]
+fn replaced_voter_without_data_succeeds_its_spare_and_adds_no_voter() {
+    let members = [member(1, 7401, Voter), learner(2, 7403, TargetRole::Spare)];
+    assert_eq!(
+        step(&members, 7403, None),
+        RejoinStep::Join(TargetRole::Successor(id(2)))
+    );
+}
