@@ -40,6 +40,22 @@ tests:
           - labels: '{alertname="QuorateMemberNotReady", instance="not-ready"}'
             value: 1
 
+  - name: a cluster depends on a zone for more than 15 minutes
+    interval: 1m
+    input_series:
+      - series: quorate_survives_zone_loss{job="quorate", instance="1", lost_zone="a"}
+        values: 0x16
+      - series: quorate_survives_zone_loss{job="quorate", instance="2", lost_zone="a"}
+        values: 1x16
+      - series: quorate_survives_zone_loss{job="quorate", instance="1", lost_zone="b"}
+        values: 1 1 0x14
+    promql_expr_test:
+      - expr: count by (alertname, lost_zone) (ALERTS{alertstate="firing"})
+        eval_time: 16m
+        exp_samples:
+          - labels: '{alertname="QuorateDependsOnZone", lost_zone="a"}'
+            value: 1
+
   - name: a leader cannot commit
     interval: 1m
     input_series:

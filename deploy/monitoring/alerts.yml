@@ -66,6 +66,17 @@ groups:
           description: The cluster may tolerate fewer further failures. Run `quorate status` for the cause and what to do.
           runbook: docs/troubleshooting.md#problems-in-the-status
 
+      # Longer than a rolling restart, and than the replacement of a voter by a spare.
+      - alert: QuorateDependsOnZone
+        expr: min by (job, lost_zone) (quorate_survives_zone_loss) == 0
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.job }} does not survive the loss of zone {{ $labels.lost_zone }}"
+          description: The healthy voters of the other zones are no quorum. Repair the voters, or spread them over more zones.
+          runbook: docs/members.md#zones
+
       - alert: QuorateFrequentElections
         expr: max by (job) (delta(quorate_term[10m])) > 5
         labels:

@@ -1,6 +1,28 @@
 // Members, tokens and roles.
 
 import assert from "node:assert/strict";
+import { eventually } from "./support/cluster.js";
+
+/** @param {{ start: Function, open: Function }} fixtures */
+export async function members_page_shows_zones_spares_and_progress({ start, open }) {
+  const cluster = await start({ nodes: 0 });
+  const peers = `--peers=${[1, 2, 3].map((member) => cluster.peer(member))}`;
+  const kills = ["a", "b", "c"].map((zone, index) => cluster.serve(index + 1, zone, [peers, `--zone=${zone}`]));
+  await eventually(() => cluster.put("started", ""));
+  cluster.serve(4, "d", [`--join=${cluster.peer(1)}`, "--spare", "--zone=c"]);
+  const tab = await open(`${cluster.url()}/ui/#/members`);
+  tab.expected = /Failed to load resource/;
+  await tab.sees("Survives the loss of any zone", "quorum remains", "spare");
+  await tab.seesRows("Zones", ["a", "b", "c"]);
+  await kills[2]();
+  await tab.sees("Does not survive the loss of zone a or b", "quorum is lost");
+  // A real transfer would end before the page reads it.
+  const json = await eventually(() => cluster.call("GET", "members"));
+  json.members.at(-1).catchUp = { entriesBehind: 900, snapshotPercent: 40 };
+  await tab.page.route(/\/v1\/members/, (route) => route.fulfill({ json }));
+  await tab.sees("snapshot 40% sent");
+  await tab.audit();
+}
 
 export async function overview_shows_killed_members_until_the_last_one_is_gone({ start, open }) {
   const cluster = await start({ nodes: 3 });

@@ -66,7 +66,8 @@ pub(crate) use key::{
 pub(crate) use lease::{LeaseArgs, LeaseListArgs, LeaseShowArgs, LeaseVerb};
 pub(crate) use lock::{LockArgs, LockBreakArgs, LockListArgs, LockRunArgs, LockVerb};
 pub(crate) use member::{
-    AddArgs, KeepArgs, MemberArgs, MemberRefArgs, MemberVerb, PromoteArgs, ReplaceArgs, TransferLeaderArgs, UpdateArgs,
+    AddArgs, CanStopArgs, KeepArgs, MemberArgs, MemberRefArgs, MemberVerb, PromoteArgs, ReplaceArgs,
+    TransferLeaderArgs, UpdateArgs,
 };
 pub(crate) use migrate::{MigrateArgs, MigrateVerb};
 pub(crate) use mirror::{MirrorArgs, MirrorRunArgs, MirrorVerb, RemoteAddress, RemoteArgs};

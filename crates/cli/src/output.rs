@@ -76,7 +76,8 @@ pub(crate) use lease::{KeepAliveView, LeaseView, LeasesView, SessionsEndedView};
 pub(crate) use load_figures::LoadFiguresView;
 pub(crate) use member_names::{has_member_names, member_label, set_member_names};
 pub(crate) use members::{
-    LeaderTransferredView, MemberAddedView, MemberChangedView, MemberRemovedView, MembersKeptView, MembersView,
+    CanStopView, CatchUpView, LeaderTransferredView, MemberAddedView, MemberChangedView, MemberRemovedView,
+    MembersKeptView, MembersView,
 };
 pub(crate) use metrics::MetricsView;
 pub(crate) use migrate::MigrationView;

@@ -1,6 +1,6 @@
 //! Responses of the cluster as values of the model.
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 use quorate_model::{
     ClusterId, Epoch, Generation, LeaseId, LogIndex, MemberAddress, MemberId, MemberNames, NamespaceName,
@@ -197,6 +197,10 @@ pub struct StatusReport {
     pub verdict: Verdict,
     /// The problems that this member knows, the most severe first.
     pub problems: Vec<Problem>,
+    /// The zone of each member, and whether it is a spare.
+    pub details: BTreeMap<MemberId, MemberDetails>,
+    /// The zones that have voters, ordered by name.
+    pub zones: Vec<ZoneSurvival>,
 }
 
 /// The status of a member and its view of the cluster.

@@ -37,7 +37,7 @@ async function isFree(port) {
 /** A base port below those that the system assigns. The port itself is left for nginx. */
 async function freeBasePort() {
   for (let base = 20_000 + (process.pid % 40) * 200; ; base += 10) {
-    const free = await Promise.all([0, 1, 2, 3, 101, 102, 103].map((offset) => isFree(base + offset)));
+    const free = await Promise.all([0, 1, 2, 3, 4, 101, 102, 103, 104].map((offset) => isFree(base + offset)));
     if (free.every(Boolean)) return base;
   }
 }

@@ -167,6 +167,9 @@ async fn page_leads_from_the_package_to_a_secure_cluster_a_replaced_member_and_a
 
     site.follow("Schedule backups", &NODES).await;
     site.drill().await;
+    for node in NODES {
+        site.follow("Restart a node", &[node]).await;
+    }
 
     site.hosts.retain(|host| host.name() != "node-3");
     site.hosts.push(start("node-3").unwrap());

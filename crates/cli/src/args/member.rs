@@ -4,7 +4,7 @@ use std::{num::ParseIntError, time::Duration};
 
 use clap::{Args, Subcommand};
 use quorate_client::TargetRole;
-use quorate_model::{MemberAddress, MemberRef};
+use quorate_model::{MemberAddress, MemberRef, ZoneName};
 
 use super::duration;
 use crate::failure::Failure;
@@ -21,6 +21,11 @@ pub(crate) struct MemberArgs {
 pub(crate) enum MemberVerb {
     /// List the members as the leader sees them.
     List,
+    /// Check whether members can be stopped now.
+    ///
+    /// Exits with 0 only if the other voters are a healthy and current quorum. Contacts each of them at its client
+    /// address, and changes nothing.
+    CanStop(CanStopArgs),
     /// Add a node that has not started yet, and print its member id.
     ///
     /// The node that later joins from this peer address becomes that member. A node that joins without having been
@@ -45,6 +50,23 @@ pub(crate) enum MemberVerb {
     Promote(PromoteArgs),
     /// Make a voter a learner.
     Demote(MemberRefArgs),
+}
+
+/// See [`MemberVerb::CanStop`].
+#[derive(Debug, Args)]
+pub(crate) struct CanStopArgs {
+    /// The names or ids of the members that are to stop together.
+    #[arg(value_name = "MEMBER", required_unless_present = "zone")]
+    pub(crate) members: Vec<MemberRef>,
+    /// All members of this zone. Can be repeated.
+    #[arg(long, value_name = "ZONE")]
+    pub(crate) zone: Vec<ZoneName>,
+    /// Wait until the members can be stopped.
+    #[arg(long)]
+    pub(crate) wait: bool,
+    /// The timeout of --wait, such as `60s` or `10m`.
+    #[arg(long, value_parser = duration::parse, value_name = "TIME", default_value = "60s", requires = "wait")]
+    pub(crate) wait_timeout: Duration,
 }
 
 /// See [`MemberVerb::Add`].

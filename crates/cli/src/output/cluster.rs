@@ -2,13 +2,14 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use quorate_client::{ClusterResponse, Role, Status, StatusReport};
+use quorate_client::{ClusterResponse, MemberDetails, Role, Status, StatusReport, ZoneSurvival};
 use quorate_model::{LogIndex, MemberAddress, MemberId};
 use serde::Serialize;
 
 use super::{
     format::{duration_text, milliseconds, or_dash, value_or_dash},
     member_names::{member_label, member_name},
+    members::MemberDetailsView,
     table::{Column, table},
     verdict::{Diagnosis, best_informed},
     view::Detail,
@@ -21,6 +22,10 @@ pub(crate) struct MemberStatuses {
     pub(crate) responses: Vec<ClusterResponse<Status>>,
     /// The verdict and the problems in each response.
     pub(super) diagnoses: BTreeMap<MemberId, Diagnosis>,
+    /// The details of the members in each response.
+    pub(super) details: BTreeMap<MemberId, BTreeMap<MemberId, MemberDetails>>,
+    /// The zones in each response.
+    pub(super) zones: BTreeMap<MemberId, Vec<ZoneSurvival>>,
     /// The error at each address without a response.
     pub(crate) errors: Vec<(MemberAddress, String)>,
 }
@@ -43,6 +48,8 @@ struct MemberStatusView {
     name: String,
     client_address: String,
     voter: bool,
+    #[serde(flatten)]
+    details: MemberDetailsView,
     role: &'static str,
     ready: Option<bool>,
     revision: Option<u64>,
@@ -62,7 +69,12 @@ struct MemberStatusView {
 const COLUMNS: &[Column<MemberStatusView>] = &[
     Column::new("MEMBER", |member| member.id.to_string()),
     Column::new("NAME", |member| or_dash(&member.name)),
-    Column::new("ROLE", |member| member.role_text().to_owned()),
+    Column::new("ROLE", |member| member.details.role_or(member.role_text())),
+    Column::optional(
+        "ZONE",
+        |member| !member.details.zone.is_empty(),
+        |member| or_dash(&member.details.zone),
+    ),
     Column::new("READY", |member| {
         value_or_dash(member.ready.map(|ready| if ready { "yes" } else { "no" }))
     }),
@@ -87,6 +99,8 @@ impl MemberStatuses {
     pub(crate) fn add(&mut self, ClusterResponse { header, value: report }: ClusterResponse<StatusReport>) {
         if !self.has_responded(header.member_id) {
             self.diagnoses.insert(header.member_id, (&report).into());
+            self.details.insert(header.member_id, report.details);
+            self.zones.insert(header.member_id, report.zones);
             let value = report.status;
             self.responses.push(ClusterResponse { header, value });
         }
@@ -100,6 +114,12 @@ impl MemberStatuses {
 
     pub(super) fn diagnosis(&self, id: MemberId) -> Diagnosis {
         self.diagnoses.get(&id).cloned().unwrap_or_default()
+    }
+
+    /// The details of the member `id`, according to `response`.
+    pub(super) fn details_in(&self, response: &ClusterResponse<Status>, id: MemberId) -> MemberDetailsView {
+        let details = self.details.get(&response.header.member_id);
+        MemberDetailsView::new(details.and_then(|details| details.get(&id)))
     }
 
     fn has_responded(&self, id: MemberId) -> bool {
@@ -134,6 +154,7 @@ impl ClusterStatusView {
                     peer_address: member.peer_address.to_string(),
                     matched_index: member.matched_index.map(LogIndex::get),
                     voter: member.voter,
+                    details: newest.map(|it| all.details_in(it, member.id)).unwrap_or_default(),
                     role: response.map_or("", |response| response.value.role.as_str()),
                     ready: response.map(|response| response.value.ready),
                     revision,

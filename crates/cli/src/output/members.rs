@@ -1,7 +1,14 @@
 //! Members of the cluster.
 
-use quorate_client::{ClusterResponse, LeaderTransferred, Member, MemberAdded, MemberList, MemberRemoved};
-use quorate_model::LogIndex;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+};
+
+use quorate_client::{
+    CatchUp, ClusterResponse, LeaderTransferred, Member, MemberAdded, MemberDetails, MemberList, MemberRemoved,
+};
+use quorate_model::{LogIndex, MemberId};
 use serde::Serialize;
 
 use super::{
@@ -20,6 +27,35 @@ pub(crate) struct MembersView {
     members: Vec<MemberView>,
     last_log_index: u64,
     changing: bool,
+}
+
+/// The output of `member can-stop`.
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct CanStopView {
+    can_stop: bool,
+    member_ids: Vec<u64>,
+    reasons: Vec<String>,
+}
+
+/// The progress of a member that is catching up.
+#[derive(Debug, Clone, Copy, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct CatchUpView {
+    entries_behind: u64,
+    snapshot_percent: Option<u32>,
+}
+
+/// The properties that only some members have.
+#[derive(Debug, Default, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct MemberDetailsView {
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub(super) zone: String,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(super) spare: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) catch_up: Option<CatchUpView>,
 }
 
 /// The output of `member add`.
@@ -85,6 +121,8 @@ pub(super) struct MemberView {
     matched_index: Option<u64>,
     last_heard_ms: Option<u64>,
     calling: &'static str,
+    #[serde(flatten)]
+    pub(super) details: MemberDetailsView,
     /// `leader`, `voter` or `learner`.
     #[serde(skip)]
     role: &'static str,
@@ -96,8 +134,13 @@ pub(super) struct MemberView {
 const COLUMNS: &[Column<MemberView>] = &[
     Column::new("MEMBER", |member| member.id.to_string()),
     Column::new("NAME", |member| or_dash(&member.name)),
-    Column::new("ROLE", |member| member.role.to_owned()),
-    Column::wide("TARGET ROLE", |member| member.calling.to_owned()),
+    Column::new("ROLE", |member| member.details.role_or(member.role)),
+    Column::wide("TARGET ROLE", |member| member.details.role_or(member.calling)),
+    Column::optional(
+        "ZONE",
+        |member| !member.details.zone.is_empty(),
+        |member| or_dash(&member.details.zone),
+    ),
     Column::new("CLIENT ADDRESS", |member| member.client_address.clone()),
     Column::wide("PEER ADDRESS", |member| member.peer_address.clone()),
     Column::new("MATCHED INDEX", |member| value_or_dash(member.matched_index)),
@@ -105,7 +148,21 @@ const COLUMNS: &[Column<MemberView>] = &[
         let silence = member.is_silent.then(|| "no response".to_owned());
         value_or_dash(member.last_heard_ms.map(|ms| format!("{ms} ms ago")).or(silence))
     }),
+    Column::optional(
+        "CATCHING UP",
+        |member| member.details.catch_up.is_some(),
+        |member| value_or_dash(member.details.catch_up),
+    ),
 ];
+
+impl View for CanStopView {
+    fn text(&self, _detail: Detail) -> String {
+        let labels: Vec<String> = self.member_ids.iter().map(|id| member_label(*id).to_string()).collect();
+        let noun = if labels.len() == 1 { "member" } else { "members" };
+        let answer = if self.can_stop { "can" } else { "cannot" };
+        format!("{noun} {} {answer} stop now", labels.join(", "))
+    }
+}
 
 impl View for MembersView {
     fn text(&self, detail: Detail) -> String {
@@ -166,6 +223,69 @@ impl View for LeaderTransferredView {
     }
 }
 
+// === impl CanStopView ===
+
+impl CanStopView {
+    pub(crate) fn new(members: &BTreeSet<MemberId>, reasons: &[String]) -> Self {
+        Self {
+            can_stop: reasons.is_empty(),
+            member_ids: members.iter().copied().map(MemberId::get).collect(),
+            reasons: reasons.to_vec(),
+        }
+    }
+}
+
+// === impl CatchUpView ===
+
+impl From<CatchUp> for CatchUpView {
+    fn from(progress: CatchUp) -> Self {
+        Self {
+            entries_behind: progress.entries_behind,
+            snapshot_percent: progress.snapshot_percent,
+        }
+    }
+}
+
+impl fmt::Display for CatchUpView {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.snapshot_percent {
+            Some(percent) => write!(f, "snapshot {percent}% sent"),
+            None => write!(f, "{} entries left", self.entries_behind),
+        }
+    }
+}
+
+// === impl MemberDetailsView ===
+
+impl MemberDetailsView {
+    pub(super) fn new(details: Option<&MemberDetails>) -> Self {
+        details.map_or_else(Self::default, |details| Self {
+            zone: details.zone.as_ref().map(ToString::to_string).unwrap_or_default(),
+            spare: details.spare,
+            catch_up: details.catch_up.map(CatchUpView::from),
+        })
+    }
+
+    /// Returns `spare` for a learner that is one, and otherwise `role`.
+    pub(super) fn role_or(&self, role: &str) -> String {
+        let role = if self.spare && role == "learner" { "spare" } else { role };
+        role.to_owned()
+    }
+}
+
+// === impl MembersView ===
+
+impl MembersView {
+    pub(crate) fn with_details(mut self, details: &BTreeMap<MemberId, MemberDetails>) -> Self {
+        for member in &mut self.members {
+            let id = MemberId::try_from(member.id).ok();
+            member.details = MemberDetailsView::new(id.and_then(|id| details.get(&id)));
+            member.is_silent &= member.details.catch_up.is_none();
+        }
+        self
+    }
+}
+
 // === impl MembersKeptView ===
 
 impl MembersKeptView {
@@ -213,6 +333,7 @@ impl MemberView {
             matched_index: member.matched_index.map(LogIndex::get),
             last_heard_ms: member.last_heard_ms,
             calling: member.calling.as_str(),
+            details: MemberDetailsView::default(),
             is_silent: false,
             role: match (member.voter, id == leader_id) {
                 (true, true) => "leader",
@@ -310,6 +431,19 @@ mod tests {
         let view = MembersView::from(&response(list));
         check("member-list", &view);
         check_width(&view);
+
+        let (mut details, mut progress) = (MemberDetails::default(), CatchUp::default());
+        progress.snapshot_percent = Some(40);
+        (details.zone, details.spare, details.catch_up) = ("east".parse().ok(), true, Some(progress));
+        let details = BTreeMap::from([(MemberId::try_from(4).unwrap(), details)]);
+        let text = view.with_details(&details).text(Detail::Brief);
+        let row = text.lines().nth(3).unwrap();
+        assert!(
+            ["spare", "east", "snapshot 40% sent"]
+                .iter()
+                .all(|cell| row.contains(cell)),
+            "{text}"
+        );
     }
 
     #[test]

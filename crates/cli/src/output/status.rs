@@ -86,6 +86,7 @@ impl View for StatusView {
         let mut parts = vec![
             self.verdict.line(),
             self.cluster.table(detail),
+            self.verdict.zone_table(detail),
             problems.join("\n"),
             member.join("\n"),
         ];
@@ -109,7 +110,11 @@ impl StatusView {
             role: status.role.as_str(),
             ready: status.ready,
             members: members
-                .map(|member| MemberView::new(member, header.leader_id))
+                .map(|member| {
+                    let mut view = MemberView::new(member, header.leader_id);
+                    view.details = all.details_in(response, member.id);
+                    view
+                })
                 .collect(),
             details: has_details.then(|| status.into()),
             cluster: ClusterStatusView::new(all),

@@ -4,7 +4,13 @@ use quorate_client::{ClusterResponse, Role, Status, StatusReport, Verdict};
 use quorate_model::MemberId;
 use serde::Serialize;
 
-use super::{cluster::MemberStatuses, format::count_text, member_label};
+use super::{
+    cluster::MemberStatuses,
+    format::count_text,
+    member_label,
+    table::{Column, table},
+    view::Detail,
+};
 
 /// The kind of problem with which a member cannot speak for the cluster: it may be the only one that is cut off.
 const NO_QUORUM: &str = "no-quorum";
@@ -33,9 +39,28 @@ pub(super) struct ProblemView {
 pub(super) struct VerdictView {
     verdict: &'static str,
     problems: Vec<ProblemView>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    zones: Vec<ZoneView>,
     #[serde(skip)]
     reason: String,
 }
+
+#[derive(Debug, Serialize)]
+struct ZoneView {
+    zone: String,
+    voters: u32,
+    survives: Option<bool>,
+}
+
+const ZONE_COLUMNS: &[Column<ZoneView>] = &[
+    Column::new("ZONE", |zone| zone.zone.clone()),
+    Column::new("VOTERS", |zone| zone.voters.to_string()),
+    Column::new("CLUSTER SURVIVES ITS LOSS", |zone| {
+        zone.survives
+            .map_or("unknown", |yes| if yes { "yes" } else { "no" })
+            .to_owned()
+    }),
+];
 
 // === impl Diagnosis ===
 
@@ -73,6 +98,13 @@ impl VerdictView {
             let own = diagnosis.problems.iter().filter(is_own);
             problems.extend(own.filter(|own| !listed.contains(&own.kind)).cloned());
         }
+        let zones = all.zones.get(&best.header.member_id).into_iter().flatten();
+        let zones = zones.map(|it| ZoneView {
+            zone: it.zone.to_string(),
+            voters: it.voters,
+            survives: it.survives,
+        });
+        let zones: Vec<ZoneView> = zones.collect();
         let (verdict, reason) = if verdict == Verdict::Unavailable {
             let member = member_label(best.header.member_id.get());
             (verdict, format!("writes fail, according to member {member}"))
@@ -84,17 +116,26 @@ impl VerdictView {
         } else if let Some(doubt) = best.value.members.iter().find_map(|member| doubt(all, member.id)) {
             (Verdict::Unknown, doubt)
         } else {
-            (verdict, tolerance(&best.value))
+            (verdict, tolerance(&best.value) + &zone_tolerance(&zones))
         };
         Self {
             verdict: verdict.as_str(),
             problems,
+            zones,
             reason,
         }
     }
 
     pub(super) fn line(&self) -> String {
         format!("{}: {}", self.verdict, self.reason)
+    }
+
+    /// Empty if no voter has a zone.
+    pub(super) fn zone_table(&self, detail: Detail) -> String {
+        if self.zones.is_empty() {
+            return String::new();
+        }
+        table(ZONE_COLUMNS, &self.zones, detail)
     }
 
     /// Each problem, with its remedy below it.
@@ -137,4 +178,19 @@ fn tolerance(status: &Status) -> String {
         spare => count_text(spare, "failure"),
     };
     format!("{}, survives {failures}", count_text(voters, "voter"))
+}
+
+/// Continues the text of [`tolerance`].
+fn zone_tolerance(zones: &[ZoneView]) -> String {
+    let fatal = zones.iter().filter(|zone| zone.survives == Some(false));
+    let fatal: Vec<&str> = fatal.map(|zone| zone.zone.as_str()).collect();
+    if zones.is_empty() {
+        String::new()
+    } else if !fatal.is_empty() {
+        format!("; does not survive the loss of zone {}", fatal.join(" or "))
+    } else if zones.iter().all(|zone| zone.survives.is_some()) {
+        " or the loss of any zone".to_owned()
+    } else {
+        "; some voters have no zone".to_owned()
+    }
 }

@@ -1,11 +1,12 @@
 //! Member commands.
 
+mod can_stop;
 pub(super) mod keep;
 
 use std::{future::Future, time::Duration};
 
-use quorate_client::{ClusterResponse, Error, Member, TargetRole};
-use quorate_model::{LogIndex, MemberId, MemberRef};
+use quorate_client::{ChangeReport, ClusterResponse, Error, Member, TargetRole};
+use quorate_model::{LogIndex, MemberId, MemberName, MemberNames, MemberRef};
 use tokio::time::{Instant, sleep};
 
 use super::Context;
@@ -13,8 +14,8 @@ use crate::{
     args::{AddArgs, MemberArgs, MemberRefArgs, MemberVerb, PromoteArgs, ReplaceArgs, TransferLeaderArgs, UpdateArgs},
     failure::Failure,
     output::{
-        LeaderTransferredView, MemberAddedView, MemberChangedView, MemberRemovedView, MembersView, ProgressLine,
-        member_label,
+        CatchUpView, LeaderTransferredView, MemberAddedView, MemberChangedView, MemberRemovedView, MembersView,
+        ProgressLine, member_label,
     },
 };
 
@@ -53,6 +54,7 @@ impl AwaitedState {
 pub(super) async fn run(context: &Context, args: &MemberArgs) -> Result<(), Failure> {
     match &args.verb {
         MemberVerb::List => list(context).await,
+        MemberVerb::CanStop(args) => Box::pin(can_stop::run(context, args)).await,
         MemberVerb::Add(args) => add(context, args).await,
         MemberVerb::Remove(args) => remove(context, args).await,
         MemberVerb::Keep(args) => keep::run(context, args).await,
@@ -60,7 +62,7 @@ pub(super) async fn run(context: &Context, args: &MemberArgs) -> Result<(), Fail
         MemberVerb::Update(args) => update(context, args).await,
         MemberVerb::Promote(args) => promote(context, args).await,
         MemberVerb::Demote(MemberRefArgs { id }) => {
-            print_change(context, context.client.demote_member(find(context, id).await?)).await
+            print_change(context, context.client.demote_member_report(find(context, id).await?)).await
         }
     }
 }
@@ -71,7 +73,10 @@ async fn find(context: &Context, member: &MemberRef) -> Result<MemberId, Failure
         MemberRef::Id(id) => return Ok(*id),
         MemberRef::Name(name) => name,
     };
-    let names = context.status_report().await?.value.names;
+    find_name(&context.status_report().await?.value.names, name)
+}
+
+fn find_name(names: &MemberNames, name: &MemberName) -> Result<MemberId, Failure> {
     names.find(name).map_err(|error| {
         let problem = error.problem().to_owned();
         if names.matching(name).is_empty() {
@@ -82,17 +87,29 @@ async fn find(context: &Context, member: &MemberRef) -> Result<MemberId, Failure
     })
 }
 
+/// Prints the warnings of a change, and returns its result.
+fn print_warnings<T>(response: ClusterResponse<ChangeReport<T>>) -> ClusterResponse<T> {
+    for warning in &response.value.warnings {
+        crate::output::print_message(format_args!("warning: {warning}"));
+    }
+    ClusterResponse {
+        header: response.header,
+        value: response.value.result,
+    }
+}
+
 async fn list(context: &Context) -> Result<(), Failure> {
-    let response = context.send(context.client.list_members()).await?;
+    let ClusterResponse { header, value: report } = context.send(context.client.member_report()).await?;
     context.load_names().await;
-    context.print(&MembersView::from(&response))
+    let value = report.list;
+    context.print(&MembersView::from(&ClusterResponse { header, value }).with_details(&report.details))
 }
 
 async fn add(context: &Context, args: &AddArgs) -> Result<(), Failure> {
     let adding = context
         .client
-        .add_member(&args.peer_address, &args.client_address, args.target_role());
-    let response = context.send(adding).await?;
+        .add_member_report(&args.peer_address, &args.client_address, args.target_role());
+    let response = print_warnings(context.send(adding).await?);
     // Printed before waiting: the id is needed even if the node does not join in time.
     context.print(&MemberAddedView::from(&response))?;
     match args.wait.timeout() {
@@ -108,7 +125,7 @@ async fn remove(context: &Context, args: &MemberRefArgs) -> Result<(), Failure> 
         let member = list.value.members.iter().find(|member| member.id == id);
         member.is_some_and(|it| (it.voter || it.last_heard_ms.is_some()) && keep::silence(list, it) > SILENCE_MAX)
     });
-    let response = context.send(context.client.remove_member(id)).await?;
+    let response = print_warnings(context.send(context.client.remove_member_report(id)).await?);
     if is_silent {
         crate::output::print_message(format_args!(
             "warning: member {id} does not respond, and may not learn of its removal: stop its process, or it keeps \
@@ -127,7 +144,7 @@ async fn replace(context: &Context, args: &ReplaceArgs) -> Result<(), Failure> {
     if let Some(time) = args.wait.timeout() {
         wait(context, new, AwaitedState::CaughtUp, time).await?;
     }
-    print_change(context, context.client.replace_member(old, new)).await
+    print_change(context, context.client.replace_member_report(old, new)).await
 }
 
 async fn update(context: &Context, args: &UpdateArgs) -> Result<(), Failure> {
@@ -140,7 +157,7 @@ async fn update(context: &Context, args: &UpdateArgs) -> Result<(), Failure> {
         context
             .client
             .update_member(find(context, id).await?, peer_address.as_ref(), client_address.as_ref());
-    print_change(context, updating).await
+    context.print(&MemberChangedView::from(&context.send(updating).await?))
 }
 
 async fn promote(context: &Context, args: &PromoteArgs) -> Result<(), Failure> {
@@ -148,14 +165,14 @@ async fn promote(context: &Context, args: &PromoteArgs) -> Result<(), Failure> {
     if let Some(time) = args.wait.timeout() {
         wait(context, id, AwaitedState::CaughtUp, time).await?;
     }
-    print_change(context, context.client.promote_member(id)).await
+    print_change(context, context.client.promote_member_report(id)).await
 }
 
 async fn print_change(
     context: &Context,
-    request: impl Future<Output = Result<ClusterResponse<()>, Error>>,
+    request: impl Future<Output = Result<ClusterResponse<ChangeReport<()>>, Error>>,
 ) -> Result<(), Failure> {
-    let response = context.send(request).await?;
+    let response = print_warnings(context.send(request).await?);
     context.print(&MemberChangedView::from(&response))
 }
 
@@ -174,13 +191,15 @@ async fn wait(context: &Context, id: MemberId, awaited: AwaitedState, time: Dura
     context.load_names().await;
     let (mut progress, label) = (ProgressLine::start(), member_label(id.get()));
     loop {
-        let missing = match context.client.list_members().await {
+        let missing = match context.client.member_report().await {
             Ok(response) => {
-                let list = response.value;
+                let catch_up = response.value.details.get(&id).and_then(|details| details.catch_up);
+                let behind = catch_up.map(|it| format!("member {label} is catching up: {}", CatchUpView::from(it)));
+                let list = response.value.list;
                 let member = list.members.iter().find(|member| member.id == id);
                 member.map_or_else(
                     || Some(format!("member {label} is not in the cluster")),
-                    |member| missing_condition(member, list.last_log_index, awaited),
+                    |member| behind.or_else(|| missing_condition(member, list.last_log_index, awaited)),
                 )
             }
             Err(error) => Some(error.to_string()),

@@ -9,8 +9,8 @@ use quorate_proto::cluster::{self as pb, cluster_client::ClusterClient};
 
 use super::Client;
 use crate::{
-    ClusterResponse, Error, LeaderTransferred, MemberAdded, MemberList, MemberRemoved, TargetRole, UpgradeFinished,
-    UpgradeReport, UpgradeStatus, rpc::RequestKind,
+    ChangeReport, ClusterResponse, Error, LeaderTransferred, MemberAdded, MemberList, MemberRemoved, MemberReport,
+    TargetRole, UpgradeFinished, UpgradeReport, UpgradeStatus, rpc::RequestKind,
 };
 
 // === impl Client ===
@@ -18,6 +18,11 @@ use crate::{
 impl Client {
     /// Lists the members as the leader sees them, with their replication progress.
     pub async fn list_members(&self) -> Result<ClusterResponse<MemberList>, Error> {
+        Ok(self.member_report().await?.map(|report| report.list))
+    }
+
+    /// Like [`list_members`](Self::list_members), with names, zones, spares and the progress of catching up.
+    pub async fn member_report(&self) -> Result<ClusterResponse<MemberReport>, Error> {
         let send = |channel, request| async move { ClusterClient::new(channel).list_members(request).await };
         self.rpc
             .call(RequestKind::Lookup, pb::ListMembersRequest {}, send)
@@ -32,6 +37,19 @@ impl Client {
         client_address: &MemberAddress,
         target_role: TargetRole,
     ) -> Result<ClusterResponse<MemberAdded>, Error> {
+        let response = self
+            .add_member_report(peer_address, client_address, target_role)
+            .await?;
+        Ok(response.map(|report| report.result))
+    }
+
+    /// Like [`add_member`](Self::add_member), with warnings.
+    pub async fn add_member_report(
+        &self,
+        peer_address: &MemberAddress,
+        client_address: &MemberAddress,
+        target_role: TargetRole,
+    ) -> Result<ClusterResponse<ChangeReport<MemberAdded>>, Error> {
         let request = pb::AddMemberRequest {
             peer_address: peer_address.to_string(),
             client_address: client_address.to_string(),
@@ -43,6 +61,15 @@ impl Client {
 
     /// Removes a member from the cluster permanently.
     pub async fn remove_member(&self, id: MemberId) -> Result<ClusterResponse<MemberRemoved>, Error> {
+        let response = self.remove_member_report(id).await?;
+        Ok(response.map(|report| report.result))
+    }
+
+    /// Like [`remove_member`](Self::remove_member), with warnings.
+    pub async fn remove_member_report(
+        &self,
+        id: MemberId,
+    ) -> Result<ClusterResponse<ChangeReport<MemberRemoved>>, Error> {
         let request = pb::RemoveMemberRequest { member_id: id.get() };
         let send = |channel, request| async move { ClusterClient::new(channel).remove_member(request).await };
         self.rpc.call(RequestKind::Write, request, send).await
@@ -50,6 +77,16 @@ impl Client {
 
     /// Replaces the member `old`, which is removed permanently, by the member `new`, which has already joined.
     pub async fn replace_member(&self, old: MemberId, new: MemberId) -> Result<ClusterResponse<()>, Error> {
+        let response = self.replace_member_report(old, new).await?;
+        Ok(response.map(|report| report.result))
+    }
+
+    /// Like [`replace_member`](Self::replace_member), with warnings.
+    pub async fn replace_member_report(
+        &self,
+        old: MemberId,
+        new: MemberId,
+    ) -> Result<ClusterResponse<ChangeReport<()>>, Error> {
         let request = pb::ReplaceMemberRequest {
             old_id: old.get(),
             new_id: new.get(),
@@ -78,6 +115,12 @@ impl Client {
 
     /// Makes a learner a voter.
     pub async fn promote_member(&self, id: MemberId) -> Result<ClusterResponse<()>, Error> {
+        let response = self.promote_member_report(id).await?;
+        Ok(response.map(|report| report.result))
+    }
+
+    /// Like [`promote_member`](Self::promote_member), with warnings.
+    pub async fn promote_member_report(&self, id: MemberId) -> Result<ClusterResponse<ChangeReport<()>>, Error> {
         let request = pb::PromoteMemberRequest { member_id: id.get() };
         let send = |channel, request| async move { ClusterClient::new(channel).promote_member(request).await };
         self.rpc.call(RequestKind::Write, request, send).await
@@ -85,6 +128,12 @@ impl Client {
 
     /// Makes a voter a learner.
     pub async fn demote_member(&self, id: MemberId) -> Result<ClusterResponse<()>, Error> {
+        let response = self.demote_member_report(id).await?;
+        Ok(response.map(|report| report.result))
+    }
+
+    /// Like [`demote_member`](Self::demote_member), with warnings.
+    pub async fn demote_member_report(&self, id: MemberId) -> Result<ClusterResponse<ChangeReport<()>>, Error> {
         let request = pb::DemoteMemberRequest { member_id: id.get() };
         let send = |channel, request| async move { ClusterClient::new(channel).demote_member(request).await };
         self.rpc.call(RequestKind::Write, request, send).await

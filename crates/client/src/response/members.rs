@@ -1,6 +1,8 @@
 //! Responses about members.
 
-use quorate_model::{LogIndex, MemberId};
+use std::collections::BTreeMap;
+
+use quorate_model::{LogIndex, MemberId, MemberNames, ZoneName};
 use quorate_proto::{
     cluster as pb,
     convert::{FieldContext as _, InvalidField},
@@ -17,6 +19,62 @@ pub struct MemberList {
     pub last_log_index: LogIndex,
     /// Whether a change of the voters is in progress. The leader completes it.
     pub changing: bool,
+}
+
+/// The members as the leader sees them, with their names and details.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct MemberReport {
+    /// The members.
+    pub list: MemberList,
+    /// Their names.
+    pub names: MemberNames,
+    /// Their details.
+    pub details: BTreeMap<MemberId, MemberDetails>,
+}
+
+/// The properties of a member that versions from 0.4.0 report.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct MemberDetails {
+    /// Its zone.
+    pub zone: Option<ZoneName>,
+    /// Whether it is a learner that takes the vote of a silent voter.
+    pub spare: bool,
+    /// Present in a [`MemberReport`] while the member responds and is far behind the leader.
+    pub catch_up: Option<CatchUp>,
+}
+
+/// The progress of a member that is catching up.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct CatchUp {
+    /// The log entries that it lacks.
+    pub entries_behind: u64,
+    /// How much of a snapshot the leader has sent; 100 while the member installs it.
+    pub snapshot_percent: Option<u32>,
+}
+
+/// Whether the cluster survives the loss of a zone.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ZoneSurvival {
+    /// The zone.
+    pub zone: ZoneName,
+    /// The number of its voters.
+    pub voters: u32,
+    /// Whether the healthy voters of the other zones are a quorum; absent if that is unknown.
+    pub survives: Option<bool>,
+}
+
+/// The result of a change of the members, with its warnings.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ChangeReport<T> {
+    /// The result.
+    pub result: T,
+    /// For people: the zones whose loss the cluster no longer survives.
+    pub warnings: Vec<String>,
 }
 
 /// The target role of a member.
@@ -48,6 +106,40 @@ pub struct MemberRemoved {
 pub struct LeaderTransferred {
     /// The new leader.
     pub leader_id: MemberId,
+}
+
+pub(super) fn names_of(members: &[pb::Member]) -> MemberNames {
+    let names = members
+        .iter()
+        .filter_map(|member| Some((member.id.try_into().ok()?, member.name.parse().ok()?)));
+    names.collect()
+}
+
+pub(super) fn details_of(members: &[pb::Member]) -> BTreeMap<MemberId, MemberDetails> {
+    let entries = members.iter().filter_map(|member| {
+        let details = MemberDetails {
+            zone: member.zone.parse().ok(),
+            spare: member.spare,
+            catch_up: member.catch_up.as_ref().map(|progress| CatchUp {
+                entries_behind: progress.entries_behind,
+                snapshot_percent: progress.snapshot_percent,
+            }),
+        };
+        Some((MemberId::try_from(member.id).ok()?, details))
+    });
+    entries.collect()
+}
+
+// === impl ZoneSurvival ===
+
+impl ZoneSurvival {
+    pub(super) fn parse(message: &pb::ZoneSurvival) -> Option<Self> {
+        Some(Self {
+            zone: message.zone.parse().ok()?,
+            voters: message.voters,
+            survives: message.survives,
+        })
+    }
 }
 
 // === impl TargetRole ===
@@ -151,3 +243,33 @@ impl TryFrom<pb::TransferLeaderResponse> for ClusterResponse<LeaderTransferred> 
         Self::new(message.header, LeaderTransferred { leader_id })
     }
 }
+
+impl TryFrom<pb::ListMembersResponse> for ClusterResponse<MemberReport> {
+    type Error = InvalidField;
+
+    fn try_from(message: pb::ListMembersResponse) -> Result<Self, InvalidField> {
+        let (names, details) = (names_of(&message.members), details_of(&message.members));
+        let response = ClusterResponse::<MemberList>::try_from(message)?;
+        Ok(response.map(|list| MemberReport { list, names, details }))
+    }
+}
+
+macro_rules! change_report {
+    ($message:ty, $result:ty) => {
+        impl TryFrom<$message> for ClusterResponse<ChangeReport<$result>> {
+            type Error = InvalidField;
+
+            fn try_from(mut message: $message) -> Result<Self, InvalidField> {
+                let warnings = std::mem::take(&mut message.warnings);
+                let response = ClusterResponse::<$result>::try_from(message)?;
+                Ok(response.map(|result| ChangeReport { result, warnings }))
+            }
+        }
+    };
+}
+
+change_report!(pb::AddMemberResponse, MemberAdded);
+change_report!(pb::RemoveMemberResponse, MemberRemoved);
+change_report!(pb::ReplaceMemberResponse, ());
+change_report!(pb::PromoteMemberResponse, ());
+change_report!(pb::DemoteMemberResponse, ());

@@ -12,7 +12,8 @@ use quorate_proto::{
 use super::{
     CheckReported, ClusterResponse, Deregistered, Header, InstanceUpdated, Instances, Leader, LeaseStatus, Member,
     NamespaceSummary, Problem, ProcessStatus, RegisterChange, Registered, Role, ServiceSummary, SilentMember, Status,
-    StatusReport, TargetRole, Verdict,
+    StatusReport, TargetRole, Verdict, ZoneSurvival,
+    members::{details_of, names_of},
 };
 
 /// A page of a list, with the token of the next page.
@@ -231,9 +232,9 @@ impl TryFrom<cluster_pb::StatusResponse> for ClusterResponse<StatusReport> {
     fn try_from(mut message: cluster_pb::StatusResponse) -> Result<Self, InvalidField> {
         let verdict = Verdict::from_name(&message.verdict);
         let problems = message.problems.drain(..).map(Problem::from).collect();
-        let members = message.members.iter();
-        let names = members.filter_map(|member| Some((member.id.try_into().ok()?, member.name.parse().ok()?)));
-        let (names, is_hidden) = (names.collect(), message.details_hidden);
+        let zones = message.zones.iter().filter_map(ZoneSurvival::parse).collect();
+        let (names, details) = (names_of(&message.members), details_of(&message.members));
+        let is_hidden = message.details_hidden;
         let ClusterResponse { header, value: status } = ClusterResponse::<Status>::try_from(message)?;
         // Version 0.2.0 has no flag. Access is enforced by log entries, so an empty log means that it hides the log.
         let is_enforced = status
@@ -247,6 +248,8 @@ impl TryFrom<cluster_pb::StatusResponse> for ClusterResponse<StatusReport> {
             has_details,
             verdict,
             problems,
+            details,
+            zones,
         };
         Ok(Self { header, value })
     }

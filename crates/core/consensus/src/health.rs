@@ -32,7 +32,7 @@ pub(crate) use self::{
     successor::{Reason, Successor, advantage, choose_successor, rank},
     topology::{FAST_SYNC, Fitness, Report, SLOW_SYNC, SYNCS_PER_WRITE_MAX, Topology},
 };
-use crate::{causes::Causes, timing::Timing, voter_sets::VoterSets};
+use crate::{causes::Causes, snapshot::transfers::SnapshotTransfers, timing::Timing, voter_sets::VoterSets};
 
 /// The interval at which this member observes itself and draws conclusions.
 pub(crate) const TICK: Duration = Duration::from_millis(100);
@@ -59,6 +59,7 @@ pub(crate) struct Health {
     /// This leader has lost its quorum, and sends no heartbeats.
     pub(crate) heartbeats_paused: Flag,
     pub(crate) causes: Causes,
+    pub(crate) snapshot_transfers: SnapshotTransfers,
 }
 
 /// A conclusion that other tasks read without a lock.
@@ -113,6 +114,7 @@ impl Health {
             abstains: Flag::default(),
             heartbeats_paused: Flag::default(),
             causes: Causes::default(),
+            snapshot_transfers: SnapshotTransfers::default(),
         }
     }
 

@@ -6,6 +6,7 @@
 mod cache;
 mod cooldown;
 mod receiver;
+pub(crate) mod transfers;
 
 use std::io;
 

@@ -76,7 +76,10 @@ pub use lookups::{
     Watching,
     caller_list::{CallerPage, NameSource, ServiceCaller},
 };
-pub use membership::{MemberVersion, requests::UpgradeStatus};
+pub use membership::{
+    MemberVersion,
+    requests::{MemberProgress, UpgradeStatus},
+};
 pub use propagation::{Laggard, LaggingSession, Propagation};
 pub use quorate_consensus::{
     CallerQuery, Measurements, Member, MemberInfo, MemberList, MemberOutcome, MemberRequest, MemberRole,
@@ -92,6 +95,7 @@ pub use status::{
     disk::DiskSpace,
     problems::Verdict,
     security::{ConnectionSecurity, ListenerSecurity, SecurityStatus, Traffic},
+    zones::ZoneSurvival,
 };
 pub use tasks::{StillRunning, TaskFailure, TaskPolicy, Tasks};
 pub use timeline::{

@@ -3,3 +3,4 @@
 pub(crate) mod disk;
 pub(crate) mod problems;
 pub(crate) mod security;
+pub(crate) mod zones;

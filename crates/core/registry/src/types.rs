@@ -11,7 +11,7 @@ use quorate_model::{
 use quorate_state::{Effect, LeaseRecord, RaisedGuard, RegistrationChange};
 use quorate_watch::HubStatus;
 
-use crate::{AuditStatus, CallerLimit, LeaseStatus, LeaseTiming, Problem, SecurityStatus, Verdict};
+use crate::{AuditStatus, CallerLimit, LeaseStatus, LeaseTiming, Problem, SecurityStatus, Verdict, ZoneSurvival};
 
 /// A result, with the header of its response.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -281,6 +281,8 @@ pub struct NodeStatus {
     pub limited: Vec<(CallerLimit, u64)>,
     /// The problems that it knows, the most severe first.
     pub problems: Vec<Problem>,
+    /// The zones that have voters, ordered by name.
+    pub zones: Vec<ZoneSurvival>,
     /// Whether the caller may see more than the role, the readiness, the members and the enforcement of access.
     pub has_details: bool,
 }
@@ -317,6 +319,7 @@ impl NodeStatus {
             audit: None,
             limited: Vec::new(),
             problems: Vec::new(),
+            zones: Vec::new(),
             has_details: false,
         }
     }

@@ -36,6 +36,9 @@ type Member = {
   matchedIndex: number | null;
   lastHeardMs: number | null;
   freeDiskBytes: number | null;
+  zone?: string;
+  spare?: boolean;
+  catchUp?: { entriesBehind: number; snapshotPercent: number | null } | null;
 };
 type Listener = { mode: string; certificateExpiresMs: number | null; problem: string };
 type Status = {
@@ -45,11 +48,13 @@ type Status = {
   instances: number;
   verdict?: string;
   problems?: ClusterProblem[];
+  zones?: ZoneSurvival[];
   detailsHidden: boolean;
   members: Member[];
   silentMembers: { memberId: number }[];
   security: { accessEnforced: boolean; client: Listener | null; peer: Listener | null } | null;
 };
+type ZoneSurvival = { zone: string; voters: number; survives: boolean | null };
 type ClusterProblem = { kind: string; memberId: number; message: string; advice: string };
 type MemberList = { header: Header; members: Member[]; lastLogIndex: number };
 type Cluster = { status: Status; list: MemberList | null };

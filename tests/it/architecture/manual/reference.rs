@@ -83,6 +83,7 @@ async fn monitoring_page_has_every_metric_of_a_running_member() {
     // With everything that has metrics of its own.
     let variables = [
         ("QUORATE_AUDIT_FILE", file("audit.log")),
+        ("QUORATE_ZONE", "a".into()),
         ("QUORATE_TLS_MODE", "optional".into()),
         ("QUORATE_TLS_CERT_FILE", file("server.crt")),
         ("QUORATE_TLS_KEY_FILE", file("server.key")),

@@ -6,7 +6,7 @@ use quorate_client::{ClusterResponse, Member, MemberList, TargetRole};
 use quorate_model::MemberAddress;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::{Context, POLL_INTERVAL};
+use super::{Context, POLL_INTERVAL, print_warnings};
 use crate::{
     args::{KeepArgs, MemberArgs, MemberVerb, OutputFormat},
     failure::Failure,
@@ -54,9 +54,11 @@ pub(super) async fn run(context: &Context, args: &KeepArgs) -> Result<(), Failur
                     wait_for_kept(context, args, &kept).await?;
                 }
                 if args.demote {
-                    context.send(context.client.demote_member(member.id)).await.map(drop)
+                    let response = context.send(context.client.demote_member_report(member.id)).await;
+                    response.map(print_warnings).map(drop)
                 } else {
-                    context.send(context.client.remove_member(member.id)).await.map(drop)
+                    let response = context.send(context.client.remove_member_report(member.id)).await;
+                    response.map(print_warnings).map(drop)
                 }
             };
             if let Err(failure) = Box::pin(changing).await {
@@ -167,8 +169,8 @@ async fn wait_for_kept(
                 .rfind(|member| member.peer_address == *address);
             if let Some(learner) = newest.filter(|member| needs_promotion(member, args, kept)) {
                 // The leader refuses until the learner has caught up.
-                let promoted = Box::pin(context.client.promote_member(learner.id)).await;
-                problems.extend(promoted.err().map(|error| error.to_string()));
+                let promoted = Box::pin(context.client.promote_member_report(learner.id)).await;
+                problems.extend(promoted.map(print_warnings).err().map(|error| error.to_string()));
             } else {
                 problems.extend(obstacle(&response, address, elapsed)?);
             }

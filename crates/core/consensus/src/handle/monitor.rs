@@ -75,6 +75,30 @@ impl Consensus {
         problems
     }
 
+    /// Returns for each healthy member the healthy members to which it has a good link, including itself.
+    pub fn healthy_links(&self) -> BTreeMap<MemberId, Vec<MemberId>> {
+        let (topology, mut faults) = (self.topology(), self.problems());
+        faults.retain(|it| {
+            matches!(
+                it.kind,
+                ProblemKind::MemberDown | ProblemKind::SlowDisk | ProblemKind::NotReady
+            )
+        });
+        let mut healthy: Vec<MemberId> = topology.reports.keys().copied().collect();
+        healthy.retain(|id| faults.iter().all(|fault| fault.member != Some(*id)));
+        let links = healthy.iter().map(|id| {
+            let mut linked = healthy.clone();
+            linked.retain(|other| topology.link(*id, *other) <= LinkState::Unsteady);
+            (*id, linked)
+        });
+        links.collect()
+    }
+
+    /// Returns how much of each snapshot that it is sending this member has sent, by receiver.
+    pub fn snapshot_percentages(&self) -> BTreeMap<MemberId, u32> {
+        self.health.snapshot_transfers.percentages()
+    }
+
     /// Whether this member cannot work with a leader, so that clients should use another member.
     pub fn is_isolated(&self) -> bool {
         self.health.isolated.get()

@@ -463,12 +463,24 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
             vote: Some(wire::vote_to_wire(&vote)),
             chunk_count: snapshot.snapshot.chunk_count(),
         });
+        let transfer = self
+            .health
+            .snapshot_transfers
+            .begin(self.target, snapshot.snapshot.chunk_count());
+        // The connection may keep the stream after this call has ended.
+        let progress = Arc::downgrade(&transfer);
         // If a chunk cannot be read, the stream ends early. The receiver counts the chunks and rejects the snapshot.
         let chunks = snapshot.snapshot.into_chunks();
         let chunks = chunks.inspect_err(|error| tracing::error!(%error, "cannot read a snapshot that a peer needs"));
         let chunks = chunks
             .take_while(|chunk| future::ready(chunk.is_ok()))
             .filter_map(|chunk| future::ready(chunk.ok().map(pb::install_snapshot_request::Part::Chunk)));
+        let chunks = chunks.map(move |part| {
+            if let Some(transfer) = progress.upgrade() {
+                transfer.note_chunk();
+            }
+            part
+        });
         let parts = stream::iter([header])
             .chain(chunks)
             .map(|part| pb::InstallSnapshotRequest { part: Some(part) });

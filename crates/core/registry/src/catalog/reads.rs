@@ -240,11 +240,17 @@ impl CallerRegistry {
             audit: audit.status(),
             limited: limit_reports.counts().collect(),
             problems: Vec::new(),
+            zones: Vec::new(),
             has_details: true,
         };
         let value = if self.may_read_cluster() {
             let problems = self.shared.problems(&value);
-            NodeStatus { problems, ..value }
+            let zones = self.shared.zone_survival(&value, &problems);
+            NodeStatus {
+                problems,
+                zones,
+                ..value
+            }
         } else {
             value.without_details()
         };

@@ -3,11 +3,17 @@
 use std::{sync::Arc, time::Duration};
 
 use async_recursion::async_recursion as boxed;
-use quorate_consensus::{JoinHandler, MemberList, MemberOutcome, MemberRequest, MembershipHandler, RenewalHandler};
-use quorate_model::{ClusterAction, Consistency, FeatureLevel, Permission, TokenId};
+use quorate_consensus::{
+    JoinHandler, Member, MemberList, MemberOutcome, MemberRequest, MembershipHandler, RenewalHandler,
+};
+use quorate_model::{ClusterAction, Consistency, FeatureLevel, LogIndex, Permission, TokenId};
 use tokio::sync::watch;
 
+use super::rules::LAG_ENTRIES_MAX;
 use crate::{CallerRegistry, Error, Leader, MemberVersion, Registry, WithHeader, deadline::Deadline};
+
+/// A member that has been silent for this time is not shown as catching up.
+const SILENT_AFTER: Duration = Duration::from_secs(3);
 
 /// The progress of an upgrade of the cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -18,6 +24,34 @@ pub struct UpgradeStatus {
     pub target: FeatureLevel,
     /// The software version of each member.
     pub members: Vec<MemberVersion>,
+}
+
+/// The progress of a member that is catching up.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct MemberProgress {
+    /// The log entries that it lacks.
+    pub entries_behind: u64,
+    /// How much of a snapshot the leader has sent.
+    pub snapshot_percent: Option<u32>,
+}
+
+// === impl MemberProgress ===
+
+impl MemberProgress {
+    /// The progress of a member of `list`, unless the member is current or silent.
+    pub fn of(member: &Member, list: &MemberList) -> Option<Self> {
+        let entries_behind = list
+            .last_log
+            .get()
+            .saturating_sub(member.matched.map_or(0, LogIndex::get));
+        let snapshot_percent = list.snapshot_percentages.get(&member.id).copied();
+        let responds = snapshot_percent > Some(0) || member.last_heard.is_some_and(|time| time < SILENT_AFTER);
+        let is_behind = snapshot_percent.is_some() || entries_behind > LAG_ENTRIES_MAX;
+        (responds && is_behind).then_some(Self {
+            entries_behind,
+            snapshot_percent,
+        })
+    }
 }
 
 // === impl Registry ===
@@ -67,6 +101,7 @@ impl CallerRegistry {
     pub async fn list_members(&self, time_left: Duration) -> Result<WithHeader<MemberList>, Error> {
         let mut value = self.shared.membership.list(&self.shared.deadline(time_left)).await?;
         if !self.may_read_cluster() {
+            value.snapshot_percentages.clear();
             for member in &mut value.members {
                 (member.matched, member.last_heard, member.free_disk_bytes) = (None, None, None);
             }
@@ -125,7 +160,7 @@ impl CallerRegistry {
         self.authorize_management(ClusterAction::Manage, &self.shared.deadline(time_left))
             .await?;
         self.shared.membership.check_upgrade().await?;
-        let WithHeader { value, .. } = self.change_members(MemberRequest::FinishUpgrade, time_left).await?;
+        let (WithHeader { value, .. }, _) = self.change_members(MemberRequest::FinishUpgrade, time_left).await?;
         // This member may lag behind the leader.
         let deadline = self.shared.deadline(time_left);
         let view = self.shared.reader.read(Consistency::Linearizable, &deadline).await;
@@ -133,15 +168,16 @@ impl CallerRegistry {
         Ok(self.with_leader_header((level, value.changed)))
     }
 
-    /// Executes a membership change of an operator on the leader.
+    /// Executes a membership change of an operator on the leader. Also returns warnings about its effect.
     #[boxed]
     pub async fn change_members(
         &self,
         request: MemberRequest,
         time_left: Duration,
-    ) -> Result<WithHeader<MemberOutcome>, Error> {
+    ) -> Result<(WithHeader<MemberOutcome>, Vec<String>), Error> {
         let deadline = self.shared.deadline(time_left);
         self.authorize_management(ClusterAction::Manage, &deadline).await?;
+        let warnings = self.shared.zone_warnings(&request, &deadline).await?;
         let now_ms = self.shared.clock.wall_ms();
         let target = || vec![format!("{request:?}")];
         let audit = self.shared.audit.begin(&self.caller, now_ms, target, &deadline).await?;
@@ -154,7 +190,7 @@ impl CallerRegistry {
         );
         let value = changed?;
         if !matches!(request, MemberRequest::TransferLeader(_)) {
-            return Ok(self.with_leader_header(value));
+            return Ok((self.with_leader_header(value), warnings));
         }
         // The next reads on this member should report the new leader.
         let (consensus, id) = (&self.shared.consensus, value.member_id);
@@ -164,7 +200,7 @@ impl CallerRegistry {
         let mut response = self.with_leader_header(value);
         let client_address = consensus.member(id).map(|member| member.info.client_address);
         response.header.leader = client_address.map(|client_address| Leader { id, client_address });
-        Ok(response)
+        Ok((response, warnings))
     }
 
     fn with_leader_header<T>(&self, value: T) -> WithHeader<T> {

@@ -10,7 +10,7 @@ use quorate_proto::{
 };
 use quorate_registry::{
     LeaseStatus, ListenerSecurity, MemberOutcome, MemberRequest, NodeStatus, Problem, ProcessUsage, Role,
-    SecurityStatus, SilentMember, Verdict, WithHeader,
+    SecurityStatus, SilentMember, Verdict, WithHeader, ZoneSurvival,
 };
 use quorate_watch::HubStatus;
 use tonic::{Request, Response, Status};
@@ -28,7 +28,7 @@ impl ClusterService {
     async fn change<M>(
         request: Request<M>,
         parse: impl FnOnce(M) -> Result<MemberRequest, InvalidField>,
-    ) -> Result<WithHeader<MemberOutcome>, Status> {
+    ) -> Result<(WithHeader<MemberOutcome>, Vec<String>), Status> {
         let (registry, message, time_left) = accept(request);
         let changed = registry.change_members(parse(message)?, time_left).await;
         changed.map_err(error::status)
@@ -55,10 +55,11 @@ impl cluster_server::Cluster for ClusterService {
         &self,
         request: Request<pb::AddMemberRequest>,
     ) -> Result<Response<pb::AddMemberResponse>, Status> {
-        let result = Self::change(request, members::add).await?;
+        let (result, warnings) = Self::change(request, members::add).await?;
         Ok(Response::new(pb::AddMemberResponse {
             header: Some(response::header(result.header)),
             member_id: result.value.member_id.get(),
+            warnings,
         }))
     }
 
@@ -66,10 +67,11 @@ impl cluster_server::Cluster for ClusterService {
         &self,
         request: Request<pb::RemoveMemberRequest>,
     ) -> Result<Response<pb::RemoveMemberResponse>, Status> {
-        let result = Self::change(request, members::remove).await?;
+        let (result, warnings) = Self::change(request, members::remove).await?;
         Ok(Response::new(pb::RemoveMemberResponse {
             header: Some(response::header(result.header)),
             existed: result.value.changed,
+            warnings,
         }))
     }
 
@@ -77,9 +79,10 @@ impl cluster_server::Cluster for ClusterService {
         &self,
         request: Request<pb::ReplaceMemberRequest>,
     ) -> Result<Response<pb::ReplaceMemberResponse>, Status> {
-        let result = Self::change(request, members::replace).await?;
+        let (result, warnings) = Self::change(request, members::replace).await?;
         Ok(Response::new(pb::ReplaceMemberResponse {
             header: Some(response::header(result.header)),
+            warnings,
         }))
     }
 
@@ -87,7 +90,7 @@ impl cluster_server::Cluster for ClusterService {
         &self,
         request: Request<pb::UpdateMemberRequest>,
     ) -> Result<Response<pb::UpdateMemberResponse>, Status> {
-        let result = Self::change(request, members::update).await?;
+        let (result, _) = Self::change(request, members::update).await?;
         Ok(Response::new(pb::UpdateMemberResponse {
             header: Some(response::header(result.header)),
         }))
@@ -97,9 +100,10 @@ impl cluster_server::Cluster for ClusterService {
         &self,
         request: Request<pb::PromoteMemberRequest>,
     ) -> Result<Response<pb::PromoteMemberResponse>, Status> {
-        let result = Self::change(request, members::promote).await?;
+        let (result, warnings) = Self::change(request, members::promote).await?;
         Ok(Response::new(pb::PromoteMemberResponse {
             header: Some(response::header(result.header)),
+            warnings,
         }))
     }
 
@@ -107,9 +111,10 @@ impl cluster_server::Cluster for ClusterService {
         &self,
         request: Request<pb::DemoteMemberRequest>,
     ) -> Result<Response<pb::DemoteMemberResponse>, Status> {
-        let result = Self::change(request, members::demote).await?;
+        let (result, warnings) = Self::change(request, members::demote).await?;
         Ok(Response::new(pb::DemoteMemberResponse {
             header: Some(response::header(result.header)),
+            warnings,
         }))
     }
 
@@ -117,7 +122,7 @@ impl cluster_server::Cluster for ClusterService {
         &self,
         request: Request<pb::TransferLeaderRequest>,
     ) -> Result<Response<pb::TransferLeaderResponse>, Status> {
-        let result = Self::change(request, members::transfer_leader).await?;
+        let (result, _) = Self::change(request, members::transfer_leader).await?;
         Ok(Response::new(pb::TransferLeaderResponse {
             header: Some(response::header(result.header)),
             leader_id: result.value.member_id.get(),
@@ -169,6 +174,7 @@ fn status_response(result: WithHeader<NodeStatus>) -> pb::StatusResponse {
         ready: status.ready,
         verdict: status.verdict().map_or("", Verdict::as_str).to_owned(),
         problems: status.problems.into_iter().map(problem).collect(),
+        zones: status.zones.iter().map(zone).collect(),
         last_log_index: status.last_log.get(),
         applied_index: status.applied.get(),
         state_hash: status.state_hash.to_string(),
@@ -192,6 +198,14 @@ fn problem(problem: Problem) -> pb::Problem {
         member_id: problem.member.map_or(0, MemberId::get),
         message: problem.message,
         advice: problem.advice,
+    }
+}
+
+fn zone(survival: &ZoneSurvival) -> pb::ZoneSurvival {
+    pb::ZoneSurvival {
+        zone: survival.zone.to_string(),
+        voters: u32::try_from(survival.voters).unwrap_or(u32::MAX),
+        survives: survival.survives,
     }
 }
 

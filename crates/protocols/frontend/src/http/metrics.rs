@@ -23,7 +23,7 @@ use quorate_gateway::{Error, MethodCounts, Requirement, TokenFileStatus};
 use quorate_model::{ClusterAction, Consistency, GuardScope, NamespaceName};
 use quorate_registry::{
     AuditStatus, CallerLimit, Header, LeaseStatus, Measurements, MemberMetrics, NamespaceCounts, NodeStatus, Problem,
-    ProblemKind, ProcessUsage, Role, SecurityStatus, Traffic,
+    ProblemKind, ProcessUsage, Role, SecurityStatus, Traffic, ZoneSurvival,
 };
 use quorate_state::{KeyCounts, RaisedGuard, SessionCounts};
 use quorate_watch::{HubStatus, ProxyCounts};
@@ -88,6 +88,7 @@ fn render(
         record_header(&status.header);
         record_member(&status.value);
         record_problems(&status.value.problems);
+        status.value.zones.iter().for_each(record_zone);
         record_consensus(consensus);
         if let Some(usage) = &status.value.process {
             record_process(usage);
@@ -128,6 +129,16 @@ fn record_problems(problems: &[Problem]) {
     for problem in problems {
         let member_id = problem.member.map(|id| id.to_string()).unwrap_or_default();
         gauge!("quorate_problems", "kind" => problem.kind.as_str(), "member_id" => member_id).increment(1.0);
+    }
+}
+
+fn record_zone(survival: &ZoneSurvival) {
+    if let Some(survives) = survival.survives {
+        describe_gauge!(
+            "quorate_survives_zone_loss",
+            "Whether the healthy voters outside a zone are a quorum"
+        );
+        gauge!("quorate_survives_zone_loss", "lost_zone" => survival.zone.to_string()).set(flag(survives));
     }
 }
 

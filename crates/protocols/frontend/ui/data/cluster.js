@@ -36,7 +36,11 @@ export const membersOf = ({ status, list }) => list?.members ?? status.members;
 export const memberName = ({ id, name }) => name || `member ${id}`;
 
 /** @param {Member} member @param {Cluster} cluster @returns {State} */
-export function memberState({ id, lastHeardMs }, { status, list }) {
+export function memberState({ id, lastHeardMs, catchUp }, { status, list }) {
+  if (catchUp) {
+    const percent = catchUp.snapshotPercent;
+    return { tone: "warn", label: percent === null ? "catching up" : `snapshot ${percent}% sent` };
+  }
   if (id === list?.header.leaderId || id === status.header.memberId) return { tone: "good", label: "responds" };
   if (status.detailsHidden) return { tone: "unknown", label: "unknown" };
   // A leader has no time of contact for a member that was already dead at its election.
@@ -76,8 +80,16 @@ function tolerance(cluster) {
   if (!cluster.list) return "This member reaches no leader.";
   if (cluster.status.detailsHidden) return "The health of members needs the rule cluster-read.";
   const voters = membersOf(cluster).filter(({ voter }) => voter);
-  const responding = voters.filter((member) => memberState(member, cluster).tone === "good").length;
+  const responding = voters.filter((member) => member.catchUp || memberState(member, cluster).tone === "good").length;
   const spare = responding - (Math.floor(voters.length / 2) + 1);
   const detail = `${responding} of ${count(voters.length, "voter")} ${responding === 1 ? "responds" : "respond"}`;
-  return `Survives ${spare > 0 ? count(spare, "failure") : "no failure"}: ${detail}`;
+  return `Survives ${spare > 0 ? count(spare, "failure") : "no failure"}: ${detail}${zoneTolerance(cluster.status)}`;
+}
+
+/** Continues the text of `tolerance`. @param {Status} status @returns {string} */
+function zoneTolerance({ zones = [] }) {
+  if (zones.length === 0) return "";
+  const fatal = zones.filter(({ survives }) => survives === false).map(({ zone }) => zone);
+  if (fatal.length > 0) return `. Does not survive the loss of zone ${fatal.join(" or ")}.`;
+  return zones.every(({ survives }) => survives) ? ". Survives the loss of any zone." : ". Some voters have no zone.";
 }

@@ -38,12 +38,15 @@ function transferLeadership(member) {
 function memberTable(cluster) {
   const { status, list } = cluster;
   const leads = (/** @type {Member} */ { id }) => id === list?.header.leaderId;
-  const role = (/** @type {Member} */ member) => (leads(member) ? "leader" : member.voter ? "voter" : "learner");
+  const role = (/** @type {Member} */ member) =>
+    leads(member) ? "leader" : member.voter ? "voter" : member.spare ? "spare" : "learner";
   const detail = (/** @type {number | null} */ value, /** @type {(value: number) => string} */ show) =>
     status.detailsHidden || !list || value === null ? unknown() : show(value);
   const mayLead = (/** @type {Member} */ member) =>
     member.voter && !leads(member) && memberState(member, cluster).tone === "good" && list;
   const needs = !mayManageCluster() && "cluster-manage";
+  /** @type {Column<Member>} */
+  const zoneColumn = { title: "Zone", cell: ({ zone = "" }) => userText(zone), sort: ({ zone = "" }) => zone };
   /** @type {Column<Member>[]} */
   const columns = [
     {
@@ -60,6 +63,7 @@ function memberTable(cluster) {
       sort: (member) => rank(memberState(member, cluster)),
     },
     { title: "Role", cell: role, sort: role },
+    ...(membersOf(cluster).some(({ zone }) => zone) ? [zoneColumn] : []),
     { title: "Address", cell: ({ clientAddress }) => userText(clientAddress) },
     {
       title: "Entries behind",
@@ -84,6 +88,30 @@ function memberTable(cluster) {
     },
   ];
   return table({ label: "Members", columns, rows: membersOf(cluster), key: ({ id }) => id, order: "Member" });
+}
+
+/** @type {Column<ZoneSurvival>[]} */
+const ZONE_COLUMNS = [
+  { title: "Zone", cell: ({ zone }) => h("strong", {}, userText(zone)), sort: ({ zone }) => zone },
+  {
+    title: "If it is lost",
+    cell: ({ survives }) =>
+      survives === null
+        ? unknown()
+        : badge(survives ? { tone: "good", label: "quorum remains" } : { tone: "warn", label: "quorum is lost" }),
+  },
+  { title: "Voters", kind: "number", cell: ({ voters }) => number(voters) },
+];
+
+/** @param {Status} status */
+function zoneCard({ zones: rows = [] }) {
+  if (rows.length === 0) return null;
+  const key = (/** @type {ZoneSurvival} */ { zone }) => zone;
+  return card(
+    "Zones",
+    null,
+    table({ label: "Zones", columns: ZONE_COLUMNS, rows, key, order: "Zone", prefix: "zones-" }),
+  );
 }
 
 /** @type {Column<OriginStatus>[]} */
@@ -144,6 +172,7 @@ export function membersPage() {
       heading("Members", [badge(state), h("span", {}, state.detail)]),
       problemsOf(cluster).map(({ tone, message, advice }) => callout(tone, userText(message), h("div", {}, advice))),
       card("All members", null, memberTable(cluster)),
+      zoneCard(status),
       card("Origins", null, originTable(cluster)),
       card("This member", null, h("div", { class: "padded" }, facts(about))),
     ];

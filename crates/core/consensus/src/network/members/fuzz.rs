@@ -65,6 +65,7 @@ fn list_from_wire_rejects_damaged_messages() {
         members,
         last_log: LogIndex::new(last_log),
         is_changing,
+        snapshot_percentages: [].into(),
     });
     let encode = |list: MemberList| list_to_wire(&list).encode_to_vec();
     let decode = |bytes: &[u8]| list_from_wire(&pb::list_members_response::Listed::decode(bytes).ok()?).ok();

@@ -8,7 +8,8 @@ use quorate_proto::{
     convert::{FieldContext as _, InvalidField},
 };
 use quorate_registry::{
-    Member, MemberInfo, MemberList, MemberRequest, MemberRole, MemberVersion, TargetRole, UpgradeStatus, WithHeader,
+    Member, MemberInfo, MemberList, MemberProgress, MemberRequest, MemberRole, MemberVersion, TargetRole,
+    UpgradeStatus, WithHeader,
 };
 
 use crate::grpc::response;
@@ -21,6 +22,7 @@ pub(super) fn add(message: pb::AddMemberRequest) -> Result<MemberRequest, Invali
     } = message;
     Ok(MemberRequest::Add(MemberInfo {
         name: None,
+        zone: None,
         peer_address: MemberAddress::peer_from_input(&peer_address).field("peer_address")?,
         client_address: MemberAddress::client_from_input(&client_address).field("client_address")?,
         target_role: target_role(calling)?,
@@ -90,9 +92,16 @@ fn target_role(number: i32) -> Result<TargetRole, InvalidField> {
 
 pub(super) fn list_response(result: WithHeader<MemberList>) -> pb::ListMembersResponse {
     let WithHeader { header, value: list } = result;
+    let members = list.members.iter().map(|listed| pb::Member {
+        catch_up: MemberProgress::of(listed, &list).map(|progress| pb::CatchUp {
+            entries_behind: progress.entries_behind,
+            snapshot_percent: progress.snapshot_percent,
+        }),
+        ..member(listed)
+    });
     pb::ListMembersResponse {
         header: Some(response::header(header)),
-        members: list.members.iter().map(member).collect(),
+        members: members.collect(),
         last_log_index: list.last_log.get(),
         changing: list.is_changing,
     }
@@ -103,7 +112,8 @@ pub(super) fn member(member: &Member) -> pb::Member {
     let target_role = match member.info.target_role {
         // A successor becomes a voter as well.
         TargetRole::Voter | TargetRole::Successor(_) => pb::Calling::Voter,
-        TargetRole::Learner => pb::Calling::Learner,
+        // Released clients reject any other value.
+        TargetRole::Learner | TargetRole::Spare => pb::Calling::Learner,
     };
     pb::Member {
         id: member.id.get(),
@@ -118,6 +128,9 @@ pub(super) fn member(member: &Member) -> pb::Member {
         last_heard_ms: member.last_heard.map(ms),
         calling: target_role.into(),
         free_disk_bytes: member.free_disk_bytes,
+        zone: member.info.zone.as_ref().map(ToString::to_string).unwrap_or_default(),
+        spare: member.info.target_role == TargetRole::Spare && member.role == MemberRole::Learner,
+        catch_up: None,
     }
 }
 
@@ -149,6 +162,42 @@ fn version(member: MemberVersion) -> pb::MemberVersion {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn spare_is_a_learner_with_progress_while_it_responds_and_lags() {
+        let mut spare = Member {
+            id: MemberId::FIRST,
+            info: MemberInfo {
+                name: None,
+                zone: None,
+                peer_address: "10.0.0.1:7400".parse().unwrap(),
+                client_address: "10.0.0.1:7300".parse().unwrap(),
+                target_role: TargetRole::Spare,
+            },
+            role: MemberRole::Learner,
+            matched: None,
+            last_heard: None,
+            free_disk_bytes: None,
+        };
+        let message = member(&spare);
+        assert_eq!(
+            (message.spare, message.calling),
+            (true, i32::from(pb::Calling::Learner))
+        );
+        let mut list = MemberList {
+            members: Vec::new(),
+            last_log: LogIndex::new(900),
+            is_changing: false,
+            snapshot_percentages: [(spare.id, 40)].into(),
+        };
+        assert_eq!(MemberProgress::of(&spare, &list).unwrap().snapshot_percent, Some(40));
+        list.snapshot_percentages.clear();
+        assert_eq!(MemberProgress::of(&spare, &list), None);
+        (spare.matched, spare.last_heard) = (Some(LogIndex::new(700)), Some(Duration::ZERO));
+        assert_eq!(MemberProgress::of(&spare, &list).unwrap().entries_behind, 200);
+        spare.matched = Some(LogIndex::new(800));
+        assert_eq!(MemberProgress::of(&spare, &list), None);
+    }
 
     #[test]
     fn request_without_a_member_is_rejected_with_its_field() {

@@ -92,6 +92,7 @@ fn status() -> WithHeader<NodeStatus> {
             message: String::new(),
             advice: String::new(),
         }],
+        zones: Vec::new(),
         has_details: true,
         limited: vec![(CallerLimit::Requests, 12), (CallerLimit::Connections, 0)],
     };
@@ -310,4 +311,18 @@ fn histograms_have_a_line_for_each_bound_and_for_their_totals() {
     ] {
         assert!(text.lines().any(|found| found == line), "{line} is missing in {text}");
     }
+}
+
+#[test]
+fn zone_with_an_unknown_survival_has_no_series() {
+    let mut metrics = metrics([]);
+    let zones = [("a", Some(false)), ("b", None)].map(|(zone, survives)| ZoneSurvival {
+        zone: zone.parse().unwrap(),
+        voters: 1,
+        survives,
+    });
+    metrics.status.value.zones = zones.into();
+    let text = render(&metrics, &[], &BTreeMap::new());
+    let series: Vec<&str> = text.lines().filter(|line| line.contains("lost_zone")).collect();
+    assert_eq!(series, [r#"quorate_survives_zone_loss{lost_zone="a"} 0"#]);
 }

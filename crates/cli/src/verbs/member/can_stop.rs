@@ -1,0 +1,260 @@
+//! `member can-stop`: whether the other voters are a healthy and current quorum.
+//!
+//! Readiness and heartbeats outlast a crash by seconds, so a voter counts only if it passes new tests: a linearizable
+//! read, and a new connection to each peer. Members of older versions support these requests too.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
+
+use quorate_client::{
+    Builder, ClusterResponse, Error, Header, Member, MemberList, MemberReport, StatusReport, TargetRole,
+};
+use quorate_model::{Consistency, LogIndex, MemberId, MemberRef};
+use tokio::{
+    task::JoinSet,
+    time::{Instant, sleep},
+};
+
+use super::{Context, POLL_INTERVAL, find_name};
+use crate::{
+    args::CanStopArgs,
+    failure::Failure,
+    output::{CanStopView, ProgressLine, count_text, member_label, set_member_names},
+};
+
+/// The timeout of the read. A voter that is down delays the command by this time.
+const READ_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The timeout of the other requests to a voter, which waits up to 2 seconds for its peers.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The kinds of problems with which a voter may pass the tests, and still fail to store entries.
+const FAULTS: [&str; 5] = [
+    "commit-stalled",
+    "large-packets-lost",
+    "packet-loss",
+    "slow-disk",
+    "not-ready",
+];
+
+/// The results of the tests of a voter.
+#[derive(Debug)]
+struct Probe {
+    report: ClusterResponse<StatusReport>,
+    /// The members to which it has opened a connection.
+    reached: BTreeSet<MemberId>,
+}
+
+/// The input of the decision.
+#[derive(Debug)]
+struct Evidence {
+    /// The leader's list before the tests.
+    before: ClusterResponse<MemberReport>,
+    /// The leader's list after the tests.
+    after: MemberList,
+    /// An entry for each voter that keeps running.
+    probes: BTreeMap<MemberId, Result<Probe, String>>,
+}
+
+pub(super) async fn run(context: &Context, args: &CanStopArgs) -> Result<(), Failure> {
+    let (began, mut progress) = (Instant::now(), None);
+    let result = loop {
+        let result = Box::pin(check(context, args)).await;
+        let obstacle = match &result {
+            Ok((_, reasons)) if !reasons.is_empty() => reasons.join("; "),
+            Err(Failure::Unavailable(problem)) => problem.clone(),
+            Ok(_) | Err(_) => break result,
+        };
+        if !args.wait || began.elapsed() >= args.wait_timeout {
+            break result;
+        }
+        progress.get_or_insert_with(ProgressLine::start).update(&obstacle);
+        sleep(POLL_INTERVAL).await;
+    };
+    if let Some(progress) = progress {
+        progress.finish(&format!("waited for {} s", began.elapsed().as_secs()));
+    }
+    let (stopping, reasons) = result?;
+    context.print(&CanStopView::new(&stopping, &reasons))?;
+    if reasons.is_empty() {
+        return Ok(());
+    }
+    Err(Failure::Failed(reasons.join("; ")))
+}
+
+/// Returns the selected members, and the reasons against stopping them.
+async fn check(context: &Context, args: &CanStopArgs) -> Result<(BTreeSet<MemberId>, Vec<String>), Failure> {
+    let failure = |error: Error| context.failure(&error);
+    let before = context.client.member_report().await.map_err(failure)?;
+    set_member_names(before.value.names.clone());
+    let members = &before.value.list.members;
+    if members.iter().all(|member| member.matched_index.is_none()) {
+        let problem = "the state of the members is hidden: use a token with `cluster-read`";
+        return Err(Failure::Failed(problem.to_owned()));
+    }
+    let stopping = select(&before.value, args)?;
+    let (mut pending, mut probes) = (JoinSet::new(), BTreeMap::new());
+    for voter in members.iter().filter(|it| it.voter && !stopping.contains(&it.id)) {
+        let details = before.value.details.get(&voter.id);
+        if args.zone.is_empty() || details.is_some_and(|details| details.zone.is_some()) {
+            let builder = context.builder.clone().cluster_id(before.header.cluster_id);
+            let (id, probing) = (voter.id, Box::pin(probe(builder, voter.clone())));
+            pending.spawn(async move { (id, probing.await) });
+        } else {
+            probes.insert(voter.id, Err("has no zone, so it may stop too".to_owned()));
+        }
+    }
+    // The voters get this time to store the entries that were in flight.
+    sleep(POLL_INTERVAL).await;
+    probes.extend(pending.join_all().await);
+    let after = context.client.list_members().await.map_err(failure)?.value;
+    let reasons = Evidence { before, after, probes }.reasons(&stopping);
+    Ok((stopping, reasons))
+}
+
+fn select(report: &MemberReport, args: &CanStopArgs) -> Result<BTreeSet<MemberId>, Failure> {
+    let mut selected = BTreeSet::new();
+    for member in &args.members {
+        selected.insert(match member {
+            MemberRef::Name(name) => find_name(&report.names, name)?,
+            MemberRef::Id(id) if report.details.contains_key(id) => *id,
+            MemberRef::Id(id) => return Err(Failure::NotFound(format!("member {id} not found"))),
+        });
+    }
+    for zone in &args.zone {
+        let in_zone = report.details.iter().filter(|(_, it)| it.zone.as_ref() == Some(zone));
+        let ids: Vec<MemberId> = in_zone.map(|(id, _)| *id).collect();
+        if ids.is_empty() {
+            return Err(Failure::NotFound(format!(
+                "no member has the zone {zone}: see `quorate member list`"
+            )));
+        }
+        selected.extend(ids);
+    }
+    Ok(selected)
+}
+
+/// Tests a voter. The error continues a sentence about it.
+async fn probe(builder: Builder, voter: Member) -> Result<Probe, String> {
+    let address = voter.client_address;
+    let builder = builder.endpoints([address.clone()]).discover(false);
+    let untested = |error: Error| format!("cannot be tested at {address}: {error}");
+    let reader = builder.clone().deadline(READ_TIMEOUT).build().map_err(untested)?;
+    let client = builder.deadline(REQUEST_TIMEOUT).build().map_err(untested)?;
+    // Every token may list guards.
+    let read = reader.with_consistency(Consistency::Linearizable).list_guards().await;
+    let read = read.map_err(|error| format!("does not respond to a linearizable read: {error}"))?;
+    let peers = client.upgrade_status().await.map_err(untested)?;
+    let report = client.status_report().await.map_err(untested)?;
+    if [read.header.member_id, peers.header.member_id, report.header.member_id] != [voter.id; 3] {
+        return Err(format!("cannot be tested at {address}: another member responds there"));
+    }
+    let reached = peers.value.members.iter().filter(|peer| peer.supported_level.is_some());
+    let reached = reached.map(|peer| peer.id).collect();
+    Ok(Probe { report, reached })
+}
+
+// === impl Evidence ===
+
+impl Evidence {
+    /// The reasons against stopping the members; empty if they can stop.
+    fn reasons(&self, stopping: &BTreeSet<MemberId>) -> Vec<String> {
+        if let Some(reason) = self.cluster_obstacle() {
+            return vec![reason];
+        }
+        let (mut healthy, mut reasons) = (Vec::new(), Vec::new());
+        for (id, probe) in &self.probes {
+            match probe
+                .as_ref()
+                .map_err(String::clone)
+                .and_then(|it| self.check_voter(*id, it))
+            {
+                Ok(()) => healthy.push(*id),
+                Err(reason) => reasons.push(format!("member {} {reason}", member_label(id.get()))),
+            }
+        }
+        // A learner may get its vote just before it stops.
+        let counts = |it: &&Member| it.voter || (it.calling == TargetRole::Voter && stopping.contains(&it.id));
+        let needed = self.after.members.iter().filter(counts).count() / 2 + 1;
+        if self.has_connected(&healthy, needed) {
+            return Vec::new();
+        }
+        if healthy.len() < needed {
+            let remaining = count_text(healthy.len() as u64, "healthy voter");
+            reasons.push(format!("{remaining} would remain, and a quorum needs {needed}"));
+        }
+        for from in &healthy {
+            for to in healthy.iter().filter(|to| !self.reaches(*from, **to)) {
+                let (from, to) = (member_label(from.get()), member_label(to.get()));
+                reasons.push(format!("member {from} cannot connect to member {to}"));
+            }
+        }
+        reasons
+    }
+
+    fn cluster_obstacle(&self) -> Option<String> {
+        let before = &self.before.value.list;
+        let votes = |list: &MemberList| list.members.iter().map(|it| (it.id, it.voter)).collect::<Vec<_>>();
+        // The entry that ends a joint configuration takes effect before it is committed.
+        let is_unsettled = self
+            .reports()
+            .any(|report| report.header.members_index > report.value.status.applied_index.min(before.last_log_index));
+        if before.changing || self.after.changing || is_unsettled || votes(before) != votes(&self.after) {
+            return Some("a change of the members is in progress".to_owned());
+        }
+        let read_only = self.reports().find_map(|report| report.value.status.read_only.as_ref());
+        read_only
+            .map(|reason| format!("the cluster is read-only: {reason}"))
+            .or_else(|| self.fault(None))
+    }
+
+    fn check_voter(&self, id: MemberId, probe: &Probe) -> Result<(), String> {
+        let leadership = |header: &Header| (header.term, header.leader.as_ref().map(|leader| leader.id));
+        let status = &probe.report.value.status;
+        let listed = self.after.members.iter().find(|member| member.id == id);
+        let stored = listed.and_then(|member| member.matched_index).unwrap_or(LogIndex::ZERO);
+        let required = self.before.value.list.last_log_index;
+        if leadership(&probe.report.header) != leadership(&self.before.header) {
+            Err("does not follow the leader that has listed the members".to_owned())
+        } else if !status.ready {
+            Err("is not ready".to_owned())
+        } else if stored < required {
+            Err(format!("lags behind: it has stored log index {stored} of {required}"))
+        } else if !status.leases.complete {
+            Err("has not received the renewals of leases since its start".to_owned())
+        } else {
+            self.fault(Some(id))
+                .map_or(Ok(()), |fault| Err(format!("is sick: {fault}")))
+        }
+    }
+
+    /// A fault that a voter attributes to `member`, or to no single member.
+    fn fault(&self, member: Option<MemberId>) -> Option<String> {
+        let mut problems = self.reports().flat_map(|report| &report.value.problems);
+        let fault = problems.find(|problem| problem.member == member && FAULTS.contains(&problem.kind.as_str()));
+        fault.map(|problem| problem.message.clone())
+    }
+
+    /// Whether `count` of `voters` all reach each other. There are at most seven voters.
+    fn has_connected(&self, voters: &[MemberId], count: usize) -> bool {
+        let Some((first, others)) = voters.split_first().filter(|_| count > 0) else {
+            return count == 0;
+        };
+        let mut linked = others.to_vec();
+        linked.retain(|other| self.reaches(*first, *other) && self.reaches(*other, *first));
+        self.has_connected(&linked, count - 1) || self.has_connected(others, count)
+    }
+
+    fn reaches(&self, from: MemberId, to: MemberId) -> bool {
+        matches!(self.probes.get(&from), Some(Ok(probe)) if probe.reached.contains(&to))
+    }
+
+    fn reports(&self) -> impl Iterator<Item = &ClusterResponse<StatusReport>> {
+        self.probes.values().flatten().map(|probe| &probe.report)
+    }
+}
+
+#[cfg(test)]
+mod tests;
