@@ -23,7 +23,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{
     network::{CLIENT_PORT, PEER_PORT, SimConnector, SimListener, client_address, peer_address},
-    plan::Plan,
+    plan::{Plan, SILENCE_MS},
     relay::Relay,
 };
 
@@ -59,6 +59,8 @@ pub(crate) enum Start {
     NotStarted,
     /// It bootstraps the cluster.
     Bootstrap,
+    /// It joins through this host as a spare.
+    Spare(Arc<str>),
     /// It joins through these hosts.
     Join {
         hosts: Vec<Arc<str>>,
@@ -72,6 +74,7 @@ pub(crate) enum Start {
 #[derive(Debug)]
 struct State {
     start: Start,
+    zone: Option<&'static str>,
     runs: u64,
     /// Whether the node is running.
     is_up: bool,
@@ -151,6 +154,7 @@ impl Host {
             relay: relay.cloned(),
             state: Arc::new(Mutex::new(State {
                 start: Start::NotStarted,
+                zone: None,
                 runs: 0,
                 is_up: false,
                 stop: CancellationToken::new(),
@@ -162,6 +166,11 @@ impl Host {
     /// Starts the node.
     pub(crate) fn start(&self, start: Start) {
         self.lock().start = start;
+    }
+
+    /// Sets the zone for the next start of the node.
+    pub(crate) fn set_zone(&self, zone: &'static str) {
+        self.lock().zone = Some(zone);
     }
 
     /// Whether the node was ever started.
@@ -240,6 +249,7 @@ impl Host {
         let listen = |port: u16| Some(format!("0.0.0.0:{port}"));
         let mut overrides = ConfigOverrides {
             name: Some(self.name.to_string()),
+            zone: self.lock().zone.map(str::to_owned),
             memory: Some(true),
             listen_client: listen(CLIENT_PORT),
             listen_peer: listen(PEER_PORT),
@@ -250,6 +260,10 @@ impl Host {
         match start {
             Start::NotStarted => {}
             Start::Bootstrap => overrides.bootstrap = Some(true),
+            Start::Spare(host) => {
+                overrides.join = Some(vec![peer_address(host).to_string()]);
+                overrides.spare = Some(true);
+            }
             Start::Join {
                 hosts,
                 learner,
@@ -335,6 +349,10 @@ pub(crate) fn write_config(directory: &Path, hosts: &[Arc<str>], plan: &Plan) ->
         plan.keep_entries,
         plan.retained_changes
     );
-    std::fs::write(&path, text)?;
+    let timing = format!(
+        "heartbeat_ms = 150\nelection_timeout_max_ms = {}\nreplace_after = \"{SILENCE_MS}ms\"\n",
+        SILENCE_MS / 2
+    );
+    std::fs::write(&path, if plan.has_spares { text + &timing } else { text })?;
     Ok(path)
 }

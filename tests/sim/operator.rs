@@ -24,6 +24,10 @@ pub(crate) enum OperatorAction {
     TransferTo(MemberId),
     /// Removes a member.
     Remove(MemberId),
+    /// Makes a member a voter.
+    Promote(MemberId),
+    /// Makes a member a permanent learner.
+    Demote(MemberId),
     /// Demotes a voter, and promotes it again.
     DemoteAndPromote(MemberId),
 }
@@ -80,6 +84,8 @@ async fn perform(client: &Client, action: OperatorAction) -> Result<(), Error> {
             Ok(())
         }
         OperatorAction::Remove(id) => client.remove_member(id).await.map(drop),
+        OperatorAction::Promote(id) => client.promote_member(id).await.map(drop),
+        OperatorAction::Demote(id) => client.demote_member(id).await.map(drop),
         OperatorAction::DemoteAndPromote(id) => {
             client.demote_member(id).await?;
             client.promote_member(id).await.map(drop)

@@ -5,7 +5,7 @@ use std::time::Duration;
 use quorate_consensus::runtime::ClockRate;
 use rand::{RngExt as _, SeedableRng as _, rngs::SmallRng, seq::SliceRandom as _};
 
-use crate::{fault::FaultKind, lasting::LastingFault};
+use crate::{fault::FaultKind, lasting::LastingFault, status_monitor::POLL_INTERVAL};
 
 /// Duration of the phase in which faults begin.
 pub(crate) const FAULT_PHASE: Duration = Duration::from_secs(16);
@@ -17,7 +17,14 @@ pub(crate) const QUIET_PHASE: Duration = Duration::from_secs(1);
 const FAULTS: usize = 14;
 
 /// Hosts in addition to the first members, for nodes that join later.
-pub(crate) const SPARE_HOSTS: usize = 3;
+const SPARE_HOSTS: usize = 3;
+
+/// Number of spares in the scenario with spares.
+const SPARES: usize = 2;
+
+/// Twice the longest election timeout in the scenario with spares. A leader takes this long to count a voter as silent,
+/// and as long again until it replaces it.
+pub(crate) const SILENCE_MS: u64 = 1_400;
 
 /// One run in this many has a relay.
 const RELAY_ONE_IN: u32 = 3;
@@ -57,6 +64,12 @@ pub(crate) struct Plan {
     pub(crate) faults: Vec<PlannedFault>,
     /// The fault that follows the others, and stays in place.
     pub(crate) lasting: Option<LastingFault>,
+    /// Whether it is the scenario with spares, which has its own faults.
+    pub(crate) has_spares: bool,
+    /// Simulated time of a step.
+    pub(crate) tick: Duration,
+    /// Interval between two polls of the status of a member.
+    pub(crate) poll_interval: Duration,
 }
 
 /// A planned fault.
@@ -96,6 +109,32 @@ impl Plan {
                 .get(rng.random_range(0..RETAINED_CHANGES.len()))
                 .expect("one of several"),
             lasting: Some(LastingFault::of(seed, &mut rng)),
+            has_spares: false,
+            tick: Duration::from_millis(1),
+            poll_interval: POLL_INTERVAL,
+        }
+    }
+
+    /// The scenario with spares. Long ticks and a light load allow hundreds of seeds without optimization.
+    pub(crate) fn with_spares(seed: u64) -> Self {
+        let mut rng = SmallRng::seed_from_u64(seed);
+        let members = if seed.is_multiple_of(7) { 5 } else { 3 };
+        Self {
+            members,
+            clients: 2,
+            client_interval: Duration::from_millis(200),
+            rates: (0..members + SPARES).map(|_| draw_rate(&mut rng)).collect(),
+            // Far shorter than a tick, so that a disk shows each entry a tick before its commit.
+            sync_times: vec![Duration::from_millis(1); members + SPARES],
+            // The checks read the whole log.
+            keep_entries: 10_000,
+            is_relayed: false,
+            faults: Vec::new(),
+            lasting: None,
+            has_spares: true,
+            tick: Duration::from_millis(5),
+            poll_interval: Duration::from_millis(380),
+            ..Self::of(seed)
         }
     }
 }

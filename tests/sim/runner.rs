@@ -48,7 +48,7 @@ pub(crate) fn main() -> ExitCode {
 }
 
 fn run_one(seed: u64) -> ExitCode {
-    telemetry::start();
+    telemetry::start(!options::has_spares(seed));
     #[cfg(quorate_planted)]
     options::plant();
     let directory = tempfile::tempdir().expect("a temporary directory");

@@ -6,6 +6,7 @@ mod lasting_phase;
 mod past;
 mod propagation;
 mod recovery;
+mod spares;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -38,7 +39,7 @@ use crate::{
     network::{SimConnector, client_address},
     node::{ClientClock, Host, Start, write_config},
     operator::OperatorQueue,
-    plan::{FAULT_PHASE, Plan, PlannedFault, QUIET_PHASE, SPARE_HOSTS},
+    plan::{FAULT_PHASE, Plan, PlannedFault, QUIET_PHASE},
     progress::Progress,
     relay::Relay,
     seed_result::SeedResult,
@@ -95,6 +96,9 @@ pub(crate) struct Simulation<'a> {
 /// Runs a plan to its end. `directory` is for the configuration of the nodes.
 pub(crate) fn run(plan: &Plan, directory: &Path) -> SeedResult {
     let mut simulation = Simulation::new(plan.clone(), directory);
+    if plan.has_spares {
+        return spares::run(simulation);
+    }
     let outcome = simulation.run_phases();
     simulation.evaluate(outcome)
 }
@@ -107,7 +111,7 @@ impl Simulation<'_> {
         let sim = turmoil::Builder::new()
             .rng_seed(plan.seed)
             .simulation_duration(Duration::from_secs(3_600))
-            .tick_duration(Duration::from_millis(1))
+            .tick_duration(plan.tick)
             .min_message_latency(Duration::from_millis(1))
             .max_message_latency(plan.latency_max)
             .tcp_capacity(CONNECTION_CAPACITY)
@@ -117,7 +121,7 @@ impl Simulation<'_> {
             .map(|number| format!("node-{number}").into())
             .collect();
         let config = write_config(directory, &names[1..], &plan).expect("a directory that can be written");
-        let hosts = (1..=plan.members + SPARE_HOSTS)
+        let hosts = (1..=plan.rates.len())
             .map(|number| {
                 Host::new(
                     number,
@@ -170,7 +174,8 @@ impl Simulation<'_> {
         // All polls run on a single host, because each host slows down every tick. Faults do not affect this host.
         let polls = self.hosts.iter().enumerate().map(|(index, host)| {
             let (statuses, name) = (self.statuses.clone(), Arc::clone(&host.name));
-            statuses.poll(index, name, self.client_builder(index as u64, Self::direct_connector()))
+            let builder = self.client_builder(index as u64, Self::direct_connector());
+            statuses.poll(index, name, builder, self.plan.poll_interval)
         });
         let polls: Vec<_> = polls.collect();
         self.sim

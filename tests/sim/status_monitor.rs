@@ -10,8 +10,8 @@ use quorate_client::{Builder, Client, ClusterResponse, Role, Status};
 
 use crate::{holders::LapseAllowance, network::client_address};
 
-/// Interval between two polls of a member.
-const POLL_INTERVAL: Duration = Duration::from_millis(150);
+/// Interval between two polls of a member, in runs with leases.
+pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(150);
 
 /// The reported states. Clones share them.
 #[derive(Debug, Clone, Default)]
@@ -44,7 +44,13 @@ struct Reports {
 
 impl StatusMonitor {
     /// Polls a host until the end of the run.
-    pub(crate) async fn poll(self, host: usize, name: Arc<str>, builder: Builder) -> turmoil::Result {
+    pub(crate) async fn poll(
+        self,
+        host: usize,
+        name: Arc<str>,
+        builder: Builder,
+        interval: Duration,
+    ) -> turmoil::Result {
         let builder = builder.endpoints([client_address(&name)]).discover(false);
         let client: Client = builder.deadline(Duration::from_millis(500)).build()?;
         loop {
@@ -52,7 +58,7 @@ impl StatusMonitor {
                 let now = turmoil::sim_elapsed().unwrap_or_default();
                 self.lock().record(host, now, response);
             }
-            tokio::time::sleep(POLL_INTERVAL).await;
+            tokio::time::sleep(interval).await;
         }
     }
 

@@ -30,8 +30,8 @@ struct SimTime;
 /// Whether an event has the message [`INSTALLED`].
 struct Message(bool);
 
-/// Installs the subscribers for this process.
-pub(crate) fn start() {
+/// Installs the subscribers for this process. They slow down each tick, so there are none unless they are needed.
+pub(crate) fn start(counts_snapshots: bool) {
     let printed = std::env::var(LOG).ok().map(|filter| {
         tracing_subscriber::fmt::layer()
             .with_writer(std::io::stderr)
@@ -39,6 +39,9 @@ pub(crate) fn start() {
             .with_timer(SimTime)
             .with_filter(EnvFilter::new(filter))
     });
+    if printed.is_none() && !counts_snapshots {
+        return;
+    }
     let counted = Counter.with_filter(tracing_subscriber::filter::LevelFilter::INFO);
     tracing_subscriber::registry().with(printed).with(counted).init();
 }

@@ -19,6 +19,7 @@ mod stale;
 #[cfg(test)]
 mod tests;
 mod timeline;
+mod voters;
 mod watches;
 
 use std::{collections::BTreeMap, fmt};
@@ -30,6 +31,7 @@ pub use past::PastRead;
 pub use revisions::revisions;
 pub use shape::shape;
 pub use stale::stale;
+pub use voters::{LogEnd, safe_replacement, single_quorum};
 pub use watches::watches;
 
 use crate::record::{Operation, Outcome, Record};

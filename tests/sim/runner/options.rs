@@ -22,6 +22,9 @@ pub(super) const LASTING: &str = "QUORATE_SIM_LASTING";
 /// If set, runs have no faults before the lasting one.
 pub(super) const SKIP_STORM: &str = "QUORATE_SIM_SKIP_STORM";
 
+/// If set, all seeds run the scenario with spares.
+pub(super) const SPARES: &str = "QUORATE_SIM_SPARES";
+
 /// File for the summary, as JSON. The result of each seed is stored beside it, so that an interrupted run can continue.
 const SUMMARY_FILE: &str = "QUORATE_SIM_EVIDENCE";
 
@@ -42,8 +45,11 @@ const ALL_PLANTED: &str = "all";
 /// `.ci/long seeds` runs them.
 const COVERING_SEEDS: Range<u64> = 84..88;
 
-/// Default seeds: one for each processor of a small machine.
-const DEFAULT_SEEDS: Range<u64> = 84..86;
+/// Default seeds: one for each processor of a small machine, and a short one.
+const DEFAULT_SEEDS: Range<u64> = 84..87;
+
+/// The default seed that runs the scenario with spares.
+const SPARES_BY_DEFAULT: u64 = 86;
 
 /// The default seed with five members. Its lasting fault would double the time of the default run, and is left to
 /// [`COVERING_SEEDS`].
@@ -146,6 +152,9 @@ impl Options {
 
 /// The plan of a seed, with the changes that the variables select.
 pub(super) fn plan(seed: u64) -> Result<Plan, String> {
+    if has_spares(seed) {
+        return Ok(Plan::with_spares(seed));
+    }
     let mut plan = Plan::of(seed);
     if variable(SKIP_STORM).is_some() {
         plan.faults.clear();
@@ -162,6 +171,12 @@ pub(super) fn plan(seed: u64) -> Result<Plan, String> {
     Ok(plan)
 }
 
+/// Whether a seed runs the scenario with spares.
+pub(super) fn has_spares(seed: u64) -> bool {
+    let is_default_run = variable(SEEDS).is_none() && std::env::args().all(|argument| argument != ONE);
+    variable(SPARES).is_some() || (is_default_run && seed == SPARES_BY_DEFAULT)
+}
+
 fn lasting_choice(seed: u64) -> Option<String> {
     let is_storm_only = seed == STORM_ONLY_BY_DEFAULT && variable(SEEDS).is_none();
     variable(LASTING).or(is_storm_only.then(|| "none".to_owned()))
@@ -169,6 +184,9 @@ fn lasting_choice(seed: u64) -> Option<String> {
 
 /// The variables that change the plan of a seed, as the beginning of a shell command.
 pub(super) fn plan_variables(seed: u64) -> String {
+    if has_spares(seed) {
+        return format!("{SPARES}=1 ");
+    }
     let variables = [(LASTING, lasting_choice(seed)), (SKIP_STORM, variable(SKIP_STORM))].into_iter();
     variables
         .filter_map(|(name, value)| Some(format!("{name}={} ", value?)))

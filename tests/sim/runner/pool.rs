@@ -81,6 +81,7 @@ impl Running {
         let child = Command::new(std::env::current_exe().expect("the path of this program is known"))
             .args([options::ONE, &seed.to_string()])
             .envs(environment.iter().map(|(name, value)| (name, value)))
+            .envs(options::has_spares(seed).then_some((options::SPARES, "1")))
             .stdin(Stdio::null())
             .stdout(file("out"))
             .stderr(file("err"))
