@@ -10,3 +10,4 @@ mod names;
 mod rejoin;
 mod removal;
 mod replace;
+mod spares;

@@ -1,0 +1,46 @@
+//! The progress of a member that is catching up.
+
+use quorate_model::NamespaceName;
+use quorate_tests::{Cluster, Direction, Load, Proxy, SETTLED_WITHIN, TrafficMode, ensure, eventually, seed};
+
+use super::{join_flags, wait_for_json};
+
+#[tokio::test]
+#[ignore = "long: spares"]
+async fn member_list_shows_the_progress_of_a_snapshot_until_the_member_has_caught_up() {
+    let mut cluster = Cluster::start_with(1, "snapshot_every_entries = 100\nlog_keep_entries = 10\n").await;
+    // The snapshot has to exceed the buffers of the connection.
+    let (keys, value) = (cluster.client().keys(NamespaceName::default()), "x".repeat(500_000));
+    for number in 0..32 {
+        let name = format!("large/{number}").parse().unwrap();
+        keys.put(name, value.parse().unwrap()).await.unwrap();
+    }
+    let load = Load::start(&cluster, 1, seed());
+    eventually(SETTLED_WITHIN, "the beginning of the log is purged", async || {
+        let snapshots = cluster.member(1).log().matches("wrote a snapshot").count();
+        ensure(snapshots >= 4, format!("{snapshots} snapshots"))
+    })
+    .await;
+    let history = load.stop().await;
+
+    let proxy = Proxy::start(cluster.addresses(2).peer);
+    proxy.set(Direction::ToServer, TrafficMode::Throttled { bytes_per_s: 1 << 20 });
+    let flags = join_flags(&cluster, &[&format!("--advertise-peer={}", proxy.address())]);
+    cluster.add(&flags);
+    let list = wait_for_json(&cluster, &["member", "list"], "a part is sent", |list| {
+        matches!(list["members"][1]["catchUp"]["snapshotPercent"].as_u64(), Some(1..100))
+    })
+    .await;
+    let member = &list["members"][1];
+    assert_eq!(member["voter"], false, "{list}");
+    assert!(member["catchUp"]["entriesBehind"].as_u64() >= Some(300), "{list}");
+    let table = cluster.run_ok(&["member", "list"]).await;
+    assert!(table.contains("CATCHING UP"), "{table}");
+
+    proxy.heal();
+    wait_for_json(&cluster, &["member", "list"], "the member has caught up", |list| {
+        list["members"][1]["voter"] == true && list["members"][1]["catchUp"].is_null()
+    })
+    .await;
+    cluster.assert_no_lost_writes(&history).await;
+}
