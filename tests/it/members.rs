@@ -2,6 +2,7 @@
 
 mod addresses;
 pub(crate) mod bootstrapping;
+mod can_stop;
 mod change;
 mod churn;
 mod join;

@@ -2,11 +2,12 @@
 
 use std::path::Path;
 
-use quorate_server::{SNAPSHOT_FORMAT, SnapshotSummary};
+use quorate_server::{SNAPSHOT_FORMAT, SnapshotSummary, TargetRole};
 use serde::Serialize;
 
 use super::{
     format::{count_text, or_dash, text_or_empty},
+    members::MemberDetailsView,
     table::{Column, table},
     view::{Detail, View},
 };
@@ -53,6 +54,8 @@ struct SnapshotMemberView {
     peer_address: String,
     client_address: String,
     voter: bool,
+    #[serde(flatten)]
+    details: MemberDetailsView,
 }
 
 const MEMBER_COLUMNS: &[Column<SnapshotMemberView>] = &[
@@ -60,8 +63,13 @@ const MEMBER_COLUMNS: &[Column<SnapshotMemberView>] = &[
     Column::new("NAME", |member| or_dash(&member.name)),
     Column::new("ROLE", |member| {
         let role = if member.voter { "voter" } else { "learner" };
-        role.to_owned()
+        member.details.role_or(role)
     }),
+    Column::optional(
+        "ZONE",
+        |member| !member.details.zone.is_empty(),
+        |member| or_dash(&member.details.zone),
+    ),
     Column::new("CLIENT ADDRESS", |member| member.client_address.clone()),
     Column::wide("PEER ADDRESS", |member| member.peer_address.clone()),
 ];
@@ -77,6 +85,11 @@ impl SnapshotView {
             peer_address: member.info.peer_address.to_string(),
             client_address: member.info.client_address.to_string(),
             voter: member.voter,
+            details: MemberDetailsView {
+                zone: text_or_empty(member.info.zone.as_ref()),
+                spare: !member.voter && member.info.target_role == TargetRole::Spare,
+                catch_up: None,
+            },
         });
         Self {
             path: path.display().to_string(),
@@ -163,7 +176,7 @@ impl View for NewerSnapshotView {
 #[cfg(test)]
 mod tests {
     use quorate_model::{ClusterId, Epoch, LogIndex, LogTime, MemberId, Revision, StateHash, Term};
-    use quorate_server::{MemberInfo, SavedMember, TargetRole};
+    use quorate_server::{MemberInfo, SavedMember};
 
     use super::*;
     use crate::output::tests::check;

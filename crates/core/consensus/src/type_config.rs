@@ -103,6 +103,13 @@ pub(crate) fn member_id(id: Option<u64>) -> Option<MemberId> {
 
 // === impl Payload ===
 
+impl Payload {
+    /// The membership, if the entry contains one.
+    pub fn membership(&self) -> Option<Membership> {
+        self.get_membership()
+    }
+}
+
 impl From<Content> for Payload {
     fn from(content: Content) -> Self {
         Self {

@@ -77,6 +77,7 @@ impl Membership {
     pub(crate) fn start(&self, reader: Reader<Consensus>, replace_after: Duration, tasks: &Tasks) {
         spares::start(self.clone(), replace_after, tasks);
         promoter::start(self.clone(), tasks);
+        crate::status::zones::start(self.consensus.clone(), tasks);
         addresses::start(self.clone(), tasks);
         removal_check::start(self.clone(), reader, tasks);
     }
@@ -143,6 +144,7 @@ impl Membership {
             members: status.members,
             last_log: status.last_log,
             is_changing: self.consensus.is_joint(),
+            snapshot_percentages: self.consensus.snapshot_percentages(),
         })
     }
 

@@ -32,6 +32,25 @@ pub struct Member {
     /// Its name, by default that of its host. Empty below feature level 3, and until its node has started.
     #[prost(string, tag = "9")]
     pub name: ::prost::alloc::string::String,
+    /// Its zone; empty if it has none.
+    #[prost(string, tag = "10")]
+    pub zone: ::prost::alloc::string::String,
+    /// Whether it is a spare: a learner that takes the vote of a silent voter. Its `calling` is that of a learner.
+    #[prost(bool, tag = "11")]
+    pub spare: bool,
+    /// Present in `ListMembers` while the member responds and is far behind the leader.
+    #[prost(message, optional, tag = "12")]
+    pub catch_up: ::core::option::Option<CatchUp>,
+}
+/// The progress of a member that is catching up.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CatchUp {
+    /// The log entries that it lacks.
+    #[prost(uint64, tag = "1")]
+    pub entries_behind: u64,
+    /// How much of a snapshot the leader has sent; 100 while the member installs it, and absent without a transfer.
+    #[prost(uint32, optional, tag = "2")]
+    pub snapshot_percent: ::core::option::Option<u32>,
 }
 /// See `Cluster.Status`.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -100,6 +119,23 @@ pub struct StatusResponse {
     /// The problems that this member knows, the most severe first.
     #[prost(message, repeated, tag = "20")]
     pub problems: ::prost::alloc::vec::Vec<Problem>,
+    /// The zones that have voters, ordered by name.
+    #[prost(message, repeated, tag = "21")]
+    pub zones: ::prost::alloc::vec::Vec<ZoneSurvival>,
+}
+/// Whether the cluster survives the loss of a zone.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ZoneSurvival {
+    /// The zone.
+    #[prost(string, tag = "1")]
+    pub zone: ::prost::alloc::string::String,
+    /// The number of its voters.
+    #[prost(uint32, tag = "2")]
+    pub voters: u32,
+    /// Whether the healthy voters of the other zones are a quorum. Absent if that depends on voters without a zone, or if
+    /// this member does not work with a leader.
+    #[prost(bool, optional, tag = "3")]
+    pub survives: ::core::option::Option<bool>,
 }
 /// A fault of the cluster or of a member, with its remedy.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -280,6 +316,9 @@ pub struct AddMemberResponse {
     /// The id that is reserved for the node.
     #[prost(uint64, tag = "2")]
     pub member_id: u64,
+    /// For people: the zones whose loss the cluster no longer survives.
+    #[prost(string, repeated, tag = "3")]
+    pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// See `Cluster.RemoveMember`.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -297,6 +336,9 @@ pub struct RemoveMemberResponse {
     /// Whether the member existed.
     #[prost(bool, tag = "2")]
     pub existed: bool,
+    /// For people: the zones whose loss the cluster no longer survives.
+    #[prost(string, repeated, tag = "3")]
+    pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// See `Cluster.ReplaceMember`.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -314,6 +356,9 @@ pub struct ReplaceMemberResponse {
     /// Response header.
     #[prost(message, optional, tag = "1")]
     pub header: ::core::option::Option<super::super::registry::v1::ResponseHeader>,
+    /// For people: the zones whose loss the cluster no longer survives.
+    #[prost(string, repeated, tag = "2")]
+    pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// See `Cluster.PromoteMember`.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -328,6 +373,9 @@ pub struct PromoteMemberResponse {
     /// Response header.
     #[prost(message, optional, tag = "1")]
     pub header: ::core::option::Option<super::super::registry::v1::ResponseHeader>,
+    /// For people: the zones whose loss the cluster no longer survives.
+    #[prost(string, repeated, tag = "2")]
+    pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// See `Cluster.DemoteMember`.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -342,6 +390,9 @@ pub struct DemoteMemberResponse {
     /// Response header.
     #[prost(message, optional, tag = "1")]
     pub header: ::core::option::Option<super::super::registry::v1::ResponseHeader>,
+    /// For people: the zones whose loss the cluster no longer survives.
+    #[prost(string, repeated, tag = "2")]
+    pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// See `Cluster.UpdateMember`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -113,6 +113,12 @@ pub mod membership {
         /// Its name; empty below feature level 3, and until its node has started.
         #[prost(string, tag = "6")]
         pub name: ::prost::alloc::string::String,
+        /// Its zone; empty if it has none, and below feature level 4.
+        #[prost(string, tag = "7")]
+        pub zone: ::prost::alloc::string::String,
+        /// Whether it is a spare.
+        #[prost(bool, tag = "8")]
+        pub spare: bool,
     }
 }
 /// See `Raft.Append`.
@@ -557,6 +563,9 @@ pub struct IdentifyResponse {
     /// The recorded names of the members, without those of replacements that have not taken over yet.
     #[prost(message, repeated, tag = "14")]
     pub member_names: ::prost::alloc::vec::Vec<identify_response::Named>,
+    /// The zone in its configuration, if there is one.
+    #[prost(string, tag = "15")]
+    pub zone: ::prost::alloc::string::String,
 }
 /// Nested message and enum types in `IdentifyResponse`.
 pub mod identify_response {
@@ -614,6 +623,12 @@ pub struct JoinRequest {
     /// Whether it replaces a silent member that has its peer address. Ignored before version 0.3.0.
     #[prost(bool, tag = "9")]
     pub rejoin: bool,
+    /// The zone of the process, if it has one. Ignored before version 0.4.0.
+    #[prost(string, tag = "10")]
+    pub zone: ::prost::alloc::string::String,
+    /// Whether it joins as a spare. Ignored before version 0.4.0.
+    #[prost(bool, tag = "11")]
+    pub spare: bool,
 }
 /// See `Joining.Join`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -827,6 +842,9 @@ pub mod list_members_response {
         /// Free bytes on its disk, as it last reported; absent if it has reported none recently.
         #[prost(uint64, optional, tag = "5")]
         pub free_disk_bytes: ::core::option::Option<u64>,
+        /// How much of a snapshot the leader has sent to it; absent without a transfer.
+        #[prost(uint32, optional, tag = "6")]
+        pub snapshot_percent: ::core::option::Option<u32>,
     }
     /// The result.
     #[derive(Clone, PartialEq, ::prost::Oneof)]

@@ -1,7 +1,7 @@
 //! Requests of members to their leader on behalf of operators: membership changes, transfers of leadership, and the
 //! list of members. Also the request of an isolated member to find out whether it was removed.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use async_recursion::async_recursion as boxed;
 use futures::future::BoxFuture;
@@ -71,6 +71,8 @@ pub struct MemberList {
     pub last_log: LogIndex,
     /// Whether a change of the voters is unfinished.
     pub is_changing: bool,
+    /// How much of a snapshot the leader has sent, for each member that is receiving one.
+    pub snapshot_percentages: BTreeMap<MemberId, u32>,
 }
 
 /// Executes membership operations. Implemented by the application.
@@ -370,13 +372,13 @@ fn member_id(id: u64) -> Result<MemberId, Status> {
 
 fn list_to_wire(list: &MemberList) -> pb::list_members_response::Listed {
     pb::list_members_response::Listed {
-        members: list.members.iter().map(seen_to_wire).collect(),
+        members: list.members.iter().map(|member| seen_to_wire(member, list)).collect(),
         last_log_index: list.last_log.get(),
         changing: list.is_changing,
     }
 }
 
-fn seen_to_wire(member: &Member) -> pb::list_members_response::Seen {
+fn seen_to_wire(member: &Member, list: &MemberList) -> pb::list_members_response::Seen {
     let ms = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
     pb::list_members_response::Seen {
         member: Some(wire::member_to_wire(member.id.get(), &member.info)),
@@ -387,12 +389,17 @@ fn seen_to_wire(member: &Member) -> pb::list_members_response::Seen {
         matched_index: member.matched.map(LogIndex::get),
         last_heard_ms: member.last_heard.map(ms),
         free_disk_bytes: member.free_disk_bytes,
+        snapshot_percent: list.snapshot_percentages.get(&member.id).copied(),
     }
 }
 
 fn list_from_wire(list: &pb::list_members_response::Listed) -> Result<MemberList, Status> {
+    let members: Vec<Member> = list.members.iter().map(seen_from_wire).collect::<Result<_, _>>()?;
+    let pairs = members.iter().zip(&list.members);
+    let percentages = pairs.filter_map(|(member, seen)| Some((member.id, seen.snapshot_percent?)));
     Ok(MemberList {
-        members: list.members.iter().map(seen_from_wire).collect::<Result<_, _>>()?,
+        snapshot_percentages: percentages.collect(),
+        members,
         last_log: LogIndex::new(list.last_log_index),
         is_changing: list.changing,
     })
@@ -487,6 +494,7 @@ mod tests {
             ],
             last_log: LogIndex::new(9),
             is_changing: true,
+            snapshot_percentages: BTreeMap::from([(id(3), 40)]),
         };
         assert_eq!(list_from_wire(&list_to_wire(&list)).unwrap(), list);
     }

@@ -12,7 +12,7 @@ fn id() -> impl Strategy<Value = MemberId> {
 
 fn info() -> impl Strategy<Value = MemberInfo> {
     (1..=u16::MAX, any::<bool>()).prop_map(|(port, promote)| {
-        let target_role = wire::target_role_from_wire(promote, 0);
+        let target_role = wire::target_role_from_wire(promote, 0, false);
         wire::member_info(&format!("10.0.0.1:{port}"), "db.example:7300", target_role).unwrap()
     })
 }
