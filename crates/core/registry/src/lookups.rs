@@ -8,6 +8,7 @@ mod permits;
 mod tests;
 
 use std::{
+    cmp::Reverse,
     collections::{HashMap, HashSet},
     net::IpAddr,
     sync::{
@@ -37,6 +38,10 @@ const LABELLED_PER_ADDRESS_MAX: usize = 1_000;
 
 /// A full table drops this fraction of its records at once, so that a flood does not sort it for each lookup.
 const DROPPED_FRACTION: usize = 16;
+
+/// If so few callers have most of the records of a full table, the largest ones lose theirs. Otherwise age alone decides,
+/// so that the records of many former callers do not displace those of a large active one.
+const DOMINANT_CALLERS_MAX: usize = 16;
 
 /// The lookups that this member has served.
 #[derive(Debug)]
@@ -241,24 +246,33 @@ fn add_total(totals: &mut HashMap<ServiceKey, u64>, lookup: &Lookup, count: u64)
 
 impl Table {
     /// Drops the least recently used records if the table has `max`. Returns whether it has dropped any.
-    /// If one caller has most of the records, only its own are dropped.
+    /// If a few callers have most of the records, the largest ones are cut to the same size.
     fn make_room(&mut self, max: usize, now: Duration) -> bool {
         if self.records.len() < max {
             return false;
         }
         let rank = |record: &Record| (record.is_watching(), record.last_used(now), record.number);
-        let mut counts = HashMap::<CallerKey, usize>::new();
-        for lookup in self.records.keys() {
-            *counts.entry(lookup.caller()).or_default() += 1;
+        let mut by_caller = HashMap::<CallerKey, Vec<(bool, Duration, u64)>>::new();
+        for (lookup, record) in &self.records {
+            by_caller.entry(lookup.caller()).or_default().push(rank(record));
         }
-        let largest = counts.into_iter().find(|(_, count)| *count > max / 2);
-        let is_spared = |lookup: &Lookup| largest.is_some_and(|(caller, _)| caller != lookup.caller());
-        let candidates = self.records.iter().filter(|(lookup, _)| !is_spared(lookup));
-        let mut ranks: Vec<_> = candidates.map(|(_, record)| rank(record)).collect();
-        let (_, &mut last, _) = ranks.select_nth_unstable(max / DROPPED_FRACTION);
-        self.records
-            .retain(|lookup, record| is_spared(lookup) || rank(record) > last);
-        self.dropped_until = self.dropped_until.max(Some(last.1));
+        let mut sizes: Vec<usize> = by_caller.values().map(Vec::len).collect();
+        sizes.sort_unstable();
+        let is_dominated = sizes.iter().rev().take(DOMINANT_CALLERS_MAX).sum::<usize>() > max / 2;
+        let mut order = Vec::with_capacity(self.records.len());
+        for mut own in by_caller.into_values() {
+            own.sort_unstable();
+            for (newer, it) in own.into_iter().rev().enumerate() {
+                order.push((Reverse(is_dominated.then_some(newer)), it));
+            }
+        }
+        order.select_nth_unstable(max / DROPPED_FRACTION);
+        let mut dropped = HashSet::new();
+        for (_, (_, last_used, number)) in order.into_iter().take(max / DROPPED_FRACTION + 1) {
+            dropped.insert(number);
+            self.dropped_until = self.dropped_until.max(Some(last_used));
+        }
+        self.records.retain(|_, record| !dropped.contains(&record.number));
         true
     }
 }

@@ -87,6 +87,8 @@ pub(crate) struct Guards {
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 enum Part {
     Whole,
+    /// Those whose lease has a token. Not in a service.
+    WithToken,
     /// Those of a team. In a service, only the lapsed ones.
     Team(Team),
     /// The lapsed ones of a token.
@@ -253,7 +255,8 @@ impl Guards {
 
     /// Whether the guard of a scope is raised, and applies to a lapse of a team.
     pub(crate) fn protects(&self, scope: &GuardScope, team: Option<&Team>, lapse: &Lapse) -> bool {
-        let has_failed = team.is_some() && self.faults(scope).iter().any(|fault| fault.team() == team);
+        let own = team.cloned().unwrap_or_default();
+        let has_failed = self.faults(scope).iter().any(|fault| fault.team() == Some(&own));
         self.raised(scope).is_some() && (has_failed || self.confined.get(scope).is_none_or(|it| it.covers(lapse, team)))
     }
 
@@ -283,8 +286,12 @@ impl Guards {
 
     /// The part of a team in the tally of a scope, or else the whole tally.
     pub(crate) fn tally_of(&self, scope: &GuardScope, team: Option<&Team>) -> Tally {
-        let part = team.cloned().map_or(Part::Whole, Part::Team);
-        self.tallies.get(&(scope.clone(), part)).copied().unwrap_or_default()
+        let get = |part: Part| self.tallies.get(&(scope.clone(), part)).copied().unwrap_or_default();
+        match team {
+            None => get(Part::Whole),
+            Some(team) if team.roles().is_empty() => get(Part::Whole).without(get(Part::WithToken)),
+            Some(team) => get(Part::Team(team.clone())),
+        }
     }
 
     /// The tally of a scope without the lapses that its faults do not cover.
@@ -300,7 +307,7 @@ impl Guards {
         let all = self.tally(scope).counted;
         self.counted_in(scope).find_map(|(part, _)| match part {
             Part::Token(token) => (2 * self.tally_of(scope, Some(&token.team)).counted > all).then(|| token.clone()),
-            Part::Whole | Part::Team(_) | Part::Cohort(_) => None,
+            Part::Whole | Part::WithToken | Part::Team(_) | Part::Cohort(_) => None,
         })
     }
 
@@ -451,6 +458,9 @@ impl Guards {
             if has_lapsed {
                 self.change_tally(&(scope.clone(), Part::Token(token.clone())), &change);
             }
+        }
+        if token.is_some() && !matches!(scope, GuardScope::Service(_)) {
+            self.change_tally(&(scope.clone(), Part::WithToken), &change);
         }
         if let Some(lapse) = instance.lapse().filter(|_| !matches!(scope, GuardScope::Service(_))) {
             let cohort = Arc::new(Cohort::of(lapse, token.map(|it| &it.team)));

@@ -8,7 +8,7 @@ use std::{
 };
 
 use quorate_consul_mapping::{attributes::Attributes, tags};
-use quorate_model::ServiceKey;
+use quorate_model::{Revision, ServiceKey, prepared_query::StoredQuery};
 use quorate_registry::{ReadableCatalog, domain_name::Selection};
 
 use super::name::Subject;
@@ -23,6 +23,8 @@ pub(crate) enum ReadKind {
     KnownLabels,
     UnknownLabels,
     PreparedQuery,
+    /// The template that was created at this revision. It also answers invented names.
+    Template(Revision),
 }
 
 /// The hashes of the tags, versions, zones, protocols and origins of a service.
@@ -38,6 +40,16 @@ fn hash(label: &str) -> u64 {
 fn wanted_labels(selection: &Selection) -> impl Iterator<Item = &str> {
     let single = [&selection.version, &selection.zone, &selection.protocol];
     single.into_iter().flatten().chain(&selection.tags).map(String::as_str)
+}
+
+impl ReadKind {
+    pub(crate) fn of_query(stored: &StoredQuery) -> Self {
+        if stored.definition.name.is_prefix() {
+            Self::Template(stored.create_revision)
+        } else {
+            Self::PreparedQuery
+        }
+    }
 }
 
 impl Labels {
@@ -90,8 +102,25 @@ impl Labels {
 
 #[cfg(test)]
 mod tests {
+    use quorate_model::prepared_query::{QueryDefinition, QueryName};
+
     use super::*;
     use crate::name;
+
+    #[test]
+    fn each_template_has_a_queue_apart_from_other_prepared_queries() {
+        let kind = |is_template: bool, revision: u64| {
+            ReadKind::of_query(&StoredQuery {
+                id: "11111111-1111-4111-8111-111111111111".parse().unwrap(),
+                definition: QueryDefinition::new(QueryName::new("web", is_template).unwrap(), None, "{}").unwrap(),
+                create_revision: Revision::new(revision),
+                modify_revision: Revision::new(revision),
+            })
+        };
+        assert_eq!(kind(false, 1), ReadKind::PreparedQuery);
+        assert_ne!(kind(true, 2), ReadKind::PreparedQuery);
+        assert_ne!(kind(true, 2), kind(true, 3));
+    }
 
     #[test]
     fn existing_and_invented_tags_have_different_queues() {

@@ -265,7 +265,7 @@ impl Resolver {
             Some(stored) if queries::has_regexp(stored) => {
                 let _turn = self
                     .reads
-                    .enter((call.caller(), Vec::new(), ReadKind::PreparedQuery))
+                    .enter((call.caller(), Vec::new(), ReadKind::of_query(stored)))
                     .await?;
                 if let Some((_, records)) = self.cached(call.registry(), &question.key, None) {
                     return Ok(Some(records));
@@ -379,7 +379,13 @@ impl Resolver {
             return Ok(None);
         };
         let known = self.labels.get(services, |_| true).unwrap_or_default();
-        let kind = known.classify(&question.subject, first.service.as_str());
+        let kind = if let Subject::Query { name, .. } = &question.subject
+            && let Some(stored) = catalog.all_queries().find(name)
+        {
+            ReadKind::of_query(stored)
+        } else {
+            known.classify(&question.subject, first.service.as_str())
+        };
         if kind == ReadKind::Unfiltered && instances <= UNQUEUED_INSTANCES_MAX {
             return Ok(None);
         }

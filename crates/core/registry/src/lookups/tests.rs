@@ -153,3 +153,22 @@ fn caller_that_fills_a_table_displaces_only_its_own_records() {
     assert_eq!(find(&lookups, &other).unwrap().count, 1);
     assert!(find(&lookups, &lookup("n0", None)).is_none());
 }
+
+#[test]
+fn several_callers_that_fill_a_table_displace_only_their_own_records() {
+    let (lookups, _) = start();
+    let of = |host: u8, number: usize| Lookup {
+        address: Some([10, 0, 0, host].into()),
+        ..lookup(&format!("n{number}"), None)
+    };
+    for number in 0..500 {
+        lookups.count(of(1, number), is_real);
+    }
+    for number in 0..MISSING_MAX {
+        lookups.count(of(2, number), is_real);
+        lookups.count(of(3, number), is_real);
+    }
+    let address = of(1, 0).address;
+    assert_eq!(lookups.list(|it| it.address == address).len(), 500);
+    assert!(find(&lookups, &of(2, 0)).is_none());
+}

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use quorate_model::{
-    EffectiveState, FeatureLevel, Filter, GuardCause, GuardScope, GuardTime, Liveness, Revision, ServiceKey, TokenId,
-    limits,
+    EffectiveState, FeatureLevel, Filter, GuardCause, GuardScope, GuardTime, LeaseId, Liveness, LogTime, Revision,
+    ServiceKey, Term, TokenId, limits,
 };
 
 use crate::{
@@ -14,9 +14,9 @@ use crate::{
 };
 
 /// Raises the guard of a scope in which a lease has just lapsed, if the lapses exceed its limits.
-pub(super) fn raise_if_needed(state: &mut State, scope: &GuardScope) -> Option<Event> {
+pub(super) fn raise_if_needed(state: &mut State, scope: &GuardScope, term: Term) -> Option<Event> {
     if state.guards().raised(scope).is_some() {
-        return add_faults(state, scope);
+        return add_faults(state, scope, term);
     }
     let cause = cause_to_raise(state, scope)?;
     let (guards, now) = (state.guards(), state.log_time());
@@ -32,13 +32,17 @@ pub(super) fn raise_if_needed(state: &mut State, scope: &GuardScope) -> Option<E
             return Some(raise(state, &target, cause, GuardTime::default(), token));
         }
     }
-    guards.detect_faults(scope, now, &mut faults);
+    guards.detect_faults(scope, now, term, &mut faults);
     if let Some(team) = team.filter(|_| target != *scope) {
-        Fault::record(&mut faults, FaultKind::Team(team), now);
+        Fault::record(&mut faults, FaultKind::Team(team), now, term);
+    } else if target == *scope && faults.iter().all(|it| it.team().is_some()) {
+        // Only all recent lapses together meet the trigger. A fault with fewer would count as recovered, and its end
+        // would reset the tally in the middle of a partition.
+        Fault::record(&mut faults, FaultKind::Network(LogTime::ZERO), now, term);
     } else if (faults.is_empty() || matches!(scope, GuardScope::Service(_)))
         && let Some((kind, _)) = guards.network_fault(&target, now, &faults)
     {
-        Fault::record(&mut faults, kind, now);
+        Fault::record(&mut faults, kind, now, term);
     }
     if faults == guards.faults(&target) {
         return None;
@@ -48,10 +52,29 @@ pub(super) fn raise_if_needed(state: &mut State, scope: &GuardScope) -> Option<E
 }
 
 /// Adds the faults that have just begun to a confined guard.
-fn add_faults(state: &mut State, scope: &GuardScope) -> Option<Event> {
+fn add_faults(state: &mut State, scope: &GuardScope, term: Term) -> Option<Event> {
     let mut faults = state.guards().confined().get(scope)?.faults.to_vec();
-    state.guards().detect_faults(scope, state.log_time(), &mut faults);
+    state.guards().detect_faults(scope, state.log_time(), term, &mut faults);
     (faults != state.guards().faults(scope)).then(|| set_faults(state, scope, &faults))
+}
+
+/// Extends the network faults of an earlier term before a lease or a timer lapses in their scopes. This needs no event,
+/// because it changes neither a [`Guard`] nor the liveness of an instance.
+pub(super) fn resume_faults(state: &mut State, id: LeaseId, scopes: &BTreeSet<GuardScope>, term: Term) {
+    if !state.guards().has_confined() {
+        return;
+    }
+    let check = state.check_deadlines().check_of(id);
+    let checked = check.and_then(|(key, _)| state.instance(key));
+    for scope in checked
+        .iter()
+        .flat_map(|it| scopes_of(it))
+        .chain(scopes.iter().cloned())
+    {
+        if let Some(faults) = state.guards().resumed_faults(&scope, state.log_time(), term) {
+            set_faults(state, &scope, &faults);
+        }
+    }
 }
 
 /// Confines a raised guard to these faults. Drops it if there are none.

@@ -40,11 +40,14 @@ pub(super) fn apply(
             continue;
         }
         let lapsed = lapse_state(state, record);
+        guard_rules::resume_faults(state, *id, &new_scopes, by.term);
         scopes.extend(new_scopes);
         events.extend(state.set_lapsed(*id, Some((lapsed, &context))));
         timers.extend(Some(*id).filter(|id| is_timer(*id)));
     }
-    raise_guards(state, &scopes, &mut events);
+    for scope in &scopes {
+        events.extend(guard_rules::raise_if_needed(state, scope, by.term));
+    }
     events.extend(timers.into_iter().filter_map(|timer| check_rules::expire(state, timer)));
     (Outcome::LeasesLapsed { count }, events)
 }
@@ -68,11 +71,5 @@ fn lapse_state(state: &State, record: &LeaseRecord) -> LapseState {
             recent_until,
         },
         expires_at: now.plus_ms(lease.remove_after.as_ms()),
-    }
-}
-
-fn raise_guards(state: &mut State, scopes: &BTreeSet<GuardScope>, events: &mut Vec<Event>) {
-    for scope in scopes {
-        events.extend(guard_rules::raise_if_needed(state, scope));
     }
 }

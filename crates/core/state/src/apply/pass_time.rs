@@ -99,14 +99,21 @@ fn drop_guards(state: &mut State, now: LogTime, events: &mut Vec<Event>) -> usiz
     scopes.len()
 }
 
+/// The events that expiries leave for the removal of critical instances: up to a quarter of the remaining ones.
+fn reserved_for_removals(state: &State, now: LogTime, events: &[Event]) -> usize {
+    if state.feature_level() < FeatureLevel::TOKEN_SHARES {
+        return 0;
+    }
+    let due = state.check_deadlines().removals().take_while(|(at, _)| *at <= now);
+    due.take(remaining_events(events) / 4).count()
+}
+
 fn expire_leases(state: &mut State, now: LogTime, events: &mut Vec<Event>) -> usize {
+    let reserved = reserved_for_removals(state, now, events);
+    let room = |events: &[Event]| remaining_events(events).saturating_sub(reserved);
     let mut due: Vec<LeaseId> = state.leases().due(now).take(limits::EVENTS_PER_ENTRY_MAX).collect();
     let records = state.leases().due(now).filter_map(|id| state.leases().get(id));
-    if has_backlog(
-        state,
-        records.map(|it| it.instance_count().max(1)),
-        remaining_events(events),
-    ) {
+    if has_backlog(state, records.map(|it| it.instance_count().max(1)), room(events)) {
         let by_token = state.leases().due_in_turn(now, state.revision());
         due = in_turn(due.len(), [by_token], state.leases().last_due(now));
     }
@@ -116,7 +123,7 @@ fn expire_leases(state: &mut State, now: LogTime, events: &mut Vec<Event>) -> us
             continue;
         };
         if is_timer(id) {
-            if remaining_events(events) == 0 {
+            if room(events) == 0 {
                 break;
             }
             events.extend(check_rules::expire(state, id));
@@ -125,8 +132,7 @@ fn expire_leases(state: &mut State, now: LogTime, events: &mut Vec<Event>) -> us
         }
         // A lease whose expiry is postponed has no events. Its instances still count, because each of them is examined.
         examined += record.instance_count();
-        if record.instance_count() > remaining_events(events) || (examined > limits::EVENTS_PER_ENTRY_MAX && count > 0)
-        {
+        if record.instance_count() > room(events) || (examined > limits::EVENTS_PER_ENTRY_MAX && count > 0) {
             break;
         }
         if let Some(until) = postponed_expiry(state, record, now) {

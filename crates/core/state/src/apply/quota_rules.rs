@@ -39,6 +39,15 @@ const ENTRY_OVERHEAD_LEN: usize = 32;
 /// The excess of a quota up to which exempt writes may also store values, tags and metadata: enough for 1,000 small locks.
 const EXCESS_MAX: u64 = 1 << 20;
 
+/// The bytes that a change which takes an instance out may add beyond that excess: enough for a reason and a few tags.
+const TAKE_OUT_GROWTH_MAX: u64 = 4 << 10;
+
+/// An instance can return and be taken out repeatedly. Beyond this excess, it grows so only up to [`TAKE_OUT_LEN_MAX`].
+const TAKE_OUT_EXCESS_MAX: u64 = 16 << 20;
+
+/// Enough for an instance with dozens of routing rules in its tags.
+const TAKE_OUT_LEN_MAX: usize = 8 << 10;
+
 pub(super) fn set(state: &mut State, pattern: &KeyPattern, limits: QuotaLimits) -> Applied {
     Ok((Outcome::QuotaSet(state.set_quota(pattern, limits)?), Vec::new()))
 }
@@ -123,13 +132,12 @@ fn judged_change<'a>(before: &mut State, after: &State, key: &'a InstanceKey) ->
 }
 
 /// The change of an instance whose quota is exceeded by more than [`EXCESS_MAX`]. Only [`STATUS_LEN_MAX`] bytes of each
-/// instance are exempt then, so that no sequence of exempt writes adds more than that.
+/// instance are exempt then, and small changes that take it out, so that any sequence of exempt writes has a bound.
 fn excessive_change<'a>(before: &State, after: &State, key: &'a InstanceKey) -> Option<UsageChange<'a>> {
-    if after
+    let excess = after
         .quotas()
-        .excess_bytes(key.namespace.as_str(), key.service.as_str())
-        <= EXCESS_MAX
-    {
+        .excess_bytes(key.namespace.as_str(), key.service.as_str());
+    if excess <= EXCESS_MAX {
         return None;
     }
     let (old, new) = (before.instance(key), after.instance(key));
@@ -137,6 +145,13 @@ fn excessive_change<'a>(before: &State, after: &State, key: &'a InstanceKey) -> 
     let change = UsageChange::of_instance(key, old, new);
     if old.is_none() && key.service_key() == *NODES {
         return (change.added_bytes() > STATUS_LEN_MAX).then_some(change);
+    }
+    if let Some((old, new)) = old.zip(new)
+        && takes_out(old, new)
+        && change.added_bytes() <= TAKE_OUT_GROWTH_MAX
+        && (excess <= TAKE_OUT_EXCESS_MAX || new.spec().encoded_len() <= TAKE_OUT_LEN_MAX)
+    {
+        return None;
     }
     let exempt = |it: &Instance| ((it.spec().encoded_len() - labels_len(it)) as u64).min(STATUS_LEN_MAX);
     Some(change.without_bytes(old.map_or(0, exempt), new.map_or(0, exempt)))

@@ -43,17 +43,17 @@ pub(crate) struct LeaseOfTokenV1 {
 /// The objects that decide which lapsed instances a guard keeps in responses.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum GuardingV1 {
-    /// Each with the time of its detection.
-    Faults(GuardScopeV1, Vec<(u64, FaultKindV1)>),
-    Adopter {
-        lease: u64,
-        token: u64,
-    },
-    Revocation {
-        token: u64,
-        at_ms: u64,
-        term: u64,
-    },
+    Faults(GuardScopeV1, Vec<FaultV1>),
+    Adopter { lease: u64, token: u64 },
+    Revocation { token: u64, at_ms: u64, term: u64 },
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct FaultV1 {
+    at_ms: u64,
+    kind: FaultKindV1,
+    term: u64,
+    resumed_at_ms: Vec<u64>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -161,23 +161,30 @@ fn parse_team(names: &[Text]) -> Result<Option<Team>, InvalidValue> {
     Ok(Team::new(&roles?))
 }
 
-fn parse_fault((at_ms, kind): (u64, FaultKindV1)) -> Result<Fault, InvalidValue> {
-    let no_roles = || InvalidValue::new("roles of a guard", "there are none");
-    let kind = match kind {
-        FaultKindV1::Team(roles) => FaultKind::Team(parse_team(&roles)?.ok_or_else(no_roles)?),
-        FaultKindV1::Network(from_ms) => FaultKind::Network(LogTime::from_ms(from_ms)),
-    };
-    let at = LogTime::from_ms(at_ms);
-    Ok(Fault { at, kind })
+fn parse_fault(fault: FaultV1) -> Result<Fault, InvalidValue> {
+    Ok(Fault {
+        at: LogTime::from_ms(fault.at_ms),
+        kind: match fault.kind {
+            FaultKindV1::Team(roles) => FaultKind::Team(parse_team(&roles)?.unwrap_or_default()),
+            FaultKindV1::Network(from_ms) => FaultKind::Network(LogTime::from_ms(from_ms)),
+        },
+        term: Term::new(fault.term),
+        resumed_at: fault.resumed_at_ms.into_iter().map(LogTime::from_ms).collect(),
+    })
 }
 
 // === impl GuardingV1 ===
 
 impl ObjectV1 {
     pub(crate) fn guard_faults(scope: &GuardScope, faults: &[Fault]) -> Self {
-        let faults = faults.iter().map(|fault| match &fault.kind {
-            FaultKind::Team(team) => (fault.at.as_ms(), FaultKindV1::Team(role_names(team))),
-            FaultKind::Network(from) => (fault.at.as_ms(), FaultKindV1::Network(from.as_ms())),
+        let faults = faults.iter().map(|fault| FaultV1 {
+            at_ms: fault.at.as_ms(),
+            kind: match &fault.kind {
+                FaultKind::Team(team) => FaultKindV1::Team(role_names(team)),
+                FaultKind::Network(from) => FaultKindV1::Network(from.as_ms()),
+            },
+            term: fault.term.get(),
+            resumed_at_ms: fault.resumed_at.iter().copied().map(LogTime::as_ms).collect(),
         });
         Self::Guarding(GuardingV1::Faults(scope.into(), faults.collect()))
     }

@@ -3,7 +3,7 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use quorate_model::{GuardCause, GuardScope, GuardTime, Instance, Lapse, LogTime, limits};
+use quorate_model::{GuardCause, GuardScope, GuardTime, Instance, Lapse, LogTime, Term, limits};
 
 use super::{AgingCursor, GuardState, Guards, Part, Tally, scopes_of};
 use crate::leases::{Team, TeamToken};
@@ -12,12 +12,20 @@ use crate::leases::{Team, TeamToken};
 /// more teams is one network fault.
 const FAULTS_MAX: usize = 32;
 
+/// The changes of the leader that a network fault records. After so many, it covers all later lapses.
+const RESUMPTIONS_MAX: usize = 8;
+
 /// A mass lapse.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Fault {
     /// When the lapses met the trigger.
     pub(crate) at: LogTime,
     pub(crate) kind: FaultKind,
+    /// The term of the detection, or of the last resumption.
+    pub(crate) term: Term,
+    /// The first lapse in each later term. A new leader may restart all TTLs, so a network fault also covers the leases
+    /// that were silent at these times.
+    pub(crate) resumed_at: Vec<LogTime>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -33,7 +41,7 @@ pub(crate) enum FaultKind {
 pub(super) struct Cohort {
     recent_until: LogTime,
     at: LogTime,
-    team: Option<Team>,
+    team: Team,
 }
 
 /// The faults of a guard.
@@ -53,13 +61,18 @@ impl Cohort {
         Self {
             recent_until: lapse.recent_until,
             at: lapse.at,
-            team: team.cloned(),
+            team: team.cloned().unwrap_or_default(),
         }
     }
 
-    /// The last renewal: a lapse is recent for one TTL.
+    /// A lapse is recent for one TTL.
+    fn ttl_ms(&self) -> u64 {
+        self.recent_until.ms_since(self.at)
+    }
+
+    /// The last renewal, or the restart of the TTL by a new leader.
     fn silent_from(&self) -> LogTime {
-        LogTime::from_ms(self.at.as_ms().saturating_sub(self.recent_until.ms_since(self.at)))
+        LogTime::from_ms(self.at.as_ms().saturating_sub(self.ttl_ms()))
     }
 }
 
@@ -80,19 +93,35 @@ impl Fault {
     fn covers(&self, cohort: &Cohort) -> bool {
         cohort.recent_until > self.at
             && match &self.kind {
-                FaultKind::Team(team) => cohort.team.as_ref() == Some(team),
-                FaultKind::Network(from) => cohort.at >= *from && cohort.silent_from() <= self.at,
+                FaultKind::Team(team) => cohort.team == *team,
+                FaultKind::Network(from) => {
+                    (cohort.at >= *from && cohort.silent_from() <= self.at) || self.covers_postponed(cohort)
+                }
             }
     }
 
-    /// Whether these lapses are no evidence of a new network fault.
-    fn explains(&self, cohort: &Cohort) -> bool {
-        self.covers(cohort) && (self.team().is_none() || cohort.silent_from() > self.at)
+    fn covers_postponed(&self, cohort: &Cohort) -> bool {
+        let silence = cohort.silent_from()..=cohort.at;
+        self.resumed_at.iter().any(|at| silence.contains(at))
+            || self
+                .resumed_at
+                .get(RESUMPTIONS_MAX - 1)
+                .is_some_and(|last| cohort.at >= *last)
+    }
+
+    /// Whether these leases of the failed team were renewed after the detection.
+    fn precedes(&self, cohort: &Cohort) -> bool {
+        self.team() == Some(&cohort.team) && cohort.silent_from() > self.at
     }
 
     /// Adds a fault unless it is known, or its kind is at the limit.
-    pub(crate) fn record(faults: &mut Vec<Self>, kind: FaultKind, at: LogTime) {
-        let fault = Self { at, kind };
+    pub(crate) fn record(faults: &mut Vec<Self>, kind: FaultKind, at: LogTime, term: Term) {
+        let fault = Self {
+            at,
+            kind,
+            term,
+            resumed_at: Vec::new(),
+        };
         let alike = faults.iter().filter(|it| it.team().is_some() == fault.team().is_some());
         if alike.count() < FAULTS_MAX && faults.iter().all(|it| it.kind != fault.kind) {
             faults.push(fault);
@@ -166,9 +195,7 @@ impl Guards {
 
     /// Whether a scope that is wider than a service has a lease of a team.
     pub(crate) fn can_confine(&self, scope: &GuardScope) -> bool {
-        let second = self.tallies.range((scope.clone(), Part::Whole)..).nth(1);
-        !matches!(scope, GuardScope::Service(_))
-            && second.is_some_and(|((other, part), _)| other == scope && matches!(part, Part::Team(_)))
+        self.tallies.contains_key(&(scope.clone(), Part::WithToken))
     }
 
     /// Changes the counts of the faults that cover an instance.
@@ -200,7 +227,7 @@ impl Guards {
         let tallies = self.tallies.range((scope.clone(), first)..);
         let cohorts = tallies.map_while(|((other, part), tally)| match part {
             Part::Cohort(cohort) => (other == scope).then_some((&**cohort, tally.counted)),
-            Part::Whole | Part::Team(_) | Part::Token(_) => None,
+            Part::Whole | Part::WithToken | Part::Team(_) | Part::Token(_) => None,
         });
         cohorts.filter(|(_, size)| *size > 0).collect()
     }
@@ -210,31 +237,67 @@ impl Guards {
         self.tally(scope).leased.saturating_sub(excluded)
     }
 
+    /// The faults of a guard before the first lapse of a new term; none if they stay the same. They cover no further
+    /// existing lapse.
+    pub(crate) fn resumed_faults(&self, scope: &GuardScope, now: LogTime, term: Term) -> Option<Vec<Fault>> {
+        let is_outdated = |it: &Fault| it.team().is_none() && it.term != term && it.resumed_at.len() < RESUMPTIONS_MAX;
+        if !self.faults(scope).iter().any(is_outdated) {
+            return None;
+        }
+        let has_lapse_now = self.recent_cohorts(scope, now).iter().any(|(it, _)| it.at == now);
+        let mut faults = self.faults(scope).to_vec();
+        for fault in &mut faults {
+            if is_outdated(fault) {
+                fault.term = term;
+                fault.resumed_at.push(now.plus_ms(u64::from(has_lapse_now)));
+            }
+        }
+        Some(faults)
+    }
+
+    /// Whether the `recent` lapses of a failed team continue its fault, as in a crash loop: they are at most twice as
+    /// many as one TTL earlier. A steeper rise may be a partition.
+    fn continues(&self, scope: &GuardScope, now: LogTime, fault: &Fault, recent: &[(&Cohort, usize)]) -> bool {
+        let later = recent.iter().filter(|(it, _)| fault.precedes(it));
+        let Some(ttl_ms) = later.clone().map(|(it, _)| it.ttl_ms()).max() else {
+            return false;
+        };
+        let start = LogTime::from_ms(now.as_ms().saturating_sub(ttl_ms).saturating_sub(1));
+        let mut earlier = self.recent_cohorts(scope, start);
+        earlier.retain(|(it, _)| it.recent_until <= now && fault.covers(it));
+        later.map(|(_, size)| *size).sum::<usize>() <= 2 * earlier.iter().map(|(_, size)| *size).sum::<usize>()
+    }
+
     /// Adds the faults that the lapses at `now` indicate.
-    pub(crate) fn detect_faults(&self, scope: &GuardScope, now: LogTime, faults: &mut Vec<Fault>) {
+    pub(crate) fn detect_faults(&self, scope: &GuardScope, now: LogTime, term: Term, faults: &mut Vec<Fault>) {
         if let Some((kind, true)) = self.network_fault(scope, now, faults) {
-            Fault::record(faults, kind, now);
+            Fault::record(faults, kind, now, term);
         }
         let cohorts = self.recent_cohorts(scope, now);
         let current = cohorts.iter().filter(|(it, _)| it.at == now);
-        let teams: BTreeSet<&Team> = current.filter_map(|(it, _)| it.team.as_ref()).collect();
+        let teams: BTreeSet<&Team> = current.map(|(it, _)| &it.team).collect();
         for team in teams {
             if self.tally_of(scope, Some(team)).indicates_fault() {
-                Fault::record(faults, FaultKind::Team(team.clone()), now);
+                Fault::record(faults, FaultKind::Team(team.clone()), now, term);
             }
         }
     }
 
     /// The network fault that would explain the lapses at `now`, and whether it meets the trigger. Ignores the lapses
-    /// that known faults explain, so that a team whose leases keep lapsing causes only one.
+    /// that continue the fault of a team. Those of a known network fault count, but start no new one.
     pub(crate) fn network_fault(&self, scope: &GuardScope, now: LogTime, known: &[Fault]) -> Option<(FaultKind, bool)> {
         let mut cohorts = self.recent_cohorts(scope, now);
-        cohorts.retain(|(cohort, _)| !known.iter().any(|fault| fault.explains(cohort)));
-        let current = cohorts.iter().filter(|(it, _)| it.at == now);
+        for fault in known {
+            if self.continues(scope, now, fault, &cohorts) {
+                cohorts.retain(|(it, _)| !fault.precedes(it));
+            }
+        }
+        let is_known = |cohort: &Cohort| known.iter().any(|it| it.team().is_none() && it.covers(cohort));
+        let current = cohorts.iter().filter(|(it, _)| it.at == now && !is_known(it));
         let from = current.map(|(it, _)| it.silent_from()).min()?;
         cohorts.retain(|(it, _)| it.at >= from);
         let failed = known.iter().filter_map(Fault::team);
-        let unrelated = failed.filter(|team| cohorts.iter().all(|(it, _)| it.team.as_ref() != Some(*team)));
+        let unrelated = failed.filter(|team| cohorts.iter().all(|(it, _)| it.team != **team));
         let tally = Tally::of(
             cohorts.iter().map(|(_, size)| *size).sum(),
             self.leased_without(scope, unrelated),
@@ -267,6 +330,11 @@ impl Guards {
                 || is_held(fault, count)
                 || (count >= limits::GUARD_LAPSES_MIN && lasts(count, others))
         });
+        // The end of the guard would reset the tally, and the recent lapses may be the start of a partition.
+        let whole = self.tally(scope);
+        if faults.is_empty() && whole.recent >= limits::GUARD_LAPSES_MIN && lasts(whole.recent, whole.leased) {
+            return confinement.faults.to_vec();
+        }
         faults.into_iter().map(|(fault, _)| fault.clone()).collect()
     }
 }

@@ -26,6 +26,15 @@ impl Tally {
         }
     }
 
+    pub(super) fn without(self, part: Self) -> Self {
+        Self {
+            leased: self.leased.saturating_sub(part.leased),
+            lapsed: self.lapsed.saturating_sub(part.lapsed),
+            counted: self.counted.saturating_sub(part.counted),
+            recent: self.recent.saturating_sub(part.recent),
+        }
+    }
+
     pub(super) fn add(&mut self, lapsed: bool, counted: bool, recent: bool) {
         self.leased += 1;
         self.lapsed += usize::from(lapsed);

@@ -5,7 +5,8 @@ use std::{collections::BTreeSet, sync::Arc};
 use quorate_model::{Role, RoleName, TokenId};
 
 /// The sorted names of the roles that a token had when it created a lease. They outlast the revocation of the token.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+/// The default has no roles. Guards use it for all leases without a token.
+#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Team(Arc<[RoleName]>);
 
 /// A token with its team.

@@ -198,12 +198,13 @@ impl State {
         }
     }
 
-    /// Demotes the copies of as many due leases as fit into the entry. Returns the number of leases.
+    /// Demotes the copies of due leases, and leaves half of the remaining events for expiries. Returns the number of leases.
     pub(crate) fn demote_copies(&mut self, events: &mut Vec<Event>) -> usize {
         let (mut count, mut cost) = (0, events.len());
+        let half = usize::midpoint(cost, limits::EVENTS_PER_ENTRY_MAX);
         while let Some((at, id)) = self.claims.due.get_min().copied() {
             cost += self.lease(id).map_or(0, LeaseRecord::instance_count);
-            if at > self.log_time || cost > limits::EVENTS_PER_ENTRY_MAX {
+            if at > self.log_time || cost > limits::EVENTS_PER_ENTRY_MAX || (cost > half && count > 0) {
                 break;
             }
             self.apply_demotion(id, Demotion::Done, events);

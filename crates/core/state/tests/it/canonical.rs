@@ -244,11 +244,12 @@ fn team(bytes: Canonical, roles: &[String]) -> Canonical {
 fn guard_faults(current: &NaiveGuard) -> Option<Canonical> {
     let mut bytes = guard_scope(Canonical::of(33).number(0_u64), &current.scope).number(current.faults.len() as u64);
     for fault in &current.faults {
-        bytes = if fault.team.is_empty() {
-            bytes.number(fault.at_ms).number(1_u64).number(fault.from_ms)
-        } else {
-            team(bytes.number(fault.at_ms).number(0_u64), &fault.team)
+        bytes = match &fault.team {
+            None => bytes.number(fault.at_ms).number(1_u64).number(fault.from_ms),
+            Some(roles) => team(bytes.number(fault.at_ms).number(0_u64), roles),
         };
+        // The model has one term, so no fault is resumed.
+        bytes = bytes.number(crate::samples::LEADERSHIP.term.get()).number(0_u64);
     }
     (!current.faults.is_empty()).then_some(bytes)
 }

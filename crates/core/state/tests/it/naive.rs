@@ -75,8 +75,8 @@ pub(crate) struct NaiveLease {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct NaiveFault {
     pub(crate) at_ms: u64,
-    /// Empty for a network fault.
-    pub(crate) team: Vec<String>,
+    /// Absent for a network fault, and empty for the leases without a token.
+    pub(crate) team: Option<Vec<String>>,
     /// The earliest start of a network fault.
     pub(crate) from_ms: u64,
 }

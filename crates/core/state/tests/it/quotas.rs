@@ -337,3 +337,29 @@ fn drains_exceed_a_quota_by_a_limited_amount_that_leaves_room_for_a_maintenance(
     // Metadata in place of the status would make room for another status.
     refuse(&mut node, &annotate("i99", 2_000), "allows 0 bytes");
 }
+
+#[test]
+fn quota_far_below_the_usage_accepts_a_small_change_that_takes_an_instance_out() {
+    for (large_instances, expected) in [(70, 5), (1_100, 2)] {
+        let mut node = Node::at_level(FeatureLevel::QUOTAS);
+        let mut large = parts(80);
+        large.metadata = Metadata::parse([("note".to_owned(), "x".repeat(16_000))]).unwrap();
+        let large = spec(large);
+        for number in 0..large_instances {
+            node.apply(&register(&format!("i{number}"), large.clone()));
+        }
+        node.apply(&plain("a"));
+        node.apply(&quota("*/*", [None, None, Some(1)]));
+        for round in 1..=5_usize {
+            node.apply(&set_availability("a", Availability::Enabled, None));
+            let disable = set_availability("a", Availability::Disabled, None);
+            node.apply(&atomic(vec![annotate("a", 3_000 * round), disable]));
+            let is_out = node.state.instance(&key("a")).unwrap().availability() == Availability::Disabled;
+            assert_eq!(
+                is_out,
+                round <= expected,
+                "round {round} beside {large_instances} instances"
+            );
+        }
+    }
+}

@@ -3,8 +3,10 @@
 use std::{collections::BTreeSet, ops::Bound};
 
 use quorate_model::{
-    Availability, CopyChange, FeatureLevel, GuardScope, LeaseId, Lifetime, Liveness, MinAvailable, Origin,
-    ReadableServices, ServiceKey, limits,
+    Availability, Check, CheckOptions, Checks, CopyChange, FeatureLevel, GuardScope, LeaseId, Lifetime, Liveness,
+    LogTime, MinAvailable, Origin, Probe, ReadableServices, RemoveAfter, ServiceKey, Term,
+    claim::{ClaimAction, ClaimRequest},
+    limits,
 };
 use quorate_state::{Command, CopyWrite, Counted, GuardCounts, Mutation, Outcome, Rejection, State, Takeover};
 
@@ -321,6 +323,135 @@ fn partition_under_an_older_guard_protects_small_groups_and_long_ttls_but_return
     fleet.lapse(130_000, 27..33);
     fleet.lapse(180_000, [33, 40]);
     assert_kept(&fleet, (0..20).chain(27..33).chain([40]));
+}
+
+#[test]
+fn partition_after_the_fault_of_a_team_protects_small_groups_despite_single_deaths() {
+    let mut fleet = three_teams();
+    fleet.lapse(20_000, 0..7);
+    fleet.lapse(45_000, [7]);
+    fleet.lapse(60_000, 10..20);
+    fleet.lapse(61_000, [20, 21, 30]);
+    assert_kept(&fleet, (0..8).chain(10..22).chain([30]));
+}
+
+#[test]
+fn partition_that_an_earlier_fault_covers_in_part_is_protected_as_a_whole() {
+    let mut fleet = three_teams();
+    fleet.lapse(20_000, 0..10);
+    fleet.lapse(29_000, 20..24);
+    fleet.lapse(31_000, 30..34);
+    assert_kept(&fleet, (0..10).chain(20..24).chain(30..34));
+}
+
+#[test]
+fn partition_keeps_a_guard_that_earlier_deaths_helped_to_raise() {
+    let mut fleet = three_teams();
+    add_with_ttl(&mut fleet, 4, "slow", 40..44, 60_000);
+    fleet.lapse(70_000, 40..44);
+    fleet.lapse(100_000, 0..3);
+    add(&mut fleet, OTHER, "unrelated", [44]);
+    fleet.lapse(101_000, 27..33);
+    assert_kept(&fleet, (0..3).chain(27..33).chain(40..44));
+}
+
+#[test]
+fn recovery_of_a_team_does_not_reset_the_tally_of_a_beginning_partition() {
+    let mut fleet = three_teams();
+    add(&mut fleet, 4, "up", 40..60);
+    fleet.lapse(20_000, 0..20);
+    fleet.lapse(60_000, 27..33);
+    fleet.revive(0..20);
+    fleet.lapse(61_000, [26, 33, 40, 41]);
+    assert_kept(&fleet, (26..34).chain([40, 41]));
+}
+
+#[test]
+fn leases_without_a_token_are_one_team() {
+    let mut fleet = three_teams();
+    fleet.add("default", "big", "", 10);
+    fleet.add("default", "db", "", 3);
+    fleet.lapse(20_000, 40..50);
+    fleet.lapse(40_000, (50..53).chain([0]));
+    assert_kept(&fleet, 40..53);
+}
+
+#[test]
+fn partition_covers_the_lapses_that_new_leaders_postpone_and_no_death_between_them() {
+    let mut fleet = three_teams();
+    add_with_ttl(&mut fleet, 4, "slow", 40..42, 60_000);
+    add_with_ttl(&mut fleet, 4, "slower", [42], 120_000);
+    fleet.lapse(20_000, 0..10);
+    for (term, ms, number) in [
+        (3, 40_000, 20),
+        (4, 105_000, 40),
+        (4, 106_000, 41),
+        (4, 120_000, 21),
+        (5, 250_000, 42),
+    ] {
+        let (state, id) = (&mut fleet.node.state, LeaseId::new(fleet.members[number].1));
+        let mut at = position(state.applied().get() + 1);
+        (at.time, at.leadership.term) = (LogTime::from_ms(ms), Term::new(term));
+        let mut command = lapse(&[(id.get(), state.lease(id).unwrap().changed_at().get())]);
+        if let Command::LapseLeases { by, .. } = &mut command {
+            *by = at.leadership;
+        }
+        assert_eq!(state.apply(at, &command).0, Outcome::LeasesLapsed { count: 1 });
+    }
+    assert_kept(&fleet, (0..10).chain(40..43));
+}
+
+#[test]
+fn mass_expiry_does_not_delay_the_removal_of_a_critical_instance_from_level_4_on() {
+    for level in [3, 4] {
+        let mut fleet = Fleet::at_level(level, 1_100);
+        let (mut checked, mut options) = (parts(80), CheckOptions::default());
+        options.remove_after = RemoveAfter::from_ms(60_000).ok();
+        let check = Check::new("alive".parse().unwrap(), Probe::Reported);
+        checked.checks = Checks::with_options(vec![(check, options)]).unwrap();
+        fleet.node.apply(&register("critical", spec(checked)));
+        fleet.lapse(1_000, 0..550);
+        fleet.lapse(1_000, 550..1_100);
+        for scope in fleet.scopes() {
+            fleet.node.apply(&drop_guard(scope));
+        }
+        fleet.pass_time(100_000);
+        assert_eq!(fleet.node.state.instance(&key("critical")).is_none(), level == 4);
+    }
+}
+
+#[test]
+fn mass_demotion_of_copies_does_not_delay_an_expiry() {
+    let mut fleet = Fleet::at_level(4, 0);
+    fleet.add("default", "db", "", 1);
+    let mut write_copies = |writer: quorate_state::CopyWriter, changes: Vec<CopyChange>| {
+        let command = Command::WriteCopies(Box::new(CopyWrite {
+            writer,
+            origin: Origin::new("old".parse().unwrap(), false),
+            namespace: web().namespace,
+            changes,
+            written_at_ms: 0,
+        }));
+        assert_eq!(rejection(fleet.node.apply(&command).0), None);
+    };
+    let request = ClaimRequest::new(1, vec![7_u64].try_into().unwrap(), false, ClaimAction::Take);
+    write_copies(quorate_state::CopyWriter::Claiming(request), Vec::new());
+    for group in 0..4 {
+        let ids = (0..limits::COPIES_PER_WRITE_MAX).map(|number| key(&format!("old.{group}-{number}")).id);
+        let changes = ids.map(|id| CopyChange::put(web().service, id, spec(parts(80))));
+        write_copies(quorate_state::CopyWriter::Process(1), changes.collect());
+    }
+    let before = fleet.node.state.clone();
+    for record in before.leases_after(None).filter(|it| it.instance_count() > 0) {
+        fleet
+            .node
+            .apply(&lapse(&[(record.lease().id.get(), record.changed_at().get())]));
+    }
+    for scope in fleet.scopes() {
+        fleet.node.apply(&drop_guard(scope));
+    }
+    fleet.pass_time(31_000);
+    assert_eq!(fleet.node.state.instance(&fleet.members[0].0), None);
 }
 
 #[test]

@@ -80,14 +80,14 @@ impl Naive {
         stored.map(|stored| stored.faults.clone()).unwrap_or_default()
     }
 
-    fn is_in_team(&self, instance: &InstanceParts, team: &[String]) -> bool {
-        !team.is_empty() && self.team_of(instance) == Some(team)
+    fn is_in_team(&self, instance: &InstanceParts, fault: &NaiveFault) -> bool {
+        fault.team.is_some() && self.team_of(instance) == fault.team.as_deref()
     }
 
     fn covers(&self, fault: &NaiveFault, instance: &InstanceParts) -> bool {
         let (renewed, lapsed, recent_until) = times(instance);
-        let was_silent = fault.team.is_empty() && renewed <= fault.at_ms && lapsed >= fault.from_ms;
-        recent_until > fault.at_ms && (was_silent || self.is_in_team(instance, &fault.team))
+        let was_silent = fault.team.is_none() && renewed <= fault.at_ms && lapsed >= fault.from_ms;
+        recent_until > fault.at_ms && (was_silent || self.is_in_team(instance, fault))
     }
 
     fn applies_to(&self, scope: &GuardScope, instance: &InstanceParts) -> bool {
@@ -96,7 +96,7 @@ impl Naive {
     }
 
     fn has_failed(&self, faults: &[NaiveFault], instance: &InstanceParts) -> bool {
-        faults.iter().any(|fault| self.is_in_team(instance, &fault.team))
+        faults.iter().any(|fault| self.is_in_team(instance, fault))
     }
 
     fn indicates_fault(&self, scope: &GuardScope, includes: &dyn Fn(&InstanceParts) -> bool) -> bool {
@@ -106,41 +106,62 @@ impl Naive {
         recent >= 5 && recent * 100 > leased * 15
     }
 
+    /// The lapsed instances that count in a scope.
+    fn lapsed_in(&self, scope: &GuardScope) -> Vec<&InstanceParts> {
+        let mut lapsed: Vec<&InstanceParts> = self.instances.iter().collect();
+        lapsed.retain(|it| it.lapse.is_some_and(|lapse| self.counts(scope, &lapse)));
+        lapsed.retain(|it| scopes_of(it).contains(scope) && self.is_known_to_guards(it));
+        lapsed
+    }
+
+    /// The start of a new network fault, if the current lapses indicate one.
+    fn network_fault(&self, scope: &GuardScope, faults: &[NaiveFault]) -> Option<u64> {
+        let now = self.log_time_ms;
+        let (mut recent, aged): (Vec<&InstanceParts>, Vec<&InstanceParts>) =
+            self.lapsed_in(scope).into_iter().partition(|it| times(it).2 > now);
+        for fault in faults {
+            let is_later = |it: &InstanceParts| self.is_in_team(it, fault) && times(it).0 > fault.at_ms;
+            let later = recent.iter().filter(|it| is_later(it));
+            let ttls: Vec<u64> = later.map(|it| times(it).2 - times(it).1).collect();
+            let ttl = ttls.iter().copied().max().unwrap_or(0);
+            let earlier = aged
+                .iter()
+                .filter(|it| times(it).2 >= now.saturating_sub(ttl) && self.covers(fault, it));
+            if ttls.len() <= 2 * earlier.count() {
+                recent.retain(|it| !is_later(it));
+            }
+        }
+        let known = || faults.iter().filter(|fault| fault.team.is_none());
+        let current = recent
+            .iter()
+            .filter(|it| times(it).1 == now && !known().any(|fault| self.covers(fault, it)));
+        let from_ms = current.map(|it| times(it).0).min()?;
+        recent.retain(|it| times(it).1 >= from_ms);
+        let hit: Vec<_> = recent.iter().map(|it| self.team_of(it)).collect();
+        let among = self.counted_of(scope, &|it| {
+            hit.contains(&self.team_of(it)) || !self.has_failed(faults, it)
+        });
+        let is_new = known().all(|fault| fault.from_ms != from_ms);
+        (is_new && hit.len() >= 5 && hit.len() * 100 > among.leased * 15).then_some(from_ms)
+    }
+
     /// The faults of a guard after the current lapses: at least one.
     fn detect_faults(&self, scope: &GuardScope) -> Vec<NaiveFault> {
         let (mut faults, at_ms) = (self.faults(scope), self.log_time_ms);
-        let mut recent: Vec<&InstanceParts> = self.instances.iter().collect();
-        recent.retain(|it| times(it).2 > at_ms && self.counted_of(scope, &|other| other.key == it.key).counted > 0);
-        let current = recent.iter().filter(|it| times(it).1 == at_ms);
-        let mut teams: Vec<&[String]> = current.filter_map(|it| self.team_of(it)).collect();
+        let fault = |team: Option<Vec<String>>, from_ms: u64| NaiveFault { at_ms, team, from_ms };
+        let mut current = self.lapsed_in(scope);
+        current.retain(|it| times(it).1 == at_ms && times(it).2 > at_ms);
+        let mut teams: Vec<&[String]> = current.iter().filter_map(|it| self.team_of(it)).collect();
         teams.sort_unstable();
         teams.dedup();
-        teams.retain(|team| faults.iter().all(|it| it.team != *team));
-        teams.retain(|team| self.indicates_fault(scope, &|it| self.is_in_team(it, team)));
-        for fault in &faults {
-            recent.retain(|it| !self.covers(fault, it) || (!fault.team.is_empty() && times(it).0 <= fault.at_ms));
+        teams.retain(|team| faults.iter().all(|it| it.team.as_deref() != Some(*team)));
+        teams.retain(|team| self.indicates_fault(scope, &|it| self.team_of(it) == Some(*team)));
+        let network = self.network_fault(scope, &faults);
+        faults.extend(network.map(|from_ms| fault(None, from_ms)));
+        faults.extend(teams.into_iter().map(|team| fault(Some(team.to_vec()), 0)));
+        if network.is_none() && self.faults(scope).is_empty() {
+            faults.push(fault(None, 0));
         }
-        let current = recent.iter().filter(|it| times(it).1 == at_ms);
-        if let Some(from_ms) = current.map(|it| times(it).0).min() {
-            recent.retain(|it| times(it).1 >= from_ms);
-            let is_hit = |it: &InstanceParts| recent.iter().any(|other| self.team_of(other) == self.team_of(it));
-            let leased = self
-                .counted_of(scope, &|it| is_hit(it) || !self.has_failed(&faults, it))
-                .leased;
-            let is_new = faults.iter().all(|it| !it.team.is_empty() || it.from_ms != from_ms);
-            if (is_new && recent.len() >= 5 && recent.len() * 100 > leased * 15) || faults.len() + teams.len() == 0 {
-                faults.push(NaiveFault {
-                    at_ms,
-                    team: vec![],
-                    from_ms,
-                });
-            }
-        }
-        faults.extend(teams.into_iter().map(|team| NaiveFault {
-            at_ms,
-            team: team.to_vec(),
-            from_ms: 0,
-        }));
         faults
     }
 
@@ -151,10 +172,15 @@ impl Naive {
         };
         let mut faults = self.faults(scope);
         faults.retain(|fault| {
-            fault.team.is_empty() || lasts(fault, 1, self.counted_of(scope, &|it| self.is_in_team(it, &fault.team)))
+            fault.team.is_none() || lasts(fault, 1, self.counted_of(scope, &|it| self.is_in_team(it, fault)))
         });
         let others = self.counted_of(scope, &|it| !self.has_failed(&faults, it));
-        faults.retain(|fault| !fault.team.is_empty() || lasts(fault, 5, others));
+        faults.retain(|fault| fault.team.is_some() || lasts(fault, 5, others));
+        let mut recent = self.lapsed_in(scope);
+        recent.retain(|it| it.lapse.is_some_and(|lapse| self.is_recent(&lapse)));
+        if faults.is_empty() && recent.len() >= 5 && recent.len() * 10 >= self.counted(scope).leased {
+            return self.faults(scope);
+        }
         faults
     }
 
@@ -170,14 +196,10 @@ impl Naive {
     }
 
     fn causing_lease(&self, scope: &GuardScope) -> Option<&NaiveLease> {
-        let causing = self.leases.iter().filter(|record| {
-            if record.team.is_empty() || self.counted_of(scope, &|it| it.lease == Some(record.lease.id)).counted == 0 {
-                return false;
-            }
-            let own = self
-                .counted_of(scope, &|it| self.team_of(it) == Some(record.team.as_slice()))
-                .counted;
-            2 * own > self.counted(scope).counted
+        let lapsed = self.lapsed_in(scope).into_iter();
+        let leases: Vec<&NaiveLease> = lapsed.filter_map(|it| self.find_lease(it.lease?)).collect();
+        let causing = leases.iter().copied().filter(|record| {
+            !record.team.is_empty() && 2 * leases.iter().filter(|it| it.team == record.team).count() > leases.len()
         });
         causing.min_by_key(|record| record.token)
     }
