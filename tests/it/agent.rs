@@ -2,6 +2,7 @@
 
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+mod denial;
 mod directory;
 mod exec;
 mod host;

@@ -259,6 +259,9 @@ impl Builder {
             cluster_id: self.cluster_id,
             discovers: self.discovers,
             rng: SmallRng::seed_from_u64(self.seed.unwrap_or_else(random_seed)),
+            secret_key: (0..2).fold(0, |key: u128, _| {
+                (key << 64) | u128::from(self.seed.unwrap_or_else(random_seed))
+            }),
         });
         Ok(Client::new(
             rpc,

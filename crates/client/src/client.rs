@@ -117,17 +117,6 @@ impl Client {
         }
     }
 
-    /// For the agent. If the token file has changed more than `seen` times, returns that number, and a client for single
-    /// requests with the previous token.
-    #[doc(hidden)]
-    pub fn replaced_token(&self, seen: u64) -> Option<(u64, Self)> {
-        let (changes, credentials) = self.rpc.parts.credentials.replaced(seen)?;
-        let mut parts = self.rpc.parts.clone();
-        parts.credentials = Arc::new(credentials);
-        let rpc = Arc::new(RpcClient::new(parts));
-        Some((changes, Self { rpc, ..self.clone() }))
-    }
-
     /// Returns a client for another namespace. It shares everything else with the original.
     #[must_use]
     pub fn with_namespace(&self, namespace: NamespaceName) -> Self {

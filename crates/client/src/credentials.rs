@@ -69,8 +69,6 @@ struct TokenFile {
 #[derive(Debug)]
 struct CurrentToken {
     header: HeaderValue,
-    previous: Option<HeaderValue>,
-    changes: u64,
     read_at: Instant,
     /// Whether the last version of the file was usable.
     is_usable: bool,
@@ -104,8 +102,6 @@ impl Credentials {
                 let header = read(&path).map_err(invalid)?;
                 let current = Mutex::new(CurrentToken {
                     header,
-                    previous: None,
-                    changes: 0,
                     read_at: Instant::now(),
                     is_usable: true,
                 });
@@ -125,23 +121,6 @@ impl Credentials {
             is_operator,
             ..self
         }
-    }
-
-    /// If the token file has changed more than `seen` times: that number, and credentials with its previous token.
-    pub(crate) fn replaced(&self, seen: u64) -> Option<(u64, Self)> {
-        let Token::File(file) = &self.token else {
-            return None;
-        };
-        // Reads the file if that is due.
-        file.header();
-        let current = file.current.lock().unwrap_or_else(PoisonError::into_inner);
-        let previous = Self {
-            token: Token::Text(current.previous.clone().filter(|_| current.changes > seen)?),
-            client_id: self.client_id.clone(),
-            is_operator: self.is_operator,
-            has_warned: AtomicBool::new(true),
-        };
-        Some((current.changes, previous))
     }
 
     /// Adds the headers to a request.
@@ -197,12 +176,8 @@ impl TokenFile {
                 tracing::warn!("the changed token is unusable, the previous one stays in use: {problem}");
             }
             current.is_usable = found.is_ok();
-            if let Ok(header) = found
-                && header != current.header
-            {
-                let previous = std::mem::replace(&mut current.header, header);
-                current.previous = Some(previous);
-                current.changes += 1;
+            if let Ok(header) = found {
+                current.header = header;
             }
         }
         current.header.clone()

@@ -18,8 +18,9 @@ use tokio::{
     time::Instant,
 };
 
-use crate::{Error, LeaseGranted, rpc::RpcClient};
+use crate::{Error, LeaseGranted, LeaseSecret, rpc::RpcClient};
 
+mod denial_report;
 mod pending_load;
 mod schedule;
 mod stream;
@@ -97,6 +98,7 @@ enum LeaseCommand {
 #[derive(Debug)]
 struct NewLease {
     granted: LeaseGranted,
+    secret: LeaseSecret,
     /// When the lease was requested. It is live for at least its TTL from then on.
     requested_at: Instant,
     /// Identifies the handle, if there are several for the same lease.
@@ -111,12 +113,19 @@ impl LeaseKeeper {
     /// Keeps a lease alive that was just granted. `requested_at` is the time of the request. The task runs on the
     /// runtime of the first caller. If that runtime has ended, a new task is started, which does not renew leases of
     /// earlier handles.
-    pub(crate) fn keep(&self, rpc: &Arc<RpcClient>, granted: LeaseGranted, requested_at: Instant) -> LeaseHandle {
+    pub(crate) fn keep(
+        &self,
+        rpc: &Arc<RpcClient>,
+        granted: LeaseGranted,
+        secret: LeaseSecret,
+        requested_at: Instant,
+    ) -> LeaseHandle {
         let token = self.next_token.fetch_add(1, Ordering::Relaxed);
         let (state_sender, state) = watch::channel(KeepAliveState::Live);
         let pending_load = Arc::<PendingLoad>::default();
         let mut command = LeaseCommand::Add(NewLease {
             granted,
+            secret,
             requested_at,
             token,
             state: state_sender,

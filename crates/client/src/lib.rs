@@ -232,6 +232,8 @@ mod watcher;
 mod write;
 
 pub use quorate_net::{BoxIo, Io};
+#[doc(hidden)]
+pub use quorate_proto::request::LeaseSecret;
 pub use quorate_proto::{
     request::{Lifetime, SetEnforcement},
     status::{Reason, Retry},

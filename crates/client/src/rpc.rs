@@ -90,7 +90,6 @@ pub(crate) struct CallOutcome<T> {
 }
 
 /// The parts of an [`RpcClient`].
-#[derive(Debug, Clone)]
 pub(crate) struct RpcClientParts {
     /// The configured client addresses of members. At least one.
     pub(crate) endpoints: Vec<MemberAddress>,
@@ -104,19 +103,30 @@ pub(crate) struct RpcClientParts {
     /// Whether to discover further members through the cluster.
     pub(crate) discovers: bool,
     pub(crate) rng: SmallRng,
+    /// Makes secrets unpredictable, which the numbers of `rng` are not.
+    pub(crate) secret_key: u128,
 }
 
 /// Sends requests to members of the cluster, and retries them on other members.
 #[derive(Debug)]
 pub(crate) struct RpcClient {
-    pub(crate) parts: RpcClientParts,
     members: Arc<MemberPool>,
     probes: Mutex<LeaderProbes>,
     comparisons: Mutex<Comparisons>,
     deadline: Duration,
     revisions: RevisionTracker,
     rng: Mutex<SmallRng>,
+    secret_key: SecretKey,
     turn: AtomicU64,
+}
+
+/// Keeps the key out of debug output.
+struct SecretKey(u128);
+
+impl std::fmt::Debug for SecretKey {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("SecretKey(…)")
+    }
 }
 
 // === impl RequestKind ===
@@ -134,7 +144,6 @@ impl RequestKind {
 
 impl RpcClient {
     pub(crate) fn new(parts: RpcClientParts) -> Self {
-        let copy = parts.clone();
         let factory = ChannelFactory {
             connector: parts.connector,
             credentials: parts.credentials,
@@ -142,13 +151,13 @@ impl RpcClient {
         };
         let members = MemberPool::new(parts.endpoints, parts.cluster_id, parts.discovers, factory);
         Self {
-            parts: copy,
             members: Arc::new(members),
             probes: Mutex::default(),
             comparisons: Mutex::default(),
             deadline: parts.deadline,
             revisions: RevisionTracker::default(),
             rng: Mutex::new(parts.rng),
+            secret_key: SecretKey(parts.secret_key),
             turn: AtomicU64::new(0),
         }
     }
@@ -179,6 +188,11 @@ impl RpcClient {
     pub(crate) fn random_id(&self) -> NonZeroU64 {
         const EXACT_MAX: u64 = (1 << 53) - 1;
         NonZeroU64::new(self.random() & EXACT_MAX).unwrap_or(NonZeroU64::MIN)
+    }
+
+    /// Returns the seed for a new secret.
+    pub(crate) fn secret_seed(&self) -> String {
+        format!("{} {}", self.secret_key.0, self.random())
     }
 
     /// Returns the next number of a counter, for round robin.

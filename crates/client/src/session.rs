@@ -6,15 +6,13 @@ use std::sync::{
 };
 
 use prost::Message;
-use quorate_model::{
-    Holder, Incarnation, InstanceSpec, LeaseId, LeaseTtl, Load, Owner, Propagate, RemoveAfter, RequestKey,
-};
+use quorate_model::{Holder, InstanceSpec, LeaseId, LeaseTtl, Load, Owner, Propagate, RemoveAfter, RequestKey};
 use quorate_proto::convert::InvalidField;
 use tokio::{sync::watch, time::Instant};
 use tonic::{Request, Response, Status};
 
 use crate::{
-    Client, ClusterResponse, Error, KeepAliveState, LeaseOptions, Reason, RegisterOptions,
+    Client, ClusterResponse, Error, KeepAliveState, LeaseOptions, LeaseSecret, Reason, RegisterOptions,
     lease_keeper::LeaseHandle,
     rpc::{Deadline, MemberService, RequestKind},
 };
@@ -76,6 +74,7 @@ pub struct Session {
 struct Shared {
     lease: LeaseId,
     holder: Holder,
+    secret: LeaseSecret,
     window: Window,
     is_lost: AtomicBool,
     /// Absent if the lease is not renewed, or not any more.
@@ -104,15 +103,12 @@ impl Client {
     ///
     /// After [`Error::OutcomeUnknown`] there may be an unused lease, which lapses and expires. It is safe to retry.
     pub async fn open_session(&self, options: SessionOptions) -> Result<Session, Error> {
-        self.open_session_as(options, self.random_incarnation()).await
+        let secret = LeaseSecret::new(options.owner.clone(), self.rpc.secret_seed().as_bytes());
+        self.open_session_as(options, secret).await
     }
 
-    /// If the incarnation still has a lease, the session repeats the request keys of its predecessor.
-    pub(crate) async fn open_session_as(
-        &self,
-        options: SessionOptions,
-        incarnation: Incarnation,
-    ) -> Result<Session, Error> {
+    /// If the secret still has a lease, the session repeats the request keys of its predecessor.
+    pub(crate) async fn open_session_as(&self, options: SessionOptions, secret: LeaseSecret) -> Result<Session, Error> {
         let SessionOptions {
             owner,
             ttl,
@@ -124,9 +120,9 @@ impl Client {
             ttl,
             remove_after,
         };
-        let requested_at = Instant::now();
+        let (incarnation, requested_at) = (secret.incarnation(), Instant::now());
         let granted = self.grant(lease, incarnation).await?.value;
-        let lease_handle = keep_alive.then(|| self.lease_keeper.keep(&self.rpc, granted, requested_at));
+        let lease_handle = keep_alive.then(|| self.lease_keeper.keep(&self.rpc, granted, secret.clone(), requested_at));
         Ok(Session {
             client: self.clone(),
             shared: Arc::new(Shared {
@@ -135,6 +131,7 @@ impl Client {
                     owner,
                     incarnation: Some(incarnation),
                 },
+                secret,
                 window: Window::default(),
                 is_lost: AtomicBool::new(false),
                 lease_handle: Mutex::new(lease_handle),
@@ -154,6 +151,10 @@ impl Session {
     /// Returns the holder of its registrations: the configured owner, with the incarnation of the lease.
     pub fn holder(&self) -> &Holder {
         &self.shared.holder
+    }
+
+    pub(crate) fn secret(&self) -> LeaseSecret {
+        self.shared.secret.clone()
     }
 
     /// Returns the client that opened the session.

@@ -488,6 +488,7 @@ impl Leases for MockMember {
     unscripted! {
         pb:
         grant_unguarded_lease GrantLeaseRequest GrantLeaseResponse,
+        report_denial ReportDenialRequest ReportDenialResponse,
         list_leases ListLeasesRequest ListLeasesResponse;
     }
 }

@@ -10,12 +10,12 @@ use rustix::process::Signal;
 use super::{instances, new_directory, set_mode, start, states, wait_for_log, wait_for_states, write};
 use crate::security::access::setup::{create_token, enforce, set_role};
 
-fn agent(cluster: &Cluster, name: &str, directory: &Path, flags: &str) -> Process {
+pub(super) fn agent(cluster: &Cluster, name: &str, directory: &Path, flags: &str) -> Process {
     start(cluster, name, &format!("agent {flags}"), &[directory.to_str().unwrap()])
 }
 
 /// A service with a script check, in the format with this number.
-fn write_service(directory: &Path, name: &str, format: usize, script: &str, timing: (&str, &str)) {
+pub(super) fn write_service(directory: &Path, name: &str, format: usize, script: &str, timing: (&str, &str)) {
     let (args, (interval, timeout)) = (serde_json::json!(["sh", "-c", script, name]), timing);
     let (ending, text) = match format % 3 {
         0 => (
@@ -43,7 +43,7 @@ fn write_service(directory: &Path, name: &str, format: usize, script: &str, timi
 }
 
 /// A script that counts its runs, and fails while the file `NAME.down` exists. Its output differs in each run.
-fn counting(cluster: &Cluster) -> String {
+pub(super) fn counting(cluster: &Cluster) -> String {
     format!(
         "cd '{}'; echo >>$0.runs; echo $$; [ ! -e $0.down ] || exit 2",
         cluster.files().display()
@@ -59,7 +59,7 @@ async fn wait_for_runs(cluster: &Cluster, name: &str, more: usize) {
     .await;
 }
 
-async fn stop(mut agent: Process) {
+pub(super) async fn stop(mut agent: Process) {
     agent.signal(Signal::TERM);
     assert_eq!(agent.wait_for_exit(SETTLED_WITHIN).await.code(), Some(0));
 }
@@ -615,38 +615,4 @@ async fn refused_check_decides_the_health_if_it_is_renamed_or_new() {
         fs::remove_file(cluster.files().join(name)).unwrap();
     }
     wait_for_states(&cluster, &["a passing enabled", "b passing enabled"]).await;
-}
-
-#[tokio::test]
-#[ignore = "long: agent"]
-async fn service_is_critical_under_a_guard_while_the_token_file_has_a_narrower_token() {
-    let cluster = Cluster::start(1).await;
-    let admin = enforce(&cluster).await;
-    set_role(&admin, "wide", &["register default/*"]).await;
-    set_role(&admin, "narrow", &["register default/other", "read default/*"]).await;
-    let issue = async |file: &str, role: &str| {
-        write(cluster.files(), file, &create_token(&admin, &[role], 0).await.secret);
-        format!("--token-file={}/{file}", cluster.files().display())
-    };
-    let (reader, token) = (issue("reader", "admin").await, issue("token", "wide").await);
-    let directory = new_directory(&cluster, "services");
-    write_service(&directory, "web", 0, "true", ("1s", "30s"));
-    let running = agent(
-        &cluster,
-        "agent",
-        &directory,
-        &format!("--allow-scripts --ttl=3s {token}"),
-    );
-    wait_for_log(&running, "registered default/web/").await;
-    cluster.run_ok(&["guard", "raise", "--service=web", &reader]).await;
-    for (role, is_critical) in [("narrow", true), ("wide", false)] {
-        issue("token", role).await;
-        eventually(SETTLED_WITHIN, "the response changes", async || {
-            let listed = cluster.run_ok(&["instances", "web", "-o", "json", &reader]).await;
-            let is_returned = cluster.run(&["resolve", "web", &reader]).await.stdout.contains(":80");
-            let has_reason = listed.contains("token was replaced");
-            ensure(has_reason == is_critical && is_returned != is_critical, listed)
-        })
-        .await;
-    }
 }

@@ -10,7 +10,7 @@ use quorate_model::{LeaseId, LeaseTtl, Load, Renewal, limits::LEASES_PER_FRAME_M
 use tokio::{sync::watch, time::Instant};
 
 use super::{KeepAliveState, NewLease, pending_load::PendingLoad};
-use crate::Renewed;
+use crate::{LeaseSecret, Renewed};
 
 /// Leases that are due within this time after the first one are renewed in the same frame.
 const BATCH_WINDOW: Duration = Duration::from_millis(100);
@@ -31,6 +31,7 @@ pub(super) struct RenewalSchedule {
 
 #[derive(Debug)]
 struct Entry {
+    secret: LeaseSecret,
     ttl: Duration,
     /// When the last successful renewal, or the lease itself, was requested.
     renewed: Instant,
@@ -61,6 +62,7 @@ impl RenewalSchedule {
     pub(super) fn add(&mut self, new_lease: NewLease) {
         let NewLease {
             granted,
+            secret,
             requested_at,
             token,
             state,
@@ -69,6 +71,7 @@ impl RenewalSchedule {
         let ttl = Duration::from(granted.ttl);
         let due = requested_at + limit_delay(granted.renew_after, ttl);
         let entry = Entry {
+            secret,
             ttl,
             renewed: requested_at,
             due: Some(due),
@@ -180,6 +183,17 @@ impl RenewalSchedule {
         }
     }
 
+    /// Returns the secrets of the leases whose TTL has passed.
+    pub(super) fn late_secrets(&self, now: Instant) -> Vec<LeaseSecret> {
+        let mut late: Vec<_> = self
+            .leases
+            .iter()
+            .filter(|(_, it)| it.renewed + it.ttl <= now)
+            .collect();
+        late.sort_unstable_by_key(|(id, _)| **id);
+        late.into_iter().map(|(_, entry)| entry.secret.clone()).collect()
+    }
+
     fn reschedule(&mut self, lease: LeaseId, due: Instant) {
         let Some(entry) = self.leases.get_mut(&lease) else {
             return;
@@ -251,6 +265,7 @@ mod tests {
         };
         let new_lease = NewLease {
             granted,
+            secret: LeaseSecret::new(None, b"seed"),
             requested_at,
             token,
             state: state_sender,

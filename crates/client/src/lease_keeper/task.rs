@@ -12,7 +12,7 @@ use tokio::{
 };
 
 use super::{
-    Denial, LeaseCommand,
+    Denial, LeaseCommand, denial_report,
     schedule::{RenewalBatch, RenewalSchedule},
     stream::{self, FrameResponse, RenewalStream, StreamEnd},
 };
@@ -48,6 +48,8 @@ pub(super) struct Task {
     denied_backoff: Backoff,
     /// Requests the member list, concurrently with renewals.
     refreshing: JoinSet<()>,
+    /// Reports a denial, concurrently with renewals.
+    reporting: JoinSet<()>,
 }
 
 /// A frame without a response.
@@ -74,6 +76,7 @@ impl Task {
             denial,
             denied_backoff: DENIED_BACKOFF,
             refreshing: JoinSet::new(),
+            reporting: JoinSet::new(),
         }
     }
 
@@ -209,6 +212,7 @@ impl Task {
         self.paused_until = None;
         self.denied_backoff.reset();
         self.denial.set(None);
+        self.reporting.abort_all();
     }
 
     /// Handles a member that responds, but does not renew leases at the moment.
@@ -219,10 +223,16 @@ impl Task {
         self.retry_pending();
     }
 
-    /// Records the error if the member denies access.
-    fn record_denial(&self, error: Error) {
+    /// Records and reports the error if the member denies access.
+    fn record_denial(&mut self, error: Error) {
         if error.is_access_denied() {
             self.denial.set(Some(error));
+            while self.reporting.try_join_next().is_some() {}
+            if self.reporting.is_empty() {
+                let secrets = self.schedule.late_secrets(Instant::now());
+                self.reporting
+                    .spawn(denial_report::report_all(Arc::clone(&self.rpc), secrets));
+            }
         }
     }
 

@@ -303,7 +303,7 @@ impl Shared {
             Err(error) => return Err(RegisterError::Retryable(error)),
         }
         let active = self
-            .register(&inner.options, Some(holder))
+            .register(&inner.options, Some(&previous.session))
             .await
             .map_err(classify_error)?;
         self.set_active(inner, Some(active.clone()));
@@ -317,18 +317,22 @@ impl Shared {
     }
 
     /// With the incarnation of the previous session, the cluster keeps the drain or the disable of an operator.
-    async fn open_session(&self, options: &RegisterOptions, previous: Option<&Holder>) -> Result<Session, Error> {
-        let Some((holder, incarnation)) = previous.and_then(|holder| Some((holder, holder.incarnation?))) else {
+    async fn open_session(&self, options: &RegisterOptions, previous: Option<&Session>) -> Result<Session, Error> {
+        let Some(previous) = previous else {
             return self.client.open_session(self.session.clone()).await;
         };
-        match self.client.open_session_as(self.session.clone(), incarnation).await {
+        match self
+            .client
+            .open_session_as(self.session.clone(), previous.secret())
+            .await
+        {
             Err(error) if matches!(error.reason(), Some(Reason::PermissionDenied | Reason::InvalidArgument)) => {}
             result => return result,
         }
         // Another token has a lease with the incarnation. A registration with a TTL of its own still gets the drain.
         let options = RegisterOptions {
             lifetime: Lifetime::Ttl(self.session.ttl),
-            ..with_holder(options, holder)?
+            ..with_holder(options, previous.holder())?
         };
         self.client.register(&self.service, &self.id, options).await?;
         self.client.open_session(self.session.clone()).await
@@ -338,7 +342,7 @@ impl Shared {
     async fn register(
         &self,
         options: &RegisterOptions,
-        previous: Option<&Holder>,
+        previous: Option<&Session>,
     ) -> Result<ActiveRegistration, Error> {
         let session = Box::pin(self.open_session(options, previous)).await?;
         let options = with_holder(options, session.holder())?;

@@ -27,6 +27,7 @@ fn rpc_client(endpoints: impl IntoIterator<Item = MemberAddress>, deadline: Dura
         cluster_id: None,
         discovers: false,
         rng: SmallRng::seed_from_u64(1),
+        secret_key: 1,
     })
 }
 

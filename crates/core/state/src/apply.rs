@@ -15,6 +15,7 @@ mod deregister;
 mod drop_guard;
 mod end_leases;
 mod expire_overrides;
+mod fail_denied_checks;
 mod grant_lease;
 mod guard_rules;
 mod keys;
@@ -108,11 +109,9 @@ pub(crate) fn dispatch(
         } => set_service_settings::apply(state, service, (patch, *min_available), *reset),
         Command::ClaimMember { id, reserved, nonce } => claim_member::apply(state, *id, *reserved, *nonce),
         // Findings of another leader have no effect.
-        Command::LapseLeases { by, leases, wall_ms } => {
-            let leases = if_current(*by, leadership, leases);
-            Ok(lapse_leases::apply(state, leases, *by, *wall_ms))
-        }
+        Command::LapseLeases { by, leases } => Ok(lapse_leases::apply(state, if_current(*by, leadership, leases), *by)),
         Command::ReviveLeases { by, leases } => Ok(revive_leases::apply(state, if_current(*by, leadership, leases))),
+        Command::FailDeniedChecks(id, lapse) => Ok(fail_denied_checks::apply(state, *id, *lapse)),
         Command::RecordXdsUse => Ok(record_xds_use::apply(state)),
         Command::PassTime => Ok(pass_time::apply(state)),
         Command::RaiseGuard { scope, lasts } => raise_guard::apply(state, scope, *lasts),
@@ -129,7 +128,7 @@ pub(crate) fn dispatch(
         Command::SetRoleIf(role, expected) => set_role::apply_if(state, role, *expected),
         Command::DeleteRole { name } => delete_role::apply(state, name),
         Command::CreateToken { token } => create_token::apply(state, token),
-        Command::RevokeToken { id } => Ok(revoke_token::apply(state, *id, leadership.term)),
+        Command::RevokeToken { id } => Ok(revoke_token::apply(state, *id)),
         Command::WriteKeys(write) => keys::apply(state, write, sender),
         Command::GrantStrictLease(grant, lock_delay) => keys::grant(state, (grant, *lock_delay), sender),
         Command::SetQuota(pattern, limits) => quota_rules::set(state, pattern, *limits),
@@ -234,7 +233,7 @@ fn check_generation(instance: &Instance, generation: Option<Generation>) -> Resu
 }
 
 /// Replaces `current` with a changed copy.
-fn update_instance(state: &mut State, current: &Instance, change: impl FnOnce(&mut InstanceParts)) -> Event {
+pub(crate) fn update_instance(state: &mut State, current: &Instance, change: impl FnOnce(&mut InstanceParts)) -> Event {
     let mut parts = current.clone().into_parts();
     change(&mut parts);
     parts.modify_revision = state.revision();

@@ -126,8 +126,6 @@ pub enum Command {
         /// The leases, each with the revision at which it was last granted or revived. Leases whose instances do not
         /// fit into one entry are skipped.
         leases: Vec<(LeaseId, Revision)>,
-        /// The wall clock of the leader, by which tokens expire. Needs feature level 4.
-        wall_ms: Option<u64>,
     },
     /// Restores lapsed leases that were renewed. Has no effect if the leader has changed since it received the
     /// renewals, nor on a lease that has lapsed again.
@@ -215,6 +213,9 @@ pub enum Command {
     Consul(Box<ConsulCommand>),
     /// Grants a lease whose instances guards neither count nor keep.
     GrantUnguardedLease(LeaseGrant),
+    /// Makes the reported checks of a lease critical, because its holder is denied. Has no effect unless the lease is
+    /// lapsed since this revision.
+    FailDeniedChecks(LeaseId, Revision),
     /// Creates, replaces and removes copies of an origin. The outcome has an item for each change.
     WriteCopies(Box<CopyWrite>),
     /// Records that the cluster has had an xDS client, so that a restored cluster waits for such clients.

@@ -191,7 +191,11 @@ impl Leases {
     }
 
     /// All of them: at most one for each token.
-    fn of_holder(&self, owner: Option<&Owner>, incarnation: Incarnation) -> impl Iterator<Item = &LeaseRecord> {
+    pub(crate) fn of_holder(
+        &self,
+        owner: Option<&Owner>,
+        incarnation: Incarnation,
+    ) -> impl Iterator<Item = &LeaseRecord> {
         let digest = holder_digest(owner, incarnation);
         let first = (digest, LeaseId::new(0));
         let candidates = self

@@ -3,7 +3,6 @@
 mod claims;
 mod creators;
 mod governance;
-mod holders;
 mod keys;
 mod objects;
 mod observed;
@@ -46,7 +45,6 @@ pub use quotas::NamedUsage;
 
 pub(crate) use creators::Created;
 use creators::Creators;
-pub(crate) use unreported::LapseContext;
 
 /// The wall-clock times in microseconds that a restore accepts as its revision: the years 2005 to 2112. As many revisions
 /// again remain exact in a JSON number.
@@ -104,7 +102,6 @@ pub struct State {
     traffic: TrafficIndex,
     overrides: Overrides,
     creators: Creators,
-    holders: holders::Holders,
     /// Settings that differ from the defaults.
     settings: OrdMap<ServiceKey, ServiceSettings>,
     /// The minimums of available instances that are set.

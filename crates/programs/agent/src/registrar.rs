@@ -4,14 +4,15 @@
 //! differences. A failed write changes no record, so the next pass repeats it.
 
 mod adoption;
+mod denial;
 mod leases;
 mod outdated;
-mod replaced_token;
 mod unread;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     future::pending,
+    ops::Range,
     sync::Arc,
     time::Duration,
 };
@@ -28,7 +29,7 @@ use tokio::{
     time::{Instant, sleep},
 };
 
-use self::{leases::Leases, replaced_token::ReplacedToken, unread::Unread};
+use self::{leases::Leases, unread::Unread};
 use crate::{
     Host, Log,
     monitor::Monitors,
@@ -77,9 +78,10 @@ pub(crate) struct Registrar {
     catalog: Arc<Catalog>,
     /// The number of the last lease of each instance. After an expiry, only the same incarnation gets a drain back.
     homes: BTreeMap<InstanceKey, usize>,
-    /// Whether a write was denied or the token replaced since the leases were last confirmed.
+    /// Whether a write was denied since the leases were last confirmed.
     must_confirm: bool,
-    replaced_token: Option<ReplacedToken>,
+    /// The time from the next report of a denial to the last one.
+    denial_reports: Range<Instant>,
     records: BTreeMap<InstanceKey, Record>,
     refusals: BTreeMap<InstanceKey, Refusal>,
     /// The interval between comparisons of the records with the cluster.
@@ -173,7 +175,7 @@ impl Registrar {
             catalog: Arc::default(),
             homes: BTreeMap::new(),
             must_confirm: false,
-            replaced_token: None,
+            denial_reports: Instant::now()..Instant::now(),
             records: BTreeMap::new(),
             refusals: BTreeMap::new(),
             verify_interval,
@@ -196,10 +198,9 @@ impl Registrar {
                 self.inspected.retain(|key| self.catalog.services.contains_key(key));
                 self.refusals.clear();
             }
-            self.follow_token();
             let passed = Box::pin(self.pass()).await;
             if matches!(passed, Ok(()) | Err(Error::AccessDenied { .. })) {
-                Box::pin(self.withdraw_denied(passed.is_err())).await;
+                Box::pin(self.report_denial(passed.is_err())).await;
             }
             match passed {
                 Ok(()) if reported.take().is_some() => (self.log)("the cluster accepts requests again"),
@@ -322,7 +323,9 @@ impl Registrar {
         let withdrawn = Box::pin(self.withdraw_outdated(&delayed)).await;
         self.report(&delayed).await.and(registered).and(withdrawn)?;
         self.enable().await?;
-        self.deregister().await
+        self.deregister().await?;
+        self.leave_legacy_leases();
+        Ok(())
     }
 
     /// Registers new and changed services, each as soon as all its checks have a result.

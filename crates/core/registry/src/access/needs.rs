@@ -227,6 +227,7 @@ pub(crate) fn target_of(command: &Command) -> String {
         | Command::ReviveLeases { .. }
         | Command::PassTime
         | Command::RecordXdsUse
+        | Command::FailDeniedChecks(..)
         | Command::SetProbers { .. }
         | Command::ReportChecks { .. }
         | Command::RaiseFeatureLevel { .. } => String::new(),

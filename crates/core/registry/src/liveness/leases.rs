@@ -3,8 +3,8 @@
 use std::{sync::Arc, time::Duration};
 
 use quorate_model::{
-    ClusterAction, Consistency, Incarnation, LeaseId, LeaseTtl, Load, Owner, PageRequest, Permission, RemoveAfter,
-    Renewal, TokenId,
+    ClusterAction, Consistency, FeatureLevel, Incarnation, LeaseId, LeaseTtl, Load, Owner, PageRequest, Permission,
+    RemoveAfter, Renewal, TokenId,
 };
 use quorate_state::{Command, Effect, LeaseGrant, LeaseRecord, Outcome, Rejection, State, is_timer};
 use tokio::sync::watch;
@@ -258,6 +258,38 @@ impl CallerRegistry {
             Some(existed)
         })
         .await
+    }
+
+    /// Makes the reported checks of the lapsed leases of a holder critical. Returns whether that needed a log entry.
+    ///
+    /// Needs no token, so `proven` must be derived from the secret in the request. The local view is sufficient, because
+    /// the holder repeats the request.
+    pub async fn report_denial(
+        &self,
+        owner: Option<&Owner>,
+        proven: Incarnation,
+        time_left: Duration,
+    ) -> Result<WithHeader<bool>, Error> {
+        let (deadline, state) = (self.shared.deadline(time_left), self.shared.consensus.view());
+        let (required, level) = (FeatureLevel::TOKEN_SHARES, state.feature_level());
+        let lapses = state.lapses_to_deny(owner, proven);
+        drop(state);
+        for (id, lapse) in &lapses {
+            if level < required {
+                return Err(Error::UpgradePending { required, level });
+            }
+            let command = Command::FailDeniedChecks(*id, *lapse).encode();
+            let command = command.map_err(|it| Error::Internal {
+                problem: it.to_string(),
+            })?;
+            let _permit = self.shared.gate.enter(self.caller_key(), 1, &deadline).await?;
+            let applied = self.shared.route.propose(command, Retry::Idempotent, &deadline).await?;
+            if let Outcome::Rejected(rejection) = applied.outcome {
+                return Err(rejection.into());
+            }
+        }
+        let (header, value) = (self.header(&self.shared.reader.current_view()), !lapses.is_empty());
+        Ok(WithHeader { header, value })
     }
 
     /// Returns one lease. Requires the permission to read the cluster, or all instances of the lease. A lease without

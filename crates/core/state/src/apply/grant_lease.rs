@@ -31,7 +31,6 @@ pub(super) fn apply_guarded(
 
 pub(super) fn apply(state: &mut State, requested: &LeaseGrant, guarding: Guarding, sender: Option<Sender>) -> Applied {
     let (lease, effect) = grant(state, requested, guarding, sender)?;
-    state.adopt_lease(lease.id);
     let outcome = Outcome::LeaseGranted {
         id: lease.id,
         ttl: lease.ttl,

@@ -23,6 +23,6 @@ pub(super) fn apply(state: &mut State, leases: &[(LeaseId, Revision)]) -> (Outco
     (Outcome::LeasesRevived { count }, events)
 }
 
-fn lapsed_at(record: &LeaseRecord, lapse: Revision) -> bool {
+pub(super) fn lapsed_at(record: &LeaseRecord, lapse: Revision) -> bool {
     record.lapsed().is_some_and(|lapsed| lapsed.lapse.revision == lapse)
 }

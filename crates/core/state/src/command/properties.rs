@@ -117,7 +117,7 @@ impl Command {
             Self::SetEnforcement { .. } | Self::DeleteRole { .. } | Self::RevokeToken { .. } => access(),
             Self::EndLeases(_) => access().at(FeatureLevel::TOKEN_SHARES),
             Self::RecordXdsUse => member().at(FeatureLevel::TRAFFIC),
-            Self::LapseLeases { wall_ms: Some(_), .. } => member().affecting_others().at(FeatureLevel::TOKEN_SHARES),
+            Self::FailDeniedChecks(..) => member().affecting_others().at(FeatureLevel::TOKEN_SHARES),
             Self::ExpireOverrides | Self::LapseLeases { .. } | Self::PassTime => member().affecting_others(),
             Self::ReportChecks { items, .. } => {
                 let levels = items.iter().map(|report| report.key.id.required_level());

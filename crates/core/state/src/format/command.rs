@@ -1,8 +1,8 @@
 //! Stored format of commands.
 
 use quorate_model::{
-    ClusterId, Epoch, FeatureLevel, GuardScope, GuardTime, InvalidValue, JoinNonce, Leadership, LeaseId, LeaseTtl,
-    MemberId, RemoveAfter, RequestKey, Revision, Role, RuleKind, Term, keys::LockDelay,
+    ClusterId, Epoch, FeatureLevel, GuardScope, GuardTime, Incarnation, InvalidValue, JoinNonce, Leadership, LeaseId,
+    LeaseTtl, MemberId, Owner, RemoveAfter, RequestKey, Revision, Role, RuleKind, Term, keys::LockDelay,
 };
 use serde::{Deserialize, Serialize};
 
@@ -130,8 +130,8 @@ pub(crate) enum CommandV1 {
     EndLeases(super::lease::EndLeasesV1),
     SetRoleIf(SetRoleIfV1),
     SetQuota(QuotaV1),
-    /// With the wall clock of the leader.
-    LapseLeasesAt(LeadershipV1, Vec<(u64, u64)>, u64),
+    /// A lease, and the revision of its lapse.
+    FailDeniedChecks(u64, u64),
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -184,12 +184,7 @@ impl From<&Command> for CommandV1 {
                 remove_after,
                 granted_at_ms,
             } => {
-                let grant = GrantV1 {
-                    owner: optional_text(owner.as_ref()),
-                    incarnation: incarnation.get(),
-                    ttl_ms: ttl.as_ms(),
-                    granted_at_ms: *granted_at_ms,
-                };
+                let grant = grant_v1(owner.as_ref(), *incarnation, *ttl, *granted_at_ms);
                 grant.into_command(*ttl, *remove_after)
             }
             Command::EndLeases(request) => Self::EndLeases(request.into()),
@@ -209,8 +204,9 @@ impl From<&Command> for CommandV1 {
                 reset,
             } => settings_v1(service, patch, *min_available, *reset),
             Command::ClaimMember { id, reserved, nonce } => claim_v1(*id, *reserved, *nonce),
-            Command::LapseLeases { by, leases, wall_ms } => lapse_leases_v1(*by, leases, *wall_ms),
+            Command::LapseLeases { by, leases } => lapse_leases_v1(*by, leases),
             Command::ReviveLeases { by, leases } => revive_leases_v1(*by, leases),
+            Command::FailDeniedChecks(id, lapse) => Self::FailDeniedChecks(id.get(), lapse.get()),
             Command::RecordXdsUse => Self::RecordXdsUse,
             Command::PassTime => Self::PassTime,
             Command::RaiseGuard { scope, lasts } => raise_guard_v1(scope, *lasts),
@@ -271,6 +267,7 @@ impl TryFrom<CommandV1> for Command {
             },
             CommandV1::GrantLease(grant) => grant.parse(None)?,
             CommandV1::GrantLeaseRemoveAfter { grant, remove_after_ms } => grant.parse(Some(remove_after_ms))?,
+            CommandV1::FailDeniedChecks(id, lapse) => Self::FailDeniedChecks(LeaseId::new(id), Revision::new(lapse)),
             CommandV1::EndLeases(request) => Self::EndLeases(request.try_into()?),
             CommandV1::RevokeLease { id } => Self::RevokeLease { id: LeaseId::new(id) },
             CommandV1::SetOverride(set) => set.parse(false)?,
@@ -278,8 +275,10 @@ impl TryFrom<CommandV1> for Command {
             CommandV1::ExpireOverrides => Self::ExpireOverrides,
             CommandV1::SetServiceSettings { service, patch, reset } => parse_settings(service, patch, None, reset)?,
             CommandV1::ClaimMember { id, reserved, nonce } => parse_claim(id, reserved, nonce)?,
-            CommandV1::LapseLeases { by, leases } => parse_lapses(by, leases, None)?,
-            CommandV1::LapseLeasesAt(by, leases, wall_ms) => parse_lapses(by, leases, Some(wall_ms))?,
+            CommandV1::LapseLeases { by, leases } => Self::LapseLeases {
+                by: by.try_into()?,
+                leases: parse_leases(leases),
+            },
             CommandV1::ReviveLeases { by, leases } => Self::ReviveLeases {
                 by: by.try_into()?,
                 leases: parse_leases(leases),
@@ -341,17 +340,20 @@ fn revive_leases_v1(by: Leadership, leases: &[(LeaseId, Revision)]) -> CommandV1
     CommandV1::ReviveLeases { by, leases }
 }
 
-fn lapse_leases_v1(by: Leadership, leases: &[(LeaseId, Revision)], wall_ms: Option<u64>) -> CommandV1 {
-    let (by, leases) = (by.into(), leases_v1(leases));
-    match wall_ms {
-        Some(wall_ms) => CommandV1::LapseLeasesAt(by, leases, wall_ms),
-        None => CommandV1::LapseLeases { by, leases },
+fn grant_v1(owner: Option<&Owner>, incarnation: Incarnation, ttl: LeaseTtl, granted_at_ms: u64) -> GrantV1 {
+    GrantV1 {
+        owner: optional_text(owner),
+        incarnation: incarnation.get(),
+        ttl_ms: ttl.as_ms(),
+        granted_at_ms,
     }
 }
 
-fn parse_lapses(by: LeadershipV1, leases: Vec<(u64, u64)>, wall_ms: Option<u64>) -> Result<Command, InvalidValue> {
-    let (by, leases) = (by.try_into()?, parse_leases(leases));
-    Ok(Command::LapseLeases { by, leases, wall_ms })
+fn lapse_leases_v1(by: Leadership, leases: &[(LeaseId, Revision)]) -> CommandV1 {
+    CommandV1::LapseLeases {
+        by: by.into(),
+        leases: leases_v1(leases),
+    }
 }
 
 fn set_role_v1(role: &Role) -> CommandV1 {

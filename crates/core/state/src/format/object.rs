@@ -200,8 +200,6 @@ pub(crate) enum Object {
     BackupToken(TokenId),
     Creator(Created, TokenId),
     GuardFaults(GuardScope, Vec<crate::guards::Fault>),
-    Adopter(LeaseId, TokenId),
-    Revocation(TokenId, LogTime, quorate_model::Term),
     Origin(crate::origins::OriginObject),
     Minimum(ServiceKey, MinAvailable),
     RetainedDrain(RetainedDrain),

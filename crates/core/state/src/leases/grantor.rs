@@ -40,11 +40,6 @@ impl Grantor {
         self.0.iter().any(|pattern| pattern.matches(service))
     }
 
-    /// Whether the caller may have had further patterns.
-    pub(crate) fn is_full(&self) -> bool {
-        self.0.len() == PATTERNS_PER_LEASE_MAX
-    }
-
     fn overlaps(&self, roles: &[Role]) -> bool {
         register_patterns(roles).any(|own| self.0.iter().any(|other| own.intersects(other)))
     }

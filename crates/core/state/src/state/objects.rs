@@ -8,7 +8,7 @@ use quorate_model::{
     ServiceSettings, Token, TokenId, limits,
 };
 
-use super::{BootstrappedCluster, Cluster, Created, LapseContext, State};
+use super::{BootstrappedCluster, Cluster, Created, State};
 use crate::{
     Event, LeaseRecord, Limit, Rejection,
     access::Enforcement,
@@ -333,7 +333,6 @@ impl State {
     /// Removes a lease and its retained outcomes. Returns whether it existed.
     pub(crate) fn remove_lease(&mut self, id: LeaseId) -> bool {
         self.remove_outcomes_below(id, None);
-        self.set_adopter(id, None);
         let removed = self.leases.remove(id);
         self.follow_lease_of_mirror(id);
         if let Some(record) = &removed {
@@ -343,16 +342,18 @@ impl State {
     }
 
     /// Marks a lease and its instances as lapsed or live.
-    pub(crate) fn set_lapsed(&mut self, id: LeaseId, lapsed: Option<(LapseState, &LapseContext)>) -> Vec<Event> {
-        let (lapsed, context) = lapsed.unzip();
+    pub(crate) fn set_lapsed(&mut self, id: LeaseId, lapsed: Option<LapseState>) -> Vec<Event> {
         let (at, cursor) = (self.revision(), self.aging_cursor());
         self.change_lease(id, |leases| leases.set_lapse(id, at, lapsed, cursor));
         self.follow_lease_of_mirror(id);
         let instances = self.instances_of(id);
-        let rights = context.and_then(|context| self.rights_of_holder(id, context));
         let changed = instances.into_iter().map(|instance| {
+            if lapsed.is_none()
+                && let Some(checks) = self.checks_after_revival(&instance)
+            {
+                return crate::apply::update_instance(self, &instance, |it| (it.checks, it.lapse) = (checks, None));
+            }
             let mut parts = Instance::clone(&instance).into_parts();
-            parts.checks = self.checks_after_lapse(&instance, rights.as_ref());
             parts.lapse = lapsed.map(|lapsed| lapsed.lapse);
             parts.modify_revision = at;
             self.put(Instance::new(parts))

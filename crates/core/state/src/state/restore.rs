@@ -68,7 +68,6 @@ impl State {
             .chain(self.queries.objects())
             .chain(creators.map(|(object, token)| ObjectV1::creator(&object, token)))
             .chain(confined.map(|(scope, it)| ObjectV1::guard_faults(&scope, &it.faults)))
-            .chain(self.holders.clone().into_objects())
             .chain(drains.map(|drain| ObjectV1::from(&drain)))
             .chain(self.uses_xds.then_some(ObjectV1::XdsUse))
             .chain(self.wall_ms().map(ObjectV1::WallTime))
@@ -93,7 +92,6 @@ impl State {
             + self.minimum_count()
             + self.guards.len()
             + self.guards.confined().len()
-            + self.holders.object_count()
             + usize::from(self.probers.is_some())
             + usize::from(ObjectV1::enforcement(self.access.enforcement()).is_some())
             + self.access.role_count()
@@ -136,8 +134,6 @@ impl State {
             Object::Instance(instance) => self.bootstrapped.is_some() && self.restore_instance(instance),
             Object::Guard { scope, state } => self.bootstrapped.is_some() && self.restore_guard(&scope, &state),
             Object::GuardFaults(scope, faults) => self.confine_guard(&scope, &faults),
-            Object::Adopter(lease, token) => self.restore_adopter(lease, token),
-            Object::Revocation(token, at, term) => self.put_revocation(token, (at, term)),
             Object::Probers(probers) => self.restore_probers(probers),
             Object::Enforcement(enforcement) => {
                 let absent = self.access.enforcement() == Enforcement::default();

@@ -78,7 +78,8 @@ impl Step {
             | Command::RaiseGuard { .. }
             | Command::DropGuard { .. }
             | Command::EndLeases(_)
-            | Command::RecordXdsUse
+            | Command::RecordUse(_)
+            | Command::FailDeniedChecks(..)
             | Command::SetProbers { .. }
             | Command::RaiseFeatureLevel { .. }
             | Command::SetEnforcement { .. }
@@ -324,7 +325,7 @@ fn liveness_commands() -> impl Strategy<Value = Command> {
         collection::vec(((0_u64..200).prop_map(LeaseId::new), revision), 0..5)
     };
     prop_oneof![
-        6 => (leadership(), leases()).prop_map(|(by, leases)| Command::LapseLeases { by, leases, wall_ms: None }),
+        6 => (leadership(), leases()).prop_map(|(by, leases)| Command::LapseLeases { by, leases }),
         3 => (leadership(), leases()).prop_map(|(by, leases)| Command::ReviveLeases { by, leases }),
         4 => Just(Command::PassTime),
         1 => (values::guard_scope(), values::guard_time())

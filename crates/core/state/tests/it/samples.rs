@@ -207,7 +207,6 @@ pub(crate) fn lapse(leases: &[(u64, u64)]) -> Command {
     Command::LapseLeases {
         by: LEADERSHIP,
         leases: pairs(leases),
-        wall_ms: None,
     }
 }
 

@@ -13,6 +13,9 @@ use crate::service::Service;
 impl Registrar {
     /// Gets the leases, and replaces all records, so that each service is registered again.
     pub(super) async fn adopt(&mut self) -> Result<(), Error> {
+        if self.role == Role::Agent && self.former_owner.is_none() && self.leases.ids().is_empty() {
+            Box::pin(self.leases.detect_legacy()).await?;
+        }
         let (mut ids, mut records) = (BTreeMap::<usize, LeaseId>::new(), BTreeMap::new());
         let highest = self.homes.values().copied().max().unwrap_or_default();
         loop {
@@ -39,6 +42,14 @@ impl Registrar {
         self.records = records;
         self.refusals.clear();
         Ok(())
+    }
+
+    /// Lets the next pass move the instances to leases with a secret, once all can be registered with their results.
+    pub(super) fn leave_legacy_leases(&self) {
+        let is_movable = |record: &Record| record.registered.is_some() || !record.is_held();
+        if self.leases.is_legacy() && self.sends_initial_results && self.records.values().all(is_movable) {
+            self.leases.leave_legacy();
+        }
     }
 
     /// Compares the records with the leases: an operator may have deregistered an instance, and a lease that was

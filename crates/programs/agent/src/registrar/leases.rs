@@ -2,6 +2,7 @@
 
 use std::{
     collections::BTreeMap,
+    fs,
     sync::{
         Arc, Mutex, MutexGuard, PoisonError,
         atomic::{AtomicBool, Ordering},
@@ -9,7 +10,7 @@ use std::{
     time::Duration,
 };
 
-use quorate_client::{Client, Error, LeaseOptions, Reason};
+use quorate_client::{Client, Error, LeaseOptions, LeaseSecret, Reason};
 use quorate_model::{ClusterId, Epoch, Incarnation, LeaseId, LeaseTtl, Owner, Renewal};
 use tokio::{
     sync::Notify,
@@ -29,10 +30,20 @@ pub(super) struct Leases {
     client: Client,
     options: LeaseOptions,
     seed: String,
+    host_secret: String,
+    /// Whether these are the leases of an agent of version 0.3.0, whose incarnations have no secret.
+    is_legacy: AtomicBool,
     ids: Mutex<BTreeMap<usize, LeaseId>>,
     /// Set when a lease has ended or is denied, the host has moved, or the cluster was restored from a snapshot.
     is_lost: AtomicBool,
     changed: Arc<Notify>,
+}
+
+/// A text that outlasts the process, and that other hosts do not know. Most containers have no machine id.
+fn host_secret() -> String {
+    let read = |path: &str| fs::read_to_string(path).ok().filter(|id| id.len() >= 32);
+    let id = read("/etc/machine-id").or_else(|| read("/proc/sys/kernel/random/boot_id"));
+    id.unwrap_or_default()
 }
 
 // === impl Leases ===
@@ -44,6 +55,8 @@ impl Leases {
             client,
             options,
             seed,
+            host_secret: host_secret(),
+            is_legacy: AtomicBool::new(false),
             ids: Mutex::default(),
             is_lost: AtomicBool::new(true),
             changed,
@@ -70,7 +83,53 @@ impl Leases {
         self.is_lost.store(is_lost, Ordering::Relaxed);
     }
 
+    pub(super) fn is_legacy(&self) -> bool {
+        self.is_legacy.load(Ordering::Relaxed)
+    }
+
+    /// Selects the leases of version 0.3.0 if the first one has instances.
+    pub(super) async fn detect_legacy(&self) -> Result<(), Error> {
+        let granting = self
+            .client
+            .grant_lease_as(self.options.clone(), self.legacy_incarnation(0));
+        let id = match granting.await {
+            Ok(granted) => granted.value.lease,
+            Err(error) if super::is_refusal(&error) => return Ok(()),
+            Err(error) => return Err(error),
+        };
+        let is_legacy = match self.client.get_lease(id).await {
+            Ok(state) => !state.value.instances.is_empty(),
+            // The lease is hidden from this token.
+            Err(error) if error.reason() == Some(Reason::LeaseNotFound) => return Ok(()),
+            Err(error) => return Err(error),
+        };
+        self.is_legacy.store(is_legacy, Ordering::Relaxed);
+        if !is_legacy {
+            self.client.revoke_lease(id).await?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn leave_legacy(&self) {
+        self.is_legacy.store(false, Ordering::Relaxed);
+        self.set_lost(true);
+        self.changed.notify_one();
+    }
+
+    pub(super) fn secret(&self, number: usize) -> LeaseSecret {
+        let seed = format!("{number} {} {}", self.seed, self.host_secret);
+        LeaseSecret::new(self.owner().cloned(), seed.as_bytes())
+    }
+
     pub(super) fn incarnation(&self, number: usize) -> Incarnation {
+        if self.is_legacy() {
+            self.legacy_incarnation(number)
+        } else {
+            self.secret(number).incarnation()
+        }
+    }
+
+    fn legacy_incarnation(&self, number: usize) -> Incarnation {
         let hash = xxh3_64_with_seed(self.seed.as_bytes(), number as u64);
         Incarnation::try_from(hash.max(1)).expect("it is not zero")
     }
@@ -109,7 +168,6 @@ impl Leases {
     }
 
     /// Sets the leases lost if the token may not use one of them any more. Renewals succeed even then.
-    /// The grants also tell the cluster which token this process uses.
     pub(super) async fn confirm(&self) -> Result<(), Error> {
         let ids = self.by_number().clone();
         for (number, id) in ids {

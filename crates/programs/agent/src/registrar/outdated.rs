@@ -12,7 +12,7 @@ use super::{Origin, Registrar, is_refusal, unread::is_added};
 use crate::service::{CheckKind, Service};
 
 /// The registered checks whose results come from this process.
-pub(super) fn reported_checks(instance: &ResolvedInstance) -> Vec<(CheckName, Health)> {
+fn reported_checks(instance: &ResolvedInstance) -> Vec<(CheckName, Health)> {
     let checks = instance
         .instance
         .checks()

@@ -8,7 +8,7 @@ use quorate_gateway::ClientConnection;
 use quorate_model::{InstanceKey, Lease, LeaseId, LeaseKind, LeaseTtl, Owner, Renewal};
 use quorate_proto::{
     registry::{self as pb, leases_server},
-    request::{GetLease, GrantLease, ListLeases, Renew, RevokeLease},
+    request::{GetLease, GrantLease, LeaseSecret, ListLeases, Renew, RevokeLease},
 };
 use quorate_registry::{Granted, LeaseView, Registry, Renewed, WithHeader};
 use tokio_util::sync::CancellationToken;
@@ -117,6 +117,20 @@ impl leases_server::Leases for LeasesService {
         Ok(Response::new(pb::RevokeLeaseResponse {
             header: Some(response::header(result.header)),
             existed: result.value,
+        }))
+    }
+
+    async fn report_denial(
+        &self,
+        request: Request<pb::ReportDenialRequest>,
+    ) -> Result<Response<pb::ReportDenialResponse>, Status> {
+        let (registry, message, time_left) = accept(request);
+        let secret = LeaseSecret::try_from(message)?;
+        let call = registry.report_denial(secret.owner(), secret.incarnation(), time_left);
+        let result = call.await.map_err(status)?;
+        Ok(Response::new(pb::ReportDenialResponse {
+            header: Some(response::header(result.header)),
+            found: result.value,
         }))
     }
 

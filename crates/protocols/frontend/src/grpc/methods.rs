@@ -73,6 +73,7 @@ const REGISTRY: &[Method] = methods! {
     Leases.GrantLease        one    Unary   REGISTER            Changes;
     Leases.GrantUnguardedLease one  Unary   REGISTER            Changes;
     Leases.RevokeLease       one    Unary   REGISTER            Changes;
+    Leases.ReportDenial      one    Unary   NOTHING             Changes;
     Leases.GetLease          one    Unary   TOKEN               Reads;
     Leases.ListLeases        one    Unary   CLUSTER_READ        Reads;
     Watches.Watch            stream Stream  TOKEN               Reads;

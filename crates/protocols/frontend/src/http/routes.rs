@@ -82,11 +82,12 @@ const REGISTRY: [Route; 19] = [
     get("/v1/watch", "registry.v1.Watches/Watch").kind(Kind::Events),
 ];
 
-const LEASES: [Route; 6] = [
+const LEASES: [Route; 7] = [
     get("/v1/leases", "registry.v1.Leases/ListLeases"),
     post("/v1/leases", "registry.v1.Leases/GrantLease"),
     post("/v1/unguarded-leases", "registry.v1.Leases/GrantUnguardedLease"),
     post("/v1/leases/renew", "registry.v1.Leases/Renew"),
+    post("/v1/leases/denial", "registry.v1.Leases/ReportDenial"),
     get("/v1/leases/{leaseId}", "registry.v1.Leases/GetLease"),
     delete("/v1/leases/{leaseId}", "registry.v1.Leases/RevokeLease"),
 ];

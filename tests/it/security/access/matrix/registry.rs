@@ -225,6 +225,16 @@ pub(super) fn lease_rows(objects: &Objects) -> Vec<Row> {
             },
         ),
         row(
+            "registry.v1.Leases/ReportDenial",
+            read,
+            "xxxxxxxx",
+            responds(),
+            reg::ReportDenialRequest {
+                owner: "owner-of-payments".to_owned(),
+                secret: "0".repeat(32),
+            },
+        ),
+        row(
             "registry.v1.Leases/Renew",
             read,
             "....xxxx",

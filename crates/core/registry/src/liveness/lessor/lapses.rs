@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use quorate_consensus::ProposeError;
-use quorate_model::{FeatureLevel, Leadership, LeaseId, Revision, limits};
+use quorate_model::{Leadership, LeaseId, Revision, limits};
 use quorate_state::{Command, Outcome};
 use tokio::time::{Instant, sleep};
 
@@ -87,12 +87,10 @@ impl Shared {
             let record = view.lease(*id).filter(|record| record.lapsed().is_none())?;
             Some((*id, record.changed_at()))
         };
-        let judges_tokens = view.feature_level() >= FeatureLevel::TOKEN_SHARES && view.access().is_enforced();
-        let (by, wall_ms) = (leadership, judges_tokens.then(|| self.clock.wall_ms()));
         let instance_count = |id: LeaseId| view.lease(id).map_or(0, |it| it.instance_count() + it.key_count());
         for leases in pack_entries(leases.iter().filter_map(live), instance_count) {
             let count = leases.len();
-            let command = Command::LapseLeases { by, leases, wall_ms };
+            let command = Command::LapseLeases { by: leadership, leases };
             let Ok(encoded) = command.encode() else {
                 continue;
             };

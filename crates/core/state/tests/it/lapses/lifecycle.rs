@@ -72,11 +72,7 @@ fn findings_of_another_leadership_are_ignored() {
     for by in others {
         let mut node = leased();
         let leases = vec![(LeaseId::new(2), Revision::new(2))];
-        let late = Command::LapseLeases {
-            by,
-            leases,
-            wall_ms: None,
-        };
+        let late = Command::LapseLeases { by, leases };
         assert_eq!(node.apply_unchanged(&late), Outcome::LeasesLapsed { count: 0 }, "{by}");
         let mut node = lapsed();
         let leases = vec![(LeaseId::new(2), Revision::new(4))];

@@ -1,4 +1,4 @@
-//! The checks of a holder whose token has lost the rule for its service.
+//! The checks of a holder that is denied.
 
 use quorate_model::{
     Check, CheckOutput, Checks, FeatureLevel, Health, LeaseId, Lifetime, Probe, Revision, SpecParts, Verdict,
@@ -6,8 +6,8 @@ use quorate_model::{
 use quorate_state::{Command, Mutation, Takeover};
 
 use crate::samples::{
-    LEADERSHIP, Node, bearer, create_token, delete_role, grant, key, lapse, parts, position, revive, revoke_token,
-    set_enforcement, set_role, snapshot_round_trip, spec,
+    Node, bearer, create_token, grant, key, lapse, parts, revive, revoke_token, set_enforcement, set_role,
+    snapshot_round_trip, spec,
 };
 
 fn report(verdict: Verdict) -> Command {
@@ -25,10 +25,10 @@ fn health(node: &Node) -> Health {
 }
 
 /// An instance that warns, and its lease of the token 1.
-fn warning(level: FeatureLevel, expires_at_ms: u64) -> (Node, u64) {
+fn warning(level: FeatureLevel) -> (Node, u64) {
     let mut node = Node::at_level(level);
     node.apply(&set_role("web", &["register default/*"]));
-    node.apply(&create_token(1, &["web"], expires_at_ms));
+    node.apply(&create_token(1, &["web"], 0));
     node.apply(&set_enforcement(true));
     node.apply_from(bearer(1), &grant("", 1));
     let lease = node.state.revision().get();
@@ -44,86 +44,61 @@ fn warning(level: FeatureLevel, expires_at_ms: u64) -> (Node, u64) {
     (node, lease)
 }
 
-/// Lets that instance lapse long after `changes`. Also returns the command that revives it.
-fn lapsed_after(level: FeatureLevel, changes: &[&Command]) -> (Node, Command) {
-    let (mut node, lease) = warning(level, 0);
-    node.apply(&set_role("successor", &["register default/*"]));
-    node.apply(&create_token(2, &["successor"], 0));
-    for change in changes {
-        node.apply(change);
-    }
-    node.apply_stamped(100_000, &lapse(&[(lease, lease)]));
-    let revival = revive(&[(lease, node.state.revision().get())]);
-    (node, revival)
+/// Lets the lease lapse. Returns the commands for the denial of its holder and for its revival.
+fn let_lapse(node: &mut Node, lease: u64) -> (Command, Command) {
+    let id = LeaseId::new(lease);
+    let since = node.state.lease(id).expect("granted").changed_at();
+    node.apply(&lapse(&[(lease, since.get())]));
+    let at = node.state.revision();
+    let bytes = Command::FailDeniedChecks(id, at).encode().expect("valid");
+    (Command::decode(&bytes).expect("valid"), revive(&[(lease, at.get())]))
+}
+
+fn to_deny(node: &Node, incarnation: u64) -> Vec<(LeaseId, Revision)> {
+    node.state.lapses_to_deny(None, incarnation.try_into().expect("valid"))
 }
 
 #[test]
-fn check_is_critical_only_during_the_lapse_of_a_token_without_the_rule() {
-    let narrowing = set_role("web", &["register default/other"]);
-    for (level, change, expected) in [
-        (FeatureLevel::TOKEN_SHARES, &narrowing, Health::Critical),
-        (FeatureLevel::TOKEN_SHARES, &Command::PassTime, Health::Warning),
-        (FeatureLevel::TOKEN_SHARES, &revoke_token(1), Health::Warning),
-        (FeatureLevel::KEYS, &narrowing, Health::Warning),
-    ] {
-        let (mut node, revival) = lapsed_after(level, &[change]);
-        assert_eq!(health(&node), expected, "{change:?}");
-        assert_eq!(snapshot_round_trip(&node.state), node.state);
-        node.apply(&revival);
-        assert_eq!(health(&node), Health::Warning);
-    }
-    let (mut node, revival) = lapsed_after(FeatureLevel::TOKEN_SHARES, &[&narrowing]);
-    node.apply(&report(Verdict::Critical));
+fn check_is_critical_only_from_the_denial_to_the_revival() {
+    let (mut node, lease) = warning(FeatureLevel::TOKEN_SHARES);
+    assert_eq!(to_deny(&node, 1), []);
+    node.apply(&set_role("web", &["register default/other"]));
+    node.apply(&revoke_token(1));
+    let (denial, revival) = let_lapse(&mut node, lease);
+    assert_eq!(health(&node), Health::Warning, "the holder may have another token");
+    assert_eq!(to_deny(&node, 1), [(LeaseId::new(lease), node.state.revision())]);
+    assert_eq!(to_deny(&node, 2), []);
+    node.apply(&denial);
+    assert_eq!(health(&node), Health::Critical);
+    assert_eq!(snapshot_round_trip(&node.state), node.state);
+    assert_eq!(to_deny(&node, 1), []);
+    node.apply_unchanged(&denial);
     node.apply(&revival);
-    assert_eq!(health(&node), Health::Critical, "a report replaces the last result");
+    node.apply_unchanged(&denial);
+    let_lapse(&mut node, lease);
+    node.apply_unchanged(&denial);
+    assert_eq!(health(&node), Health::Warning);
 }
 
 #[test]
-fn revoked_token_is_judged_by_its_former_roles_and_the_remaining_tokens() {
-    for (change, expected) in [
-        (set_role("web", &["register default/other"]), Health::Critical),
-        (delete_role("web"), Health::Warning),
-        (revoke_token(2), Health::Critical),
-    ] {
-        let (node, _) = lapsed_after(FeatureLevel::TOKEN_SHARES, &[&revoke_token(1), &change]);
-        assert_eq!(health(&node), expected, "{change:?}");
+fn report_after_a_denial_outlasts_the_revival() {
+    let (mut node, lease) = warning(FeatureLevel::TOKEN_SHARES);
+    let (denial, revival) = let_lapse(&mut node, lease);
+    for command in [denial, report(Verdict::Critical), revival] {
+        node.apply(&command);
     }
+    assert_eq!(health(&node), Health::Critical);
 }
 
 #[test]
-fn lapse_just_after_a_revocation_is_critical_only_if_the_holder_used_that_token() {
-    for (used, revoked, expected) in [
-        (1, 1, Health::Critical),
-        (1, 2, Health::Warning),
-        (2, 1, Health::Warning),
-        (2, 2, Health::Critical),
-    ] {
-        let (mut node, lease) = warning(FeatureLevel::TOKEN_SHARES, 0);
-        node.apply(&create_token(2, &["web"], 0));
-        node.apply_from(bearer(used), &grant("", 1));
-        node.apply_stamped(100_000, &revoke_token(revoked));
-        assert_eq!(snapshot_round_trip(&node.state), node.state);
-        node.apply_stamped(104_000, &lapse(&[(lease, lease)]));
-        assert_eq!(health(&node), expected, "{used} is used, {revoked} is revoked");
-    }
-}
-
-#[test]
-fn lapse_is_critical_unless_the_lease_has_outlived_its_expired_token() {
-    for (wall_ms, expected) in [
-        (4_999, Health::Warning),
-        (9_000, Health::Critical),
-        (100_000, Health::Warning),
-    ] {
-        let (mut node, lease) = warning(FeatureLevel::TOKEN_SHARES, 5_000);
-        node.apply(&create_token(2, &["web"], 0));
-        let command = Command::LapseLeases {
-            by: LEADERSHIP,
-            leases: vec![(LeaseId::new(lease), Revision::new(lease))],
-            wall_ms: Some(wall_ms),
-        };
-        let at = position(node.state.applied().get() + 1);
-        node.state.apply_with_changes(at, &command.encode().unwrap()).unwrap();
-        assert_eq!(health(&node), expected, "at {wall_ms} ms");
-    }
+fn denial_needs_level_4_and_applies_to_earlier_leases() {
+    let (mut node, lease) = warning(FeatureLevel::KEYS);
+    let (denial, _) = let_lapse(&mut node, lease);
+    node.apply_unchanged(&denial);
+    node.apply(&Command::RaiseFeatureLevel {
+        by: crate::samples::LEADERSHIP,
+        level: FeatureLevel::TOKEN_SHARES,
+    });
+    node.apply(&denial);
+    assert_eq!(health(&node), Health::Critical);
 }

@@ -86,10 +86,6 @@ impl Naive {
         self.tokens.retain(|token| token.id != id);
         self.backup_tokens.retain(|own| *own != id);
         let existed = self.tokens.len() < count;
-        if existed && self.level >= 4 {
-            self.revocations.retain(|(own, _)| *own != id);
-            self.revocations.push((id, self.log_time_ms));
-        }
         if existed {
             self.narrowed_at = now.get();
         }

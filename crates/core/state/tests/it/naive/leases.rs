@@ -78,7 +78,6 @@ impl Naive {
             lapsed: None,
             patterns: vec![],
             token: self.sender_token,
-            adopter: None,
             team: self.sender_roles(),
             is_unguarded: false,
         });

@@ -1,7 +1,7 @@
 //! The senders of commands, and their use of leases, in the naive model.
 
 use quorate_model::{Incarnation, LeaseId, LeaseKind, Lifetime, Owner, ServiceKey, ServicePattern};
-use quorate_state::{Command, LeaseGrant, Mutation, Outcome, Rejection, Sender};
+use quorate_state::{Command, LeaseGrant, Mutation, Rejection, Sender};
 
 use super::{Applied, Naive, NaiveLease, rejected};
 
@@ -59,20 +59,6 @@ impl Naive {
             && record.lease.kind == LeaseKind::Granted
         {
             record.patterns = patterns;
-        }
-        if let Outcome::LeaseGranted { id, .. } = applied.0
-            && self.enforced
-            && self.sender_token.is_some()
-            && self
-                .instances
-                .iter()
-                .any(|it| it.lease == Some(id) && !it.checks.is_empty())
-            && let Some(record) = self
-                .leases
-                .iter_mut()
-                .find(|it| it.lease.id == id && !it.patterns.is_empty())
-        {
-            record.adopter = self.sender_token.filter(|token| Some(*token) != record.token);
         }
         applied
     }

@@ -105,7 +105,6 @@ impl Node {
         self.apply(&Command::LapseLeases {
             by: leadership(1),
             leases: vec![(id, since)],
-            wall_ms: None,
         });
     }
 
@@ -224,7 +223,6 @@ fn leases_that_ended_since_the_synchronization_are_not_renewed() {
     node.apply_only(&Command::LapseLeases {
         by: leadership(1),
         leases: vec![(lapsed, granted_at)],
-        wall_ms: None,
     });
     node.apply_only(&Command::RevokeLease { id: removed });
     let lapsed_at = node.state.lease(lapsed).unwrap().changed_at();

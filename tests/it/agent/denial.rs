@@ -1,0 +1,193 @@
+//! A guard keeps the instance of a holder that is cut off, and not that of one whose token is refused.
+
+use std::fs;
+
+use quorate_client::SessionOptions;
+use quorate_model::{Check, CheckOutput, Checks, Consistency, Filter, LeaseTtl, Liveness, Probe, SpecParts, Verdict};
+use quorate_proto::cluster::CreateTokenResponse;
+use quorate_tests::{Cluster, Process, Release, SETTLED_WITHIN, ensure, eventually, id, parts, registration, service};
+use rustix::process::Signal;
+
+use super::{
+    directory::{agent, counting, stop, write_service},
+    instances, new_directory, wait_for_log, wait_for_states, write,
+};
+use crate::{
+    grpc_api::wire::Api,
+    security::access::setup::{create_token, enforce, revoke, set_role},
+};
+
+/// A cluster with a guard on the service `web`, and a definition of that service.
+struct Guarded {
+    cluster: Cluster,
+    admin: Api,
+    reader: String,
+}
+
+impl Guarded {
+    async fn start() -> Self {
+        let cluster = Cluster::start(1).await;
+        cluster.run_ok(&["guard", "raise", "--service=web"]).await;
+        let admin = enforce(&cluster).await;
+        set_role(&admin, "wide", &["register default/*"]).await;
+        set_role(&admin, "narrow", &["register default/other", "read default/*"]).await;
+        let reader = create_token(&admin, &["admin"], 0).await.secret;
+        write(cluster.files(), "reader", &reader);
+        let directory = new_directory(&cluster, "services");
+        write_service(&directory, "web", 0, &counting(&cluster), ("1s", "30s"));
+        Self { cluster, admin, reader }
+    }
+
+    /// Replaces the token of the agent.
+    async fn issue(&self, role: &str, expires_after_ms: u64) -> CreateTokenResponse {
+        let token = create_token(&self.admin, &[role], expires_after_ms).await;
+        write(self.cluster.files(), "token", &token.secret);
+        token
+    }
+
+    fn agent(&self, name: &str) -> Process {
+        let files = self.cluster.files();
+        let flags = format!("--allow-scripts --ttl=3s --token-file={}/token", files.display());
+        agent(&self.cluster, name, &files.join("services"), &flags)
+    }
+
+    async fn wait_for_returned(&self, expected: &[Liveness]) {
+        let client = self
+            .cluster
+            .client_builder(0)
+            .token(self.reader.as_str())
+            .build()
+            .unwrap();
+        let client = client.with_consistency(Consistency::Linearizable);
+        eventually(SETTLED_WITHIN, "the response changes", async || {
+            let resolved = client.resolve(&service("web"), Filter::default()).await.unwrap().value;
+            let found: Vec<_> = resolved
+                .instances
+                .iter()
+                .map(quorate_model::ResolvedInstance::liveness)
+                .collect();
+            ensure(found == expected, format!("{found:?}"))
+        })
+        .await;
+    }
+
+    async fn wait_for_denial(&self) {
+        self.wait_for_returned(&[]).await;
+        let reader = format!("--token-file={}/reader", self.cluster.files().display());
+        eventually(SETTLED_WITHIN, "the check has the reason", async || {
+            let listed = self.cluster.run_ok(&["instances", "web", "-o", "json", &reader]).await;
+            ensure(listed.contains("may no longer report"), listed)
+        })
+        .await;
+    }
+}
+
+#[tokio::test]
+#[ignore = "long: agent"]
+async fn service_is_critical_while_its_token_is_revoked_expired_or_narrower() {
+    let guarded = Guarded::start().await;
+    let first = guarded.issue("wide", 0).await;
+    let _agent = guarded.agent("agent");
+    guarded.wait_for_returned(&[Liveness::Live]).await;
+    revoke(&guarded.admin, &first).await;
+    guarded.wait_for_denial().await;
+    let second = guarded.issue("wide", 0).await;
+    guarded.wait_for_returned(&[Liveness::Live]).await;
+
+    guarded.issue("narrow", 0).await;
+    // The agent may not have read the file yet.
+    revoke(&guarded.admin, &second).await;
+    write(guarded.cluster.files(), "web.down", "");
+    guarded.wait_for_denial().await;
+    fs::remove_file(guarded.cluster.files().join("web.down")).unwrap();
+    guarded.issue("wide", 0).await;
+    guarded.wait_for_returned(&[Liveness::Live]).await;
+
+    guarded.issue("wide", 2_000).await;
+    guarded.wait_for_denial().await;
+}
+
+#[tokio::test]
+#[ignore = "long: agent"]
+async fn silent_agent_stays_suspect_after_a_rotation_until_it_restarts_with_a_revoked_token() {
+    let guarded = Guarded::start().await;
+    let first = guarded.issue("wide", 0).await;
+    let mut running = guarded.agent("first");
+    guarded.wait_for_returned(&[Liveness::Live]).await;
+    running.signal(Signal::STOP);
+    set_role(&guarded.admin, "successor", &["register default/*"]).await;
+    let second = guarded.issue("successor", 0).await;
+    revoke(&guarded.admin, &first).await;
+    set_role(&guarded.admin, "wide", &[]).await;
+    guarded.wait_for_returned(&[Liveness::Suspect]).await;
+    running.signal(Signal::CONT);
+    guarded.wait_for_returned(&[Liveness::Live]).await;
+
+    stop(running).await;
+    revoke(&guarded.admin, &second).await;
+    guarded.wait_for_returned(&[Liveness::Suspect]).await;
+    let _restarted = guarded.agent("second");
+    guarded.wait_for_denial().await;
+}
+
+#[tokio::test]
+#[ignore = "long: agent"]
+async fn check_of_a_session_is_critical_after_its_token_is_revoked() {
+    let guarded = Guarded::start().await;
+    let token = guarded.issue("wide", 0).await;
+    let client = guarded
+        .cluster
+        .client_builder(0)
+        .token(token.secret.as_str())
+        .build()
+        .unwrap();
+    let options = SessionOptions {
+        ttl: LeaseTtl::from_ms(3_000).unwrap(),
+        ..SessionOptions::default()
+    };
+    let session = client.open_session(options).await.unwrap();
+    let check = Check::new("alive".parse().unwrap(), Probe::Reported);
+    let (web, instance, name) = (service("web"), id("a"), check.name.clone());
+    let checks = Checks::try_from(vec![check]).unwrap();
+    let options = registration(SpecParts { checks, ..parts(80) });
+    session.register_with_lease(&web, &instance, options).await.unwrap();
+    let result = (Verdict::Passing, CheckOutput::default());
+    client.report_check(&web, &instance, None, &name, result).await.unwrap();
+    guarded.wait_for_returned(&[Liveness::Live]).await;
+    revoke(&guarded.admin, &token).await;
+    guarded.wait_for_denial().await;
+}
+
+#[tokio::test]
+#[ignore = "long: upgrades"]
+async fn upgraded_agent_adopts_the_leases_without_a_secret_and_leaves_them() {
+    let Some(release) = Release::two() else { return };
+    let cluster = Cluster::start(1).await;
+    let directory = new_directory(&cluster, "services");
+    for name in ["deleted", "web"] {
+        write_service(&directory, name, 0, "true", ("1s", "30s"));
+    }
+    let endpoints = format!("--endpoints={}", cluster.addresses(1).client);
+    let arguments = [
+        "agent",
+        "--allow-scripts",
+        "--ttl=1h",
+        &endpoints,
+        directory.to_str().unwrap(),
+    ];
+    let old = Process::start_in(&release.environment(), cluster.files(), "old", arguments);
+    wait_for_states(&cluster, &["deleted passing enabled", "web passing enabled"]).await;
+    let before = instances(&cluster).await.unwrap().remove(1);
+    let instance = format!("--id={}", before.key().id);
+    cluster.run_ok(&["disable", "web", &instance]).await;
+    stop(old).await;
+    fs::remove_file(directory.join("deleted.toml")).unwrap();
+    let new = Process::start(cluster.files(), "new", arguments);
+    wait_for_log(&new, "deregistered default/deleted/").await;
+    eventually(SETTLED_WITHIN, "the instance is on another lease", async || {
+        let found = instances(&cluster).await?;
+        ensure(found[0].lease() != before.lease(), new.log())
+    })
+    .await;
+    wait_for_states(&cluster, &["web passing disabled"]).await;
+}
