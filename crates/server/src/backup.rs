@@ -103,9 +103,7 @@ pub fn restore_snapshot(
     // Errors are also returned to the tasks that wait for the log, and nothing else has to be stopped.
     let on_fatal: OnFatal = Arc::new(|_| ());
     let storage = draft.create(new.identity(), &clock, &on_fatal)?;
-    if saved.uses_xds() {
-        await_former_clients(draft.path(), &saved.summary().members)?;
-    }
+    await_former_clients(draft.path(), &saved)?;
     let summary = restore_into(storage, saved, &new)?;
     draft.publish()?;
     Ok(summary)

@@ -47,6 +47,7 @@ template:
 {{- $right := ternary (print "mirror " $name) "read" (hasKey $mirror "from") }}
 {{- $needed := list }}
 {{- range $mirror.namespaces | default (list "default") }}{{ $needed = append $needed (printf "%s %s/*" $right .) }}{{ end }}
+{{- if eq $right "read" }}{{ $needed = append $needed "cluster-read" }}{{ end }}
 {{- $_ := set $rules $user $needed }}
 {{- $_ := set $options $user (dict "enabled" true "tokenSecret" $mirror.tokenSecret) }}
 {{- end }}

@@ -1,6 +1,7 @@
 //! `quorate mirror` between two clusters of one member: its flags, its errors, its metrics and its output.
 
 mod real_consul;
+mod records;
 mod repairs;
 
 mod claims;

@@ -149,7 +149,7 @@ fn is_conclusive(outcome: &Outcome) -> bool {
         | Outcome::GuardDropped { .. }
         | Outcome::QueryWritten(_)
         | Outcome::QuotaSet(_)
-        | Outcome::XdsUseRecorded
+        | Outcome::UseRecorded
         | Outcome::LeasesEnded(_)
         | Outcome::ProbersSet { .. }
         | Outcome::ChecksReported { .. }

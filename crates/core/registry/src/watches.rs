@@ -19,7 +19,8 @@ use std::{
 
 use quorate_consensus::Consensus;
 use quorate_model::{
-    Clock, Epoch, ResetReason, ResumePoint, Revision, SessionId, SubscriptionId, VisibleTarget, WatchScope, WatchTarget,
+    Clock, ClusterAction, Epoch, Permission, ResetReason, ResumePoint, Revision, SessionId, SubscriptionId,
+    VisibleTarget, WatchScope, WatchTarget,
 };
 use quorate_watch::{
     AckBeyondSent, Batch, Delivery, Hub, Mirror, MirrorSubscription, SessionUpdate, SnapshotRequest, StateSnapshot,
@@ -201,7 +202,9 @@ impl WatchStream {
         let (Some(id), WatchScope::Namespace(namespace)) = (id.or(former), &watched.scope) else {
             return Ok(None);
         };
-        if !watched.readable.reaches(namespace) {
+        // A record outlasts its client and fails the waits of other callers, so reading the services is not enough.
+        let grants = self.access.caller().grants(&self.consensus.view());
+        if !watched.readable.reaches(namespace) || !grants.allows(&Permission::Cluster(ClusterAction::Read).into()) {
             return Ok(None);
         }
         let mirror = Mirror {

@@ -23,6 +23,7 @@ mod outcome;
 mod overrides;
 mod query;
 mod quota;
+mod recorded_use;
 mod rejection;
 mod retained_drain;
 mod settings;

@@ -61,7 +61,7 @@ pub mod causes;
 pub mod snapshot;
 
 pub use access::{Access, Authorization, Sender};
-pub use apply::{EndLeases, LeasesEnded};
+pub use apply::{EndLeases, LeasesEnded, record_use::RecordedUse};
 pub use atomic::{AtomicBatch, Condition, InstanceSet, LeaseGrant, Operation};
 pub use catalog::Service;
 pub use changes::KeyChanges;

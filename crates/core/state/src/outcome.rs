@@ -135,8 +135,8 @@ pub enum Outcome {
     Verbs(VerbOutcome),
     /// The command had no effect.
     Rejected(Rejection),
-    /// The use of xDS is recorded.
-    XdsUseRecorded,
+    /// The use of xDS or of a mirror is recorded.
+    UseRecorded,
     /// A prepared query is stored or deleted.
     QueryWritten(Effect),
     /// A quota is set or cleared.

@@ -52,6 +52,8 @@ pub struct LaggingSession {
     pub former_member: Option<MemberId>,
     /// Whether this is the record of a [mirror](crate::Mirror), whose id is the session.
     pub is_mirror: bool,
+    /// Whether this member has missed the xDS client or mirror for over a minute.
+    pub is_long_missing: bool,
 }
 
 /// The subscriptions of a disconnected session, or those that an open session was refused.
@@ -327,6 +329,7 @@ impl LaggingSession {
             rejection: None,
             former_member: None,
             is_mirror: false,
+            is_long_missing: false,
         }
     }
 }

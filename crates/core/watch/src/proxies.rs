@@ -43,6 +43,9 @@ const APPLY_TIME: Duration = Duration::from_millis(250);
 /// shorter than for watches and than a barrier, because a client that exits looks the same.
 const RECONNECT_TIME: Duration = Duration::from_secs(5);
 
+/// A client that has been missing for longer is unlikely to return during a barrier.
+const LONG_MISSING_AFTER: Duration = Duration::from_secs(60);
+
 /// The services that are recorded for a wildcard. Beyond that, its stream lists all services again.
 const LISTED_MAX: usize = 1_000;
 
@@ -92,6 +95,7 @@ struct Proxy {
     watcher: Watcher,
     opened_at: Duration,
     presence: Presence,
+    absent_since: Option<Duration>,
     /// In lower case.
     readable: ReadableServices,
     services: BTreeMap<ServiceKey, Marks>,
@@ -235,6 +239,7 @@ impl Proxies {
                     status.lagging.push(LaggingSession {
                         rejection: rejection.map(|(message, _)| message.clone()),
                         former_member: table.member.filter(|_| proxy.presence == Presence::Absent),
+                        is_long_missing: proxy.absent_since.is_some_and(|at| now > at + LONG_MISSING_AFTER),
                         ..LaggingSession::of(&proxy.watcher, confirmed, proxy.presence == Presence::Connected)
                     });
                 }

@@ -130,7 +130,7 @@ async fn deregister(registrar: Option<Registrar>, host: &Host) -> Result<(), Str
         return Err(format!("{key} belongs to an agent with another address or directory"));
     }
     (host.log)("deregistered all instances");
-    let wait = Propagate::default();
+    let wait = Propagate::default().skipping_long_missing(true);
     if timeout(wait.as_duration(), Box::pin(registrar.propagate_close(wait))).await != Ok(true) {
         (host.log)("some members or watchers have not confirmed the deregistration in time");
     }

@@ -48,6 +48,8 @@ pub(crate) struct Claim {
     /// The index at which Consul created the last session of this process.
     session_index: Cell<u64>,
     admission: Cell<Admission>,
+    /// Whether this process has seen another source serve the origin.
+    has_seen_rival: Cell<bool>,
 }
 
 /// Whether the source of this process is that of the origin.
@@ -56,7 +58,7 @@ enum Admission {
     Unknown,
     /// It was, or may replace it. A refusal is then temporary, because a restored source has a new identity.
     Admitted,
-    /// The process only observes the claim. It would otherwise take the name in an outage of the right source.
+    /// Another source serves the origin. The process only observes the claim until it has compared the copies.
     Barred,
     /// The same, because a comparison at this time has shown that the copies have another source.
     Stopped(Instant),
@@ -93,7 +95,11 @@ impl Admission {
         // Without a live holder, a process with any source is a spare.
         if status.role == ClaimRole::Holder || status.role == ClaimRole::Spare && status.is_served {
             Self::Admitted
-        } else if self == Self::Unknown && status.role == ClaimRole::Refused && action != ClaimAction::Observe {
+        } else if self == Self::Unknown
+            && status.role == ClaimRole::Refused
+            && status.is_served
+            && action != ClaimAction::Observe
+        {
             Self::Barred
         } else {
             self
@@ -133,6 +139,7 @@ impl Claim {
             renewed_at: Cell::default(),
             is_denied: Cell::default(),
             session_index: Cell::default(),
+            has_seen_rival: Cell::default(),
             admission: Cell::new(if options.allows_removal {
                 Admission::Admitted
             } else {
@@ -304,6 +311,7 @@ mod tests {
         let mut admission = Admission::Unknown;
         for (action, role, is_served, expected) in [
             (ClaimAction::Observe, ClaimRole::Refused, true, Admission::Unknown),
+            (ClaimAction::Take, ClaimRole::Refused, false, Admission::Unknown),
             (ClaimAction::Take, ClaimRole::Refused, true, Admission::Barred),
             (ClaimAction::Observe, ClaimRole::Spare, false, Admission::Barred),
             (ClaimAction::Observe, ClaimRole::Vacant, false, Admission::Barred),

@@ -29,6 +29,8 @@ pub(crate) struct Identity {
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 struct Node {
+    #[serde(rename = "ID")]
+    id: String,
     #[serde(rename = "Node")]
     name: String,
     datacenter: String,
@@ -61,13 +63,17 @@ pub(crate) async fn read(
                 .await
                 .map_err(|it| it.error)?;
             let node = nodes.into_iter().find(|node| node.name == name);
-            node.map(|node| format!("{} {}", node.datacenter, node.create_index))
+            node.map(|node| {
+                // A snapshot may have the node of version 0.3.0, without an id.
+                let index = if node.id.is_empty() { node.create_index } else { 0 };
+                format!("{} {} {index}", node.id, node.datacenter)
+            })
         }
     };
     Ok(registry.and_then(|registry| xxh3_64(format!("{origin} {registry}").as_bytes()).try_into().ok()))
 }
 
-/// Tells the source that the copies with this id are gone. Returns false if it may still wait for them.
+/// Tells the source that the copies with this id are gone. Returns false if it was not reached.
 pub(crate) async fn withdraw(source: Option<&Side>, namespace: &NamespaceName, id: Option<SessionId>) -> bool {
     let client = match source.map(|side| &side.registry) {
         Some(Registry::Quorate(client)) if id.is_some() => client.with_namespace(namespace.clone()),

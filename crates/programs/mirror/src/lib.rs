@@ -86,6 +86,14 @@ pub async fn remove(source: Option<Side>, target: Side, options: Options) -> Res
     }
     if join_all(withdrawals).await.contains(&false) {
         (options.log)("the source was not told: if --wait there names this mirror, run the command that it prints");
+    } else if source
+        .as_ref()
+        .is_some_and(|it| matches!(it.registry, Registry::Quorate(_)))
+    {
+        (options.log)(
+            "the source was told; if the token has changed or a member is down, --wait there may still name this \
+             mirror: then run the command that it prints",
+        );
     }
     Ok(())
 }

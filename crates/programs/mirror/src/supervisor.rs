@@ -3,10 +3,15 @@
 //! Each tenure has a new worker, which reads both sides after the claim was taken. So it is never older than the writes
 //! of its predecessor. Their subscriptions at the source overlap, so that `--wait` always waits for one of them.
 
-use std::{cell::Cell, future::pending, rc::Rc, time::Duration};
+use std::{
+    cell::{Cell, RefCell},
+    future::pending,
+    rc::Rc,
+    time::Duration,
+};
 
 use quorate_model::{
-    ClusterId,
+    ClusterId, SessionId,
     claim::{ClaimAction, ClaimRole},
 };
 use tokio::{
@@ -40,9 +45,14 @@ const RELEASE_TIME: Duration = Duration::from_secs(3);
 /// The wait of a stopping process for its successor: less than the 30 seconds that Kubernetes allows.
 const HAND_OVER_TIME: Duration = Duration::from_secs(20);
 
+/// The earlier ids that a process remembers. Each restore of the target adds one, and a current worker withdraws them.
+const EARLIER_IDS_MAX: usize = 16;
+
 const REFUSED: &str = "error: refused, because a mirror from another source wrote the copies with this name; give \
                        this mirror another name, or correct its source. To replace the other one, stop it, and run this \
                        one with --allow-removal";
+const UNRECORDED: &str = "warning: --wait at the source does not wait for this mirror while it is stopped or \
+                          disconnected; give its token there the rule `cluster-read`";
 const SPARE: &str = "another process writes the copies; waiting as a spare";
 
 pub(crate) struct Supervisor<'a> {
@@ -59,6 +69,8 @@ struct Context<'a> {
     slots: Rc<Semaphore>,
     status: &'a Status,
     identity: Rc<Cell<Identity>>,
+    /// The ids before the former one, the latest first. The source may still have their records.
+    earlier_ids: RefCell<Vec<SessionId>>,
     /// Whether no tenure has ended yet. A new process replaces the holder, so that a restart does not wait for a lapse.
     is_new: bool,
     /// Identifies the last line in the log.
@@ -102,6 +114,7 @@ impl<'a> Supervisor<'a> {
             slots: Rc::clone(slots),
             status,
             identity: Rc::default(),
+            earlier_ids: RefCell::default(),
             is_new: true,
             logged: Cell::default(),
         };
@@ -183,6 +196,9 @@ impl<'a> Context<'a> {
         let format = Format::new(options.origin.clone(), to);
         let (source, source_id) = Source::open(from, namespace, format, options.namespaces.len()).await?;
         self.check_distinct(source_id, self.claim.send(ClaimAction::Observe).await?)?;
+        if self.is_new && matches!(&source, Source::Quorate(it) if it.is_unrecorded) {
+            (options.log)(&format!("mirror {} in {namespace}: {UNRECORDED}", options.origin.name));
+        }
         *starting = Some(source);
         self.acquire(starting).await?;
         let work = async {
@@ -233,6 +249,8 @@ impl<'a> Context<'a> {
                 if identified_at.is_none_or(|at| at.elapsed() >= IDENTIFY_INTERVAL) {
                     self.claim.identify().await?;
                     Box::pin(self.claim.check_source(&self.status.namespace)).await?;
+                    // A spare that takes over after a restore of the target has to know the id of its predecessor.
+                    drop(Box::pin(self.identify_target()).await);
                     identified_at = Some(Instant::now());
                 }
                 if action == ClaimAction::Take {
@@ -294,8 +312,19 @@ impl<'a> Context<'a> {
     async fn follow_identities(&self) {
         loop {
             sleep(IDENTIFY_INTERVAL).await;
+            Box::pin(self.withdraw_earlier_id()).await;
             drop(self.claim.identify().await);
             drop(Box::pin(self.identify_target()).await);
+        }
+    }
+
+    async fn withdraw_earlier_id(&self) {
+        let id = self.earlier_ids.borrow().last().copied();
+        if id.is_some()
+            && self.status.is_current.get()
+            && identity::withdraw(Some(&*self.claim.from), &self.status.namespace, id).await
+        {
+            self.earlier_ids.borrow_mut().pop();
         }
     }
 
@@ -305,7 +334,13 @@ impl<'a> Context<'a> {
             let current = identity::read(to, &options.origin.name, &self.status.namespace).await?;
             let former = self.identity.get().current;
             if current.is_some() && current != former {
-                self.identity.set(Identity { current, former });
+                let mut earlier = self.earlier_ids.borrow_mut();
+                if let Some(id) = self.identity.replace(Identity { current, former }).former {
+                    earlier.insert(0, id);
+                }
+                // A restore of Consul can bring an id back.
+                earlier.retain(|id| Some(*id) != current);
+                earlier.truncate(EARLIER_IDS_MAX);
             }
         }
         Ok(())

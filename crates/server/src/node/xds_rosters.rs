@@ -9,7 +9,7 @@ use std::{
 };
 
 use futures::{StreamExt as _, future::join_all, stream::FuturesUnordered};
-use quorate_consensus::{Consensus, Member, MemberRole, RosterResponse, SavedMember, decode_rosters, encode_rosters};
+use quorate_consensus::{Consensus, Member, MemberRole, RosterResponse, SavedState, decode_rosters, encode_rosters};
 use quorate_model::{MemberId, RunId};
 use quorate_registry::{TaskPolicy, Tasks};
 use quorate_storage::replace_file;
@@ -210,24 +210,32 @@ async fn follow(consensus: &Consensus, rosters: &Rosters, mut member: Member) ->
     }
 }
 
-/// Returns when the replicated state has the use of xDS. Records the clients that came below feature level 4.
+/// Never returns. Records the mirrors in the replicated state, and the xDS clients that came below feature level 4.
 async fn record_use(consensus: &Consensus, rosters: &Rosters) {
-    while !consensus.view().uses_xds() {
-        if rosters.uses_xds() {
+    loop {
+        if consensus.view().uses_xds() {
+            rosters.set_uses_xds();
+        } else if rosters.uses_xds() {
             consensus.propose_xds_use().await;
         }
         sleep(READ_INTERVAL).await;
+        consensus.propose_mirrors().await;
     }
-    rosters.set_uses_xds();
 }
 
-/// Lets the member in a restored data directory wait for the clients of the former members.
-pub(crate) fn await_former_clients(directory: &Path, members: &[SavedMember]) -> io::Result<()> {
-    let addresses = members.iter().map(|it| (it.id, it.info.client_address.to_string()));
-    replace_file(
-        &directory.join(FILE),
-        &encode_rosters(&StoredRosters::after_restore(addresses)),
-    )
+/// Lets the member in a restored data directory wait for the xDS clients and mirrors of the former members.
+pub(crate) fn await_former_clients(directory: &Path, saved: &SavedState) -> io::Result<()> {
+    let summary = saved.summary();
+    let members: Vec<_> = summary
+        .members
+        .iter()
+        .map(|it| (it.id, it.info.client_address.to_string()))
+        .collect();
+    let stored = StoredRosters::after_restore(&members, saved.uses_xds(), &saved.recorded_mirrors());
+    if stored.missing.is_empty() {
+        return Ok(());
+    }
+    replace_file(&directory.join(FILE), &encode_rosters(&stored))
 }
 
 /// Returns whether the member is stopping, if it has responded. The own roster is copied too, for the file.

@@ -144,3 +144,31 @@ async fn large_origin_in_consul_records_its_source_and_replaces_a_reverted_mark(
     let sessions = target.get("/v1/session/node/quorate-east").await.ok().to_string();
     assert!(sessions.contains("quorate-source "), "{sessions}");
 }
+
+#[tokio::test]
+#[ignore = "long: mirrors"]
+async fn drain_names_the_stopped_one_of_two_mirrors_to_consuls_with_equal_histories() {
+    let Some(binary) = consul::find_consul() else {
+        return skip("QUORATE_TEST_CONSUL is not the path of Consul 1.8.7");
+    };
+    let (cluster, hosts) = (consul::start(1, "").await, [Loopback::claim(), Loopback::claim()]);
+    super::register(&cluster.client(), "web/1", 80).await;
+    let mut running = Vec::new();
+    for (host, name) in hosts.iter().zip(["first", "second"]) {
+        let remote = host.port(8_500);
+        let (process, api) = consul::comparison::start_consul(&binary, remote.ip(), cluster.files()).await;
+        let line = format!(
+            "mirror run east --to=consul://{remote} --endpoints={}",
+            address(&cluster)
+        );
+        let mirror = start(&cluster, name, &line, 1).await;
+        let id = api.get("/v1/catalog/node/quorate-east").await.ok()["Node"]["ID"].take();
+        running.push((id, mirror, process));
+    }
+    let (id, mirror, _process) = running.pop().unwrap();
+    assert_ne!(id, running[0].0);
+    stop(mirror).await;
+    let drain = ["drain", "web", "--id=1", "--wait", "--wait-timeout=5s"];
+    let output = cluster.run(&drain).await.exited_with(4).stdout;
+    assert!(output.contains("is stopped or disconnected"), "{output}");
+}

@@ -111,6 +111,11 @@ impl SavedState {
         self.state.feature_level()
     }
 
+    /// The ids and namespaces of the mirrors that copy from the cluster.
+    pub fn recorded_mirrors(&self) -> Vec<(quorate_model::SessionId, quorate_model::NamespaceName)> {
+        self.state.recorded_mirrors()
+    }
+
     /// Whether the cluster has had an xDS client.
     pub fn uses_xds(&self) -> bool {
         self.state.uses_xds()

@@ -241,6 +241,7 @@ fn waiting_to_wire(waiting: LaggingSession) -> pb::await_response::Waiting {
         rejection: waiting.rejection,
         former_member_id: waiting.former_member.map_or(0, MemberId::get),
         mirror: waiting.is_mirror,
+        long_missing: waiting.is_long_missing,
     }
 }
 
@@ -258,6 +259,7 @@ fn waiting_from_wire(message: pb::await_response::Waiting) -> Result<LaggingSess
         rejection: message.rejection,
         former_member: message.former_member_id.try_into().ok(),
         is_mirror: message.mirror,
+        is_long_missing: message.long_missing,
     })
 }
 
@@ -287,6 +289,7 @@ mod tests {
             LaggingSession {
                 former_member: (acknowledged % 3).try_into().ok(),
                 is_mirror: !connected,
+                is_long_missing: !connected,
                 client: client.map(|client| client.parse().unwrap()),
                 session,
                 address,
@@ -360,6 +363,7 @@ mod tests {
             rejection: None,
             former_member: u64::MAX.try_into().ok(),
             is_mirror: true,
+            is_long_missing: true,
         };
         let status = PropagationStatus {
             applied: true,

@@ -6,7 +6,7 @@ use async_recursion::async_recursion as boxed;
 use prost::Message as _;
 use quorate_model::{MemberId, ReadableServices, SessionId, TokenId};
 use quorate_proto::peer as pb;
-use quorate_state::Command;
+use quorate_state::{Command, RecordedUse};
 use quorate_watch::{LastStreams, Mirror, RosterClient, RosterPage, RosterPosition, Rosters, StoredRosters, Watcher};
 use tokio::time::timeout;
 use tonic::{Code, Status};
@@ -29,13 +29,39 @@ impl Consensus {
     /// Tries to record the use of xDS in the replicated state, if this member leads.
     #[boxed]
     pub async fn propose_xds_use(&self) {
-        let (own, command) = (self.identity().member_id, Command::RecordXdsUse);
+        self.propose_use(RecordedUse::Xds).await;
+    }
+
+    /// Tries to make the mirrors in the replicated state equal to those in the rosters, if this member leads.
+    #[boxed]
+    pub async fn propose_mirrors(&self) {
+        if self.leader() != Some(self.identity().member_id) {
+            return;
+        }
+        let members: Vec<_> = self.status().members.iter().map(|member| member.id).collect();
+        let (mut unrecorded, is_complete) = Rosters::of(self.hub()).mirrors(&members);
+        let mut gone = self.view().recorded_mirrors();
+        // A member that does not respond may have the only record of a mirror.
+        gone.retain(|mirror| !unrecorded.remove(mirror) && is_complete);
+        let mut changes: Vec<_> = unrecorded.into_iter().map(|it| RecordedUse::Mirror(it, true)).collect();
+        changes.extend(gone.into_iter().map(|it| RecordedUse::Mirror(it, false)));
+        for change in changes {
+            if !self.propose_use(change).await {
+                break;
+            }
+        }
+    }
+
+    /// Returns whether the entry was applied.
+    async fn propose_use(&self, used: RecordedUse) -> bool {
+        let (own, command) = (self.identity().member_id, Command::RecordUse(used));
         if self.leader() == Some(own)
             && self.view().feature_level() >= command.properties().level
             && let Ok(command) = command.encode()
         {
-            let _is_retried = self.propose(own, command, RESPONSE_TIME_MAX).await;
+            return self.propose(own, command, RESPONSE_TIME_MAX).await.is_ok();
         }
+        false
     }
 
     /// Reads the roster of a current or removed member. `None` if the member does not respond.

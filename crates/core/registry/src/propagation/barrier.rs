@@ -45,6 +45,7 @@ pub(crate) struct PropagationBarrier<P, Q, S> {
     /// Limits the concurrent rounds.
     rounds: Arc<FairQueue>,
     recent_members: Arc<RecentMembers>,
+    skips_long_missing: bool,
 }
 
 // === impl PropagationBarrier ===
@@ -58,6 +59,15 @@ impl<P: PropagationPeers, Q: ConsensusApi, S: WatchSessions> PropagationBarrier<
             clock,
             rounds: Arc::new(FairQueue::with_reserve_above(writes_max)),
             recent_members: Arc::default(),
+            skips_long_missing: false,
+        }
+    }
+
+    /// See [`quorate_model::Propagate::skipping_long_missing`].
+    pub(crate) fn skipping_long_missing(&self, skips: bool) -> Self {
+        Self {
+            skips_long_missing: skips,
+            ..self.clone()
         }
     }
 
@@ -133,7 +143,13 @@ impl<P: PropagationPeers, Q: ConsensusApi, S: WatchSessions> PropagationBarrier<
             let result = self.query_member(member, &query, wait_max, wait_max + network_time);
             async move { (member, result.await) }
         });
-        for (member, result) in join_all(queries).await {
+        for (member, mut result) in join_all(queries).await {
+            // A member that has seen the client more recently still reports it.
+            if self.skips_long_missing
+                && let Ok(status) = &mut result
+            {
+                status.waiting.retain(|session| !session.is_long_missing);
+            }
             // The last round may have only milliseconds: its failure must not replace the cause that a member has named.
             if result.is_ok() || network_time == NETWORK_TIME_MAX || !progress.has_responded(member) {
                 progress.record(member, result);

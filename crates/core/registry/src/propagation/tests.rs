@@ -83,6 +83,7 @@ impl FakeSessions {
             rejection: None,
             former_member: None,
             is_mirror: false,
+            is_long_missing: false,
         };
         self.change(|all| all.push((scope(), waiting)));
     }
@@ -628,4 +629,18 @@ async fn thousands_of_stalled_waits_do_not_delay_another_caller() {
         _ = flood => panic!("the stalled waits have ended first"),
         propagation = other => assert_eq!(propagation, Propagation::default()),
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn long_missing_client_is_skipped_only_on_request_and_if_no_member_has_seen_it_since() {
+    let peers = FakePeers::new(2);
+    for (id, session, is_long_missing) in [(1, 7, true), (1, 8, true), (2, 8, false)] {
+        let sessions = peers.sessions(id);
+        sessions.watch(session);
+        sessions.disconnect(session);
+        sessions.with(session, |it| it.is_long_missing = is_long_missing);
+    }
+    assert_eq!(laggards_of(&peers.wait(WAIT, LONG).await.0), [(1, 7), (1, 8), (2, 8)]);
+    let barrier = peers.barrier(1).skipping_long_missing(true);
+    assert_eq!(laggards_of(&barrier.wait(CALLER, &query(), WAIT, LONG).await), [(2, 8)]);
 }

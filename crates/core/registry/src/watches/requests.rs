@@ -7,7 +7,7 @@ use quorate_model::{
     ClusterAction, Consistency, FeatureLevel, PageRequest, Permission, ReadableServices, ResumePoint, ServiceAction,
     keys::KeyScope,
 };
-use quorate_state::{Command, Outcome};
+use quorate_state::{Command, Outcome, RecordedUse};
 use quorate_watch::{Dismissal, ProxyAccess, Rosters, lower_case};
 
 use crate::{
@@ -62,7 +62,9 @@ impl CallerRegistry {
             return Ok(());
         }
         let refused = |problem: String| Error::Refused { problem };
-        let command = Command::RecordXdsUse.encode().map_err(|it| refused(it.to_string()))?;
+        let command = Command::RecordUse(RecordedUse::Xds)
+            .encode()
+            .map_err(|it| refused(it.to_string()))?;
         let deadline = self.deadline(time_left);
         let applied = self.shared.route.propose(command, Retry::Idempotent, &deadline).await?;
         if let Outcome::Rejected(rejection) = applied.outcome {

@@ -95,7 +95,7 @@ pub(crate) enum OutcomeV1 {
         available: u32,
         effect: EffectV1,
     },
-    XdsUseRecorded,
+    UseRecorded,
     /// Their number, and the last one that was examined.
     LeasesEnded(u64, Option<u64>),
     QuotaSet(QuotaOutcomeV1),
@@ -180,7 +180,7 @@ impl From<&Outcome> for OutcomeV1 {
             Outcome::LeasesEnded(ended) => Self::LeasesEnded(ended.count, ended.next.map(LeaseId::get)),
             Outcome::QueryWritten(effect) => Self::QueryWritten((*effect).into()),
             Outcome::QuotaSet(outcome) => Self::QuotaSet(outcome.into()),
-            Outcome::XdsUseRecorded => Self::XdsUseRecorded,
+            Outcome::UseRecorded => Self::UseRecorded,
             Outcome::ProbersSet { effect } => Self::ProbersSet {
                 effect: (*effect).into(),
             },
@@ -283,7 +283,7 @@ impl TryFrom<OutcomeV1> for Outcome {
             }),
             OutcomeV1::QueryWritten(effect) => Self::QueryWritten(effect.into()),
             OutcomeV1::QuotaSet(outcome) => Self::QuotaSet(outcome.into()),
-            OutcomeV1::XdsUseRecorded => Self::XdsUseRecorded,
+            OutcomeV1::UseRecorded => Self::UseRecorded,
             OutcomeV1::ProbersSet { effect } => Self::ProbersSet { effect: effect.into() },
             OutcomeV1::ChecksReported { count } => Self::ChecksReported { count },
             OutcomeV1::CheckReported(changed) => of_item(ItemOutcomeV1::CheckReported(changed))?,

@@ -55,6 +55,11 @@ impl State {
             .fold(StateHash::default(), |sum, object| sum.plus(object_hash(&object)))
     }
 
+    /// The ids and namespaces of the recorded mirrors that copy from this cluster, in order.
+    pub fn recorded_mirrors(&self) -> Vec<super::MirrorKey> {
+        self.mirrors.iter().cloned().collect()
+    }
+
     /// Whether the cluster has recorded that it has had an xDS client.
     pub fn uses_xds(&self) -> bool {
         self.uses_xds

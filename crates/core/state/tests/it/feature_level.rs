@@ -228,9 +228,23 @@ fn snapshot_with_an_unsupported_level_is_rejected() {
 fn use_of_xds_is_recorded_from_level_4_on() {
     for level in [3, 4] {
         let mut node = Node::at_level(FeatureLevel::new(level));
-        let command = Command::decode(&Command::RecordXdsUse.encode().unwrap()).unwrap();
+        let command = Command::decode(&Command::RecordUse(quorate_state::RecordedUse::Xds).encode().unwrap()).unwrap();
         node.apply(&command);
         node.apply(&command);
         assert_eq!(snapshot_round_trip(&node.state).uses_xds(), level == 4);
+    }
+}
+
+#[test]
+fn mirror_is_recorded_and_removed_from_level_4_on() {
+    for level in [3, 4] {
+        let mut node = Node::at_level(FeatureLevel::new(level));
+        for exists in [true, true, false, false] {
+            let mirror = (7_u64.try_into().unwrap(), quorate_model::NamespaceName::default());
+            let expected: Vec<_> = (exists && level == 4).then(|| mirror.clone()).into_iter().collect();
+            let command = Command::RecordUse(quorate_state::RecordedUse::Mirror(mirror, exists));
+            node.apply(&Command::decode(&command.encode().unwrap()).unwrap());
+            assert_eq!(snapshot_round_trip(&node.state).recorded_mirrors(), expected);
+        }
     }
 }

@@ -186,7 +186,7 @@ impl Naive {
             | Command::WriteCopies(_)
             | Command::EndLeases(_)
             | Command::SetRoleIf(..)
-            | Command::RecordXdsUse
+            | Command::RecordUse(_)
             | Command::SetQuota(..)
             | Command::SetStoreSize(_) => unreachable!("handled by `apply`, or never generated"),
             Command::AllocateMember { nonce } => self.allocate(nonce.get()),
@@ -330,7 +330,7 @@ fn required_level(command: &Command) -> u8 {
         | Command::RaiseGuard { .. }
         | Command::DropGuard { .. }
         | Command::EndLeases(_)
-        | Command::RecordXdsUse
+        | Command::RecordUse(_)
         | Command::SetRoleIf(..)
         | Command::SetProbers { .. }
         | Command::RaiseFeatureLevel { .. } => vec![],

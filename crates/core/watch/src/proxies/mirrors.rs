@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_model::{NamespaceName, ReadableServices, ServicePattern, SessionId, TokenId, WatchScope};
+use quorate_model::{MemberId, NamespaceName, ReadableServices, ServicePattern, SessionId, TokenId, WatchScope};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::{
@@ -22,6 +22,9 @@ const SHARED_MAX: usize = 4_096;
 
 /// One mirror with the most namespaces, during a change of its rules.
 const RESERVED_PER_TOKEN: usize = 128;
+
+/// The address in a record from a snapshot, which has only the id and the namespace of a mirror.
+const RESTORED_ADDRESS: &str = "restored";
 
 /// A mirror of one namespace.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -143,6 +146,20 @@ impl Drop for MirrorSubscription {
     }
 }
 
+/// Covers the whole namespace until the mirror subscribes. Its session is even, unlike those of other records.
+pub(super) fn restored_record(member: MemberId, id: SessionId, namespace: &NamespaceName) -> RosterClient {
+    let mirror = Mirror {
+        id,
+        namespace: namespace.clone(),
+        readable: ReadableServices::All,
+        token: None,
+    };
+    let mut client = RosterClient::unknown(RESTORED_ADDRESS);
+    client.watcher.session = mirror.record_id().and_then(|it| (it.get() << 1).try_into().ok());
+    (client.former_member, client.mirror) = (Some(member), Some(Box::new(mirror)));
+    client
+}
+
 fn check_limit(tokens: impl Iterator<Item = Option<TokenId>>, token: Option<TokenId>) -> Result<(), usize> {
     let (all, own) = tokens.fold((0, 0), |(all, own), it| (all + 1, own + usize::from(it == token)));
     let limit = if all < SHARED_MAX {
@@ -173,7 +190,13 @@ impl Proxies {
             WatchScope::Service(key) => Some(service_hash(&lower_case(key))),
             WatchScope::Prefix(..) | WatchScope::Namespace(_) => None,
         };
-        for client in copies.missing.clients.values() {
+        let records = copies.missing.clients.iter().filter(|(_, it)| it.mirror.is_some());
+        let mut records: Vec<_> = records
+            .map(|(key, it)| (copies.missing.is_long_missing(*key), it))
+            .collect();
+        // A mirror may have several records, of which a recent one counts.
+        records.sort_by_key(|(is_long_missing, _)| *is_long_missing);
+        for (is_long_missing, client) in records {
             if let Some(mirror) = &client.mirror
                 && mirror.copies(scope)
                 && hash.is_none_or(|hash| client.services.binary_search(&hash).is_err())
@@ -182,7 +205,7 @@ impl Proxies {
                 status.lagging.push(LaggingSession {
                     session: Some(mirror.id),
                     is_mirror: true,
-                    ..client.lagging()
+                    ..client.lagging(is_long_missing)
                 });
             }
         }
@@ -201,14 +224,19 @@ impl RosterCopies {
                 records
                     .entry((mirror.id, &mirror.namespace))
                     .or_default()
-                    .push((client.watcher.session, mirror));
+                    .push((&client.watcher, mirror));
             }
         }
-        for own in self.subscribed.values().filter(|it| it.has_acknowledged) {
+        for own in self.subscribed.values() {
             let ids = own.former.into_iter().chain([own.mirror.id]);
-            for &(record, mirror) in ids.filter_map(|id| records.get(&(id, &own.mirror.namespace))).flatten() {
-                if own.record.is_none_or(|key| key.1 != record) && own.mirror.may_replace(mirror) {
-                    replaced.extend(record);
+            for &(watcher, mirror) in ids.filter_map(|id| records.get(&(id, &own.mirror.namespace))).flatten() {
+                let is_replaced = if watcher.address == RESTORED_ADDRESS {
+                    own.has_acknowledged || own.record.is_some()
+                } else {
+                    own.has_acknowledged && own.mirror.may_replace(mirror)
+                };
+                if is_replaced && own.record.is_none_or(|key| key.1 != watcher.session) {
+                    replaced.extend(watcher.session);
                 }
             }
         }

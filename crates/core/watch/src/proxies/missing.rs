@@ -3,11 +3,14 @@
 //! A client that is cut off looks like a host that is gone, however long that lasts. So barriers name such a client until
 //! the client arrives at a member, or an operator dismisses the client.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::{
+    collections::{BTreeMap, BTreeSet, VecDeque},
+    time::Duration,
+};
 
 use quorate_model::{MemberId, ServiceKey, SessionId, WatchScope};
 
-use super::{Mirror, RosterClient, lower_case, roster::service_hash};
+use super::{LONG_MISSING_AFTER, Mirror, RosterClient, lower_case, roster::service_hash};
 use crate::LaggingSession;
 
 /// The clients of five full members. At this limit, the older half is merged into summaries of their services.
@@ -47,6 +50,10 @@ pub(super) struct MissingClients {
     recent: VecDeque<MissingKey>,
     /// Removed members without unknown clients, the latest first. The roster of another member may still have these.
     stopped: Vec<MemberId>,
+    /// When this process began to miss each client.
+    since: BTreeMap<MissingKey, Duration>,
+    /// The time of the last update of `since`.
+    updated_at: Duration,
 }
 
 // === impl Dismissal ===
@@ -151,6 +158,7 @@ impl MissingClients {
             client.services = services.into_iter().collect();
         }
         client.former_member = Some(member);
+        self.since.remove(&(member, client.watcher.session));
         self.clients.insert((member, client.watcher.session), client);
     }
 
@@ -159,6 +167,21 @@ impl MissingClients {
         self.stopped.insert(0, member);
         self.stopped.truncate(STOPPED_MAX);
         self.clients.remove(&(member, None)).is_some()
+    }
+
+    /// Advances the time. `subscribed` has the records of the mirrors that are present.
+    pub(super) fn pass_time(&mut self, now: Duration, subscribed: &BTreeSet<Option<SessionId>>) {
+        let absent = self.clients.keys().filter(|key| !subscribed.contains(&key.1));
+        self.since = absent
+            .map(|key| (*key, self.since.get(key).copied().unwrap_or(now)))
+            .collect();
+        self.updated_at = now;
+    }
+
+    pub(super) fn is_long_missing(&self, key: MissingKey) -> bool {
+        self.since
+            .get(&key)
+            .is_some_and(|at| self.updated_at > *at + LONG_MISSING_AFTER)
     }
 
     /// Returns whether any client was removed.
@@ -170,8 +193,11 @@ impl MissingClients {
 
     /// The xDS clients that use a service of a scope in lower case.
     pub(super) fn lagging(&self, scope: &WatchScope) -> Vec<LaggingSession> {
-        let users = self.clients.values().filter(|it| it.mirror.is_none() && it.uses(scope));
-        users.map(RosterClient::lagging).collect()
+        let users = self
+            .clients
+            .iter()
+            .filter(|(_, it)| it.mirror.is_none() && it.uses(scope));
+        users.map(|(key, it)| it.lagging(self.is_long_missing(*key))).collect()
     }
 }
 

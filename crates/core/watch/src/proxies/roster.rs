@@ -208,11 +208,21 @@ impl Rosters {
         self.0.proxies().copies().uses_xds = true;
     }
 
+    /// The mirrors in all rosters, and whether each of these members has sent its roster.
+    pub fn mirrors(&self, members: &[MemberId]) -> (BTreeSet<(SessionId, NamespaceName)>, bool) {
+        let copies = self.0.proxies().copies();
+        let mirrors = copies.all_clients().filter_map(|client| client.mirror.as_deref());
+        let mirrors = mirrors.map(|it| (it.id, it.namespace.clone())).collect();
+        (mirrors, members.iter().all(|member| copies.responds(*member)))
+    }
+
     /// Sets the current members.
     pub fn update(&self, members: &[MemberId]) {
         let now = self.0.now();
         let mut copies = self.0.proxies().copies();
         copies.set_members(members, now);
+        let subscribed = copies.subscribed_mirrors();
+        copies.missing.pass_time(now, &subscribed);
         self.0.proxies().table().adopt(&copies.missing.clients);
     }
 
@@ -296,8 +306,9 @@ impl RosterClient {
         self.is_unknown() || self.mirror.is_some()
     }
 
-    pub(super) fn lagging(&self) -> LaggingSession {
+    pub(super) fn lagging(&self, is_long_missing: bool) -> LaggingSession {
         LaggingSession {
+            is_long_missing,
             former_member: self.former_member,
             ..LaggingSession::of(&self.watcher, Revision::ZERO, false)
         }

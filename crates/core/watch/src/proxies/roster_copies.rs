@@ -6,11 +6,11 @@ use std::{
     time::Duration,
 };
 
-use quorate_model::{MemberId, RunId, SessionId};
+use quorate_model::{MemberId, NamespaceName, RunId, SessionId};
 
 use super::{
     Dismissal, RosterClient, RosterPage, RosterPosition,
-    mirrors::Subscribed,
+    mirrors::{Subscribed, restored_record},
     missing::{MissingClients, MissingKey},
     roster::UNKNOWN_STREAM,
 };
@@ -128,6 +128,10 @@ impl RosterCopies {
         self.has_changed |= is_removed && self.missing.note_stopped(member);
     }
 
+    pub(super) fn responds(&self, member: MemberId) -> bool {
+        self.members.get(&member).is_some_and(|copy| copy.is_responding)
+    }
+
     pub(super) fn responds_at(&self, address: &str) -> bool {
         (self.members.values()).any(|copy| copy.is_responding && copy.address == address)
     }
@@ -218,15 +222,28 @@ impl RosterCopies {
 // === impl StoredRosters ===
 
 impl StoredRosters {
-    /// The content for a restored cluster, which knows no client of the former members with these addresses.
-    pub fn after_restore(members: impl Iterator<Item = (MemberId, String)>) -> Self {
-        let unknown = members.map(|(member, address)| RosterClient {
-            former_member: Some(member),
-            ..RosterClient::unknown(&address)
-        });
+    /// The content for a restored cluster, which waits for the mirrors of its snapshot. If it `uses_xds`, it also waits
+    /// for the unknown clients of the former members with these addresses.
+    pub fn after_restore(
+        members: &[(MemberId, String)],
+        uses_xds: bool,
+        mirrors: &[(SessionId, NamespaceName)],
+    ) -> Self {
+        let unknown = members
+            .iter()
+            .filter(|_| uses_xds)
+            .map(|(member, address)| RosterClient {
+                former_member: Some(*member),
+                ..RosterClient::unknown(address)
+            });
+        let first = members.first().map_or(MemberId::FIRST, |(member, _)| *member);
+        let records = mirrors
+            .iter()
+            .map(|(id, namespace)| restored_record(first, *id, namespace));
         Self {
-            missing: unknown.collect(),
-            ..Self::default()
+            copies: Vec::new(),
+            missing: unknown.chain(records).collect(),
+            only_mirrors: !uses_xds,
         }
     }
 }

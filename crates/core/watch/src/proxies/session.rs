@@ -69,6 +69,7 @@ impl ProxySession {
             access,
             opened_at: hub.now(),
             presence: Presence::Connected,
+            absent_since: None,
             readable: ReadableServices::matching([]),
             services: BTreeMap::new(),
             sequence: 0,
@@ -221,6 +222,8 @@ impl ProxySession {
     /// Records that the stream has ended while the client was silent. The session no longer counts as open.
     pub fn mark_absent(&self) {
         if self.with(|proxy| mem::replace(&mut proxy.presence, Presence::Absent)) != Presence::Absent {
+            let now = self.hub.now();
+            self.with(|proxy| proxy.absent_since = Some(now));
             self.hub.uncount_session();
             self.hub.proxies().table().note_in_roster(self.number);
         }

@@ -47,18 +47,21 @@ impl Claim {
     /// Keeps a new process from taking the claim while the copies are those of another source.
     pub(crate) async fn check_source(&self, namespace: &NamespaceName) -> Result<(), Error> {
         let is_due = match self.admission.get() {
-            Admission::Unknown => true,
+            Admission::Unknown | Admission::Barred => true,
             Admission::Stopped(at) => at.elapsed() >= PAUSE,
-            Admission::Admitted | Admission::Barred => false,
+            Admission::Admitted => false,
         };
         if !is_due {
             return Ok(());
         }
         let status = self.exchange(ClaimAction::Observe).await?.0.unwrap_or_default();
         let is_foreign = status.role == ClaimRole::Refused;
+        self.has_seen_rival
+            .update(|it| it || self.admission.get() == Admission::Barred);
+        let is_doubtful = is_foreign || (self.has_seen_rival.get() && status.role == ClaimRole::Vacant);
         let admission = if is_foreign && status.is_served {
             Admission::Barred
-        } else if is_foreign && !Box::pin(self.compare(namespace)).await? {
+        } else if is_doubtful && !Box::pin(self.compare(namespace)).await? {
             Admission::Stopped(Instant::now())
         } else {
             Admission::Unknown
@@ -70,6 +73,10 @@ impl Claim {
     async fn compare(&self, namespace: &NamespaceName) -> Result<bool, Error> {
         let origin = &self.options.origin;
         let copies = Target::new(&self.to, namespace, origin)?.list().await?.copies;
+        if copies.is_empty() {
+            // A wrong source would otherwise take the name in an outage of the right one.
+            return Ok(!self.has_seen_rival.get());
+        }
         let format = Format::new(origin.clone(), &self.to);
         let (mut source, _) = Source::open(&self.from, namespace, format, self.options.namespaces.len()).await?;
         let items = timeout(READ_TIME, Box::pin(read_all(&mut source))).await;

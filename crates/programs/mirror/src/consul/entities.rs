@@ -42,6 +42,8 @@ pub(crate) struct Entry {
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 pub(crate) struct Node {
+    #[serde(rename = "ID")]
+    pub(crate) id: String,
     #[serde(rename = "Node")]
     pub(crate) name: String,
     address: String,

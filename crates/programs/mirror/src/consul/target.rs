@@ -51,6 +51,8 @@ pub(crate) struct ConsulTarget {
     origin: OriginName,
     /// The name of the plain node.
     node: String,
+    /// Its id. A repair creates the node with the same id, so that the source still knows the mirror.
+    node_id: RefCell<String>,
     placements: RefCell<Placements>,
     /// The index of the catalog at the last probe, or else 0.
     probed: Cell<u64>,
@@ -77,11 +79,13 @@ struct NodeServices {
 
 impl ConsulTarget {
     pub(crate) fn new(side: &Rc<Side>, options: &ConsulOptions, origin: &OriginName) -> Result<Self, Error> {
+        let [head, tail] = [32, 16].map(|shift: u32| RandomState::new().hash_one(shift) >> shift);
         Ok(Self {
             api: Api::new(side, options)?,
             claim: None,
             origin: origin.clone(),
             node: format!("quorate-{origin}"),
+            node_id: RefCell::new(format!("{head:08x}-0000-4000-8000-{tail:012x}")),
             placements: RefCell::default(),
             probed: Cell::new(0),
             lists_rarely: Cell::new(false),
@@ -95,13 +99,16 @@ impl ConsulTarget {
 
     /// Creates the node if it is missing. That also checks the token: without permission, Consul lists nothing.
     pub(crate) async fn prepare(&self) -> Result<Listing, Error> {
-        let exists = self.read_node(PLAIN).await?.is_some();
+        let has_id = self.read_node(PLAIN).await?.map(|it| !it.node.id.is_empty());
         if self.api.cluster_id.get().is_some() {
             let problem = "this is the Consul API of Quorate; give the client port of that cluster, without consul://";
             return Err(self.api.side.failed(problem));
         }
-        if !exists {
-            let registered = self.put(REGISTER_PATH, &self.registration(None)).await;
+        if has_id != Some(true) {
+            let mut body = self.registration(None);
+            // Version 0.3.0 created the node without an id.
+            body["SkipNodeUpdate"] = json!(has_id.is_none());
+            let registered = self.put(REGISTER_PATH, &body).await;
             registered.map_err(|failure| failure.error)?;
             if self.read_node(PLAIN).await?.is_none() {
                 let problem = format!("the token may not read the node {}", self.node);
@@ -256,18 +263,27 @@ impl ConsulTarget {
             let problem = format!("the node {name} belongs to no mirror; give the mirror another name");
             return Err(self.api.side.failed(problem));
         }
+        if let Some(plain) = found.as_ref().filter(|it| id == PLAIN && !it.node.id.is_empty()) {
+            self.node_id.borrow_mut().clone_from(&plain.node.id);
+        }
         Ok(found)
     }
 
-    /// The node needs an address, but each service has its own.
+    /// The node needs an address, but each service has its own. The plain node keeps the random id of the registration
+    /// that creates it, which identifies the target.
     fn registration(&self, meta: Option<&NodeMeta>) -> Value {
         let mut pairs = meta.map(|it| it.pairs.clone()).unwrap_or_default();
         pairs.insert(ORIGIN_KEY.to_owned(), self.origin.to_string());
-        json!({
+        let mut body = json!({
             "Node": self.node_name(meta.map_or(PLAIN, |it| it.id)),
             "Address": format!("{}.mirror.invalid", self.node.trim_end_matches('-')),
             "NodeMeta": pairs,
-        })
+        });
+        if meta.is_none() {
+            body["ID"] = json!(self.node_id.borrow().as_str());
+            body["SkipNodeUpdate"] = json!(true);
+        }
+        body
     }
 
     /// The first removal starts when all puts are complete.

@@ -12,7 +12,8 @@ use quorate_consul_mapping::{
     copies::ORIGIN_KEY,
 };
 use quorate_model::{
-    ClusterId, Consistency, Filter, Include, Liveness, NamespaceName, OriginFilter, ResolvedInstance, Rule, ServiceName,
+    ClusterAction, ClusterId, Consistency, Filter, Include, Liveness, NamespaceName, OriginFilter, ResolvedInstance,
+    Rule, ServiceName, TokenId,
 };
 use tokio::time::{Instant, sleep};
 use tokio_stream::StreamMap;
@@ -39,6 +40,9 @@ const RULES_INTERVAL: Duration = Duration::from_secs(5);
 const HOLDS_MAX: usize = 256;
 const ALL_HOLDS_MAX: usize = 768;
 
+/// The source keeps a record of a mirror only with this rule.
+const RECORD_RULE: Rule = Rule::Cluster(ClusterAction::Read);
+
 pub(crate) struct QuorateSource {
     cluster: Cluster,
     format: Format,
@@ -57,6 +61,10 @@ pub(crate) struct QuorateSource {
     queued: Option<Event>,
     holds: StreamMap<ServiceName, Watcher>,
     holds_max: usize,
+    /// The token of the stream of the watch.
+    token: Option<TokenId>,
+    /// Whether [`check`](Self::check) has found that the token lacks [`RECORD_RULE`].
+    pub(crate) is_unrecorded: bool,
 }
 
 /// Identifies the events up to a marker.
@@ -83,7 +91,7 @@ type Nodes = BTreeMap<String, Rc<NodeMeta>>;
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Access {
     Open,
-    Rules(Vec<Rule>),
+    Rules(Vec<Rule>, Option<TokenId>),
 }
 
 /// The results of the reads that precede a watch.
@@ -139,9 +147,11 @@ impl Cluster {
             Ok(_) | Err(_) => return Ok(Access::Open),
         };
         let (namespace, mut rules) = (&self.namespace, status.rules);
-        rules.retain(|rule| reaches(rule, namespace) || (self.copies_nodes && reaches(rule, &attributes::NODES)));
+        rules.retain(|rule| {
+            *rule == RECORD_RULE || reaches(rule, namespace) || (self.copies_nodes && reaches(rule, &attributes::NODES))
+        });
         if rules.iter().any(|rule| reaches(rule, namespace)) {
-            return Ok(Access::Rules(rules));
+            return Ok(Access::Rules(rules, status.token));
         }
         Err(self.side.denied(match (status.token_problem, status.token) {
             (Some(problem), _) => format!("access denied: {problem}"),
@@ -157,7 +167,7 @@ impl Cluster {
         let (access, records) = (self.access().await?, attributes::records());
         let may_read = match &access {
             Access::Open => true,
-            Access::Rules(rules) => rules.iter().any(|rule| reaches(rule, &records.namespace)),
+            Access::Rules(rules, _) => rules.iter().any(|rule| reaches(rule, &records.namespace)),
         };
         if !self.copies_nodes || !may_read {
             return Ok((access, Nodes::new()));
@@ -233,17 +243,22 @@ impl QuorateSource {
             queued: None,
             holds: StreamMap::new(),
             holds_max: HOLDS_MAX.min(ALL_HOLDS_MAX / workers),
+            token: None,
+            is_unrecorded: false,
         }
     }
 
     /// Checks the address and the token. A missing quorum is no error.
-    pub(super) async fn check(&self) -> Result<ClusterId, Error> {
+    pub(super) async fn check(&mut self) -> Result<ClusterId, Error> {
         let client = self.cluster.client.with_consistency(Consistency::Stale);
         let listed = client.list_services().await;
         let header = listed.map_err(|error| self.cluster.side.error(&error))?.header;
         match self.cluster.access().await {
             Err(error) if error.kind != ErrorKind::Unavailable => Err(error),
-            Ok(_) | Err(_) => Ok(header.cluster_id),
+            access => {
+                self.is_unrecorded = matches!(access, Ok(Access::Rules(rules, _)) if !rules.contains(&RECORD_RULE));
+                Ok(header.cluster_id)
+            }
         }
     }
 
@@ -302,6 +317,13 @@ impl QuorateSource {
     }
 
     fn open(&mut self, start: Start) -> Option<Event> {
+        // A stream keeps the token with which it was opened.
+        if let Access::Rules(_, token) = &start.access
+            && *token != self.token
+        {
+            self.token = *token;
+            self.cluster.client = self.cluster.client.with_new_watch_stream();
+        }
         let identity = self.cluster.identity.get();
         let watch = self.cluster.client.watch_namespace(filter());
         let watch = watch.for_mirror(identity.current, identity.former);

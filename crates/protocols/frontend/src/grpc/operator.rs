@@ -1,6 +1,5 @@
 //! The operator service.
 
-use quorate_model::WatchScope;
 use quorate_proto::{
     cluster::{self as pb, operator_server},
     convert,
@@ -38,7 +37,7 @@ impl operator_server::Operator for OperatorService {
             force,
         } = message.try_into()?;
         let wait = PropagationWait::new(&admitted, propagate);
-        let scope = WatchScope::from(spec.target());
+        let scope = registry.scope_of_override(spec.target());
         let result = registry.set_override(spec, expires_after, force, time_left).await;
         let result = result.map_err(status)?;
         let propagation = wait.finish(scope, &result.header).await;
@@ -60,7 +59,7 @@ impl operator_server::Operator for OperatorService {
             force,
             propagate,
         } = message.try_into()?;
-        let scope = WatchScope::from(&target);
+        let scope = registry.scope_of_override(&target);
         let wait = PropagationWait::new(&admitted, propagate);
         let result = registry
             .clear_override(target, force, time_left)

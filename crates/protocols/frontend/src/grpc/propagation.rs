@@ -14,7 +14,7 @@ use super::response::count;
 pub(super) struct PropagationWait<'a> {
     registry: &'a CallerRegistry,
     /// The maximum wait, and the deadline on the clock of the registry.
-    requested: Option<(Duration, Duration)>,
+    requested: Option<(Propagate, Duration)>,
 }
 
 // === impl PropagationWait ===
@@ -26,7 +26,7 @@ impl<'a> PropagationWait<'a> {
         let requested = propagate.map(|propagate| {
             let wait = propagate.as_duration();
             (
-                wait,
+                propagate,
                 registry.clock().now().saturating_add(call.allow_propagation(wait)),
             )
         });
@@ -93,6 +93,7 @@ mod tests {
             rejection: None,
             former_member: None,
             is_mirror: false,
+            is_long_missing: false,
         };
         let laggard = |session: Option<LaggingSession>| Laggard {
             member: MemberId::FIRST,

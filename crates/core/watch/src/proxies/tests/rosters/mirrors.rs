@@ -88,3 +88,33 @@ async fn token_at_its_limit_of_mirrors_keeps_its_own_and_leaves_room_for_others(
         [Some(1_024), None, None]
     );
 }
+
+#[tokio::test]
+async fn restored_cluster_names_a_mirror_for_its_namespace_until_it_subscribes() {
+    let hub = TestHub::serving(1);
+    let mirrors = [(SessionId::try_from(7_u64).unwrap(), service("web").namespace)];
+    let stored = StoredRosters::after_restore(&[(id(2), "a:1".to_owned())], false, &mirrors);
+    hub.rosters().restore(stored, id(2), false);
+    assert_eq!([hub.awaits("web"), hub.awaits("db")], [true, true]);
+    assert_eq!(hub.rosters().mirrors(&[id(1)]), (BTreeSet::from(mirrors), false));
+    let _returned = hub.mirror((7, 0), 1, "shop/web").unwrap();
+    hub.copy(1, &hub).await;
+    assert_eq!([hub.awaits("web"), hub.awaits("db")], [true, false]);
+}
+
+#[tokio::test]
+async fn mirror_is_long_missing_a_minute_after_its_last_subscription() {
+    let hub = TestHub::serving(1);
+    let is_long_missing_after = |ms| {
+        hub.clock.0.fetch_add(ms, Ordering::Relaxed);
+        hub.rosters().update(&[id(2)]);
+        let scope = WrittenScope::from(WatchScope::Service(service("web")));
+        hub.hub.ack_status(&scope, Revision::new(1), &[]).lagging[0].is_long_missing
+    };
+    for _ in 0..2 {
+        let subscription = hub.mirror((7, 0), 1, "shop/*").unwrap();
+        assert_eq!([0, 61_000].map(is_long_missing_after), [false, false]);
+        drop(subscription);
+        assert_eq!([0, 60_000, 1].map(is_long_missing_after), [false, false, true]);
+    }
+}
