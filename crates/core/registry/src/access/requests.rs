@@ -90,7 +90,8 @@ impl CallerRegistry {
             rules: grants.as_ref().map(Grants::rules).unwrap_or_default(),
             token_problem: problem.map(ToString::to_string),
             peer_ports: if self.may_read_cluster() {
-                self.peer_ports().await
+                // A member that hangs must not fail the request: mirrors need it for their start.
+                self.peer_ports(time_left / 2).await
             } else {
                 Vec::new()
             },
@@ -298,7 +299,7 @@ impl CallerRegistry {
 
     /// Fails with the members that accept plain text on their peer port.
     async fn check_peer_ports(&self) -> Result<(), Error> {
-        let ports = self.peer_ports().await;
+        let ports = self.peer_ports(Duration::MAX).await;
         let labelled = ports.iter().map(|(id, port)| (self.shared.consensus.label(*id), port));
         let open = labelled.filter_map(|(id, port)| match port {
             Ok(true) => None,
@@ -316,8 +317,8 @@ impl CallerRegistry {
         )))
     }
 
-    async fn peer_ports(&self) -> Vec<(MemberId, Result<bool, String>)> {
-        let members = self.shared.membership.versions().await;
+    async fn peer_ports(&self, limit: Duration) -> Vec<(MemberId, Result<bool, String>)> {
+        let members = self.shared.membership.versions_within(limit).await;
         let ports = members.into_iter().map(|member| {
             let port = member.report.map(|report| report.is_peer_port_secure);
             (member.id, port)

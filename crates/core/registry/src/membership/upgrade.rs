@@ -43,20 +43,26 @@ impl MemberVersion {
 impl Membership {
     /// Queries the software version of each member.
     pub(crate) async fn versions(&self) -> Vec<MemberVersion> {
-        self.versions_of(&self.consensus.status().members).await
+        self.versions_within(QUERY_TIMEOUT).await
+    }
+
+    /// The same, but waits at most `limit` for a member.
+    pub(crate) async fn versions_within(&self, limit: Duration) -> Vec<MemberVersion> {
+        let (members, limit) = (self.consensus.status().members, limit.min(QUERY_TIMEOUT));
+        join_all(members.iter().map(|member| self.version_of(member, limit))).await
     }
 
     async fn versions_of(&self, members: &[Member]) -> Vec<MemberVersion> {
-        join_all(members.iter().map(|member| self.version_of(member))).await
+        join_all(members.iter().map(|member| self.version_of(member, QUERY_TIMEOUT))).await
     }
 
-    async fn version_of(&self, member: &Member) -> MemberVersion {
+    async fn version_of(&self, member: &Member, limit: Duration) -> MemberVersion {
         let own = self.consensus.identity();
         let peer_address = self.consensus.address_in_use(member);
         let report = if member.id == own.member_id {
             Ok(self.consensus.node_report())
         } else {
-            let report = identify(&self.connector, &peer_address, QUERY_TIMEOUT).await;
+            let report = identify(&self.connector, &peer_address, limit).await;
             let is_member = |report: &NodeReport| {
                 let identity = report.identity;
                 identity
