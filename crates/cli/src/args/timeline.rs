@@ -12,6 +12,9 @@ use crate::failure::Failure;
 /// The most events in one output. They are all in memory, with about 1 KiB each.
 const LIMIT_MAX: u32 = 1_000_000;
 
+/// The default limit with `--since`, whose oldest events matter most.
+const SINCE_LIMIT: u32 = 100_000;
+
 /// A time in 1973. A smaller number is more likely an age without a unit, seconds or a revision.
 const UNIX_MS_MIN: u64 = 100_000_000_000;
 
@@ -27,7 +30,7 @@ pub(crate) struct EventsArgs {
     #[arg(long, value_name = "TIME", value_parser = time)]
     since: Option<u64>,
     /// Only events up to this time.
-    #[arg(long, value_name = "TIME", value_parser = time)]
+    #[arg(long, value_name = "TIME", value_parser = end_time)]
     until: Option<u64>,
     /// Only events of these categories, such as `deployment,key,leader`, or actions, such as `left`; may be repeated.
     #[arg(long = "kind", value_name = "KIND", value_delimiter = ',')]
@@ -41,7 +44,7 @@ pub(crate) struct EventsArgs {
     /// List each event of large revisions too, in place of one line.
     #[arg(long)]
     expand: bool,
-    /// The maximum number of past events. By default, the newest 1,000, or all of --revision.
+    /// The maximum number of past events. By default, the newest 1,000, with --since 100,000, or all of --revision.
     #[arg(long, value_name = "N", value_parser = value_parser!(u32).range(1..=i64::from(LIMIT_MAX)))]
     limit: Option<u32>,
     /// Keep printing new events, each on one line.
@@ -64,7 +67,8 @@ impl EventsArgs {
         (query.kinds, query.address) = (self.kinds.clone(), self.address.clone());
         query.revision = self.revision.map(|revision| Revision::new(revision.get()));
         query.grouped = !self.expand && self.revision.is_none();
-        if let Some(limit) = self.limit.or(self.revision.and(Some(LIMIT_MAX))) {
+        let default = self.revision.and(Some(LIMIT_MAX)).or(self.since.and(Some(SINCE_LIMIT)));
+        if let Some(limit) = self.limit.or(default) {
             query.limit = limit as usize;
         }
         Ok(query)
@@ -87,10 +91,14 @@ impl EventsArgs {
 /// Parses a time in the zone of this machine, to milliseconds since the Unix epoch.
 pub(super) fn time(text: &str) -> Result<u64, String> {
     if text.trim().parse::<u64>().is_ok_and(|number| number < UNIX_MS_MIN) {
-        return Err("add a unit, as in 10m, or use a time such as 03:12".to_owned());
+        return Err("add a unit, as in 10m, or use a time such as 03:12, or @ before seconds since 1970".to_owned());
     }
     let now_ms = u64::try_from(Timestamp::now().as_millisecond()).unwrap_or(0);
     time_text::parse(text, now_ms, &TimeZone::system()).map_err(|error| error.problem().to_owned())
+}
+
+fn end_time(text: &str) -> Result<u64, String> {
+    time(&time_text::end_of_day(text))
 }
 
 #[cfg(test)]
@@ -116,7 +124,7 @@ mod tests {
         let query = events("-A --since 2025-10-09T08:53:20Z --kind key,left --kind lock")
             .query()
             .unwrap();
-        assert_eq!((query.since_ms, query.limit), (Some(1_760_000_000_000), 1_000));
+        assert_eq!((query.since_ms, query.limit), (Some(1_760_000_000_000), 100_000));
         assert_eq!(query.kinds, ["key", "left", "lock"]);
         assert!(query.all_namespaces && query.grouped);
         let query = events("--revision 7").query().unwrap();

@@ -5,7 +5,7 @@ use quorate_client::{
     ClusterResponse, EventAuthor, EventKind, EventQuery, PastInstances, ServiceEvent, Timeline, TimelineGap,
     TrafficTarget,
 };
-use quorate_model::{ResolveRule, time_text};
+use quorate_model::{ResolveRule, Revision, time_text};
 use serde::Serialize;
 
 use super::{
@@ -30,6 +30,9 @@ pub(crate) struct TimelineView {
     truncated: bool,
     #[serde(skip)]
     since: String,
+    /// The period of the query, as it was understood.
+    #[serde(skip)]
+    period: String,
 }
 
 /// An event, a summary of a revision, or a gap.
@@ -145,6 +148,9 @@ const TARGET_COLUMNS: &[Column<TargetView>] = &[
 impl TimelineView {
     pub(crate) fn new(response: &ClusterResponse<Timeline>, query: &EventQuery, zone: &TimeZone) -> Self {
         let timeline = &response.value;
+        let bound = |word: &str, ms: Option<u64>| {
+            text_or_empty(ms.map(|ms| format!(" {word} {}", time_text::format(ms, zone))).as_ref())
+        };
         Self {
             header: (&response.header).into(),
             events: timeline
@@ -154,11 +160,16 @@ impl TimelineView {
                 .collect(),
             since_ms: timeline.since_ms,
             dropped: timeline.dropped,
-            gaps: timeline.gaps.iter().map(|gap| GapView::new(gap, zone)).collect(),
+            gaps: timeline
+                .gaps
+                .iter()
+                .map(|gap| GapView::new(gap, response.header.revision, zone))
+                .collect(),
             first_revision: timeline.first_revision.get(),
             last_revision: timeline.last_revision.get(),
             truncated: timeline.truncated,
             since: time_text::format(timeline.since_ms, zone),
+            period: [bound("since", query.since_ms), bound("until", query.until_ms)].concat(),
         }
     }
 
@@ -176,7 +187,8 @@ impl TimelineView {
     /// The limits of the list, and its summary.
     pub(crate) fn notes(&self) -> impl Iterator<Item = String> {
         let truncated = "stopped at the limit, and there may be more events: raise --limit, or add filters";
-        let clock = "some times are by the clock of one member: those changes were made below feature level 4";
+        let clock = "some times are by the clock of one member, which may have applied those changes much later: \
+                     they were made below feature level 4";
         let has_local_time = self.events.iter().any(|event| event.local_time);
         let dropped = if self.dropped {
             " (earlier events were dropped)"
@@ -186,6 +198,10 @@ impl TimelineView {
         let mut count = count_text(self.events.iter().map(|event| u64::from(event.count)).sum(), "event");
         if !self.gaps.is_empty() {
             count = format!("{count} and {}", count_text(self.gaps.len() as u64, "gap"));
+        }
+        count.push_str(&self.period);
+        if self.events.is_empty() {
+            count.push_str(" (the list has only what you may read)");
         }
         let summary = format!(
             "{count}; the timeline begins at {}{dropped}; {}",
@@ -265,9 +281,20 @@ impl EventView {
 
 /// A line of `--follow`.
 impl View for EventView {
-    fn text(&self, _: Detail) -> String {
+    fn text(&self, detail: Detail) -> String {
+        let wide = match detail {
+            Detail::Brief => String::new(),
+            Detail::Wide => format!(
+                "{}  {}  {}  {}  {}  ",
+                self.author_cell(|author| &author.token_id),
+                self.author_cell(|author| &author.team),
+                self.author_cell(|author| &author.address),
+                cell(&self.addresses.join(",")),
+                value_or_dash(self.rule)
+            ),
+        };
         format!(
-            "{}{}  {:<7}  {:<18}  {:<24}  {:<15}  {}",
+            "{}{}  {:<7}  {:<18}  {:<24}  {:<15}  {wide}{}",
             self.time,
             if self.local_time { " (member's clock)" } else { "" },
             self.revision,
@@ -302,7 +329,7 @@ impl From<&EventAuthor> for AuthorView {
 // === impl GapView ===
 
 impl GapView {
-    fn new(gap: &TimelineGap, zone: &TimeZone) -> Self {
+    fn new(gap: &TimelineGap, newest: Revision, zone: &TimeZone) -> Self {
         let (first_revision, last_revision) = (gap.first_revision.get(), gap.last_revision.get());
         let since = match gap.since_ms {
             0 => String::new(),
@@ -319,7 +346,11 @@ impl GapView {
                 kind: EventKind::Gap.as_str(),
                 action: EventKind::Gap.as_str().to_owned(),
                 count: 1,
-                explanation: format!("the events of revisions {first_revision} to {last_revision} are missing{since}"),
+                explanation: if first_revision == last_revision && gap.first_revision > newest {
+                    format!("this member has no quorum, and may lack later events{since}")
+                } else {
+                    format!("the events of revisions {first_revision} to {last_revision} are missing{since}")
+                },
                 time: time_text::format(gap.until_ms, zone),
                 ..EventView::default()
             },
@@ -368,8 +399,6 @@ impl View for PastInstancesView {
 
 #[cfg(test)]
 mod tests {
-    use quorate_model::Revision;
-
     use super::*;
     use crate::output::tests::{check, response};
 
@@ -438,7 +467,7 @@ mod tests {
         (event.key, event.author, event.addresses) = (text(), Some(author), vec![text()]);
         let row = EventView::new(&event, &EventQuery::default(), &TimeZone::UTC);
         let wide = table(COLUMNS, [&row], Detail::Wide).replacen('\n', "", 1);
-        for line in [wide, row.text(Detail::Brief)] {
+        for line in [wide, row.text(Detail::Brief), row.text(Detail::Wide)] {
             assert!(line.is_ascii() && !line.contains(char::is_control), "{line:?}");
         }
     }

@@ -114,7 +114,8 @@ impl EventPrinter<'_> {
 /// Prints an event of a watch. Returns false if the reader has closed stdout.
 pub(super) async fn print_line(context: &Context, view: &impl View) -> Result<bool, Failure> {
     let mut text = match context.output {
-        OutputFormat::Table | OutputFormat::Wide => output::text(view, Detail::Brief),
+        OutputFormat::Table => output::text(view, Detail::Brief),
+        OutputFormat::Wide => output::text(view, Detail::Wide),
         OutputFormat::Json => output::json_line(view),
     };
     text.push('\n');

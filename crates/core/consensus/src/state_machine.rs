@@ -131,10 +131,20 @@ impl StateMachine {
             let problem = format!("entry {at} cannot be applied: the next entry is {next}");
             return Err(io::Error::new(io::ErrorKind::InvalidData, problem));
         }
-        self.state.move_wall_time(entry.payload.wall_ms);
-        self.observe_cluster_change(&entry);
+        let stepped_from_ms = self.state.move_wall_time(entry.payload.wall_ms);
+        if let Some(from_ms) = stepped_from_ms {
+            let to_ms = entry.payload.wall_ms;
+            tracing::warn!(
+                from_ms,
+                to_ms,
+                "the time of the log steps back: the clock of a leader was wrong"
+            );
+        }
+        self.observe_cluster_change(&entry, stepped_from_ms);
         let outcome = match entry.payload.content {
-            EntryPayload::Normal(command) => Some(self.apply_command(at, &entry.log_id.leader_id, &command)?),
+            EntryPayload::Normal(command) => {
+                Some(self.apply_command(at, &entry.log_id.leader_id, &command, stepped_from_ms)?)
+            }
             EntryPayload::Blank => {
                 self.state.advance(at);
                 None
@@ -158,7 +168,7 @@ impl StateMachine {
     }
 
     /// Describes the next entry to the observer, unless it has a command.
-    fn observe_cluster_change(&self, entry: &Entry) {
+    fn observe_cluster_change(&self, entry: &Entry, stepped_from_ms: Option<u64>) {
         let next = match &entry.payload.content {
             EntryPayload::Normal(_) => return,
             EntryPayload::Blank => None,
@@ -186,6 +196,8 @@ impl StateMachine {
         observer.applied(AppliedEntry {
             revision,
             wall_ms: self.state.wall_ms(),
+            stepped_from_ms,
+            follows_restore: entry.log_id.index == 1 && revision.get() > 1,
             author: cause.author,
             token: cause.author.token(&self.state),
             leader: leader.map(Box::new),
@@ -194,7 +206,13 @@ impl StateMachine {
         });
     }
 
-    fn apply_command(&mut self, at: LogIndex, leader_id: &LeaderId, command: &EncodedCommand) -> io::Result<Outcome> {
+    fn apply_command(
+        &mut self,
+        at: LogIndex,
+        leader_id: &LeaderId,
+        command: &EncodedCommand,
+        stepped_from_ms: Option<u64>,
+    ) -> io::Result<Outcome> {
         let position = EntryPosition {
             index: at,
             time: command.stamp(),
@@ -208,7 +226,10 @@ impl StateMachine {
                 .apply_observed(position, bytes)
                 .map(|(outcome, keys, entry)| {
                     let changes = entry.changes.clone();
-                    observer.applied(entry);
+                    observer.applied(AppliedEntry {
+                        stepped_from_ms,
+                        ..entry
+                    });
                     (outcome, changes, keys)
                 }),
         };

@@ -1,7 +1,8 @@
 //! The wall-clock time that a leader writes into its entries.
 //!
-//! The time of the state never decreases, so a single entry from the future would stop it. A leader therefore compares
-//! its clock with those of the other voters, which the tests of links carry, and uses their median if its own is wrong.
+//! An entry from the future makes the time step back later, which ends past resolves by time. A leader
+//! therefore compares its clock with those of the other voters, which the tests of links carry, and uses their median
+//! if its own is wrong.
 
 use std::{
     collections::BTreeMap,
@@ -31,6 +32,10 @@ struct Offsets {
     peers: BTreeMap<u64, (bool, Option<i128>)>,
     /// The highest of the applied entries: a lower bound of the real time.
     applied: Option<i128>,
+    /// The last time of the state, to detect a step back.
+    applied_ms: Option<u64>,
+    /// Whether the last stamp was corrected.
+    is_corrected: bool,
 }
 
 impl WallClock {
@@ -61,6 +66,10 @@ impl WallClock {
     /// Records the time of the applied state.
     pub(crate) fn note_applied(&self, wall_ms: Option<u64>) {
         let mut offsets = self.lock();
+        if wall_ms < offsets.applied_ms {
+            offsets.applied = None;
+        }
+        offsets.applied_ms = wall_ms;
         offsets.applied = offsets.applied.max(wall_ms.map(|ms| self.offset_of(ms)));
     }
 
@@ -71,7 +80,17 @@ impl WallClock {
 
     /// The time for an entry that is appended now.
     pub(crate) fn stamp(&self) -> u64 {
-        self.correct(self.own_ms())
+        let own_ms = self.own_ms();
+        let used_ms = self.correct(own_ms);
+        let is_corrected = used_ms != own_ms;
+        if !std::mem::replace(&mut self.lock().is_corrected, is_corrected) && is_corrected {
+            tracing::warn!(
+                own_ms,
+                used_ms,
+                "the other voters do not confirm this clock: events get another time"
+            );
+        }
+        used_ms
     }
 
     fn correct(&self, own_ms: u64) -> u64 {
@@ -79,13 +98,15 @@ impl WallClock {
         let voters = || offsets.peers.values().filter(|(votes, _)| *votes);
         let mut clocks: Vec<i128> = voters().filter_map(|(_, offset)| *offset).chain([own]).collect();
         let is_unconfirmed = clocks.len() == 1 && voters().next().is_some();
-        // The time of the log decides between two clocks.
-        if is_unconfirmed || clocks.len().is_multiple_of(2) {
-            clocks.extend(offsets.applied);
-        }
         clocks.sort_unstable();
-        let error = own - clocks[(clocks.len() - 1) / 2];
-        let error_max = if is_unconfirmed {
+        // Of two medians, the earlier one counts, unless it is clearly before the time of the log.
+        let (earlier, later) = (clocks[(clocks.len() - 1) / 2], clocks[clocks.len() / 2]);
+        let is_behind = offsets.applied.is_some_and(|applied| applied - earlier > SKEW_MS_MAX);
+        let median = if is_behind { later } else { earlier };
+        // An unconfirmed clock must not set the time back either.
+        let logged = offsets.applied.filter(|_| is_unconfirmed);
+        let error = own - logged.unwrap_or(median);
+        let error_max = if is_unconfirmed && error > 0 {
             UNCONFIRMED_MS_MAX
         } else {
             SKEW_MS_MAX
@@ -136,6 +157,22 @@ mod tests {
             assert_eq!(stamp(NOW, &[wrong, NOW - 30], NOW), NOW);
             assert_eq!(stamp(NOW, &[wrong], NOW - 30), NOW);
         }
+    }
+
+    #[test]
+    fn time_steps_back_once_another_voter_confirms_it() {
+        assert_eq!(stamp(NOW, &[], NOW + DAY), NOW + DAY);
+        assert_eq!(stamp(NOW, &[NOW], NOW + DAY), NOW);
+        let wall_clock = WallClock::new(1, Arc::new(ManualClock::default()));
+        wall_clock.set_members((1..=3).map(|id| (id, true)));
+        wall_clock.note_applied(Some(NOW + DAY));
+        wall_clock.note_applied(Some(NOW));
+        assert_eq!(wall_clock.correct(NOW), NOW);
+    }
+
+    #[test]
+    fn clock_before_the_log_does_not_backdate_the_leader() {
+        assert_eq!(stamp(NOW, &[NOW - 2 * DAY], NOW - DAY), NOW);
     }
 
     #[test]

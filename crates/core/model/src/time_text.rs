@@ -29,6 +29,15 @@ pub fn parse(text: &str, now_ms: u64, zone: &TimeZone) -> Result<u64, InvalidVal
     }
 }
 
+/// Completes the text for the end of a period: a day without a time means its last millisecond.
+pub fn end_of_day(text: &str) -> String {
+    let lowercase = text.trim().to_ascii_lowercase();
+    match split_date(&lowercase, Date::ZERO) {
+        Some((_, "")) if lowercase.parse::<u64>().is_err() => format!("{lowercase} 23:59:59.999"),
+        Some(_) | None => text.to_owned(),
+    }
+}
+
 /// As [`parse`], in UTC.
 pub fn parse_utc(text: &str, now_ms: u64) -> Result<u64, InvalidValue> {
     parse(text, now_ms, &TimeZone::UTC)
@@ -57,7 +66,12 @@ fn parse_lowercase(text: &str, now: Timestamp, zone: &TimeZone) -> Result<Timest
     if text == "now" {
         return Ok(now);
     }
-    if let Some(time) = text.parse().ok().or_else(|| subtract_age(text, now)) {
+    let unix = text
+        .strip_prefix('@')
+        .and_then(|it| Timestamp::from_second(it.parse().ok()?).ok());
+    // Git and Go print a space before the offset.
+    let exact = unix.or_else(|| text.replace(" +", "+").replace(" -", "-").parse().ok());
+    if let Some(time) = exact.or_else(|| subtract_age(text, now)) {
         return Ok(time);
     }
     let (text, zone) = match text.strip_suffix("utc").or_else(|| text.strip_suffix('z')) {
@@ -158,6 +172,10 @@ mod tests {
             ("2026-01-05 03:12", "2026-01-05T02:12Z"),
             ("2026-01-05T03:12:05.25", "2026-01-05T02:12:05.25Z"),
             ("2026-01-05T03:12:00-05:00", "2026-01-05T08:12Z"),
+            ("@1760000000", "2025-10-09T08:53:20Z"),
+            ("2026-01-05 03:12:00 +0100", "2026-01-05T02:12Z"),
+            (end_of_day("Today").as_str(), "2026-07-10T21:59:59.999Z"),
+            (end_of_day("2026-01-05 03:12").as_str(), "2026-01-05T02:12Z"),
             ("1760000000123", "2025-10-09T08:53:20.123Z"),
         ] {
             assert_eq!(parse(text, ms(NOW), &berlin()), Ok(ms(expected)), "{text}");

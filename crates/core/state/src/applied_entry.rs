@@ -1,6 +1,6 @@
 //! What a log entry has done, for the timeline. All members get the same values for a revision.
 
-use std::{fmt, net::IpAddr, pin::Pin, sync::Arc};
+use std::{collections::BTreeMap, fmt, net::IpAddr, pin::Pin, sync::Arc};
 
 use quorate_model::{
     Changes, InstanceKey, Leadership, LeaseId, MemberAddress, MemberId, MemberName, Override, Revision, ServiceKey,
@@ -9,6 +9,9 @@ use quorate_model::{
 };
 
 use crate::{Command, Sender, ServiceChange, State};
+
+/// Clocks that differ by more than this cannot both be right.
+pub const CLOCK_SKEW_MS_MAX: u64 = 5_000;
 
 /// Receives each revision in order, also while the log is replayed.
 ///
@@ -39,6 +42,10 @@ pub struct AppliedEntry {
     pub revision: Revision,
     /// See [`State::wall_ms`].
     pub wall_ms: Option<u64>,
+    /// The time before the entry, if the entry has set the time back.
+    pub stepped_from_ms: Option<u64>,
+    /// Whether it is the first entry after a restore.
+    pub follows_restore: bool,
     /// The caller that has requested the command, the transfer of leadership or the change of members.
     pub author: Author,
     /// The token of the author before the entry. Its description is its name, and its roles are its team.
@@ -55,6 +62,8 @@ pub struct AppliedEntry {
     pub overrides: Vec<OverrideChange>,
     /// The instances in `changes` that an override disables after the entry, in the same order.
     pub disabling: Vec<(InstanceKey, Arc<Override>)>,
+    /// The instances in `changes` whose nodes fail, with the causes.
+    pub node_causes: BTreeMap<InstanceKey, String>,
     /// The deployments and failovers. Empty if `states` is present.
     pub services: Vec<(ServiceKey, ServiceChange)>,
     /// The changed keys.

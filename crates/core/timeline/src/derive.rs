@@ -33,6 +33,7 @@ pub fn derive(entry: &AppliedEntry) -> Option<Record> {
             .iter()
             .filter_map(|change| keys::event(change, entry.command.as_ref())),
     );
+    keys::add_purges(entry.command.as_ref(), &mut events);
     if events.is_empty() {
         return None;
     }
@@ -50,6 +51,7 @@ pub fn derive(entry: &AppliedEntry) -> Option<Record> {
         revision: entry.revision,
         at_ms: entry.wall_ms.unwrap_or(0),
         is_local_time: entry.wall_ms.is_none(),
+        is_replayed: false,
         author: (entry.author.sender.is_some() || address.is_some()).then_some(Author { token, name, address }),
         team,
         events,

@@ -17,6 +17,8 @@ pub struct Record {
     pub at_ms: u64,
     /// Whether the entry has no time, so that `at_ms` is by the clock of a member that applied it.
     pub is_local_time: bool,
+    /// Whether that member has applied it during its start, so that the change may be much older than `at_ms`.
+    pub is_replayed: bool,
     /// Absent if the cluster has made the change itself, or if the entry does not record its caller.
     pub author: Option<Author>,
     /// The roles of the author's token, separated by commas. Empty without a token.
@@ -147,12 +149,14 @@ words! {
         Member = "member",
         /// The leadership.
         Leader = "leader",
-        /// The settings of a service, the size of the key store, or the feature level.
+        /// The settings of a service, a prepared query, the size of the key store, the feature level, or a restore.
         Settings = "settings",
         /// A quota.
         Quota = "quota",
         /// A role, a token, or the enforcement of access control.
         Access = "access",
+        /// The time has stepped back. The id of the event is the previous time, in milliseconds since the Unix epoch.
+        Clock = "clock",
     }
 }
 

@@ -24,7 +24,7 @@ use std::{
     time::Duration,
 };
 
-use quorate_model::{Clock, ClusterId, Epoch, Revision};
+use quorate_model::{Clock, ClusterId, Epoch, Resync, Revision, WatchScope};
 use tokio::{
     sync::{Notify, mpsc, oneshot, watch},
     time::timeout,
@@ -39,7 +39,7 @@ pub use self::{
 use self::{
     frame::{Block, Builder},
     index::Index,
-    marks::Marks,
+    marks::{Mark, Marks},
     scan::ReadRequest,
 };
 use crate::Record;
@@ -226,8 +226,34 @@ impl Store {
 
     /// Adds all records of the revisions `first..=last`, in ascending order. Known revisions keep their events.
     pub fn append(&self, first: Revision, last: Revision, records: &[Record]) {
+        self.append_without(first, last, records, &[], 0);
+    }
+
+    /// Like [`Store::append`], but the revision `last` at the time `at_ms` lacks events of the `omitted` services. They
+    /// count as evicted.
+    pub(crate) fn append_without(
+        &self,
+        first: Revision,
+        last: Revision,
+        records: &[Record],
+        omitted: &[Resync],
+        at_ms: u64,
+    ) {
         let mut builder = Builder::new(self.0.retention.span_ms());
         builder.cover(&(Position::first_of(first)..Position::after(last)));
+        let mark = Mark {
+            first: Position::after(last).revision,
+            since_ms: at_ms.saturating_add(1),
+        };
+        for scope in omitted {
+            let mut marks = self.marks();
+            match scope {
+                Resync::All => marks.raise_all(mark),
+                Resync::Scope(WatchScope::Service(key)) => marks.raise_only(codec::service_tag(key), mark),
+                Resync::Scope(scope) => marks.raise_scope(codec::service_scope(scope.namespace().as_str()), mark),
+            }
+            builder.note_evicted(mark);
+        }
         codec::encode(records, &mut builder);
         self.add(builder.finish(), Position::after(last));
     }

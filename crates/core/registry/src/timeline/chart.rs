@@ -63,9 +63,10 @@ struct Sampler {
 impl ChartQuery {
     /// Returns the chart. `targets` are those of the view.
     pub(super) async fn run(self, rewind: &Rewind<'_>, targets: BTreeMap<InstanceId, Target>) -> Chart {
-        let until_ms = self.until_ms.min(rewind.now_ms);
+        let until_ms = self.until_ms.min(rewind.known_ms);
         let requested_ms = self.since_ms.unwrap_or(until_ms.saturating_sub(PERIOD_DEFAULT_MS));
-        let since_ms = requested_ms.max(rewind.earliest().at_ms);
+        let earliest = rewind.earliest_time().await;
+        let since_ms = requested_ms.max(earliest.at_ms);
         let mut sampler = Sampler::default();
         if let Some(period_ms) = until_ms.checked_sub(since_ms) {
             let steps = u64::from(self.points.max(2) - 1);
@@ -84,7 +85,7 @@ impl ChartQuery {
             }
             sampler.replace(event.after, event.before);
         };
-        let earliest = rewind.undo_until(Moment::TimeMs(since_ms), undo).await;
+        let earliest = rewind.undo_until(Moment::TimeMs(since_ms), earliest, undo).await;
         sampler.sample_since(0);
         let mut chart = sampler.chart;
         chart.is_truncated = earliest.at_ms > requested_ms;

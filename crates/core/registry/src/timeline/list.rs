@@ -24,8 +24,8 @@ pub struct EventQuery {
     pub range: EventRange,
     /// The wall-clock times.
     pub times_ms: RangeInclusive<u64>,
-    /// Words of categories and kinds, of which an event needs one; empty for all events.
-    pub kinds: Vec<&'static str>,
+    /// Categories, kinds or pairs such as `key/added`, of which an event needs one; empty for all events.
+    pub kinds: Vec<String>,
     /// An address that an event needs. Without a port, it matches all ports.
     pub address: Option<EventAddress>,
     /// Whether large revisions are summarized.
@@ -67,6 +67,17 @@ pub struct EventPage {
 }
 
 impl EventQuery {
+    /// The gap after `newest` on a member that knows the changes only up to `known_ms`, if this page would list them.
+    pub(super) fn final_gap(&self, newest: Revision, known_ms: u64, now_ms: u64) -> Option<Gap> {
+        let is_open = self.is_backward() && self.page.after.is_none();
+        (is_open && known_ms < now_ms.min(*self.times_ms.end())).then(|| Gap {
+            first: following(newest),
+            last: following(newest),
+            from_ms: known_ms,
+            until_ms: now_ms,
+        })
+    }
+
     pub(super) fn is_backward(&self) -> bool {
         self.range == EventRange::Newest
     }
@@ -93,7 +104,7 @@ impl EventQuery {
     fn matches(&self, event: &Event) -> bool {
         // The guard of a zone has no rule here, and an event of its own for each affected service.
         let is_in_scope = !matches!(self.selection, Selection::Service(_))
-            || event.subject != Subject::Cluster
+            || (event.subject != Subject::Cluster && event.category != Category::Key)
             || (event.category == Category::Guard && event.rule.is_some());
         let words = [event.category.as_str(), event.kind.as_str()];
         let has_address = |wanted: &EventAddress| {
@@ -101,11 +112,32 @@ impl EventQuery {
             addresses.any(|it| it.address == wanted.address && (wanted.port.is_none() || it.port == wanted.port))
         };
         is_in_scope
-            && (self.kinds.is_empty() || self.kinds.iter().any(|word| words.contains(word)))
+            && (self.kinds.is_empty()
+                || self
+                    .kinds
+                    .iter()
+                    .any(|it| it.split('/').all(|word| words.contains(&word))))
             && self.address.as_ref().is_none_or(has_address)
     }
 
-    fn select(&self, viewer: &mut Viewer, record: &Record, event: Event) -> Option<ListedEvent> {
+    /// Whether a record is known to be within the period. If not, extends the gap that stands for such records.
+    fn is_dated(&self, record: &Record, undated: &mut Option<Gap>) -> bool {
+        if !record.is_replayed || *self.times_ms.start() == 0 {
+            return true;
+        }
+        let revision = record.revision;
+        let gap = undated.get_or_insert(Gap {
+            first: revision,
+            last: revision,
+            from_ms: 0,
+            until_ms: 0,
+        });
+        (gap.first, gap.last) = (gap.first.min(revision), gap.last.max(revision));
+        gap.until_ms = gap.until_ms.max(record.at_ms);
+        false
+    }
+
+    fn select(&self, viewer: &mut Viewer, record: &Record, mut event: Event) -> Option<ListedEvent> {
         let record = match self.matches(&event).then(|| viewer.visibility(&event))? {
             Visibility::Hidden => return None,
             Visibility::WithoutAuthor => Record {
@@ -116,6 +148,7 @@ impl EventQuery {
             },
             Visibility::WithAuthor => record.clone(),
         };
+        viewer.redact(&mut event);
         Some(ListedEvent {
             record,
             event,
@@ -136,11 +169,12 @@ impl EventQuery {
             is_backward: self.is_backward(),
             budget_bytes: STEP_BYTES,
         };
-        let (mut gaps, mut unscanned) = (Vec::new(), None);
+        let (mut gaps, mut unscanned, mut undated) = (Vec::new(), None, None);
         let mut coverage = store.coverage(&self.selection);
         while !scan.range.is_empty() && !builder.is_full() {
             let visit = |_: Position, record: &Record, event: Event| {
                 let listed = self.select(&mut viewer, record, event);
+                let listed = listed.filter(|_| self.is_dated(record, &mut undated));
                 listed.map_or(ControlFlow::Continue(()), |listed| builder.add(listed))
             };
             let mut scanned = store.scan(&scan, visit).await;
@@ -155,6 +189,7 @@ impl EventQuery {
                 unscanned = end_with_current_revision(&mut scan);
             }
         }
+        gaps.extend(undated);
         let (events, next) = builder.finish();
         let next = next.or(unscanned.map(EventCursor::at));
         if !self.is_backward() && first < coverage.first && scan.since_ms <= coverage.since_ms {

@@ -170,7 +170,12 @@ impl Group {
         };
         let counts: Vec<String> = self.counts.iter().map(|(it, count)| describe(*it, *count)).collect();
         let first = &self.events[if is_backward { UNGROUPED_MAX } else { 0 }].event;
-        let explanation = format!("{}; the first: {}", counts.join(", "), first.explanation);
+        let name = if let Subject::Key(key) = &first.subject {
+            format!(" ({})", key.name.as_str())
+        } else {
+            String::new()
+        };
+        let explanation = format!("{}; the first{name}: {}", counts.join(", "), first.explanation);
         vec![ListedEvent {
             record,
             event: Event::new(subject, category, kind, explanation),

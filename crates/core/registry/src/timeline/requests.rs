@@ -4,8 +4,9 @@ use std::{collections::BTreeMap, time::Duration};
 
 use async_recursion::async_recursion as boxed;
 use quorate_model::{Consistency, Filter, InstanceId, PageRequest, Permission, Revision, ServiceKey};
-use quorate_state::State;
+use quorate_state::{State, applied_entry::CLOCK_SKEW_MS_MAX};
 use quorate_timeline::{Gap, Selection, Store, Target};
+use tokio::time::sleep;
 
 use super::{Chart, ChartQuery, EventPage, EventQuery, Moment, PastInstances, rewind::Rewind};
 use crate::{
@@ -23,24 +24,27 @@ const RETRY_AFTER: Duration = Duration::from_secs(1);
 
 impl CallerRegistry {
     /// Catches up with the cluster if there is a quorum, so that the following queries include all earlier writes.
-    pub async fn catch_up_timeline(&self, time_left: Duration) {
-        if self.shared.readiness.is_ready() {
-            self.confirm(&self.deadline(time_left / 2)).await;
-        }
+    /// Returns whether it has.
+    pub async fn catch_up_timeline(&self, time_left: Duration) -> bool {
+        self.shared.readiness.is_ready() && self.confirm(&self.deadline(time_left / 2)).await
     }
 
-    /// Lists the events that the caller may read, up to the current view.
+    /// Lists the events that the caller may read, up to the current view. Catches up first if it lists the newest ones.
     #[boxed]
     pub async fn list_events(&self, query: &EventQuery, time_left: Duration) -> Result<WithHeader<EventPage>, Error> {
         let deadline = self.deadline(time_left);
+        let is_confirmed = query.is_backward() && self.catch_up_timeline(time_left).await;
         let permission = match &query.selection {
-            Selection::Service(service) => read_service(service),
-            Selection::Namespace(_) | Selection::All => Permission::Token,
+            Selection::Service(service) | Selection::OnlyService(service) => read_service(service),
+            Selection::Namespace(_) | Selection::All | Selection::Clock => Permission::Token,
         };
+        let own_ms = self.shared.clock.wall_ms();
         let (view, grants, _admission) = self.begin_scan(permission, query.known_revision(), &deadline).await?;
         let (header, slice) = (self.header(&view), self.deadline(PAGE_TIME.min(deadline.left()? / 2)));
         let page = query.run(self.timeline_store()?, grants, header.revision, &slice);
-        let value = deadline.wait_for(page).await?;
+        let mut value = deadline.wait_for(page).await?;
+        let (known_ms, now_ms) = times(&view, own_ms, is_confirmed);
+        value.gaps.extend(query.final_gap(header.revision, known_ms, now_ms));
         Ok(WithHeader { header, value })
     }
 
@@ -68,11 +72,20 @@ impl CallerRegistry {
     ) -> Result<WithHeader<PastInstances>, Error> {
         let deadline = self.deadline(time_left);
         let known = match moment {
-            Moment::TimeMs(_) => None,
+            Moment::TimeMs(at_ms) => {
+                // The "now" of a client whose clock is slightly ahead.
+                let ahead_ms = at_ms.saturating_sub(self.shared.clock.wall_ms());
+                if (1..=CLOCK_SKEW_MS_MAX).contains(&ahead_ms) {
+                    sleep(Duration::from_millis(ahead_ms + 1).min(time_left / 2)).await;
+                }
+                None
+            }
             Moment::Revision(revision) => Some(revision),
         };
+        let own_ms = self.shared.clock.wall_ms();
+        let is_confirmed = self.catch_up_timeline(deadline.left()?).await;
         let (view, _, _admission) = self.begin_scan(read_service(service), known, &deadline).await?;
-        let (header, rewind) = (self.header(&view), self.rewind(&view.state, service)?);
+        let (header, rewind) = (self.header(&view), self.rewind(&view, service, own_ms, is_confirmed)?);
         let instances = rewind.instances(targets(&view.state, service), moment, page);
         let value = deadline.wait_for(instances).await??;
         Ok(WithHeader { header, value })
@@ -87,8 +100,10 @@ impl CallerRegistry {
         time_left: Duration,
     ) -> Result<WithHeader<Chart>, Error> {
         let deadline = self.deadline(time_left);
+        let own_ms = self.shared.clock.wall_ms();
+        let is_confirmed = self.catch_up_timeline(deadline.left()?).await;
         let (view, _, _admission) = self.begin_scan(read_service(service), None, &deadline).await?;
-        let (header, rewind) = (self.header(&view), self.rewind(&view.state, service)?);
+        let (header, rewind) = (self.header(&view), self.rewind(&view, service, own_ms, is_confirmed)?);
         let chart = query.run(&rewind, targets(&view.state, service));
         let value = deadline.wait_for(chart).await?;
         Ok(WithHeader { header, value })
@@ -107,7 +122,16 @@ impl CallerRegistry {
         };
         let at_least = |revision| Consistency::AtLeast { epoch: None, revision };
         let consistency = known.map_or(Consistency::Stale, at_least);
-        let (view, grants) = self.authorize_read(permission, consistency, deadline).await?;
+        // The token of the administrator is local, so a restarted member needs no quorum to trust it.
+        let is_administrator = self.caller.is_administrator() && !self.caller.has_replaced_admin_token();
+        let (view, grants) = if is_administrator && self.shared.had_state_at_start {
+            (
+                self.shared.reader.read(consistency, deadline).await?,
+                Grants::Everything,
+            )
+        } else {
+            self.authorize_read(permission, consistency, deadline).await?
+        };
         let recorded = self.timeline_store()?.recorded(view.state.revision());
         if !deadline.wait_for(recorded).await? {
             return Err(overloaded("changes that its timeline has not loaded or recorded yet"));
@@ -125,14 +149,36 @@ impl CallerRegistry {
         })
     }
 
-    fn rewind<'a>(&'a self, state: &State, service: &'a ServiceKey) -> Result<Rewind<'a>, Error> {
+    fn rewind<'a>(
+        &'a self,
+        view: &ReadView,
+        service: &'a ServiceKey,
+        own_ms: u64,
+        is_confirmed: bool,
+    ) -> Result<Rewind<'a>, Error> {
+        let (known_ms, now_ms) = times(view, own_ms, is_confirmed);
         Ok(Rewind {
             store: self.timeline_store()?,
             service,
-            revision: state.revision(),
-            now_ms: self.shared.clock.wall_ms().max(state.wall_ms().unwrap_or(0)),
+            revision: view.state.revision(),
+            now_ms,
+            known_ms,
         })
     }
+}
+
+/// The time up to which a view has all changes, and the current time. `own_ms` was read before the view.
+pub(super) fn times(view: &ReadView, own_ms: u64, is_confirmed: bool) -> (u64, u64) {
+    let is_plausible = |ms: &u64| ms.saturating_sub(own_ms) <= CLOCK_SKEW_MS_MAX;
+    let logged_ms = view.state.wall_ms().filter(is_plausible).unwrap_or(0);
+    let now_ms = own_ms.max(logged_ms);
+    if is_confirmed {
+        return (now_ms, now_ms);
+    }
+    let age_ms = view.staleness.and_then(|age| u64::try_from(age.as_millis()).ok());
+    let fresh_ms = age_ms.map_or(0, |age_ms| own_ms.saturating_sub(age_ms));
+    // The next entry may have the same time as the last one.
+    (fresh_ms.max(logged_ms.saturating_sub(1)), now_ms)
 }
 
 /// The default response for a service.

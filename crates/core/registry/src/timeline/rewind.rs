@@ -3,6 +3,7 @@
 use std::{collections::BTreeMap, ops::ControlFlow};
 
 use quorate_model::{InstanceId, PageRequest, Revision, ServiceKey, time_text::format_utc};
+use quorate_state::applied_entry::CLOCK_SKEW_MS_MAX;
 use quorate_timeline::{Category, Coverage, Event, Position, Record, Scan, Selection, Store, Target};
 
 use super::list::preceding;
@@ -35,8 +36,10 @@ pub(super) struct Rewind<'a> {
     pub(super) service: &'a ServiceKey,
     /// The revision of the view, which the store has recorded.
     pub(super) revision: Revision,
-    /// A wall-clock time that is not before that of the view.
+    /// The current wall-clock time.
     pub(super) now_ms: u64,
+    /// The view has all changes up to this time. Earlier than `now_ms` without a quorum.
+    pub(super) known_ms: u64,
 }
 
 /// The earliest moment since which the timeline is complete.
@@ -44,6 +47,8 @@ pub(super) struct Rewind<'a> {
 pub(super) struct Earliest {
     revision: Revision,
     pub(super) at_ms: u64,
+    /// The last step of the time. Earlier times cannot be compared with later ones.
+    step: Position,
 }
 
 // === impl Rewind ===
@@ -60,7 +65,15 @@ impl Rewind<'_> {
             let problem = format!("the time is in the future: use one up to {}", format_utc(self.now_ms));
             return Err(Error::OutsideTimeline { problem });
         }
-        self.earliest().check(moment)?;
+        if matches!(moment, Moment::TimeMs(at_ms) if at_ms > self.known_ms) {
+            let problem = format!("the timeline of this member ends at {}", format_utc(self.known_ms));
+            return Err(Error::NoQuorum { problem });
+        }
+        let earliest = match moment {
+            Moment::TimeMs(_) => self.earliest_time().await,
+            Moment::Revision(_) => self.earliest(),
+        };
+        earliest.check(moment)?;
         let mut revision = self.revision;
         let undo = |record: &Record, event: Event| {
             revision = preceding(record.revision);
@@ -70,7 +83,7 @@ impl Rewind<'_> {
                 None => targets.remove(&id),
             };
         };
-        self.undo_until(moment, undo).await.check(moment)?;
+        self.undo_until(moment, earliest, undo).await.check(moment)?;
         let (instances, next) = page.paginate(usize::MAX, targets.into_iter(), |(id, _)| id);
         Ok(PastInstances {
             instances,
@@ -82,29 +95,76 @@ impl Rewind<'_> {
         })
     }
 
-    pub(super) fn earliest(&self) -> Earliest {
+    fn earliest(&self) -> Earliest {
         let mut earliest = Earliest {
             revision: Revision::ZERO,
             at_ms: 0,
+            step: Position::MIN,
         };
-        let coverage = self.store.coverage(&Selection::Service(self.service.clone()));
+        let coverage = self.store.coverage(&Selection::OnlyService(self.service.clone()));
         earliest.restrict(&coverage, self.revision);
         earliest
     }
 
+    /// The earliest moment since which the timeline is complete, and its times are unambiguous.
+    pub(super) async fn earliest_time(&self) -> Earliest {
+        let (mut earliest, mut scan) = (self.earliest(), Scan::new(Selection::Clock));
+        (scan.range.end, scan.budget_bytes) = (Position::after(self.revision), usize::MAX);
+        // The last step, and the latest time that has passed twice.
+        let (mut last, mut repeated) = ((Position::MIN, 0), None::<(u64, Position)>);
+        let visit = |position: Position, record: &Record, event: Event| {
+            last = (position, record.at_ms);
+            let from_ms = event.id.and_then(|id| id.as_str().parse::<u64>().ok());
+            repeated = repeated.max(from_ms.filter(|ms| *ms <= self.now_ms).map(|ms| (ms, position)));
+            ControlFlow::Continue(())
+        };
+        let gaps = self.store.scan(&scan, visit).await.coverage.gaps;
+        earliest.restrict(
+            &Coverage {
+                gaps,
+                ..Coverage::default()
+            },
+            self.revision,
+        );
+        (earliest.step, earliest.at_ms) = (last.0, earliest.at_ms.max(last.1));
+        // The clock after the step may have been the wrong one, until an event shows that it has caught up.
+        if let Some((mut at_ms, position)) = repeated {
+            (scan.selection, scan.since_ms, scan.until_ms) = (Selection::All, at_ms, self.now_ms);
+            scan.range.start = position;
+            let visit = |_: Position, record: &Record, _: Event| {
+                at_ms = record.at_ms;
+                ControlFlow::Break(())
+            };
+            self.store.scan(&scan, visit).await;
+            earliest.at_ms = earliest.at_ms.max(at_ms);
+        }
+        earliest
+    }
+
     /// Visits the events of instances after `moment`, the newest first. The result accounts for events that turned out
-    /// to be unreadable, or were deleted meanwhile.
-    pub(super) async fn undo_until(&self, moment: Moment, mut undo: impl FnMut(&Record, Event) + Send) -> Earliest {
-        let mut scan = Scan::new(Selection::Service(self.service.clone()));
+    /// to be unreadable, have no reliable time, or were deleted meanwhile.
+    pub(super) async fn undo_until(
+        &self,
+        moment: Moment,
+        mut earliest: Earliest,
+        mut undo: impl FnMut(&Record, Event) + Send,
+    ) -> Earliest {
+        let mut scan = Scan::new(Selection::OnlyService(self.service.clone()));
         (scan.is_backward, scan.range.end) = (true, Position::after(self.revision));
         match moment {
-            Moment::TimeMs(at_ms) => scan.since_ms = at_ms.saturating_add(1),
+            Moment::TimeMs(at_ms) => {
+                scan.since_ms = at_ms.saturating_add(1);
+                scan.range.start = earliest.step.max(Position::after(earliest.revision));
+            }
             Moment::Revision(revision) => scan.range.start = Position::after(revision),
         }
-        let mut earliest = self.earliest();
         while !scan.range.is_empty() {
             let visit = |_: Position, record: &Record, event: Event| {
                 if event.category == Category::Instance {
+                    // Such a change may have happened at any time before its recorded one.
+                    if record.is_local_time || record.at_ms.saturating_sub(self.now_ms) > CLOCK_SKEW_MS_MAX {
+                        earliest.at_ms = earliest.at_ms.max(record.at_ms);
+                    }
                     undo(record, event);
                 }
                 ControlFlow::Continue(())
@@ -140,7 +200,8 @@ impl Earliest {
             return Ok(());
         }
         let problem = format!(
-            "the timeline of this member begins later, or has a gap since then: the earliest time is {} (revision {})",
+            "the timeline of this member begins later, or has a gap or unreliable times since then: \
+             the earliest time is {} (revision {})",
             format_utc(self.at_ms),
             self.revision
         );

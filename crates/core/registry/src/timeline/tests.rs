@@ -2,14 +2,15 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use quorate_model::{InstanceId, PageRequest, Revision, Role, ServiceKey, Weight, keys::Key};
+use quorate_model::{InstanceId, PageRequest, Revision, Role, ServiceKey, Weight, keys::Key, traffic::Impairment};
 use quorate_timeline::{
     Author, Category, Event, EventAddress, Kind, MemoryFiles, Record, Retention, Selection, Store, Subject, Target,
 };
 
-use super::{ChartQuery, EventPage, EventQuery, EventRange, Moment, rewind::Rewind};
+use super::{ChartQuery, EventPage, EventQuery, EventRange, Moment, requests::times, rewind::Rewind};
 use crate::{
     access::Grants,
+    read::ReadView,
     testing::{TokioClock, deadline},
 };
 
@@ -66,6 +67,7 @@ fn store(entries: impl IntoIterator<Item = (u64, Vec<Event>)>) -> Store {
             revision,
             at_ms: number * 1_000,
             is_local_time: false,
+            is_replayed: false,
             author: Some(Author {
                 name: "deployer".into(),
                 ..Author::default()
@@ -129,6 +131,7 @@ fn rewind<'a>(store: &'a Store, service: &'a ServiceKey) -> Rewind<'a> {
         service,
         revision,
         now_ms: 9_000,
+        known_ms: 9_000,
     }
 }
 
@@ -225,7 +228,7 @@ async fn filters_apply_before_grouping() {
         query.address = Some(address(port));
         assert_eq!(lines(&store, "read */*", query.clone()).await, expected);
     }
-    (query.address, query.kinds) = (None, vec!["left", "key"]);
+    (query.address, query.kinds) = (None, vec!["instance/left".to_owned(), "key".to_owned()]);
     assert_eq!(lines(&store, "read */*", query).await, "db0");
 }
 
@@ -325,4 +328,92 @@ async fn chart_counts_versions_and_shows_an_outage_between_its_points() {
         points,
         [(1_000, vec![0, 3], 3), (5_000, vec![2, 0], 0), (9_000, vec![2, 0], 2)]
     );
+}
+
+fn append(store: &Store, at_ms: u64, is_replayed: bool, events: Vec<Event>) {
+    let revision = Revision::new(store.coverage(&Selection::All).last.get() + 1);
+    let record = Record {
+        revision,
+        at_ms,
+        is_local_time: is_replayed,
+        is_replayed,
+        events,
+        ..Record::default()
+    };
+    store.append(revision, revision, &[record]);
+}
+
+fn step_from(ms: u64) -> Vec<Event> {
+    let mut event = Event::new(Subject::Cluster, Category::Clock, Kind::Changed, "step");
+    event.id = ms.to_string().parse().ok();
+    vec![event]
+}
+
+/// Compares the number of instances, or a part of the error. The service has one instance now.
+async fn expect_at(rewind: &Rewind<'_>, at_ms: u64, expected: Result<usize, &str>) {
+    let (now, page) = (targets(added("web", 1)), PageRequest::default());
+    match (rewind.instances(now, Moment::TimeMs(at_ms), &page).await, expected) {
+        (Ok(past), Ok(count)) => assert_eq!(past.instances.len(), count, "at {at_ms}"),
+        (Err(error), Err(part)) => assert!(error.to_string().contains(part), "at {at_ms}: {error}"),
+        (found, _) => panic!("at {at_ms}: {found:?} in place of {expected:?}"),
+    }
+}
+
+#[tokio::test]
+async fn timeline_without_a_quorum_ends_at_the_last_contact() {
+    let view = ReadView {
+        state: Arc::default(),
+        staleness: Some(Duration::from_secs(4)),
+    };
+    assert_eq!(times(&view, 9_000, true), (9_000, 9_000));
+    let (store, web) = (store([(1, added("web", 1))]), service("web"));
+    let mut rewind = rewind(&store, &web);
+    (rewind.known_ms, rewind.now_ms) = times(&view, 9_000, false);
+    expect_at(&rewind, 5_000, Ok(1)).await;
+    expect_at(&rewind, 5_001, Err("ends at 1970-01-01T00:00:05.000Z")).await;
+    let gap = |known_ms| query(EventRange::Newest, 0, false).final_gap(rewind.revision, known_ms, 9_000);
+    assert_eq!(gap(5_000).map(|it| (it.first.get(), it.from_ms)), Some((2, 5_000)));
+    assert_eq!(gap(9_000), None);
+}
+
+#[tokio::test]
+async fn times_count_again_once_a_clock_in_the_future_is_corrected() {
+    let (store, web) = (store([(1, added("db", 1))]), service("web"));
+    append(&store, 900_000, false, added("web", 1));
+    expect_at(&rewind(&store, &web), 9_000, Err("unreliable times")).await;
+    append(&store, 3_000, false, step_from(900_000));
+    expect_at(&rewind(&store, &web), 3_000, Ok(1)).await;
+    expect_at(&rewind(&store, &web), 2_999, Err("00:00:03.000Z")).await;
+}
+
+#[tokio::test]
+async fn times_are_refused_until_a_clock_in_the_past_has_caught_up() {
+    let (store, web) = (store([(6, added("db", 1))]), service("web"));
+    append(&store, 1, false, [step_from(6_000), added("web", 1)].concat());
+    append(&store, 8_000, false, added("api", 1));
+    expect_at(&rewind(&store, &web), 7_000, Err("00:00:08.000Z")).await;
+    expect_at(&rewind(&store, &web), 8_000, Ok(1)).await;
+}
+
+#[tokio::test]
+async fn time_of_a_replay_dates_no_change() {
+    let (store, web) = (store([(1, added("db", 1))]), service("web"));
+    append(&store, 5_000, true, added("web", 1));
+    expect_at(&rewind(&store, &web), 4_999, Err("unreliable times")).await;
+    expect_at(&rewind(&store, &web), 5_000, Ok(1)).await;
+    let mut query = query(EventRange::Newest, 0, false);
+    assert_eq!(lines(&store, "read */*", query.clone()).await, "db0|web0");
+    query.times_ms = 4_000..=u64::MAX;
+    let page = pages(&store, "read */*", query).await.remove(0);
+    assert_eq!((page.events.len(), page.gaps[0].first.get()), (0, 2));
+}
+
+#[tokio::test]
+async fn cause_on_a_node_is_only_for_readers_of_nodes() {
+    let (mut events, public) = (added("web", 1), Impairment::NodeFails.description());
+    let full = format!("{public}: new kernel");
+    events[0].explanation = full.clone().into();
+    let (store, query) = (store([(1, events)]), query(EventRange::Newest, 0, false));
+    assert_eq!(lines(&store, "read */*", query.clone()).await, full);
+    assert_eq!(lines(&store, "register default/web", query).await, public);
 }

@@ -1,12 +1,21 @@
 //! Decides which events a caller sees.
 
+use std::sync::LazyLock;
+
 use quorate_model::{
-    ClusterAction, Permission, ReadableServices, ServiceAction,
+    ClusterAction, Permission, ReadableServices, ServiceAction, ServiceKey,
     keys::{KeyAction, KeyPermission},
+    traffic::Impairment,
 };
 use quorate_timeline::{Category, Event, Subject};
 
 use crate::access::Grants;
+
+/// The service whose instances are the nodes of the Consul API.
+static NODES: LazyLock<ServiceKey> = LazyLock::new(|| ServiceKey {
+    namespace: "consul".parse().expect("the name is valid"),
+    service: "nodes".parse().expect("the name is valid"),
+});
 
 /// The permissions of a caller for events.
 #[derive(Debug)]
@@ -48,6 +57,16 @@ impl Viewer {
         };
         self.previous = Some((event.subject.clone(), event.category, visibility));
         visibility
+    }
+
+    /// Removes the cause on a node, unless the caller may read nodes: a registrant can name any node.
+    pub(super) fn redact(&self, event: &mut Event) {
+        let public = Impairment::NodeFails.description();
+        if let Some(start) = event.explanation.find(public)
+            && !self.readable.contains(&NODES)
+        {
+            event.explanation.to_mut().truncate(start + public.len());
+        }
     }
 
     fn may_read(&self, event: &Event) -> bool {

@@ -1,27 +1,44 @@
 //! Describes entries for an observer, and keeps their wall-clock time.
 
 use quorate_model::{
-    Availability,
+    Availability, Filter, Health, Instance, Mismatch,
     envelope::DecodeError,
     keys::{HistoryDepth, Key, KeyEntry, Stamp},
+    traffic::Impairment,
 };
 
 use super::State;
 use crate::{
     Effect, EntryPosition, KeyChanges, MutationOutcome, Outcome, QuotaOutcome, ServiceChange,
-    applied_entry::{AppliedEntry, KeyChange, KeyChangeKind},
+    applied_entry::{AppliedEntry, CLOCK_SKEW_MS_MAX, KeyChange, KeyChangeKind},
+    causes::{excluded, maintenance_reason},
 };
 
 impl State {
-    /// The latest wall-clock time of the applied entries, in milliseconds since the Unix epoch. Absent below feature
+    /// The wall-clock time of the applied entries, in milliseconds since the Unix epoch. Absent below feature
     /// level 4. No rule depends on it, and the hash does not include it.
     pub fn wall_ms(&self) -> Option<u64> {
         (self.wall_ms > 0).then_some(self.wall_ms)
     }
 
-    /// Records the wall-clock time of the next entry. An earlier time changes nothing.
-    pub fn move_wall_time(&mut self, wall_ms: u64) {
+    /// Records the wall-clock time of the next entry, which is 0 if it has none. A slightly earlier time changes nothing.
+    /// Returns the previous time if the time steps back.
+    pub fn move_wall_time(&mut self, wall_ms: u64) -> Option<u64> {
+        if wall_ms > 0 && self.wall_ms.saturating_sub(wall_ms) > CLOCK_SKEW_MS_MAX {
+            return Some(std::mem::replace(&mut self.wall_ms, wall_ms));
+        }
         self.wall_ms = self.wall_ms.max(wall_ms);
+        None
+    }
+
+    /// The maintenance or the check of its node, if that takes an instance out of responses.
+    pub fn node_cause(&self, instance: &Instance) -> Option<String> {
+        if instance.traffic().impairment != Some(Impairment::NodeFails) {
+            return None;
+        }
+        let record = self.node_record(instance)?;
+        let check = || excluded(Mismatch::Health, &Filter::default(), record).explanation;
+        maintenance_reason(record).or_else(|| (record.health() == Health::Critical).then(check))
     }
 
     /// Like [`State::apply_with_changes`], but describes the whole entry.
@@ -39,6 +56,11 @@ impl State {
             key.is_lock_lost = key.holder_before.is_some_and(|id| self.strict_lease(id).is_none());
         }
         let present = changes.instances.iter().filter_map(|change| change.after.as_ref());
+        for resolved in present.clone() {
+            if let Some(reason) = self.node_cause(&resolved.instance) {
+                entry.node_causes.insert(resolved.instance.key().clone(), reason);
+            }
+        }
         for resolved in present.filter(|it| it.standing.availability != Availability::Enabled) {
             let key = resolved.instance.key();
             let states = self.effective_states_without_failover(&key.service_key());

@@ -48,7 +48,14 @@ fn address_has_fixed_bytes_that_limits_do_not_count() {
 }
 
 #[test]
-fn wall_time_never_decreases_across_snapshots_and_ends_with_a_restore() {
+fn wall_time_steps_back_only_if_it_is_clearly_ahead() {
+    let mut state = Node::at_level(FeatureLevel::TIMELINE).state;
+    let steps = [9_000, 0, 4_000, 3_999].map(|ms| state.move_wall_time(ms));
+    assert_eq!((steps, state.wall_ms()), ([None, None, None, Some(9_000)], Some(3_999)));
+}
+
+#[test]
+fn wall_time_ignores_skew_across_snapshots_and_ends_with_a_restore() {
     let mut state = Node::at_level(FeatureLevel::TIMELINE).state;
     assert_eq!(state.wall_ms(), None);
     state.move_wall_time(2_000);

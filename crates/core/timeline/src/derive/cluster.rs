@@ -1,6 +1,6 @@
 //! The events of the cluster: leaders, members, access control, quotas and settings.
 
-use quorate_model::{MemberId, MemberLabel, Token};
+use quorate_model::{MemberId, MemberLabel, Token, time_text::format_utc};
 use quorate_state::{
     Command, ConsulCommand,
     applied_entry::{AppliedEntry, ExchangeCause, LeaderChange, MemberSummary, MembersChange},
@@ -10,6 +10,20 @@ use super::{list, with_reason};
 use crate::record::{Category, Event, EventAddress, Kind, Subject};
 
 pub(super) fn add_events(entry: &AppliedEntry, events: &mut Vec<Event>) {
+    if let Some(from_ms) = entry.stepped_from_ms {
+        let text = format!(
+            "the time stepped back from {}: the clock of a leader was wrong",
+            format_utc(from_ms)
+        );
+        events.push(Event {
+            id: from_ms.to_string().parse().ok(),
+            ..Event::new(Subject::Cluster, Category::Clock, Kind::Changed, text)
+        });
+    }
+    if entry.follows_restore {
+        let text = "the cluster was restored from a backup";
+        events.push(Event::new(Subject::Cluster, Category::Settings, Kind::Started, text));
+    }
     events.extend(entry.leader.as_deref().map(of_leader));
     if let Some(members) = &entry.members {
         add_members(members, events);

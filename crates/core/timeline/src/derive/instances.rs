@@ -3,11 +3,11 @@
 use std::{borrow::Cow, collections::BTreeSet, sync::Arc};
 
 use quorate_model::{
-    Availability, Changes, Endpoint, Filter, Health, Instance, InstanceChange, InstanceKey, Liveness, Mismatch,
-    Override, OverrideKind, ResolveRule, ResolvedInstance, Resync, ServiceKey, WatchScope, Weight,
+    Availability, Endpoint, Filter, Health, Instance, InstanceChange, InstanceKey, Liveness, Mismatch, Override,
+    OverrideKind, ResolveRule, ResolvedInstance, Resync, ServiceKey, WatchScope, Weight, traffic::Impairment,
 };
 use quorate_state::{
-    Command, EffectiveStates, Mutation, ServiceChange, State,
+    Command, EffectiveStates, Exemption, Mutation, ServiceChange, State,
     applied_entry::AppliedEntry,
     causes::{disabled_by, excluded, lapsed_lease, maintenance_reason},
 };
@@ -23,7 +23,7 @@ const CAUSE_LEN_MAX: usize = 384;
 enum Status {
     /// With the weight of an override.
     Available(Option<Weight>),
-    /// Available with another weight, because it warns.
+    /// Available with this weight, although it warns.
     Warning(Weight),
     Suspect,
     Unhealthy(Health),
@@ -40,6 +40,8 @@ struct Context<'a> {
     command: Option<&'a Command>,
     /// The instances for which it overrules the minimum.
     forced: BTreeSet<&'a InstanceKey>,
+    /// The instances whose availability it sets for another API. Others may have the reason of an earlier maintenance.
+    maintained: BTreeSet<&'a InstanceKey>,
 }
 
 type Description = (Option<ResolveRule>, Cow<'static, str>);
@@ -48,7 +50,7 @@ type Description = (Option<ResolveRule>, Cow<'static, str>);
 pub(super) fn add_events(entry: &AppliedEntry, events: &mut Vec<Event>) {
     let context = Context::new(entry.command.as_ref());
     if let Some((before, after)) = entry.states.as_deref() {
-        for service in affected_services(&entry.changes, [before, after]) {
+        for service in affected_services(entry, [before, after]) {
             context.compare(&service, [before, after], events);
         }
         return;
@@ -56,13 +58,15 @@ pub(super) fn add_events(entry: &AppliedEntry, events: &mut Vec<Event>) {
     let mut overrides = entry.disabling.iter().peekable();
     for change in &entry.changes.instances {
         let disabling = overrides.next_if(|(key, _)| key == change.key());
-        events.extend(context.event(change, disabling.map(|(_, it)| &**it)));
+        let of_node = entry.node_causes.get(change.key()).map(String::as_str);
+        events.extend(context.event(change, disabling.map(|(_, it)| &**it), of_node));
     }
     events.extend(entry.services.iter().map(services::of_change));
 }
 
 /// The services that an entry may have changed, if it has changed too many instances to list them all.
-fn affected_services(changes: &Changes, states: [&State; 2]) -> BTreeSet<ServiceKey> {
+fn affected_services(entry: &AppliedEntry, states: [&State; 2]) -> BTreeSet<ServiceKey> {
+    let changes = &entry.changes;
     let mut services: BTreeSet<_> = changes.instances.iter().map(|it| it.key().service_key()).collect();
     let mut namespaces = BTreeSet::new();
     for scope in &changes.anew {
@@ -75,9 +79,17 @@ fn affected_services(changes: &Changes, states: [&State; 2]) -> BTreeSet<Service
             Resync::Scope(scope) => namespaces.insert(scope.namespace()),
         };
     }
+    // Only guards and the overrides of zones affect a whole namespace.
+    let overrides = entry.overrides.iter().flat_map(|it| it.before.iter().chain(&it.after));
+    let zones: BTreeSet<&str> = overrides.map(|it| it.spec.target().subject()).collect();
+    let is_affected = |instance: &Arc<Instance>| {
+        let zone = instance.spec().locality().zone.as_ref();
+        !changes.guards.is_empty() || zone.is_some_and(|zone| zones.contains(zone.as_str()))
+    };
     for namespace in namespaces {
         for state in states {
-            services.extend(state.services(namespace).map(|service| service.key().clone()));
+            let affected = state.services(namespace).filter(|it| it.instances().any(is_affected));
+            services.extend(affected.map(|service| service.key().clone()));
         }
     }
     services
@@ -90,7 +102,7 @@ fn resolve(instance: Option<&Arc<Instance>>, states: &EffectiveStates) -> Option
     })
 }
 
-/// Describes a new version, address, zone and weight. `needs_weight` includes a weight that the owner has not changed.
+/// Describes a new version, address, zone, tags and weight. `needs_weight` includes a weight that the owner has kept.
 fn differences(before: &ResolvedInstance, after: &ResolvedInstance, needs_weight: bool) -> Vec<String> {
     let (old, new) = (&*before.instance, &*after.instance);
     let mut texts = Vec::new();
@@ -104,6 +116,9 @@ fn differences(before: &ResolvedInstance, after: &ResolvedInstance, needs_weight
     let zones = [old, new].map(|it| it.spec().locality().zone.as_ref());
     if zones[0] != zones[1] {
         add("zone", zones.map(list));
+    }
+    if old.spec().tags() != new.spec().tags() {
+        add("tags", [old, new].map(|it| list(it.spec().tags().iter())));
     }
     if before.weight() != after.weight() && (needs_weight || old.exact_weights() != new.exact_weights()) {
         add("weight", [before, after].map(|it| it.weight().to_string()));
@@ -161,15 +176,31 @@ fn became_available(is_standby: bool, before: Option<Status>, weight: Option<Wei
 
 impl<'a> Context<'a> {
     fn new(command: Option<&'a Command>) -> Self {
-        let if_forced = |mutation: &'a Mutation| mutation.is_forced().then(|| mutation.key());
-        let mut forced = BTreeSet::new();
-        match command {
-            Some(Command::Mutate(mutation)) => forced.extend(if_forced(mutation)),
-            Some(Command::Batch { items, .. }) => forced.extend(items.iter().filter_map(|(_, item)| if_forced(item))),
-            Some(Command::Atomic(batch)) => forced.extend(batch.mutations().filter_map(if_forced)),
-            _ => {}
+        let mutations: Vec<&Mutation> = match command {
+            Some(Command::Mutate(mutation)) => vec![mutation],
+            Some(Command::Batch { items, .. }) => items.iter().map(|(_, item)| item).collect(),
+            Some(Command::Atomic(batch)) => batch.mutations().collect(),
+            _ => Vec::new(),
+        };
+        let (mut forced, mut maintained) = (BTreeSet::new(), BTreeSet::new());
+        for mutation in mutations {
+            if mutation.is_forced() {
+                forced.insert(mutation.key());
+            }
+            if let Mutation::ForceAvailability {
+                key,
+                exemption: Exemption::ForeignApi,
+                ..
+            } = mutation
+            {
+                maintained.insert(key);
+            }
         }
-        Self { command, forced }
+        Self {
+            command,
+            forced,
+            maintained,
+        }
     }
 
     /// Adds the events of a service by comparing all its instances in two states.
@@ -188,13 +219,14 @@ impl<'a> Context<'a> {
                 .after
                 .as_ref()
                 .and_then(|it| new_states.disabling_override(&it.instance));
-            events.extend(self.event(change, disabling));
+            let of_node = change.after.as_ref().and_then(|it| after.node_cause(&it.instance));
+            events.extend(self.event(change, disabling, of_node.as_deref()));
         }
         events.extend(ServiceChange::find(after, &changes).iter().map(services::of_change));
     }
 
-    /// `disabling` is the override that disables the instance after the change.
-    fn event(&self, change: &InstanceChange, disabling: Option<&Override>) -> Option<Event> {
+    /// `disabling` is the override that disables the instance after the change, `of_node` the cause on its node.
+    fn event(&self, change: &InstanceChange, disabling: Option<&Override>, of_node: Option<&str>) -> Option<Event> {
         let (old, new) = (change.before.as_ref(), change.after.as_ref());
         let (before, after) = (old.map(Status::of), new.map(Status::of));
         let needs_weight = before == after && after.is_some_and(Status::is_returned);
@@ -216,7 +248,10 @@ impl<'a> Context<'a> {
             Some(_) if before == after => (None, "".into()),
             Some((new, Status::Available(weight))) => became_available(new.instance.is_standby(), before, weight),
             Some((new, status)) => {
-                let (rule, cause) = self.cause((before, status), &new.instance, disabling);
+                let (rule, mut cause) = self.cause((before, status), &new.instance, disabling);
+                if let Some(reason) = of_node.filter(|_| cause == Impairment::NodeFails.description()) {
+                    cause = with_reason(cause, reason);
+                }
                 let registered = if before.is_none() { "it was registered; " } else { "" };
                 (Some(rule), format!("{registered}{cause}").into())
             }
@@ -247,6 +282,13 @@ impl<'a> Context<'a> {
     }
 
     fn removal(&self, instance: &Instance) -> &'static str {
+        // A deregistration has no reason, whatever the state of the instance.
+        if matches!(
+            self.command,
+            Some(Command::Mutate(_) | Command::Batch { .. } | Command::Atomic(_))
+        ) {
+            return "it was removed";
+        }
         match self.command {
             _ if instance.lapse().is_some() => "it was removed after its lease had lapsed",
             _ if instance.origin().is_some() => "its mirror removed it",
@@ -306,8 +348,11 @@ impl<'a> Context<'a> {
                 } else if was_draining && matches!(self.command, Some(Command::PassTime)) {
                     text.push_str(", because its drain has ended");
                 }
-                let reason = maintenance_reason(instance).unwrap_or_default();
-                (ResolveRule::Availability, with_reason(text, &reason))
+                let reason = maintenance_reason(instance).filter(|_| self.maintained.contains(instance.key()));
+                (
+                    ResolveRule::Availability,
+                    with_reason(text, &reason.unwrap_or_default()),
+                )
             }
         }
     }
@@ -326,7 +371,9 @@ impl Status {
             Some(_) => Self::Unavailable(own),
             None if instance.liveness() == Liveness::Suspect => Self::Suspect,
             None if instance.overrides().contains(OverrideKind::Weight) => Self::Available(Some(instance.weight())),
-            None if instance.weight() != instance.scale().apply(instance.exact_weights().passing) => {
+            None if instance.health() == Health::Warning
+                || instance.weight() != instance.scale().apply(instance.exact_weights().passing) =>
+            {
                 Self::Warning(instance.weight())
             }
             None => Self::Available(None),

@@ -1,5 +1,6 @@
 //! The events of keys and locks.
 
+use quorate_model::keys::{Key, KeyRange, Operation};
 use quorate_state::{
     Command,
     applied_entry::{KeyChange, KeyChangeKind},
@@ -8,7 +9,27 @@ use quorate_state::{
 use super::with_reason;
 use crate::record::{Category, Event, Kind, Subject};
 
-/// Keys without a history, and locks that are acquired and released, change too often to have events.
+/// The event of a prefix does not name it, because all readers of the namespace see that event.
+pub(super) fn add_purges(command: Option<&Command>, events: &mut Vec<Event>) {
+    let Some(Command::WriteKeys(write)) = command else {
+        return;
+    };
+    for operation in &write.transaction.operations {
+        let Operation::Purge(range) = operation else { continue };
+        let namespace = write.transaction.namespace.clone();
+        let (subject, text) = if let KeyRange::Key(name) = range {
+            (
+                Subject::Key(Key::new(namespace, name.clone())),
+                "its history was purged",
+            )
+        } else {
+            (Subject::Namespace(namespace), "the history of a prefix was purged")
+        };
+        events.push(Event::new(subject, Category::Key, Kind::Changed, text));
+    }
+}
+
+/// Keys without a history, and locks that are only acquired and released, change too often to have events.
 pub(super) fn event(change: &KeyChange, command: Option<&Command>) -> Option<Event> {
     let reason = change.stamp.comment.as_str();
     let subject = || Subject::Key(change.key.clone());
@@ -25,15 +46,16 @@ pub(super) fn event(change: &KeyChange, command: Option<&Command>) -> Option<Eve
         return None;
     }
     let is_locking = change.holder_before != change.holder_after;
+    let is_of_consul = command.and_then(Command::verbs).is_some();
     let (kind, what) = match (change.kind, is_locking) {
-        (KeyChangeKind::Created, false) => (Kind::Added, "it was created"),
-        (KeyChangeKind::Changed, false) => (Kind::Changed, "it was changed"),
+        (KeyChangeKind::Created, _) if is_of_consul || !is_locking => (Kind::Added, "it was created"),
+        (KeyChangeKind::Changed, _) => (Kind::Changed, "it was changed"),
         (KeyChangeKind::Deleted, false) => (Kind::Removed, "it was deleted"),
         // In the Consul API, a release deletes no key, and any writer may delete a locked one.
-        (KeyChangeKind::Deleted, true) if command.and_then(Command::verbs).is_some() => {
+        (KeyChangeKind::Deleted, true) if is_of_consul => {
             (Kind::Removed, "it was deleted while a session held its lock")
         }
-        (KeyChangeKind::Touched, _) | (_, true) => return None,
+        (KeyChangeKind::Touched | KeyChangeKind::Created | KeyChangeKind::Deleted, _) => return None,
     };
     Some(Event::new(subject(), Category::Key, kind, with_reason(what, reason)))
 }

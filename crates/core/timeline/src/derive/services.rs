@@ -1,8 +1,8 @@
 //! The events of services: settings, overrides, guards, deployments and failovers.
 
-use quorate_model::{GuardCause, GuardChange, GuardScope, OverrideKind, ResolveRule, ServiceKey};
+use quorate_model::{GuardCause, GuardChange, GuardScope, NamespaceName, OverrideKind, ResolveRule, ServiceKey};
 use quorate_state::{
-    Command, ServiceChange,
+    Command, ConsulCommand, ServiceChange,
     applied_entry::{AppliedEntry, OverrideChange},
 };
 
@@ -13,10 +13,26 @@ use crate::record::{Category, Event, Kind, Subject};
 pub(super) fn add_events(entry: &AppliedEntry, events: &mut Vec<Event>) {
     let command = entry.command.as_ref();
     events.extend(command.filter(|_| !entry.is_unchanged).and_then(of_settings));
+    events.extend(command.filter(|_| !entry.is_unchanged).and_then(of_query));
     events.extend(entry.overrides.iter().filter_map(|change| of_override(change, command)));
     for change in &entry.changes.guards {
         add_guard(change, events);
     }
+}
+
+/// The event has neither the id nor the name of the query: its readers may lack the permission for them.
+fn of_query(command: &Command) -> Option<Event> {
+    let Command::Consul(command) = command else { return None };
+    let ConsulCommand::WriteQuery(write) = &**command else {
+        return None;
+    };
+    let (service, kind, text) = match (&write.definition, &write.previous) {
+        (Some(new), None) => (new.service_key(), Kind::Added, "a prepared query was created"),
+        (Some(new), Some(_)) => (new.service_key(), Kind::Changed, "a prepared query was changed"),
+        (None, _) => (None, Kind::Removed, "a prepared query was deleted"),
+    };
+    let subject = service.map_or_else(|| Subject::Namespace(NamespaceName::default()), Subject::Service);
+    Some(Event::new(subject, Category::Settings, kind, text))
 }
 
 fn of_settings(command: &Command) -> Option<Event> {

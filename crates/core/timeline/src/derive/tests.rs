@@ -7,7 +7,7 @@ mod undo;
 
 use quorate_model::{
     Availability, Check, CheckOptions, Checks, CopyChange, FeatureLevel, InstanceSpec, LeaseId, LogTime, MemberId,
-    Metadata, Origin, Probe, RemoveAfter, Verdict, Weight,
+    Metadata, Origin, Probe, RemoveAfter, Tags, Verdict, Weight,
     keys::{KeyName, LockDelay, Transaction},
 };
 use quorate_state::{
@@ -192,7 +192,14 @@ fn instance_leaves_with_the_output_of_its_check_or_the_reason_of_its_drain() {
     });
     expect(state, &drain, &["instance left: it is draining (forced)"]);
     let disable = samples::set_availability("b", Availability::Disabled, None);
-    let events = expect(state, &disable, &["instance changed: it is disabled: new kernel"]);
+    expect(&mut state.clone(), &disable, &["instance changed: it is disabled"]);
+    let maintain = Command::Mutate(Mutation::ForceAvailability {
+        key: key("b"),
+        availability: Availability::Disabled,
+        drain: None,
+        exemption: Exemption::ForeignApi,
+    });
+    let events = expect(state, &maintain, &["instance changed: it is disabled: new kernel"]);
     assert_eq!(events[0].addresses[0].to_string(), "10.0.0.1:80");
 }
 
@@ -350,4 +357,56 @@ fn exchange_for_a_spare_names_the_voter_and_the_cause() {
         "member changed: member 3 (m3) became a voter: member 2 (m2) was silent for too long",
     ];
     assert_eq!(lines(&entry), expected);
+}
+
+#[test]
+fn new_tags_and_warnings_are_events() {
+    let (state, mut tagged) = (&mut new_state(), parts(80));
+    tagged.tags = Tags::parse(["primary"]).unwrap();
+    expect(state, &register("a", spec(parts(80))), &[REGISTERED]);
+    expect(
+        state,
+        &register("a", spec(tagged)),
+        &["instance changed: its tags changed from none to primary"],
+    );
+    expect(state, &register("b", checked("disk", Verdict::Passing)), &[REGISTERED]);
+    let report = Command::Mutate(Mutation::ReportCheck {
+        key: key("b"),
+        generation: None,
+        check: "disk".parse().unwrap(),
+        verdict: Verdict::Warning,
+        output: "slow".parse().unwrap(),
+    });
+    let found = lines(&apply_at(state, 0, &report, None)).concat();
+    assert!(found.ends_with("check disk is warning: slow"), "{found}");
+}
+
+#[test]
+fn value_that_changes_with_its_lock_and_a_purge_are_events() {
+    let state = &mut new_state();
+    let put = |value: &str| write_key(|it, name| it.put(name, value.parse().unwrap()));
+    apply_at(state, 0, &put("one"), None);
+    let mut entry = apply_at(state, 0, &put("two"), None);
+    entry.keys[0].holder_after = Some(LeaseId::new(2));
+    assert_eq!(lines(&entry), ["key changed: it was changed: why"]);
+    expect(
+        state,
+        &write_key(Transaction::purge),
+        &["key changed: its history was purged"],
+    );
+}
+
+#[test]
+fn step_of_the_time_and_restore_are_events() {
+    let entry = AppliedEntry {
+        stepped_from_ms: Some(9_000),
+        follows_restore: true,
+        ..AppliedEntry::default()
+    };
+    let events = events_of(&entry);
+    assert_eq!(events[0].id, Some("9000".parse().unwrap()));
+    assert_eq!(
+        line(&events[1]),
+        "settings started: the cluster was restored from a backup"
+    );
 }

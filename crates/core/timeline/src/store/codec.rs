@@ -44,7 +44,11 @@ pub(super) fn encode(records: &[Record], builder: &mut Builder) {
                 position: Position { revision, index },
                 at_ms: record.at_ms,
                 team,
-                tag: tag(class, namespace, name),
+                tag: if event.category == Category::Clock {
+                    clock_tag()
+                } else {
+                    tag(class, namespace, name)
+                },
                 head: &head,
                 event: &body,
             });
@@ -52,10 +56,25 @@ pub(super) fn encode(records: &[Record], builder: &mut Builder) {
     }
 }
 
+pub(super) fn clock_tag() -> Tag {
+    tag(CLUSTER, "", "clock")
+}
+
+pub(super) fn service_tag(key: &ServiceKey) -> Tag {
+    tag(SERVICE, key.namespace.as_str(), key.service.as_str())
+}
+
+/// The scope of the services of a namespace.
+pub(super) fn service_scope(namespace: &str) -> u32 {
+    tag(SERVICE, namespace, "").scope
+}
+
 pub(super) fn matcher(selection: &Selection) -> Matcher {
     let cluster = tag(CLUSTER, "", "");
     match selection {
         Selection::All => Matcher::All,
+        Selection::OnlyService(key) => Matcher::Subjects([service_tag(key); 3]),
+        Selection::Clock => Matcher::Subjects([clock_tag(); 3]),
         Selection::Namespace(namespace) => {
             let scope = |class| tag(class, namespace.as_str(), "").scope;
             Matcher::Scopes([scope(SERVICE), scope(KEY), scope(NAMESPACE), cluster.scope])
@@ -71,21 +90,24 @@ pub(super) fn matcher(selection: &Selection) -> Matcher {
 /// The exact test, because hashes can collide.
 pub(super) fn is_selected(selection: &Selection, subject: &Subject) -> bool {
     match (selection, subject) {
+        (Selection::OnlyService(key), _) => matches!(subject, Subject::Service(service) if service == key),
         (Selection::All, _) | (_, Subject::Cluster) => true,
         (Selection::Namespace(namespace), _) => subject.namespace() == Some(namespace),
         (Selection::Service(key), Subject::Service(service)) => key == service,
         (Selection::Service(key), Subject::Namespace(namespace)) => key.namespace == *namespace,
-        (Selection::Service(_), Subject::Key(_)) => false,
+        (Selection::Service(_), Subject::Key(_)) | (Selection::Clock, _) => false,
     }
 }
 
 /// The record of a row, without events.
 pub(super) fn decode_head(row: &Row<'_>) -> Option<Record> {
     let input = &mut Input(row.head);
+    let flags = input.number()?;
     Some(Record {
         revision: row.position.revision,
         at_ms: row.at_ms,
-        is_local_time: input.number()? != 0,
+        is_local_time: flags & 1 != 0,
+        is_replayed: flags & 2 != 0,
         team: text(input)?.into(),
         author: optional(input, author).ok()?,
         events: Vec::new(),
@@ -138,7 +160,7 @@ fn short_hash(text: &str, seed: u64) -> u32 {
 // === Encoding ===
 
 fn put_head(output: &mut Vec<u8>, record: &Record) {
-    output.put_number(record.is_local_time.into());
+    output.put_number(u64::from(record.is_local_time) | (u64::from(record.is_replayed) << 1));
     put_text(output, record.team.as_str());
     put_optional(output, record.author.as_ref(), |output, author| {
         put_optional(output, author.token.map(TokenId::get), Output::put_number);

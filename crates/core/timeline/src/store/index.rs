@@ -88,16 +88,27 @@ impl Index {
         blocks.find_map(|block| Some(block.summary.times_ms?.0))
     }
 
+    /// The first time up to `now_ms` in the blocks that begin at a position or later.
+    pub(super) fn past_time_from(&self, start: Position, now_ms: u64) -> Option<u64> {
+        let times = self
+            .blocks
+            .range(start..)
+            .filter_map(|(_, block)| block.summary.times_ms);
+        times.map(|(first, _)| first).find(|first| *first <= now_ms)
+    }
+
     pub(super) fn gap(&self, hole: &Range<Position>, now_ms: u64) -> Gap {
         let mut before = self.blocks.range(..hole.start).rev();
         let from_ms = before
             .find_map(|(_, block)| Some(block.summary.times_ms?.1))
             .unwrap_or(0);
+        let until_ms = self.time_from(hole.end).unwrap_or(now_ms.max(from_ms));
         Gap {
             first: hole.start.revision,
             last: hole.end.last_before(),
-            from_ms,
-            until_ms: self.time_from(hole.end).unwrap_or(now_ms).max(from_ms),
+            // The time may have stepped back within the gap.
+            from_ms: if from_ms > until_ms { 0 } else { from_ms },
+            until_ms: until_ms.max(if from_ms > now_ms { 0 } else { from_ms }),
         }
     }
 

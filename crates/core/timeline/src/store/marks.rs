@@ -80,6 +80,24 @@ impl Marks {
         }
     }
 
+    /// Like [`Marks::raise`], but first gives the subject a mark of its own, if there is room.
+    pub(super) fn raise_only(&mut self, tag: Tag, mark: Mark) {
+        if self.subjects.len() < 2 * ACCOUNTS_MAX {
+            let known = self.of_subject(tag);
+            self.subjects.insert(tag, known);
+        }
+        self.raise(tag, mark);
+    }
+
+    /// Raises the marks of all subjects of a scope.
+    pub(super) fn raise_scope(&mut self, scope: u32, mark: Mark) {
+        let tag = |subject| Tag { scope, subject };
+        for (_, known) in self.subjects.range_mut(tag(0)..=tag(u64::MAX)) {
+            known.raise(mark);
+        }
+        self.raise_untracked(scope, mark);
+    }
+
     /// Records an eviction of unknown subjects.
     pub(super) fn raise_all(&mut self, mark: Mark) {
         self.others.raise(mark);

@@ -35,6 +35,10 @@ pub enum Selection {
     Namespace(NamespaceName),
     /// A service, its namespace as a subject, and the cluster.
     Service(ServiceKey),
+    /// Only a service, so that evictions of other subjects do not limit it.
+    OnlyService(ServiceKey),
+    /// The steps of the time, which are never evicted.
+    Clock,
 }
 
 /// A request for events.
@@ -241,12 +245,19 @@ impl Store {
             Matcher::Subjects(tags) => Mark::latest(tags.iter().map(|&tag| marks.of_subject(tag))),
         };
         mark.raise(marks.floor);
+        drop(marks);
         let has_dropped = mark != Mark::default();
         if start > mark.first || mark.since_ms == 0 {
             mark.raise(Mark {
                 first: start,
                 since_ms: first_ms.unwrap_or_else(|| self.wall_ms()),
             });
+        }
+        // A beginning in the future is from a wrong clock. The time of any later event is a valid beginning too.
+        let now_ms = self.wall_ms();
+        if mark.since_ms > now_ms {
+            let past_ms = self.index().past_time_from(Position::first_of(mark.first), now_ms);
+            mark.since_ms = past_ms.unwrap_or(mark.since_ms);
         }
         Coverage {
             first: mark.first,

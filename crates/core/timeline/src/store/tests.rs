@@ -1,15 +1,18 @@
 //! Tests of the store and the recorder, with paused time.
 
 use std::{
-    fs,
+    fs, io,
     ops::{ControlFlow, RangeInclusive},
-    sync::Arc,
+    sync::{Arc, Mutex},
     time::Duration,
 };
 
 use proptest::prelude::Strategy;
 use quorate_fuzz::Fuzz;
-use quorate_model::{Clock, ClusterId, Endpoint, Epoch, ResolveRule, Revision, ServiceKey, TokenId, Weight, keys::Key};
+use quorate_model::{
+    Clock, ClusterId, Endpoint, Epoch, ResolveRule, Resync, Revision, ServiceKey, TokenId, WatchScope, Weight,
+    keys::Key,
+};
 use quorate_state::applied_entry::{AppliedEntry, EntryObserver};
 use tokio::{
     task::JoinSet,
@@ -19,7 +22,7 @@ use tokio::{
 use super::{
     PAUSE, codec,
     frame::{Builder, Frame, Input, Output, seal},
-    marks::Marks,
+    marks::{Mark, Marks},
     shares::ACCOUNTS_MAX,
 };
 use crate::{
@@ -362,14 +365,13 @@ async fn events_expire_by_age_but_not_by_one_wrong_clock() {
     let files = MemoryFiles::default();
     let member = three_frames(&files, SMALL).await;
     member.expect(0..30, &[]).await;
-    let late = 1_000_015;
-    member.store.append(
-        Revision::new(30),
-        Revision::new(late),
-        &[record(late, "", service("web"))],
-    );
-    assert!(member.store.flush().await);
-    assert_eq!(member.expect((10..30).chain([late]), &[]).await.since_ms, 1010);
+    for (first, late) in [(30, 1_000_015), (1_000_016, 2_000_030)] {
+        assert!(!member.read("web").await.1.has_dropped, "before {late}");
+        let records = [record(late, "", service("db"))];
+        member.store.append(Revision::new(first), Revision::new(late), &records);
+        assert!(member.store.flush().await);
+    }
+    assert_eq!(member.expect(10..30, &[]).await.since_ms, 1010);
     assert_eq!(member.store.missing(), []);
 }
 
@@ -439,7 +441,7 @@ async fn full_queue_becomes_a_gap_except_during_the_replay() {
     let mut member = Member::open(&MemoryFiles::default(), SMALL).await;
     let recorder = Recorder::new(member.store.clone());
     member.tasks.spawn(recorder.clone().run());
-    for (revisions, gaps) in [(0..20, vec![]), (20..40, vec![(28, 39)])] {
+    for (revisions, gaps) in [(0..20, vec![]), (20..40, vec![(32, 39)])] {
         for at in revisions {
             recorder.applied(AppliedEntry {
                 revision: Revision::new(at),
@@ -451,5 +453,119 @@ async fn full_queue_becomes_a_gap_except_during_the_replay() {
         assert_eq!(member.store.index().unwritten_bytes, 0);
         assert_eq!(bounds(&member.store.missing()), gaps);
         recorder.end_replay();
+    }
+}
+
+/// Other bytes need a new `frame::VERSION`.
+#[test]
+fn frames_and_marks_have_their_golden_bytes() {
+    let frame: &[u8] = b"\
+        \xff\x51\x54\x01\xb8\xcd\x84\x5d\xab\x01\x00\x00\xff\xff\xff\xff\xff\xff\xff\xff\xff\x01\x00\x00\
+        \x00\x05\x00\xed\x07\x38\xbc\xfb\xf3\x37\x9b\x12\x0e\x50\xbc\xa3\xcc\xf5\xa3\x31\xf6\x24\x01\x04\
+        \x73\x68\x6f\x70\x01\x01\x07\x08\x64\x65\x70\x6c\x6f\x79\x65\x72\x01\x06\x00\x00\x00\x00\x00\x00\
+        \x00\x00\x00\x00\x00\x00\x00\x00\x00\x01\x62\x02\x07\x64\x65\x66\x61\x75\x6c\x74\x03\x77\x65\x62\
+        \x08\x69\x6e\x73\x74\x61\x6e\x63\x65\x07\x65\x6e\x74\x65\x72\x65\x64\x01\x05\x77\x65\x62\x2d\x31\
+        \x01\x00\x0b\x77\x65\x62\x2e\x65\x78\x61\x6d\x70\x6c\x65\x01\x51\x05\x67\x75\x61\x72\x64\x0a\x72\
+        \x65\x67\x69\x73\x74\x65\x72\x65\x64\x00\x01\x01\x04\x0a\x00\x00\x01\x90\x3f\x01\x04\x68\x74\x74\
+        \x70\x01\x05\x31\x2e\x30\x2e\x30\x01\x01\x61\xac\x02";
+    assert_eq!(frame_of(full_record(5)), frame);
+    assert_eq!(decode(frame), Some(full_record(5)));
+
+    let golden: &[u8] = b"\
+        \x00\x00\x00\x00\x01\x37\x9b\x12\x0e\x06\xee\x07\x01\x37\x9b\x12\x0e\x50\xbc\xa3\xcc\xf5\xa3\x31\
+        \xf6\x06\xee\x07";
+    let (mut marks, mut bytes, tag) = (Marks::default(), Vec::<u8>::new(), codec::service_tag(&key("web")));
+    let mark = Mark {
+        first: Revision::new(6),
+        since_ms: 1006,
+    };
+    marks.raise_only(tag, mark);
+    marks.raise_scope(tag.scope, mark);
+    marks.encode(&mut bytes);
+    assert_eq!(bytes, golden);
+    assert_eq!(Marks::decode(&mut Input(golden)).unwrap().of_subject(tag), mark);
+}
+
+#[tokio::test(start_paused = true)]
+async fn costly_entries_in_a_full_queue_shorten_only_the_timeline_of_their_service() {
+    let mut member = three_frames(&MemoryFiles::default(), SMALL).await;
+    let recorder = Recorder::new(member.store.clone());
+    member.tasks.spawn(recorder.clone().run());
+    recorder.end_replay();
+    for at in 30..130 {
+        let mut entry = AppliedEntry {
+            revision: Revision::new(at),
+            wall_ms: Some(1000 + at),
+            states: Some(Box::default()),
+            ..AppliedEntry::default()
+        };
+        entry
+            .changes
+            .anew
+            .push(Resync::Scope(WatchScope::Service(key("large"))));
+        recorder.applied(entry);
+    }
+    recorder.flush().await;
+    assert!(!member.expect(0..30, &[]).await.has_dropped);
+    let (_, coverage) = member.read("large").await;
+    assert_eq!((coverage.first.get(), coverage.since_ms), (130, 1130));
+}
+
+/// Keeps a copy of the directory after each deletion, as a crash would leave it.
+#[derive(Debug, Clone, Default)]
+struct CrashPoints(MemoryFiles, Arc<Mutex<Vec<MemoryFiles>>>);
+
+impl Files for CrashPoints {
+    fn list(&self) -> io::Result<Vec<(String, u64)>> {
+        self.0.list()
+    }
+
+    fn read(&self, name: &str, offset: u64, len: usize) -> io::Result<Vec<u8>> {
+        self.0.read(name, offset, len)
+    }
+
+    fn append(&self, name: &str, offset: u64, bytes: &[u8]) -> io::Result<()> {
+        self.0.append(name, offset, bytes)
+    }
+
+    fn replace(&self, name: &str, bytes: &[u8]) -> io::Result<()> {
+        self.0.replace(name, bytes)
+    }
+
+    fn remove(&self, name: &str) -> io::Result<()> {
+        self.0.remove(name)?;
+        let copy = MemoryFiles::default();
+        for (name, size) in self.list()? {
+            copy.replace(&name, &self.read(&name, 0, size.try_into().unwrap())?)?;
+        }
+        self.1.lock().unwrap().push(copy);
+        Ok(())
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn crash_during_an_eviction_keeps_the_exact_beginning_of_each_subject() {
+    let files = CrashPoints::default();
+    let member = Member::stopped(files.clone(), SMALL, 1).start().await;
+    assert!(member.write(0..=29).await);
+    for first in (30..1030).step_by(100) {
+        member.append(first..=first + 99, "other", |_| Subject::Cluster);
+        assert!(member.store.flush().await);
+    }
+    assert!(member.store.coverage(&Selection::All).has_dropped);
+    let copies = files.1.lock().unwrap().clone();
+    for copy in copies {
+        let restarted = Member::open(&copy, Retention::default()).await;
+        assert!(
+            !restarted
+                .store
+                .coverage(&Selection::OnlyService(key("web")))
+                .has_dropped
+        );
+        let (found, coverage) = restarted.read("web").await;
+        assert!(
+            (coverage.first.get()..=coverage.last.get()).all(|at| found.contains(&at)),
+            "{coverage:?}"
+        );
     }
 }

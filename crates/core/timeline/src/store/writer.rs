@@ -10,7 +10,7 @@ use std::{
 use tokio::time::timeout;
 
 use super::{
-    Position, Store,
+    Position, Store, codec,
     files::SUFFIX,
     frame::{Block, Builder, Frame, Input, Place, seal},
     index::Index,
@@ -188,7 +188,10 @@ impl Writer {
         let end = blocks
             .last()
             .map_or(marks.floor.first, |block| block.range.end.revision);
-        *store.marks() = marks;
+        let mut unsaved = store.marks();
+        marks.merge(&unsaved, unsaved.of_all());
+        *unsaved = marks;
+        drop(unsaved);
         let mut current = store.index();
         index.end = current.end.max(Position::first_of(end));
         for block in current.unwritten(usize::MAX) {
@@ -240,10 +243,18 @@ impl Writer {
     fn expire(&self) {
         let (retention, blocks) = (self.store.0.retention, self.store.index().all());
         let marks = || blocks.iter().map(|block| block.end_mark());
-        // Both the leader's clock and ours must agree, so that one wrong clock erases nothing.
+        // One wrong clock must erase nothing: ours has to agree with the leader's, and because both may be the same,
+        // the longest pause after an event does not count towards its age.
         let now_ms = Mark::latest(marks()).since_ms.min(self.store.wall_ms());
-        let expired = marks().take_while(|mark| mark.since_ms <= now_ms.saturating_sub(retention.age_ms()));
-        self.raise_floor(Mark::latest(expired.filter(|mark| mark.since_ms > 0)));
+        let timed: Vec<Mark> = marks().filter(|mark| mark.since_ms > 0).collect();
+        let (mut expired, mut pause_ms) = (timed.len().saturating_sub(1), 0);
+        for (index, pair) in timed.windows(2).enumerate().rev() {
+            pause_ms = pair[1].since_ms.saturating_sub(pair[0].since_ms).max(pause_ms);
+            if now_ms.saturating_sub(pair[0].since_ms).saturating_sub(pause_ms) < retention.age_ms() {
+                expired = index;
+            }
+        }
+        self.raise_floor(Mark::latest(timed.into_iter().take(expired)));
         // Countless gaps would otherwise let the index grow with tiny blocks.
         let count_max = usize::try_from(retention.bytes_max / 8192 + 4096).unwrap_or(usize::MAX);
         let written = blocks.iter().filter(|block| block.file().is_some()).count();
@@ -401,6 +412,8 @@ impl Writer {
             let size = self.sizes.get(&number).copied().unwrap_or(0);
             let kept_size: u64 = kept.iter().map(|block| block.len as u64).sum();
             if has_evicted || kept_size < size / 8 * 7 || size < self.file_bytes_max() / 4 {
+                // After a crash, no event may be missing without its mark.
+                self.save_marks()?;
                 tail = self.write(tail, kept, true)?;
                 self.delete(number);
             }
@@ -423,12 +436,13 @@ impl Writer {
     /// Returns the remaining rows, and whether any were evicted.
     fn thin_blocks(&self, blocks: &[Arc<Block>], shares: &mut Shares) -> io::Result<(Vec<Block>, bool)> {
         let (mut builder, mut has_evicted) = (Builder::new(self.store.0.retention.span_ms()), false);
+        let clock = codec::clock_tag();
         self.visit(blocks, |frame| {
             let mut marks = self.store.marks();
             builder.cover(&frame.range);
             builder.note_evicted(frame.evicted);
             for row in frame.rows() {
-                if shares.evicts(&row) {
+                if shares.evicts(&row) && row.tag != clock {
                     let mark = Mark {
                         first: row.position.next().rounded_up(),
                         since_ms: row.at_ms.saturating_add(1),

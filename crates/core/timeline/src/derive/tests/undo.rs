@@ -183,7 +183,7 @@ fn undone_events_yield_each_earlier_resolve_and_a_snapshot_yields_the_same_recor
         "a guard keeps it",
         "left: an override disables zone",
         "a new scale",
-        "its node",
+        "or is in maintenance: check critical is critical",
         "failover ended",
     ] {
         assert!(lines.iter().any(|text| text.contains(case)), "no event has {case:?}");

@@ -4,7 +4,7 @@ use std::{str::FromStr, time::Duration};
 
 use quorate_model::{
     Address, InstanceId, InvalidValue, NamespaceName, PageRequest, Revision, ServiceKey, ServiceName,
-    time_text::parse_utc,
+    time_text::{end_of_day, parse_utc},
 };
 use quorate_proto::{
     cluster as pb,
@@ -130,7 +130,7 @@ fn service(namespace_text: &str, name: &str) -> Result<ServiceKey, InvalidField>
 
 fn period(since: &str, until: &str, now_ms: u64) -> Result<(Option<u64>, u64), InvalidField> {
     let since_ms = time("since", since, now_ms)?;
-    let until_ms = time("until", until, now_ms)?.unwrap_or(u64::MAX);
+    let until_ms = time("until", &end_of_day(until), now_ms)?.unwrap_or(u64::MAX);
     if since_ms > Some(until_ms) {
         return Err(invalid("since", "it is later than until"));
     }
@@ -150,14 +150,19 @@ fn time(field: &str, text: &str, now_ms: u64) -> Result<Option<u64>, InvalidFiel
     at_ms.map(Some).field(field)
 }
 
-fn kinds(texts: &[String]) -> Result<Vec<&'static str>, InvalidField> {
+fn kinds(texts: &[String]) -> Result<Vec<String>, InvalidField> {
+    let texts = texts.iter().flat_map(|text| text.split(',')).take(KINDS_MAX + 1);
+    let texts: Vec<String> = texts.map(str::to_ascii_lowercase).collect();
     if texts.len() > KINDS_MAX {
         return Err(invalid("kinds", format!("the limit is {KINDS_MAX} words")));
     }
     let categories = Category::ALL.iter().copied().map(Category::as_str);
-    let words: Vec<&'static str> = categories.chain(Kind::ALL.iter().copied().map(Kind::as_str)).collect();
-    let find = |text: &String| words.iter().copied().find(|word| word.eq_ignore_ascii_case(text));
-    let found: Option<Vec<_>> = texts.iter().map(find).collect();
+    let words: Vec<&str> = categories.chain(Kind::ALL.iter().copied().map(Kind::as_str)).collect();
+    let are_known = texts
+        .iter()
+        .flat_map(|text| text.splitn(2, '/'))
+        .all(|word| words.contains(&word));
+    let found = are_known.then_some(texts);
     found.ok_or_else(|| invalid("kinds", format!("use one of {}", words.join(", "))))
 }
 
@@ -228,6 +233,7 @@ mod tests {
 
     #[test]
     fn unknown_kind_is_refused_with_the_known_ones() {
+        assert_eq!(kinds(&["Lock,key/added".to_owned()]).unwrap(), ["lock", "key/added"]);
         let error = kinds(&["left".to_owned(), "lft".to_owned()]).unwrap_err();
         assert!(error.to_string().contains("use one of instance, "), "{error}");
     }

@@ -33,7 +33,9 @@ pub(super) async fn list_events(
         ..pb::ListEventsRequest::default()
     };
     let end = Instant::now() + wait;
-    call.registry().catch_up_timeline(call.time_left()).await;
+    if query.range != EventRange::Newest {
+        call.registry().catch_up_timeline(call.time_left()).await;
+    }
     if message == plain && !message.service.is_empty() {
         return list_plain(call, query).await;
     }
@@ -47,7 +49,10 @@ async fn list(call: &Call, query: &EventQuery) -> Result<WithHeader<EventPage>, 
 
 /// Responds as version 0.3.0 does, whose clients know neither pages, nor other categories, nor the list of gaps.
 async fn list_plain(call: &Call, mut query: EventQuery) -> Result<pb::ListEventsResponse, Status> {
-    query.kinds = vec![Category::Instance.as_str(), Category::Guard.as_str()];
+    query.kinds = vec![
+        Category::Instance.as_str().to_owned(),
+        Category::Guard.as_str().to_owned(),
+    ];
     query.may_end_early = false;
     let mut listed = events_to_wire(list(call, &query).await?);
     if !listed.next_page_token.is_empty()
@@ -117,7 +122,6 @@ async fn follow(
 pub(super) async fn resolve_at(call: &Call, message: pb::ResolveAtRequest) -> Result<pb::ResolveAtResponse, Status> {
     let registry = call.registry();
     let request = parse::resolve_at(&message, registry.clock().wall_ms())?;
-    registry.catch_up_timeline(call.time_left()).await;
     let past = registry.resolve_at(&request.service, request.moment, &request.page, call.time_left());
     let WithHeader { header, value } = past.await.map_err(status)?;
     let (revision, instances) = (value.revision.get(), value.instances.into_iter());
@@ -136,7 +140,6 @@ pub(super) async fn chart(
 ) -> Result<pb::GetServiceChartResponse, Status> {
     let registry = call.registry();
     let (service, query) = parse::chart(&message, registry.clock().wall_ms())?;
-    registry.catch_up_timeline(call.time_left()).await;
     let chart = registry.service_chart(&service, query, call.time_left());
     let WithHeader { header, value } = chart.await.map_err(status)?;
     let has_others = value.points.iter().any(|point| point.others > 0);
