@@ -33,7 +33,7 @@ pub fn derive(entry: &AppliedEntry) -> Option<Record> {
             .iter()
             .filter_map(|change| keys::event(change, entry.command.as_ref())),
     );
-    keys::add_purges(entry.command.as_ref(), &mut events);
+    keys::add_history_events(entry.command.as_ref(), &mut events);
     if events.is_empty() {
         return None;
     }

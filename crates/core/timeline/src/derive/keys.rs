@@ -10,11 +10,17 @@ use super::with_reason;
 use crate::record::{Category, Event, Kind, Subject};
 
 /// The event of a prefix does not name it, because all readers of the namespace see that event.
-pub(super) fn add_purges(command: Option<&Command>, events: &mut Vec<Event>) {
+pub(super) fn add_history_events(command: Option<&Command>, events: &mut Vec<Event>) {
     let Some(Command::WriteKeys(write)) = command else {
         return;
     };
     for operation in &write.transaction.operations {
+        if let Operation::SetHistoryDepth { depth, .. } = operation {
+            let subject = Subject::Namespace(write.transaction.namespace.clone());
+            let what = depth.map_or_else(|| "reset".to_owned(), |depth| format!("set to {}", depth.get()));
+            let text = format!("the history depth of a prefix was {what}");
+            events.push(Event::new(subject, Category::Key, Kind::Changed, text));
+        }
         let Operation::Purge(range) = operation else { continue };
         let namespace = write.transaction.namespace.clone();
         let (subject, text) = if let KeyRange::Key(name) = range {

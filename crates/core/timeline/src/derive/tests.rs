@@ -248,7 +248,8 @@ fn keys_have_events_without_values_unless_their_depth_is_zero() {
         &["key removed: it was deleted: why"],
     );
     let no_history = write_key(|it, _| it.set_history_depth("k".parse().unwrap(), Some(0_u32.try_into().unwrap())));
-    expect(state, &no_history, &[]);
+    let changed = "key changed: the history depth of a prefix was set to 0";
+    expect(state, &no_history, &[changed]);
     expect(state, &put("secret"), &[]);
 }
 
