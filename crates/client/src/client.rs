@@ -117,6 +117,16 @@ impl Client {
         }
     }
 
+    /// For mirrors. Returns a client whose watches use another stream than those of the original.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_new_watch_stream(&self) -> Self {
+        Self {
+            watches: Arc::new(WatchMultiplexer::new(self.watches.options.clone())),
+            ..self.clone()
+        }
+    }
+
     /// Returns a client for another namespace. It shares everything else with the original.
     #[must_use]
     pub fn with_namespace(&self, namespace: NamespaceName) -> Self {

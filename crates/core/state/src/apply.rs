@@ -26,7 +26,7 @@ mod pass_time;
 mod quota_rules;
 mod raise_feature_level;
 mod raise_guard;
-mod record_xds_use;
+pub(crate) mod record_use;
 mod register;
 mod report_check;
 mod report_checks;
@@ -112,7 +112,7 @@ pub(crate) fn dispatch(
         Command::LapseLeases { by, leases } => Ok(lapse_leases::apply(state, if_current(*by, leadership, leases), *by)),
         Command::ReviveLeases { by, leases } => Ok(revive_leases::apply(state, if_current(*by, leadership, leases))),
         Command::FailDeniedChecks(id, lapse) => Ok(fail_denied_checks::apply(state, *id, *lapse)),
-        Command::RecordXdsUse => Ok(record_xds_use::apply(state)),
+        Command::RecordUse(used) => Ok(record_use::apply(state, used)),
         Command::PassTime => Ok(pass_time::apply(state)),
         Command::RaiseGuard { scope, lasts } => raise_guard::apply(state, scope, *lasts),
         Command::DropGuard { scope } => Ok(drop_guard::apply(state, scope)),

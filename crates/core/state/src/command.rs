@@ -218,8 +218,8 @@ pub enum Command {
     FailDeniedChecks(LeaseId, Revision),
     /// Creates, replaces and removes copies of an origin. The outcome has an item for each change.
     WriteCopies(Box<CopyWrite>),
-    /// Records that the cluster has had an xDS client, so that a restored cluster waits for such clients.
-    RecordXdsUse,
+    /// Records the clients that a restored cluster has to wait for.
+    RecordUse(crate::RecordedUse),
     /// Ends as many leases of a token as fit into one entry.
     EndLeases(crate::EndLeases),
 }

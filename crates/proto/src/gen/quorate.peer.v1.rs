@@ -1117,6 +1117,9 @@ pub mod await_response {
         /// Whether this is the record of a mirror, whose id is `session_id`.
         #[prost(bool, tag = "8")]
         pub mirror: bool,
+        /// Whether the member has missed this xDS client or mirror for over a minute.
+        #[prost(bool, tag = "9")]
+        pub long_missing: bool,
     }
 }
 /// See `Propagation.ReadRoster`.

@@ -480,6 +480,10 @@ pub struct Propagate {
     /// 10,000.
     #[prost(uint64, tag = "1")]
     pub timeout_ms: u64,
+    /// Neither waits for nor lists the xDS clients and mirrors that have been missing for over a minute. For a program
+    /// that stops whatever the result is. Members before 0.4.0 ignore it.
+    #[prost(bool, tag = "2")]
+    pub skip_long_missing: bool,
 }
 /// The result of a propagation barrier. Every member and session that is not listed has applied the write.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -3237,6 +3241,27 @@ pub struct GetLeaseResponse {
     #[prost(message, optional, tag = "2")]
     pub lease: ::core::option::Option<Lease>,
 }
+/// See `Leases.ReportDenial`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReportDenialRequest {
+    /// The owner of the lease.
+    #[prost(string, tag = "1")]
+    pub owner: ::prost::alloc::string::String,
+    /// An unpredictable text of 32 bytes. The incarnation of the lease must be the first 53 bits of the SHA-256 hash of this
+    /// text followed by the owner, or 1 if they are all zero.
+    #[prost(string, tag = "2")]
+    pub secret: ::prost::alloc::string::String,
+}
+/// See `Leases.ReportDenial`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReportDenialResponse {
+    /// Response header.
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    /// Whether the member found checks to make critical.
+    #[prost(bool, tag = "2")]
+    pub found: bool,
+}
 /// The result of a renewal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
@@ -3496,6 +3521,33 @@ pub mod leases_client {
                 .insert(GrpcMethod::new("quorate.registry.v1.Leases", "RevokeLease"));
             self.inner.unary(req, path, codec).await
         }
+        /// Makes the reported checks of a lapsed lease critical until its revival, so that no guard keeps their outdated
+        /// results. A holder repeats this while its token is refused. Needs no token: an unknown secret and a live lease change
+        /// nothing. A change fails with UPGRADE_PENDING below feature level 4.
+        pub async fn report_denial(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ReportDenialRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ReportDenialResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::MessageCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/quorate.registry.v1.Leases/ReportDenial",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("quorate.registry.v1.Leases", "ReportDenial"));
+            self.inner.unary(req, path, codec).await
+        }
         /// Returns a lease. NOT_FOUND if it does not exist, or if the caller may not see it.
         pub async fn get_lease(
             &mut self,
@@ -3605,6 +3657,16 @@ pub mod leases_server {
             request: tonic::Request<super::RevokeLeaseRequest>,
         ) -> std::result::Result<
             tonic::Response<super::RevokeLeaseResponse>,
+            tonic::Status,
+        >;
+        /// Makes the reported checks of a lapsed lease critical until its revival, so that no guard keeps their outdated
+        /// results. A holder repeats this while its token is refused. Needs no token: an unknown secret and a live lease change
+        /// nothing. A change fails with UPGRADE_PENDING below feature level 4.
+        async fn report_denial(
+            &self,
+            request: tonic::Request<super::ReportDenialRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ReportDenialResponse>,
             tonic::Status,
         >;
         /// Returns a lease. NOT_FOUND if it does not exist, or if the caller may not see it.
@@ -3934,6 +3996,51 @@ pub mod leases_server {
                     };
                     Box::pin(fut)
                 }
+                "/quorate.registry.v1.Leases/ReportDenial" => {
+                    #[allow(non_camel_case_types)]
+                    struct ReportDenialSvc<T: Leases>(pub Arc<T>);
+                    impl<
+                        T: Leases,
+                    > tonic::server::UnaryService<super::ReportDenialRequest>
+                    for ReportDenialSvc<T> {
+                        type Response = super::ReportDenialResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ReportDenialRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Leases>::report_denial(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ReportDenialSvc(inner);
+                        let codec = crate::codec::MessageCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
                 "/quorate.registry.v1.Leases/GetLease" => {
                     #[allow(non_camel_case_types)]
                     struct GetLeaseSvc<T: Leases>(pub Arc<T>);
@@ -4103,7 +4210,8 @@ pub mod watch_request {
         #[prost(bool, tag = "8")]
         pub loads: bool,
         /// Set by a mirror, with the scope `all`: identifies its copies. At feature level 4, writes to the services that it
-        /// may read then wait for a subscription with this id, even while none exists. 0 for other watchers.
+        /// may read then wait for a subscription with this id, even while none exists. 0 for other watchers. Both ids
+        /// are ignored without the rule `cluster-read`.
         #[prost(uint64, tag = "9")]
         pub mirror_id: u64,
         /// A `mirror_id` whose copies no longer exist. Members forget it while this subscription is open and has

@@ -226,7 +226,7 @@ pub(crate) fn target_of(command: &Command) -> String {
         | Command::LapseLeases { .. }
         | Command::ReviveLeases { .. }
         | Command::PassTime
-        | Command::RecordXdsUse
+        | Command::RecordUse(_)
         | Command::FailDeniedChecks(..)
         | Command::SetProbers { .. }
         | Command::ReportChecks { .. }

@@ -5,18 +5,13 @@ use std::collections::BTreeSet;
 use quorate_model::{GuardScope, Lapse, Leadership, LeaseId, LogTime, Revision, limits};
 
 use super::{LeaseEnd, check_rules, end_strict_lease, guard_rules};
-use crate::{Event, LapseState, LeaseRecord, Outcome, State, guards::scopes_of, is_timer, state::LapseContext};
+use crate::{Event, LapseState, LeaseRecord, Outcome, State, guards::scopes_of, is_timer};
 
 /// Marks the leases that have not changed since the leader examined them, as many as fit into one entry. If so many
 /// lapse that a network fault is likely, the same entry raises a guard: no reader sees the lapses without it.
-pub(super) fn apply(
-    state: &mut State,
-    leases: &[(LeaseId, Revision)],
-    by: Leadership,
-    wall_ms: Option<u64>,
-) -> (Outcome, Vec<Event>) {
+pub(super) fn apply(state: &mut State, leases: &[(LeaseId, Revision)], by: Leadership) -> (Outcome, Vec<Event>) {
     let mut events = Vec::new();
-    let (mut scopes, context) = (BTreeSet::new(), LapseContext::new(by.term, wall_ms));
+    let mut scopes = BTreeSet::new();
     let (mut count, mut timers) = (0, Vec::new());
     for (id, since) in leases.iter().take(limits::EVENTS_PER_ENTRY_MAX) {
         let Some(record) = state
@@ -42,7 +37,7 @@ pub(super) fn apply(
         let lapsed = lapse_state(state, record);
         guard_rules::resume_faults(state, *id, &new_scopes, by.term);
         scopes.extend(new_scopes);
-        events.extend(state.set_lapsed(*id, Some((lapsed, &context))));
+        events.extend(state.set_lapsed(*id, Some(lapsed)));
         timers.extend(Some(*id).filter(|id| is_timer(*id)));
     }
     for scope in &scopes {

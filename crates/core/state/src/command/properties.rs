@@ -116,7 +116,7 @@ impl Command {
             Self::SetRole { .. } | Self::CreateToken { .. } => access().growing(),
             Self::SetEnforcement { .. } | Self::DeleteRole { .. } | Self::RevokeToken { .. } => access(),
             Self::EndLeases(_) => access().at(FeatureLevel::TOKEN_SHARES),
-            Self::RecordXdsUse => member().at(FeatureLevel::TRAFFIC),
+            Self::RecordUse(_) => member().at(FeatureLevel::TRAFFIC),
             Self::FailDeniedChecks(..) => member().affecting_others().at(FeatureLevel::TOKEN_SHARES),
             Self::ExpireOverrides | Self::LapseLeases { .. } | Self::PassTime => member().affecting_others(),
             Self::ReportChecks { items, .. } => {

@@ -132,6 +132,8 @@ pub(crate) enum CommandV1 {
     SetQuota(QuotaV1),
     /// A lease, and the revision of its lapse.
     FailDeniedChecks(u64, u64),
+    /// With whether the mirror exists.
+    RecordMirrorUse(super::recorded_use::MirrorUseV1, bool),
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -207,7 +209,7 @@ impl From<&Command> for CommandV1 {
             Command::LapseLeases { by, leases } => lapse_leases_v1(*by, leases),
             Command::ReviveLeases { by, leases } => revive_leases_v1(*by, leases),
             Command::FailDeniedChecks(id, lapse) => Self::FailDeniedChecks(id.get(), lapse.get()),
-            Command::RecordXdsUse => Self::RecordXdsUse,
+            Command::RecordUse(used) => used.into(),
             Command::PassTime => Self::PassTime,
             Command::RaiseGuard { scope, lasts } => raise_guard_v1(scope, *lasts),
             Command::DropGuard { scope } => Self::DropGuard { scope: scope.into() },
@@ -283,7 +285,8 @@ impl TryFrom<CommandV1> for Command {
                 by: by.try_into()?,
                 leases: parse_leases(leases),
             },
-            CommandV1::RecordXdsUse => Self::RecordXdsUse,
+            CommandV1::RecordXdsUse => Self::RecordUse(crate::RecordedUse::Xds),
+            CommandV1::RecordMirrorUse(mirror, exists) => mirror.into_command(exists)?,
             CommandV1::PassTime => Self::PassTime,
             CommandV1::RaiseGuard { scope, lasts_ms } => parse_raise_guard(scope, lasts_ms)?,
             CommandV1::DropGuard { scope } => scope.try_into().map(|scope| Self::DropGuard { scope })?,

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use quorate_model::{
     GuardScope, InvalidValue, Lapse, Lease, LeaseId, LeaseKind, LeaseTtl, LogTime, RemoveAfter, Revision, RoleName,
-    ServicePattern, Term, TokenId,
+    ServicePattern, Term,
 };
 use serde::{Deserialize, Serialize};
 
@@ -44,8 +44,6 @@ pub(crate) struct LeaseOfTokenV1 {
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum GuardingV1 {
     Faults(GuardScopeV1, Vec<FaultV1>),
-    Adopter { lease: u64, token: u64 },
-    Revocation { token: u64, at_ms: u64, term: u64 },
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -188,16 +186,6 @@ impl ObjectV1 {
         });
         Self::Guarding(GuardingV1::Faults(scope.into(), faults.collect()))
     }
-
-    pub(crate) fn adopter(lease: LeaseId, token: TokenId) -> Self {
-        let (lease, token) = (lease.get(), token.get());
-        Self::Guarding(GuardingV1::Adopter { lease, token })
-    }
-
-    pub(crate) fn revocation(token: TokenId, (at, term): (LogTime, Term)) -> Self {
-        let (token, at_ms, term) = (token.get(), at.as_ms(), term.get());
-        Self::Guarding(GuardingV1::Revocation { token, at_ms, term })
-    }
 }
 
 impl GuardingV1 {
@@ -206,10 +194,6 @@ impl GuardingV1 {
             Self::Faults(scope, faults) => {
                 let faults: Result<Vec<Fault>, InvalidValue> = faults.into_iter().map(parse_fault).collect();
                 Object::GuardFaults(scope.try_into()?, faults?)
-            }
-            Self::Adopter { lease, token } => Object::Adopter(LeaseId::new(lease), token.try_into()?),
-            Self::Revocation { token, at_ms, term } => {
-                Object::Revocation(token.try_into()?, LogTime::from_ms(at_ms), Term::new(term))
             }
         })
     }

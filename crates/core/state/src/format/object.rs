@@ -124,6 +124,7 @@ pub(crate) enum ObjectV1 {
     Guarding(GuardingV1),
     /// Milliseconds since the Unix epoch. The only object that is not hashed.
     WallTime(u64),
+    MirrorUse(super::recorded_use::MirrorUseV1),
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -204,6 +205,7 @@ pub(crate) enum Object {
     Minimum(ServiceKey, MinAvailable),
     RetainedDrain(RetainedDrain),
     XdsUse,
+    MirrorUse((quorate_model::SessionId, quorate_model::NamespaceName)),
     Quota(KeyPattern, QuotaLimits),
     Query(quorate_model::prepared_query::StoredQuery),
 }
@@ -406,6 +408,7 @@ impl TryFrom<ObjectV1> for Object {
             ObjectV1::RetainedDrain(drain) => Self::RetainedDrain(drain.try_into()?),
             ObjectV1::Quota(quota) => quota.parse(Self::Quota)?,
             ObjectV1::XdsUse => Self::XdsUse,
+            ObjectV1::MirrorUse(mirror) => Self::MirrorUse(mirror.parse()?),
             ObjectV1::WallTime(ms) => Self::WallTime(ms),
             ObjectV1::Deadlines(deadlines) => deadlines.parse()?,
             ObjectV1::Governance(object) => object.try_into()?,

@@ -95,6 +95,22 @@ impl State {
         is_new
     }
 
+    /// Returns whether the state has changed.
+    pub(crate) fn record_mirror(&mut self, mirror: &super::MirrorKey, exists: bool) -> bool {
+        if self.mirrors.contains(mirror) == exists {
+            return false;
+        }
+        let object = ObjectV1::MirrorUse(mirror.into());
+        if exists {
+            self.mirrors.insert(mirror.clone());
+            self.add_to_hash(&object);
+        } else {
+            self.mirrors.remove(mirror);
+            self.remove_from_hash(&object);
+        }
+        true
+    }
+
     pub(crate) fn bootstrap(&mut self, cluster: Cluster, last_member: MemberId) {
         let cluster = BootstrappedCluster {
             cluster,

@@ -41,6 +41,7 @@ impl State {
         let confined = self.guards.confined().clone().into_iter();
         let drains = self.retained_drains.clone().into_values();
         let creators = self.creators.tokens.clone().into_iter();
+        let mirrors = self.mirrors.clone().into_iter();
         let (roles, tokens) = self.access.clone().into_parts();
         cluster
             .into_iter()
@@ -70,6 +71,7 @@ impl State {
             .chain(confined.map(|(scope, it)| ObjectV1::guard_faults(&scope, &it.faults)))
             .chain(drains.map(|drain| ObjectV1::from(&drain)))
             .chain(self.uses_xds.then_some(ObjectV1::XdsUse))
+            .chain(mirrors.map(|mirror| ObjectV1::MirrorUse((&mirror).into())))
             .chain(self.wall_ms().map(ObjectV1::WallTime))
             .chain(self.keys.clone().into_objects())
     }
@@ -104,6 +106,7 @@ impl State {
             + self.queries.count()
             + self.quotas.all().len()
             + usize::from(self.uses_xds)
+            + self.mirrors.len()
             + usize::from(self.wall_ms > 0)
             + self.keys.object_count()
     }
@@ -165,6 +168,7 @@ impl State {
             Object::Query(query) => self.restore_query(query),
             Object::Quota(pattern, limits) => self.restore_quota(&pattern, limits),
             Object::XdsUse => self.feature_level >= FeatureLevel::TRAFFIC && self.record_xds_use(),
+            Object::MirrorUse(it) => self.feature_level >= FeatureLevel::TRAFFIC && self.record_mirror(&it, true),
             Object::Keys(object) => self.restore_key_object(object),
             Object::Deadlines(check, deadlines) => self.restore_deadlines(&check, deadlines),
             Object::Lease(record) => self.bootstrapped.is_some() && self.restore_lease(record),

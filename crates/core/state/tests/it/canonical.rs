@@ -58,7 +58,6 @@ pub(crate) fn hash(naive: &Naive) -> StateHash {
         .chain(naive.guards.iter().map(guard))
         .chain(naive.guards.iter().filter_map(guard_token))
         .chain(naive.guards.iter().filter_map(guard_faults))
-        .chain(holders(naive))
         .chain(naive.probers.iter().map(|(revision, members)| {
             let bytes = Canonical::of(12).number(revision.get()).number(members.len() as u64);
             members.iter().fold(bytes, |bytes, member| bytes.number(member.get()))
@@ -252,21 +251,6 @@ fn guard_faults(current: &NaiveGuard) -> Option<Canonical> {
         bytes = bytes.number(crate::samples::LEADERSHIP.term.get()).number(0_u64);
     }
     (!current.faults.is_empty()).then_some(bytes)
-}
-
-fn holders(naive: &Naive) -> impl Iterator<Item = Canonical> {
-    let term = crate::samples::LEADERSHIP.term.get();
-    let adopters = naive
-        .leases
-        .iter()
-        .filter_map(|it| Some(vec![1, it.lease.id.get(), it.adopter?.get()]));
-    let revocations = naive
-        .revocations
-        .iter()
-        .map(move |(id, at_ms)| vec![2, id.get(), *at_ms, term]);
-    adopters
-        .chain(revocations)
-        .map(|numbers: Vec<u64>| numbers.into_iter().fold(Canonical::of(33), Canonical::number))
 }
 
 fn guard_token(current: &NaiveGuard) -> Option<Canonical> {

@@ -51,8 +51,6 @@ pub(crate) struct Naive {
     pub(crate) tokens: Vec<Token>,
     /// The tokens that could save snapshots when the cluster reached level 3.
     pub(crate) backup_tokens: Vec<TokenId>,
-    /// The revoked tokens, each with the log time.
-    pub(crate) revocations: Vec<(TokenId, u64)>,
 }
 
 #[derive(Debug)]
@@ -66,7 +64,6 @@ pub(crate) struct NaiveLease {
     /// The `register` patterns of its grantor; empty if they are not recorded.
     pub(crate) patterns: Vec<ServicePattern>,
     pub(crate) is_unguarded: bool,
-    pub(crate) adopter: Option<TokenId>,
     /// The roles of its token at the grant.
     pub(crate) team: Vec<String>,
     pub(crate) token: Option<TokenId>,
@@ -144,7 +141,6 @@ impl Naive {
             roles: vec![],
             tokens: vec![],
             backup_tokens: vec![],
-            revocations: vec![],
         }
     }
 
@@ -185,6 +181,7 @@ impl Naive {
             | Command::Consul(_)
             | Command::WriteCopies(_)
             | Command::EndLeases(_)
+            | Command::FailDeniedChecks(..)
             | Command::SetRoleIf(..)
             | Command::RecordUse(_)
             | Command::SetQuota(..)
@@ -225,7 +222,7 @@ impl Naive {
             Command::SetServiceSettings {
                 service, patch, reset, ..
             } => self.set_settings(service, patch, *reset),
-            Command::LapseLeases { by, leases, .. } => self.lapse(now, *by, leases),
+            Command::LapseLeases { by, leases } => self.lapse(now, *by, leases),
             Command::ReviveLeases { by, leases } => self.revive(now, *by, leases),
             Command::PassTime => self.pass_time(now),
             Command::RaiseGuard { scope, lasts } => self.raise_by_operator(now, scope, *lasts),
@@ -330,6 +327,7 @@ fn required_level(command: &Command) -> u8 {
         | Command::RaiseGuard { .. }
         | Command::DropGuard { .. }
         | Command::EndLeases(_)
+        | Command::FailDeniedChecks(..)
         | Command::RecordUse(_)
         | Command::SetRoleIf(..)
         | Command::SetProbers { .. }
