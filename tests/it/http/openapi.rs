@@ -6,7 +6,9 @@ use serde_json::Value;
 use super::client::HttpApi;
 
 /// Fields that a route sets itself, or whose own fields are its parameters.
-const IMPLIED: [(&str, &str); 11] = [
+const IMPLIED: [(&str, &str); 13] = [
+    ("/watch", "mirrorId"),
+    ("/watch", "formerMirrorId"),
     ("/watch", "subscriptionId"),
     ("/watch", "filter"),
     ("/pick", "among"),
@@ -95,6 +97,9 @@ async fn description_has_all_parameters_that_routes_accept() {
         }
     }
     assert_eq!(missing, [""; 0]);
+    for name in ["mirrorId", "former_mirror_id"] {
+        assert_eq!(http.get(&format!("/v1/watch?{name}=7")).await.status, 400);
+    }
     assert!(has_parameter(&paths["/v1/watch"]["get"], "Last-Event-ID"));
     // Generated clients write an empty object as `true` in a query, and a missing body as `null`.
     http.send("PUT", "/v1/guards?cluster=true", "null").await.ok();
