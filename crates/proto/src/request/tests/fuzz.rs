@@ -134,7 +134,7 @@ fn damaged_read_requests_do_not_panic() {
 #[test]
 fn damaged_lease_requests_do_not_panic() {
     fuzz::<_, pb::GrantLeaseRequest>("GrantLeaseRequest", grant());
-    let secrets = grant().prop_map(|it| crate::request::LeaseSecret::new(it.owner, b"seed"));
+    let secrets = grant().prop_map(|it| LeaseSecret::new(it.owner, b"seed"));
     fuzz::<_, pb::ReportDenialRequest>("ReportDenialRequest", secrets);
     fuzz::<_, pb::RevokeLeaseRequest>("RevokeLeaseRequest", id().prop_map(|id| RevokeLease { id }));
     let gets = (id(), strategies::consistency()).prop_map(|(id, consistency)| GetLease { id, consistency });
