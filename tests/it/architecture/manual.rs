@@ -110,10 +110,11 @@ async fn parse(command: &Command) -> Finished {
         words.push("--help".to_owned());
     }
     let has = |name: &str| words.iter().any(|word| word == name);
-    // Some commands start processes or write files, and a code span may contain only the beginning of a command. With
+    // Some commands wait, start processes or write files, and a code span may contain only the beginning of a command. With
     // `--help` at the end, the program parses all arguments before it, and executes nothing.
     let has_effect = [
         "agent",
+        "can-stop",
         "--exec",
         "dev",
         "bench",
