@@ -17,7 +17,7 @@ use super::{
     promoter::{CHANGE_TIMEOUT, is_new_problem},
 };
 use crate::{TaskPolicy, Tasks};
-use decision::{SpareStep, decide};
+use decision::{PendingExchange, SpareStep, decide};
 use history::History;
 
 /// The interval between observations.
@@ -28,6 +28,8 @@ struct Spares {
     membership: Membership,
     replace_after: Duration,
     history: History,
+    /// The decision of the previous step.
+    pending: Option<PendingExchange>,
     replacements: Counter,
 }
 
@@ -41,6 +43,7 @@ pub(super) fn start(membership: Membership, replace_after: Duration, tasks: &Tas
         membership,
         replace_after,
         history: History::default(),
+        pending: None,
     };
     tasks.spawn("spares", TaskPolicy::Essential, spares.run());
 }
@@ -80,6 +83,7 @@ impl Spares {
 
     async fn step(&mut self) -> Result<(), String> {
         let (consensus, now) = (&self.membership.consensus, self.membership.clock.now());
+        let previous = self.pending.take();
         // Observations continue while an operator's change holds the lock.
         let lock = self.membership.change_lock.try_lock();
         let status = consensus.status();
@@ -102,7 +106,14 @@ impl Spares {
         match step {
             None => Ok(()),
             Some(SpareStep::Blocked(problem)) => Err(problem),
-            Some(SpareStep::Exchange(exchange)) => self.exchange(exchange, &status).await,
+            Some(SpareStep::Exchange(exchange)) => {
+                let pending = PendingExchange::new(exchange, previous, now);
+                if pending.is_confirmed(&status, now) {
+                    return self.exchange(exchange, &status).await;
+                }
+                self.pending = Some(pending);
+                Ok(())
+            }
         }
     }
 

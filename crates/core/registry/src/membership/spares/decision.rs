@@ -2,7 +2,7 @@
 
 use std::{cmp::Reverse, collections::BTreeMap, time::Duration};
 
-use quorate_consensus::{Exchange, Member, MemberHealth, TargetRole};
+use quorate_consensus::{Exchange, Member, MemberHealth, Status, TargetRole};
 use quorate_model::MemberId;
 use quorate_state::applied_entry::ExchangeCause;
 
@@ -34,6 +34,31 @@ pub(super) enum SpareStep {
     Exchange(Exchange),
     /// A replacement is due, and no spare is ready.
     Blocked(String),
+}
+
+/// An exchange that waits for a response of its spare: a member counts as responding for a while after its death.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct PendingExchange {
+    exchange: Exchange,
+    decided_at: Duration,
+}
+
+impl PendingExchange {
+    /// Keeps the time of the `previous` decision if that was the same.
+    pub(super) fn new(exchange: Exchange, previous: Option<Self>, now: Duration) -> Self {
+        let decided_at = previous
+            .filter(|it| it.exchange == exchange)
+            .map_or(now, |it| it.decided_at);
+        Self { exchange, decided_at }
+    }
+
+    /// Whether the spare has responded to a message that was sent after the decision.
+    pub(super) fn is_confirmed(self, status: &Status, now: Duration) -> bool {
+        let spare = status.members.iter().find(|it| it.id == self.exchange.spare);
+        spare
+            .and_then(|it| it.last_heard)
+            .is_some_and(|age| age < now.saturating_sub(self.decided_at))
+    }
 }
 
 /// Returns the next action for a membership that is not joint.

@@ -188,3 +188,25 @@ fn spread_is_restored_once_for_a_zone_that_keeps_failing() {
     leader.now += LOSSES_KEPT_FOR;
     leader.check("Va Vb Sc Va", 1, "Spread: 4 to 3");
 }
+
+#[test]
+fn exchange_needs_a_response_of_the_spare_after_the_decision() {
+    let (mut status, _) = cluster("Va Vb Sc Va Sc");
+    let to = |spare| Exchange {
+        voter: id(4),
+        spare: id(spare),
+        cause: ExchangeCause::Spread,
+    };
+    let first = PendingExchange::new(to(3), None, AFTER);
+    assert!(!first.is_confirmed(&status, AFTER));
+    let now = AFTER + CHECK_INTERVAL;
+    for (spare, age, expected) in [
+        (3, CHECK_INTERVAL, false),
+        (3, CHECK_INTERVAL / 2, true),
+        (5, Duration::ZERO, false),
+    ] {
+        status.members[2].last_heard = Some(age);
+        let pending = PendingExchange::new(to(spare), Some(first), now);
+        assert_eq!(pending.is_confirmed(&status, now), expected, "{spare}, {age:?}");
+    }
+}
