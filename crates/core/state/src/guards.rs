@@ -95,6 +95,8 @@ enum Part {
     Token(TeamToken),
     /// The lapsed ones of a cohort. Not in a service.
     Cohort(Arc<Cohort>),
+    /// The same, ordered by the time of the lapse.
+    Lapsed(LogTime, Arc<Cohort>),
 }
 
 /// The guards that affect the instances of one service. Immutable and cheap to clone.
@@ -305,9 +307,12 @@ impl Guards {
     /// The team that has more than half of the lapses that count in a scope, and the first of its tokens with some.
     pub(crate) fn majority(&self, scope: &GuardScope) -> Option<TeamToken> {
         let all = self.tally(scope).counted;
-        self.counted_in(scope).find_map(|(part, _)| match part {
+        let mut parts = self
+            .counted_in(scope)
+            .take_while(|(part, _)| !matches!(part, Part::Cohort(_)));
+        parts.find_map(|(part, _)| match part {
             Part::Token(token) => (2 * self.tally_of(scope, Some(&token.team)).counted > all).then(|| token.clone()),
-            Part::Whole | Part::WithToken | Part::Team(_) | Part::Cohort(_) => None,
+            Part::Whole | Part::WithToken | Part::Team(_) | Part::Cohort(_) | Part::Lapsed(..) => None,
         })
     }
 
@@ -464,6 +469,7 @@ impl Guards {
         }
         if let Some(lapse) = instance.lapse().filter(|_| !matches!(scope, GuardScope::Service(_))) {
             let cohort = Arc::new(Cohort::of(lapse, token.map(|it| &it.team)));
+            self.change_tally(&(scope.clone(), Part::Lapsed(lapse.at, Arc::clone(&cohort))), &change);
             self.change_tally(&(scope.clone(), Part::Cohort(cohort)), &change);
         }
         self.change_tally(&(scope, Part::Whole), change);

@@ -47,6 +47,7 @@ pub struct KeyStore {
     skipped: Gaps,
     /// Whether the rules of [`FeatureLevel::UNDO`](quorate_model::FeatureLevel::UNDO) apply.
     isolates_prefixes: bool,
+    teams: eviction::CachedTeams,
     /// When ephemeral keys of the default namespace were last deleted.
     marks: OrdMap<Key, Revision>,
     /// By key and revision, each with the revision that replaced it.

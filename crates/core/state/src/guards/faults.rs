@@ -15,6 +15,9 @@ const FAULTS_MAX: usize = 32;
 /// The changes of the leader that a network fault records. After so many, it covers all later lapses.
 const RESUMPTIONS_MAX: usize = 8;
 
+/// The recent cohorts that the detection examines for each entry. With more, it uses the tallies of the teams.
+const COHORTS_MAX: usize = 1_024;
+
 /// A mass lapse.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Fault {
@@ -172,7 +175,10 @@ impl Guards {
             covered: vec![0; faults.len()],
             suspect: 0,
         };
-        for (cohort, size) in self.recent_cohorts(scope, guard.raised_at) {
+        for (cohort, size) in self
+            .recent_cohorts(scope, guard.raised_at)
+            .filter(|(_, size)| *size > 0)
+        {
             confinement.count(cohort, |count| *count += size);
         }
         self.deadlines.remove(&(guard.drops_at, scope.clone()));
@@ -218,18 +224,27 @@ impl Guards {
         }
     }
 
-    /// The counted lapses that are recent at a time, with their numbers. None in a service.
-    fn recent_cohorts(&self, scope: &GuardScope, at: LogTime) -> Vec<(&Cohort, usize)> {
+    /// The cohorts that are recent at a time, with the numbers of their counted lapses. None in a service.
+    fn recent_cohorts<'a>(&'a self, scope: &'a GuardScope, at: LogTime) -> impl Iterator<Item = (&'a Cohort, usize)> {
         let first = Part::Cohort(Arc::new(Cohort {
             recent_until: at.plus_ms(1),
             ..Cohort::default()
         }));
         let tallies = self.tallies.range((scope.clone(), first)..);
-        let cohorts = tallies.map_while(|((other, part), tally)| match part {
+        tallies.map_while(move |((other, part), tally)| match part {
             Part::Cohort(cohort) => (other == scope).then_some((&**cohort, tally.counted)),
-            Part::Whole | Part::WithToken | Part::Team(_) | Part::Token(_) => None,
+            Part::Whole | Part::WithToken | Part::Team(_) | Part::Token(_) | Part::Lapsed(..) => None,
+        })
+    }
+
+    /// The cohorts with counted lapses at `now`.
+    fn current_cohorts<'a>(&'a self, scope: &'a GuardScope, now: LogTime) -> impl Iterator<Item = &'a Cohort> {
+        let tallies = self.tallies.range((scope.clone(), Part::Lapsed(now, Arc::default()))..);
+        let cohorts = tallies.map_while(move |((other, part), tally)| match part {
+            Part::Lapsed(at, cohort) => (other == scope && *at == now).then_some((&**cohort, tally.counted)),
+            Part::Whole | Part::WithToken | Part::Team(_) | Part::Token(_) | Part::Cohort(_) => None,
         });
-        cohorts.filter(|(_, size)| *size > 0).collect()
+        cohorts.filter_map(|(cohort, size)| (size > 0).then_some(cohort))
     }
 
     fn leased_without<'a>(&self, scope: &GuardScope, teams: impl Iterator<Item = &'a Team>) -> usize {
@@ -244,7 +259,7 @@ impl Guards {
         if !self.faults(scope).iter().any(is_outdated) {
             return None;
         }
-        let has_lapse_now = self.recent_cohorts(scope, now).iter().any(|(it, _)| it.at == now);
+        let has_lapse_now = self.current_cohorts(scope, now).next().is_some();
         let mut faults = self.faults(scope).to_vec();
         for fault in &mut faults {
             if is_outdated(fault) {
@@ -263,7 +278,7 @@ impl Guards {
             return false;
         };
         let start = LogTime::from_ms(now.as_ms().saturating_sub(ttl_ms).saturating_sub(1));
-        let mut earlier = self.recent_cohorts(scope, start);
+        let mut earlier: Vec<_> = self.recent_cohorts(scope, start).take(2 * COHORTS_MAX).collect();
         earlier.retain(|(it, _)| it.recent_until <= now && fault.covers(it));
         later.map(|(_, size)| *size).sum::<usize>() <= 2 * earlier.iter().map(|(_, size)| *size).sum::<usize>()
     }
@@ -273,9 +288,7 @@ impl Guards {
         if let Some((kind, true)) = self.network_fault(scope, now, faults) {
             Fault::record(faults, kind, now, term);
         }
-        let cohorts = self.recent_cohorts(scope, now);
-        let current = cohorts.iter().filter(|(it, _)| it.at == now);
-        let teams: BTreeSet<&Team> = current.map(|(it, _)| &it.team).collect();
+        let teams: BTreeSet<&Team> = self.current_cohorts(scope, now).map(|it| &it.team).collect();
         for team in teams {
             if self.tally_of(scope, Some(team)).indicates_fault() {
                 Fault::record(faults, FaultKind::Team(team.clone()), now, term);
@@ -286,13 +299,28 @@ impl Guards {
     /// The network fault that would explain the lapses at `now`, and whether it meets the trigger. Ignores the lapses
     /// that continue the fault of a team. Those of a known network fault count, but start no new one.
     pub(crate) fn network_fault(&self, scope: &GuardScope, now: LogTime, known: &[Fault]) -> Option<(FaultKind, bool)> {
-        let mut cohorts = self.recent_cohorts(scope, now);
+        let is_known = |cohort: &Cohort| known.iter().any(|it| it.team().is_none() && it.covers(cohort));
+        let mut cohorts: Vec<_> = self.recent_cohorts(scope, now).take(COHORTS_MAX + 1).collect();
+        if cohorts.len() > COHORTS_MAX {
+            let is_new = |cohort: &&Cohort| !is_known(cohort) && !known.iter().any(|it| it.precedes(cohort));
+            let from = self
+                .current_cohorts(scope, now)
+                .filter(is_new)
+                .map(Cohort::silent_from)
+                .min()?;
+            // All recent lapses count, except those of teams that had failed before.
+            let failed = known.iter().filter(|it| it.at < from).filter_map(Fault::team);
+            let rest = failed.fold(self.tally(scope), |rest, team| {
+                rest.without(self.tally_of(scope, Some(team)))
+            });
+            return Some((FaultKind::Network(from), rest.indicates_fault()));
+        }
+        cohorts.retain(|(_, size)| *size > 0);
         for fault in known {
             if self.continues(scope, now, fault, &cohorts) {
                 cohorts.retain(|(it, _)| !fault.precedes(it));
             }
         }
-        let is_known = |cohort: &Cohort| known.iter().any(|it| it.team().is_none() && it.covers(cohort));
         let current = cohorts.iter().filter(|(it, _)| it.at == now && !is_known(it));
         let from = current.map(|(it, _)| it.silent_from()).min()?;
         cohorts.retain(|(it, _)| it.at >= from);

@@ -2,7 +2,7 @@
 //!
 //! Names alone do not tell one team with many prefixes from many teams. Roles and quotas do, also across rotations of tokens.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::Arc};
 
 use bytes::Bytes;
 use quorate_model::{
@@ -25,8 +25,12 @@ const ROUND_FRACTION: usize = 64;
 /// Beginnings of paths, each with the roles that have a rule to write it. A group belongs to its longest beginning.
 ///
 /// Beginnings with the same roles form a team. One that only a quota names is a team, and so are all other groups together.
-#[derive(Debug, Default)]
+#[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct KeyTeams(BTreeMap<String, Vec<RoleName>>);
+
+/// The teams, from the first eviction until a role or a quota changes.
+#[derive(Debug, Clone, Default)]
+pub(super) struct CachedTeams(Option<Arc<KeyTeams>>);
 
 /// Selects the items that one transaction drops from a queue.
 #[derive(Debug)]
@@ -58,25 +62,51 @@ fn beginning(pattern: &KeyPattern) -> Option<String> {
 impl State {
     /// Drops versions and remembered deletions beyond their limits.
     pub(crate) fn enforce_history_limits(&mut self) {
-        let (store, mut teams) = (self.keys(), KeyTeams::default());
+        let store = self.keys();
         if store.deletions.len() <= DELETIONS_MAX && store.history_len <= HISTORY_LEN_MAX {
             return;
         }
-        if store.isolates_prefixes {
-            let quotas = self.all_quotas().filter_map(|(pattern, _)| beginning(pattern));
-            teams.0.extend(quotas.map(|path| (path, Vec::new())));
-            for role in self.access().roles() {
-                for path in role.key_patterns(KeyAction::Write).filter_map(beginning) {
-                    let roles = teams.0.entry(path).or_default();
-                    if roles.last() != Some(role.name()) {
-                        roles.push(role.name().clone());
-                    }
+        let teams = if store.isolates_prefixes {
+            self.key_teams()
+        } else {
+            Arc::default()
+        };
+        self.keys_mut().evict(&teams);
+    }
+
+    /// Must accompany each change of a role or a quota.
+    pub(crate) fn invalidate_key_teams(&mut self) {
+        self.keys_mut().teams.0 = None;
+    }
+
+    fn key_teams(&mut self) -> Arc<KeyTeams> {
+        if let Some(teams) = &self.keys().teams.0 {
+            return Arc::clone(teams);
+        }
+        let quotas = self.all_quotas().filter_map(|(pattern, _)| beginning(pattern));
+        let mut teams = KeyTeams(quotas.map(|path| (path, Vec::new())).collect());
+        for role in self.access().roles() {
+            for path in role.key_patterns(KeyAction::Write).filter_map(beginning) {
+                let roles = teams.0.entry(path).or_default();
+                if roles.last() != Some(role.name()) {
+                    roles.push(role.name().clone());
                 }
             }
         }
-        self.keys_mut().evict(&teams);
+        Arc::clone(self.keys_mut().teams.0.insert(Arc::new(teams)))
     }
 }
+
+// === impl CachedTeams ===
+
+/// Equal states may differ in whether they have filled the cache.
+impl PartialEq for CachedTeams {
+    fn eq(&self, other: &Self) -> bool {
+        self.0.is_none() || other.0.is_none() || self.0 == other.0
+    }
+}
+
+impl Eq for CachedTeams {}
 
 // === impl KeyTeams ===
 
@@ -134,5 +164,24 @@ impl<'a> Eviction<'a> {
         let group = self.part.next_to_evict();
         self.last = Some((group.clone(), total));
         queue.get_from(group, 0).cloned()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_model::Role;
+
+    use super::*;
+
+    #[test]
+    fn teams_are_reused_until_a_role_changes() {
+        let mut state = State::new();
+        assert!(Arc::ptr_eq(&state.key_teams(), &state.key_teams()));
+        assert_eq!(state, State::new());
+        let rules = vec!["key-write default/app/*".parse().unwrap()];
+        state.put_role(Role::new("app".parse().unwrap(), rules).unwrap());
+        assert!(state.key_teams().0.contains_key("default/app/"));
+        state.remove_role(&"app".parse().unwrap());
+        assert!(state.key_teams().0.is_empty());
     }
 }

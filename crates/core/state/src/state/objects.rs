@@ -596,6 +596,7 @@ impl State {
     pub(crate) fn put_role(&mut self, role: Role) -> bool {
         self.add_to_hash(&ObjectV1::from(&role));
         let previous = self.access.put_role(role);
+        self.invalidate_key_teams();
         if let Some(previous) = &previous {
             self.remove_from_hash(&ObjectV1::from(previous));
         }
@@ -605,6 +606,7 @@ impl State {
     /// Deletes a role. Returns whether it existed.
     pub(crate) fn remove_role(&mut self, name: &RoleName) -> bool {
         let removed = self.access.remove_role(name);
+        self.invalidate_key_teams();
         if let Some(role) = &removed {
             self.remove_from_hash(&ObjectV1::from(role));
         }

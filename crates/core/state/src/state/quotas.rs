@@ -68,6 +68,7 @@ impl State {
             self.add_to_hash(&ObjectV1::quota(pattern, limits));
         }
         self.quotas.set(pattern, Quota { limits, usage });
+        self.invalidate_key_teams();
         let changed = before.is_none_or(|before| before.limits != limits);
         Ok(QuotaOutcome { changed, usage })
     }

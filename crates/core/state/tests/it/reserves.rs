@@ -592,3 +592,16 @@ fn due_changes_in_the_middle_of_the_burst_of_another_token_do_not_wait() {
     );
     assert_ne!(expiry(&node.state), before, "neither expired nor postponed by a guard");
 }
+
+#[test]
+fn countless_cohorts_of_a_failed_team_protect_no_single_death_and_hide_no_partition() {
+    let mut fleet = three_teams();
+    for (number, ttl_ms) in (40..1_100).zip(100_000..) {
+        add_with_ttl(&mut fleet, 4, "many", [number], ttl_ms);
+    }
+    fleet.lapse(200_000, 40..570);
+    fleet.lapse(200_000, 570..1_100);
+    fleet.lapse(220_000, [39]);
+    fleet.lapse(240_000, [0, 1, 2, 20, 21, 22, 30]);
+    assert_kept(&fleet, [0, 1, 2, 20, 21, 22, 30].into_iter().chain(40..1_100));
+}
