@@ -90,15 +90,20 @@ impl EventsArgs {
 
 /// Parses a time in the zone of this machine, to milliseconds since the Unix epoch.
 pub(super) fn time(text: &str) -> Result<u64, String> {
+    parse_time(text, false)
+}
+
+fn end_time(text: &str) -> Result<u64, String> {
+    parse_time(text, true)
+}
+
+fn parse_time(text: &str, is_end: bool) -> Result<u64, String> {
     if text.trim().parse::<u64>().is_ok_and(|number| number < UNIX_MS_MIN) {
         return Err("add a unit, as in 10m, or use a time such as 03:12, or @ before seconds since 1970".to_owned());
     }
     let now_ms = u64::try_from(Timestamp::now().as_millisecond()).unwrap_or(0);
-    time_text::parse(text, now_ms, &TimeZone::system()).map_err(|error| error.problem().to_owned())
-}
-
-fn end_time(text: &str) -> Result<u64, String> {
-    time(&time_text::end_of_day(text))
+    let parse = if is_end { time_text::parse_end } else { time_text::parse };
+    parse(text, now_ms, &TimeZone::system()).map_err(|error| error.problem().to_owned())
 }
 
 #[cfg(test)]

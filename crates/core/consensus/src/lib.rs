@@ -19,6 +19,7 @@ mod disk_reports;
 mod error;
 mod handle;
 mod health;
+mod late_commits;
 mod leader_contact;
 mod log_clock;
 mod log_loss_check;

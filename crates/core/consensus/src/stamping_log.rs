@@ -18,6 +18,7 @@ use crate::{
     causes::Cause,
     codec::Codec,
     health::Health,
+    late_commits::Uncommitted,
     leader_contact::LeaderContact,
     type_config::{Entry, LogId, TypeConfig, Vote},
     wall_clock::WallClock,
@@ -32,6 +33,7 @@ pub(crate) struct StampingLog {
     leader_contact: Arc<LeaderContact>,
     /// The term of the last entry that this process has appended; 0 before the first.
     last_term: u64,
+    uncommitted: Uncommitted,
 }
 
 impl StampingLog {
@@ -49,6 +51,7 @@ impl StampingLog {
             health: Arc::clone(health),
             leader_contact: Arc::clone(leader_contact),
             last_term: 0,
+            uncommitted: Uncommitted::default(),
         }
     }
 
@@ -68,10 +71,13 @@ impl StampingLog {
         }
     }
 
-    fn stamp(&mut self, entries: &mut [Entry]) {
+    fn is_stamping(&self) -> bool {
         // The level of the data directory is known before the log is applied again.
-        let stamps = self.log.log().feature_level() >= FeatureLevel::TIMELINE && self.is_proposer();
-        let wall_ms = stamps.then(|| self.clock.stamp());
+        self.log.log().feature_level() >= FeatureLevel::TIMELINE && self.is_proposer()
+    }
+
+    fn stamp(&mut self, entries: &mut [Entry]) {
+        let wall_ms = self.is_stamping().then(|| self.clock.stamp());
         for entry in entries {
             if let Some(wall_ms) = wall_ms {
                 entry.payload.wall_ms = wall_ms;
@@ -80,6 +86,7 @@ impl StampingLog {
                     EntryPayload::Blank => Some(self.election_cause()),
                     EntryPayload::Membership(_) => Some(self.health.causes.of_change()),
                 };
+                self.uncommitted.push(entry);
             }
             self.last_term = entry.log_id.leader_id.term;
         }
@@ -98,10 +105,16 @@ impl RaftLogStorage<TypeConfig> for StampingLog {
     }
 
     async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
+        if vote.leader_id.node_id != self.member_id {
+            self.uncommitted.clear();
+        }
         self.log.save_vote(vote).await
     }
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> io::Result<()> {
+        if let Some(last) = committed.filter(|_| self.is_stamping()) {
+            self.uncommitted.commit(last.index, &mut self.log, &self.clock).await;
+        }
         self.log.save_committed(committed).await
     }
 

@@ -10,6 +10,7 @@ use std::{
 };
 
 use quorate_model::Clock;
+use tokio::sync::Notify;
 
 /// A clock counts as right within this distance from the median. Readings of peers are late by the delay of a message.
 const SKEW_MS_MAX: i128 = 5_000;
@@ -23,6 +24,7 @@ pub(crate) struct WallClock {
     member_id: u64,
     clock: Arc<dyn Clock>,
     offsets: Mutex<Offsets>,
+    late_commit: Notify,
 }
 
 /// Wall-clock times minus the monotonic clock of this member, in milliseconds. They stay valid as time passes.
@@ -36,6 +38,8 @@ struct Offsets {
     applied_ms: Option<u64>,
     /// Whether the last stamp was corrected.
     is_corrected: bool,
+    /// The time of the oldest entry whose late commit is not recorded yet.
+    late_ms: Option<u64>,
 }
 
 impl WallClock {
@@ -44,6 +48,7 @@ impl WallClock {
             member_id,
             clock,
             offsets: Mutex::default(),
+            late_commit: Notify::new(),
         }
     }
 
@@ -71,6 +76,28 @@ impl WallClock {
         }
         offsets.applied_ms = wall_ms;
         offsets.applied = offsets.applied.max(wall_ms.map(|ms| self.offset_of(ms)));
+    }
+
+    pub(crate) fn has_other_voters(&self) -> bool {
+        self.lock().peers.values().any(|(votes, _)| *votes)
+    }
+
+    /// Records the time of an entry that this member has committed late.
+    pub(crate) fn note_late_commit(&self, wall_ms: u64) {
+        let late_ms = &mut self.lock().late_ms;
+        *late_ms = Some(late_ms.map_or(wall_ms, |ms| ms.min(wall_ms)));
+        self.late_commit.notify_one();
+    }
+
+    /// Waits for late commits, and returns the time of their oldest entry.
+    pub(crate) async fn take_late_commit(&self) -> u64 {
+        loop {
+            let late_ms = self.lock().late_ms.take();
+            if let Some(wall_ms) = late_ms {
+                return wall_ms;
+            }
+            self.late_commit.notified().await;
+        }
     }
 
     /// The clock of this member, without a correction.

@@ -29,13 +29,28 @@ pub fn parse(text: &str, now_ms: u64, zone: &TimeZone) -> Result<u64, InvalidVal
     }
 }
 
-/// Completes the text for the end of a period: a day without a time means its last millisecond.
-pub fn end_of_day(text: &str) -> String {
+/// As [`parse`], for the end of a period: a day, a minute or a second means its last millisecond.
+pub fn parse_end(text: &str, now_ms: u64, zone: &TimeZone) -> Result<u64, InvalidValue> {
     let lowercase = text.trim().to_ascii_lowercase();
-    match split_date(&lowercase, Date::ZERO) {
-        Some((_, "")) if lowercase.parse::<u64>().is_err() => format!("{lowercase} 23:59:59.999"),
-        Some(_) | None => text.to_owned(),
+    if matches!(split_date(&lowercase, Date::ZERO), Some((_, ""))) && lowercase.parse::<u64>().is_err() {
+        return parse(&format!("{lowercase} 23:59:59.999"), now_ms, zone);
     }
+    let after_hour = text.split_once(':').map_or("", |(_, rest)| rest).bytes();
+    let rest_ms = match after_hour
+        .take_while(|it| matches!(it, b'0'..=b'9' | b':' | b'.' | b','))
+        .count()
+    {
+        2 => 59_999,
+        5 => 999,
+        _ if lowercase.starts_with('@') => 999,
+        _ => 0,
+    };
+    parse(text, now_ms, zone).map(|ms| ms.saturating_add(rest_ms))
+}
+
+/// As [`parse_end`], in UTC.
+pub fn parse_end_utc(text: &str, now_ms: u64) -> Result<u64, InvalidValue> {
+    parse_end(text, now_ms, &TimeZone::UTC)
 }
 
 /// As [`parse`], in UTC.
@@ -174,11 +189,25 @@ mod tests {
             ("2026-01-05T03:12:00-05:00", "2026-01-05T08:12Z"),
             ("@1760000000", "2025-10-09T08:53:20Z"),
             ("2026-01-05 03:12:00 +0100", "2026-01-05T02:12Z"),
-            (end_of_day("Today").as_str(), "2026-07-10T21:59:59.999Z"),
-            (end_of_day("2026-01-05 03:12").as_str(), "2026-01-05T02:12Z"),
             ("1760000000123", "2025-10-09T08:53:20.123Z"),
         ] {
             assert_eq!(parse(text, ms(NOW), &berlin()), Ok(ms(expected)), "{text}");
+        }
+    }
+
+    #[test]
+    fn end_of_a_period_includes_the_named_day_minute_or_second() {
+        for (text, expected) in [
+            ("Today", "2026-07-10T21:59:59.999Z"),
+            ("12:00", "2026-07-10T10:00:59.999Z"),
+            ("2026-01-05 03:12", "2026-01-05T02:12:59.999Z"),
+            ("2026-01-05T03:12:05-05:00", "2026-01-05T08:12:05.999Z"),
+            ("03:12:05.250", "2026-07-10T01:12:05.250Z"),
+            ("@1760000000", "2025-10-09T08:53:20.999Z"),
+            ("1760000000000", "2025-10-09T08:53:20Z"),
+            ("10m", "2026-07-10T09:50Z"),
+        ] {
+            assert_eq!(parse_end(text, ms(NOW), &berlin()), Ok(ms(expected)), "{text}");
         }
     }
 

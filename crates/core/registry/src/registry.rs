@@ -27,7 +27,6 @@ use crate::{
     read::Reader,
     readiness::Readiness,
     route::Route,
-    timeline::fill,
     watches::{LoadTopics, TopicShares},
 };
 
@@ -175,7 +174,7 @@ impl Registry {
             lookups: Lookups::new(Arc::clone(&clock)),
             caller_lists: CallerListPermits::default(),
             timeline_scans: Arc::new(crate::FairQueue::with_reserve(crate::timeline::SCANS_MAX)),
-            timeline: timeline.inspect(|store| fill::start(store, &consensus, &tasks)),
+            timeline: crate::timeline::start(timeline, &consensus, &tasks),
             watch_streams: new_limit(CallerLimit::WatchStreams, consensus.hub().sessions_max()),
             renewals: new_limit(CallerLimit::Renewals, RENEWALS_MAX),
             watch_topics: TopicShares::new(new_limit(CallerLimit::WatchTopics, consensus.hub().topics_max())),

@@ -218,7 +218,7 @@ pub enum Command {
     FailDeniedChecks(LeaseId, Revision),
     /// Creates, replaces and removes copies of an origin. The outcome has an item for each change.
     WriteCopies(Box<CopyWrite>),
-    /// Records the clients that a restored cluster has to wait for.
+    /// Records the clients that a restored cluster has to wait for, or a late commit.
     RecordUse(crate::RecordedUse),
     /// Ends as many leases of a token as fit into one entry.
     EndLeases(crate::EndLeases),

@@ -155,7 +155,8 @@ words! {
         Quota = "quota",
         /// A role, a token, or the enforcement of access control.
         Access = "access",
-        /// The time has stepped back. The id of the event is the previous time, in milliseconds since the Unix epoch.
+        /// The time has stepped back, or commits were delayed. The id of the event is the previous time, or the start of
+        /// the delay, in milliseconds since the Unix epoch.
         Clock = "clock",
     }
 }
@@ -189,6 +190,8 @@ words! {
         Broken = "broken",
         /// A member became the leader.
         Elected = "elected",
+        /// Changes took effect later than their times say.
+        Delayed = "delayed",
     }
 }
 

@@ -1,16 +1,16 @@
 //! All members observe the same times, authors and causes.
 
-use std::sync::Mutex;
+use std::{sync::Mutex, time::Duration};
 
 use quorate_consensus::{Exchange, MembershipChange, MembershipError};
 use quorate_state::{
-    Sender, State,
+    Command, RecordedUse, Sender, State,
     applied_entry::{AppliedEntry, Author, EntryObserver, ExchangeCause, LeaderCause},
 };
 
-use crate::cluster::{Cluster, DEADLINE};
+use crate::cluster::{Cluster, DEADLINE, allocate};
 
-/// The entries that a member has applied, without their commands and changes.
+/// The entries that a member has applied, without their changes.
 #[derive(Debug, Default)]
 pub(crate) struct Observed(Mutex<Vec<AppliedEntry>>);
 
@@ -20,6 +20,7 @@ impl EntryObserver for Observed {
             revision: entry.revision,
             wall_ms: entry.wall_ms,
             author: entry.author,
+            command: entry.command,
             leader: entry.leader,
             members: entry.members,
             ..AppliedEntry::default()
@@ -104,5 +105,27 @@ async fn exchange_needs_the_judged_membership_and_has_its_cause_on_all_members()
         let roles: Vec<_> = change.after.iter().map(|it| (it.is_voter, it.is_spare)).collect();
         assert_eq!(roles, [(true, false), (false, true), (true, false)]);
         assert_eq!(change.exchange, Some(cause));
+    }
+}
+
+#[tokio::test]
+async fn commit_after_an_outage_is_recorded_with_the_time_of_its_entry() {
+    let mut cluster = Cluster::without_elections(2).await;
+    cluster.converge().await;
+    let disk = cluster.crash(2).await;
+    let (leader, outage) = (1.try_into().unwrap(), Duration::from_millis(2_200));
+    let write = cluster.node(1).propose(leader, allocate(77), outage);
+    let (written, ()) = tokio::join!(write, tokio::time::sleep(outage));
+    assert!(written.is_err(), "{written:?}");
+    cluster.restart(2, disk).await;
+    tokio::time::timeout(DEADLINE, cluster.node(1).record_late_commit())
+        .await
+        .unwrap();
+    cluster.converge().await;
+    for node in cluster.nodes.values() {
+        let entries = node.observed.0.lock().unwrap();
+        let [late, record] = entries.last_chunk::<2>().unwrap();
+        let expected = Command::RecordUse(RecordedUse::LateCommit(late.wall_ms.unwrap()));
+        assert_eq!(record.command, Some(expected));
     }
 }

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, ops::ControlFlow};
 
 use quorate_model::{InstanceId, PageRequest, Revision, ServiceKey, time_text::format_utc};
 use quorate_state::applied_entry::CLOCK_SKEW_MS_MAX;
-use quorate_timeline::{Category, Coverage, Event, Position, Record, Scan, Selection, Store, Target};
+use quorate_timeline::{Category, Coverage, Event, Kind, Position, Record, Scan, Selection, Store, Target};
 
 use super::list::preceding;
 use crate::Error;
@@ -74,6 +74,9 @@ impl Rewind<'_> {
             Moment::Revision(_) => self.earliest(),
         };
         earliest.check(moment)?;
+        if let Moment::TimeMs(at_ms) = moment {
+            self.check_delays(at_ms, earliest).await?;
+        }
         let mut revision = self.revision;
         let undo = |record: &Record, event: Event| {
             revision = preceding(record.revision);
@@ -95,6 +98,44 @@ impl Rewind<'_> {
         })
     }
 
+    /// Refuses a time at which an earlier change of the service may have been waiting for a quorum.
+    async fn check_delays(&self, at_ms: u64, earliest: Earliest) -> Result<(), Error> {
+        let mut scan = Scan::new(Selection::Clock);
+        scan.range = earliest.step..Position::after(self.revision);
+        (scan.since_ms, scan.budget_bytes) = (at_ms.saturating_add(1), usize::MAX);
+        let (mut from_ms, mut until_ms) = (at_ms, None);
+        let visit = |_: Position, record: &Record, event: Event| {
+            let start_ms = event.id.and_then(|id| id.as_str().parse::<u64>().ok());
+            if let Some(start_ms) = start_ms.filter(|ms| event.kind == Kind::Delayed && *ms <= at_ms) {
+                (from_ms, until_ms) = (from_ms.min(start_ms), Some(record.at_ms));
+            }
+            ControlFlow::Continue(())
+        };
+        self.store.scan(&scan, visit).await;
+        let Some(until_ms) = until_ms else { return Ok(()) };
+        scan.selection = Selection::OnlyService(self.service.clone());
+        (scan.since_ms, scan.until_ms) = (from_ms, at_ms);
+        let mut has_change = false;
+        let visit = |_: Position, _: &Record, event: Event| {
+            has_change |= event.category == Category::Instance;
+            if has_change {
+                ControlFlow::Break(())
+            } else {
+                ControlFlow::Continue(())
+            }
+        };
+        let gaps = self.store.scan(&scan, visit).await.coverage.gaps;
+        if !has_change && earliest.at_ms <= from_ms && gaps.iter().all(|gap| gap.until_ms < from_ms) {
+            return Ok(());
+        }
+        let problem = format!(
+            "changes waited for a quorum at that time: use one before {} or from {} on, or a revision",
+            format_utc(from_ms),
+            format_utc(until_ms)
+        );
+        Err(Error::OutsideTimeline { problem })
+    }
+
     fn earliest(&self) -> Earliest {
         let mut earliest = Earliest {
             revision: Revision::ZERO,
@@ -113,6 +154,9 @@ impl Rewind<'_> {
         // The last step, and the latest time that has passed twice.
         let (mut last, mut repeated) = ((Position::MIN, 0), None::<(u64, Position)>);
         let visit = |position: Position, record: &Record, event: Event| {
+            if event.kind == Kind::Delayed {
+                return ControlFlow::Continue(());
+            }
             last = (position, record.at_ms);
             let from_ms = event.id.and_then(|id| id.as_str().parse::<u64>().ok());
             repeated = repeated.max(from_ms.filter(|ms| *ms <= self.now_ms).map(|ms| (ms, position)));

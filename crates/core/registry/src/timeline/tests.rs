@@ -417,3 +417,22 @@ async fn cause_on_a_node_is_only_for_readers_of_nodes() {
     assert_eq!(lines(&store, "read */*", query.clone()).await, full);
     assert_eq!(lines(&store, "register default/web", query).await, public);
 }
+
+#[tokio::test]
+async fn times_between_a_change_and_its_late_commit_are_refused_for_its_service_only() {
+    let store = store([(1, added("db", 1)), (2, added("api", 1)), (3, added("web", 1))]);
+    let (web, db, mut delay) = (service("web"), service("db"), step_from(2_000));
+    delay[0].kind = Kind::Delayed;
+    append(&store, 8_000, false, delay);
+    let refused = Err("before 1970-01-01T00:00:02.000Z or from 1970-01-01T00:00:08.000Z on");
+    for (at_ms, expected) in [
+        (1_999, Ok(0)),
+        (2_999, Ok(0)),
+        (3_000, refused),
+        (7_999, refused),
+        (8_000, Ok(1)),
+    ] {
+        expect_at(&rewind(&store, &web), at_ms, expected).await;
+    }
+    expect_at(&rewind(&store, &db), 5_000, Ok(1)).await;
+}

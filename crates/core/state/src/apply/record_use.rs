@@ -1,22 +1,25 @@
-//! `RecordUse`: records the clients that a restored cluster has to wait for.
+//! `RecordUse`: records the clients that a restored cluster has to wait for, and late commits.
 
 use quorate_model::{NamespaceName, SessionId};
 
 use crate::{Event, Outcome, State};
 
-/// A fact from the rosters of the members, which are not part of a snapshot.
+/// A fact that members have observed outside the replicated state.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum RecordedUse {
     /// The cluster has had an xDS client.
     Xds,
     /// Whether any roster has a record of this mirror. The limits of the rosters bound the number of mirrors.
     Mirror((SessionId, NamespaceName), bool),
+    /// Entries since this wall-clock time were committed late. It changes no state, and becomes an event.
+    LateCommit(u64),
 }
 
 pub(super) fn apply(state: &mut State, used: &RecordedUse) -> (Outcome, Vec<Event>) {
     match used {
-        RecordedUse::Xds => state.record_xds_use(),
-        RecordedUse::Mirror(mirror, exists) => state.record_mirror(mirror, *exists),
-    };
+        RecordedUse::Xds => _ = state.record_xds_use(),
+        RecordedUse::Mirror(mirror, exists) => _ = state.record_mirror(mirror, *exists),
+        RecordedUse::LateCommit(_) => {}
+    }
     (Outcome::UseRecorded, Vec::new())
 }

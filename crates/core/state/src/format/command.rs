@@ -134,6 +134,7 @@ pub(crate) enum CommandV1 {
     FailDeniedChecks(u64, u64),
     /// With whether the mirror exists.
     RecordMirrorUse(super::recorded_use::MirrorUseV1, bool),
+    RecordLateCommit(u64),
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -287,6 +288,7 @@ impl TryFrom<CommandV1> for Command {
             },
             CommandV1::RecordXdsUse => Self::RecordUse(crate::RecordedUse::Xds),
             CommandV1::RecordMirrorUse(mirror, exists) => mirror.into_command(exists)?,
+            CommandV1::RecordLateCommit(from_ms) => Self::RecordUse(crate::RecordedUse::LateCommit(from_ms)),
             CommandV1::PassTime => Self::PassTime,
             CommandV1::RaiseGuard { scope, lasts_ms } => parse_raise_guard(scope, lasts_ms)?,
             CommandV1::DropGuard { scope } => scope.try_into().map(|scope| Self::DropGuard { scope })?,

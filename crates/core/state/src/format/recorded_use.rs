@@ -36,6 +36,7 @@ impl From<&RecordedUse> for CommandV1 {
         match used {
             RecordedUse::Xds => Self::RecordXdsUse,
             RecordedUse::Mirror(mirror, exists) => Self::RecordMirrorUse(mirror.into(), *exists),
+            RecordedUse::LateCommit(from_ms) => Self::RecordLateCommit(*from_ms),
         }
     }
 }

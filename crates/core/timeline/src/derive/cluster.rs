@@ -2,7 +2,7 @@
 
 use quorate_model::{MemberId, MemberLabel, Token, time_text::format_utc};
 use quorate_state::{
-    Command, ConsulCommand,
+    Command, ConsulCommand, RecordedUse,
     applied_entry::{AppliedEntry, ExchangeCause, LeaderChange, MemberSummary, MembersChange},
 };
 
@@ -18,6 +18,16 @@ pub(super) fn add_events(entry: &AppliedEntry, events: &mut Vec<Event>) {
         events.push(Event {
             id: from_ms.to_string().parse().ok(),
             ..Event::new(Subject::Cluster, Category::Clock, Kind::Changed, text)
+        });
+    }
+    if let Some(Command::RecordUse(RecordedUse::LateCommit(from_ms))) = &entry.command {
+        let text = format!(
+            "changes since {} waited for a quorum, and may have taken effect only now",
+            format_utc(*from_ms)
+        );
+        events.push(Event {
+            id: from_ms.to_string().parse().ok(),
+            ..Event::new(Subject::Cluster, Category::Clock, Kind::Delayed, text)
         });
     }
     if entry.follows_restore {

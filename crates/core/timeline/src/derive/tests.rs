@@ -411,3 +411,12 @@ fn step_of_the_time_and_restore_are_events() {
         "settings started: the cluster was restored from a backup"
     );
 }
+
+#[test]
+fn late_commit_has_an_event_with_its_start() {
+    let command = Command::RecordUse(quorate_state::RecordedUse::LateCommit(2_000));
+    let text = "clock delayed: changes since 1970-01-01T00:00:02.000Z waited for a quorum, \
+                and may have taken effect only now";
+    let events = expect(&mut new_state(), &command, &[text]);
+    assert_eq!(events[0].id.as_ref().unwrap().as_str(), "2000");
+}

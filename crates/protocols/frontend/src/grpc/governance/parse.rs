@@ -4,7 +4,7 @@ use std::{str::FromStr, time::Duration};
 
 use quorate_model::{
     Address, InstanceId, InvalidValue, NamespaceName, PageRequest, Revision, ServiceKey, ServiceName,
-    time_text::{end_of_day, parse_utc},
+    time_text::{parse_end_utc, parse_utc},
 };
 use quorate_proto::{
     cluster as pb,
@@ -130,7 +130,7 @@ fn service(namespace_text: &str, name: &str) -> Result<ServiceKey, InvalidField>
 
 fn period(since: &str, until: &str, now_ms: u64) -> Result<(Option<u64>, u64), InvalidField> {
     let since_ms = time("since", since, now_ms)?;
-    let until_ms = time("until", &end_of_day(until), now_ms)?.unwrap_or(u64::MAX);
+    let until_ms = time("until", until, now_ms)?.unwrap_or(u64::MAX);
     if since_ms > Some(until_ms) {
         return Err(invalid("since", "it is later than until"));
     }
@@ -141,12 +141,13 @@ fn time(field: &str, text: &str, now_ms: u64) -> Result<Option<u64>, InvalidFiel
     if text.is_empty() {
         return Ok(None);
     }
+    let parse = if field == "until" { parse_end_utc } else { parse_utc };
     // In the query of a URL, the `+` of an offset stands for a space.
     let with_offset = || {
         let (local, offset) = text.rsplit_once(' ')?;
-        parse_utc(&format!("{local}+{offset}"), now_ms).ok()
+        parse(&format!("{local}+{offset}"), now_ms).ok()
     };
-    let at_ms = parse_utc(text, now_ms).or_else(|error| with_offset().ok_or(error));
+    let at_ms = parse(text, now_ms).or_else(|error| with_offset().ok_or(error));
     at_ms.map(Some).field(field)
 }
 
