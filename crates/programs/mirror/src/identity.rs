@@ -10,7 +10,11 @@ use serde::Deserialize;
 use tokio::time::{sleep, timeout};
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::{Error, Registry, Side, consul::Api, source::no_instances};
+use crate::{
+    Error, Registry, Side,
+    consul::{Api, ReaderNode},
+    source::no_instances,
+};
 
 /// How long a withdrawal waits for the source, which may be lost for good.
 const CONTACT_TIME: Duration = Duration::from_secs(5);
@@ -74,11 +78,18 @@ pub(crate) async fn read(
 }
 
 /// Tells the source that the copies with this id are gone. Returns false if it was not reached.
-pub(crate) async fn withdraw(source: Option<&Side>, namespace: &NamespaceName, id: Option<SessionId>) -> bool {
-    let client = match source.map(|side| &side.registry) {
-        Some(Registry::Quorate(client)) if id.is_some() => client.with_namespace(namespace.clone()),
-        Some(Registry::Consul(_)) => return true,
-        Some(Registry::Quorate(_)) | None => return false,
+pub(crate) async fn withdraw(source: Option<&Rc<Side>>, namespace: &NamespaceName, id: Option<SessionId>) -> bool {
+    let Some(source) = source else { return false };
+    let client = match &source.registry {
+        Registry::Quorate(client) if id.is_some() => client.with_namespace(namespace.clone()),
+        Registry::Quorate(_) => return false,
+        Registry::Consul(_) => {
+            let Ok(node) = ReaderNode::new(source, namespace, &Rc::default()) else {
+                return false;
+            };
+            let Some((node, id)) = node.zip(id) else { return true };
+            return node.remove(id).await.is_ok();
+        }
     };
     let mut watcher = client.watch_namespace(no_instances()).for_mirror(None, id).open();
     if !matches!(timeout(CONTACT_TIME, watcher.next()).await, Ok(Ok(_))) {

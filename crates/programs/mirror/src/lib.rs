@@ -65,7 +65,7 @@ pub async fn run(
 
 /// Removes all copies of the origin from the target, and tells the source. Fails if a mirror still renews them.
 pub async fn remove(source: Option<Side>, target: Side, options: Options) -> Result<(), Error> {
-    let (side, options) = (Rc::new(target), Rc::new(options));
+    let (source, side, options) = (source.map(Rc::new), Rc::new(target), Rc::new(options));
     for namespace in &options.namespaces {
         // An observer does not use its source.
         let claim = Claim::new(&side, &side, &options, namespace)?;

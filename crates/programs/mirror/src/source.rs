@@ -5,9 +5,10 @@ mod quorate;
 
 use std::rc::Rc;
 
+use quorate_client::WatchCheckpoint;
 use quorate_model::{ClusterId, NamespaceName, ServiceName};
 
-pub(crate) use self::quorate::{Checkpoint, no_instances};
+pub(crate) use self::quorate::no_instances;
 use self::{consul::ConsulSource, quorate::QuorateSource};
 use crate::{
     Error, Registry, Side,
@@ -17,6 +18,17 @@ use crate::{
 pub(crate) enum Source {
     Quorate(Box<QuorateSource>),
     Consul(ConsulSource),
+}
+
+/// Identifies the events up to a marker.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Checkpoint {
+    Watch {
+        generation: u64,
+        events: WatchCheckpoint,
+    },
+    /// The index of the services of Consul.
+    Index(u64),
 }
 
 /// The first event with instances is [`All`](Self::All).

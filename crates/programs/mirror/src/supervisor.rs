@@ -22,6 +22,7 @@ use tokio::{
 use crate::{
     Error, ErrorKind, Registry,
     claim::Claim,
+    consul::ReaderNode,
     copy::Format,
     identity::{self, Identity},
     listener::Status,
@@ -210,12 +211,24 @@ impl<'a> Context<'a> {
             self.check_distinct(source_id, listing.header.as_ref().map(|it| it.cluster_id))?;
             let (options, slots) = (Rc::clone(options), Rc::clone(&self.slots));
             Box::pin(self.identify_target()).await?;
+            let node = ReaderNode::new(from, namespace, &self.identity)?;
+            if let Some(node) = &node {
+                // Before the first read, so that a write that does not wait for this node is part of that read.
+                Box::pin(node.acknowledge(0)).await?;
+            }
             let mut source = starting.take().expect("it was set above");
             if let Some(source) = source.quorate() {
                 source.set_identity(&self.identity);
             }
             worker
-                .insert(Worker::new(source, target, listing, options, slots, self.status))
+                .insert(Worker::new(
+                    (source, node),
+                    target,
+                    listing,
+                    options,
+                    slots,
+                    self.status,
+                ))
                 .run()
                 .await;
             Ok::<(), Error>(())
@@ -322,7 +335,7 @@ impl<'a> Context<'a> {
         let id = self.earlier_ids.borrow().last().copied();
         if id.is_some()
             && self.status.is_current.get()
-            && identity::withdraw(Some(&*self.claim.from), &self.status.namespace, id).await
+            && identity::withdraw(Some(&self.claim.from), &self.status.namespace, id).await
         {
             self.earlier_ids.borrow_mut().pop();
         }
@@ -330,7 +343,7 @@ impl<'a> Context<'a> {
 
     async fn identify_target(&self) -> Result<(), Error> {
         let Claim { from, to, options, .. } = &*self.claim;
-        if matches!(from.registry, Registry::Quorate(_)) {
+        if !matches!(&from.registry, Registry::Consul(it) if it.included_origin.is_none()) {
             let current = identity::read(to, &options.origin.name, &self.status.namespace).await?;
             let former = self.identity.get().current;
             if current.is_some() && current != former {

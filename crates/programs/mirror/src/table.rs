@@ -419,6 +419,12 @@ impl Table {
         self.of_service(service).next().is_some()
     }
 
+    /// Whether an outdated copy waits for a write.
+    pub(crate) fn has_outdated(&self) -> bool {
+        let keys = self.dirty.difference(&self.withheld);
+        keys.filter_map(|key| self.entries.get(key)).any(|it| it.is_outdated)
+    }
+
     pub(crate) fn is_dirty(&self) -> bool {
         !self.dirty.is_empty()
     }

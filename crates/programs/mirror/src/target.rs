@@ -9,7 +9,7 @@ use tokio::task::yield_now;
 use crate::{
     Error, Registry, Side,
     claim::Claim,
-    consul::ConsulTarget,
+    consul::{ConsulTarget, Readers},
     copy::{Key, spec_hash},
     large,
     table::{Change, Outcome},
@@ -56,7 +56,7 @@ pub(crate) enum Probe {
 /// The result of a write.
 #[derive(Default)]
 pub(crate) struct Written {
-    /// The outcomes of the first changes. After an error, those of the others are unknown.
+    /// The outcomes of the first changes. After an error or an interruption, those of the others are unknown.
     pub(crate) outcomes: Vec<Outcome>,
     pub(crate) header: Option<Header>,
     pub(crate) error: Option<Error>,
@@ -122,6 +122,14 @@ impl Target {
         }
     }
 
+    /// The mirrors that copy these copies again.
+    pub(crate) async fn readers(&self) -> Result<Readers, Error> {
+        match self {
+            Self::Quorate(_) => Ok(Readers::default()),
+            Self::Consul(target) => target.readers().await,
+        }
+    }
+
     /// Writes the changes in their order, until the first error.
     pub(crate) async fn write(&self, changes: &[Change]) -> Written {
         let mut written = Written::default();
@@ -130,6 +138,13 @@ impl Target {
             Self::Consul(target) => target.write(changes, &mut written.outcomes).await.err(),
         };
         written
+    }
+
+    /// Ends a write to Consul early. It needs a request for each copy, and so can take minutes.
+    pub(crate) fn set_interrupted(&self, is_interrupted: bool) {
+        if let Self::Consul(target) = self {
+            target.is_interrupted.set(is_interrupted);
+        }
     }
 
     /// Copies in Consul have no leases.

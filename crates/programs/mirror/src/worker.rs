@@ -1,6 +1,7 @@
 //! The loop of one namespace. It never waits for a request: writes, lists, renewals and barriers run as jobs, while the
 //! events of the source change the table.
 
+mod relay;
 mod repair;
 mod report;
 
@@ -20,12 +21,14 @@ use tokio::{
 };
 
 use self::{
+    relay::Relay,
     repair::{PROBE_INTERVAL, Repair},
     report::{Report, State},
 };
 use crate::{
     Error, Options,
     acks::{Acks, Barrier, Hold},
+    consul::{ReaderNode, Readers},
     listener::Status,
     source::{Checkpoint, Event, Source},
     table::{Change, Outcome, Table},
@@ -68,6 +71,7 @@ pub(crate) struct Worker<'a> {
     renewal: Schedule,
     probe: Schedule,
     repair: Repair,
+    relay: Relay,
     /// The number of the last complete write. A failed write is repeated under its number.
     completed: u64,
     /// The markers that wait for a write: at most one for the running write, and one for the next.
@@ -114,6 +118,8 @@ enum Done {
     /// Also has the number of written copies at its start.
     Probe(Result<Probe, Error>, usize),
     Barrier(ServiceName, Result<bool, Error>),
+    Relayed(Result<(), Error>),
+    Readers(Result<Readers, Error>),
 }
 
 // === impl Schedule ===
@@ -149,7 +155,7 @@ impl Schedule {
 
 impl<'a> Worker<'a> {
     pub(crate) fn new(
-        source: Source,
+        (source, reader_node): (Source, Option<ReaderNode>),
         target: Target,
         listing: Listing,
         options: Rc<Options>,
@@ -170,6 +176,7 @@ impl<'a> Worker<'a> {
             renewal: Schedule::after(Duration::ZERO),
             probe: Schedule::after(PROBE_INTERVAL),
             repair: Repair::new(),
+            relay: Relay::new(),
             completed: 0,
             markers: VecDeque::new(),
             acks: Acks::new(),
@@ -182,6 +189,7 @@ impl<'a> Worker<'a> {
             current_at: None,
             is_renewed: false,
         };
+        worker.relay.node = reader_node.map(Rc::new);
         // The last writes of the previous process may not have propagated.
         for (service, _) in listing.copies.keys() {
             worker.await_propagation(service, 0);
@@ -278,6 +286,7 @@ impl<'a> Worker<'a> {
             return;
         }
         let (target, changes) = (Rc::clone(&self.target), self.table.take_changes());
+        target.set_interrupted(false);
         let job = async move {
             let written = target.write(&changes).await;
             Done::Write(changes, written)
@@ -301,7 +310,7 @@ impl<'a> Worker<'a> {
     }
 
     fn await_propagation(&mut self, service: &ServiceName, write: u64) {
-        if self.header.is_some() && self.source.quorate().is_some() {
+        if self.header.is_some() && (self.source.quorate().is_some() || self.relay.node.is_some()) {
             // A repair may repeat the removal for any marker.
             let write = if self.repair.is_complete() { write } else { 0 };
             self.acks.add_write(service, write);
@@ -310,16 +319,11 @@ impl<'a> Worker<'a> {
     }
 
     fn acknowledge(&mut self) {
-        if !self.repair.is_complete() {
+        if !self.repair.is_complete() || self.table.withheld() > 0 {
             return;
         }
-        let Some(source) = self.source.quorate() else { return };
-        if self.table.withheld() > 0 {
-            return;
-        }
-        if let Some(checkpoint) = self.acks.take_checkpoint() {
-            source.acknowledge(checkpoint);
-        }
+        self.relay.latest = self.acks.take_checkpoint().or(self.relay.latest);
+        self.relay_checkpoint();
         let Some(newest) = &self.header else { return };
         while let Some((service, header)) = self.acks.start_barrier(newest) {
             let (target, slots) = (Rc::clone(&self.target), Rc::clone(&self.slots));
@@ -385,6 +389,8 @@ impl<'a> Worker<'a> {
             }
             Done::Probe(result, writes) => self.finish_probe(result, writes),
             Done::Barrier(service, result) => self.finish_barrier(&service, &result),
+            Done::Relayed(result) => self.finish_relay(result.err(), TICK),
+            Done::Readers(result) => self.finish_readers(result),
         }
     }
 
@@ -427,8 +433,9 @@ impl<'a> Worker<'a> {
         self.status
             .failures
             .update(|count| count + usize::from(result.is_err()));
+        let hold = self.acks.finish_barrier(service, barrier);
         let Some(source) = self.source.quorate() else { return };
-        if self.acks.finish_barrier(service, barrier) == Hold::Release {
+        if hold == Hold::Release {
             source.release(service);
             self.optional.remove(service);
         } else if source.hold(service) {

@@ -172,3 +172,42 @@ async fn drain_names_the_stopped_one_of_two_mirrors_to_consuls_with_equal_histor
     let output = cluster.run(&drain).await.exited_with(4).stdout;
     assert!(output.contains("is stopped or disconnected"), "{output}");
 }
+
+#[tokio::test]
+#[ignore = "long: mirrors"]
+async fn drain_waits_for_a_mirror_that_includes_the_origin_until_its_copies_are_removed() {
+    let Some(binary) = consul::find_consul() else {
+        return skip("QUORATE_TEST_CONSUL is not the path of Consul 1.8.7");
+    };
+    let (source, target) = (consul::start(1, "").await, consul::start(1, "").await);
+    let host = Loopback::claim();
+    let remote = host.port(8_500);
+    let _consul = consul::comparison::start_consul(&binary, remote.ip(), source.files()).await;
+    super::register(&source.client(), "web/1", 80).await;
+    super::register(&source.client(), "web/2", 81).await;
+    let line = format!(
+        "mirror run east --to=consul://{remote} --endpoints={}",
+        address(&source)
+    );
+    let writer = start(&source, "writer", &line, 2).await;
+    let from = format!("--from=consul://{remote}");
+    let include = "--include-origin=east";
+    let line = format!("mirror run east {from} {include} --endpoints={}", address(&target));
+    let reader = start(&target, "reader", &line, 2).await;
+    let drain = |id, timeout| ["drain", "web", id, "--wait", "--wait-timeout", timeout];
+    source.run_ok(&drain("--id=1", "25s")).await;
+    let copies = super::instances(&target.client()).await;
+    assert!(copies.contains(":81") && !copies.contains(":80"), "{copies}");
+
+    stop(reader).await;
+    let output = source.run(&drain("--id=2", "5s")).await.exited_with(4).stdout;
+    assert!(output.contains("mirror east"), "{output}");
+    eventually(SETTLED_WITHIN, "the log names the reader", async || {
+        ensure(writer.log().contains("quorate-east-reader-"), writer.log())
+    })
+    .await;
+    target
+        .run_ok(&["mirror", "run", "east", &from, include, "--remove"])
+        .await;
+    source.run_ok(&drain("--id=2", "25s")).await;
+}

@@ -22,7 +22,7 @@ use super::nodes::{PLAIN, Placements};
 use crate::{
     ConsulOptions, Error, Side,
     claim::Claim,
-    consul::{Api, Check, Failure, Node, NodeMeta, REQUESTS_MAX, Service},
+    consul::{Api, Check, Failure, Node, NodeMeta, REQUESTS_MAX, Readers, Service},
     copy::{Desired, Key},
     table::{Change, Outcome},
     target::{Listing, Probe},
@@ -68,6 +68,8 @@ pub(crate) struct ConsulTarget {
     has_written: Cell<bool>,
     /// Whether the log says that copies lack the metadata of their nodes.
     has_warned: Cell<bool>,
+    /// Whether the running write has to end after its current requests.
+    pub(crate) is_interrupted: Cell<bool>,
 }
 
 #[derive(Deserialize)]
@@ -94,6 +96,7 @@ impl ConsulTarget {
             listed: Cell::new((0, Instant::now())),
             has_written: Cell::new(false),
             has_warned: Cell::new(false),
+            is_interrupted: Cell::new(false),
         })
     }
 
@@ -168,6 +171,10 @@ impl ConsulTarget {
     async fn index(&self) -> Result<u64, Error> {
         let path = format!("/v1/catalog/services?node-meta={ORIGIN_KEY}:local");
         Ok(self.get::<IgnoredAny>(&path).await?.0)
+    }
+
+    pub(crate) async fn readers(&self) -> Result<Readers, Error> {
+        Box::pin(Readers::read(&self.api, &self.origin)).await
     }
 
     async fn read_nodes(&self) -> Result<Vec<Node>, Error> {
@@ -289,6 +296,7 @@ impl ConsulTarget {
     /// The first removal starts when all puts are complete.
     pub(crate) async fn write(&self, changes: &[Change], outcomes: &mut Vec<Outcome>) -> Result<(), Error> {
         for run in changes.chunk_by(|one, next| one.desired.is_some() == next.desired.is_some()) {
+            let run = run.iter().take_while(|_| !self.is_interrupted.get());
             let mut writes = stream::iter(run).map(|it| self.write_one(it)).buffered(REQUESTS_MAX);
             while let Some(outcome) = writes.next().await {
                 self.needs_mark.set(true);

@@ -18,7 +18,7 @@ use tokio::{
     time::{Instant, sleep, sleep_until},
 };
 
-use super::Event;
+use super::{Checkpoint, Event};
 use crate::{
     ConsulOptions, Error, Side,
     consul::{self, Api, Check, Entry, REQUESTS_MAX},
@@ -121,6 +121,9 @@ impl ConsulSource {
             return Err(side.denied(NO_INSTANCES));
         }
         let cluster_id = api.cluster_id.get();
+        if cluster_id.is_some() && options.included_origin.is_some() {
+            return Err(side.failed("this is the Consul API of Quorate; remove --include-origin"));
+        }
         let (sender, events) = mpsc::channel(1);
         let reader = Reader {
             api: Rc::clone(&api),
@@ -389,7 +392,7 @@ impl Reader {
     }
 
     async fn mark(&self) {
-        let (is_fresh, checkpoint) = (true, None);
+        let (is_fresh, checkpoint) = (true, Some(Checkpoint::Index(self.catalog.index)));
         self.send(Event::Marker { is_fresh, checkpoint }).await;
     }
 

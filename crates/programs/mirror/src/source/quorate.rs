@@ -6,7 +6,7 @@ use futures::{
     FutureExt as _, StreamExt as _,
     future::{LocalBoxFuture, join_all},
 };
-use quorate_client::{Client, Reason, ResetReason, WatchChange, WatchCheckpoint, WatchEvent, WatchPosition, Watcher};
+use quorate_client::{Client, Reason, ResetReason, WatchChange, WatchEvent, WatchPosition, Watcher};
 use quorate_consul_mapping::{
     attributes::{self, Attributes, SERVICES, ServiceId},
     copies::ORIGIN_KEY,
@@ -18,7 +18,7 @@ use quorate_model::{
 use tokio::time::{Instant, sleep};
 use tokio_stream::StreamMap;
 
-use super::Event;
+use super::{Checkpoint, Event};
 use crate::{
     Error, ErrorKind, Side,
     consul::NodeMeta,
@@ -65,13 +65,6 @@ pub(crate) struct QuorateSource {
     token: Option<TokenId>,
     /// Whether [`check`](Self::check) has found that the token lacks [`RECORD_RULE`].
     pub(crate) is_unrecorded: bool,
-}
-
-/// Identifies the events up to a marker.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct Checkpoint {
-    generation: u64,
-    events: WatchCheckpoint,
 }
 
 #[derive(Clone)]
@@ -376,7 +369,7 @@ impl QuorateSource {
             WatchEvent::Loads(_) | _ => return None,
         }
         let (generation, events) = (self.generation, self.watcher.as_ref()?.checkpoint());
-        let checkpoint = events.map(|events| Checkpoint { generation, events });
+        let checkpoint = events.map(|events| Checkpoint::Watch { generation, events });
         let marker = Event::Marker { is_fresh, checkpoint };
         if self.unproved.is_none() {
             return Some(marker);
@@ -387,12 +380,10 @@ impl QuorateSource {
     }
 
     pub(crate) fn acknowledge(&self, checkpoint: Checkpoint) {
-        if let Some(watcher) = self
-            .watcher
-            .as_ref()
-            .filter(|_| checkpoint.generation == self.generation)
+        if let (Some(watcher), Checkpoint::Watch { generation, events }) = (&self.watcher, checkpoint)
+            && generation == self.generation
         {
-            watcher.acknowledge_checkpoint(checkpoint.events);
+            watcher.acknowledge_checkpoint(events);
         }
     }
 

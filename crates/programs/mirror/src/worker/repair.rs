@@ -113,6 +113,10 @@ impl Worker<'_> {
 
     /// Called after a successful list, with the number of wrong copies.
     pub(super) fn plan_repair(&mut self, repairs: usize) {
+        if repairs > 0 && self.table.has_outdated() {
+            // The next write begins with these copies, which are probably dead.
+            self.target.set_interrupted(true);
+        }
         if self.repair.retry_at <= Instant::now() {
             self.repair.retry_at = Instant::now() + LIST_INTERVAL / 2;
             self.table.retry_refused();

@@ -23,7 +23,14 @@ fn worker(status: &Status, copies: usize) -> Worker<'_> {
         header: None,
     };
     let slots = Rc::new(Semaphore::new(1));
-    let mut worker = Worker::new(Source::for_tests(), target, listing, Rc::new(options), slots, status);
+    let mut worker = Worker::new(
+        (Source::for_tests(), None),
+        target,
+        listing,
+        Rc::new(options),
+        slots,
+        status,
+    );
     worker.observe(Event::All(Items::new()));
     worker
 }
@@ -122,4 +129,25 @@ async fn mirror_is_not_current_from_a_wrong_count_until_the_repair_is_written() 
     assert!(is_current(&mut worker), "after the write");
     advance(Duration::from_secs(3)).await;
     assert!(!is_current(&mut worker), "without a response to a probe");
+}
+
+#[tokio::test(start_paused = true)]
+async fn revived_copy_interrupts_a_write_to_consul_and_goes_first_in_the_next() {
+    let status = Status::default();
+    let mut worker = worker(&status, 1);
+    worker.observe(marker(true));
+    worker.start_write();
+    worker.table.start_list();
+    let mut listing = Listing::default();
+    let revived = ("web".parse().unwrap(), "east.9".parse().unwrap());
+    listing.copies.insert(revived, 1);
+    worker.finish(Done::List(Ok(listing)));
+    assert!(matches!(&*worker.target, Target::Consul(it) if it.is_interrupted.get()));
+    let done = worker.jobs.next().await.unwrap();
+    worker.finish(done);
+    worker.pass_markers();
+    assert_eq!((worker.markers.len(), status.failures.get()), (1, 0));
+    let changes = worker.table.take_changes();
+    let ids: Vec<_> = changes.iter().map(|it| it.key.1.to_string()).collect();
+    assert_eq!(ids, ["east.9", "east.0"]);
 }
