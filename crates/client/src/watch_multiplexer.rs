@@ -15,7 +15,7 @@ use std::{
     task::{Context, Poll},
 };
 
-use quorate_model::{Owner, SessionId, WatchTarget};
+use quorate_model::{Owner, ServicePattern, SessionId, WatchTarget};
 use quorate_proto::request::watch::ProgressInterval;
 use tokio::{
     sync::{mpsc, oneshot},
@@ -95,7 +95,7 @@ struct NewWatch {
     target: WatchTarget,
     from: Option<WatchPosition>,
     loads: bool,
-    mirror: (Option<SessionId>, Option<SessionId>),
+    mirror: (Option<SessionId>, Option<SessionId>, Vec<ServicePattern>),
     queue: Arc<EventQueue>,
 }
 
@@ -118,7 +118,7 @@ impl WatchMultiplexer {
         target: WatchTarget,
         from: Option<WatchPosition>,
         loads: bool,
-        mirror: (Option<SessionId>, Option<SessionId>),
+        mirror: (Option<SessionId>, Option<SessionId>, Vec<ServicePattern>),
     ) -> WatchHandle {
         let token = self.next_token.fetch_add(1, Ordering::Relaxed);
         let queue = Arc::new(EventQueue::default());

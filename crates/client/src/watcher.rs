@@ -6,7 +6,7 @@ use std::{
     task::{Context, Poll},
 };
 
-use quorate_model::{Filter, NamePrefix, ServiceName, SessionId, WatchScope, WatchTarget};
+use quorate_model::{Filter, NamePrefix, ServiceName, ServicePattern, SessionId, WatchScope, WatchTarget};
 use tokio::time::timeout;
 use tokio_stream::Stream;
 
@@ -27,7 +27,7 @@ pub struct WatchBuilder {
     target: WatchTarget,
     from: Option<WatchPosition>,
     loads: bool,
-    mirror: (Option<SessionId>, Option<SessionId>),
+    mirror: (Option<SessionId>, Option<SessionId>, Vec<ServicePattern>),
     manual_acks: bool,
 }
 
@@ -121,7 +121,7 @@ impl WatchBuilder {
             target: WatchTarget { scope, filter },
             from: None,
             loads: false,
-            mirror: (None, None),
+            mirror: (None, None, Vec::new()),
             manual_acks: false,
         }
     }
@@ -153,7 +153,15 @@ impl WatchBuilder {
     #[doc(hidden)]
     #[must_use]
     pub fn for_mirror(mut self, id: Option<SessionId>, former: Option<SessionId>) -> Self {
-        self.mirror = (id, former);
+        self.mirror = (id, former, Vec::new());
+        self
+    }
+
+    /// Sets the `mirror_id` and the `mirror_exports` of the subscription.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn for_export(mut self, id: Option<SessionId>, services: Vec<ServicePattern>) -> Self {
+        self.mirror = (id, None, services);
         self
     }
 

@@ -91,7 +91,7 @@ pub(crate) struct ExportPattern {
     pub(crate) namespace: NamespaceName,
     /// The pattern of the service, without its `*`.
     pub(crate) text: String,
-    is_prefix: bool,
+    pub(crate) is_prefix: bool,
 }
 
 impl Args {

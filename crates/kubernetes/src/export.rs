@@ -5,6 +5,7 @@ mod entry;
 mod job;
 mod plan;
 mod ports;
+mod presence;
 mod slices;
 mod targets;
 #[cfg(test)]
@@ -20,6 +21,7 @@ use quorate_client::{
 };
 use tokio::time::Instant;
 
+pub(crate) use self::presence::withdraw;
 use self::{
     backlog::Backlog,
     job::{Effect, Job},
@@ -53,6 +55,10 @@ pub(crate) struct Export<'a> {
     /// The available instances of the services that match, without those that this cluster has imported.
     feed: Feed,
     backlog: Backlog<Checkpoint>,
+    /// Whether both sides have been current.
+    has_started: bool,
+    /// The exports of the previous process that are not settled. The feed omits a service that has become empty.
+    inherited: BTreeSet<ServiceName>,
     /// The services whose object is being created. They count towards the limit of exports.
     creating: BTreeSet<ServiceName>,
 }
@@ -72,6 +78,10 @@ impl<'a> Export<'a> {
             Ok(prefix) => client.watch_prefix(prefix, Filter::default()),
             Err(_) => client.watch_namespace(Filter::default()),
         };
+        let id = identity
+            .export_id(&args.cluster_name)
+            .filter(|_| !args.is_single_pass());
+        let watch = watch.for_export(id, presence::services(namespace, &patterns));
         let owner = Some(args.cluster_name.owner());
         let keeps = move |instance: &ResolvedInstance| {
             instance.spec().holder().owner != owner
@@ -101,6 +111,8 @@ impl<'a> Export<'a> {
             ),
             client,
             backlog: Backlog::new(),
+            has_started: false,
+            inherited: BTreeSet::new(),
             creating: BTreeSet::new(),
         }
     }
@@ -129,14 +141,19 @@ impl Direction for Export<'_> {
 
     async fn observe(&mut self) -> Vec<ServiceName> {
         let before = self.feed.checkpoint();
-        tokio::select! {
+        let services: Vec<ServiceName> = tokio::select! {
             services = self.feed.next() => {
                 self.backlog.add(&services, before);
                 services
             }
             changes = self.objects.next() => changes.iter().flat_map(Change::services).collect(),
             changes = self.slices.next() => changes.iter().flat_map(Change::services).collect(),
+        };
+        if !self.has_started {
+            self.inherited.extend(services.iter().cloned());
+            self.has_started = self.is_current();
         }
+        services
     }
 
     fn is_current(&self) -> bool {
@@ -214,12 +231,18 @@ impl Direction for Export<'_> {
 
     fn settle(&mut self, service: &ServiceName) {
         self.backlog.settle(service);
+        self.inherited.remove(service);
     }
 
     /// Lets `drain --wait` wait for the export, unless only an operator can repair the export.
     fn acknowledge(&mut self) {
         let mut problems = self.objects.problem().into_iter().chain(self.slices.problem());
-        if self.backlog.is_empty() || problems.any(|problem| problem.reason != Reason::Unavailable) {
+        let needs_operator = problems.any(|problem| problem.reason != Reason::Unavailable);
+        let is_starting = !self.has_started || !self.inherited.is_empty();
+        if is_starting && !needs_operator {
+            return;
+        }
+        if self.backlog.is_empty() || needs_operator {
             self.backlog = Backlog::new();
             self.feed.acknowledge(None);
         } else if let Some(checkpoint) = self.backlog.take_checkpoint() {

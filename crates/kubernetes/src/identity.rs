@@ -6,10 +6,11 @@ use quorate_client::{
     Client, ClusterResponse, Error,
     keys::Keys,
     model::{
-        ClusterId, NamespaceName,
+        ClusterId, NamespaceName, SessionId,
         keys::{KeyName, Requires, Value},
     },
 };
+use xxhash_rust::xxh3::xxh3_64;
 
 use crate::{
     api::Api,
@@ -36,6 +37,14 @@ pub(crate) enum Unidentified {
     Failed(Vec<Problem>),
     /// Another Kubernetes cluster has the name.
     NameTaken(String),
+}
+
+impl Identity {
+    /// Identifies the exports across processes.
+    pub(crate) fn export_id(&self, cluster: &ClusterName) -> Option<SessionId> {
+        let text = format!("{} {}", cluster.as_str(), self.kubernetes);
+        xxh3_64(text.as_bytes()).try_into().ok()
+    }
 }
 
 impl NameKey {

@@ -2,7 +2,7 @@
 
 use std::{rc::Rc, time::Duration};
 
-use futures::{FutureExt as _, StreamExt as _, stream::FuturesUnordered};
+use futures::{FutureExt as _, StreamExt as _, future::join_all, stream::FuturesUnordered};
 use quorate_client::{
     Builder, Client, Error,
     model::{InstanceSearch, NamespaceName},
@@ -12,7 +12,7 @@ use tokio::time::sleep;
 use crate::{
     api::Api,
     args::Args,
-    export::Export,
+    export::{Export, withdraw},
     feed::PROGRESS_INTERVAL,
     identity::{Identity, NameKey, Unidentified},
     import::Import,
@@ -81,6 +81,12 @@ impl Supervisor<'_> {
             return Err(incomplete());
         }
         if self.args.purge && !self.args.only_matching {
+            let id = identity.export_id(&self.args.cluster_name);
+            let purged = self.args.export_namespaces().into_iter().filter(|_| !self.args.dry_run);
+            let withdrawals = purged.map(|namespace| withdraw(self.client.with_namespace(namespace.clone()), id));
+            if join_all(withdrawals).await.contains(&false) {
+                return Err("cannot tell Quorate that the exports are gone; run the command again".to_owned());
+            }
             self.release_name().await.map_err(|problem| problem.message)?;
         }
         Ok(())

@@ -39,6 +39,7 @@ template:
 {{- $needed := list (print "key-write default/quorate-kubernetes/" .clusterName) }}
 {{- range .import }}{{ $needed = append $needed (printf "register %s/*" .) }}{{ end }}
 {{- range .export }}{{ $needed = append $needed (print "read " .) }}{{ end }}
+{{- if .export }}{{ $needed = append $needed "cluster-read" }}{{ end }}
 {{- $_ := set $rules "sync" (uniq $needed) }}
 {{- if not .only }}{{ $_ := set $options "sync" . }}{{ end }}
 {{- end }}

@@ -6,9 +6,10 @@ use serde_json::Value;
 use super::client::HttpApi;
 
 /// Fields that a route sets itself, or whose own fields are its parameters.
-const IMPLIED: [(&str, &str); 13] = [
+const IMPLIED: [(&str, &str); 14] = [
     ("/watch", "mirrorId"),
     ("/watch", "formerMirrorId"),
+    ("/watch", "mirrorExports"),
     ("/watch", "subscriptionId"),
     ("/watch", "filter"),
     ("/pick", "among"),
@@ -97,7 +98,7 @@ async fn description_has_all_parameters_that_routes_accept() {
         }
     }
     assert_eq!(missing, [""; 0]);
-    for name in ["mirrorId", "former_mirror_id"] {
+    for name in ["mirrorId", "former_mirror_id", "mirrorExports"] {
         assert_eq!(http.get(&format!("/v1/watch?{name}=7")).await.status, 400);
     }
     assert!(has_parameter(&paths["/v1/watch"]["get"], "Last-Event-ID"));

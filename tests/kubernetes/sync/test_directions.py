@@ -208,6 +208,24 @@ class WithoutMembers(SyncTest):
         self.wait_for(lambda: catalog.resolve("web"), [])
         self.assertEqual(workloads.addresses("db"), addresses)
 
+    def test_wait_names_a_stopped_export_until_it_returns_or_is_purged(self) -> None:
+        sync, workloads, catalog = self.sync, self.workloads, self.catalog
+        for service in ("db", "cache"):
+            catalog.register(service, "first", "192.0.2.1")
+        sync.install()
+        self.wait_for(lambda: workloads.addresses("db"), ["192.0.2.1"])
+        process = sync.pod.process
+        drain = f"quorate drain --id first --namespace={self.shop} --wait"
+        sync.shell("kubectl scale deployment/quorate-sync --replicas=0")
+        process.wait(timeout=60)
+        self.assertIn("export is stopped", sync.shell(f"{drain} db --wait-timeout=5s; test $? = 4"))
+        sync.shell(f"{drain} cache --wait-timeout=1m")
+        sync.shell("kubectl scale deployment/quorate-sync --replicas=1")
+        sync.shell(f"{drain} db --wait-timeout=1m")
+        self.assertEqual(workloads.addresses("db"), [])
+        sync.purge()
+        sync.shell(f"{drain} db --wait-timeout=1m")
+
     def test_service_moves_into_kubernetes_over_its_export(self):
         sync, workloads, catalog = self.sync, self.workloads, self.catalog
         catalog.register("db", "outside", "192.0.2.1")

@@ -242,7 +242,7 @@ impl WatcherRun {
                     revision: Revision::new(at.revision),
                 }),
                 loads: false,
-                mirror: (None, None),
+                mirror: (None, None, Vec::new()),
             }));
         }
         first_messages

@@ -19,8 +19,8 @@ use std::{
 
 use quorate_consensus::Consensus;
 use quorate_model::{
-    Clock, ClusterAction, Epoch, Permission, ResetReason, ResumePoint, Revision, SessionId, SubscriptionId,
-    VisibleTarget, WatchScope, WatchTarget,
+    Clock, ClusterAction, Epoch, Permission, ResetReason, ResumePoint, Revision, ServicePattern, SessionId,
+    SubscriptionId, VisibleTarget, WatchScope, WatchTarget,
 };
 use quorate_watch::{
     AckBeyondSent, Batch, Delivery, Hub, Mirror, MirrorSubscription, SessionUpdate, SnapshotRequest, StateSnapshot,
@@ -162,14 +162,14 @@ impl WatchStream {
 
     /// Subscribes: resumes at `from`, or starts with a snapshot. The subscription only contains services that the
     /// caller may read. It contains the loads of the instances if `with_loads` is set. `mirror` has the current and the
-    /// former id of a mirror.
+    /// former id of a mirror, and the patterns of an export.
     pub async fn subscribe(
         &mut self,
         id: SubscriptionId,
         watched: WatchTarget,
         from: Option<ResumePoint>,
         with_loads: bool,
-        mirror: (Option<SessionId>, Option<SessionId>),
+        mirror: (Option<SessionId>, Option<SessionId>, Vec<ServicePattern>),
     ) -> Result<(), Error> {
         let readable = self.access.authorize(&watched.scope).await?;
         let watched = VisibleTarget::new(watched, &readable);
@@ -197,9 +197,13 @@ impl WatchStream {
     fn open_mirror(
         &self,
         watched: &VisibleTarget,
-        (id, former): (Option<SessionId>, Option<SessionId>),
+        (id, former, exports): (Option<SessionId>, Option<SessionId>, Vec<ServicePattern>),
     ) -> Result<Option<MirrorSubscription>, Error> {
-        let (Some(id), WatchScope::Namespace(namespace)) = (id.or(former), &watched.scope) else {
+        let (namespace, is_export) = (watched.scope.namespace(), !exports.is_empty());
+        let Some(id) = id
+            .or(former)
+            .filter(|_| is_export || matches!(watched.scope, WatchScope::Namespace(_)))
+        else {
             return Ok(None);
         };
         // A record outlasts its client and fails the waits of other callers, so reading the services is not enough.
@@ -210,7 +214,12 @@ impl WatchStream {
         let mirror = Mirror {
             id,
             namespace: namespace.clone(),
-            readable: watched.readable.within(&watched.scope),
+            readable: if is_export {
+                watched.readable.among(&exports)
+            } else {
+                watched.readable.within(&watched.scope)
+            },
+            is_export,
             token: match self.access.caller().caller_key() {
                 CallerKey::Token(token) => Some(token),
                 CallerKey::Administrator | CallerKey::Address(_) | CallerKey::Unknown => None,

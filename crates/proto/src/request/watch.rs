@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use quorate_model::{Epoch, InvalidValue, Owner, Revision, SessionId, SubscriptionId, WatchScope, WatchTarget, limits};
+use quorate_model::{
+    Epoch, InvalidValue, Owner, Revision, ServicePattern, SessionId, SubscriptionId, WatchScope, WatchTarget, limits,
+};
 
 use crate::{
     convert::{
@@ -14,6 +16,9 @@ use crate::{
 };
 
 pub use quorate_model::ResumePoint;
+
+/// The patterns in `mirror_exports`. Members store them, and each barrier reads them.
+const EXPORTS_MAX: usize = 64;
 
 /// A message of a watching client.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -62,8 +67,8 @@ pub struct Subscribe {
     pub from: Option<ResumePoint>,
     /// Whether to send the load of the instances as well.
     pub loads: bool,
-    /// The `mirror_id` and the `former_mirror_id`.
-    pub mirror: (Option<SessionId>, Option<SessionId>),
+    /// The `mirror_id`, the `former_mirror_id` and the `mirror_exports`.
+    pub mirror: (Option<SessionId>, Option<SessionId>, Vec<ServicePattern>),
 }
 
 // === impl ProgressInterval ===
@@ -194,6 +199,7 @@ impl TryFrom<wire::Subscribe> for Subscribe {
             mirror: (
                 message.mirror_id.try_into().ok(),
                 message.former_mirror_id.try_into().ok(),
+                exports(&message.mirror_exports).field("mirror_exports")?,
             ),
         })
     }
@@ -201,6 +207,7 @@ impl TryFrom<wire::Subscribe> for Subscribe {
 
 impl From<Subscribe> for wire::Subscribe {
     fn from(subscribe: Subscribe) -> Self {
+        let patterns: Vec<_> = subscribe.mirror.2.iter().map(ToString::to_string).collect();
         let WatchTarget { scope, filter } = subscribe.watched;
         let namespace = scope.namespace().to_string();
         let scope = match scope {
@@ -220,8 +227,18 @@ impl From<Subscribe> for wire::Subscribe {
             loads: subscribe.loads,
             mirror_id: subscribe.mirror.0.map_or(0, SessionId::get),
             former_mirror_id: subscribe.mirror.1.map_or(0, SessionId::get),
+            mirror_exports: patterns.join(" "),
         }
     }
+}
+
+fn exports(patterns: &str) -> Result<Vec<ServicePattern>, InvalidValue> {
+    let count = patterns.split_whitespace().count();
+    if count > EXPORTS_MAX {
+        let problem = format!("{count} are given, and the limit is {EXPORTS_MAX}; use prefixes");
+        return Err(InvalidValue::new("patterns", problem));
+    }
+    patterns.split_whitespace().map(str::parse).collect()
 }
 
 fn watch_scope(namespace: String, scope: parts::Scope) -> Result<WatchScope, InvalidField> {

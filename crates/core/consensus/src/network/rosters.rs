@@ -152,6 +152,7 @@ fn client_to_wire(client: &RosterClient) -> pb::read_roster_response::Client {
             id: mirror.id.get(),
             namespace: mirror.namespace.to_string(),
             readable: mirror.patterns(),
+            is_export: mirror.is_export,
             token_id: mirror.token.map(TokenId::get),
         }),
     }
@@ -189,6 +190,7 @@ fn mirror_from_wire(mirror: pb::read_roster_response::Mirror) -> Option<Mirror> 
         id: mirror.id.try_into().ok()?,
         namespace: mirror.namespace.try_into().ok()?,
         readable: ReadableServices::matching(mirror.readable.iter().filter_map(|it| it.parse().ok())),
+        is_export: mirror.is_export,
         token: mirror.token_id.and_then(|id| id.try_into().ok()),
     })
 }
@@ -231,6 +233,7 @@ mod tests {
                     id: stream,
                     namespace: "shop".to_owned(),
                     readable: vec!["shop/w*".to_owned()],
+                    is_export: stream % 4 == 1,
                     token_id: Some(1),
                 }),
             }

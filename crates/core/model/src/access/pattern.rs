@@ -90,6 +90,21 @@ impl ServicePattern {
         self.namespace.intersects(&other.namespace) && self.service.intersects(&other.service)
     }
 
+    /// The services that both patterns include.
+    pub(super) fn intersection(&self, other: &Self) -> Option<Self> {
+        let narrower = |a: &NamePattern, b: &NamePattern| {
+            if a.covers(b) {
+                Some(b.clone())
+            } else {
+                b.covers(a).then(|| a.clone())
+            }
+        };
+        Some(Self {
+            namespace: narrower(&self.namespace, &other.namespace)?,
+            service: narrower(&self.service, &other.service)?,
+        })
+    }
+
     /// Whether the pattern includes all services.
     pub fn covers_all(&self) -> bool {
         self.namespace.covers_prefix("") && self.service.covers_prefix("")

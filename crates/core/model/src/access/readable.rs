@@ -40,6 +40,26 @@ impl ReadableServices {
         Self::Matching(patterns.into())
     }
 
+    /// The readable services that match one of `wanted`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn among(&self, wanted: &[ServicePattern]) -> Self {
+        let Self::Matching(patterns) = self else {
+            return Self::matching(wanted.iter().cloned());
+        };
+        Self::matching(
+            patterns
+                .iter()
+                .flat_map(|own| wanted.iter().filter_map(move |it| own.intersection(it))),
+        )
+    }
+
+    /// Whether all services of a pattern are readable.
+    #[doc(hidden)]
+    pub fn includes(&self, other: &ServicePattern) -> bool {
+        self.any(|pattern| pattern.intersection(other).as_ref() == Some(other))
+    }
+
     /// Whether a service is readable.
     pub fn contains(&self, service: &ServiceKey) -> bool {
         self.any(|pattern| pattern.matches(service))

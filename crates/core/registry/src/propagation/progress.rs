@@ -188,9 +188,9 @@ impl PropagationProgress {
             )
         } else if let Some(id) = session.session.filter(|_| session.is_mirror) {
             format!(
-                "the mirror is stopped or disconnected, and its copies may still get traffic: start it, or remove its \
-                 copies and run `quorate xds dismiss --address {}`; if it is current or its copies are gone, only \
-                 dismiss it",
+                "the mirror or export is stopped or disconnected, and its copies may still get traffic: start it, or \
+                 remove its copies and run `quorate xds dismiss --address {}`; if it is current or its copies are \
+                 gone, only dismiss it",
                 Mirror::label(id)
             )
         } else if session.former_member.is_some() {

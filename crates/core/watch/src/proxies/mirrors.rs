@@ -26,7 +26,7 @@ const RESERVED_PER_TOKEN: usize = 128;
 /// The address in a record from a snapshot, which has only the id and the namespace of a mirror.
 const RESTORED_ADDRESS: &str = "restored";
 
-/// A mirror of one namespace.
+/// A mirror of one namespace, or its export to Kubernetes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Mirror {
     /// Identifies its copies, across processes. Clients do not get it, because they could acknowledge with it.
@@ -35,6 +35,8 @@ pub struct Mirror {
     pub namespace: NamespaceName,
     /// The services that it may read, as far as they matter for the namespace.
     pub readable: ReadableServices,
+    /// An export also has the copies of mirrors, and `readable` has only its services.
+    pub is_export: bool,
     /// Its token.
     pub token: Option<TokenId>,
 }
@@ -82,16 +84,17 @@ impl Mirror {
     /// Differs for other permissions, so that a client cannot narrow the record of another one.
     fn record_id(&self) -> Option<SessionId> {
         let text = format!("{} {} {}", self.id.get(), self.namespace, self.patterns().join(" "));
+        let text = if self.is_export { text + " export" } else { text };
         (xxh3_64(text.as_bytes()) | 1).try_into().ok()
     }
 
     fn may_replace(&self, other: &Self) -> bool {
-        (self.token.is_some() && self.token == other.token)
+        self.token == other.token
             || match (&self.readable, &other.readable) {
                 (ReadableServices::All, _) => true,
                 (ReadableServices::Matching(_), ReadableServices::All) => false,
-                (ReadableServices::Matching(own), ReadableServices::Matching(others)) => {
-                    others.iter().all(|pattern| own.binary_search(pattern).is_ok())
+                (ReadableServices::Matching(_), ReadableServices::Matching(others)) => {
+                    others.iter().all(|pattern| self.readable.includes(pattern))
                 }
             }
     }
@@ -152,6 +155,7 @@ pub(super) fn restored_record(member: MemberId, id: SessionId, namespace: &Names
         id,
         namespace: namespace.clone(),
         readable: ReadableServices::All,
+        is_export: false,
         token: None,
     };
     let mut client = RosterClient::unknown(RESTORED_ADDRESS);
@@ -176,10 +180,10 @@ impl Proxies {
     /// The mirrors in a barrier. `acknowledged` has the numbers of the watch sessions that have the write, in order.
     pub(crate) fn mirror_status(&self, written: &WrittenScope, acknowledged: &[u64]) -> AckStatus {
         let mut status = AckStatus::default();
-        // Mirrors copy neither keys nor copies.
-        let WrittenScope::Services(scope) = written else {
+        let Ok(scope) = &written.services_or_keys() else {
             return status;
         };
+        let is_of_copies = matches!(written, WrittenScope::Copies(_));
         let copies = self.copies();
         let current = (copies.subscribed.values()).filter(|it| {
             it.record.is_some() && acknowledged.binary_search(&it.session).is_ok() && it.mirror.copies(scope)
@@ -199,6 +203,7 @@ impl Proxies {
         for (is_long_missing, client) in records {
             if let Some(mirror) = &client.mirror
                 && mirror.copies(scope)
+                && (mirror.is_export || !is_of_copies)
                 && hash.is_none_or(|hash| client.services.binary_search(&hash).is_err())
                 && seen.insert(mirror.id)
             {

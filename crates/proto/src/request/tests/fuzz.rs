@@ -264,7 +264,11 @@ fn damaged_watch_requests_do_not_panic() {
             watched,
             from,
             loads,
-            mirror: ((id.get() % 3).try_into().ok(), (id.get() % 5).try_into().ok()),
+            mirror: (
+                (id.get() % 3).try_into().ok(),
+                (id.get() % 5).try_into().ok(),
+                vec!["shop/db*".parse().unwrap(); usize::from(loads)],
+            ),
         })
     });
     let acknowledge = (subscription(), any::<u64>()).prop_map(|(id, revision)| WatchMessage::Acknowledge {

@@ -11,6 +11,7 @@ impl TestHub {
             id: id.try_into().unwrap(),
             namespace: "shop".parse().unwrap(),
             readable: ReadableServices::matching(readable.parse().ok()),
+            is_export: false,
             token: Some(TokenId::from_random(token)),
         };
         MirrorSubscription::open(
@@ -117,4 +118,28 @@ async fn mirror_is_long_missing_a_minute_after_its_last_subscription() {
         drop(subscription);
         assert_eq!([0, 60_000, 1].map(is_long_missing_after), [false, false, true]);
     }
+}
+
+#[tokio::test]
+async fn export_is_named_for_its_readable_services_and_their_copies_until_it_is_withdrawn() {
+    let hub = TestHub::serving(1);
+    let readable = ReadableServices::matching(["*/w*", "shop/db"].map(|it| it.parse().unwrap()));
+    let export = Mirror {
+        id: 7_u64.try_into().unwrap(),
+        namespace: "shop".parse().unwrap(),
+        readable: readable.among(&["shop/web", "shop/api*"].map(|it| it.parse().unwrap())),
+        is_export: true,
+        token: Some(TokenId::from_random(1)),
+    };
+    drop(MirrorSubscription::open(&hub.hub, &hub.hub.open_internal_session(), export, None).unwrap());
+    assert_eq!(
+        ["web", "web2", "db", "api"].map(|name| hub.awaits(name)),
+        [true, false, false, false]
+    );
+    let copies = WrittenScope::Copies(service("web"));
+    assert_eq!(hub.hub.ack_status(&copies, Revision::new(1), &[]).lagging.len(), 1);
+    let purge = hub.mirror((7, 7), 2, "shop/w*").unwrap();
+    purge.acknowledge();
+    hub.copy(1, &hub).await;
+    assert!(!hub.awaits("web"));
 }
