@@ -8,10 +8,8 @@ use std::{
     time::Duration,
 };
 
-use quorate_client::{
-    Builder, ClusterResponse, Error, Header, Member, MemberList, MemberReport, StatusReport, TargetRole,
-};
-use quorate_model::{Consistency, LogIndex, MemberId, MemberRef};
+use quorate_client::{Builder, Error, Header, Member, MemberList, MemberReport, TargetRole};
+use quorate_model::{Consistency, LogIndex, MemberId, MemberRef, Term};
 use tokio::{
     task::JoinSet,
     time::{Instant, sleep},
@@ -39,10 +37,21 @@ const FAULTS: [&str; 5] = [
     "not-ready",
 ];
 
+/// A term, and its leader as far as a member knows.
+type KnownLeader = (Term, Option<MemberId>);
+
 /// The results of the tests of a voter.
 #[derive(Debug)]
 struct Probe {
-    report: ClusterResponse<StatusReport>,
+    leader: KnownLeader,
+    is_ready: bool,
+    has_renewals: bool,
+    applied_index: LogIndex,
+    /// The log index of the latest change of the members.
+    members_index: LogIndex,
+    read_only: Option<String>,
+    /// The messages of the [`FAULTS`] that it reports, by the sick member.
+    faults: BTreeMap<Option<MemberId>, String>,
     /// The members to which it has opened a connection.
     reached: BTreeSet<MemberId>,
 }
@@ -50,8 +59,9 @@ struct Probe {
 /// The input of the decision.
 #[derive(Debug)]
 struct Evidence {
+    leader: KnownLeader,
     /// The leader's list before the tests.
-    before: ClusterResponse<MemberReport>,
+    before: MemberList,
     /// The leader's list after the tests.
     after: MemberList,
     /// An entry for each voter that keeps running.
@@ -110,7 +120,13 @@ async fn check(context: &Context, args: &CanStopArgs) -> Result<(BTreeSet<Member
     sleep(POLL_INTERVAL).await;
     probes.extend(pending.join_all().await);
     let after = context.client.list_members().await.map_err(failure)?.value;
-    let reasons = Evidence { before, after, probes }.reasons(&stopping);
+    let evidence = Evidence {
+        leader: known_leader(&before.header),
+        before: before.value.list,
+        after,
+        probes,
+    };
+    let reasons = evidence.reasons(&stopping);
     Ok((stopping, reasons))
 }
 
@@ -152,8 +168,26 @@ async fn probe(builder: Builder, voter: Member) -> Result<Probe, String> {
         return Err(format!("cannot be tested at {address}: another member responds there"));
     }
     let reached = peers.value.members.iter().filter(|peer| peer.supported_level.is_some());
-    let reached = reached.map(|peer| peer.id).collect();
-    Ok(Probe { report, reached })
+    let faults = report
+        .value
+        .problems
+        .iter()
+        .filter(|it| FAULTS.contains(&it.kind.as_str()));
+    let status = &report.value.status;
+    Ok(Probe {
+        leader: known_leader(&report.header),
+        is_ready: status.ready,
+        has_renewals: status.leases.complete,
+        applied_index: status.applied_index,
+        members_index: report.header.members_index,
+        read_only: status.read_only.clone(),
+        faults: faults.map(|it| (it.member, it.message.clone())).collect(),
+        reached: reached.map(|peer| peer.id).collect(),
+    })
+}
+
+fn known_leader(header: &Header) -> KnownLeader {
+    (header.term, header.leader.as_ref().map(|leader| leader.id))
 }
 
 // === impl Evidence ===
@@ -195,34 +229,32 @@ impl Evidence {
     }
 
     fn cluster_obstacle(&self) -> Option<String> {
-        let before = &self.before.value.list;
+        let before = &self.before;
         let votes = |list: &MemberList| list.members.iter().map(|it| (it.id, it.voter)).collect::<Vec<_>>();
         // The entry that ends a joint configuration takes effect before it is committed.
         let is_unsettled = self
-            .reports()
-            .any(|report| report.header.members_index > report.value.status.applied_index.min(before.last_log_index));
+            .completed_probes()
+            .any(|probe| probe.members_index > probe.applied_index.min(before.last_log_index));
         if before.changing || self.after.changing || is_unsettled || votes(before) != votes(&self.after) {
             return Some("a change of the members is in progress".to_owned());
         }
-        let read_only = self.reports().find_map(|report| report.value.status.read_only.as_ref());
+        let read_only = self.completed_probes().find_map(|probe| probe.read_only.as_ref());
         read_only
             .map(|reason| format!("the cluster is read-only: {reason}"))
             .or_else(|| self.fault(None))
     }
 
     fn check_voter(&self, id: MemberId, probe: &Probe) -> Result<(), String> {
-        let leadership = |header: &Header| (header.term, header.leader.as_ref().map(|leader| leader.id));
-        let status = &probe.report.value.status;
         let listed = self.after.members.iter().find(|member| member.id == id);
         let stored = listed.and_then(|member| member.matched_index).unwrap_or(LogIndex::ZERO);
-        let required = self.before.value.list.last_log_index;
-        if leadership(&probe.report.header) != leadership(&self.before.header) {
+        let required = self.before.last_log_index;
+        if probe.leader != self.leader {
             Err("does not follow the leader that has listed the members".to_owned())
-        } else if !status.ready {
+        } else if !probe.is_ready {
             Err("is not ready".to_owned())
         } else if stored < required {
             Err(format!("lags behind: it has stored log index {stored} of {required}"))
-        } else if !status.leases.complete {
+        } else if !probe.has_renewals {
             Err("has not received the renewals of leases since its start".to_owned())
         } else {
             self.fault(Some(id))
@@ -232,9 +264,8 @@ impl Evidence {
 
     /// A fault that a voter attributes to `member`, or to no single member.
     fn fault(&self, member: Option<MemberId>) -> Option<String> {
-        let mut problems = self.reports().flat_map(|report| &report.value.problems);
-        let fault = problems.find(|problem| problem.member == member && FAULTS.contains(&problem.kind.as_str()));
-        fault.map(|problem| problem.message.clone())
+        self.completed_probes()
+            .find_map(|probe| probe.faults.get(&member).cloned())
     }
 
     /// Whether `count` of `voters` all reach each other. There are at most seven voters.
@@ -251,8 +282,8 @@ impl Evidence {
         matches!(self.probes.get(&from), Some(Ok(probe)) if probe.reached.contains(&to))
     }
 
-    fn reports(&self) -> impl Iterator<Item = &ClusterResponse<StatusReport>> {
-        self.probes.values().flatten().map(|probe| &probe.report)
+    fn completed_probes(&self) -> impl Iterator<Item = &Probe> {
+        self.probes.values().flatten()
     }
 }
 
