@@ -603,12 +603,13 @@ async fn refused_check_decides_the_health_if_it_is_renamed_or_new() {
     wait_for_states(&cluster, &["a passing enabled", "b passing enabled"]).await;
     cluster.run_ok(&["quota", "set", "*/*", "--bytes=1"]).await;
     for name in ["a", "b"] {
-        write(cluster.files(), &format!("{name}.down"), "");
         let args = serde_json::json!(["sh", "-c", counting(&cluster), name]);
         let check = format!(r#"check {{ id = "new", args = {args}, interval = "1s" }}"#);
         let text = format!(r#"service {{ name = {name:?}, port = 80, tags = ["new"], {check} }}"#);
         write(&directory, &format!("{name}.hcl"), &text);
         wait_for_log(&running, &format!("cannot write default/{name}/")).await;
+        // Only now: a quota admits a registration whose check fails.
+        write(cluster.files(), &format!("{name}.down"), "");
     }
     wait_for_states(&cluster, &["a critical enabled", "b critical enabled"]).await;
     for name in ["a.down", "b.down"] {

@@ -225,7 +225,7 @@ fn unknown_key_is_rejected_with_a_suggestion() {
     );
     assert_rejected(
         file("[raft]\nx = 1\n"),
-        "unknown key \"raft\" in file FILE; valid keys are name, data_dir, memory,",
+        "unknown key \"raft\" in file FILE; valid keys are name, zone, data_dir, memory,",
     );
 }
 
