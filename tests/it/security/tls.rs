@@ -117,7 +117,9 @@ async fn cluster_with_required_tls_works_and_refuses_members_without_a_valid_cer
     let writer = tls.client(&members[1], &tls.clients);
     let (web, instance) = (service("web"), id("a"));
     writer.register(&web, &instance, registration(parts(80))).await.unwrap();
-    let reader = tls.client(&members[2], &tls.clients).with_consistency(quorate_model::Consistency::Linearizable);
+    let reader = tls
+        .client(&members[2], &tls.clients)
+        .with_consistency(quorate_model::Consistency::Linearizable);
     reader.get_instance(&web, &instance).await.unwrap();
 
     let security = tls.security(&members[0]).await;

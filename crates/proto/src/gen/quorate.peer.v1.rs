@@ -1203,6 +1203,9 @@ pub mod read_roster_response {
         /// The id of its token.
         #[prost(uint64, optional, tag = "4")]
         pub token_id: ::core::option::Option<u64>,
+        /// Whether it is an export, which also has the copies of mirrors.
+        #[prost(bool, tag = "5")]
+        pub is_export: bool,
     }
 }
 /// The file in which a member keeps the xDS clients of all members.

@@ -4218,6 +4218,10 @@ pub mod watch_request {
         /// acknowledged, if the client has the token of that mirror, or may read the same services.
         #[prost(uint64, tag = "10")]
         pub former_mirror_id: u64,
+        /// Set with `mirror_id` by an export to Kubernetes, with any scope: up to 64 patterns such as "shop/db\*", separated
+        /// by spaces. Only writes to these services wait for the id, including those to copies.
+        #[prost(string, tag = "11")]
+        pub mirror_exports: ::prost::alloc::string::String,
         /// The services to watch.
         #[prost(oneof = "subscribe::Scope", tags = "3, 4, 5")]
         pub scope: ::core::option::Option<subscribe::Scope>,
