@@ -166,6 +166,7 @@ impl Simulation<'_> {
 
     fn fill_disk(&mut self) -> Option<ActiveFault> {
         let host = self.victim(FaultKind::FullDisk)?;
+        self.past.shortened.push(host);
         self.statuses.take_read_only();
         self.hosts[host].disk.set_free_bytes(0);
         Some(ActiveFault {

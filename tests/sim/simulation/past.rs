@@ -26,6 +26,8 @@ const FILL_SECONDS: u32 = 10;
 pub(super) struct PastCounts {
     pub(super) compared: u64,
     pub(super) gaps: u64,
+    /// The hosts that have deleted old events for a full disk. Their answers are compared too, but may be few.
+    pub(super) shortened: Vec<usize>,
 }
 
 impl Simulation<'_> {
@@ -53,8 +55,8 @@ impl Simulation<'_> {
         })?;
         for (host, result) in hosts.into_iter().zip(results.take()) {
             let name = &self.hosts[host].name;
-            let PastCounts { compared, gaps } = result.map_err(|violation| format!("past: {name}: {violation}"))?;
-            if compared < COMPARED_MIN && !self.plan.faults.is_empty() {
+            let PastCounts { compared, gaps, .. } = result.map_err(|violation| format!("past: {name}: {violation}"))?;
+            if compared < COMPARED_MIN && !self.plan.faults.is_empty() && !self.past.shortened.contains(&host) {
                 self.problems.push(format!(
                     "past: {name} answered {compared} reads instead of at least {COMPARED_MIN}, with {gaps} gaps"
                 ));
