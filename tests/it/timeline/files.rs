@@ -31,11 +31,11 @@ type Damage = fn(&Member);
 const DAMAGES: [(&str, Damage); 4] = [
     ("flipped bits", |member| {
         rewrite(member, |bytes| {
-            bytes.iter_mut().step_by(997).for_each(|byte| *byte ^= 4)
-        })
+            bytes.iter_mut().step_by(997).for_each(|byte| *byte ^= 4);
+        });
     }),
     ("truncated files", |member| {
-        rewrite(member, |bytes| bytes.truncate(bytes.len() / 2))
+        rewrite(member, |bytes| bytes.truncate(bytes.len() / 2));
     }),
     ("overwritten files", |member| rewrite(member, |bytes| bytes.fill(0xFF))),
     ("no directory", |member| fs::remove_dir_all(directory(member)).unwrap()),

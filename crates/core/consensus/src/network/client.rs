@@ -358,10 +358,10 @@ impl PeerClient {
         before: Option<AckedPosition>,
         response: VoteResponse<TypeConfig>,
         following: Option<u64>,
-    ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
+    ) -> Result<VoteResponse<TypeConfig>, Unreachable<TypeConfig>> {
         let counts = |last| self.acked_positions.accept_vote(&self.label, before, last, following);
         if response.vote_granted && !counts(response.last_log_id) {
-            return Err(unreachable(&EntriesLost(self.label.clone())).into());
+            return Err(unreachable(&EntriesLost(self.label.clone())));
         }
         Ok(response)
     }
@@ -433,7 +433,7 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
         let response = self.warm_unary("vote", VOTE_TIMEOUT, call, wire::vote_response_from_wire);
         let response = with_own_timeout(response).await?;
         // The vote in the response is the requested one, and does not contain the leader that the peer followed before.
-        self.check_vote(before, response, None)
+        Ok(self.check_vote(before, response, None)?)
     }
 
     async fn pre_vote(
@@ -448,7 +448,7 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
         let response = response.await?;
         // A vote that is not committed belongs to a candidate, which truncates no logs.
         let following = response.vote.committed.then_some(response.vote.leader_id.term);
-        self.check_vote(before, response, following)
+        Ok(self.check_vote(before, response, following)?)
     }
 
     async fn full_snapshot(

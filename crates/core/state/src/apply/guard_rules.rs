@@ -20,7 +20,7 @@ pub(super) fn raise_if_needed(state: &mut State, scope: &GuardScope, term: Term)
     }
     let cause = cause_to_raise(state, scope)?;
     let (guards, now) = (state.guards(), state.log_time());
-    let (token, team) = guards.majority(scope).map(|it| (it.token, it.team)).unzip();
+    let (token, majority_team) = guards.majority(scope).map(|it| (it.token, it.team)).unzip();
     // If no more guards can be stored for the token, that of the cluster takes the faults.
     let target = check_capacity(state, scope, token).map_or(GuardScope::Cluster, |()| scope.clone());
     let mut faults = guards.faults(&target).to_vec();
@@ -33,8 +33,8 @@ pub(super) fn raise_if_needed(state: &mut State, scope: &GuardScope, term: Term)
         }
     }
     guards.detect_faults(scope, now, term, &mut faults);
-    if let Some(team) = team.filter(|_| target != *scope) {
-        Fault::record(&mut faults, FaultKind::Team(team), now, term);
+    if let Some(kind) = majority_team.map(FaultKind::Team).filter(|_| target != *scope) {
+        Fault::record(&mut faults, kind, now, term);
     } else if target == *scope && faults.iter().all(|it| it.team().is_some()) {
         // Only all recent lapses together meet the trigger. A fault with fewer would count as recovered, and its end
         // would reset the tally in the middle of a partition.
