@@ -125,10 +125,10 @@ impl Spares {
         let has_begun = consensus
             .member(exchange.spare)
             .is_some_and(|it| it.info.target_role == TargetRole::Voter);
-        if result.is_ok() || has_begun {
-            self.replacements.add(1);
+        if !has_begun {
+            result.map_err(|error| format!("the exchange of member {voter} for member {spare}: {error}"))?;
         }
-        result.map_err(|error| format!("the exchange of member {voter} for member {spare}: {error}"))?;
+        self.replacements.add(1);
         match exchange.cause {
             ExchangeCause::Silent => {
                 tracing::warn!(%voter, %spare, after = ?self.replace_after, "replaced a silent voter by a spare");
