@@ -66,7 +66,7 @@ pub(crate) use key::{
 pub(crate) use lease::{LeaseArgs, LeaseListArgs, LeaseShowArgs, LeaseVerb};
 pub(crate) use lock::{LockArgs, LockBreakArgs, LockListArgs, LockRunArgs, LockVerb};
 pub(crate) use member::{
-    AddArgs, CanStopArgs, KeepArgs, MemberArgs, MemberRefArgs, MemberVerb, PromoteArgs, ReplaceArgs,
+    AddArgs, CanStopArgs, DemoteArgs, KeepArgs, MemberArgs, MemberRefArgs, MemberVerb, PromoteArgs, ReplaceArgs,
     TransferLeaderArgs, UpdateArgs,
 };
 pub(crate) use migrate::{MigrateArgs, MigrateVerb};

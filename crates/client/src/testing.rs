@@ -251,6 +251,7 @@ impl Cluster for MockMember {
         update_member UpdateMemberRequest UpdateMemberResponse,
         promote_member PromoteMemberRequest PromoteMemberResponse,
         demote_member DemoteMemberRequest DemoteMemberResponse,
+        make_spare MakeSpareRequest MakeSpareResponse,
         transfer_leader TransferLeaderRequest TransferLeaderResponse,
         get_upgrade GetUpgradeRequest GetUpgradeResponse,
         finish_upgrade FinishUpgradeRequest FinishUpgradeResponse;

@@ -48,8 +48,8 @@ pub(crate) enum MemberVerb {
     Update(UpdateArgs),
     /// Make a learner a voter, permanently.
     Promote(PromoteArgs),
-    /// Make a voter a learner.
-    Demote(MemberRefArgs),
+    /// Make a member a learner or a spare.
+    Demote(DemoteArgs),
 }
 
 /// See [`MemberVerb::CanStop`].
@@ -91,6 +91,17 @@ pub(crate) struct MemberRefArgs {
     /// The name or the id of the member.
     #[arg(value_name = "MEMBER")]
     pub(crate) id: MemberRef,
+}
+
+/// See [`MemberVerb::Demote`].
+#[derive(Debug, Args)]
+pub(crate) struct DemoteArgs {
+    /// The name or the id of the member.
+    #[arg(value_name = "MEMBER")]
+    pub(crate) id: MemberRef,
+    /// Make it a spare, which takes the vote of a silent voter. Needs feature level 4.
+    #[arg(long)]
+    pub(crate) spare: bool,
 }
 
 /// See [`MemberVerb::Keep`].

@@ -69,7 +69,7 @@ struct MemberStatusView {
 const COLUMNS: &[Column<MemberStatusView>] = &[
     Column::new("MEMBER", |member| member.id.to_string()),
     Column::new("NAME", |member| or_dash(&member.name)),
-    Column::new("ROLE", |member| member.details.role_or(member.role_text())),
+    Column::new("ROLE", MemberStatusView::role_cell),
     Column::optional(
         "ZONE",
         |member| !member.details.zone.is_empty(),
@@ -122,7 +122,7 @@ impl MemberStatuses {
         MemberDetailsView::new(details.and_then(|details| details.get(&id)))
     }
 
-    fn has_responded(&self, id: MemberId) -> bool {
+    pub(super) fn has_responded(&self, id: MemberId) -> bool {
         self.diagnoses.contains_key(&id)
     }
 }
@@ -212,6 +212,15 @@ impl ClusterStatusView {
 // === impl MemberStatusView ===
 
 impl MemberStatusView {
+    /// Marks a spare without a status, which would look like a failed voter.
+    fn role_cell(&self) -> String {
+        let text = self.role_text();
+        if self.role.is_empty() && self.details.spare {
+            return format!("{text} (spare)");
+        }
+        self.details.role_or(text)
+    }
+
     fn role_text(&self) -> &'static str {
         if !self.role.is_empty() {
             return self.role;

@@ -15,6 +15,9 @@ use super::{
 /// The kind of problem with which a member cannot speak for the cluster: it may be the only one that is cut off.
 const NO_QUORUM: &str = "no-quorum";
 
+/// The members have noticed that one of them has failed.
+const MEMBER_DOWN: &str = "member-down";
+
 /// A leader that is cut off reports this kind about itself, even if its successor commits.
 const COMMIT_STALLED: &str = "commit-stalled";
 
@@ -98,18 +101,21 @@ impl VerdictView {
             let own = diagnosis.problems.iter().filter(is_own);
             problems.extend(own.filter(|own| !listed.contains(&own.kind)).cloned());
         }
+        let doubtful = doubtful_zones(best, &problems, all);
         let zones = all.zones.get(&best.header.member_id).into_iter().flatten();
         let zones = zones.map(|it| ZoneView {
             zone: it.zone.to_string(),
             voters: it.voters,
-            survives: it.survives,
+            survives: it
+                .survives
+                .filter(|yes| !*yes || doubtful.iter().all(|zone| zone == it.zone.as_str())),
         });
         let zones: Vec<ZoneView> = zones.collect();
         let (verdict, reason) = if verdict == Verdict::Unavailable {
             let member = member_label(best.header.member_id.get());
             (verdict, format!("writes fail, according to member {member}"))
         } else if !problems.is_empty() {
-            (Verdict::Degraded, count_text(problems.len() as u64, "problem"))
+            (Verdict::Degraded, problem_summary(best, &problems, all))
         } else if !has_details {
             let reason = "the verdict needs a token with the rule cluster-read";
             (Verdict::Unknown, reason.to_owned())
@@ -157,6 +163,32 @@ pub(super) fn best_informed(all: &MemberStatuses) -> Option<&ClusterResponse<Sta
         let leads = value.role == Role::Leader;
         (has_majority, diagnosis.is_known(), header.term, leads, value.ready)
     })
+}
+
+/// The zones of the voters that have sent no status, and that `best` may still count as healthy.
+fn doubtful_zones(best: &ClusterResponse<Status>, problems: &[ProblemView], all: &MemberStatuses) -> Vec<String> {
+    let is_down = |id: MemberId| {
+        problems
+            .iter()
+            .any(|it| it.kind == MEMBER_DOWN && it.member_id == id.get())
+    };
+    let members = best.value.members.iter();
+    let doubtful = members.filter(|it| it.voter && !all.has_responded(it.id) && !is_down(it.id));
+    doubtful.map(|member| all.details_in(best, member.id).zone).collect()
+}
+
+/// The number of problems, and the tolerance if they concern only spares, as after the replacement of a voter.
+fn problem_summary(best: &ClusterResponse<Status>, problems: &[ProblemView], all: &MemberStatuses) -> String {
+    let count = count_text(problems.len() as u64, "problem");
+    let members = &best.value.members;
+    let is_of_spare = |problem: &ProblemView| {
+        let member = members.iter().find(|it| it.id.get() == problem.member_id);
+        member.is_some_and(|it| !it.voter && all.details_in(best, it.id).spare)
+    };
+    if problems.iter().all(is_of_spare) && members.iter().all(|it| !it.voter || all.has_responded(it.id)) {
+        return format!("{count}, only of spares; {}", tolerance(&best.value));
+    }
+    count
 }
 
 /// Why a member does not confirm that the cluster is healthy.

@@ -5,13 +5,16 @@ pub(super) mod keep;
 
 use std::{future::Future, time::Duration};
 
-use quorate_client::{ChangeReport, ClusterResponse, Error, Member, TargetRole};
+use quorate_client::{ChangeReport, ClusterResponse, Error, Member, Reason, TargetRole};
 use quorate_model::{LogIndex, MemberId, MemberName, MemberNames, MemberRef};
 use tokio::time::{Instant, sleep};
 
 use super::Context;
 use crate::{
-    args::{AddArgs, MemberArgs, MemberRefArgs, MemberVerb, PromoteArgs, ReplaceArgs, TransferLeaderArgs, UpdateArgs},
+    args::{
+        AddArgs, DemoteArgs, MemberArgs, MemberRefArgs, MemberVerb, PromoteArgs, ReplaceArgs, TransferLeaderArgs,
+        UpdateArgs,
+    },
     failure::Failure,
     output::{
         CatchUpView, LeaderTransferredView, MemberAddedView, MemberChangedView, MemberRemovedView, MembersView,
@@ -61,9 +64,7 @@ pub(super) async fn run(context: &Context, args: &MemberArgs) -> Result<(), Fail
         MemberVerb::Replace(args) => replace(context, args).await,
         MemberVerb::Update(args) => update(context, args).await,
         MemberVerb::Promote(args) => promote(context, args).await,
-        MemberVerb::Demote(MemberRefArgs { id }) => {
-            print_change(context, context.client.demote_member_report(find(context, id).await?)).await
-        }
+        MemberVerb::Demote(args) => Box::pin(demote(context, args)).await,
     }
 }
 
@@ -166,6 +167,19 @@ async fn promote(context: &Context, args: &PromoteArgs) -> Result<(), Failure> {
         wait(context, id, AwaitedState::CaughtUp, time).await?;
     }
     print_change(context, context.client.promote_member_report(id)).await
+}
+
+async fn demote(context: &Context, args: &DemoteArgs) -> Result<(), Failure> {
+    let id = find(context, &args.id).await?;
+    if !args.spare {
+        return print_change(context, context.client.demote_member_report(id)).await;
+    }
+    match context.client.make_spare(id).await {
+        Err(error) if error.reason() == Some(Reason::Unimplemented) => Err(Failure::Failed(
+            "a spare needs feature level 4: upgrade all members and run `quorate upgrade finish` first".to_owned(),
+        )),
+        result => print_change(context, std::future::ready(result)).await,
+    }
 }
 
 async fn print_change(

@@ -139,6 +139,13 @@ impl Client {
         self.rpc.call(RequestKind::Write, request, send).await
     }
 
+    /// Makes a voter or a learner a spare. Needs feature level 4; members before 0.4.0 refuse with `UNIMPLEMENTED`.
+    pub async fn make_spare(&self, id: MemberId) -> Result<ClusterResponse<ChangeReport<()>>, Error> {
+        let request = pb::MakeSpareRequest { member_id: id.get() };
+        let send = |channel, request| async move { ClusterClient::new(channel).make_spare(request).await };
+        self.rpc.call(RequestKind::Write, request, send).await
+    }
+
     /// Returns the feature level of the cluster, and the software version of each member. Members of the first release
     /// refuse this with `UNIMPLEMENTED`.
     pub async fn upgrade_status(&self) -> Result<ClusterResponse<UpgradeStatus>, Error> {

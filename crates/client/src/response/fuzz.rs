@@ -357,6 +357,7 @@ fn cluster_responses_reject_damaged_messages() {
     fuzz::<ClusterResponse<()>, _>("UpdateMemberResponse", messages!(cluster::UpdateMemberResponse {}));
     fuzz::<ClusterResponse<()>, _>("PromoteMemberResponse", messages!(cluster::PromoteMemberResponse {}));
     fuzz::<ClusterResponse<()>, _>("DemoteMemberResponse", messages!(cluster::DemoteMemberResponse {}));
+    fuzz::<ClusterResponse<()>, _>("MakeSpareResponse", messages!(cluster::MakeSpareResponse {}));
     let transferred = messages!(cluster::TransferLeaderResponse { leader_id: 7 });
     fuzz::<ClusterResponse<LeaderTransferred>, _>("TransferLeaderResponse", transferred);
 }

@@ -73,7 +73,7 @@ pub struct ZoneSurvival {
 pub struct ChangeReport<T> {
     /// The result.
     pub result: T,
-    /// For people: the zones whose loss the cluster no longer survives.
+    /// For people: how the change has lowered the tolerance of failures, such as the loss of a zone.
     pub warnings: Vec<String>,
 }
 
@@ -235,6 +235,14 @@ impl TryFrom<pb::DemoteMemberResponse> for ClusterResponse<()> {
     }
 }
 
+impl TryFrom<pb::MakeSpareResponse> for ClusterResponse<()> {
+    type Error = InvalidField;
+
+    fn try_from(message: pb::MakeSpareResponse) -> Result<Self, InvalidField> {
+        Self::new(message.header, ())
+    }
+}
+
 impl TryFrom<pb::TransferLeaderResponse> for ClusterResponse<LeaderTransferred> {
     type Error = InvalidField;
 
@@ -273,3 +281,4 @@ change_report!(pb::RemoveMemberResponse, MemberRemoved);
 change_report!(pb::ReplaceMemberResponse, ());
 change_report!(pb::PromoteMemberResponse, ());
 change_report!(pb::DemoteMemberResponse, ());
+change_report!(pb::MakeSpareResponse, ());

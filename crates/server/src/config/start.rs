@@ -195,10 +195,10 @@ fn join_role(settings: &Settings, layers: &Layers) -> Result<JoinRole, ConfigErr
         ("0", false) => Ok(JoinRole::Voter),
         ("0", true) if settings.spare => Ok(JoinRole::Spare),
         ("0", true) => Ok(JoinRole::Learner),
-        // Next to `peers`, the replacement takes precedence.
-        (_, true) if !settings.join.is_empty() => Err(ConfigError::Conflict(format!(
+        // Next to `peers` or `spare`, the replacement takes precedence: a node with `spare` may have become a voter.
+        (_, true) if settings.learner && !settings.join.is_empty() => Err(ConfigError::Conflict(format!(
             "{} and {} conflict: a replacement has the role of the replaced member",
-            layers.describe(if settings.spare { "spare" } else { "learner" }),
+            layers.describe("learner"),
             layers.describe("replace"),
         ))),
         (replaced, _) => (replaced.parse().map(JoinRole::Replacement))

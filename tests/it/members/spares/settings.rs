@@ -1,9 +1,9 @@
 //! Invalid settings, clusters below feature level 4, and the clients of releases.
 
-use quorate_tests::{Cluster, ProcessEnvironment, Release, run_program};
+use quorate_tests::{Cluster, ProcessEnvironment, READY_WITHIN, Release, ensure, eventually, run_program};
 use serde_json::Value;
 
-use super::{join, join_flags, wait_for_spares};
+use super::{join, join_flags, wait_for_json, wait_for_spares};
 use crate::upgrades::rolling;
 
 /// Starts a node that has to exit with `code`, and to log a line with all `parts`.
@@ -22,7 +22,10 @@ async fn invalid_settings_are_refused_with_the_flag_and_the_reason() {
     let mut cluster = Cluster::empty();
     let cases: [(&[&str], &[&str]); 5] = [
         (&["--spare", "--learner"], &["--spare", "a learner never votes"]),
-        (&["--spare", "--replace=2"], &["--spare", "role of the replaced member"]),
+        (
+            &["--learner", "--replace=2"],
+            &["--learner", "role of the replaced member"],
+        ),
         (&["--replace-after=1s"], &["--replace-after", "too short", "2000 ms"]),
         (&["--replace-after=300"], &["--replace-after", "with a unit"]),
         (&["--zone=a b"], &["--zone"]),
@@ -52,6 +55,9 @@ async fn spare_and_zone_are_refused_below_level_4_by_old_and_new_leaders() {
         ] {
             assert_refused(&mut cluster, &[flag], 1, &[reason, "quorate upgrade finish"]).await;
         }
+        let endpoints = format!("--endpoints={}", cluster.addresses(1).client);
+        let refused = quorate_tests::run(["member", "demote", "1", "--spare", endpoints.as_str()]).await;
+        refused.exited_with(1).assert_stderr_line(&["feature level 4"]);
     }
     // The refusals have used no id.
     cluster.member(1).client().finish_upgrade().await.unwrap();
@@ -75,4 +81,38 @@ async fn clients_of_all_releases_show_a_spare_as_a_learner() {
         let status = run_program(binary, &["status", &endpoints]).await.exited_with(0);
         assert!(status.stdout.contains("learner"), "{}: {status:?}", release.version);
     }
+}
+
+#[tokio::test]
+#[ignore = "long: spares"]
+async fn voter_becomes_a_spare_and_is_replaced_by_a_node_with_the_setting_spare() {
+    let mut cluster = Cluster::start(3).await;
+    let demoted = cluster.run(&["member", "demote", "3", "--spare"]).await.exited_with(0);
+    demoted.assert_stderr_line(&["warning", "only 2 voters remain"]);
+    wait_for_spares(&cluster, &[3]).await;
+    cluster.member(3).kill();
+    eventually(READY_WITHIN, "the status shows that only a spare is down", async || {
+        let text = cluster.run(&["status"]).await.stdout;
+        let is_shown = text.contains("no response (spare)") && text.contains("only of spares; 2 voters");
+        ensure(is_shown, text)
+    })
+    .await;
+    join(&mut cluster, &["--spare", "--replace=3"]).await;
+    wait_for_spares(&cluster, &[4]).await;
+}
+
+#[tokio::test]
+#[ignore = "long: spares"]
+async fn status_directly_after_a_crash_promises_no_survival_that_needs_the_voter() {
+    let mut cluster = Cluster::empty();
+    let flags = ["--bootstrap", "--zone=a"].map(str::to_owned);
+    cluster.add(&flags).wait_ready().await;
+    join(&mut cluster, &["--zone=b"]).await;
+    join(&mut cluster, &["--zone=c"]).await;
+    let survives = |status: &Value, zone: usize| status["zones"][zone]["survives"] == true;
+    wait_for_json(&cluster, &["status"], "zone a can fail", |it| survives(it, 0)).await;
+    cluster.member(3).kill();
+    let status = wait_for_json(&cluster, &["status"], "a member responds", |_| true).await;
+    assert!(!survives(&status, 0), "{status}");
+    wait_for_json(&cluster, &["status"], "zone c can fail", |it| survives(it, 2)).await;
 }

@@ -209,7 +209,8 @@ fn obstacle(
     let label = member_label(member.id.get());
     if is_permanent_learner(member) {
         return Err(Failure::Failed(format!(
-            "member {label} at {address} is a learner: promote it first, or leave it out, because learners stay"
+            "member {label} at {address} is a learner or a spare, and stays anyway: list the current voters of `quorate \
+             member list --output wide`"
         )));
     }
     Ok(if silence(response, member) > silence_max {

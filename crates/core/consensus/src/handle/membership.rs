@@ -38,6 +38,8 @@ pub enum MembershipChange {
     Promote(MemberId),
     /// Makes a member a learner permanently.
     Demote(MemberId),
+    /// Makes a member a spare.
+    MakeSpare(MemberId),
     /// Removes a member.
     Remove(MemberId),
     /// Replaces a member. The new one becomes a voter if the old one was a voter.
@@ -211,6 +213,7 @@ fn plan(membership: &Membership, change: MembershipChange) -> Plan {
     let (changes, retain) = match change {
         MembershipChange::Promote(id) => (vec![set_role(id, TargetRole::Voter), Some(add(id))], true),
         MembershipChange::Demote(id) => (vec![set_role(id, TargetRole::Learner), Some(remove(id))], true),
+        MembershipChange::MakeSpare(id) => (vec![set_role(id, TargetRole::Spare), Some(remove(id))], true),
         MembershipChange::Remove(id) if votes(id) => (vec![set_role(id, TargetRole::Voter), Some(remove(id))], false),
         MembershipChange::Remove(id) => (vec![Some(leave(id))], true),
         MembershipChange::Replace { old, new } if votes(old) => {
@@ -226,7 +229,8 @@ fn plan(membership: &Membership, change: MembershipChange) -> Plan {
             true,
         ),
     };
-    let change = ChangeMembers::Batch(changes.into_iter().flatten().collect());
+    let successor = reassign_successor(membership, change);
+    let change = ChangeMembers::Batch(changes.into_iter().flatten().chain(successor).collect());
     Plan { change, retain }
 }
 
@@ -272,11 +276,35 @@ fn with_updates<T>(membership: &Membership, values: &BTreeMap<MemberId, T>, upda
     ChangeMembers::SetNodes(infos.collect())
 }
 
-/// Gives the successor of a learner the target role of that learner.
+/// Gives the successor of a learner the target role of that learner. Any learner that replaces a spare becomes one.
 fn inherit_target_role(membership: &Membership, old: MemberId, new: MemberId) -> Option<Change> {
     let old_role = membership.get_node(&old.get())?.target_role;
     let new_role = membership.get_node(&new.get())?.target_role;
-    (new_role == TargetRole::Successor(old)).then(|| with_target_role(membership, new, old_role))?
+    let is_learner = membership.voter_ids().all(|voter| voter != new.get());
+    let inherits = new_role == TargetRole::Successor(old) || (old_role == TargetRole::Spare && is_learner);
+    inherits.then(|| with_target_role(membership, new, old_role))?
+}
+
+/// A successor whose predecessor is gone becomes a voter. If `change` removes the predecessor and leaves the place of a
+/// learner or a spare vacant, this gives that place to the successor instead.
+fn reassign_successor(membership: &Membership, change: MembershipChange) -> Option<Change> {
+    let (old, new) = match change {
+        MembershipChange::Remove(old) => (old, None),
+        MembershipChange::Replace { old, new } => (old, Some(new)),
+        MembershipChange::Promote(_)
+        | MembershipChange::Demote(_)
+        | MembershipChange::MakeSpare(_)
+        | MembershipChange::Finish => return None,
+    };
+    let learner_role = |id: MemberId| {
+        let role = membership.get_node(&id.get())?.target_role;
+        role.stays_learner().then_some(role)
+    };
+    let vacant = learner_role(old).or_else(|| learner_role(new?))?;
+    let mut nodes = membership.nodes();
+    let (id, _) = nodes.find(|(_, info)| info.target_role == TargetRole::Successor(old))?;
+    let successor = member_id(Some(*id)).filter(|id| Some(*id) != new)?;
+    with_target_role(membership, successor, vacant)
 }
 
 /// Returns the voters that the unfinished change removes and that do not stay as learners.

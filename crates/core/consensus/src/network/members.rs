@@ -38,6 +38,8 @@ pub enum MemberRequest {
     Promote(MemberId),
     /// Makes a voter a learner.
     Demote(MemberId),
+    /// Makes a voter or a learner a spare. The sender has checked the feature level.
+    MakeSpare(MemberId),
     /// Transfers leadership to this voter, or to the one with the longest log.
     TransferLeader(Option<MemberId>),
     /// Raises the feature level of the cluster to the newest one.
@@ -313,6 +315,7 @@ fn request_to_wire(request: &MemberRequest, time_left: Duration) -> pb::ChangeMe
         }),
         MemberRequest::Promote(id) => Change::Promote(id.get()),
         MemberRequest::Demote(id) => Change::Demote(id.get()),
+        MemberRequest::MakeSpare(id) => Change::MakeSpare(id.get()),
         MemberRequest::TransferLeader(to) => Change::TransferLeader(to.map_or(0, MemberId::get)),
         MemberRequest::FinishUpgrade => Change::FinishUpgrade(FinishUpgrade {}),
         MemberRequest::Update {
@@ -349,6 +352,7 @@ fn request_from_wire(request: &pb::ChangeMembersRequest) -> Result<MemberRequest
         },
         Change::Promote(id) => MemberRequest::Promote(member_id(*id)?),
         Change::Demote(id) => MemberRequest::Demote(member_id(*id)?),
+        Change::MakeSpare(id) => MemberRequest::MakeSpare(member_id(*id)?),
         Change::TransferLeader(0) => MemberRequest::TransferLeader(None),
         Change::TransferLeader(to) => MemberRequest::TransferLeader(Some(member_id(*to)?)),
         Change::FinishUpgrade(_) => MemberRequest::FinishUpgrade,
@@ -447,6 +451,7 @@ mod tests {
             MemberRequest::Replace { old: id(1), new: id(2) },
             MemberRequest::Promote(id(3)),
             MemberRequest::Demote(id(4)),
+            MemberRequest::MakeSpare(id(4)),
             MemberRequest::TransferLeader(Some(id(5))),
             MemberRequest::TransferLeader(None),
             MemberRequest::FinishUpgrade,

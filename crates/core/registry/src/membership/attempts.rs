@@ -75,6 +75,7 @@ impl<'a> Attempts<'a> {
             | MemberRequest::Replace { .. }
             | MemberRequest::Promote(_)
             | MemberRequest::Demote(_)
+            | MemberRequest::MakeSpare(_)
             | MemberRequest::FinishUpgrade
             | MemberRequest::Update { .. } => true,
             MemberRequest::TransferLeader(_) => false,

@@ -129,6 +129,10 @@ impl Membership {
                 let decision = self.rules(&status).promote(*id);
                 self.execute(decision, *id, deadline).await
             }
+            MemberRequest::MakeSpare(id) => {
+                let decision = self.rules(&status).make_spare(*id);
+                self.execute(decision, *id, deadline).await
+            }
             MemberRequest::Demote(id) => {
                 let decision = self.rules(&status).demote(*id);
                 self.execute(decision, *id, deadline).await
@@ -171,13 +175,17 @@ impl Membership {
             MembershipChange::Remove(id) | MembershipChange::Replace { old: id, .. } => {
                 self.retire_id(id, deadline).await?;
             }
-            MembershipChange::Promote(_) | MembershipChange::Demote(_) | MembershipChange::Finish => {}
+            MembershipChange::Promote(_)
+            | MembershipChange::Demote(_)
+            | MembershipChange::MakeSpare(_)
+            | MembershipChange::Finish => {}
         }
         let time_left = deadline.left().map_err(|_| out_of_time())?;
         // Before the change, which may remove the member.
         let label = match change {
             MembershipChange::Promote(id)
             | MembershipChange::Demote(id)
+            | MembershipChange::MakeSpare(id)
             | MembershipChange::Remove(id)
             | MembershipChange::Replace { old: id, .. } => Some(self.consensus.label(id)),
             MembershipChange::Finish => None,

@@ -177,7 +177,10 @@ impl CallerRegistry {
     ) -> Result<(WithHeader<MemberOutcome>, Vec<String>), Error> {
         let deadline = self.shared.deadline(time_left);
         self.authorize_management(ClusterAction::Manage, &deadline).await?;
-        let warnings = self.shared.zone_warnings(&request, &deadline).await?;
+        if matches!(request, MemberRequest::MakeSpare(_)) {
+            self.check_level(FeatureLevel::SPARES, &deadline).await?;
+        }
+        let warnings = self.shared.change_warnings(&request, &deadline).await?;
         let now_ms = self.shared.clock.wall_ms();
         let target = || vec![format!("{request:?}")];
         let audit = self.shared.audit.begin(&self.caller, now_ms, target, &deadline).await?;

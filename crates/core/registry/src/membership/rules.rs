@@ -85,11 +85,18 @@ impl MembershipRules<'_> {
     }
 
     pub(super) fn demote(&self, id: MemberId) -> Decision {
-        let change = MembershipChange::Demote(id);
+        self.demote_to(id, TargetRole::Learner, MembershipChange::Demote(id))
+    }
+
+    pub(super) fn make_spare(&self, id: MemberId) -> Decision {
+        self.demote_to(id, TargetRole::Spare, MembershipChange::MakeSpare(id))
+    }
+
+    fn demote_to(&self, id: MemberId, role: TargetRole, change: MembershipChange) -> Decision {
         match self.find(id) {
             None => Decision::NotFound(id),
             Some(member) if is_voter(member) => self.remove_voter(id, change),
-            Some(member) if member.info.target_role == TargetRole::Learner => Decision::AlreadyDone,
+            Some(member) if member.info.target_role == role => Decision::AlreadyDone,
             Some(_) => self.apply_with_quorum(&self.voters(), change),
         }
     }
@@ -146,10 +153,12 @@ impl MembershipRules<'_> {
             return Some(Decision::NotFound(to));
         };
         if !is_voter(member) {
-            return Some(Decision::Refuse(format!(
-                "member {} is a learner and cannot lead: promote it first",
-                member.label()
-            )));
+            let reason = if member.info.target_role == TargetRole::Spare {
+                "is a spare and cannot lead: choose a voter"
+            } else {
+                "is a learner and cannot lead: promote it first"
+            };
+            return Some(Decision::Refuse(format!("member {} {reason}", member.label())));
         }
         self.unready_reason(member).map(Decision::NotYet)
     }

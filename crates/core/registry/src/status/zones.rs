@@ -1,4 +1,4 @@
-//! Whether the cluster survives the loss of each zone, and warnings of the changes that end that.
+//! Whether the cluster survives the loss of each zone, and warnings of the changes that end that or leave spares idle.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -51,23 +51,22 @@ impl Shared {
     }
 
     /// The warnings that apply if `request` succeeds. Computed in advance, because it may remove this member.
-    pub(crate) async fn zone_warnings(
+    pub(crate) async fn change_warnings(
         &self,
         request: &MemberRequest,
         deadline: &Deadline,
     ) -> Result<Vec<String>, Error> {
-        if !has_zones(&self.consensus.status().members) {
+        let known = self.consensus.status().members;
+        if !has_zones(&known) && !known.iter().any(is_spare) && !matches!(request, MemberRequest::MakeSpare(_)) {
             return Ok(Vec::new());
         }
         // This member may not have received the previous change yet.
         let members = self.membership.list(deadline).await?.members;
         // An added node has not started, so its health is unknown.
         let links = (!matches!(request, MemberRequest::Add(_))).then(|| self.consensus.healthy_links());
-        Ok(warnings(
-            &voters_of(&members),
-            &voters_after(&members, request),
-            links.as_ref(),
-        ))
+        let mut all = warnings(&voters_of(&members), &voters_after(&members, request), links.as_ref());
+        all.extend(spare_warning(&members, request));
+        Ok(all)
     }
 }
 
@@ -97,6 +96,36 @@ fn has_zones(members: &[Member]) -> bool {
     members.iter().any(|member| member.info.zone.is_some())
 }
 
+fn is_spare(member: &Member) -> bool {
+    member.info.target_role == TargetRole::Spare
+}
+
+/// Warns if `request` leaves an even number of voters where the operator may rely on a spare. An exchange can have
+/// changed the roles since the operator has looked at them.
+fn spare_warning(members: &[Member], request: &MemberRequest) -> Option<String> {
+    let (before, after) = (voters_of(members), voters_after(members, request));
+    let count = after.len();
+    if count % 2 == 1 {
+        return None;
+    }
+    if let MemberRequest::Replace { old, new } = request
+        && before.contains_key(new)
+        && members.iter().any(|member| member.id == *old && is_spare(member))
+    {
+        return Some(format!(
+            "member {old} was a spare, so {count} voters remain: to get a spare again, run `quorate member demote {new} \
+             --spare`"
+        ));
+    }
+    let has_spare = members.iter().any(is_spare) || matches!(request, MemberRequest::MakeSpare(_));
+    (has_spare && count < before.len()).then(|| {
+        format!(
+            "only {count} voters remain, and no spare fills the vacancy by itself: add a member, or run `quorate member \
+             promote` for a running spare"
+        )
+    })
+}
+
 fn zones_of(voters: &Voters) -> BTreeSet<&ZoneName> {
     voters.values().flatten().collect()
 }
@@ -109,7 +138,7 @@ fn voters_of(members: &[Member]) -> Voters {
 fn voters_after(members: &[Member], request: &MemberRequest) -> Voters {
     let mut voters = voters_of(members);
     let added = match request {
-        MemberRequest::Remove(id) | MemberRequest::Demote(id) => {
+        MemberRequest::Remove(id) | MemberRequest::Demote(id) | MemberRequest::MakeSpare(id) => {
             voters.remove(id);
             None
         }
@@ -216,6 +245,38 @@ mod tests {
         let mut cut = healthy(&[1, 2]);
         cut.extend(healthy(&[1, 3]));
         assert_eq!(survives_a("abc", Some(&cut)), Some(false));
+    }
+
+    #[test]
+    fn changes_that_leave_an_even_number_of_voters_warn_if_there_is_a_spare() {
+        // Member 1 does not vote.
+        let warned = |first: TargetRole, voters: u64, request: MemberRequest| {
+            let member = |number: u64| Member {
+                id: id(number),
+                info: quorate_consensus::MemberInfo {
+                    name: None,
+                    zone: None,
+                    peer_address: "127.0.0.1:7400".parse().unwrap(),
+                    client_address: "127.0.0.1:7300".parse().unwrap(),
+                    target_role: TargetRole::Voter,
+                },
+                role: MemberRole::Voter,
+                matched: None,
+                last_heard: None,
+                free_disk_bytes: None,
+            };
+            let mut members: Vec<Member> = (1..=voters + 1).map(member).collect();
+            members[0].role = MemberRole::Learner;
+            members[0].info.target_role = first;
+            spare_warning(&members, &request).unwrap_or_default()
+        };
+        let (spare, replace) = (TargetRole::Spare, |old, new| MemberRequest::Replace { old, new });
+        assert!(warned(spare, 3, MemberRequest::Remove(id(2))).contains("only 2 voters remain"));
+        assert!(warned(spare, 3, replace(id(2), id(3))).contains("only 2 voters remain"));
+        assert!(warned(spare, 4, replace(id(1), id(5))).contains("demote 5 --spare"));
+        assert_eq!(warned(spare, 3, replace(id(2), id(1))), "");
+        assert_eq!(warned(spare, 4, MemberRequest::MakeSpare(id(2))), "");
+        assert_eq!(warned(TargetRole::Learner, 3, MemberRequest::Remove(id(2))), "");
     }
 
     #[test]

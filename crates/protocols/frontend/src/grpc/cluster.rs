@@ -118,6 +118,17 @@ impl cluster_server::Cluster for ClusterService {
         }))
     }
 
+    async fn make_spare(
+        &self,
+        request: Request<pb::MakeSpareRequest>,
+    ) -> Result<Response<pb::MakeSpareResponse>, Status> {
+        let (result, warnings) = Self::change(request, members::make_spare).await?;
+        Ok(Response::new(pb::MakeSpareResponse {
+            header: Some(response::header(result.header)),
+            warnings,
+        }))
+    }
+
     async fn transfer_leader(
         &self,
         request: Request<pb::TransferLeaderRequest>,

@@ -108,6 +108,7 @@ const CLUSTER: &[Method] = methods! {
     Cluster.RemoveMember        one    Unary  CLUSTER_MANAGE Changes;
     Cluster.PromoteMember       one    Unary  CLUSTER_MANAGE Changes;
     Cluster.DemoteMember        one    Unary  CLUSTER_MANAGE Changes;
+    Cluster.MakeSpare           one    Unary  CLUSTER_MANAGE Changes;
     Cluster.ReplaceMember       one    Unary  CLUSTER_MANAGE Changes;
     Cluster.TransferLeader      one    Unary  CLUSTER_MANAGE Changes;
     Cluster.GetUpgrade          one    Unary  CLUSTER_READ   Reads;

@@ -131,7 +131,7 @@ const GOVERNANCE: [Route; 6] = [
     get("/v1/service-metrics", "cluster.v1.Governance/ListServiceMetrics"),
 ];
 
-const CLUSTER: [Route; 20] = [
+const CLUSTER: [Route; 21] = [
     get("/v1/status", "cluster.v1.Cluster/Status"),
     get("/v1/members", "cluster.v1.Cluster/ListMembers"),
     post("/v1/members", "cluster.v1.Cluster/AddMember"),
@@ -139,6 +139,7 @@ const CLUSTER: [Route; 20] = [
     delete("/v1/members/{memberId}", "cluster.v1.Cluster/RemoveMember"),
     post("/v1/members/{memberId}/promote", "cluster.v1.Cluster/PromoteMember"),
     post("/v1/members/{memberId}/demote", "cluster.v1.Cluster/DemoteMember"),
+    post("/v1/members/{memberId}/make-spare", "cluster.v1.Cluster/MakeSpare"),
     post("/v1/members/{oldId}/replace", "cluster.v1.Cluster/ReplaceMember"),
     post("/v1/transfer-leader", "cluster.v1.Cluster/TransferLeader"),
     get("/v1/upgrade", "cluster.v1.Cluster/GetUpgrade"),

@@ -281,6 +281,13 @@ pub(super) fn cluster_rows(objects: &Objects, unused: MemberAddresses) -> Vec<Ro
             },
         ),
         row(
+            "cluster.v1.Cluster/MakeSpare",
+            manage,
+            ".......x",
+            Effect::ChangesMembers,
+            cl::MakeSpareRequest { member_id },
+        ),
+        row(
             "cluster.v1.Cluster/RemoveMember",
             manage,
             ".......x",

@@ -27,6 +27,7 @@ fn membership(configs: &[&[u64]], target_roles: [TargetRole; 4]) -> Membership {
 
 const V: TargetRole = TargetRole::Voter;
 const L: TargetRole = TargetRole::Learner;
+const S: TargetRole = TargetRole::Spare;
 
 fn set(number: u64, target_role: TargetRole) -> Change {
     ChangeMembers::SetNodes(BTreeMap::from([(number, info(number, target_role))]))
@@ -79,6 +80,34 @@ fn successor_of_a_learner_becomes_a_learner() {
     let leave = ChangeMembers::RemoveNodes(BTreeSet::from([3]));
     let replace = MembershipChange::Replace { old: id(3), new: id(4) };
     assert_eq!(plan(&members, replace), batch([set(4, L), leave], true));
+}
+
+#[test]
+fn learner_that_replaces_a_spare_becomes_one_and_a_voter_does_not() {
+    let members = membership(&[&[1, 2]], [V, V, S, L]);
+    let leave = || ChangeMembers::RemoveNodes(BTreeSet::from([3]));
+    let replace = |new| plan(&members, MembershipChange::Replace { old: id(3), new });
+    assert_eq!(replace(id(4)), batch([set(4, S), leave()], true));
+    assert_eq!(replace(id(2)), batch([leave()], true));
+}
+
+#[test]
+fn successor_takes_the_vacant_role_if_its_predecessor_leaves_early() {
+    let (successor, third) = (TargetRole::Successor(id(3)), || BTreeSet::from([3]));
+    let removal = MembershipChange::Remove(id(3));
+    for role in [S, L] {
+        let members = membership(&[&[1, 2]], [V, V, role, successor]);
+        let expected = batch([ChangeMembers::RemoveNodes(third()), set(4, role)], true);
+        assert_eq!(plan(&members, removal), expected);
+    }
+    let members = membership(&[&[1, 3]], [V, S, V, successor]);
+    let remove = || ChangeMembers::RemoveVoters(third());
+    assert_eq!(plan(&members, removal), batch([remove()], false));
+    let add = ChangeMembers::AddVoterIds(BTreeSet::from([2]));
+    assert_eq!(
+        plan(&members, MembershipChange::Replace { old: id(3), new: id(2) }),
+        batch([set(2, V), remove(), add, set(4, S)], false)
+    );
 }
 
 #[test]

@@ -29,6 +29,7 @@ fn request_from_wire_rejects_damaged_messages() {
         (id(), id()).prop_map(|(old, new)| MemberRequest::Replace { old, new }),
         id().prop_map(MemberRequest::Promote),
         id().prop_map(MemberRequest::Demote),
+        id().prop_map(MemberRequest::MakeSpare),
         option::of(id()).prop_map(MemberRequest::TransferLeader),
         (id(), option::of(address()), option::of(address())).prop_map(|(id, peer_address, client_address)| {
             MemberRequest::Update {

@@ -256,3 +256,18 @@ fn change_whose_quorum_needs_a_broken_link_is_refused() {
     assert_reason(&rules.remove(id(2)), &["the link to member 3 is broken"]);
     assert_eq!(rules.remove(id(3)), Decision::Apply(MembershipChange::Remove(id(3))));
 }
+
+#[test]
+fn member_becomes_a_spare_under_the_rules_of_a_demotion() {
+    let mut status = leading([voter(1), voter(2), silent(voter(3)), learner(4), learner(5)]);
+    status.members[3].info.target_role = TargetRole::Learner;
+    status.members[4].info.target_role = TargetRole::Spare;
+    let rules = rules(&status);
+    assert_reason(&rules.make_spare(id(2)), &["would lose its quorum"]);
+    for member in [id(3), id(4)] {
+        let change = MembershipChange::MakeSpare(member);
+        assert_eq!(rules.make_spare(member), Decision::Apply(change));
+    }
+    assert_eq!(rules.make_spare(id(5)), Decision::AlreadyDone);
+    assert_reason(&rules.cannot_lead(id(5)).unwrap(), &["is a spare", "choose a voter"]);
+}

@@ -67,6 +67,10 @@ pub(super) fn demote(message: pb::DemoteMemberRequest) -> Result<MemberRequest, 
     Ok(MemberRequest::Demote(id("member_id", message.member_id)?))
 }
 
+pub(super) fn make_spare(message: pb::MakeSpareRequest) -> Result<MemberRequest, InvalidField> {
+    Ok(MemberRequest::MakeSpare(id("member_id", message.member_id)?))
+}
+
 pub(super) fn transfer_leader(message: pb::TransferLeaderRequest) -> Result<MemberRequest, InvalidField> {
     // 0 lets the leader choose the member.
     let to = message.member_id;
