@@ -1,16 +1,20 @@
 //! A guard keeps the instance of a holder that is cut off, and not that of one whose token is refused.
 
-use std::fs;
+use std::{fs, net::TcpListener};
 
-use quorate_client::SessionOptions;
-use quorate_model::{Check, CheckOutput, Checks, Consistency, Filter, LeaseTtl, Liveness, Probe, SpecParts, Verdict};
+use quorate_client::{Client, Reason, SessionOptions};
+use quorate_model::{
+    Check, CheckOutput, Checks, Consistency, Filter, LeaseId, LeaseTtl, Liveness, Probe, SpecParts, Verdict,
+};
 use quorate_proto::cluster::CreateTokenResponse;
-use quorate_tests::{Cluster, Process, Release, SETTLED_WITHIN, ensure, eventually, id, parts, registration, service};
+use quorate_tests::{
+    Cluster, Loopback, Process, Release, SETTLED_WITHIN, ensure, eventually, id, parts, registration, service,
+};
 use rustix::process::Signal;
 
 use super::{
     directory::{agent, counting, stop, write_service},
-    instances, new_directory, wait_for_log, wait_for_states, write,
+    instances, line, new_directory, start, wait_for_log, wait_for_states, write,
 };
 use crate::{
     grpc_api::wire::Api,
@@ -51,14 +55,20 @@ impl Guarded {
         agent(&self.cluster, name, &files.join("services"), &flags)
     }
 
+    fn client(&self, token: &str) -> Client {
+        let client = self.cluster.client_builder(0).token(token).build().unwrap();
+        client.with_consistency(Consistency::Linearizable)
+    }
+
+    async fn wait_for_lease(&self) -> LeaseId {
+        self.wait_for_returned(&[Liveness::Live]).await;
+        let client = self.client(&self.reader);
+        let resolved = client.resolve(&service("web"), Filter::default()).await.unwrap().value;
+        resolved.instances[0].lease().unwrap()
+    }
+
     async fn wait_for_returned(&self, expected: &[Liveness]) {
-        let client = self
-            .cluster
-            .client_builder(0)
-            .token(self.reader.as_str())
-            .build()
-            .unwrap();
-        let client = client.with_consistency(Consistency::Linearizable);
+        let client = self.client(&self.reader);
         eventually(SETTLED_WITHIN, "the response changes", async || {
             let resolved = client.resolve(&service("web"), Filter::default()).await.unwrap().value;
             let found: Vec<_> = resolved
@@ -125,6 +135,79 @@ async fn silent_agent_stays_suspect_after_a_rotation_until_it_restarts_with_a_re
 
     stop(running).await;
     revoke(&guarded.admin, &second).await;
+    guarded.wait_for_returned(&[Liveness::Suspect]).await;
+    let _restarted = guarded.agent("second");
+    guarded.wait_for_denial().await;
+}
+
+#[tokio::test]
+#[ignore = "long: agent"]
+async fn agent_that_stops_with_a_revoked_token_leaves_a_lease_that_only_a_registrant_revives() {
+    let guarded = Guarded::start().await;
+    let token = guarded.issue("wide", 0).await;
+    let running = guarded.agent("agent");
+    let lease = guarded.wait_for_lease().await;
+    revoke(&guarded.admin, &token).await;
+    stop(running).await;
+    guarded.wait_for_denial().await;
+
+    let narrow = guarded.client(&guarded.issue("narrow", 0).await.secret);
+    let error = narrow.renew(vec![lease]).await.unwrap_err();
+    assert_eq!(error.reason(), Some(Reason::PermissionDenied));
+    let wide = guarded.client(&guarded.issue("wide", 0).await.secret);
+    wide.renew(vec![lease]).await.unwrap();
+    guarded.wait_for_returned(&[Liveness::Suspect]).await;
+    narrow.renew(vec![lease]).await.unwrap();
+}
+
+#[tokio::test]
+#[ignore = "long: agent"]
+async fn run_without_checks_that_stops_with_a_revoked_token_leaves_no_suspect_instance() {
+    let guarded = Guarded::start().await;
+    let token = guarded.issue("wide", 0).await;
+    let host = Loopback::claim();
+    let (files, address) = (guarded.cluster.files().display(), host.port(8_080).ip());
+    let flags = format!("run --service=web --address={address} --port=8080 --ttl=3s --token-file={files}/token");
+    let command = ["--", "sh", "-c", "echo started; exec sleep 600"];
+    let mut running = start(&guarded.cluster, "run", &flags, &command);
+    line(&running, 0).await;
+    let _listener = TcpListener::bind(host.port(8_080)).unwrap();
+    guarded.wait_for_returned(&[Liveness::Live]).await;
+    revoke(&guarded.admin, &token).await;
+    running.signal(Signal::TERM);
+    running.wait_for_exit(SETTLED_WITHIN).await;
+    guarded.wait_for_returned(&[]).await;
+}
+
+#[tokio::test]
+#[ignore = "long: agent"]
+async fn agent_that_restarts_with_a_revoked_token_reports_the_third_lease_of_its_predecessor() {
+    let guarded = Guarded::start().await;
+    for name in ["a", "b"] {
+        write_service(
+            &guarded.cluster.files().join("services"),
+            name,
+            0,
+            "true",
+            ("1s", "30s"),
+        );
+    }
+    let token = guarded.issue("wide", 0).await;
+    let mut running = guarded.agent("first");
+    wait_for_log(&running, "registered default/a/").await;
+    wait_for_log(&running, "registered default/b/").await;
+    let rules = ["register default/web", "register default/b"];
+    for count in [2, 1] {
+        let before = guarded.wait_for_lease().await;
+        set_role(&guarded.admin, "wide", &rules[..count]).await;
+        eventually(SETTLED_WITHIN, "the instance is on another lease", async || {
+            ensure(guarded.wait_for_lease().await != before, running.log())
+        })
+        .await;
+    }
+    running.signal(Signal::KILL);
+    running.wait_for_exit(SETTLED_WITHIN).await;
+    revoke(&guarded.admin, &token).await;
     guarded.wait_for_returned(&[Liveness::Suspect]).await;
     let _restarted = guarded.agent("second");
     guarded.wait_for_denial().await;

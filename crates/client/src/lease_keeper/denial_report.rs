@@ -20,15 +20,14 @@ pub(crate) struct DenialReported;
 /// Stops at the first error, such as that of an older cluster. The next denied renewal starts again.
 pub(super) async fn report_all(rpc: Arc<RpcClient>, secrets: Vec<LeaseSecret>) {
     for secret in secrets {
-        if report(&rpc, secret).await.is_err() {
+        if report(&rpc, secret.into()).await.is_err() {
             return;
         }
         sleep(PAUSE).await;
     }
 }
 
-async fn report(rpc: &RpcClient, secret: LeaseSecret) -> Result<ClusterResponse<DenialReported>, Error> {
-    let request = pb::ReportDenialRequest::from(secret);
+async fn report(rpc: &RpcClient, request: pb::ReportDenialRequest) -> Result<ClusterResponse<DenialReported>, Error> {
     let send = |channel, request| async move { leases_client(channel).report_denial(request).await };
     rpc.call(RequestKind::IdempotentWrite, request, send).await
 }
@@ -37,7 +36,15 @@ impl Client {
     /// For the agent. Makes the reported checks of the leases with this secret critical, if they have lapsed.
     #[doc(hidden)]
     pub async fn report_denial(&self, secret: LeaseSecret) -> Result<(), Error> {
-        report(&self.rpc, secret).await.map(drop)
+        report(&self.rpc, secret.into()).await.map(drop)
+    }
+
+    /// For the agent. No guard keeps the instances of the leases with this secret, until they are granted again.
+    #[doc(hidden)]
+    pub async fn abandon_leases(&self, secret: LeaseSecret) -> Result<(), Error> {
+        let mut request = pb::ReportDenialRequest::from(secret);
+        request.stops = true;
+        report(&self.rpc, request).await.map(drop)
     }
 }
 

@@ -214,8 +214,9 @@ pub enum Command {
     /// Grants a lease whose instances guards neither count nor keep.
     GrantUnguardedLease(LeaseGrant),
     /// Makes the reported checks of a lease critical, because its holder is denied. Has no effect unless the lease is
-    /// lapsed since this revision.
-    FailDeniedChecks(LeaseId, Revision),
+    /// lapsed since this revision. Without one, the holder stops and abandons the lease: the checks are critical from
+    /// its lapse on, which no guard covers.
+    FailDeniedChecks(LeaseId, Option<Revision>),
     /// Creates, replaces and removes copies of an origin. The outcome has an item for each change.
     WriteCopies(Box<CopyWrite>),
     /// Records the clients that a restored cluster has to wait for, or a late commit.

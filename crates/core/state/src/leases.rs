@@ -283,6 +283,17 @@ impl Leases {
         }
     }
 
+    pub(crate) fn set_abandoned(&mut self, id: LeaseId, is_abandoned: bool) {
+        if let Some(record) = self.get_mut(id) {
+            record.is_abandoned = is_abandoned;
+        }
+    }
+
+    /// Faster than a look-up of the record, because few leases are lapsed.
+    pub(crate) fn is_lapsed(&self, id: LeaseId) -> bool {
+        self.lapsed.contains(&id)
+    }
+
     /// Sets a later expiry for a lapsed lease.
     pub(crate) fn postpone_expiry(&mut self, id: LeaseId, expires_at: LogTime) {
         let Some(lapsed) = self.get_mut(id).and_then(LeaseRecord::lapsed_mut) else {

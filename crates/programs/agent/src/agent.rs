@@ -116,6 +116,8 @@ impl Agent {
                     "cannot deregister the instances, which lapse after their TTL: {problem}"
                 ))
             })?;
+        } else if let Some(registrar) = &registrar {
+            Box::pin(registrar.abandon_denied()).await;
         }
         Ok(stop)
     }
@@ -126,6 +128,7 @@ async fn deregister(registrar: Option<Registrar>, host: &Host) -> Result<(), Str
     let mut registrar = registrar.ok_or("the cluster has not been reached")?;
     let closed = timeout(STOP_WRITE_TIMEOUT, Box::pin(registrar.close_all())).await;
     let closed = closed.map_err(|_| format!("no response within {STOP_WRITE_TIMEOUT:?}"))?;
+    registrar.abandon().await;
     if let Some(key) = closed.map_err(|error| error.to_string())? {
         return Err(format!("{key} belongs to an agent with another address or directory"));
     }

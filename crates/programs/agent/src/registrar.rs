@@ -82,6 +82,8 @@ pub(crate) struct Registrar {
     must_confirm: bool,
     /// The time from the next report of a denial to the last one.
     denial_reports: Range<Instant>,
+    /// The position of the next report among the lease numbers that only a predecessor may have used.
+    denial_cursor: usize,
     records: BTreeMap<InstanceKey, Record>,
     refusals: BTreeMap<InstanceKey, Refusal>,
     /// The interval between comparisons of the records with the cluster.
@@ -176,6 +178,7 @@ impl Registrar {
             homes: BTreeMap::new(),
             must_confirm: false,
             denial_reports: Instant::now()..Instant::now(),
+            denial_cursor: 0,
             records: BTreeMap::new(),
             refusals: BTreeMap::new(),
             verify_interval,

@@ -161,7 +161,14 @@ impl Wrapper {
     }
 
     async fn write_in_time<T>(&self, verb: &str, write: impl Future<Output = Result<T, Error>>) -> Option<T> {
-        let problem = match timeout(STOP_WRITE_TIMEOUT, write).await {
+        let written = timeout(STOP_WRITE_TIMEOUT, write).await;
+        // Also after the drain, because a supervisor may kill this process before the command has ended.
+        if let Some(registrar) = &self.registrar
+            && (matches!(written, Ok(Err(_))) || (written.is_ok() && registrar.has_recent_denial()))
+        {
+            registrar.abandon().await;
+        }
+        let problem = match written {
             Ok(Ok(value)) => return Some(value),
             Ok(Err(error)) => error.to_string(),
             Err(_) => format!("no response within {STOP_WRITE_TIMEOUT:?}"),

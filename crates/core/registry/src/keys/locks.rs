@@ -92,6 +92,7 @@ impl CallerRegistry {
     }
 
     /// Returns the strict leases that the caller may not renew, in order: it would keep the locks of a dead process.
+    /// The same for denied leases, whose revival would restore outdated results.
     /// Fails only if there is no other lease, so that the loss of a rule for keys lets no instance lapse.
     pub(crate) async fn refused_renewals(
         &self,
@@ -100,17 +101,19 @@ impl CallerRegistry {
         deadline: &Deadline,
     ) -> Result<Vec<LeaseId>, Error> {
         let ids = leases.iter().map(|(id, _)| *id);
-        let strict: Vec<LeaseId> = ids.filter(|id| state.is_strict(*id) && !state.has_ended(*id)).collect();
-        if strict.is_empty() {
+        let denied = state.denied_leases(ids.clone());
+        let strict = ids.filter(|id| state.is_strict(*id) && !state.has_ended(*id));
+        let restricted: Vec<LeaseId> = strict.chain(denied).collect();
+        if restricted.is_empty() {
             return Ok(Vec::new());
         }
         let needs_of = |id: &LeaseId| Needs {
             leases: vec![*id],
             ..Needs::default()
         };
-        let needs: Vec<Needs> = strict.iter().map(needs_of).collect();
+        let needs: Vec<Needs> = restricted.iter().map(needs_of).collect();
         let (mut verdicts, _) = self.authorize_each(&needs, deadline).await?;
-        let judged = strict.into_iter().zip(&verdicts);
+        let judged = restricted.into_iter().zip(&verdicts);
         let mut refused: Vec<LeaseId> = judged.filter_map(|(id, it)| it.is_err().then_some(id)).collect();
         if refused.len() == leases.len() {
             verdicts.pop().transpose()?;

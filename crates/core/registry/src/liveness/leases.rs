@@ -146,8 +146,8 @@ impl CallerRegistry {
     }
 
     /// Renews leases, and returns the results in the same order. A renewal may report the load of the lease's holder;
-    /// without one, the last reported load stays. Any valid token may renew a lease that is neither strict nor one of
-    /// copies. The load is ignored unless the caller may also use the lease.
+    /// without one, the last reported load stays. Any valid token may renew a lease that is not strict, denied, or one
+    /// of copies. The load is ignored unless the caller may also use the lease.
     pub async fn renew_leases(
         &self,
         mut leases: Vec<(LeaseId, Option<Load>)>,
@@ -263,16 +263,27 @@ impl CallerRegistry {
     /// Makes the reported checks of the lapsed leases of a holder critical. Returns whether that needed a log entry.
     ///
     /// Needs no token, so `proven` must be derived from the secret in the request. The local view is sufficient, because
-    /// the holder repeats the request.
+    /// the holder repeats the request. A holder that `stops` cannot, so it also abandons its live leases.
     pub async fn report_denial(
         &self,
         owner: Option<&Owner>,
         proven: Incarnation,
+        stops: bool,
         time_left: Duration,
     ) -> Result<WithHeader<bool>, Error> {
-        let (deadline, state) = (self.shared.deadline(time_left), self.shared.consensus.view());
+        let deadline = self.shared.deadline(time_left);
+        if stops {
+            self.shared.reader.barrier(&deadline).await?;
+        }
+        let state = self.shared.consensus.view();
         let (required, level) = (FeatureLevel::TOKEN_SHARES, state.feature_level());
-        let lapses = state.lapses_to_deny(owner, proven);
+        let lapses: Vec<_> = if stops {
+            let ids = state.leases_to_abandon(owner, proven);
+            ids.into_iter().map(|id| (id, None)).collect()
+        } else {
+            let lapses = state.lapses_to_deny(owner, proven);
+            lapses.into_iter().map(|(id, lapse)| (id, Some(lapse))).collect()
+        };
         drop(state);
         for (id, lapse) in &lapses {
             if level < required {

@@ -1,11 +1,19 @@
-//! `FailDeniedChecks`: makes the reported checks of a lapsed lease critical.
+//! `FailDeniedChecks`: makes the reported checks of a lease critical while it is lapsed.
 
-use quorate_model::{LeaseId, Revision};
+use quorate_model::{LeaseId, LogTime, Revision};
 
-use super::{revive_leases::lapsed_at, update_instance};
+use super::{guard_rules, revive_leases::lapsed_at, update_instance};
 use crate::{Event, Outcome, State};
 
-pub(super) fn apply(state: &mut State, id: LeaseId, lapse: Revision) -> (Outcome, Vec<Event>) {
+pub(super) fn apply(state: &mut State, id: LeaseId, lapse: Option<Revision>) -> (Outcome, Vec<Event>) {
+    let events = match lapse {
+        Some(lapse) => fail_checks(state, id, lapse),
+        None => abandon(state, id),
+    };
+    (Outcome::LeasesLapsed { count: 0 }, events)
+}
+
+fn fail_checks(state: &mut State, id: LeaseId, lapse: Revision) -> Vec<Event> {
     let mut events = Vec::new();
     if state.lease(id).is_some_and(|record| lapsed_at(record, lapse)) {
         for instance in state.instances_of(id) {
@@ -14,5 +22,22 @@ pub(super) fn apply(state: &mut State, id: LeaseId, lapse: Revision) -> (Outcome
             }
         }
     }
-    (Outcome::LeasesLapsed { count: 0 }, events)
+    events
+}
+
+/// A live lease only gets the mark. An earlier lapse is replaced by one that no guard covers.
+fn abandon(state: &mut State, id: LeaseId) -> Vec<Event> {
+    let Some(record) = state.lease(id).filter(|record| record.can_be_abandoned()) else {
+        return Vec::new();
+    };
+    let lapsed = record.lapsed().copied();
+    state.set_abandoned(id, true);
+    let Some(mut lapsed) = lapsed else {
+        return Vec::new();
+    };
+    lapsed.lapse.revision = state.revision();
+    lapsed.lapse.recent_until = LogTime::ZERO;
+    let mut events = state.set_lapsed(id, Some(lapsed));
+    guard_rules::drop_recovered(state, &mut events);
+    events
 }

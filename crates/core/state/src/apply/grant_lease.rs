@@ -40,7 +40,7 @@ pub(super) fn apply(state: &mut State, requested: &LeaseGrant, guarding: Guardin
     Ok((outcome, Vec::new()))
 }
 
-/// Idempotent: the same incarnation of the same owner gets its existing lease, unchanged.
+/// Idempotent: the same incarnation of the same owner gets its existing lease, which is then no longer abandoned.
 ///
 /// The grantor is also recorded while access is open, so that the lease is protected once access is enforced.
 pub(super) fn grant(
@@ -57,7 +57,11 @@ pub(super) fn grant(
             (None, true, Guarding::Guarded) => "an unguarded lease",
             (None, false, Guarding::Unguarded) => "an ordinary lease",
             (None, true, Guarding::Unguarded) | (None, false, Guarding::Guarded) => {
-                return Ok((record.lease().clone(), Effect::Unchanged));
+                let lease = record.lease().clone();
+                if record.is_abandoned() {
+                    state.set_abandoned(lease.id, false);
+                }
+                return Ok((lease, Effect::Unchanged));
             }
         };
         let reason = format!("the owner and the incarnation belong to {kind}: choose another incarnation");

@@ -54,7 +54,7 @@ fn is_unchanged_since(record: &LeaseRecord, since: Revision) -> bool {
 fn lapse_state(state: &State, record: &LeaseRecord) -> LapseState {
     let now = state.log_time();
     let lease = record.lease();
-    let recent_until = if record.is_unguarded() {
+    let recent_until = if record.is_unguarded() || record.is_abandoned() {
         LogTime::ZERO
     } else {
         now.plus_ms(lease.ttl.as_ms())

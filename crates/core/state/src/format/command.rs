@@ -131,7 +131,7 @@ pub(crate) enum CommandV1 {
     SetRoleIf(SetRoleIfV1),
     SetQuota(QuotaV1),
     /// A lease, and the revision of its lapse.
-    FailDeniedChecks(u64, u64),
+    FailDeniedChecks(u64, Option<u64>),
     /// With whether the mirror exists.
     RecordMirrorUse(super::recorded_use::MirrorUseV1, bool),
     RecordLateCommit(u64),
@@ -209,7 +209,7 @@ impl From<&Command> for CommandV1 {
             Command::ClaimMember { id, reserved, nonce } => claim_v1(*id, *reserved, *nonce),
             Command::LapseLeases { by, leases } => lapse_leases_v1(*by, leases),
             Command::ReviveLeases { by, leases } => revive_leases_v1(*by, leases),
-            Command::FailDeniedChecks(id, lapse) => Self::FailDeniedChecks(id.get(), lapse.get()),
+            Command::FailDeniedChecks(id, lapse) => Self::FailDeniedChecks(id.get(), lapse.map(Revision::get)),
             Command::RecordUse(used) => used.into(),
             Command::PassTime => Self::PassTime,
             Command::RaiseGuard { scope, lasts } => raise_guard_v1(scope, *lasts),
@@ -270,7 +270,7 @@ impl TryFrom<CommandV1> for Command {
             },
             CommandV1::GrantLease(grant) => grant.parse(None)?,
             CommandV1::GrantLeaseRemoveAfter { grant, remove_after_ms } => grant.parse(Some(remove_after_ms))?,
-            CommandV1::FailDeniedChecks(id, lapse) => Self::FailDeniedChecks(LeaseId::new(id), Revision::new(lapse)),
+            CommandV1::FailDeniedChecks(id, at) => Self::FailDeniedChecks(LeaseId::new(id), at.map(Revision::new)),
             CommandV1::EndLeases(request) => Self::EndLeases(request.try_into()?),
             CommandV1::RevokeLease { id } => Self::RevokeLease { id: LeaseId::new(id) },
             CommandV1::SetOverride(set) => set.parse(false)?,

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use quorate_model::{
     GuardScope, InvalidValue, Lapse, Lease, LeaseId, LeaseKind, LeaseTtl, LogTime, RemoveAfter, Revision, RoleName,
-    ServicePattern, Term,
+    ServicePattern, Term, TokenId,
 };
 use serde::{Deserialize, Serialize};
 
@@ -44,6 +44,8 @@ pub(crate) struct LeaseOfTokenV1 {
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum GuardingV1 {
     Faults(GuardScopeV1, Vec<FaultV1>),
+    /// With the patterns of its grantor, its token, and the roles of that token.
+    AbandonedLease(Box<ExtendedLeaseV1>, Vec<Text>, Option<u64>, Vec<Text>),
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -103,6 +105,7 @@ impl From<&LeaseRecord> for ObjectV1 {
         if !own
             && record.token().is_none()
             && !record.is_unguarded()
+            && !record.is_abandoned()
             && changed == v1.id
             && record.lapsed().is_none()
             && record.grantor().is_none()
@@ -119,6 +122,11 @@ impl From<&LeaseRecord> for ObjectV1 {
         };
         let patterns = record.grantor().map(Grantor::patterns).unwrap_or_default();
         let patterns: Vec<Text> = patterns.iter().map(|pattern| pattern.to_string().into()).collect();
+        let roles = record.team().map(role_names).unwrap_or_default();
+        if record.is_abandoned() {
+            let token = record.token().map(TokenId::get);
+            return Self::Guarding(GuardingV1::AbandonedLease(Box::new(extended), patterns, token, roles));
+        }
         if let Some(token) = record.token() {
             return Self::LeaseOfToken(LeaseOfTokenV1 {
                 lease: extended,
@@ -126,7 +134,7 @@ impl From<&LeaseRecord> for ObjectV1 {
                 is_unguarded: record.is_unguarded(),
                 strict: record.strict().map(StrictLeaseV1::from),
                 token: token.get(),
-                roles: record.team().map(role_names).unwrap_or_default(),
+                roles,
             });
         }
         match (record.is_unguarded(), patterns.is_empty()) {
@@ -195,6 +203,14 @@ impl GuardingV1 {
                 let faults: Result<Vec<Fault>, InvalidValue> = faults.into_iter().map(parse_fault).collect();
                 Object::GuardFaults(scope.try_into()?, faults?)
             }
+            Self::AbandonedLease(lease, patterns, token, roles) => Object::Lease(
+                lease
+                    .parse_unguarded(&patterns)?
+                    .with_unguarded(false)
+                    .with_team(parse_team(&roles)?.filter(|_| token.is_some()))
+                    .with_token(token.map(TokenId::try_from).transpose()?)
+                    .with_abandoned(true),
+            ),
         })
     }
 }

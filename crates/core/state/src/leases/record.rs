@@ -23,6 +23,7 @@ pub struct LeaseRecord {
     token: Option<TokenId>,
     team: Option<Team>,
     is_unguarded: bool,
+    pub(super) is_abandoned: bool,
     pub(super) strict: Option<Arc<StrictLease>>,
     pub(super) instances: AttachedInstances,
 }
@@ -67,6 +68,7 @@ impl LeaseRecord {
             token: None,
             team: None,
             is_unguarded: false,
+            is_abandoned: false,
             strict: None,
             instances: AttachedInstances::default(),
         }
@@ -93,6 +95,11 @@ impl LeaseRecord {
     }
 
     #[must_use]
+    pub(crate) fn with_abandoned(self, is_abandoned: bool) -> Self {
+        Self { is_abandoned, ..self }
+    }
+
+    #[must_use]
     pub(crate) fn with_strict(self, strict: StrictLease) -> Self {
         let strict = Some(Arc::new(strict));
         Self { strict, ..self }
@@ -111,6 +118,7 @@ impl LeaseRecord {
     /// Marks the lease as lapsed or live from the revision `at` on. Returns the previous lapse.
     pub(super) fn set_lapse(&mut self, at: Revision, lapsed: Option<LapseState>) -> Option<LapseState> {
         self.changed = at;
+        self.is_abandoned &= lapsed.is_some();
         std::mem::replace(&mut self.lapsed, lapsed.map(Box::new)).map(|before| *before)
     }
 
@@ -147,6 +155,16 @@ impl LeaseRecord {
     /// Whether guards ignore the instances of the lease: they neither count them, nor keep them after a lapse.
     pub fn is_unguarded(&self) -> bool {
         self.is_unguarded
+    }
+
+    /// Whether a denied holder has reported its stop since the last grant or revival. No guard covers the lapse then.
+    pub(crate) fn is_abandoned(&self) -> bool {
+        self.is_abandoned
+    }
+
+    /// Whether such a report would change the lease.
+    pub(crate) fn can_be_abandoned(&self) -> bool {
+        !self.is_abandoned && !self.is_unguarded && self.strict.is_none() && self.instance_count() > 0
     }
 
     /// Whether the cluster has created the lease for copies. No other lease is unguarded and ends with its instances.

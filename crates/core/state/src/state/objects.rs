@@ -363,14 +363,19 @@ impl State {
         self.change_lease(id, |leases| leases.set_lapse(id, at, lapsed, cursor));
         self.follow_lease_of_mirror(id);
         let instances = self.instances_of(id);
+        let is_abandoned = self.leases.get(id).is_some_and(LeaseRecord::is_abandoned);
+        let lapse = lapsed.map(|lapsed| lapsed.lapse);
         let changed = instances.into_iter().map(|instance| {
-            if lapsed.is_none()
-                && let Some(checks) = self.checks_after_revival(&instance)
-            {
-                return crate::apply::update_instance(self, &instance, |it| (it.checks, it.lapse) = (checks, None));
+            let checks = match lapse {
+                None => self.checks_after_revival(&instance),
+                Some(_) if is_abandoned => self.checks_after_denial(&instance),
+                Some(_) => None,
+            };
+            if let Some(checks) = checks {
+                return crate::apply::update_instance(self, &instance, |it| (it.checks, it.lapse) = (checks, lapse));
             }
             let mut parts = Instance::clone(&instance).into_parts();
-            parts.lapse = lapsed.map(|lapsed| lapsed.lapse);
+            parts.lapse = lapse;
             parts.modify_revision = at;
             self.put(Instance::new(parts))
         });

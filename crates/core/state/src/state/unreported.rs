@@ -3,11 +3,14 @@
 //! Such checks are critical, so that a guard keeps no outdated result in responses. A revival restores the result,
 //! because holders report only changes.
 
+use std::collections::BTreeSet;
+
 use quorate_model::{
     Check, CheckOutput, CheckState, FeatureLevel, Health, Incarnation, Instance, LeaseId, Owner, Revision, Verdict,
 };
 
 use super::State;
+use crate::LeaseRecord;
 
 /// The output for each last result. These texts are stored, so they must never change.
 const OUTPUTS: [(Verdict, &str); 2] = [
@@ -51,6 +54,29 @@ impl State {
                     .any(|it| self.checks_after_denial(it).is_some())
             })
             .collect()
+    }
+
+    /// The leases of a denied holder that the report of its stop would change.
+    pub fn leases_to_abandon(&self, owner: Option<&Owner>, incarnation: Incarnation) -> Vec<LeaseId> {
+        self.leases
+            .of_holder(owner, incarnation)
+            .filter(|record| record.can_be_abandoned())
+            .map(|record| record.lease().id)
+            .collect()
+    }
+
+    /// The leases among `ids` whose revival would undo a denial, each once.
+    pub fn denied_leases(&self, ids: impl Iterator<Item = LeaseId>) -> BTreeSet<LeaseId> {
+        let mut lapsed: BTreeSet<LeaseId> = ids.filter(|id| self.leases.is_lapsed(*id)).collect();
+        lapsed.retain(|id| {
+            self.leases.get(*id).is_some_and(LeaseRecord::is_abandoned)
+                || (self.instances_of(*id).iter()).any(|it| self.checks_after_revival(it).is_some())
+        });
+        lapsed
+    }
+
+    pub(crate) fn set_abandoned(&mut self, id: LeaseId, is_abandoned: bool) {
+        self.change_lease(id, |leases| leases.set_abandoned(id, is_abandoned));
     }
 
     /// The states of the checks of an instance whose holder is denied, if they change.

@@ -1,14 +1,23 @@
 //! Reports that the token is denied. The cluster cannot tell the resulting lapse from a partition, so a guard would
 //! keep the instances with their last results.
 
+use std::time::Duration;
+
 use quorate_client::Error;
 use quorate_model::limits;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
-use super::{PASS_INTERVAL, Refusal, Registrar};
+use super::{PASS_INTERVAL, Refusal, Registrar, Role, leases::SKIPPED_MAX};
+use crate::wrapper::STOP_WRITE_TIMEOUT;
 
 /// Reports continue for this many TTLs after a denial: a definition may be deleted before its lease lapses.
 const REPORTED_TTLS: u32 = 3;
+
+/// The unknown lease numbers in the reports of one pass. Few, because a whole fleet may share the refused token.
+const UNKNOWN_PER_PASS: usize = 4;
+
+/// The longest delay of a stop by the test of the token. A restart has to end before the leases lapse.
+const CONFIRM_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Registrar {
     /// Reports a recent denial for all leases that this process or a predecessor may have abandoned. A later pass
@@ -29,12 +38,50 @@ impl Registrar {
                 return;
             }
         }
-        let needed = self.catalog.services.len() / limits::INSTANCES_PER_LEASE_MAX + 1;
-        let highest = self.homes.values().copied().fold(needed, usize::max);
-        for number in 0..=highest {
+        let (known, unknown) = self.lease_counts();
+        let further = (known + self.denial_cursor..known + unknown).take(UNKNOWN_PER_PASS);
+        for number in (0..known).chain(further) {
             if self.client.report_denial(self.leases.secret(number)).await.is_err() {
                 return;
             }
         }
+        self.denial_cursor = (self.denial_cursor + UNKNOWN_PER_PASS) % SKIPPED_MAX;
+    }
+
+    /// Reports the stop of this process, so that no guard keeps the instances that it could not deregister.
+    pub(crate) async fn abandon(&self) {
+        let (known, unknown) = self.lease_counts();
+        let reports = async {
+            for number in 0..known + unknown {
+                if self.client.abandon_leases(self.leases.secret(number)).await.is_err() {
+                    return;
+                }
+            }
+        };
+        _ = timeout(STOP_WRITE_TIMEOUT, Box::pin(reports)).await;
+    }
+
+    /// The same for only the leases that the token may not use. It may have been refused since the last pass.
+    pub(crate) async fn abandon_denied(&self) {
+        let confirm = |limit: Duration| timeout(limit, Box::pin(self.leases.confirm()));
+        let is_denied = self.has_recent_denial() || matches!(confirm(CONFIRM_TIMEOUT).await, Ok(Ok(false)));
+        if is_denied {
+            self.abandon().await;
+            // A usable lease can have the same secret as a denied one. Its grant withdraws the report.
+            _ = confirm(STOP_WRITE_TIMEOUT).await;
+        }
+    }
+
+    pub(crate) fn has_recent_denial(&self) -> bool {
+        Instant::now() < self.denial_reports.end || self.refusals.values().any(Refusal::is_denial)
+    }
+
+    /// How many lease numbers this process may have used, and how many further ones a denial may hide from it.
+    fn lease_counts(&self) -> (usize, usize) {
+        let needed = self.catalog.services.len() / limits::INSTANCES_PER_LEASE_MAX + 1;
+        let last = self.leases.by_number().keys().next_back().copied();
+        let highest = self.homes.values().copied().chain(last).fold(needed, usize::max);
+        let has_unknown = self.role == Role::Agent && self.has_recent_denial();
+        (highest + 1, if has_unknown { SKIPPED_MAX } else { 0 })
     }
 }

@@ -22,7 +22,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The most consecutive leases that are skipped: four times those of the largest agent.
-const SKIPPED_MAX: usize = 64;
+pub(super) const SKIPPED_MAX: usize = 64;
 
 /// Numbered leases. The same options and seed lead to the same leases, also in another process.
 #[derive(Debug)]
@@ -168,16 +168,21 @@ impl Leases {
     }
 
     /// Sets the leases lost if the token may not use one of them any more. Renewals succeed even then.
-    pub(super) async fn confirm(&self) -> Result<(), Error> {
+    /// Returns whether it may use all.
+    pub(super) async fn confirm(&self) -> Result<bool, Error> {
         let ids = self.by_number().clone();
+        let mut are_usable = true;
         for (number, id) in ids {
             match self.grant(number).await {
                 Ok(granted) if granted == id => {}
-                Ok(_) | Err(Error::AccessDenied { .. }) => self.set_lost(true),
+                Ok(_) | Err(Error::AccessDenied { .. }) => {
+                    self.set_lost(true);
+                    are_usable = false;
+                }
                 Err(error) => return Err(error),
             }
         }
-        Ok(())
+        Ok(are_usable)
     }
 
     /// Renews the leases after each third of their TTL, independently of writes that may be slow.

@@ -125,8 +125,9 @@ impl leases_server::Leases for LeasesService {
         request: Request<pb::ReportDenialRequest>,
     ) -> Result<Response<pb::ReportDenialResponse>, Status> {
         let (registry, message, time_left) = accept(request);
+        let stops = message.stops;
         let secret = LeaseSecret::try_from(message)?;
-        let call = registry.report_denial(secret.owner(), secret.incarnation(), time_left);
+        let call = registry.report_denial(secret.owner(), secret.incarnation(), stops, time_left);
         let result = call.await.map_err(status)?;
         Ok(Response::new(pb::ReportDenialResponse {
             header: Some(response::header(result.header)),

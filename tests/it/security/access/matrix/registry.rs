@@ -232,6 +232,7 @@ pub(super) fn lease_rows(objects: &Objects) -> Vec<Row> {
             reg::ReportDenialRequest {
                 owner: "owner-of-payments".to_owned(),
                 secret: "0".repeat(32),
+                stops: false,
             },
         ),
         row(

@@ -6,8 +6,8 @@ use quorate_model::{
 use quorate_state::{Command, Mutation, Takeover};
 
 use crate::samples::{
-    Node, bearer, create_token, grant, key, lapse, parts, revive, revoke_token, set_enforcement, set_role,
-    snapshot_round_trip, spec,
+    Node, bearer, create_token, grant, key, lapse, parts, raise_guard, revive, revoke_token, set_enforcement, set_role,
+    snapshot_round_trip, spec, web_scope,
 };
 
 fn report(verdict: Verdict) -> Command {
@@ -50,8 +50,23 @@ fn let_lapse(node: &mut Node, lease: u64) -> (Command, Command) {
     let since = node.state.lease(id).expect("granted").changed_at();
     node.apply(&lapse(&[(lease, since.get())]));
     let at = node.state.revision();
-    let bytes = Command::FailDeniedChecks(id, at).encode().expect("valid");
+    let bytes = Command::FailDeniedChecks(id, Some(at)).encode().expect("valid");
     (Command::decode(&bytes).expect("valid"), revive(&[(lease, at.get())]))
+}
+
+fn abandon(lease: u64) -> Command {
+    let command = Command::FailDeniedChecks(LeaseId::new(lease), None);
+    Command::decode(&command.encode().expect("valid")).expect("valid")
+}
+
+fn is_denied(node: &Node, lease: u64) -> bool {
+    !node.state.denied_leases([LeaseId::new(lease)].into_iter()).is_empty()
+}
+
+/// The health of the instance, and the number of instances that guards keep.
+fn guarded(node: &Node) -> (Health, usize) {
+    assert_eq!(snapshot_round_trip(&node.state), node.state);
+    (health(node), node.state.raised_guards().map(|it| it.suspect).sum())
 }
 
 fn to_deny(node: &Node, incarnation: u64) -> Vec<(LeaseId, Revision)> {
@@ -68,7 +83,9 @@ fn check_is_critical_only_from_the_denial_to_the_revival() {
     assert_eq!(health(&node), Health::Warning, "the holder may have another token");
     assert_eq!(to_deny(&node, 1), [(LeaseId::new(lease), node.state.revision())]);
     assert_eq!(to_deny(&node, 2), []);
+    assert!(!is_denied(&node, lease));
     node.apply(&denial);
+    assert!(is_denied(&node, lease));
     assert_eq!(health(&node), Health::Critical);
     assert_eq!(snapshot_round_trip(&node.state), node.state);
     assert_eq!(to_deny(&node, 1), []);
@@ -101,4 +118,42 @@ fn denial_needs_level_4_and_applies_to_earlier_leases() {
     });
     node.apply(&denial);
     assert_eq!(health(&node), Health::Critical);
+}
+
+#[test]
+fn abandoned_lease_keeps_its_results_until_a_lapse_that_no_guard_covers() {
+    for level in [FeatureLevel::KEYS, FeatureLevel::TOKEN_SHARES] {
+        let (mut node, lease) = warning(level);
+        node.apply(&Command::RaiseFeatureLevel {
+            by: crate::samples::LEADERSHIP,
+            level: FeatureLevel::TOKEN_SHARES,
+        });
+        node.apply(&raise_guard(web_scope(), 60_000));
+        let incarnation = 1_u64.try_into().expect("valid");
+        assert_eq!(node.state.leases_to_abandon(None, incarnation), [LeaseId::new(lease)]);
+        assert_eq!(node.apply(&abandon(lease)).1, []);
+        assert_eq!(node.state.leases_to_abandon(None, incarnation), []);
+        assert_eq!(guarded(&node), (Health::Warning, 0));
+        assert!(!is_denied(&node, lease));
+        let (_, revival) = let_lapse(&mut node, lease);
+        assert_eq!(guarded(&node), (Health::Critical, 0));
+        assert!(is_denied(&node, lease));
+        node.apply_unchanged(&abandon(lease));
+        node.apply(&revival);
+        let_lapse(&mut node, lease);
+        assert_eq!(guarded(&node), (Health::Warning, 1));
+    }
+}
+
+#[test]
+fn repeated_grant_restores_the_guard_until_the_next_stop() {
+    let (mut node, lease) = warning(FeatureLevel::TOKEN_SHARES);
+    node.apply(&raise_guard(web_scope(), 60_000));
+    node.apply(&abandon(lease));
+    node.apply(&create_token(2, &["web"], 0));
+    node.apply_from(bearer(2), &grant("", 1));
+    let_lapse(&mut node, lease);
+    assert_eq!(guarded(&node), (Health::Warning, 1));
+    node.apply(&abandon(lease));
+    assert_eq!(guarded(&node), (Health::Critical, 0));
 }
