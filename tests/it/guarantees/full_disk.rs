@@ -44,11 +44,7 @@ async fn full_disk_makes_the_cluster_read_only_and_loses_nothing() {
     let cluster = start(&volume).await;
     let victim = cluster.member(VICTIM);
     let ballast = victim.data().join("ballast");
-    eventually(READY_WITHIN, "the ballast is allocated", async || {
-        let len = fs::metadata(&ballast).map_or(0, |file| file.len());
-        ensure(len == BALLAST_MIB * MIB, format!("the file has {len} bytes"))
-    })
-    .await;
+    wait_for_ballast(victim).await;
 
     // Another program takes most of the disk, and registrations take the rest.
     volume.fill("most", (FLOOR_MIB + 24) * MIB);
@@ -115,6 +111,31 @@ async fn full_disk_makes_the_cluster_read_only_and_loses_nothing() {
     volume.free("everything");
     assert_growth_is_accepted(&cluster, &mut registered).await;
     assert_instances(&cluster, &registered).await;
+}
+
+#[tokio::test]
+#[ignore = "long: power"]
+async fn only_the_voter_with_the_full_disk_can_stop() {
+    let volume = match Volume::mount(VOLUME_MIB) {
+        Ok(volume) => volume,
+        Err(problem) => return skip(&format!("no file system can be mounted: {problem}")),
+    };
+    let cluster = start(&volume).await;
+    wait_for_ballast(cluster.member(VICTIM)).await;
+    volume.fill("most", (FLOOR_MIB - 8) * MIB);
+    wait_until_read_only(&cluster).await;
+    let victim = cluster.member(VICTIM).id().to_string();
+    cluster.run_ok(&["member", "can-stop", &victim, "--wait"]).await;
+    let refused = cluster.run(&["member", "can-stop", "1"]).await.exited_with(1);
+    refused.assert_stderr_line(&["the cluster is read-only"]);
+}
+
+async fn wait_for_ballast(member: &Member) {
+    eventually(READY_WITHIN, "the ballast is allocated", async || {
+        let len = fs::metadata(member.data().join("ballast")).map_or(0, |file| file.len());
+        ensure(len == BALLAST_MIB * MIB, format!("the file has {len} bytes"))
+    })
+    .await;
 }
 
 /// Starts three members, one of them with its data on `volume`.

@@ -58,6 +58,8 @@ async fn no_member_can_stop_directly_after_the_failure_of_another_one() {
 async fn can_stop_guards_each_step_of_a_rolling_upgrade() {
     for release in [Release::one(), Release::two()].into_iter().flatten() {
         let cluster = rolling::start(&release).await;
+        let allowed = cluster.run(&["member", "can-stop", "3", "--wait"]).await.exited_with(0);
+        allowed.assert_stderr_line(&["warning: member 1", "cannot test its disk"]);
         for (number, next) in [(3, "2"), (2, "1"), (1, "3")] {
             let member = cluster.member(number);
             wait_for_yes(&cluster, &number.to_string()).await;
@@ -68,6 +70,7 @@ async fn can_stop_guards_each_step_of_a_rolling_upgrade() {
             member.start();
         }
         wait_for_yes(&cluster, "3").await;
+        assert_no(&cluster, "--zone=a", 3, &["zones need feature level 4"]).await;
     }
 }
 

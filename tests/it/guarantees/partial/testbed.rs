@@ -47,7 +47,7 @@ pub(super) enum Place {
 pub(super) struct Testbed {
     tracers: Vec<Tracer>,
     pub(super) cluster: Cluster,
-    network: Network,
+    pub(super) network: Network,
     place: Place,
     /// The numbers of all members: first the sick one, then the followers that a fault involves, last the witness.
     order: Vec<u64>,

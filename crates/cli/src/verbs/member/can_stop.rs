@@ -1,15 +1,16 @@
 //! `member can-stop`: whether the other voters are a healthy and current quorum.
 //!
 //! Readiness and heartbeats outlast a crash by seconds, so a voter counts only if it passes new tests: a linearizable
-//! read, and a new connection to each peer. Members of older versions support these requests too.
+//! read, a sync of its disk, and a long message on a new connection to each peer. Members before version 0.4.0 support
+//! only the read and the connections.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     time::Duration,
 };
 
-use quorate_client::{Builder, Error, Header, Member, MemberList, MemberReport, TargetRole};
-use quorate_model::{Consistency, LogIndex, MemberId, MemberRef, Term};
+use quorate_client::{Builder, Error, Header, Member, MemberList, MemberReport, Reason, TargetRole};
+use quorate_model::{Consistency, FeatureLevel, LogIndex, MemberId, MemberRef, Term};
 use tokio::{
     task::JoinSet,
     time::{Instant, sleep},
@@ -19,23 +20,17 @@ use super::{Context, POLL_INTERVAL, find_name};
 use crate::{
     args::CanStopArgs,
     failure::Failure,
-    output::{CanStopView, ProgressLine, count_text, member_label, set_member_names},
+    output::{CanStopView, ProgressLine, count_text, member_label, print_message, set_member_names},
 };
 
 /// The timeout of the read. A voter that is down delays the command by this time.
 const READ_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The timeout of the other requests to a voter, which waits up to 2 seconds for its peers.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+/// The timeout of the other requests to a voter, whose self-test takes up to 8 seconds.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The kinds of problems with which a voter may pass the tests, and still fail to store entries.
-const FAULTS: [&str; 5] = [
-    "commit-stalled",
-    "large-packets-lost",
-    "packet-loss",
-    "slow-disk",
-    "not-ready",
-];
+const FAULTS: [&str; 3] = ["commit-stalled", "slow-disk", "not-ready"];
 
 /// A term, and its leader as far as a member knows.
 type KnownLeader = (Term, Option<MemberId>);
@@ -51,9 +46,21 @@ struct Probe {
     members_index: LogIndex,
     read_only: Option<String>,
     /// The messages of the [`FAULTS`] that it reports, by the sick member.
-    faults: BTreeMap<Option<MemberId>, String>,
-    /// The members to which it has opened a connection.
-    reached: BTreeSet<MemberId>,
+    faults: BTreeMap<MemberId, String>,
+    /// Whether its version can test its disk and long messages.
+    has_self_test: bool,
+    disk_problem: Option<String>,
+    /// For each peer that it has tested, why the link has not passed.
+    link_problems: BTreeMap<MemberId, Option<String>>,
+}
+
+/// The result of one check.
+struct Decision {
+    stopping: BTreeSet<MemberId>,
+    /// The reasons against stopping these members.
+    reasons: Vec<String>,
+    /// The remaining voters without a self-test.
+    older_voters: Vec<MemberId>,
 }
 
 /// The input of the decision.
@@ -73,7 +80,7 @@ pub(super) async fn run(context: &Context, args: &CanStopArgs) -> Result<(), Fai
     let result = loop {
         let result = Box::pin(check(context, args)).await;
         let obstacle = match &result {
-            Ok((_, reasons)) if !reasons.is_empty() => reasons.join("; "),
+            Ok(Decision { reasons, .. }) if !reasons.is_empty() => reasons.join("; "),
             Err(Failure::Unavailable(problem)) => problem.clone(),
             Ok(_) | Err(_) => break result,
         };
@@ -86,16 +93,21 @@ pub(super) async fn run(context: &Context, args: &CanStopArgs) -> Result<(), Fai
     if let Some(progress) = progress {
         progress.finish(&format!("waited for {} s", began.elapsed().as_secs()));
     }
-    let (stopping, reasons) = result?;
-    context.print(&CanStopView::new(&stopping, &reasons))?;
-    if reasons.is_empty() {
-        return Ok(());
+    let decision = result?;
+    context.print(&CanStopView::new(&decision.stopping, &decision.reasons))?;
+    if !decision.reasons.is_empty() {
+        return Err(Failure::Failed(decision.reasons.join("; ")));
     }
-    Err(Failure::Failed(reasons.join("; ")))
+    for id in decision.older_voters {
+        print_message(format_args!(
+            "warning: member {} runs a version before 0.4.0, which cannot test its disk or the loss of packets",
+            member_label(id.get())
+        ));
+    }
+    Ok(())
 }
 
-/// Returns the selected members, and the reasons against stopping them.
-async fn check(context: &Context, args: &CanStopArgs) -> Result<(BTreeSet<MemberId>, Vec<String>), Failure> {
+async fn check(context: &Context, args: &CanStopArgs) -> Result<Decision, Failure> {
     let failure = |error: Error| context.failure(&error);
     let before = context.client.member_report().await.map_err(failure)?;
     set_member_names(before.value.names.clone());
@@ -103,6 +115,9 @@ async fn check(context: &Context, args: &CanStopArgs) -> Result<(BTreeSet<Member
     if members.iter().all(|member| member.matched_index.is_none()) {
         let problem = "the state of the members is hidden: use a token with `cluster-read`";
         return Err(Failure::Failed(problem.to_owned()));
+    }
+    if !args.zone.is_empty() && before.value.details.values().all(|it| it.zone.is_none()) {
+        require_zones(context).await?;
     }
     let stopping = select(&before.value, args)?;
     let (mut pending, mut probes) = (JoinSet::new(), BTreeMap::new());
@@ -126,8 +141,27 @@ async fn check(context: &Context, args: &CanStopArgs) -> Result<(BTreeSet<Member
         after,
         probes,
     };
-    let reasons = evidence.reasons(&stopping);
-    Ok((stopping, reasons))
+    let probes = evidence.probes.iter();
+    let older = probes.filter(|(_, probe)| probe.as_ref().is_ok_and(|it| !it.has_self_test));
+    Ok(Decision {
+        reasons: evidence.reasons(&stopping),
+        stopping,
+        older_voters: older.map(|(id, _)| *id).collect(),
+    })
+}
+
+/// Fails if the feature level is too low for the cluster to record the configured zones.
+async fn require_zones(context: &Context) -> Result<(), Failure> {
+    let status = context.client.upgrade_status().await;
+    let level = status.map_err(|error| context.failure(&error))?.value.level;
+    if level >= FeatureLevel::SPARES {
+        return Ok(());
+    }
+    Err(Failure::NotFound(format!(
+        "zones need feature level {}, and the cluster uses level {level}: select the members by id until `quorate \
+         upgrade finish`",
+        FeatureLevel::SPARES
+    )))
 }
 
 fn select(report: &MemberReport, args: &CanStopArgs) -> Result<BTreeSet<MemberId>, Failure> {
@@ -162,12 +196,22 @@ async fn probe(builder: Builder, voter: Member) -> Result<Probe, String> {
     // Every token may list guards.
     let read = reader.with_consistency(Consistency::Linearizable).list_guards().await;
     let read = read.map_err(|error| format!("does not respond to a linearizable read: {error}"))?;
-    let peers = client.upgrade_status().await.map_err(untested)?;
+    let tested = client.self_test().await;
+    let has_self_test = tested.is_ok();
+    let (header, disk_problem, link_problems) = match tested {
+        Ok(tested) => (tested.header, tested.value.disk_problem, tested.value.link_problems),
+        Err(error) if error.reason() == Some(Reason::Unimplemented) => {
+            let status = client.upgrade_status().await.map_err(untested)?;
+            let peers = status.value.members.into_iter();
+            let links = peers.map(|peer| (peer.id, peer.supported_level.is_none().then_some(peer.problem)));
+            (status.header, None, links.collect())
+        }
+        Err(error) => return Err(untested(error)),
+    };
     let report = client.status_report().await.map_err(untested)?;
-    if [read.header.member_id, peers.header.member_id, report.header.member_id] != [voter.id; 3] {
+    if [read.header.member_id, header.member_id, report.header.member_id] != [voter.id; 3] {
         return Err(format!("cannot be tested at {address}: another member responds there"));
     }
-    let reached = peers.value.members.iter().filter(|peer| peer.supported_level.is_some());
     let faults = report
         .value
         .problems
@@ -181,8 +225,10 @@ async fn probe(builder: Builder, voter: Member) -> Result<Probe, String> {
         applied_index: status.applied_index,
         members_index: report.header.members_index,
         read_only: status.read_only.clone(),
-        faults: faults.map(|it| (it.member, it.message.clone())).collect(),
-        reached: reached.map(|peer| peer.id).collect(),
+        faults: faults.filter_map(|it| Some((it.member?, it.message.clone()))).collect(),
+        has_self_test,
+        disk_problem,
+        link_problems,
     })
 }
 
@@ -195,7 +241,7 @@ fn known_leader(header: &Header) -> KnownLeader {
 impl Evidence {
     /// The reasons against stopping the members; empty if they can stop.
     fn reasons(&self, stopping: &BTreeSet<MemberId>) -> Vec<String> {
-        if let Some(reason) = self.cluster_obstacle() {
+        if let Some(reason) = self.cluster_obstacle(stopping) {
             return vec![reason];
         }
         let (mut healthy, mut reasons) = (Vec::new(), Vec::new());
@@ -220,15 +266,17 @@ impl Evidence {
             reasons.push(format!("{remaining} would remain, and a quorum needs {needed}"));
         }
         for from in &healthy {
-            for to in healthy.iter().filter(|to| !self.reaches(*from, **to)) {
-                let (from, to) = (member_label(from.get()), member_label(to.get()));
-                reasons.push(format!("member {from} cannot connect to member {to}"));
+            for to in healthy.iter().filter(|to| *to != from) {
+                if let Some(problem) = self.link_problem(*from, *to) {
+                    let (from, to) = (member_label(from.get()), member_label(to.get()));
+                    reasons.push(format!("member {from} has no good link to member {to}: {problem}"));
+                }
             }
         }
         reasons
     }
 
-    fn cluster_obstacle(&self) -> Option<String> {
+    fn cluster_obstacle(&self, stopping: &BTreeSet<MemberId>) -> Option<String> {
         let before = &self.before;
         let votes = |list: &MemberList| list.members.iter().map(|it| (it.id, it.voter)).collect::<Vec<_>>();
         // The entry that ends a joint configuration takes effect before it is committed.
@@ -238,10 +286,20 @@ impl Evidence {
         if before.changing || self.after.changing || is_unsettled || votes(before) != votes(&self.after) {
             return Some("a change of the members is in progress".to_owned());
         }
-        let read_only = self.completed_probes().find_map(|probe| probe.read_only.as_ref());
-        read_only
+        // The disk of a stopped member no longer makes the cluster read-only.
+        self.completed_probes()
+            .filter_map(|probe| probe.read_only.as_deref())
+            .find(|reason| self.full_member(reason).is_none_or(|id| !stopping.contains(&id)))
             .map(|reason| format!("the cluster is read-only: {reason}"))
-            .or_else(|| self.fault(None))
+    }
+
+    /// The member whose disk is the `reason` for the read-only mode. All versions name it in this text only.
+    fn full_member(&self, reason: &str) -> Option<MemberId> {
+        if reason.starts_with("on the leader,") {
+            return self.leader.1;
+        }
+        let (id, _) = reason.strip_prefix("on member ")?.split_once([' ', ','])?;
+        id.parse::<u64>().ok()?.try_into().ok()
     }
 
     fn check_voter(&self, id: MemberId, probe: &Probe) -> Result<(), String> {
@@ -256,16 +314,12 @@ impl Evidence {
             Err(format!("lags behind: it has stored log index {stored} of {required}"))
         } else if !probe.has_renewals {
             Err("has not received the renewals of leases since its start".to_owned())
+        } else if let Some(problem) = &probe.disk_problem {
+            Err(format!("fails the test of its disk: {problem}"))
         } else {
-            self.fault(Some(id))
-                .map_or(Ok(()), |fault| Err(format!("is sick: {fault}")))
+            let fault = self.completed_probes().find_map(|probe| probe.faults.get(&id));
+            fault.map_or(Ok(()), |fault| Err(format!("is sick: {fault}")))
         }
-    }
-
-    /// A fault that a voter attributes to `member`, or to no single member.
-    fn fault(&self, member: Option<MemberId>) -> Option<String> {
-        self.completed_probes()
-            .find_map(|probe| probe.faults.get(&member).cloned())
     }
 
     /// Whether `count` of `voters` all reach each other. There are at most seven voters.
@@ -274,12 +328,15 @@ impl Evidence {
             return count == 0;
         };
         let mut linked = others.to_vec();
-        linked.retain(|other| self.reaches(*first, *other) && self.reaches(*other, *first));
+        let reaches = |from, to| self.link_problem(from, to).is_none();
+        linked.retain(|other| reaches(*first, *other) && reaches(*other, *first));
         self.has_connected(&linked, count - 1) || self.has_connected(others, count)
     }
 
-    fn reaches(&self, from: MemberId, to: MemberId) -> bool {
-        matches!(self.probes.get(&from), Some(Ok(probe)) if probe.reached.contains(&to))
+    fn link_problem(&self, from: MemberId, to: MemberId) -> Option<&str> {
+        let probe = self.probes.get(&from).and_then(|probe| probe.as_ref().ok());
+        let tested = probe.and_then(|probe| probe.link_problems.get(&to));
+        tested.map_or(Some("the link was not tested"), Option::as_deref)
     }
 
     fn completed_probes(&self) -> impl Iterator<Item = &Probe> {

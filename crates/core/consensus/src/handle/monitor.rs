@@ -199,7 +199,7 @@ impl Consensus {
     }
 
     /// The leader from which this member receives heartbeats, or this member while a quorum responds to it.
-    fn active_leader(&self) -> Option<LeaderId> {
+    pub(super) fn active_leader(&self) -> Option<LeaderId> {
         let metrics = self.metrics();
         let metrics = metrics.borrow_watched();
         let silence = if metrics.state == ServerState::Leader {

@@ -93,6 +93,18 @@ impl LinkState {
     pub(crate) fn works(self) -> bool {
         self <= Self::Lossy
     }
+
+    /// Returns the fault if a quorum should not depend on such a link.
+    pub(crate) fn check(self) -> Result<(), String> {
+        let fault = match self {
+            Self::Good | Self::Unsteady => return Ok(()),
+            Self::Lossy => "packets are lost or delayed",
+            Self::EstablishedOnly => "only established connections work",
+            Self::ShortOnly => "large packets are lost",
+            Self::Down => "connections fail",
+        };
+        Err(fault.to_owned())
+    }
 }
 
 // === impl LinkHistory ===

@@ -74,8 +74,18 @@ pub async fn identify(
     address: &MemberAddress,
     time_left: Duration,
 ) -> Result<NodeReport, PeerRequestError> {
+    send_identify(connector, address, time_left, pb::IdentifyRequest::default()).await
+}
+
+/// Sends `request` on a new connection.
+pub(super) async fn send_identify(
+    connector: &Arc<dyn Connector>,
+    address: &MemberAddress,
+    time_left: Duration,
+    request: pb::IdentifyRequest,
+) -> Result<NodeReport, PeerRequestError> {
     let mut client = forward::joining_client(connector, address);
-    let response = forward::send_request(address, time_left, client.identify(pb::IdentifyRequest {})).await?;
+    let response = forward::send_request(address, time_left, client.identify(request)).await?;
     report_from_wire(response).map_err(|error| PeerRequestError::Unreachable {
         address: address.clone(),
         problem: error.to_string(),

@@ -13,7 +13,7 @@ use tonic::{Code, Request, Response, Status};
 use super::{forward::ChannelPurpose, identify, identity};
 use crate::{
     handle::Consensus,
-    health::{Gossip, HandOver, LinkState, RareTest, Report},
+    health::{Gossip, HandOver, LinkHistory, LinkState, RareTest, Report},
     status::{Member, MemberRole},
     type_config::{LeaderId, member_id},
 };
@@ -26,6 +26,15 @@ const SHORT_TESTS_PER_LONG_TEST: u32 = 8;
 
 /// A new connection costs a handshake. All members notice a common fault within the time that a hand-over waits.
 const SHORT_TESTS_PER_NEW_CONNECTION: u32 = 12;
+
+/// The short tests of a burst. They reveal loss on a link that has no history yet, as after a restart.
+const BURST_TESTS_MAX: u32 = 30;
+
+/// On a distant link, a burst has as many tests as fit into this time, and at least [`BURST_TESTS_MIN`].
+const BURST_TIME: Duration = Duration::from_millis(500);
+
+/// With fewer tests, one late response would look like a distant link.
+const BURST_TESTS_MIN: u32 = 3;
 
 /// The gRPC service `Links`.
 pub(super) struct LinksService(pub(super) Consensus);
@@ -53,6 +62,39 @@ impl Consensus {
                 _never = join_all(tests), if !peers.is_empty() => {}
             }
         }
+    }
+
+    /// Tests the link to `peer` within `limit`. The result is not recorded, so it has no effect on the leadership.
+    pub(crate) async fn test_link_now(&self, peer: &Member, limit: Duration) -> Result<(), String> {
+        let connector = self.peer_channels().locator().connector_to_any();
+        let (address, padding) = (self.address_in_use(peer), Bytes::from_static(&PADDING));
+        let long = identify::send_identify(connector, &address, limit, pb::IdentifyRequest { padding });
+        let (report, burst) = join(long, timeout(limit, self.send_burst(peer))).await;
+        let report = report.map_err(|error| format!("a long message on a new connection fails: {error}"))?;
+        if report.identity.map(|it| (it.cluster_id, it.member_id)) != Some((self.identity().cluster_id, peer.id)) {
+            return Err(format!("another node responds at {address}"));
+        }
+        match burst {
+            Ok(Some(LinkState::Good)) => Ok(()),
+            Ok(_) | Err(_) => LinkState::Lossy.check(),
+        }
+    }
+
+    /// Sends short tests without pauses. Returns the state according to their round trips, unless one has failed.
+    async fn send_burst(&self, peer: &Member) -> Option<LinkState> {
+        let (mut history, mut shortest) = (LinkHistory::default(), Duration::MAX);
+        for count in 1..=BURST_TESTS_MAX {
+            let (request, sent_at) = (self.short_test(peer.id), Instant::now());
+            // On the connection of the regular short tests, a burst would affect their round trips.
+            let response = self.send_test(peer, ChannelPurpose::LongTests, request).await?;
+            let round_trip = sent_at.elapsed();
+            history.note_response(round_trip, from_ms(response.lag_ms) + self.health().lag());
+            shortest = shortest.min(round_trip);
+            if count >= BURST_TESTS_MIN && shortest * count >= BURST_TIME {
+                break;
+            }
+        }
+        Some(history.state())
     }
 
     async fn send_short_tests(&self, peer: &Member) {

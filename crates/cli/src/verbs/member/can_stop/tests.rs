@@ -30,7 +30,9 @@ fn healthy(voters: u64) -> Evidence {
         members_index: LogIndex::ZERO,
         read_only: None,
         faults: BTreeMap::new(),
-        reached: (1..=voters).map(id).collect(),
+        has_self_test: true,
+        disk_problem: None,
+        link_problems: (1..=voters).map(|number| (id(number), None)).collect(),
     };
     Evidence {
         leader,
@@ -45,9 +47,11 @@ fn second(evidence: &mut Evidence) -> &mut Probe {
 }
 
 fn add_problem(evidence: &mut Evidence, kind: &str, member_id: u64) {
-    second(evidence)
-        .faults
-        .insert(member_id.try_into().ok(), kind.to_owned());
+    second(evidence).faults.insert(id(member_id), kind.to_owned());
+}
+
+fn break_link(evidence: &mut Evidence, to: u64) {
+    second(evidence).link_problems.insert(id(to), Some("lossy".to_owned()));
 }
 
 fn reasons(voters: u64, change: fn(&mut Evidence)) -> String {
@@ -88,8 +92,10 @@ fn faulty_voter_prevents_a_stop_among_three_but_not_among_five() {
         it.after.members[1].matched_index = Some(LogIndex::new(49));
     });
     expect("slow-disk", |it| add_problem(it, "slow-disk", 2));
-    expect("cannot connect to member 3", |it| {
-        second(it).reached.retain(|peer| *peer != id(3));
+    expect("disk: hangs", |it| second(it).disk_problem = Some("hangs".to_owned()));
+    expect("no good link to member 3: lossy", |it| break_link(it, 3));
+    expect("member 3: the link was not tested", |it| {
+        second(it).link_problems.remove(&id(3));
     });
 }
 
@@ -109,5 +115,22 @@ fn unsettled_cluster_prevents_every_stop() {
     expect("read-only: full", |it| {
         second(it).read_only = Some("full".to_owned());
     });
-    expect("large-packets-lost", |it| add_problem(it, "large-packets-lost", 0));
+}
+
+#[test]
+fn bad_link_outside_the_remaining_quorum_does_not_prevent_a_stop() {
+    assert_eq!(reasons(3, |it| break_link(it, 1)), "");
+    assert_eq!(reasons(3, |it| break_link(it, 4)), "");
+}
+
+#[test]
+fn only_the_member_with_the_full_disk_can_stop_in_a_read_only_cluster() {
+    for (place, full) in [("the leader", 1), ("member 3", 3), ("member 4 (node-1)", 4)] {
+        for stopping in [1, 3, 4] {
+            let mut evidence = healthy(5);
+            second(&mut evidence).read_only = Some(format!("on {place}, full"));
+            let expected = (stopping != full).then(|| format!("the cluster is read-only: on {place}, full"));
+            assert_eq!(evidence.cluster_obstacle(&BTreeSet::from([id(stopping)])), expected);
+        }
+    }
 }
