@@ -169,3 +169,30 @@ async fn dead_voter_keeps_its_vote_beside_a_learner_until_a_spare_joins() {
     join(&mut cluster, &["--spare"]).await;
     wait_for_voters(&cluster, "the spare takes the vote", |it| it == [1, 2, 5]).await;
 }
+
+#[tokio::test]
+#[ignore = "long: spares"]
+async fn status_names_the_full_disk_of_a_spare_and_the_blocked_replacement() {
+    let mut cluster = Cluster::start_with(3, &configuration(SHORT_DELAY)).await;
+    join(&mut cluster, &["--spare"]).await;
+    let spare = cluster.member(4);
+    let (original, mut full) = (spare.environment(), spare.environment());
+    full.variables
+        .push(("QUORATE_MIN_FREE_DISK_BYTES".to_owned(), "1000000GB".into()));
+    spare.set_environment(full);
+    spare.restart();
+    wait_for_disk_problem(&cluster, "spare-not-ready").await;
+    cluster.member(3).kill();
+    wait_for_disk_problem(&cluster, "exchange-blocked").await;
+    spare.set_environment(original);
+    spare.restart();
+    wait_for_voters(&cluster, "the spare takes the vote", |it| it == [1, 2, 4]).await;
+}
+
+async fn wait_for_disk_problem(cluster: &Cluster, kind: &str) {
+    wait_for_json(cluster, &["status"], kind, |status| {
+        let mut problems = status["problems"].as_array().into_iter().flatten();
+        problems.any(|it| it["kind"] == kind && it["message"].to_string().contains("is short of disk space"))
+    })
+    .await;
+}

@@ -34,6 +34,8 @@ struct SparesRun<'a> {
     logs: BTreeMap<u64, DurableLog>,
     /// The members that do not work, with the time of their failure.
     failed: BTreeMap<u64, (Failure, Duration)>,
+    /// Includes the members that have returned, which a leader may still count as silent.
+    ever_failed: BTreeSet<u64>,
     /// The memberships that were checked already.
     checked: BTreeSet<EntryId>,
     /// The joint configurations of all replacements, including those that a later leader has discarded.
@@ -55,6 +57,7 @@ pub(super) fn run(mut simulation: Simulation<'_>) -> SeedResult {
         hosts: BTreeMap::new(),
         logs: BTreeMap::new(),
         failed: BTreeMap::new(),
+        ever_failed: BTreeSet::new(),
         checked: BTreeSet::new(),
         replacements: Vec::new(),
         replacements_max: 0,
@@ -213,7 +216,20 @@ impl SparesRun<'_> {
         }
         let failed = self.failed.iter();
         let detected = failed.filter(|(_, (_, since))| *since + DETECTION_TIME <= self.now());
-        safe_replacement(before, after, &detected.map(|(id, _)| *id).collect())?;
+        let detected: BTreeSet<u64> = detected.map(|(id, _)| *id).collect();
+        safe_replacement(before, after, &detected)?;
+        let demotes_healthy = before.difference(after).all(|id| !self.ever_failed.contains(id));
+        if demotes_healthy && !after.is_disjoint(&detected) {
+            return Err(format!(
+                "{entry:?} demotes a healthy voter, and keeps one of the failed {detected:?}"
+            ));
+        }
+        // The test entry is committed, so no log loses it again. A commit does not need the disk of the leader.
+        let is_tested = |id: u64| id != entry.id.1 && (demotes_healthy || !before.contains(&id));
+        let lacks_test = |id: u64| entry.test.is_none_or(|test| self.logs[&id].last() < test);
+        if let Some(id) = after.iter().find(|id| is_tested(**id) && lacks_test(**id)) {
+            return Err(format!("{entry:?} began before member {id} had stored a test entry"));
+        }
         self.replacements.push(entry);
         if self.replacements.len() > self.replacements_max {
             return Err(format!("more replacements than failures: {:?}", self.replacements));

@@ -40,6 +40,10 @@ pub enum ProblemKind {
     InstancesUnreachable,
     /// A member has not caught up with a leader.
     NotReady,
+    /// An exchange of a voter for a spare is due, and this leader cannot make it.
+    ExchangeBlocked,
+    /// A spare has a fault with which this leader would give it no vote.
+    SpareNotReady,
     /// This member cannot write its audit file.
     AuditFailing,
     /// A certificate of this member expires soon, or has expired.
@@ -68,6 +72,8 @@ impl ProblemKind {
             Self::SlowDisk => "slow-disk",
             Self::InstancesUnreachable => "instances-unreachable",
             Self::NotReady => "not-ready",
+            Self::ExchangeBlocked => "exchange-blocked",
+            Self::SpareNotReady => "spare-not-ready",
             Self::AuditFailing => "audit-failing",
             Self::CertificateExpires => "certificate-expires",
             Self::CertificateNotLoaded => "certificate-not-loaded",

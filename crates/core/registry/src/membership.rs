@@ -28,7 +28,7 @@ use std::{sync::Arc, time::Duration};
 use futures::future::BoxFuture;
 use quorate_consensus::{
     Applicant, ChangeError, Connector, Consensus, JoinError, JoinHandler, MemberList, MemberOutcome, MemberRequest,
-    MembershipHandler, Role,
+    MembershipHandler, Problem, Role,
 };
 use quorate_model::{Clock, MemberId};
 use quorate_state::applied_entry::Author;
@@ -55,6 +55,8 @@ pub(crate) struct Membership {
     leader_term: Arc<LeaderTerm>,
     /// Whether this member was removed.
     removed: watch::Sender<bool>,
+    /// At most one problem for each spare, and one for a blocked exchange.
+    spare_problems: watch::Sender<Vec<Problem>>,
 }
 
 // === impl Membership ===
@@ -69,6 +71,7 @@ impl Membership {
             change_lock: Arc::default(),
             leader_term: Arc::default(),
             removed: watch::Sender::new(false),
+            spare_problems: watch::Sender::new(Vec::new()),
         }
     }
 
@@ -85,6 +88,11 @@ impl Membership {
     /// Whether this member was removed.
     pub(crate) fn removed(&self) -> watch::Receiver<bool> {
         self.removed.subscribe()
+    }
+
+    /// The unusable spares, and the reason for a blocked exchange. Only the leader knows them.
+    pub(crate) fn spare_problems(&self) -> Vec<Problem> {
+        self.spare_problems.borrow().clone()
     }
 
     /// Executes a request of an operator on the leader. Forwards it at most once.

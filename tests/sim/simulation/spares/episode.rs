@@ -222,6 +222,7 @@ impl SparesRun<'_> {
         tracing::info!(at = ?self.now(), member, ?failure, "a member fails");
         self.count(&format!("{failure:?}"));
         self.failed.insert(member, (failure, self.now()));
+        self.ever_failed.insert(member);
         // With zones, its return may cause another exchange.
         self.replacements_max += 1 + usize::from(self.has_zones);
         let host = self.hosts[&member];

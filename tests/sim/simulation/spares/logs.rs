@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use quorate_consensus::{Codec, TargetRole};
 use quorate_model::envelope::{self, Kind};
+use quorate_state::Command;
 use quorate_storage::{EntryCodec as _, MemoryDisk};
 use quorate_tests::checker::LogEnd;
 
@@ -20,6 +21,8 @@ pub(super) struct MembershipEntry {
     /// The voters; in a joint configuration, the old and the new ones.
     pub(super) voters: Vec<BTreeSet<u64>>,
     pub(super) spares: BTreeSet<u64>,
+    /// The last test entry before it.
+    pub(super) test: Option<EntryId>,
 }
 
 /// The durable log of a member.
@@ -74,9 +77,20 @@ impl DurableLog {
                 id,
                 voters: membership.get_joint_config().clone(),
                 spares: spares.map(|(id, _)| *id).collect(),
+                test: self.last_test(),
             });
         }
         self.records.push((id, record));
+    }
+
+    /// The last entry with which a leader has tested the members of an exchange. No other task proposes its command.
+    fn last_test(&self) -> Option<EntryId> {
+        let command = Command::ExpireOverrides.encode().expect("the command has no fields");
+        let is_test = |record: &[u8]| record.windows(command.len()).any(|part| part == &command[..]);
+        self.records
+            .iter()
+            .rfind(|(_, record)| is_test(record))
+            .map(|(id, _)| *id)
     }
 
     pub(super) fn last(&self) -> EntryId {

@@ -3,6 +3,7 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use quorate_model::MemberId;
+use tokio::time::timeout;
 
 use super::Consensus;
 use crate::health::{LinkState, SLOW_SYNC, Topology};
@@ -12,50 +13,73 @@ use crate::health::{LinkState, SLOW_SYNC, Topology};
 pub enum MemberHealth {
     /// Its links and its disk are good enough for a voter.
     Healthy,
-    /// It runs, with a faulty link, a slow or full disk, or stalled replication.
-    Sick,
+    /// It has good links to the leader and to a majority, and a lossy link to another voter.
+    LossyLink,
+    /// It has no good link to the leader or to a majority, or reaches fewer voters than the leader.
+    FaultyLink,
+    /// Its syncs are slow.
+    SlowDisk,
+    /// Its current sync does not end.
+    HangingDisk,
+    /// It is short of disk space.
+    FullDisk,
+    /// It lacks committed entries, and acknowledges none.
+    Stalled,
     /// No member has passed on a recent report of it.
     #[default]
     Unknown,
-    /// There is no recent report, and a majority of the voters fails to reach it.
+    /// A majority of the voters fails to reach it. It may still send reports.
     Down,
 }
 
 impl Consensus {
+    /// Whether the entries that this member has appended so far become durable in time.
+    pub async fn flushes_log_within(&self, time_left: Duration) -> bool {
+        matches!(timeout(time_left, self.log.flush()).await, Ok(Ok(())))
+    }
+
     /// Returns the health of all members, for the leader. A report is recent for `silence_max`.
     pub fn member_health(&self, silence_max: Duration) -> BTreeMap<MemberId, MemberHealth> {
         let (mut topology, waits) = (self.topology(), self.health.replication_waits());
         topology.reports.retain(|_, report| report.age <= silence_max);
         let members = self.status().members.into_iter().map(|member| {
             let is_stalled = waits.get(&member.id).is_some_and(|wait| *wait > silence_max);
-            let can_store = !is_stalled && !self.disk_reports.is_short(member.id);
-            (
-                member.id,
-                health_of(&topology, self.identity.member_id, member.id, can_store),
-            )
+            let health = health_of(&topology, self.identity.member_id, member.id);
+            let is_usable = matches!(health, MemberHealth::Healthy | MemberHealth::LossyLink);
+            if is_usable && self.disk_reports.is_short(member.id) {
+                (member.id, MemberHealth::FullDisk)
+            } else if is_usable && is_stalled {
+                (member.id, MemberHealth::Stalled)
+            } else {
+                (member.id, health)
+            }
         });
         members.collect()
     }
 }
 
-fn health_of(topology: &Topology, leader: MemberId, member: MemberId, can_store: bool) -> MemberHealth {
-    if !topology.reports.contains_key(&member) {
-        let fails = |voter| topology.outgoing(voter, member) == LinkState::Down;
-        return if topology.voters.is_majority(fails) {
-            MemberHealth::Down
-        } else {
-            MemberHealth::Unknown
-        };
+fn health_of(topology: &Topology, leader: MemberId, member: MemberId) -> MemberHealth {
+    let fails = |voter| topology.outgoing(voter, member) == LinkState::Down;
+    if topology.voters.is_majority(fails) {
+        return MemberHealth::Down;
     }
+    let Some(report) = topology.reports.get(&member) else {
+        return MemberHealth::Unknown;
+    };
     let (own, leading) = (topology.fitness(member), topology.fitness(leader));
     let worst_link = own.quorum_link.max(topology.link(leader, member));
-    let has_good_links = worst_link <= LinkState::Unsteady && own.voters_reached >= leading.voters_reached;
     // If all disks are slow, a similar disk is still better than a silent voter.
-    let has_good_disk = can_store && own.sync < SLOW_SYNC.max(2 * leading.quorum_sync.unwrap_or_default());
-    if has_good_links && has_good_disk {
-        MemberHealth::Healthy
+    let slow_from = SLOW_SYNC.max(2 * leading.quorum_sync.unwrap_or_default());
+    if report.disk_hang().is_some() {
+        MemberHealth::HangingDisk
+    } else if worst_link > LinkState::Unsteady || own.voters_reached < leading.voters_reached {
+        MemberHealth::FaultyLink
+    } else if own.sync >= slow_from {
+        MemberHealth::SlowDisk
+    } else if own.steady_voters < leading.steady_voters {
+        MemberHealth::LossyLink
     } else {
-        MemberHealth::Sick
+        MemberHealth::Healthy
     }
 }
 
@@ -82,8 +106,8 @@ mod tests {
     }
 
     #[test]
-    fn member_is_down_only_if_a_majority_agrees_and_no_report_arrives() {
-        let third = |topology: &Topology| health_of(topology, id(1), id(3), true);
+    fn member_is_down_if_a_majority_agrees_even_if_reports_arrive() {
+        let third = |topology: &Topology| health_of(topology, id(1), id(3));
         assert_eq!(
             third(&with_links(LinkState::Down, &[(1, 3), (4, 3)])),
             MemberHealth::Unknown
@@ -91,18 +115,23 @@ mod tests {
         let mut topology = with_links(LinkState::Down, &[(1, 3), (2, 3)]);
         assert_eq!(third(&topology), MemberHealth::Down);
         topology.reports.insert(id(3), Report::default());
-        assert_eq!(third(&topology), MemberHealth::Sick);
+        assert_eq!(third(&topology), MemberHealth::Down);
     }
 
     #[test]
     fn faulty_link_or_disk_makes_a_spare_sick() {
-        let spare = |topology: &Topology| health_of(topology, id(1), id(4), true);
-        assert_eq!(spare(&with_links(LinkState::Lossy, &[(4, 1)])), MemberHealth::Sick);
-        assert_eq!(spare(&with_links(LinkState::Down, &[(2, 4)])), MemberHealth::Sick);
+        let spare = |topology: &Topology| health_of(topology, id(1), id(4));
+        assert_eq!(
+            spare(&with_links(LinkState::Lossy, &[(4, 1)])),
+            MemberHealth::FaultyLink
+        );
+        assert_eq!(spare(&with_links(LinkState::Down, &[(2, 4)])), MemberHealth::FaultyLink);
         let mut topology = with_links(LinkState::Down, &[(1, 3), (2, 3), (4, 3)]);
         assert_eq!(spare(&topology), MemberHealth::Healthy);
-        assert_eq!(health_of(&topology, id(1), id(4), false), MemberHealth::Sick);
         topology.reports.get_mut(&id(4)).unwrap().last_sync = SLOW_SYNC;
-        assert_eq!(spare(&topology), MemberHealth::Sick);
+        assert_eq!(spare(&topology), MemberHealth::SlowDisk);
+        topology.reports.get_mut(&id(4)).unwrap().disk_wait = 9 * SLOW_SYNC;
+        assert_eq!(spare(&topology), MemberHealth::HangingDisk);
+        assert_eq!(spare(&with_links(LinkState::Lossy, &[(4, 3)])), MemberHealth::LossyLink);
     }
 }

@@ -7,21 +7,21 @@ mod history;
 
 use std::time::Duration;
 
-use quorate_consensus::{Exchange, Role, Status, TargetRole};
-use quorate_model::{Counter, FeatureLevel};
-use quorate_state::applied_entry::ExchangeCause;
+use quorate_consensus::{Exchange, Problem, Role, Status, TargetRole};
+use quorate_model::{Counter, FeatureLevel, LogIndex};
+use quorate_state::{Command, applied_entry::ExchangeCause};
 use tokio::time::sleep;
 
-use super::{
-    Membership,
-    promoter::{CHANGE_TIMEOUT, is_new_problem},
-};
+use super::{Membership, promoter::CHANGE_TIMEOUT};
 use crate::{TaskPolicy, Tasks};
-use decision::{PendingExchange, SpareStep, decide};
+use decision::{PendingExchange, SpareStep, blocked, decide, unusable_spares};
 use history::History;
 
 /// The interval between observations.
 const CHECK_INTERVAL: Duration = Duration::from_millis(200);
+
+/// The minimum time between two test entries, so that a changing decision does not fill the log.
+const TEST_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The state of the task.
 struct Spares {
@@ -30,6 +30,10 @@ struct Spares {
     history: History,
     /// The decision of the previous step.
     pending: Option<PendingExchange>,
+    next_test_at: Duration,
+    /// The reason why the exchange that is due has not been made.
+    blocked: Option<Problem>,
+    unusable: Vec<Problem>,
     replacements: Counter,
 }
 
@@ -44,6 +48,9 @@ pub(super) fn start(membership: Membership, replace_after: Duration, tasks: &Tas
         replace_after,
         history: History::default(),
         pending: None,
+        next_test_at: Duration::ZERO,
+        blocked: None,
+        unusable: Vec::new(),
     };
     tasks.spawn("spares", TaskPolicy::Essential, spares.run());
 }
@@ -52,7 +59,6 @@ pub(super) fn start(membership: Membership, replace_after: Duration, tasks: &Tas
 
 impl Spares {
     async fn run(mut self) {
-        let mut last_problem = None;
         let mut unchecked_zone = self.membership.consensus.node_report().zone;
         loop {
             sleep(CHECK_INTERVAL).await;
@@ -61,14 +67,22 @@ impl Spares {
             {
                 tracing::warn!(%zone, "a zone needs feature level 4: it is recorded after `quorate upgrade finish`");
             }
-            match self.step().await {
-                Ok(()) => last_problem = None,
-                Err(problem) => {
-                    if is_new_problem(&mut last_problem, &problem) {
-                        tracing::warn!(problem, "a voter is not replaced yet");
-                    }
-                }
+            if let Err(message) = self.step().await {
+                self.blocked = Some(blocked(message, "the leader retries; repair the other problems"));
             }
+            self.publish_problems();
+        }
+    }
+
+    /// Passes the problems to the status, and logs the new ones.
+    fn publish_problems(&self) {
+        let problems = || self.blocked.iter().chain(&self.unusable);
+        let known = self
+            .membership
+            .spare_problems
+            .send_replace(problems().cloned().collect());
+        for problem in problems().filter(|it| !known.contains(it)) {
+            tracing::warn!("{}: {}", problem.message, problem.advice);
         }
     }
 
@@ -91,6 +105,7 @@ impl Spares {
         let has_spare = status.members.iter().any(|it| it.info.target_role == TargetRole::Spare);
         if status.role != Role::Leader || !has_spare {
             self.history.reset_times();
+            (self.blocked, self.unusable) = (None, Vec::new());
             return Ok(());
         }
         let rules = self.membership.rules(&status);
@@ -99,22 +114,44 @@ impl Spares {
         }
         self.history
             .observe(&rules, &consensus.member_health(rules.silence_max), now);
+        let conditions = self.history.conditions();
+        self.unusable = unusable_spares(&rules, &conditions);
         if lock.is_err() || consensus.is_joint() {
             return Ok(());
         }
-        let step = decide(&rules, &self.history.conditions(), self.replace_after);
-        match step {
-            None => Ok(()),
-            Some(SpareStep::Blocked(problem)) => Err(problem),
+        match decide(&rules, &conditions, self.replace_after) {
+            None => self.blocked = None,
+            Some(SpareStep::Blocked(problem)) => self.blocked = Some(problem),
             Some(SpareStep::Exchange(exchange)) => {
-                let pending = PendingExchange::new(exchange, previous, now);
-                if pending.is_confirmed(&status, now) {
-                    return self.exchange(exchange, &status).await;
+                let pending = previous.filter(|it| it.exchange == exchange && it.term == status.term);
+                if pending.is_some_and(|it| it.is_confirmed(&status)) {
+                    self.exchange(exchange, &status).await?;
+                    self.blocked = None;
+                } else if pending.is_none() && now >= self.next_test_at {
+                    drop(lock);
+                    self.next_test_at = now + TEST_INTERVAL;
+                    let (term, index) = (status.term, self.commit_test_entry(exchange.cause).await?);
+                    self.pending = Some(PendingExchange { exchange, term, index });
+                } else {
+                    self.pending = pending;
                 }
-                self.pending = Some(pending);
-                Ok(())
             }
         }
+        Ok(())
+    }
+
+    /// Commits an entry that changes only what is due anyway, and that a read-only cluster accepts too.
+    async fn commit_test_entry(&self, cause: ExchangeCause) -> Result<LogIndex, String> {
+        let consensus = &self.membership.consensus;
+        let command = Command::ExpireOverrides.encode().map_err(|error| error.to_string())?;
+        let proposed = Box::pin(consensus.propose(self.membership.own_id(), command, CHANGE_TIMEOUT)).await;
+        let applied = proposed.map_err(|error| format!("the test entry before an exchange of voters: {error}"))?;
+        // The followers can commit without the disk of the leader, which also keeps its vote.
+        if cause == ExchangeCause::Spread && !consensus.flushes_log_within(CHANGE_TIMEOUT).await {
+            return Err("the leader has not stored the test entry before an exchange of voters".to_owned());
+        }
+        let cluster = consensus.view().cluster().ok_or("the cluster is not bootstrapped")?;
+        Ok(applied.revision.index(cluster.base))
     }
 
     async fn exchange(&self, exchange: Exchange, judged: &Status) -> Result<(), String> {

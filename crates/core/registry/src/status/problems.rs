@@ -94,6 +94,12 @@ impl Shared {
                 problems.push(own(ProblemKind::CertificateNotLoaded, &fault, advice));
             }
         }
+        for problem in self.membership.spare_problems() {
+            let is_down = |it: &Problem| it.kind == ProblemKind::MemberDown && it.member == problem.member;
+            if !problems.iter().any(is_down) {
+                problems.push(problem);
+            }
+        }
         let moved = self.confirmations.moved.counts().into_iter();
         problems.extend(moved.map(|(member, checks)| instances_unreachable(status, member, checks)));
         problems.sort_by_key(|problem| (problem.kind, problem.member));

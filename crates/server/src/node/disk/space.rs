@@ -133,7 +133,7 @@ impl DiskMonitor {
             (true, true) => tracing::error!(
                 free_bytes,
                 floor_bytes,
-                "low disk space: the cluster rejects writes that add data until space is freed"
+                "low disk space: on a voter, this blocks all writes that add data; a spare cannot take a vote"
             ),
             (true, false) => tracing::info!(free_bytes, "disk space is sufficient again"),
             (false, _) => {}

@@ -2,8 +2,8 @@
 
 use std::{cmp::Reverse, collections::BTreeMap, time::Duration};
 
-use quorate_consensus::{Exchange, Member, MemberHealth, Status, TargetRole};
-use quorate_model::MemberId;
+use quorate_consensus::{Exchange, Member, MemberHealth, Problem, ProblemKind, Status, TargetRole};
+use quorate_model::{LogIndex, MemberId, Term};
 use quorate_state::applied_entry::ExchangeCause;
 
 use crate::membership::rules::{MembershipRules, is_voter};
@@ -18,10 +18,14 @@ const SPREAD_VOTERS_MIN: usize = 3;
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Condition {
     pub(super) health: MemberHealth,
-    /// For how long neither a response nor a report of it has arrived.
+    /// For how long it has not responded, and no report has shown that it could work with a majority.
     pub(super) silent_for: Duration,
     /// For how long one process has responded without interruption, in its current role.
     pub(super) running_for: Duration,
+    /// For how long it has had a [`fault`].
+    pub(super) faulty_for: Duration,
+    /// Whether it has recently failed to store entries.
+    pub(super) has_stalled: bool,
     /// Whether it has recently lost its vote more than once.
     pub(super) is_unreliable: bool,
 }
@@ -32,32 +36,33 @@ pub(super) type Conditions = BTreeMap<MemberId, Condition>;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum SpareStep {
     Exchange(Exchange),
-    /// A replacement is due, and no spare is ready.
-    Blocked(String),
+    /// An exchange is due, and not possible.
+    Blocked(Problem),
 }
 
-/// An exchange that waits for a response of its spare: a member counts as responding for a while after its death.
+/// An exchange that waits until members have stored a test entry, which was proposed after the decision. Heartbeats
+/// touch no disk, and a member counts as responding for a while after its death.
+///
+/// It needs no timeout: a member that lacks the committed entry soon counts as stalled, which changes the decision.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct PendingExchange {
-    exchange: Exchange,
-    decided_at: Duration,
+    pub(super) exchange: Exchange,
+    pub(super) term: Term,
+    /// The index of the test entry.
+    pub(super) index: LogIndex,
 }
 
 impl PendingExchange {
-    /// Keeps the time of the `previous` decision if that was the same.
-    pub(super) fn new(exchange: Exchange, previous: Option<Self>, now: Duration) -> Self {
-        let decided_at = previous
-            .filter(|it| it.exchange == exchange)
-            .map_or(now, |it| it.decided_at);
-        Self { exchange, decided_at }
-    }
-
-    /// Whether the spare has responded to a message that was sent after the decision.
-    pub(super) fn is_confirmed(self, status: &Status, now: Duration) -> bool {
-        let spare = status.members.iter().find(|it| it.id == self.exchange.spare);
-        spare
-            .and_then(|it| it.last_heard)
-            .is_some_and(|age| age < now.saturating_sub(self.decided_at))
+    /// Whether the spare has the entry. If a healthy voter loses its vote, all other voters need it too.
+    pub(super) fn is_confirmed(self, status: &Status) -> bool {
+        let Exchange { voter, spare, cause } = self.exchange;
+        let is_needed =
+            |it: &&Member| it.id == spare || (cause == ExchangeCause::Spread && is_voter(it) && it.id != voter);
+        status
+            .members
+            .iter()
+            .filter(is_needed)
+            .all(|it| it.matched >= Some(self.index))
     }
 }
 
@@ -68,71 +73,160 @@ pub(super) fn decide(
     replace_after: Duration,
 ) -> Option<SpareStep> {
     let of = |member: &Member| conditions.get(&member.id).copied().unwrap_or_default();
-    let obstacle = |member: &Member| unready_reason(rules, member, of(member), replace_after);
-    let (voters, mut spares): (Vec<&Member>, Vec<&Member>) = rules.status.members.iter().partition(|it| is_voter(it));
-    spares.retain(|it| it.info.target_role == TargetRole::Spare);
-    if spares.is_empty() || rules.cannot_commit().is_some() {
+    let spares = || rules.status.members.iter().filter(|it| is_spare(it));
+    let voters = || rules.status.members.iter().filter(|it| is_voter(it));
+    if spares().next().is_none() || rules.cannot_commit().is_some() {
         return None;
     }
-    let ready = spares.iter().copied().filter(|it| obstacle(it).is_none());
-    let responding = || voters.iter().copied().filter(|it| rules.is_responding(it.id));
-    let step = |voter, spare, cause| Some(SpareStep::Exchange(Exchange { voter, spare, cause }));
-
-    let is_due = |it: &&Member| of(it).health == MemberHealth::Down && of(it).silent_for >= replace_after;
-    if let Some(voter) = voters.iter().copied().find(is_due) {
-        let best = ready.min_by_key(|spare| {
-            let sizes = zone_sizes(responding().chain([*spare]));
-            (of(spare).is_unreliable, sizes, spare.info.zone.is_none())
-        });
-        if let Some(spare) = best {
-            return step(voter.id, spare.id, ExchangeCause::Silent);
-        }
-        let reasons: Vec<String> = spares.iter().filter_map(|it| obstacle(it)).collect();
-        let problem = format!(
-            "member {} is silent, and no spare is ready: {}",
-            voter.label(),
-            reasons.join("; ")
-        );
-        return Some(SpareStep::Blocked(problem));
+    let Some(voter) = voters().find(|it| is_lost(of(it).health) && of(it).silent_for >= replace_after) else {
+        return decide_spread(rules, conditions, replace_after);
+    };
+    let obstacle = |member: &Member| {
+        let is_new = of(member).running_for < replace_after;
+        let waiting = is_new.then_some("has not yet responded for replace_after without interruption");
+        let reason = fault(rules, member, of(member).health).or(waiting)?;
+        Some(format!("member {} {reason}", member.label()))
+    };
+    let best = spares().filter(|it| obstacle(it).is_none()).min_by_key(|spare| {
+        let sizes = zone_sizes(voters().filter(|it| rules.is_responding(it.id)).chain([*spare]));
+        let (condition, has_no_zone) = (of(spare), spare.info.zone.is_none());
+        let is_lossy = condition.health == MemberHealth::LossyLink;
+        (
+            condition.has_stalled,
+            condition.is_unreliable,
+            is_lossy,
+            sizes,
+            has_no_zone,
+        )
+    });
+    if let Some(spare) = best {
+        return Some(exchange_step(voter, spare, ExchangeCause::Silent));
     }
+    let reasons = spares().filter_map(obstacle).collect::<Vec<_>>().join("; ");
+    let message = format!("member {} is silent, and no spare is ready: {reasons}", voter.label());
+    let advice = "repair the voter or a spare, or start another spare";
+    Some(SpareStep::Blocked(blocked(message, advice)))
+}
 
+/// Decides whether a healthy voter loses its vote to a spare in another zone.
+fn decide_spread(rules: &MembershipRules<'_>, conditions: &Conditions, replace_after: Duration) -> Option<SpareStep> {
+    let of = |member: &Member| conditions.get(&member.id).copied().unwrap_or_default();
+    let (voters, mut spares): (Vec<&Member>, Vec<&Member>) = rules.status.members.iter().partition(|it| is_voter(it));
     let largest = *zone_sizes(voters.iter().copied()).first()?;
-    let is_settled = voters.iter().all(|it| it.info.zone.is_some() && obstacle(it).is_none());
-    if !is_settled || voters.len() < SPREAD_VOTERS_MIN || 2 * largest < voters.len() {
+    let lacks_zone = voters.iter().any(|it| it.info.zone.is_none());
+    if lacks_zone || voters.len() < SPREAD_VOTERS_MIN || 2 * largest < voters.len() {
         return None;
     }
     let zone_size = |member: &Member| voters.iter().filter(|it| it.info.zone == member.info.zone).count();
-    let patience = replace_after.saturating_mul(SPREAD_PATIENCE);
-    let proven = ready.filter(|it| it.info.zone.is_some() && !of(it).is_unreliable && of(it).running_for >= patience);
     // Each exchange makes the spread more even, so that no later one undoes it.
-    let spare = proven
-        .filter(|it| zone_size(it) + 1 < largest)
-        .min_by_key(|it| zone_size(it))?;
-    let crowded = responding().filter(|it| it.id != rules.leader && zone_size(it) == largest);
-    // The newest voter is usually the former spare.
-    let voter = crowded.min_by_key(|it| (of(it).running_for, Reverse(it.id)))?;
-    step(voter.id, spare.id, ExchangeCause::Spread)
+    spares.retain(|it| is_spare(it) && it.info.zone.is_some() && zone_size(it) + 1 < largest);
+    let is_ready = |it: &Member, time: Duration| {
+        of(it).health == MemberHealth::Healthy && rules.has_caught_up(it) && of(it).running_for >= time
+    };
+    let patience = replace_after.saturating_mul(SPREAD_PATIENCE);
+    let proven = spares
+        .iter()
+        .copied()
+        .filter(|it| is_ready(it, patience) && !of(it).is_unreliable);
+    let best = proven.min_by_key(|it| (of(it).has_stalled, zone_size(it)));
+    if let Some(spare) = best.filter(|_| voters.iter().all(|it| is_ready(it, replace_after))) {
+        let crowded = voters
+            .iter()
+            .copied()
+            .filter(|it| it.id != rules.leader && zone_size(it) == largest);
+        // The newest voter is usually the former spare.
+        let voter = crowded.min_by_key(|it| (of(it).running_for, Reverse(it.id)))?;
+        return Some(exchange_step(voter, spare, ExchangeCause::Spread));
+    }
+    let obstacle = |it: &&Member| spread_obstacle(rules, it, of(it));
+    let problem = if best.is_some() {
+        voters.iter().find_map(obstacle)
+    } else {
+        // A spare without an obstacle only has to run for longer.
+        spares.iter().map(obstacle).collect::<Option<Vec<_>>>()?.pop()
+    };
+    problem.map(SpareStep::Blocked)
 }
 
-/// The reason why a quorum should not depend on `member`. It has no numbers, so that it is logged once.
-fn unready_reason(
-    rules: &MembershipRules<'_>,
-    member: &Member,
-    condition: Condition,
-    replace_after: Duration,
-) -> Option<String> {
-    let reason = if !rules.is_responding(member.id) {
-        "does not respond"
-    } else if condition.running_for < replace_after {
-        "has not yet responded for replace_after without interruption"
-    } else if condition.health != MemberHealth::Healthy {
-        "has a faulty link, or a slow or full disk"
-    } else if !rules.has_caught_up(member) {
-        "has not caught up"
+/// The problem with which `member` prevents a better spread.
+fn spread_obstacle(rules: &MembershipRules<'_>, member: &Member, condition: Condition) -> Option<Problem> {
+    let (reason, advice) = if let Some(reason) = lasting_fault(rules, member, condition) {
+        (reason, "repair that member")
+    } else if condition.health == MemberHealth::LossyLink {
+        ("has a lossy link to a voter", "repair that link")
+    } else if condition.is_unreliable && is_spare(member) {
+        (
+            "has lost its vote twice within 24 hours",
+            "wait, or if it is repaired, `member promote` it and `member demote --spare` a voter of the largest zone",
+        )
     } else {
         return None;
     };
-    Some(format!("member {} {reason}", member.label()))
+    let message = format!(
+        "the voters stay unevenly spread over the zones: member {} {reason}",
+        member.label()
+    );
+    Some(blocked(message, advice))
+}
+
+/// Returns a problem for each spare that could not replace a voter, unless it only has to run for longer.
+pub(super) fn unusable_spares(rules: &MembershipRules<'_>, conditions: &Conditions) -> Vec<Problem> {
+    let spares = rules.status.members.iter().filter(|it| is_spare(it));
+    let problems = spares.filter_map(|spare| {
+        let reason = lasting_fault(rules, spare, *conditions.get(&spare.id)?)?;
+        Some(Problem {
+            kind: ProblemKind::SpareNotReady,
+            member: Some(spare.id),
+            message: format!("the spare {} cannot take a vote: it {reason}", spare.label()),
+            advice: "repair it, or start another spare".to_owned(),
+        })
+    });
+    problems.collect()
+}
+
+pub(super) fn blocked(message: String, advice: &str) -> Problem {
+    Problem {
+        kind: ProblemKind::ExchangeBlocked,
+        member: None,
+        message,
+        advice: advice.to_owned(),
+    }
+}
+
+fn exchange_step(voter: &Member, spare: &Member, cause: ExchangeCause) -> SpareStep {
+    let (voter, spare) = (voter.id, spare.id);
+    SpareStep::Exchange(Exchange { voter, spare, cause })
+}
+
+fn is_spare(member: &Member) -> bool {
+    !is_voter(member) && member.info.target_role == TargetRole::Spare
+}
+
+/// Whether the reports show that the silence of a member is not the fault of the leader.
+pub(super) fn is_lost(health: MemberHealth) -> bool {
+    matches!(health, MemberHealth::Down | MemberHealth::HangingDisk)
+}
+
+/// The reason why a quorum should not depend on `member`. It has no numbers, so that it is logged once.
+pub(super) fn fault(rules: &MembershipRules<'_>, member: &Member, health: MemberHealth) -> Option<&'static str> {
+    if health != MemberHealth::HangingDisk && !rules.is_responding(member.id) {
+        return Some("does not respond");
+    }
+    match health {
+        MemberHealth::HangingDisk => Some("has a disk that hangs"),
+        MemberHealth::FaultyLink | MemberHealth::Down | MemberHealth::Unknown => Some("has a faulty link"),
+        MemberHealth::SlowDisk => Some("has a slow disk"),
+        MemberHealth::FullDisk => Some("is short of disk space"),
+        MemberHealth::Stalled => Some("stores no entries"),
+        MemberHealth::Healthy | MemberHealth::LossyLink => {
+            (!rules.has_caught_up(member)).then_some("has not caught up")
+        }
+    }
+}
+
+/// A fault that an election or a burst of writes does not explain.
+fn lasting_fault(rules: &MembershipRules<'_>, member: &Member, condition: Condition) -> Option<&'static str> {
+    fault(rules, member, condition.health).filter(|_| condition.faulty_for >= rules.silence_max)
 }
 
 /// The number of members in each zone, the largest first: a lower list is a better spread. Members without a zone count

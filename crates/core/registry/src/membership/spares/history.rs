@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, time::Duration};
 use quorate_consensus::{MemberHealth, Status, TargetRole};
 use quorate_model::{MemberId, RunId, Term};
 
-use super::decision::{Condition, Conditions};
+use super::decision::{Condition, Conditions, fault, is_lost};
 use crate::membership::rules::MembershipRules;
 
 /// A longer time between two observations is a pause of this process, and does not count.
@@ -13,6 +13,9 @@ const GAP_MAX: Duration = Duration::from_millis(500);
 
 /// A member is unreliable while it has lost its vote twice within this time. An operator can react meanwhile.
 pub(super) const LOSSES_KEPT_FOR: Duration = Duration::from_secs(24 * 60 * 60);
+
+/// Other spares are preferred for this time after a stall: long enough for their confirmation, even with slow disks.
+const STALL_KEPT_FOR: Duration = Duration::from_secs(30);
 
 /// The observations of this process, with one record for each member.
 #[derive(Debug, Default)]
@@ -27,6 +30,7 @@ struct Record {
     condition: Condition,
     role: Option<TargetRole>,
     run_id: Option<RunId>,
+    stalled_at: Option<Duration>,
     /// The last two times at which it became a spare, the newest first.
     losses: [Option<Duration>; 2],
 }
@@ -76,11 +80,21 @@ impl History {
             Some((_, at)) if lasts => time + now.saturating_sub(at).min(gap_max),
             Some(_) | None => Duration::ZERO,
         };
-        for (id, Record { condition, .. }) in &mut self.records {
+        for (id, record) in &mut self.records {
+            let condition = &mut record.condition;
             condition.health = health.get(id).copied().unwrap_or_default();
-            let has_report = matches!(condition.health, MemberHealth::Healthy | MemberHealth::Sick);
+            if matches!(condition.health, MemberHealth::Stalled | MemberHealth::HangingDisk) {
+                record.stalled_at = Some(now);
+            }
+            condition.has_stalled = record.stalled_at.is_some_and(|at| now < at + STALL_KEPT_FOR);
+            let is_faulty = rules
+                .find(*id)
+                .and_then(|it| fault(rules, it, condition.health))
+                .is_some();
+            condition.faulty_for = extend(condition.faulty_for, is_faulty);
+            let may_be_lost = is_lost(condition.health) || condition.health == MemberHealth::Unknown;
             let responds = rules.is_responding(*id);
-            condition.silent_for = extend(condition.silent_for, !responds && !has_report);
+            condition.silent_for = extend(condition.silent_for, !responds && may_be_lost);
             condition.running_for = extend(condition.running_for, responds && !rules.unlinked.contains(id));
         }
     }

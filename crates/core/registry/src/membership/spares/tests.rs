@@ -1,7 +1,7 @@
 //! Tests of the decision about spares, and of the times on which it rests.
 
 use quorate_consensus::{MemberHealth, MemberRole};
-use quorate_model::{LogIndex, Term};
+use quorate_model::Term;
 
 use super::{
     decision::{Condition, Conditions},
@@ -32,8 +32,12 @@ fn cluster(text: &str) -> (Status, Conditions) {
             "dead" => (MemberHealth::Down, AFTER, Duration::ZERO),
             "stopped" => (MemberHealth::Down, AFTER / 2, Duration::ZERO),
             "unconfirmed" => (MemberHealth::Unknown, AFTER, Duration::ZERO),
-            "cut" => (MemberHealth::Sick, Duration::ZERO, Duration::ZERO),
-            "sick" => (MemberHealth::Sick, Duration::ZERO, 9 * AFTER),
+            "cut" => (MemberHealth::FaultyLink, Duration::ZERO, Duration::ZERO),
+            "sick" => (MemberHealth::FaultyLink, Duration::ZERO, 9 * AFTER),
+            "hanging" => (MemberHealth::HangingDisk, AFTER, Duration::ZERO),
+            "lossy" => (MemberHealth::LossyLink, Duration::ZERO, 9 * AFTER),
+            "full" => (MemberHealth::FullDisk, Duration::ZERO, 9 * AFTER),
+            "stalled" => (MemberHealth::Stalled, Duration::ZERO, 9 * AFTER),
             "new" => (MemberHealth::Healthy, Duration::ZERO, AFTER / 2),
             "recent" => (MemberHealth::Healthy, Duration::ZERO, AFTER),
             _ => (MemberHealth::Healthy, Duration::ZERO, 9 * AFTER),
@@ -43,6 +47,8 @@ fn cluster(text: &str) -> (Status, Conditions) {
             health,
             silent_for,
             running_for,
+            faulty_for: AFTER,
+            has_stalled: false,
             is_unreliable: fault == "unreliable",
         };
         conditions.insert(it.id, condition);
@@ -71,7 +77,7 @@ fn rules_for(status: &Status) -> MembershipRules<'_> {
 fn outcome(status: &Status, conditions: &Conditions) -> String {
     match decide(&rules_for(status), conditions, AFTER) {
         None => "nothing".to_owned(),
-        Some(SpareStep::Blocked(problem)) => problem,
+        Some(SpareStep::Blocked(problem)) => problem.message,
         Some(SpareStep::Exchange(it)) => format!("{:?}: {} to {}", it.cause, it.voter, it.spare),
     }
 }
@@ -103,8 +109,14 @@ fn decisions_follow_the_table() {
         ("Va Va Vb Vb Vc Sd", "nothing"),
         ("Va Vb Sb Va", "nothing"),
         ("Va Vb Sc:recent Va", "nothing"),
-        ("Va Vb Sc:unreliable Va", "nothing"),
-        ("Va Vb:stopped Sc Va", "nothing"),
+        ("Va Vb Sc:unreliable Va", "member 3 has lost its vote twice"),
+        ("Va Vb Sc:unreliable Va Sc:new", "nothing"),
+        ("Va Vb Sc:lossy Va", "zones: member 3 has a lossy link"),
+        ("Va Vb:lossy Sc Va", "zones: member 2 has a lossy link"),
+        ("V V V:dead S:lossy", "Silent: 3 to 4"),
+        ("V V V:dead S:lossy S", "Silent: 3 to 5"),
+        ("V V V:dead S:full", "member 4 is short of disk space"),
+        ("Va Vb:stopped Sc Va", "zones: member 2 does not respond"),
         ("Va Vb:new Sc Va", "nothing"),
         ("Va V Sc Va", "nothing"),
         ("Va Vb S Va", "nothing"),
@@ -180,7 +192,7 @@ fn spare_waits_after_an_outage_or_a_restart() {
 #[test]
 fn spread_is_restored_once_for_a_zone_that_keeps_failing() {
     let mut leader = Leader::default();
-    for expected in ["Spread: 4 to 3", "nothing"] {
+    for expected in ["Spread: 4 to 3", "member 3 has lost its vote twice"] {
         leader.check("Va Vb Vc:dead Sa", 11, "Silent: 3 to 4");
         leader.term += 1;
         leader.check("Va Vb Sc Va", 21, expected);
@@ -190,23 +202,54 @@ fn spread_is_restored_once_for_a_zone_that_keeps_failing() {
 }
 
 #[test]
-fn exchange_needs_a_response_of_the_spare_after_the_decision() {
-    let (mut status, _) = cluster("Va Vb Sc Va Sc");
-    let to = |spare| Exchange {
-        voter: id(4),
-        spare: id(spare),
-        cause: ExchangeCause::Spread,
-    };
-    let first = PendingExchange::new(to(3), None, AFTER);
-    assert!(!first.is_confirmed(&status, AFTER));
-    let now = AFTER + CHECK_INTERVAL;
-    for (spare, age, expected) in [
-        (3, CHECK_INTERVAL, false),
-        (3, CHECK_INTERVAL / 2, true),
-        (5, Duration::ZERO, false),
+fn voter_with_a_hanging_disk_is_replaced() {
+    let mut leader = Leader::default();
+    leader.check("V V V:hanging S", 9, "nothing");
+    leader.check("V V V:hanging S", 2, "Silent: 3 to 4");
+}
+
+#[test]
+fn spare_that_stalls_does_not_block_another_spare() {
+    let mut leader = Leader::default();
+    leader.check("V V V:dead S S", 11, "Silent: 3 to 4");
+    leader.check("V V V:dead S:stalled S", 1, "Silent: 3 to 5");
+    leader.check("V V V:dead S S", 9, "Silent: 3 to 5");
+    leader.check("V V V:dead S S:stalled", 1, "Silent: 3 to 4");
+}
+
+#[test]
+fn only_a_lasting_fault_of_a_spare_is_a_problem() {
+    let mut leader = Leader::default();
+    let full = "the spare 4 cannot take a vote: it is short of disk space";
+    for (members, seconds, expected) in [
+        ("V V V S:full S L:full", 1, ""),
+        ("V V V S:full S L:full", 2, full),
+        ("V V V S S L:full", 1, ""),
     ] {
-        status.members[2].last_heard = Some(age);
-        let pending = PendingExchange::new(to(spare), Some(first), now);
-        assert_eq!(pending.is_confirmed(&status, now), expected, "{spare}, {age:?}");
+        leader.check(members, seconds, "nothing");
+        let problems = unusable_spares(&rules_for(&cluster(members).0), &leader.history.conditions());
+        let messages: String = problems.into_iter().map(|it| it.message).collect();
+        assert_eq!(messages, expected, "{members}");
+    }
+}
+
+#[test]
+fn exchange_needs_the_test_entry_on_the_spare_and_for_a_spread_on_the_remaining_voters() {
+    for (cause, needed) in [(ExchangeCause::Silent, vec![3]), (ExchangeCause::Spread, vec![2, 3])] {
+        for lacking in 2..=5_usize {
+            let (mut status, _) = cluster("Va Vb Sc Va Sc");
+            let (voter, spare) = (id(4), id(3));
+            let pending = PendingExchange {
+                exchange: Exchange { voter, spare, cause },
+                term: status.term,
+                index: status.last_log,
+            };
+            status.members[lacking - 1].matched = Some(LogIndex::new(status.last_log.get() - 1));
+            assert_eq!(
+                pending.is_confirmed(&status),
+                !needed.contains(&lacking),
+                "{cause:?}, {lacking}"
+            );
+        }
     }
 }
