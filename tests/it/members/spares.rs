@@ -189,6 +189,17 @@ async fn status_names_the_full_disk_of_a_spare_and_the_blocked_replacement() {
     wait_for_voters(&cluster, "the spare takes the vote", |it| it == [1, 2, 4]).await;
 }
 
+#[tokio::test]
+#[ignore = "long: spares"]
+async fn status_announces_the_replacement_of_a_silent_voter() {
+    let cluster = start(100 * SHORT_DELAY).await;
+    cluster.member(3).kill();
+    wait_for_json(&cluster, &["status"], "the advice names the spare", |status| {
+        status["problems"].to_string().contains("a ready spare takes its vote")
+    })
+    .await;
+}
+
 async fn wait_for_disk_problem(cluster: &Cluster, kind: &str) {
     wait_for_json(cluster, &["status"], kind, |status| {
         let mut problems = status["problems"].as_array().into_iter().flatten();

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorate_consensus::{Problem, ProblemKind};
+use quorate_consensus::{Member, MemberRole, Problem, ProblemKind, TargetRole};
 use quorate_model::MemberId;
 
 use crate::{ListenerSecurity, NodeStatus, registry::Shared};
@@ -100,10 +100,26 @@ impl Shared {
                 problems.push(problem);
             }
         }
+        announce_replacements(&mut problems, &status.members);
         let moved = self.confirmations.moved.counts().into_iter();
         problems.extend(moved.map(|(member, checks)| instances_unreachable(status, member, checks)));
         problems.sort_by_key(|problem| (problem.kind, problem.member));
         problems
+    }
+}
+
+/// Adds to the advice for a silent voter that a spare will replace it, unless a problem prevents that.
+fn announce_replacements(problems: &mut [Problem], members: &[Member]) {
+    let mut spares = members.iter().filter(|it| it.info.target_role == TargetRole::Spare);
+    let has_spare = spares.any(|spare| problems.iter().all(|it| it.member != Some(spare.id)));
+    if !has_spare || Verdict::of(problems) == Verdict::Unavailable {
+        return;
+    }
+    for problem in problems.iter_mut().filter(|it| it.kind == ProblemKind::MemberDown) {
+        let member = members.iter().find(|it| Some(it.id) == problem.member);
+        if member.is_some_and(|it| it.role == MemberRole::Voter) {
+            problem.advice += "; a ready spare takes its vote after `replace_after`";
+        }
     }
 }
 
