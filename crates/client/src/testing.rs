@@ -15,7 +15,7 @@ use quorate_proto::{
         self as cluster_pb,
         access_server::AccessServer,
         cluster_server::{Cluster, ClusterServer},
-        operator_server::{Operator, OperatorServer},
+        operator_server::OperatorServer,
     },
     registry::{
         self as pb, ResponseHeader,
@@ -210,8 +210,9 @@ macro_rules! unscripted {
     };
 }
 
-// Uses the macro above.
+// These use the macro above.
 mod access;
+mod operator;
 
 #[tonic::async_trait]
 impl Cluster for MockMember {
@@ -255,21 +256,6 @@ impl Cluster for MockMember {
         transfer_leader TransferLeaderRequest TransferLeaderResponse,
         get_upgrade GetUpgradeRequest GetUpgradeResponse,
         finish_upgrade FinishUpgradeRequest FinishUpgradeResponse;
-    }
-}
-
-#[tonic::async_trait]
-impl Operator for MockMember {
-    unscripted! {
-        cluster_pb:
-        set_override SetOverrideRequest SetOverrideResponse,
-        clear_override ClearOverrideRequest ClearOverrideResponse,
-        list_overrides ListOverridesRequest ListOverridesResponse,
-        set_service_settings SetServiceSettingsRequest SetServiceSettingsResponse,
-        get_service_settings GetServiceSettingsRequest GetServiceSettingsResponse,
-        list_guards ListGuardsRequest ListGuardsResponse,
-        raise_guard RaiseGuardRequest RaiseGuardResponse,
-        drop_guard DropGuardRequest DropGuardResponse;
     }
 }
 

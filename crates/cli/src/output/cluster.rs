@@ -180,7 +180,16 @@ impl ClusterStatusView {
     pub(super) fn warnings(&self) -> impl Iterator<Item = String> {
         let failed = self.members.iter().filter(|member| !member.problem.is_empty());
         let problems = failed.map(|member| format!("member {}: {}", member_label(member.id), member.problem));
+        let problems = problems.chain(self.pending_replacement());
         problems.chain(self.quorum_loss().filter(|_| !self.has_verdict))
+    }
+
+    /// Returns a note if a voter is silent beside a ready spare.
+    fn pending_replacement(&self) -> Option<String> {
+        let voter = self.members.iter().find(|it| it.voter && it.silent_ms.is_some())?;
+        let has_spare = self.members.iter().any(|it| it.details.spare && it.ready == Some(true));
+        let label = member_label(voter.id);
+        has_spare.then(|| format!("if member {label} stays silent for replace_after, a healthy spare takes its vote"))
     }
 
     /// Returns a warning with the silent voters if the other voters are not a majority.

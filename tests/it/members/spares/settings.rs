@@ -90,6 +90,11 @@ async fn voter_becomes_a_spare_and_is_replaced_by_a_node_with_the_setting_spare(
     let demoted = cluster.run(&["member", "demote", "3", "--spare"]).await.exited_with(0);
     demoted.assert_stderr_line(&["warning", "only 2 voters remain"]);
     wait_for_spares(&cluster, &[3]).await;
+    let kept = format!("{},{}", cluster.addresses(1).peer, cluster.addresses(3).peer);
+    let keep = ["member", "keep", &kept, "--among", &kept, "--if-fewer-than=2"];
+    cluster.run_ok(&keep).await;
+    let refused = cluster.run(&keep[..5]).await.exited_with(1);
+    refused.assert_stderr_line(&["member 3", "is a spare"]);
     cluster.member(3).kill();
     eventually(READY_WITHIN, "the status shows that only a spare is down", async || {
         let text = cluster.run(&["status"]).await.stdout;
@@ -115,4 +120,10 @@ async fn status_directly_after_a_crash_promises_no_survival_that_needs_the_voter
     let status = wait_for_json(&cluster, &["status"], "a member responds", |_| true).await;
     assert!(!survives(&status, 0), "{status}");
     wait_for_json(&cluster, &["status"], "zone c can fail", |it| survives(it, 2)).await;
+    join(&mut cluster, &["--spare"]).await;
+    eventually(READY_WITHIN, "the status announces the replacement", async || {
+        let text = cluster.run(&["status"]).await.stdout;
+        ensure(text.contains("a healthy spare takes its vote"), text)
+    })
+    .await;
 }

@@ -2,7 +2,7 @@
 
 use std::{cmp::Reverse, time::Duration};
 
-use quorate_client::{ClusterResponse, Member, MemberList, TargetRole};
+use quorate_client::{ClusterResponse, Member, MemberList, MemberReport, TargetRole};
 use quorate_model::MemberAddress;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -85,6 +85,28 @@ fn is_permanent_learner(member: &Member) -> bool {
     !member.voter && member.calling == TargetRole::Learner
 }
 
+fn is_spare(member: &Member, report: &MemberReport) -> bool {
+    report.details.get(&member.id).is_some_and(|details| details.spare)
+}
+
+/// Lists the members. Fails if one of `kept` is a spare: the member that has taken its vote would be removed.
+async fn list_without_kept_spare(
+    context: &Context,
+    kept: &[MemberAddress],
+) -> Result<ClusterResponse<MemberList>, Failure> {
+    let ClusterResponse { header, value: report } = context.send(context.client.member_report()).await?;
+    let is_kept_spare = |member: &&Member| kept.contains(&member.peer_address) && is_spare(member, &report);
+    if let Some(spare) = report.list.members.iter().find(is_kept_spare) {
+        return Err(Failure::Failed(format!(
+            "member {} is a spare, and another member may have taken its vote: list the current voters, see \
+             `quorate member list --output wide`",
+            member_label(spare.id.get())
+        )));
+    }
+    let value = report.list;
+    Ok(ClusterResponse { header, value })
+}
+
 fn is_surplus(member: &Member, args: &KeepArgs, kept: &[MemberAddress]) -> bool {
     args.among.contains(&member.peer_address) && !kept.contains(&member.peer_address)
 }
@@ -95,12 +117,14 @@ fn needs_promotion(member: &Member, args: &KeepArgs, kept: &[MemberAddress]) -> 
 
 /// Whether an interrupted deployment is known to have left members to promote or to remove.
 async fn has_unfinished_change(context: &Context, args: &KeepArgs, kept: &[MemberAddress]) -> bool {
-    let Ok(Ok(response)) = timeout(SEARCH_TIMEOUT, context.client.list_members()).await else {
+    let Ok(Ok(response)) = timeout(SEARCH_TIMEOUT, context.client.member_report()).await else {
         output::print_message("the members cannot be listed, and were not checked");
         return false;
     };
-    let is_unfinished = |member: &Member| is_surplus(member, args, kept) || needs_promotion(member, args, kept);
-    response.value.members.iter().any(is_unfinished)
+    let is_unfinished = |member: &Member| {
+        is_surplus(member, args, kept) || (needs_promotion(member, args, kept) && !is_spare(member, &response.value))
+    };
+    response.value.list.members.iter().any(is_unfinished)
 }
 
 /// Waits until the surplus members have been silent for [`STOPPED_AFTER`] during this call.
@@ -159,7 +183,7 @@ async fn wait_for_kept(
     let began = Instant::now();
     loop {
         let elapsed = began.elapsed();
-        let response = context.send(context.client.list_members()).await?;
+        let response = Box::pin(list_without_kept_spare(context, kept)).await?;
         let mut problems = Vec::new();
         for address in kept {
             let newest = response
@@ -209,8 +233,7 @@ fn obstacle(
     let label = member_label(member.id.get());
     if is_permanent_learner(member) {
         return Err(Failure::Failed(format!(
-            "member {label} at {address} is a learner or a spare, and stays anyway: list the current voters of `quorate \
-             member list --output wide`"
+            "member {label} at {address} is a learner: promote it first, or leave it out, because learners stay"
         )));
     }
     Ok(if silence(response, member) > silence_max {

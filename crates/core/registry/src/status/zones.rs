@@ -113,15 +113,15 @@ fn spare_warning(members: &[Member], request: &MemberRequest) -> Option<String> 
         && members.iter().any(|member| member.id == *old && is_spare(member))
     {
         return Some(format!(
-            "member {old} was a spare, so {count} voters remain: to get a spare again, run `quorate member demote {new} \
-             --spare`"
+            "member {old} was a spare, so {count} voters remain: to get a spare again, run \
+             `quorate member demote {new} --spare`"
         ));
     }
     let has_spare = members.iter().any(is_spare) || matches!(request, MemberRequest::MakeSpare(_));
     (has_spare && count < before.len()).then(|| {
         format!(
-            "only {count} voters remain, and no spare fills the vacancy by itself: add a member, or run `quorate member \
-             promote` for a running spare"
+            "only {count} voters remain, and no spare fills the vacancy by itself: add a member, or run \
+             `quorate member promote` for a running spare"
         )
     })
 }
