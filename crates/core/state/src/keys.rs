@@ -24,7 +24,7 @@ use crate::token_shares::TokenShares;
 use gaps::Gaps;
 pub(crate) use gaps::{Gap, GapKind};
 pub(crate) use group::Group;
-use group::{EvictionQueue, Usage};
+use group::{Boundaries, EvictionQueue, Usage};
 pub use history::PastVersion;
 pub(crate) use objects::{KeyObject, Place};
 pub use rollback::RollbackPreview;
@@ -48,6 +48,7 @@ pub struct KeyStore {
     /// Whether the rules of [`FeatureLevel::UNDO`](quorate_model::FeatureLevel::UNDO) apply.
     isolates_prefixes: bool,
     teams: eviction::CachedTeams,
+    boundaries: Boundaries,
     /// When ephemeral keys of the default namespace were last deleted.
     marks: OrdMap<Key, Revision>,
     /// By key and revision, each with the revision that replaced it.

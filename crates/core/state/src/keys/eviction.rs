@@ -6,14 +6,14 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use bytes::Bytes;
 use quorate_model::{
-    RoleName,
+    NamespaceName, Role, RoleName,
     keys::{
-        KeyAction, KeyPattern,
+        KeyAction, KeyPattern, KeyPrefix, KeyScope,
         limits::{DELETIONS_MAX, HISTORY_LEN_MAX},
     },
 };
 
-use super::{EvictionQueue, weights::Weights};
+use super::{EvictionQueue, KeyStore, weights::Weights};
 use crate::State;
 
 /// A comparison of teams examines all their patterns. So it frees this fraction of the limit for the next writes.
@@ -50,11 +50,60 @@ fn beginning(pattern: &KeyPattern) -> Option<String> {
     if spans_namespaces {
         return (!namespace.is_empty()).then(|| namespace.to_owned());
     }
-    Some(match name.split_once('/') {
-        Some((top, _)) => format!("{namespace}/{top}/"),
-        None if is_prefix => format!("{namespace}/{name}"),
-        None => format!("{namespace}/{name}\0"),
-    })
+    let end = if is_prefix { "" } else { "\0" };
+    Some(format!("{namespace}/{name}{end}"))
+}
+
+/// The beginning and the keys of a pattern that matches only a part of one top-level prefix.
+fn boundary(pattern: &KeyPattern) -> Option<(Bytes, KeyScope)> {
+    let [(namespace, spans_namespaces), (name, is_prefix)] = pattern.parts();
+    let (_, below_top) = name.split_once('/')?;
+    if spans_namespaces || is_prefix && below_top.is_empty() {
+        return None;
+    }
+    let all = KeyScope::new(NamespaceName::try_from(namespace).ok()?, KeyPrefix::default());
+    Some((Bytes::from(beginning(pattern)?), pattern.restrict(&all)?))
+}
+
+// === impl KeyStore ===
+
+impl KeyStore {
+    /// Must accompany each change of a role.
+    pub(crate) fn replace_role(&mut self, old: Option<&Role>, new: Option<&Role>) {
+        self.replace_patterns(
+            old.into_iter().flat_map(|role| role.key_patterns(KeyAction::Write)),
+            new.into_iter().flat_map(|role| role.key_patterns(KeyAction::Write)),
+        );
+    }
+
+    /// Must accompany each change of a quota. Examines only the history within boundaries that appear or disappear.
+    pub(crate) fn replace_patterns<'a>(
+        &mut self,
+        old: impl IntoIterator<Item = &'a KeyPattern>,
+        new: impl IntoIterator<Item = &'a KeyPattern>,
+    ) {
+        self.teams.0 = None;
+        let before = self.boundaries.clone();
+        let mut changed: BTreeMap<Bytes, KeyScope> = BTreeMap::new();
+        for (path, scope) in new.into_iter().filter_map(boundary) {
+            if self.boundaries.add(&path) {
+                changed.insert(path, scope);
+            }
+        }
+        for (path, scope) in old.into_iter().filter_map(boundary) {
+            if self.boundaries.remove(&path) {
+                changed.insert(path, scope);
+            }
+        }
+        // No item may move twice. In this order, each boundary directly precedes those within it.
+        let mut outer: Option<Bytes> = None;
+        for (path, scope) in changed {
+            if self.isolates_prefixes && outer.as_ref().is_none_or(|outer| !path.starts_with(outer)) {
+                self.regroup(&scope, &before);
+                outer = Some(path);
+            }
+        }
+    }
 }
 
 // === impl State ===
@@ -72,11 +121,6 @@ impl State {
             Arc::default()
         };
         self.keys_mut().evict(&teams);
-    }
-
-    /// Must accompany each change of a role or a quota.
-    pub(crate) fn invalidate_key_teams(&mut self) {
-        self.keys_mut().teams.0 = None;
     }
 
     fn key_teams(&mut self) -> Arc<KeyTeams> {
@@ -169,8 +213,6 @@ impl<'a> Eviction<'a> {
 
 #[cfg(test)]
 mod tests {
-    use quorate_model::Role;
-
     use super::*;
 
     #[test]

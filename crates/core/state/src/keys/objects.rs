@@ -8,7 +8,7 @@ use quorate_model::{
     keys::{Deletion, HistoryDepth, Key, KeyEntry, KeyScope, KeyVersion},
 };
 
-use super::{Delay, EvictionQueue, Gap, GapKind, KeyStore, Latest, Settings, Usage};
+use super::{Boundaries, Delay, EvictionQueue, Gap, GapKind, KeyStore, Latest, Settings, Usage, within};
 use crate::format::{ObjectV1, key_objects, object_hash};
 
 /// A part of the store.
@@ -109,6 +109,21 @@ impl KeyStore {
         for ((key, revision), (version, at)) in &self.history {
             let (group, age) = (self.history_group(key), (*at, key.clone(), *revision));
             self.history_by_age.insert(group, age, version.size());
+        }
+    }
+
+    /// Moves the deletions and the versions of a scope from the groups of earlier boundaries to the current ones.
+    pub(super) fn regroup(&mut self, scope: &KeyScope, before: &Boundaries) {
+        for (key, latest) in within(&self.deletions, scope, None) {
+            self.deletions_by_age.remove(before.group_of(key), latest.age(), 1);
+            self.deletions_by_age.insert(self.deletion_group(key), latest.age(), 1);
+        }
+        let rest = self.history.range((scope.first(), Revision::ZERO)..);
+        for ((key, revision), (version, at)) in rest.take_while(|(id, _)| scope.contains(&id.0)) {
+            let (old, new) = (before.group_of(key), self.history_group(key));
+            let age = (*at, key.clone(), *revision);
+            self.history_by_age.remove(old, age.clone(), version.size());
+            self.history_by_age.insert(new, age, version.size());
         }
     }
 

@@ -280,3 +280,71 @@ fn flood_over_many_prefixes_forgets_only_the_deletions_of_its_team() {
     assert_eq!(store.run(rollback("b/0-", good)).changed, 1_000);
     store.verify();
 }
+
+#[test]
+fn teams_below_one_top_level_prefix_share_its_history_only_below_level_4() {
+    let long = Value::new(vec![b'x'; VALUE_LEN_MAX]).unwrap();
+    for (level, expected) in [(FeatureLevel::KEYS, "gone"), (FeatureLevel::UNDO, "1")] {
+        let mut store = Store::at_level(level);
+        let good = store.put("config/prod/b/k", "1");
+        store.put("config/prod/b/k", "2");
+        store.apply(&set_key_rules("a", &["key-write default/config/prod/a/*"]));
+        store.apply(&set_key_rules("b", &["key-write default/config/prod/b/*"]));
+        for number in 0..HISTORY_LEN_MAX / VALUE_LEN_MAX as u64 + 4 {
+            let key = name(&format!("config/prod/a/{number}"));
+            store.run(transaction().put(key.clone(), long.clone()));
+            store.run(transaction().delete(key));
+        }
+        assert_eq!(store.versions("config/prod/a/0").len(), 1, "{level:?}");
+        assert_eq!(store.text_at("config/prod/b/k", good), expected);
+    }
+}
+
+#[test]
+fn history_is_grouped_as_in_a_snapshot_after_each_change_of_the_teams() {
+    let mut store = Store::new();
+    let quota = |keys| {
+        let limits = QuotaLimits {
+            keys,
+            ..QuotaLimits::default()
+        };
+        Command::SetQuota("default/c/b/*".parse().unwrap(), limits)
+    };
+    for change in [
+        set_key_rules("a", &["key-write default/c/a/*"]),
+        Command::RaiseFeatureLevel {
+            by: LEADERSHIP,
+            level: FeatureLevel::UNDO,
+        },
+        set_key_rules("b", &["key-write default/c/a*", "key-write default/c/a/k"]),
+        quota(Some(100)),
+        set_key_rules("a", &["key-write default/c/b/*", "key-write default/c/"]),
+        set_key_rules("a", &["key-write default/c/*"]),
+        quota(None),
+        set_key_rules("b", &["key-read default/c/a*"]),
+    ] {
+        for key in ["c", "c/", "c/a", "c/a/k", "c/a/k2", "c/ab", "c/b/k", "c/z"] {
+            store.put(key, "1");
+            store.run(transaction().delete(name(key)));
+        }
+        let before = store.state.keys().clone();
+        store.apply(&change);
+        assert_ne!(store.state.keys(), &before, "{change:?}");
+        store.verify();
+    }
+}
+
+#[test]
+#[ignore = "long: routes"]
+fn flood_below_a_shared_top_level_prefix_forgets_only_the_deletions_of_its_team() {
+    let mut store = Store::at_level(FeatureLevel::UNDO);
+    let good = churn(&mut store, "config/b/", 1_000, 0);
+    store.apply(&set_key_rules("a", &["key-write default/config/a/*"]));
+    store.apply(&set_key_rules("b", &["key-write default/config/b/*"]));
+    // So many that gaps are merged too.
+    let first = churn(&mut store, "config/a/", DELETIONS_MAX + 6_000, 0);
+    assert_eq!(store.text_at("config/a/0-7/k", first), "gone");
+    assert_eq!(store.run(rollback("config/b/", first)).changed, 0);
+    assert_eq!(store.run(rollback("config/b/", good)).changed, 1_000);
+    store.verify();
+}
