@@ -258,11 +258,11 @@ pub use response::{
     NamespaceSummary, Observation, OriginStatus, OverrideCleared, OverrideSet, OverrideState, Overrides, PastInstances,
     PeerSecurity, Picked, PreparedQuery, Problem, ProcessStatus, Propagation, QueryPut, Quota, QuotaCleared,
     QuotaLimits, QuotaSet, RefusedCaller, RefusedCallers, RefusedCopy, RegisterChange, Registered, Renewed,
-    RevocationReport, Role, RoleDeleted, RoleReplaced, RoleSet, SecurityStatus, ServiceConfig, ServiceConfigured,
-    ServiceEvent, ServiceMetrics, ServiceSummary, SessionsEnded, SettingsSet, SettingsState, SilentMember, Status,
-    StatusReport, TargetRole, Timeline, TimelineGap, TokenCreated, TokenRevoked, TokenState, TokenStored, TokenUsage,
-    TrafficTarget, UpgradeFinished, UpgradeReport, UpgradeStatus, Usage, UsageReport, Verdict, VersionOverrideState,
-    XdsClient, XdsRejection, ZoneSurvival,
+    RevocationReport, Role, RoleDeleted, RoleReplaced, RoleSet, SecurityStatus, SelfTest, ServiceConfig,
+    ServiceConfigured, ServiceEvent, ServiceMetrics, ServiceSummary, SessionsEnded, SettingsSet, SettingsState,
+    SilentMember, Status, StatusReport, TargetRole, Timeline, TimelineGap, TokenCreated, TokenRevoked, TokenState,
+    TokenStored, TokenUsage, TrafficTarget, UpgradeFinished, UpgradeReport, UpgradeStatus, Usage, UsageReport, Verdict,
+    VersionOverrideState, XdsClient, XdsRejection, ZoneSurvival,
 };
 pub use service_cache::{CacheBuilder, CacheState, ServiceCache};
 pub use service_channel::{ChannelBuilder, INSTANCE_WAIT_DEFAULT, ServiceChannel, ServiceUri};

@@ -10,7 +10,7 @@ use quorate_proto::cluster::{self as pb, cluster_client::ClusterClient};
 use super::Client;
 use crate::{
     ChangeReport, ClusterResponse, Error, LeaderTransferred, MemberAdded, MemberList, MemberRemoved, MemberReport,
-    TargetRole, UpgradeFinished, UpgradeReport, UpgradeStatus, rpc::RequestKind,
+    SelfTest, TargetRole, UpgradeFinished, UpgradeReport, UpgradeStatus, rpc::RequestKind,
 };
 
 // === impl Client ===
@@ -144,6 +144,13 @@ impl Client {
         let request = pb::MakeSpareRequest { member_id: id.get() };
         let send = |channel, request| async move { ClusterClient::new(channel).make_spare(request).await };
         self.rpc.call(RequestKind::Write, request, send).await
+    }
+
+    /// Makes the responding member test its disk and its links to the voters, which may take 8 seconds. Members before
+    /// version 0.4.0 refuse this with `UNIMPLEMENTED`.
+    pub async fn self_test(&self) -> Result<ClusterResponse<SelfTest>, Error> {
+        let send = |channel, request| async move { ClusterClient::new(channel).self_test(request).await };
+        self.rpc.call(RequestKind::Read, pb::SelfTestRequest {}, send).await
     }
 
     /// Returns the feature level of the cluster, and the software version of each member. Members of the first release

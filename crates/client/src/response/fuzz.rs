@@ -13,8 +13,8 @@ use super::{
     GuardRaised, GuardState, InstanceUpdated, Instances, ItemOutcomes, LeaderTransferred, LeaseGranted, LeaseReport,
     LeaseRevoked, LeaseState, MemberAdded, MemberList, MemberRemoved, OverrideCleared, OverrideSet, OverrideState,
     Overrides, PastInstances, Picked, RefusedCallers, Registered, Renewed, ResponsePage, RoleDeleted, RoleSet,
-    ServiceConfig, ServiceConfigured, ServiceMetrics, ServiceSummary, Status, Timeline, TokenCreated, TokenRevoked,
-    TokenState, UpgradeReport, UpgradeStatus, XdsClient,
+    SelfTest, ServiceConfig, ServiceConfigured, ServiceMetrics, ServiceSummary, Status, Timeline, TokenCreated,
+    TokenRevoked, TokenState, UpgradeReport, UpgradeStatus, XdsClient,
 };
 use crate::keys::{KeyPage, KeyStore, Written};
 
@@ -604,4 +604,16 @@ fn watch_events_reject_damaged_messages() {
         load: load.map(u32::from),
     });
     fuzz::<InstanceLoad, _>("Load", loads);
+}
+
+#[test]
+fn self_test_survives_damaged_responses() {
+    let link = cluster::TestedLink {
+        member_id: 7,
+        problem: Some("connections fail".to_owned()),
+    };
+    let tested = messages!(cluster::SelfTestResponse {
+        links: vec![link.clone(); 3]
+    });
+    fuzz::<ClusterResponse<SelfTest>, _>("SelfTestResponse", tested);
 }

@@ -57,12 +57,14 @@ mod pings;
 mod propose;
 mod read_index;
 mod read_only;
+mod self_test;
 mod shutdown;
 
 pub use member_health::MemberHealth;
 pub use membership::{Exchange, MembershipChange};
 pub(crate) use membership::{member_summaries, member_summary};
 pub(crate) use read_index::Follower;
+pub use self_test::SelfTest;
 
 type Metrics = RaftMetrics<TypeConfig>;
 type ServerMetrics = RaftServerMetrics<TypeConfig>;
@@ -121,6 +123,7 @@ pub struct Components {
     acked_positions: AckedPositions,
     contacts: Contacts,
     disk_reports: Arc<DiskReports>,
+    self_tests: self_test::Schedule,
     leader_contact: Arc<LeaderContact>,
     health: Arc<Health>,
     /// The last leadership of this member whose transfer was requested, and the target.
@@ -207,6 +210,7 @@ impl Consensus {
             acked_positions,
             contacts,
             disk_reports: Arc::new(DiskReports::new(clock)),
+            self_tests: self_test::Schedule::default(),
             leader_contact,
             health,
             transfers: watch::Sender::default(),

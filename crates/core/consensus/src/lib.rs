@@ -46,7 +46,7 @@ pub use causes::Attribution;
 pub use codec::Codec;
 pub use contacts::SilentMember;
 pub use error::{ChangeError, MembershipError, ProposeError, ReadIndexError, StartError};
-pub use handle::{Consensus, ConsensusParts, Exchange, MemberHealth, MembershipChange};
+pub use handle::{Consensus, ConsensusParts, Exchange, MemberHealth, MembershipChange, SelfTest};
 pub use meters::Measurements;
 pub use network::{
     Addresses, Applicant, BootstrapProgress, BoxIo, CallerHandler, CallerQuery, CallerRecord, CallerRecords,

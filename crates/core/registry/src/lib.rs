@@ -83,7 +83,7 @@ pub use membership::{
 pub use propagation::{Laggard, LaggingSession, Propagation};
 pub use quorate_consensus::{
     CallerQuery, Measurements, Member, MemberInfo, MemberList, MemberOutcome, MemberRequest, MemberRole,
-    MissingRecords, Observation, Problem, ProblemKind, Role, SilentMember, TargetRole,
+    MissingRecords, Observation, Problem, ProblemKind, Role, SelfTest, SilentMember, TargetRole,
 };
 pub use quorate_tls::TlsMode;
 pub use quorate_watch::{Awaited, Dismissal, ProxyClient, ProxySession, ProxyStatus, Waiter, WrittenScope, lower_case};

@@ -205,6 +205,7 @@ fn not_found(request: &MemberRequest) -> Error {
         MemberRequest::Remove(id)
         | MemberRequest::Promote(id)
         | MemberRequest::Demote(id)
+        | MemberRequest::MakeSpare(id)
         | MemberRequest::Update { id, .. }
         | MemberRequest::TransferLeader(Some(id)) => format!("member {id} does not exist"),
         MemberRequest::Add(_) | MemberRequest::TransferLeader(None) | MemberRequest::FinishUpgrade => {

@@ -316,7 +316,7 @@ pub struct AddMemberResponse {
     /// The id that is reserved for the node.
     #[prost(uint64, tag = "2")]
     pub member_id: u64,
-    /// For people: the zones whose loss the cluster no longer survives.
+    /// For people: how the change has lowered the tolerance of failures, such as the loss of a zone.
     #[prost(string, repeated, tag = "3")]
     pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
@@ -336,7 +336,7 @@ pub struct RemoveMemberResponse {
     /// Whether the member existed.
     #[prost(bool, tag = "2")]
     pub existed: bool,
-    /// For people: the zones whose loss the cluster no longer survives.
+    /// For people: how the change has lowered the tolerance of failures, such as the loss of a zone.
     #[prost(string, repeated, tag = "3")]
     pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
@@ -356,7 +356,7 @@ pub struct ReplaceMemberResponse {
     /// Response header.
     #[prost(message, optional, tag = "1")]
     pub header: ::core::option::Option<super::super::registry::v1::ResponseHeader>,
-    /// For people: the zones whose loss the cluster no longer survives.
+    /// For people: how the change has lowered the tolerance of failures, such as the loss of a zone.
     #[prost(string, repeated, tag = "2")]
     pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
@@ -373,7 +373,7 @@ pub struct PromoteMemberResponse {
     /// Response header.
     #[prost(message, optional, tag = "1")]
     pub header: ::core::option::Option<super::super::registry::v1::ResponseHeader>,
-    /// For people: the zones whose loss the cluster no longer survives.
+    /// For people: how the change has lowered the tolerance of failures, such as the loss of a zone.
     #[prost(string, repeated, tag = "2")]
     pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
@@ -390,7 +390,24 @@ pub struct DemoteMemberResponse {
     /// Response header.
     #[prost(message, optional, tag = "1")]
     pub header: ::core::option::Option<super::super::registry::v1::ResponseHeader>,
-    /// For people: the zones whose loss the cluster no longer survives.
+    /// For people: how the change has lowered the tolerance of failures, such as the loss of a zone.
+    #[prost(string, repeated, tag = "2")]
+    pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// See `Cluster.MakeSpare`.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MakeSpareRequest {
+    /// The member.
+    #[prost(uint64, tag = "1")]
+    pub member_id: u64,
+}
+/// See `Cluster.MakeSpare`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MakeSpareResponse {
+    /// Response header.
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<super::super::registry::v1::ResponseHeader>,
+    /// For people: how the change has lowered the tolerance of failures, such as the loss of a zone.
     #[prost(string, repeated, tag = "2")]
     pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
@@ -430,6 +447,32 @@ pub struct TransferLeaderResponse {
     /// The new leader.
     #[prost(uint64, tag = "2")]
     pub leader_id: u64,
+}
+/// See `Cluster.SelfTest`.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SelfTestRequest {}
+/// See `Cluster.SelfTest`.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SelfTestResponse {
+    /// Response header.
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<super::super::registry::v1::ResponseHeader>,
+    /// Why the disk has not passed; absent if it has enough space and has completed a sync in time.
+    #[prost(string, optional, tag = "2")]
+    pub disk_problem: ::core::option::Option<::prost::alloc::string::String>,
+    /// The links to the other voters, ordered by id.
+    #[prost(message, repeated, tag = "3")]
+    pub links: ::prost::alloc::vec::Vec<TestedLink>,
+}
+/// The result of the test of a link.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TestedLink {
+    /// The member at the other end.
+    #[prost(uint64, tag = "1")]
+    pub member_id: u64,
+    /// Why the link has not passed; absent if a long message has arrived on a new connection, and no fault is known.
+    #[prost(string, optional, tag = "2")]
+    pub problem: ::core::option::Option<::prost::alloc::string::String>,
 }
 /// See `Cluster.GetUpgrade`.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -851,6 +894,31 @@ pub mod cluster_client {
                 .insert(GrpcMethod::new("quorate.cluster.v1.Cluster", "DemoteMember"));
             self.inner.unary(req, path, codec).await
         }
+        /// Makes a voter or a learner a spare. Needs feature level 4. FAILED_PRECONDITION as for RemoveMember.
+        pub async fn make_spare(
+            &mut self,
+            request: impl tonic::IntoRequest<super::MakeSpareRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::MakeSpareResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::MessageCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/quorate.cluster.v1.Cluster/MakeSpare",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("quorate.cluster.v1.Cluster", "MakeSpare"));
+            self.inner.unary(req, path, codec).await
+        }
         /// Changes the recorded addresses of a member, which keeps its id, vote and data. The leader does this automatically
         /// for a member that restarts with other addresses and responds there. FAILED_PRECONDITION if another member has one
         /// of the addresses, or if the member is running and does not respond there. A leader of the first release rejects the
@@ -902,6 +970,32 @@ pub mod cluster_client {
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("quorate.cluster.v1.Cluster", "TransferLeader"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Makes the responding member sync its disk and test its links to the voters, which may take 8 seconds. The tests
+        /// begin after the request has arrived. Concurrent requests share them, and they run at most twice a second.
+        pub async fn self_test(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SelfTestRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SelfTestResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::MessageCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/quorate.cluster.v1.Cluster/SelfTest",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("quorate.cluster.v1.Cluster", "SelfTest"));
             self.inner.unary(req, path, codec).await
         }
         /// Returns the feature level that the cluster uses, and the highest one that each member supports. Contacts all
@@ -1058,6 +1152,14 @@ pub mod cluster_server {
             tonic::Response<super::DemoteMemberResponse>,
             tonic::Status,
         >;
+        /// Makes a voter or a learner a spare. Needs feature level 4. FAILED_PRECONDITION as for RemoveMember.
+        async fn make_spare(
+            &self,
+            request: tonic::Request<super::MakeSpareRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::MakeSpareResponse>,
+            tonic::Status,
+        >;
         /// Changes the recorded addresses of a member, which keeps its id, vote and data. The leader does this automatically
         /// for a member that restarts with other addresses and responds there. FAILED_PRECONDITION if another member has one
         /// of the addresses, or if the member is running and does not respond there. A leader of the first release rejects the
@@ -1075,6 +1177,15 @@ pub mod cluster_server {
             request: tonic::Request<super::TransferLeaderRequest>,
         ) -> std::result::Result<
             tonic::Response<super::TransferLeaderResponse>,
+            tonic::Status,
+        >;
+        /// Makes the responding member sync its disk and test its links to the voters, which may take 8 seconds. The tests
+        /// begin after the request has arrived. Concurrent requests share them, and they run at most twice a second.
+        async fn self_test(
+            &self,
+            request: tonic::Request<super::SelfTestRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SelfTestResponse>,
             tonic::Status,
         >;
         /// Returns the feature level that the cluster uses, and the highest one that each member supports. Contacts all
@@ -1501,6 +1612,49 @@ pub mod cluster_server {
                     };
                     Box::pin(fut)
                 }
+                "/quorate.cluster.v1.Cluster/MakeSpare" => {
+                    #[allow(non_camel_case_types)]
+                    struct MakeSpareSvc<T: Cluster>(pub Arc<T>);
+                    impl<T: Cluster> tonic::server::UnaryService<super::MakeSpareRequest>
+                    for MakeSpareSvc<T> {
+                        type Response = super::MakeSpareResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::MakeSpareRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Cluster>::make_spare(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = MakeSpareSvc(inner);
+                        let codec = crate::codec::MessageCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
                 "/quorate.cluster.v1.Cluster/UpdateMember" => {
                     #[allow(non_camel_case_types)]
                     struct UpdateMemberSvc<T: Cluster>(pub Arc<T>);
@@ -1576,6 +1730,49 @@ pub mod cluster_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = TransferLeaderSvc(inner);
+                        let codec = crate::codec::MessageCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/quorate.cluster.v1.Cluster/SelfTest" => {
+                    #[allow(non_camel_case_types)]
+                    struct SelfTestSvc<T: Cluster>(pub Arc<T>);
+                    impl<T: Cluster> tonic::server::UnaryService<super::SelfTestRequest>
+                    for SelfTestSvc<T> {
+                        type Response = super::SelfTestResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::SelfTestRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Cluster>::self_test(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = SelfTestSvc(inner);
                         let codec = crate::codec::MessageCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

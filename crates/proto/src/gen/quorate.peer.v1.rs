@@ -515,8 +515,12 @@ pub mod read_index_response {
     }
 }
 /// See `Joining.Identify`.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct IdentifyRequest {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct IdentifyRequest {
+    /// Ignored. Members of older versions also respond only after they have received it.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub padding: ::prost::bytes::Bytes,
+}
 /// See `Joining.Identify`.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct IdentifyResponse {
@@ -680,7 +684,10 @@ pub struct ChangeMembersRequest {
     #[prost(bytes = "bytes", tag = "10")]
     pub cause: ::prost::bytes::Bytes,
     /// The change.
-    #[prost(oneof = "change_members_request::Change", tags = "1, 2, 3, 4, 5, 6, 8, 9")]
+    #[prost(
+        oneof = "change_members_request::Change",
+        tags = "1, 2, 3, 4, 5, 6, 8, 9, 11"
+    )]
     pub change: ::core::option::Option<change_members_request::Change>,
 }
 /// Nested message and enum types in `ChangeMembersRequest`.
@@ -751,6 +758,9 @@ pub mod change_members_request {
         /// See `Cluster.UpdateMember`.
         #[prost(message, tag = "9")]
         Update(Update),
+        /// See `Cluster.MakeSpare`.
+        #[prost(uint64, tag = "11")]
+        MakeSpare(u64),
     }
 }
 /// See `Members.Change`.

@@ -3251,6 +3251,10 @@ pub struct ReportDenialRequest {
     /// text followed by the owner, or 1 if they are all zero.
     #[prost(string, tag = "2")]
     pub secret: ::prost::alloc::string::String,
+    /// The holder stops, and cannot repeat the report. It then also applies to a live lease, from its lapse on, and no guard
+    /// keeps the instances, even those without checks. A repeated `GrantLease` or a revival withdraws it.
+    #[prost(bool, tag = "3")]
+    pub stops: bool,
 }
 /// See `Leases.ReportDenial`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3258,7 +3262,7 @@ pub struct ReportDenialResponse {
     /// Response header.
     #[prost(message, optional, tag = "1")]
     pub header: ::core::option::Option<ResponseHeader>,
-    /// Whether the member found checks to make critical.
+    /// Whether the member found a lease to change.
     #[prost(bool, tag = "2")]
     pub found: bool,
 }
@@ -3522,8 +3526,9 @@ pub mod leases_client {
             self.inner.unary(req, path, codec).await
         }
         /// Makes the reported checks of a lapsed lease critical until its revival, so that no guard keeps their outdated
-        /// results. A holder repeats this while its token is refused. Needs no token: an unknown secret and a live lease change
-        /// nothing. A change fails with UPGRADE_PENDING below feature level 4.
+        /// results. A holder repeats this while its token is refused. Needs no token: an unknown secret changes nothing, and
+        /// the instances of a live lease stay as they are. Only a token that may use the lease can revive it afterwards.
+        /// A change fails with UPGRADE_PENDING below feature level 4.
         pub async fn report_denial(
             &mut self,
             request: impl tonic::IntoRequest<super::ReportDenialRequest>,
@@ -3660,8 +3665,9 @@ pub mod leases_server {
             tonic::Status,
         >;
         /// Makes the reported checks of a lapsed lease critical until its revival, so that no guard keeps their outdated
-        /// results. A holder repeats this while its token is refused. Needs no token: an unknown secret and a live lease change
-        /// nothing. A change fails with UPGRADE_PENDING below feature level 4.
+        /// results. A holder repeats this while its token is refused. Needs no token: an unknown secret changes nothing, and
+        /// the instances of a live lease stay as they are. Only a token that may use the lease can revive it afterwards.
+        /// A change fails with UPGRADE_PENDING below feature level 4.
         async fn report_denial(
             &self,
             request: tonic::Request<super::ReportDenialRequest>,

@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use async_recursion::async_recursion as boxed;
 use quorate_consensus::{
-    JoinHandler, Member, MemberList, MemberOutcome, MemberRequest, MembershipHandler, RenewalHandler,
+    JoinHandler, Member, MemberList, MemberOutcome, MemberRequest, MembershipHandler, RenewalHandler, SelfTest,
 };
 use quorate_model::{ClusterAction, Consistency, FeatureLevel, LogIndex, Permission, TokenId};
 use tokio::sync::watch;
@@ -128,6 +128,16 @@ impl CallerRegistry {
         self.authorize_read(Permission::Cluster(action), consistency, deadline)
             .await?;
         Ok(())
+    }
+
+    /// Tests the disk of this member, and its links to the voters.
+    #[boxed]
+    pub async fn self_test(&self, time_left: Duration) -> Result<WithHeader<SelfTest>, Error> {
+        let permission = Permission::Cluster(ClusterAction::Read);
+        let deadline = self.shared.deadline(time_left);
+        self.authorize_read(permission, Consistency::Stale, &deadline).await?;
+        let result = deadline.wait_for(self.shared.consensus.self_test()).await?;
+        Ok(self.with_leader_header(result))
     }
 
     /// The feature level in use, and the software version of each member.

@@ -600,8 +600,8 @@ impl State {
     /// Creates or replaces a role. Returns whether it is new.
     pub(crate) fn put_role(&mut self, role: Role) -> bool {
         self.add_to_hash(&ObjectV1::from(&role));
-        let previous = self.access.put_role(role);
-        self.invalidate_key_teams();
+        let previous = self.access.put_role(role.clone());
+        self.keys.replace_role(previous.as_ref(), Some(&role));
         if let Some(previous) = &previous {
             self.remove_from_hash(&ObjectV1::from(previous));
         }
@@ -611,7 +611,7 @@ impl State {
     /// Deletes a role. Returns whether it existed.
     pub(crate) fn remove_role(&mut self, name: &RoleName) -> bool {
         let removed = self.access.remove_role(name);
-        self.invalidate_key_teams();
+        self.keys.replace_role(removed.as_ref(), None);
         if let Some(role) = &removed {
             self.remove_from_hash(&ObjectV1::from(role));
         }

@@ -140,6 +140,20 @@ impl cluster_server::Cluster for ClusterService {
         }))
     }
 
+    async fn self_test(&self, request: Request<pb::SelfTestRequest>) -> Result<Response<pb::SelfTestResponse>, Status> {
+        let (registry, _, time_left) = accept(request);
+        let WithHeader { header, value } = registry.self_test(time_left).await.map_err(error::status)?;
+        let links = value.link_problems.into_iter().map(|(id, problem)| pb::TestedLink {
+            member_id: id.get(),
+            problem,
+        });
+        Ok(Response::new(pb::SelfTestResponse {
+            header: Some(response::header(header)),
+            disk_problem: value.disk_problem,
+            links: links.collect(),
+        }))
+    }
+
     async fn get_upgrade(
         &self,
         request: Request<pb::GetUpgradeRequest>,

@@ -111,6 +111,7 @@ const CLUSTER: &[Method] = methods! {
     Cluster.MakeSpare           one    Unary  CLUSTER_MANAGE Changes;
     Cluster.ReplaceMember       one    Unary  CLUSTER_MANAGE Changes;
     Cluster.TransferLeader      one    Unary  CLUSTER_MANAGE Changes;
+    Cluster.SelfTest            one    Unary  CLUSTER_READ   Reads;
     Cluster.GetUpgrade          one    Unary  CLUSTER_READ   Reads;
     Cluster.FinishUpgrade       one    Unary  CLUSTER_MANAGE Changes;
     Cluster.SaveSnapshot        stream Stream CLUSTER_READ   Reads;

@@ -131,7 +131,7 @@ const GOVERNANCE: [Route; 6] = [
     get("/v1/service-metrics", "cluster.v1.Governance/ListServiceMetrics"),
 ];
 
-const CLUSTER: [Route; 21] = [
+const CLUSTER: [Route; 22] = [
     get("/v1/status", "cluster.v1.Cluster/Status"),
     get("/v1/members", "cluster.v1.Cluster/ListMembers"),
     post("/v1/members", "cluster.v1.Cluster/AddMember"),
@@ -142,6 +142,7 @@ const CLUSTER: [Route; 21] = [
     post("/v1/members/{memberId}/make-spare", "cluster.v1.Cluster/MakeSpare"),
     post("/v1/members/{oldId}/replace", "cluster.v1.Cluster/ReplaceMember"),
     post("/v1/transfer-leader", "cluster.v1.Cluster/TransferLeader"),
+    get("/v1/self-test", "cluster.v1.Cluster/SelfTest"),
     get("/v1/upgrade", "cluster.v1.Cluster/GetUpgrade"),
     post("/v1/upgrade/finish", "cluster.v1.Cluster/FinishUpgrade"),
     get("/v1/snapshot", "cluster.v1.Cluster/SaveSnapshot").kind(Kind::File),

@@ -231,6 +231,13 @@ pub(super) fn cluster_rows(objects: &Objects, unused: MemberAddresses) -> Vec<Ro
             cl::ListMembersRequest {},
         ),
         row(
+            "cluster.v1.Cluster/SelfTest",
+            read,
+            ".......x",
+            responds(),
+            cl::SelfTestRequest {},
+        ),
+        row(
             "cluster.v1.Cluster/GetUpgrade",
             read,
             ".......x",
