@@ -1,11 +1,11 @@
 //! The costs of the timeline: queries among a million events, memory, and the rate of writes.
 
-use std::fs;
+use std::{fs, time::Duration};
 
 use bytes::Bytes;
 use quorate_tests::{Cluster, Member, ProcessEnvironment, Release, peak_resident, report_figure, resident};
 use serde_json::{Value, json};
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 
 use crate::{LONG, http_client::HttpApi, number};
 
@@ -14,6 +14,9 @@ const SERVICES: usize = 1_000;
 
 /// The instances of each service.
 const INSTANCES: usize = 10;
+
+/// The time in which the allocator returns the buffers of a burst of writes.
+const REST: Duration = Duration::from_secs(20);
 
 /// A configuration and a binary. The first setup has the timeline, and the others are compared with it.
 type Setup = (&'static str, &'static str, ProcessEnvironment);
@@ -32,6 +35,7 @@ pub(crate) async fn costs() {
     for (index, setup) in setups.iter().enumerate() {
         let cluster = start(setup, 1).await;
         let revision = fill(cluster.member(1), batches).await;
+        sleep(REST).await;
         report_memory(&format!("{}, after {} events", setup.0, batches * SERVICES), &cluster);
         if index == 0 {
             queries(&cluster, batches, revision).await;
@@ -41,8 +45,8 @@ pub(crate) async fn costs() {
     for setup in &setups {
         clusters.push((setup.0, start(setup, 3).await));
     }
-    let rounds = number("ROUNDS", 9);
-    rates(&clusters, "register", 2, rounds).await;
+    let rounds = number("ROUNDS", 39);
+    rates(&clusters, "register", 1, rounds).await;
     rates(&clusters, "register-batch", 1, rounds.div_ceil(3)).await;
 }
 

@@ -96,7 +96,7 @@ fn spare_joins_its_peers_and_invalid_settings_are_named() {
         ("spare = true\nlearner = true", "a learner never votes"),
         ("spare = true\nbootstrap = true", "must be a voter"),
         ("spare = true\npeers = ['127.0.0.1:7400']", "requires --join"),
-        ("spare = true\njoin = ['a:1']\nreplace = 2", "role of the replaced"),
+        ("learner = true\njoin = ['a:1']\nreplace = 2", "role of the replaced"),
         ("zone = 'a b'", "zone"),
         ("replace_after = '1s'", "is too short"),
         ("replace_after = '3600'", "with a unit"),
@@ -105,4 +105,13 @@ fn spare_joins_its_peers_and_invalid_settings_are_named() {
         let error = load(text).unwrap_err();
         assert!(error.contains(expected), "{text}: {error}");
     }
+}
+
+#[test]
+fn replacement_takes_precedence_over_spare() {
+    let config = load("spare = true\njoin = ['a:1']\nreplace = 2").unwrap();
+    let StartMode::Join { role, .. } = config.start_mode() else {
+        panic!("a replacement must not create a cluster");
+    };
+    assert_eq!(*role, JoinRole::Replacement("2".parse().unwrap()));
 }
