@@ -113,6 +113,9 @@ impl Site {
         }
         let mut cluster = Cluster::empty_with(&lines.join("\n"));
         environment.wrapper = vec!["prlimit".to_owned(), format!("--data={MEMORY_BYTES_MAX}")];
+        // The limit includes the stacks of all threads, which cargo's setting for tests would make four times as large.
+        let stack = ("RUST_MIN_STACK".to_owned(), (2 << 20).to_string().into());
+        environment.variables.push(stack);
         let listen = format!("--listen-consul={}", consul::address(&cluster, 1));
         let dns = format!("--listen-dns={}", DnsClient::of(&cluster, 1).0);
         let (addresses, mut flags) = (cluster.addresses(1), vec!["--bootstrap".to_owned(), listen]);

@@ -23,7 +23,7 @@ pub(super) fn apply(state: &mut State, role: &Role) -> Applied {
                 .select(current.rules())
                 .ne(RuleKind::Keys.select(role.rules()))
     });
-    state.put_role(role.clone());
+    state.put_role(role);
     if needs_new_checks {
         state.record_narrowed_access();
     }

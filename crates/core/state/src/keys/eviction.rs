@@ -221,7 +221,7 @@ mod tests {
         assert!(Arc::ptr_eq(&state.key_teams(), &state.key_teams()));
         assert_eq!(state, State::new());
         let rules = vec!["key-write default/app/*".parse().unwrap()];
-        state.put_role(Role::new("app".parse().unwrap(), rules).unwrap());
+        state.put_role(&Role::new("app".parse().unwrap(), rules).unwrap());
         assert!(state.key_teams().0.contains_key("default/app/"));
         state.remove_role(&"app".parse().unwrap());
         assert!(state.key_teams().0.is_empty());

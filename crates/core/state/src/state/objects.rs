@@ -598,10 +598,10 @@ impl State {
     }
 
     /// Creates or replaces a role. Returns whether it is new.
-    pub(crate) fn put_role(&mut self, role: Role) -> bool {
-        self.add_to_hash(&ObjectV1::from(&role));
+    pub(crate) fn put_role(&mut self, role: &Role) -> bool {
+        self.add_to_hash(&ObjectV1::from(role));
         let previous = self.access.put_role(role.clone());
-        self.keys.replace_role(previous.as_ref(), Some(&role));
+        self.keys.replace_role(previous.as_ref(), Some(role));
         if let Some(previous) = &previous {
             self.remove_from_hash(&ObjectV1::from(previous));
         }

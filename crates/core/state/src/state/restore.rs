@@ -153,7 +153,7 @@ impl State {
                 let is_valid = self.supports_access()
                     && *role.name() != RoleName::admin()
                     && self.access.check_role_capacity(role.name()).is_ok();
-                is_valid && self.put_role(role)
+                is_valid && self.put_role(&role)
             }
             Object::Token(token) => {
                 let has_roles = token.roles().iter().all(|role| self.access.role(role).is_some());
