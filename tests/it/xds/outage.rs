@@ -307,8 +307,10 @@ async fn only_the_first_client_of_a_cluster_needs_a_quorum() {
     for member in others {
         member.resume();
     }
-    cluster.converge(SETTLED_WITHIN).await;
-    let ports = connect().await.unwrap();
+    let ports = eventually(SETTLED_WITHIN, "the member has a quorum again", async || {
+        connect().await.map_err(|refusal| refusal.to_string())
+    })
+    .await;
     for member in others {
         member.pause_and_wait().await;
     }
