@@ -23,7 +23,7 @@ const EXPLANATION_LEN_MAX: usize = 1_024;
 
 /// The record of an entry, if it has events. If the entry has no time, the caller has to set `at_ms`.
 pub fn derive(entry: &AppliedEntry) -> Option<Record> {
-    let mut events = Vec::with_capacity(entry.changes.instances.len() + entry.keys.len());
+    let mut events = Vec::with_capacity(entry.changes.instances.len() + entry.services.len() + entry.keys.len());
     cluster::add_events(entry, &mut events);
     services::add_events(entry, &mut events);
     instances::add_events(entry, &mut events);

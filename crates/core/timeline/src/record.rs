@@ -222,7 +222,10 @@ impl Event {
     }
 
     pub(crate) fn add_address(&mut self, address: EventAddress) {
-        if self.all_addresses().all(|known| known != address) {
+        let has_address = |target: &Target| {
+            (target.endpoint.as_ref()).is_some_and(|it| Some(it.port) == address.port && it.address == address.address)
+        };
+        if !self.after.iter().chain(&self.before).any(has_address) && !self.addresses.contains(&address) {
             self.addresses.push(address);
         }
     }

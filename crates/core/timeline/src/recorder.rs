@@ -1,13 +1,17 @@
-//! Takes applied entries off the path of writes, and appends their events to the store in batches.
+//! Turns applied entries into events, and appends the events to the store in batches.
+//!
+//! The applying thread encodes ordinary entries itself, while they are in the caches of its processor. Only large entries
+//! wait for the thread of the recorder.
 
 use std::{
     mem,
+    panic::{AssertUnwindSafe, catch_unwind},
     pin::Pin,
     sync::{Arc, Mutex},
     time::Duration,
 };
 
-use quorate_model::{Resync, Revision, WatchScope};
+use quorate_model::{Resync, Revision, WatchScope, limits};
 use quorate_state::{
     Command, State,
     applied_entry::{AppliedEntry, EntryObserver},
@@ -16,13 +20,13 @@ use tokio::time::timeout;
 
 use crate::{
     derive::derive,
-    store::{Store, lock},
+    store::{Batch, Store, lock},
 };
 
 /// The time between batches, unless a reader asks earlier.
 const INTERVAL: Duration = Duration::from_millis(100);
 
-/// The estimated memory that queued entries keep alive: some 20,000 ordinary ones.
+/// The estimated memory of the queue: some 200,000 encoded events.
 const QUEUE_BYTES_MAX: usize = 32 << 20;
 
 /// Further room for cheap entries, so that the costly entries of one team cause no gap for the others.
@@ -37,6 +41,9 @@ const WAKEUP_BYTES: usize = 1 << 20;
 /// The estimated memory of a changed instance or key.
 const CHANGE_BYTES: usize = 512;
 
+/// The cost up to which the applying thread encodes an entry: a full batch of usual instances.
+const ORDINARY_BYTES_MAX: usize = 2 * limits::BATCH_ITEMS_MAX * CHANGE_BYTES;
+
 /// The observer of applied entries. It never uses the disk.
 #[derive(Debug, Clone)]
 pub struct Recorder {
@@ -48,13 +55,20 @@ pub struct Recorder {
 
 #[derive(Debug, Default)]
 struct Queue {
-    entries: Vec<AppliedEntry>,
+    items: Vec<Item>,
     bytes: usize,
     /// The last revision that was dropped, or replaced by a snapshot.
     skipped: Option<Revision>,
     has_caught_up: bool,
-    /// The last revision before this member had caught up.
-    replayed: Option<Revision>,
+}
+
+#[derive(Debug)]
+enum Item {
+    Encoded(Box<Batch>),
+    Large {
+        entry: Box<AppliedEntry>,
+        is_replayed: bool,
+    },
 }
 
 impl Recorder {
@@ -83,29 +97,55 @@ impl Recorder {
     fn record_batch(&self) {
         let _recording = lock(&self.recording);
         let mut queue = lock(&self.queue);
-        let next = Vec::with_capacity(queue.entries.len());
-        let (entries, skipped) = (mem::replace(&mut queue.entries, next), queue.skipped.take());
+        let (items, skipped) = (mem::take(&mut queue.items), queue.skipped.take());
         queue.bytes = 0;
-        let replayed = queue.replayed;
         drop(queue);
-        let now_ms = self.store.wall_ms();
-        // An entry with unlisted changes ends a run: it can have an event for each instance, or omits them.
-        for run in
-            entries.chunk_by(|one, next| one.changes.anew.is_empty() && one.revision.get() + 1 == next.revision.get())
-        {
-            let mut records: Vec<_> = run.iter().filter_map(derive).collect();
-            for record in records.iter_mut().filter(|record| record.is_local_time) {
-                record.at_ms = now_ms;
-                record.is_replayed = Some(record.revision) <= replayed;
-            }
-            let last = &run[run.len() - 1];
-            let omitted: &[Resync] = if last.states.is_none() { &last.changes.anew } else { &[] };
-            let at_ms = last.wall_ms.unwrap_or(now_ms);
-            self.store
-                .append_without(run[0].revision, last.revision, &records, omitted, at_ms);
+        for item in items {
+            self.store.append_batch(match item {
+                Item::Encoded(batch) => *batch,
+                Item::Large { entry, is_replayed } => {
+                    let mut batch = self.store.batch();
+                    self.encode(&entry, is_replayed, &mut batch);
+                    batch
+                }
+            });
         }
         if let Some(last) = skipped {
             self.store.skip_to(last);
+        }
+    }
+
+    /// Returns the encoded bytes.
+    fn encode(&self, entry: &AppliedEntry, is_replayed: bool, batch: &mut Batch) -> usize {
+        // All members apply the same entry, so a bug in the wording of an event would otherwise stop the cluster.
+        let Ok(record) = catch_unwind(AssertUnwindSafe(|| derive(entry))) else {
+            batch.skip(entry.revision);
+            return 0;
+        };
+        let at_ms = entry.wall_ms.unwrap_or_else(|| self.store.wall_ms());
+        batch.cover(entry.revision, entry.revision);
+        if entry.states.is_none() {
+            self.store.note_omitted(batch, &entry.changes.anew, at_ms);
+        }
+        let Some(mut record) = record else { return 0 };
+        record.at_ms = at_ms;
+        record.is_replayed = is_replayed && record.is_local_time;
+        batch.push(&record)
+    }
+
+    fn enqueue(&self, queue: &mut Queue, entry: AppliedEntry) {
+        let (cost, is_replayed) = (cost(&entry), !queue.has_caught_up);
+        // An entry with unlisted changes can have an event for each instance.
+        if cost > ORDINARY_BYTES_MAX || !entry.changes.anew.is_empty() {
+            let entry = Box::new(entry);
+            queue.items.push(Item::Large { entry, is_replayed });
+            queue.bytes += cost;
+        } else if let Some(Item::Encoded(batch)) = queue.items.last_mut() {
+            queue.bytes += self.encode(&entry, is_replayed, batch);
+        } else {
+            let mut batch = Box::new(self.store.batch());
+            queue.bytes += size_of::<Batch>() + self.encode(&entry, is_replayed, &mut batch);
+            queue.items.push(Item::Encoded(batch));
         }
     }
 }
@@ -126,11 +166,7 @@ impl EntryObserver for Recorder {
         if before >= QUEUE_BYTES_MAX && cost(&entry) > CHEAP_BYTES_MAX {
             omit_instances(&mut entry);
         }
-        if !queue.has_caught_up {
-            queue.replayed = Some(entry.revision);
-        }
-        queue.bytes += cost(&entry);
-        queue.entries.push(entry);
+        self.enqueue(&mut queue, entry);
         let (after, has_caught_up) = (queue.bytes, queue.has_caught_up);
         drop(queue);
         if after >= QUEUE_BYTES_MAX / 2 && !has_caught_up {

@@ -2,6 +2,7 @@
 //!
 //! Only [`Store::run_writer`] and [`Store::run_reader`] use the disk, and they hold no lock meanwhile.
 
+mod batch;
 mod codec;
 mod files;
 mod frame;
@@ -24,25 +25,20 @@ use std::{
     time::Duration,
 };
 
-use quorate_model::{Clock, ClusterId, Epoch, Resync, Revision, WatchScope};
+use quorate_model::{Clock, ClusterId, Epoch, Revision};
 use tokio::{
     sync::{Notify, mpsc, oneshot, watch},
     time::timeout,
 };
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
+pub(crate) use self::batch::Batch;
 pub use self::{
     files::{DiskFiles, Files, MemoryFiles},
     scan::{Coverage, Gap, Scan, Scanned, Selection},
     transfer::TimelineError,
 };
-use self::{
-    frame::{Block, Builder},
-    index::Index,
-    marks::{Mark, Marks},
-    scan::ReadRequest,
-};
-use crate::Record;
+use self::{frame::Block, index::Index, marks::Marks, scan::ReadRequest};
 
 /// The longest wait for the recorder or the disk. Shorter than the default deadline of a request.
 const WAIT_MAX: Duration = Duration::from_secs(2);
@@ -222,40 +218,6 @@ impl Store {
             // A full queue wakes the writer, too.
             let _ = self.0.flushes.sender.try_send(oneshot::channel().0);
         }
-    }
-
-    /// Adds all records of the revisions `first..=last`, in ascending order. Known revisions keep their events.
-    pub fn append(&self, first: Revision, last: Revision, records: &[Record]) {
-        self.append_without(first, last, records, &[], 0);
-    }
-
-    /// Like [`Store::append`], but the revision `last` at the time `at_ms` lacks events of the `omitted` services. They
-    /// count as evicted.
-    pub(crate) fn append_without(
-        &self,
-        first: Revision,
-        last: Revision,
-        records: &[Record],
-        omitted: &[Resync],
-        at_ms: u64,
-    ) {
-        let mut builder = Builder::new(self.0.retention.span_ms());
-        builder.cover(&(Position::first_of(first)..Position::after(last)));
-        let mark = Mark {
-            first: Position::after(last).revision,
-            since_ms: at_ms.saturating_add(1),
-        };
-        for scope in omitted {
-            let mut marks = self.marks();
-            match scope {
-                Resync::All => marks.raise_all(mark),
-                Resync::Scope(WatchScope::Service(key)) => marks.raise_only(codec::service_tag(key), mark),
-                Resync::Scope(scope) => marks.raise_scope(codec::service_scope(scope.namespace().as_str()), mark),
-            }
-            builder.note_evicted(mark);
-        }
-        codec::encode(records, &mut builder);
-        self.add(builder.finish(), Position::after(last));
     }
 
     /// Waits until the files are loaded and the recorder has passed the revision. Returns false if it has not in 2 s.

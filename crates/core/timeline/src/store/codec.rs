@@ -30,17 +30,24 @@ const RULES: [ResolveRule; 7] = [
     ResolveRule::Guard,
 ];
 
-pub(super) fn encode(records: &[Record], builder: &mut Builder) {
-    let (mut head, mut body) = (Vec::new(), Vec::new());
-    for record in records {
-        head.clear();
-        put_head(&mut head, record);
-        let (revision, team) = (record.revision, short_hash(&record.team, 0));
+/// Encodes records, and reuses its buffers.
+#[derive(Default)]
+pub(super) struct Encoder {
+    head: Vec<u8>,
+    event: Vec<u8>,
+}
+
+impl Encoder {
+    /// Adds a row for each event, and returns the cost of the rows.
+    pub(super) fn encode(&mut self, record: &Record, builder: &mut Builder) -> u64 {
+        self.head.clear();
+        put_head(&mut self.head, record);
+        let (revision, team, mut cost) = (record.revision, short_hash(&record.team, 0), 0);
         for (event, index) in record.events.iter().zip(0..) {
-            body.clear();
-            put_event(&mut body, event);
+            self.event.clear();
+            put_event(&mut self.event, event);
             let (class, namespace, name) = parts(&event.subject);
-            builder.push(&Row {
+            let row = Row {
                 position: Position { revision, index },
                 at_ms: record.at_ms,
                 team,
@@ -49,10 +56,13 @@ pub(super) fn encode(records: &[Record], builder: &mut Builder) {
                 } else {
                     tag(class, namespace, name)
                 },
-                head: &head,
-                event: &body,
-            });
+                head: &self.head,
+                event: &self.event,
+            };
+            builder.push(&row);
+            cost += row.cost();
         }
+        cost
     }
 }
 

@@ -66,7 +66,7 @@ pub(super) struct Block {
 
 #[derive(Clone)]
 pub(super) enum Place {
-    Memory(Arc<[u8]>),
+    Memory(Arc<Vec<u8>>),
     File { number: u64, offset: u64 },
 }
 
@@ -194,7 +194,7 @@ impl Block {
     }
 
     /// Its bytes, until it is written.
-    pub(super) fn unwritten(&self) -> Option<Arc<[u8]>> {
+    pub(super) fn unwritten(&self) -> Option<Arc<Vec<u8>>> {
         match &self.place {
             Place::Memory(bytes) => Some(Arc::clone(bytes)),
             Place::File { .. } => None,
@@ -327,8 +327,8 @@ impl Builder {
         body.put_position(range.start);
         body.put_position(range.end);
         body.put_mark(summary.evicted);
-        body.append(&mut self.rows);
-        let bytes = seal(&body);
+        let bytes = seal_parts(&body, &self.rows);
+        self.rows.clear();
         self.revision = None;
         self.blocks.push(Block {
             range,
@@ -419,7 +419,14 @@ impl Output for Vec<u8> {
 
 /// Puts version, checksum and length before a body.
 pub(super) fn seal(body: &[u8]) -> Vec<u8> {
-    let mut bytes = [MAGIC, crc32fast::hash(body).to_le_bytes()].concat();
-    bytes.put_bytes(body);
-    bytes
+    seal_parts(body, &[])
+}
+
+fn seal_parts(first: &[u8], second: &[u8]) -> Vec<u8> {
+    let mut checksum = crc32fast::Hasher::new();
+    checksum.update(first);
+    checksum.update(second);
+    let mut header = [MAGIC, checksum.finalize().to_le_bytes()].concat();
+    header.put_number((first.len() + second.len()) as u64);
+    [&header, first, second].concat()
 }

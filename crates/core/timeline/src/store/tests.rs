@@ -182,7 +182,7 @@ fn full_record(revision: u64) -> Record {
 fn frame_of(record: Record) -> Vec<u8> {
     let mut builder = Builder::new(0);
     builder.cover(&(Position::MIN..Position::MAX));
-    codec::encode(&[record], &mut builder);
+    codec::Encoder::default().encode(&record, &mut builder);
     builder.finish()[0].unwritten().unwrap().to_vec()
 }
 
@@ -454,6 +454,25 @@ async fn full_queue_becomes_a_gap_except_during_the_replay() {
         assert_eq!(bounds(&member.store.missing()), gaps);
         recorder.end_replay();
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn ordinary_and_large_entries_keep_their_order_and_their_gaps() {
+    let mut member = Member::open(&MemoryFiles::default(), SMALL).await;
+    let recorder = Recorder::new(member.store.clone());
+    member.tasks.spawn(recorder.clone().run());
+    let revisions = [0, 1, 2, 3, 6, 7];
+    for at in revisions {
+        recorder.applied(AppliedEntry {
+            revision: Revision::new(at),
+            wall_ms: Some(1000 + at),
+            follows_restore: true,
+            command_len: if at == 2 { 4 << 20 } else { 0 },
+            ..AppliedEntry::default()
+        });
+    }
+    recorder.flush().await;
+    member.expect(revisions.into_iter(), &[(4, 5)]).await;
 }
 
 /// Other bytes need a new `frame::VERSION`.

@@ -92,7 +92,7 @@ impl Store {
         for frame in &page.frames {
             if !self.index().holes(&frame.range).is_empty() {
                 evicted.raise(frame.evicted);
-                blocks.push(frame.to_block(Place::Memory(frame.bytes.into())));
+                blocks.push(frame.to_block(Place::Memory(frame.bytes.to_vec().into())));
             }
         }
         if evicted != Mark::default() {

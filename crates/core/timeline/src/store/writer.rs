@@ -29,6 +29,9 @@ const SWEEP_INTERVAL: Duration = Duration::from_secs(2);
 /// The size at which a file is closed. Loading and thinning hold one file in memory.
 const FILE_BYTES_MAX: u64 = 2 << 20;
 
+/// The bytes of one write. The allocator would keep the memory of larger buffers.
+const WRITE_BYTES: usize = 128 << 10;
+
 /// The blocks that one round writes: 64 MiB, if they are full.
 const BLOCKS_PER_ROUND_MAX: usize = 2048;
 
@@ -353,6 +356,7 @@ impl Writer {
     fn write(&mut self, mut tail: Option<Tail>, blocks: Vec<Block>, are_copies: bool) -> io::Result<Option<Tail>> {
         let (now, size_max) = (self.store.0.clock.now(), self.file_bytes_max());
         let (mut blocks, mut written) = (blocks.into_iter().peekable(), Vec::new());
+        let mut bytes = Vec::new();
         while blocks.peek().is_some() {
             let has_room = |number: u64| self.sizes.get(&number).is_some_and(|&size| size < size_max);
             let file = tail
@@ -364,13 +368,14 @@ impl Writer {
             let (number, name) = (file.number, self.store.file_name(file.number));
             self.last_number = self.last_number.max(number);
             let start = *self.sizes.entry(number).or_default();
-            let mut bytes = Vec::new();
+            bytes.clear();
             for mut block in blocks.by_ref() {
                 let offset = start + bytes.len() as u64;
                 bytes.extend_from_slice(&block.unwritten().unwrap_or_default());
                 block.place = Place::File { number, offset };
                 written.push(block);
-                if start + bytes.len() as u64 >= size_max {
+                // Each write of copies needs a sync.
+                if start + bytes.len() as u64 >= size_max || (bytes.len() >= WRITE_BYTES && !are_copies) {
                     break;
                 }
             }
