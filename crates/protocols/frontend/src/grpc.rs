@@ -50,7 +50,7 @@ use mirrors::MirrorsService;
 use operator::OperatorService;
 use queries::QueriesService;
 use quotas::QuotasService;
-use registry::{RESOLVE_PATH, RegistryService, ResolveService};
+use registry::{RegistryService, ResolveService};
 use watches::{WATCH_PATH, WatchService};
 use xds::XdsService;
 
@@ -91,10 +91,12 @@ pub fn services(registry: &Registry, serving: watch::Receiver<bool>, stopping: &
         .add_service(QuotasServer::new(QuotasService).max_decoding_message_size(len_max))
         .add_service(XdsServer::new(XdsService).max_decoding_message_size(len_max))
         .add_service(health::service(serving, stopping.clone()).max_decoding_message_size(limits.name_request_len_max));
-    // These two encode their responses without the generated code.
+    // `Watch` and `Resolve` encode their responses without the generated code.
     let router = reflection::add(generated, limits.name_request_len_max, stopping)
         .into_axum_router()
-        .route_service(RESOLVE_PATH, ResolveService::new(RegistryService::new(limits)))
         .route_service(WATCH_PATH, WatchService::new(limits, stopping.clone()));
-    Services(router.with_state(()))
+    Services {
+        router: router.with_state(()),
+        resolve: ResolveService::new(RegistryService::new(limits)),
+    }
 }

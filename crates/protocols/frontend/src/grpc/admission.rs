@@ -23,6 +23,7 @@ use tower::Service as _;
 use super::{
     error,
     methods::{self, Method},
+    registry::{RESOLVE_PATH, ResolveService},
 };
 use response_body::{ResponseBody, ResponseKind};
 
@@ -34,7 +35,11 @@ const NANOS_PER_RESPONSE_BYTE: u64 = 1;
 
 /// The gRPC services of a member. They serve only admitted calls.
 #[derive(Debug, Clone)]
-pub struct Services(pub(super) Router);
+pub struct Services {
+    pub(super) router: Router,
+    /// The most frequent call avoids the allocations of the router.
+    pub(super) resolve: ResolveService,
+}
 
 // === impl Services ===
 
@@ -79,9 +84,15 @@ impl Services {
                 _share: Some(call.blocking_share(method.stream_places())?),
             },
         };
-        head.extensions.insert(call.clone());
-        // A router is always ready.
-        let Ok(response) = self.0.call(Request::from_parts(head, body)).await;
+        let response = if method.path == RESOLVE_PATH {
+            let resolving = self.resolve.respond(call.clone(), Request::from_parts(head, body));
+            resolving.await.map(Body::new)
+        } else {
+            head.extensions.insert(call.clone());
+            // A router is always ready.
+            let Ok(response) = self.router.call(Request::from_parts(head, body)).await;
+            response
+        };
         let (mut head, body) = response.into_parts();
         if let Some(status) = Status::from_header_map(&head.headers).filter(|status| status.code() != Code::Ok) {
             let has_reason = head.headers.contains_key(REASON_KEY);

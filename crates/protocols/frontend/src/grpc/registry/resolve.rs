@@ -3,11 +3,7 @@
 //! Responses without a filter are the same for all clients of a service. They are encoded once, and cached until the
 //! service changes: encoding takes most of the time of a resolve.
 
-use std::{
-    convert::Infallible,
-    sync::Arc,
-    task::{Context, Poll},
-};
+use std::sync::Arc;
 
 use bytes::{BufMut as _, Bytes};
 use futures::future::BoxFuture;
@@ -25,13 +21,11 @@ use tonic::{
     Status,
     body::Body,
     codec::{BufferSettings, Codec, EncodeBuf, Encoder},
-    codegen::{Body as HttpBody, StdError},
     server::{Grpc, UnaryService},
 };
-use tower::Service;
 
 use super::{RegistryService, response, status};
-use crate::grpc::admission::{SharedFields, accept_call, len_max};
+use crate::grpc::admission::{SharedFields, len_max};
 
 /// The path of the method.
 pub(in crate::grpc) const RESOLVE_PATH: &str = "/quorate.registry.v1.Registry/Resolve";
@@ -56,6 +50,7 @@ struct Resolver {
 
 /// One call.
 struct ResolveCall {
+    call: Call,
     resolver: Arc<Resolver>,
     /// The longest response that the client accepts, in bytes.
     len_max: usize,
@@ -85,27 +80,26 @@ impl ResolveService {
             resolver: Arc::new(resolver),
         }
     }
-}
 
-impl<B> Service<Request<B>> for ResolveService
-where
-    B: HttpBody<Error: Into<StdError> + Send> + Send + 'static,
-{
-    type Response = Response<Body>;
-    type Error = Infallible;
-    type Future = BoxFuture<'static, Result<Self::Response, Infallible>>;
-
-    fn poll_ready(&mut self, _context: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
-        Poll::Ready(Ok(()))
-    }
-
-    fn call(&mut self, request: Request<B>) -> Self::Future {
-        let resolver = Arc::clone(&self.resolver);
+    pub(in crate::grpc) fn respond(
+        self,
+        call: Call,
+        request: Request<axum::body::Body>,
+    ) -> BoxFuture<'static, Response<Body>> {
+        let resolver = self.resolver;
         Box::pin(async move {
             let request_len_max = resolver.service.limits.request_len_max;
             let mut grpc = Grpc::new(ResolveCodec).apply_max_message_size_config(Some(request_len_max), None);
             let len_max = len_max(request.headers());
-            Ok(grpc.unary(ResolveCall { resolver, len_max }, request).await)
+            grpc.unary(
+                ResolveCall {
+                    call,
+                    resolver,
+                    len_max,
+                },
+                request,
+            )
+            .await
         })
     }
 }
@@ -118,8 +112,8 @@ impl UnaryService<pb::ResolveRequest> for ResolveCall {
 
     fn call(&mut self, request: tonic::Request<pb::ResolveRequest>) -> Self::Future {
         let (resolver, len_max) = (Arc::clone(&self.resolver), self.len_max);
+        let (call, message) = (self.call.clone(), request.into_inner());
         Box::pin(async move {
-            let (call, message) = accept_call(request);
             let resolving = resolver.resolve(&call, message.try_into()?, len_max);
             let SplitResponse { own, shared } = resolving.await?;
             if shared.len() <= COPIED_LEN_MAX {
