@@ -37,6 +37,7 @@ impl fmt::Display for ServiceKey {
 impl InstanceKey {
     /// The key of the service.
     #[must_use]
+    #[inline]
     pub fn service_key(&self) -> ServiceKey {
         ServiceKey {
             namespace: self.namespace.clone(),

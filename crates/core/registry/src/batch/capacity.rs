@@ -19,10 +19,11 @@ pub(crate) async fn reject_without_capacity<Q: ConsensusApi>(
     reader: &Reader<Q>,
     deadline: &Deadline,
 ) -> Result<(Entry, BatchOutcomes), Error> {
-    let ReadView { mut state, .. } = reader.current_view();
-    if mutations.iter().any(|(_, mutation)| check(&state, mutation).is_err()) {
-        ReadView { state, .. } = reader.read(Consistency::Linearizable, deadline).await?;
+    let has_capacity = |state: &State| mutations.iter().all(|(_, mutation)| check(state, mutation).is_ok());
+    if has_capacity(&reader.current_view().state) {
+        return Ok((mutations, BatchOutcomes::new()));
     }
+    let ReadView { state, .. } = reader.read(Consistency::Linearizable, deadline).await?;
     let (mut accepted, mut refused) = (Entry::with_capacity(mutations.len()), BatchOutcomes::new());
     for (position, mutation) in mutations {
         match check(&state, &mutation) {

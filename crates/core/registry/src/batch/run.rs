@@ -1,5 +1,6 @@
 //! Proposes the log entries of a batch.
 
+use bytes::Bytes;
 use futures::future::join_all;
 use quorate_consensus::Applied;
 use quorate_model::{RequestKey, Revision};
@@ -135,11 +136,14 @@ impl<Q: ConsensusApi, A: AuthorizeItems> BatchContext<'_, Q, A> {
         loop {
             let positions = items.iter().map(|(position, _)| *position).collect();
             let key = self.request_key;
-            let command = Command::Batch { key, items };
-            let mut applied = self.propose_command(&command, access).await;
-            let was_narrowed = matches!(&applied, Ok(applied) if applied.outcome == ACCESS_NARROWED);
-            if let Command::Batch { items: again, .. } = command
-                && was_narrowed
+            // Only the bytes stay during the wait, so that the next request reuses the memory of the items.
+            let command = self.gate.encode(&Command::Batch { key, items }, access);
+            let mut applied = match command.clone() {
+                Ok(command) => self.propose_command(command).await,
+                Err(error) => Err(error),
+            };
+            if matches!(&applied, Ok(applied) if applied.outcome == ACCESS_NARROWED)
+                && let Ok(Ok(Command::Batch { items: again, .. })) = command.map(|bytes| Command::decode(&bytes))
             {
                 match self.authorizer.authorize(again, true).await {
                     Ok(authorized) => {
@@ -158,8 +162,7 @@ impl<Q: ConsensusApi, A: AuthorizeItems> BatchContext<'_, Q, A> {
         }
     }
 
-    async fn propose_command(&self, command: &Command, access: Authorization) -> Result<Applied, Error> {
-        let command = self.gate.encode(command, access)?;
+    async fn propose_command(&self, command: Bytes) -> Result<Applied, Error> {
         let _permit = self.gate.enter_batch(self.caller, &command, self.deadline).await?;
         let retry = self.request_key.map_or(Retry::NotIdempotent, |_| Retry::Idempotent);
         self.route.propose(command, retry, self.deadline).await

@@ -142,9 +142,9 @@ impl State {
     /// Whether an instance can be registered at `key`. Registrations follow the same rule, so that a caller can reject
     /// one without writing to the log.
     pub fn check_capacity(&self, key: &InstanceKey) -> Result<(), Rejection> {
-        match self.catalog.instance(key) {
-            Some(_) => Ok(()),
-            None => self.catalog.check_capacity(key),
+        match self.catalog.check_capacity(key) {
+            Err(_) if self.catalog.instance(key).is_some() => Ok(()),
+            checked => checked,
         }
     }
 
