@@ -17,6 +17,7 @@ use quorate_model::{
 use crate::{attributes::SERVICES, discovery::MEMBERS_SERVICE, duration, names};
 
 pub use select::Selected;
+pub use template::CompiledTemplate;
 
 /// The entries of each list and map in a query. An execution compares them with each instance.
 const ENTRIES_MAX: usize = 64;
@@ -85,10 +86,8 @@ impl Query {
 
     /// The query to execute for the name or the id by which `stored` was found.
     pub fn resolve(stored: &StoredQuery, name: &str) -> Result<Self, QueryError> {
-        if stored.definition.name.is_prefix() && name.eq_ignore_ascii_case(&stored.id.to_string()) {
-            return Err(QueryError::Invalid(
-                "a template needs a name, and not its ID".to_owned(),
-            ));
+        if stored.definition.name.is_prefix() {
+            template::check_name(stored.id, name)?;
         }
         Self::of(stored)?.render(name)
     }

@@ -13,6 +13,7 @@ mod reader;
 mod records;
 mod resolver;
 mod server;
+mod templates;
 
 use std::sync::Arc;
 

@@ -127,9 +127,8 @@ pub(crate) fn has_members(domain: Domain, selection: &Selection) -> bool {
     domain == Domain::Consul && selection.service.as_str() == MEMBERS_SERVICE
 }
 
-/// Fills in a prepared query for a name that has found it.
-pub(crate) fn resolve_query(stored: &StoredQuery, name: &str) -> Option<Arc<ResolvedQuery>> {
-    let query = Query::resolve(stored, name).ok()?;
+/// Finds the service of a prepared query that is filled in.
+pub(crate) fn resolved_query(stored: &StoredQuery, query: Query) -> Option<Arc<ResolvedQuery>> {
     let selection = Selection::new(query.service_key()?.service.as_str())?;
     Some(Arc::new(ResolvedQuery {
         query,
@@ -319,7 +318,7 @@ impl<'a> Reader<'a> {
         if known.is_none() && queries::has_regexp(stored) {
             self.spend(REGEXP_COST)?;
         }
-        let resolved = known.or_else(|| resolve_query(stored, name))?;
+        let resolved = known.or_else(|| resolved_query(stored, Query::resolve(stored, name).ok()?))?;
         let ResolvedQuery { query, selection, .. } = &*resolved;
         if depth == 0 {
             self.ttl = query.ttl_seconds();

@@ -32,6 +32,7 @@ use super::{
     reader::{self, Endpoint, LONG_BUDGET, Reader, ResolvedQuery, SHORT_BUDGET, Sources},
     records::{self, Records},
     server::CONCURRENT_QUERIES,
+    templates::Templates,
 };
 
 /// A query for a name. The names of the members need no token, and the registry judges those of services.
@@ -79,10 +80,11 @@ pub(crate) struct Resolver {
     directory: Directory,
     /// The queries over UDP in progress.
     pub(crate) datagrams: Arc<Shares>,
-    /// By caller, services, and kind. Regular expressions wait without services.
+    /// By caller, services, and kind. Compilations of templates wait without services.
     reads: ReadQueues<(CallerKey, Vec<ServiceKey>, ReadKind)>,
     /// With the time from which they are read again.
     labels: ResponseCache<Vec<ServiceKey>, Instant, Arc<Labels>>,
+    templates: Templates,
 }
 
 /// The conditions under which cached records are the answer.
@@ -119,6 +121,7 @@ impl Resolver {
             datagrams: parts.gateway.new_limit(CallerLimit::Requests, CONCURRENT_QUERIES),
             reads: ReadQueues::new(),
             labels: ResponseCache::new(LABELS_LEN_MAX),
+            templates: Templates::new(),
             gateway: parts.gateway,
             ttl: parts.ttl,
             datacenter: parts.datacenter,
@@ -261,8 +264,10 @@ impl Resolver {
 
     async fn find_query(self: &Arc<Self>, call: &Call, name: String, mut question: Question) -> Result<Found, Error> {
         let catalog = readable_catalog(call).await?;
-        let resolved = match catalog.all_queries().find(&name) {
-            Some(stored) if queries::has_regexp(stored) => {
+        let stored = catalog.all_queries().find(&name);
+        let query = match (stored, stored.and_then(|stored| self.templates.get(stored))) {
+            (_, Some(template)) => template.resolve(&name).ok(),
+            (Some(stored), None) if queries::has_regexp(stored) => {
                 let _turn = self
                     .reads
                     .enter((call.caller(), Vec::new(), ReadKind::of_query(stored)))
@@ -271,11 +276,12 @@ impl Resolver {
                     return Ok(Some(records));
                 }
                 let worker = call.worker().await?;
-                let (stored, name) = (stored.clone(), name.clone());
-                worker.run(move || reader::resolve_query(&stored, &name)).await?
+                let (this, stored, name) = (Arc::clone(self), stored.clone(), name.clone());
+                worker.run(move || this.templates.resolve(&stored, &name)).await?
             }
-            stored => stored.and_then(|stored| reader::resolve_query(stored, &name)),
+            (_, None) => stored.and_then(|stored| queries::Query::resolve(stored, &name).ok()),
         };
+        let resolved = query.and_then(|query| reader::resolved_query(stored?, query));
         question.resolved.clone_from(&resolved);
         let selection = resolved.as_ref().map(|it| &it.selection);
         let existing = selection.and_then(|it| permission(&catalog, Domain::Consul, it));

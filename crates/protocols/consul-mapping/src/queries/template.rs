@@ -1,13 +1,24 @@
 //! Replaces the variables of a template.
 
-use quorate_model::prepared_query::DEFINITION_LEN_MAX;
+use quorate_model::prepared_query::{DEFINITION_LEN_MAX, QueryId, StoredQuery};
 use regex::bytes::{Captures, Regex, RegexBuilder};
 
 use super::{Query, QueryError, go_syntax};
 
-/// The longest regular expression, and its memory, in bytes. Each execution compiles it.
+/// The longest regular expression, and its memory, in bytes. An execution may compile it.
 const REGEXP_LEN_MAX: usize = 256;
 const REGEXP_MEMORY_MAX: usize = 64 << 10;
+
+/// The memory of an expression that needs no worker for a domain name: a few hundred states for each of its bytes.
+const SMALL_REGEXP_MEMORY_MAX: usize = 8 << 10;
+
+/// A template whose regular expression is compiled, and so small that its use needs no worker.
+#[derive(Debug)]
+pub struct CompiledTemplate {
+    id: QueryId,
+    query: Query,
+    regex: Regex,
+}
 
 /// The values of the variables for one name.
 struct Variables<'a> {
@@ -16,7 +27,16 @@ struct Variables<'a> {
     captures: Option<Captures<'a>>,
 }
 
-fn compile(pattern: &str) -> Result<Regex, QueryError> {
+pub(super) fn check_name(id: QueryId, name: &str) -> Result<(), QueryError> {
+    if name.eq_ignore_ascii_case(&id.to_string()) {
+        return Err(QueryError::Invalid(
+            "a template needs a name, and not its ID".to_owned(),
+        ));
+    }
+    Ok(())
+}
+
+fn compile(pattern: &str, memory_max: usize) -> Result<Regex, QueryError> {
     let invalid = |problem: String| QueryError::Invalid(format!("Template.Regexp {problem}"));
     if pattern.len() > REGEXP_LEN_MAX {
         return Err(invalid(format!(
@@ -33,7 +53,8 @@ fn compile(pattern: &str) -> Result<Regex, QueryError> {
     }
     let compiled = RegexBuilder::new(&pattern)
         .unicode(false)
-        .size_limit(REGEXP_MEMORY_MAX)
+        .size_limit(memory_max)
+        .dfa_size_limit(4 * memory_max)
         .build();
     compiled.map_err(|error| {
         // The other lines show the translated expression.
@@ -46,15 +67,39 @@ fn compile(pattern: &str) -> Result<Regex, QueryError> {
     })
 }
 
+// === impl CompiledTemplate ===
+
+impl CompiledTemplate {
+    /// None unless the query is a template with a small expression. Needs a worker.
+    pub fn of(stored: &StoredQuery) -> Option<Self> {
+        let (id, query) = (stored.id, Query::of(stored).ok()?);
+        if !query.is_template || query.regexp.is_empty() {
+            return None;
+        }
+        let regex = compile(&query.regexp, SMALL_REGEXP_MEMORY_MAX).ok()?;
+        Some(Self { id, query, regex })
+    }
+
+    /// The same as [`Query::resolve`].
+    pub fn resolve(&self, name: &str) -> Result<Query, QueryError> {
+        check_name(self.id, name)?;
+        self.query.clone().render_with(Some(&self.regex), name)
+    }
+}
+
 // === impl Query ===
 
 impl Query {
     /// Fills in a template for a name that begins with its prefix. Returns other queries unchanged.
-    pub(super) fn render(mut self, name: &str) -> Result<Self, QueryError> {
+    pub(super) fn render(self, name: &str) -> Result<Self, QueryError> {
         if !self.is_template {
             return Ok(self);
         }
-        let regex = (!self.regexp.is_empty()).then(|| compile(&self.regexp)).transpose()?;
+        let regex = (!self.regexp.is_empty()).then(|| compile(&self.regexp, REGEXP_MEMORY_MAX));
+        self.render_with(regex.transpose()?.as_ref(), name)
+    }
+
+    fn render_with(mut self, regex: Option<&Regex>, name: &str) -> Result<Self, QueryError> {
         let prefix = self.name.clone();
         let variables = Variables {
             full: name,
