@@ -269,20 +269,17 @@ impl Planner<'_> {
     }
 
     /// The rules that the sender may not change. They count half, which is the reserve of [`crate::token_shares`].
-    fn foreign_depth_rules(&self) -> usize {
+    fn foreign_depth_rules(&self) -> Vec<&KeyScope> {
         let Some(token) = self.state.sender_token() else {
-            return 0;
+            return Vec::new();
         };
         let roles = self.state.access().roles_of(Sender::Token(token));
         let is_foreign = |scope: &KeyScope| {
             let permission = KeyPermission::Scope(KeyAction::Write, scope.clone()).into();
             !roles.iter().any(|role| role.allows(&permission))
         };
-        self.state
-            .keys()
-            .depths()
-            .filter(|(scope, _)| is_foreign(scope))
-            .count()
+        let scopes = self.state.keys().depths().map(|(scope, _)| scope);
+        scopes.filter(|scope| is_foreign(scope)).collect()
     }
 
     fn check_depth_rules(&self) -> Result<(), Rejection> {
@@ -299,8 +296,10 @@ impl Planner<'_> {
             .map(|(scope, _)| group(scope))
             .chain(new.iter().cloned())
             .collect();
-        let is_full = |own: &Group| all.iter().filter(|other| *other == own).count() > DEPTH_RULES_PER_GROUP_MAX;
-        let limit = if all.len() > DEPTH_RULES_MAX + self.foreign_depth_rules() / 2 {
+        let foreign: Vec<Group> = self.foreign_depth_rules().into_iter().map(group).collect();
+        let count = |groups: &[Group], own: &Group| groups.iter().filter(|other| *other == own).count();
+        let is_full = |own: &Group| count(&all, own) > DEPTH_RULES_PER_GROUP_MAX + count(&foreign, own) / 2;
+        let limit = if all.len() > DEPTH_RULES_MAX + foreign.len() / 2 {
             Limit::HistoryDepths
         } else if new.iter().any(is_full) {
             Limit::HistoryDepthsPerGroup

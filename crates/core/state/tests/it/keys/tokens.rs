@@ -247,15 +247,17 @@ fn token_gets_its_own_lease_for_an_incarnation_that_another_team_has_taken() {
 
 #[test]
 fn depth_rules_of_one_team_leave_a_reserve() {
-    let mut node = teams();
-    let rule = |text: String| write(transaction().set_history_depth(prefix(&text), Some(super::depth(1))));
-    node.apply(&set_key_rules("a", &["key-write default/a*"]));
-    node.apply(&set_key_rules("b", &["key-write default/b*"]));
-    let reached = [(A, "a"), (B, "b")].map(|(token, team)| {
-        let accepted =
-            |number: &usize| transacted(node.apply_from(bearer(token), &rule(format!("{team}{number}/")))).is_ok();
-        (0..300).take_while(accepted).count()
-    });
-    assert_eq!(reached, [100, 50]);
-    assert_eq!(snapshot_round_trip(&node.state), node.state);
+    for (top, expected) in [("", [100, 50]), ("config/", [50, 25])] {
+        let mut node = teams();
+        let rule = |text: String| write(transaction().set_history_depth(prefix(&text), Some(super::depth(1))));
+        let reached = [(A, "a"), (B, "b")].map(|(token, team)| {
+            node.apply(&set_key_rules(team, &[&format!("key-write default/{top}{team}*")]));
+            let accepted = |number: &usize| {
+                transacted(node.apply_from(bearer(token), &rule(format!("{top}{team}{number}/")))).is_ok()
+            };
+            (0..300).take_while(accepted).count()
+        });
+        assert_eq!(reached, expected, "below {top:?}");
+        assert_eq!(snapshot_round_trip(&node.state), node.state);
+    }
 }
