@@ -2,6 +2,7 @@
 //!
 //! See docs/adr/0034-keys.md.
 
+mod boundaries;
 mod eviction;
 mod gaps;
 mod group;
@@ -21,10 +22,11 @@ use quorate_model::{
 };
 
 use crate::token_shares::TokenShares;
+use boundaries::Boundaries;
 use gaps::Gaps;
 pub(crate) use gaps::{Gap, GapKind};
 pub(crate) use group::Group;
-use group::{Boundaries, EvictionQueue, Usage};
+use group::{EvictionQueue, Usage};
 pub use history::PastVersion;
 pub(crate) use objects::{KeyObject, Place};
 pub use rollback::RollbackPreview;

@@ -6,14 +6,18 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use bytes::Bytes;
 use quorate_model::{
-    NamespaceName, Role, RoleName,
+    Role, RoleName,
     keys::{
-        KeyAction, KeyPattern, KeyPrefix, KeyScope,
+        KeyAction, KeyPattern,
         limits::{DELETIONS_MAX, HISTORY_LEN_MAX},
     },
 };
 
-use super::{EvictionQueue, KeyStore, weights::Weights};
+use super::{
+    EvictionQueue, KeyStore,
+    boundaries::{PathSet, beginning, tag_of, tagged},
+    weights::Weights,
+};
 use crate::State;
 
 /// A comparison of teams examines all their patterns. So it frees this fraction of the limit for the next writes.
@@ -26,7 +30,7 @@ const ROUND_FRACTION: usize = 64;
 ///
 /// Beginnings with the same roles form a team. One that only a quota names is a team, and so are all other groups together.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(super) struct KeyTeams(BTreeMap<String, Vec<RoleName>>);
+pub(super) struct KeyTeams(BTreeMap<Bytes, Vec<RoleName>>);
 
 /// The teams, from the first eviction until a role or a quota changes.
 #[derive(Debug, Clone, Default)]
@@ -42,27 +46,6 @@ pub(super) struct Eviction<'a> {
     round_end: usize,
     /// The group of the last item, and the total before its removal.
     last: Option<(Bytes, usize)>,
-}
-
-/// The common beginning of the groups that a pattern can match; none if these are all.
-fn beginning(pattern: &KeyPattern) -> Option<String> {
-    let [(namespace, spans_namespaces), (name, is_prefix)] = pattern.parts();
-    if spans_namespaces {
-        return (!namespace.is_empty()).then(|| namespace.to_owned());
-    }
-    let end = if is_prefix { "" } else { "\0" };
-    Some(format!("{namespace}/{name}{end}"))
-}
-
-/// The beginning and the keys of a pattern that matches only a part of one top-level prefix.
-fn boundary(pattern: &KeyPattern) -> Option<(Bytes, KeyScope)> {
-    let [(namespace, spans_namespaces), (name, is_prefix)] = pattern.parts();
-    let (_, below_top) = name.split_once('/')?;
-    if spans_namespaces || is_prefix && below_top.is_empty() {
-        return None;
-    }
-    let all = KeyScope::new(NamespaceName::try_from(namespace).ok()?, KeyPrefix::default());
-    Some((Bytes::from(beginning(pattern)?), pattern.restrict(&all)?))
 }
 
 // === impl KeyStore ===
@@ -84,24 +67,11 @@ impl KeyStore {
     ) {
         self.teams.0 = None;
         let before = self.boundaries.clone();
-        let mut changed: BTreeMap<Bytes, KeyScope> = BTreeMap::new();
-        for (path, scope) in new.into_iter().filter_map(boundary) {
-            if self.boundaries.add(&path) {
-                changed.insert(path, scope);
-            }
-        }
-        for (path, scope) in old.into_iter().filter_map(boundary) {
-            if self.boundaries.remove(&path) {
-                changed.insert(path, scope);
-            }
-        }
-        // No item may move twice. In this order, each boundary directly precedes those within it.
-        let mut outer: Option<Bytes> = None;
-        for (path, scope) in changed {
-            if self.isolates_prefixes && outer.as_ref().is_none_or(|outer| !path.starts_with(outer)) {
-                self.regroup(&scope, &before);
-                outer = Some(path);
-            }
+        let mut changed: Vec<&KeyPattern> = Vec::new();
+        changed.extend(new.into_iter().filter(|it| self.boundaries.update(it, PathSet::add)));
+        changed.extend(old.into_iter().filter(|it| self.boundaries.update(it, PathSet::remove)));
+        if self.isolates_prefixes {
+            self.regroup(&changed, &before);
         }
     }
 }
@@ -156,11 +126,24 @@ impl Eq for CachedTeams {}
 
 impl KeyTeams {
     /// The groups of the heaviest beginning of the heaviest team.
-    fn heaviest_part(&self, mut rest: Weights) -> Weights {
+    fn heaviest_part(&self, all: Weights) -> Weights {
+        let part = self.heaviest_below(Vec::new(), all);
+        // A pattern with a tag may cross the namespaces of several other teams, which are compared in turn.
+        match tag_of(part.heaviest().1).map(|name| tagged(name, b"")) {
+            Some(tag) => self.heaviest_below(tag.to_vec(), part),
+            None => part,
+        }
+    }
+
+    /// The same for groups whose paths follow `start`.
+    fn heaviest_below(&self, mut start: Vec<u8>, mut rest: Weights) -> Weights {
+        let start_len = start.len();
         let mut teams: BTreeMap<_, Vec<Weights>> = BTreeMap::new();
         // In this order, each beginning precedes the shorter ones that contain it.
         for (path, roles) in self.0.iter().rev() {
-            if let Some(part) = rest.split_off(path.as_bytes()) {
+            start.truncate(start_len);
+            start.extend_from_slice(path);
+            if let Some(part) = rest.split_off(&start) {
                 let team = (roles, roles.is_empty().then_some(path));
                 teams.entry(team).or_default().push(part);
             }
@@ -222,7 +205,7 @@ mod tests {
         assert_eq!(state, State::new());
         let rules = vec!["key-write default/app/*".parse().unwrap()];
         state.put_role(&Role::new("app".parse().unwrap(), rules).unwrap());
-        assert!(state.key_teams().0.contains_key("default/app/"));
+        assert!(state.key_teams().0.contains_key(&Bytes::from("default/app/")));
         state.remove_role(&"app".parse().unwrap());
         assert!(state.key_teams().0.is_empty());
     }

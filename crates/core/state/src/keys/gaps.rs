@@ -2,16 +2,22 @@
 //!
 //! At their limit, the gaps in the busiest part of the name space are merged. So they may cover more keys and revisions than
 //! they have to, but never fewer.
+//!
+//! A gap keeps the [tag](super::boundaries) that its key had, and covers only names that begin as in that tag. So merging the
+//! gaps of a team across namespaces does not cover the other teams there.
+
+use std::iter;
 
 use bytes::Bytes;
 use imbl::OrdMap;
 use quorate_model::{
-    Revision,
+    NamespaceName, Revision,
     keys::{Key, KeyScope},
 };
 
 use super::{
     KeyObject, KeyStore,
+    boundaries::{PathSet, tag_of, tagged},
     group::{key_path, prefix_path},
     weights::Weights,
 };
@@ -41,6 +47,8 @@ pub(crate) struct Gap {
 pub(super) struct Gaps {
     by_path: OrdMap<Bytes, Gap>,
     weights: Weights,
+    /// The names in the tags of the paths.
+    tags: PathSet,
 }
 
 // === impl Gap ===
@@ -70,7 +78,8 @@ impl Gaps {
         } else {
             key_path(&scope.first())
         };
-        self.overlapping(path).map(|(_, gap)| *gap)
+        let paths = self.with_tags(&scope.namespace, path);
+        paths.flat_map(move |path| self.overlapping(path)).map(|(_, gap)| *gap)
     }
 
     /// The number of gaps that a scope has at a revision.
@@ -79,7 +88,13 @@ impl Gaps {
     }
 
     pub(super) fn covers(&self, key: &Key, revision: Revision) -> bool {
-        !self.is_empty() && self.overlapping(key_path(key)).any(|(_, gap)| gap.contains(revision))
+        !self.is_empty() && self.count_at(&KeyScope::from(key.clone()), revision) > 0
+    }
+
+    /// The path of a key or a prefix: without a tag, and with each tag under which its keys may have gaps.
+    fn with_tags(&self, namespace: &NamespaceName, path: Bytes) -> impl Iterator<Item = Bytes> + use<'_> {
+        let names = self.tags.overlapping(path.slice(namespace.as_str().len() + 1..));
+        iter::once(path.clone()).chain(names.map(move |name| tagged(name, &path)))
     }
 
     /// The gap that covers all of a path, or else those that begin with it.
@@ -108,12 +123,18 @@ impl KeyStore {
 
     /// Whether one of [`KeyStore::skipped_gaps`] is that of exactly this key.
     pub(crate) fn has_skipped_gap(&self, key: &Key, revision: Revision) -> bool {
-        let own = self.skipped.by_path.get(&key_path(key));
-        own.is_some_and(|gap| gap.contains(revision))
+        let mut paths = self.skipped.with_tags(&key.namespace, key_path(key));
+        paths.any(|path| {
+            self.skipped
+                .by_path
+                .get(&path)
+                .is_some_and(|gap| gap.contains(revision))
+        })
     }
 
     pub(super) fn record_gap(&mut self, kind: GapKind, key: &Key, gap: Gap) {
-        self.merge_gaps(kind, key_path(key), gap);
+        let (path, _) = self.boundaries.locate(key);
+        self.merge_gaps(kind, path, gap);
         let gaps = self.gaps_mut(kind);
         if gaps.by_path.len() > GAPS_MAX {
             let (fork, end) = gaps.weights.heaviest();
@@ -144,11 +165,17 @@ impl KeyStore {
             let gaps = self.gaps_mut(kind);
             gaps.by_path.remove(&old_path);
             gaps.weights.subtract(&old_path, 1);
+            if let Some(name) = tag_of(&old_path) {
+                gaps.tags.remove(name);
+            }
             self.subtract(KeyObject::Gap(kind, old_path, old));
         }
         let gaps = self.gaps_mut(kind);
         gaps.by_path.insert(path.clone(), gap);
         gaps.weights.add(&path, 1);
+        if let Some(name) = tag_of(&path) {
+            gaps.tags.add(name);
+        }
         self.add(KeyObject::Gap(kind, path, gap));
     }
 
@@ -156,6 +183,27 @@ impl KeyStore {
         match kind {
             GapKind::Lost => &mut self.lost,
             GapKind::Skipped => &mut self.skipped,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn gaps_merged_across_namespaces_cover_no_other_team() {
+        let mut store = KeyStore::default();
+        store.boundaries.update(&"*/config/a/*".parse().unwrap(), PathSet::add);
+        let key = |number: usize, name: &str| Key::new(format!("ci-{number}").parse().unwrap(), name.parse().unwrap());
+        let (since, until) = (Revision::new(1), Revision::new(2));
+        for number in 0..=GAPS_MAX {
+            store.record_gap(GapKind::Lost, &key(number, "config/a/k"), Gap { since, until });
+        }
+        assert!(store.lost.by_path.len() <= GAPS_MAX);
+        for number in 0..=GAPS_MAX {
+            let covered = ["config/a/k", "config/b/k"].map(|name| store.lost.covers(&key(number, name), since));
+            assert_eq!(covered, [true, false], "namespace {number}");
         }
     }
 }

@@ -5,10 +5,7 @@ use imbl::{OrdMap, OrdSet};
 use quorate_model::{NamespaceName, keys::Key};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
-use super::{KeyStore, weights::Weights};
-
-/// Ends the path of a group of the history. UTF-8 lacks this byte, so no such path begins with another.
-const GROUP_END: &[u8] = &[0xff];
+use super::{Boundaries, KeyStore, weights::Weights};
 
 /// The keys of a namespace with the same text before their first slash, or a part of them: see [`Boundaries`].
 ///
@@ -19,10 +16,6 @@ pub(crate) struct Group(Bytes);
 /// The amount of something that each group uses.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Usage(OrdMap<Group, usize>);
-
-/// The paths at which rules and quotas divide the history and the deletions of a top-level prefix, each with their number.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(super) struct Boundaries(Usage);
 
 /// The order in which items are dropped at a limit: the lowest item of the heaviest group is first.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -96,40 +89,8 @@ impl Usage {
 // === impl Boundaries ===
 
 impl Boundaries {
-    /// Returns whether the boundary is new.
-    pub(super) fn add(&mut self, path: &Bytes) -> bool {
-        self.0.add(Group(path.clone()), 1);
-        self.0.get(&Group(path.clone())) == 1
-    }
-
-    /// Returns whether the boundary is gone.
-    pub(super) fn remove(&mut self, path: &Bytes) -> bool {
-        self.0.subtract(Group(path.clone()), 1);
-        self.0.get(&Group(path.clone())) == 0
-    }
-
-    /// The group of the longest boundary that contains a key, or else that of its top-level prefix.
-    ///
-    /// Keys without a slash may belong to different teams, so each has a group of its own.
     pub(super) fn group_of(&self, key: &Key) -> Group {
-        let path = key_path(key);
-        let slash = key.name.as_str().find('/');
-        let top_len = slash.map_or(path.len(), |slash| key.namespace.as_str().len() + slash + 2);
-        let len = self.longest_match(path.clone()).unwrap_or(top_len);
-        Group([&path[..len], GROUP_END].concat().into())
-    }
-
-    /// The length of the longest boundary with which a path begins. Each step shortens the path to a fork of the boundaries.
-    fn longest_match(&self, mut path: Bytes) -> Option<usize> {
-        let Usage(all) = &self.0;
-        loop {
-            let (Group(previous), _) = all.get_prev(&Group(path.clone()))?;
-            let common = previous.iter().zip(&path[..]).take_while(|(a, b)| a == b).count();
-            if common == previous.len() {
-                return Some(common);
-            }
-            path.truncate(common);
-        }
+        Group(self.group_path(key))
     }
 }
 

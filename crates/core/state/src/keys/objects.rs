@@ -1,14 +1,16 @@
 //! The objects that make up the store. Each change also updates the indexes, the sizes and the hash.
 
-use std::sync::Arc;
+use std::{ops::Bound, sync::Arc};
 
 use bytes::Bytes;
 use quorate_model::{
     Revision,
-    keys::{Deletion, HistoryDepth, Key, KeyEntry, KeyScope, KeyVersion},
+    keys::{Deletion, HistoryDepth, Key, KeyEntry, KeyPattern, KeyScope, KeyVersion},
 };
 
-use super::{Boundaries, Delay, EvictionQueue, Gap, GapKind, KeyStore, Latest, Settings, Usage, within};
+use super::{
+    Boundaries, Delay, EvictionQueue, Gap, GapKind, KeyStore, Latest, Settings, Usage, boundaries::matching_keys,
+};
 use crate::format::{ObjectV1, key_objects, object_hash};
 
 /// A part of the store.
@@ -112,18 +114,39 @@ impl KeyStore {
         }
     }
 
-    /// Moves the deletions and the versions of a scope from the groups of earlier boundaries to the current ones.
-    pub(super) fn regroup(&mut self, scope: &KeyScope, before: &Boundaries) {
-        for (key, latest) in within(&self.deletions, scope, None) {
-            self.deletions_by_age.remove(before.group_of(key), latest.age(), 1);
-            self.deletions_by_age.insert(self.deletion_group(key), latest.age(), 1);
+    /// Moves the deletions and the versions that match a pattern from the groups of earlier boundaries to the current ones.
+    pub(super) fn regroup(&mut self, patterns: &[&KeyPattern], before: &Boundaries) {
+        let (deletions, history, after) = (&self.deletions, &self.history, &self.boundaries);
+        let groups = |key: &Key| Some((before.group_of(key), after.group_of(key))).filter(|(old, new)| old != new);
+        let deleted = matching_keys(patterns, |from| {
+            let mut rest = deletions.range::<_, Key>((from, Bound::Unbounded));
+            rest.next().map(|(key, _)| key)
+        });
+        for key in deleted {
+            if let Some(((old, new), latest)) = groups(key).zip(deletions.get(key)) {
+                self.deletions_by_age.remove(old, latest.age(), 1);
+                self.deletions_by_age.insert(new, latest.age(), 1);
+            }
         }
-        let rest = self.history.range((scope.first(), Revision::ZERO)..);
-        for ((key, revision), (version, at)) in rest.take_while(|(id, _)| scope.contains(&id.0)) {
-            let (old, new) = (before.group_of(key), self.history_group(key));
-            let age = (*at, key.clone(), *revision);
-            self.history_by_age.remove(old, age.clone(), version.size());
-            self.history_by_age.insert(new, age, version.size());
+        let (first, last) = (Revision::ZERO, Revision::new(u64::MAX));
+        let replaced = matching_keys(patterns, |from| {
+            let revision = if matches!(from, Bound::Excluded(_)) {
+                last
+            } else {
+                first
+            };
+            let bounds = (from.map(|key| (key, revision)), Bound::Unbounded);
+            history.range::<_, (Key, Revision)>(bounds).next().map(|(id, _)| &id.0)
+        });
+        for key in replaced {
+            let Some((old, new)) = groups(key) else {
+                continue;
+            };
+            for ((_, revision), (version, at)) in history.range((key.clone(), first)..=(key.clone(), last)) {
+                let age = (*at, key.clone(), *revision);
+                self.history_by_age.remove(old.clone(), age.clone(), version.size());
+                self.history_by_age.insert(new.clone(), age, version.size());
+            }
         }
     }
 

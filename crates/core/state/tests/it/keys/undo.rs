@@ -317,7 +317,9 @@ fn history_is_grouped_as_in_a_snapshot_after_each_change_of_the_teams() {
             level: FeatureLevel::UNDO,
         },
         set_key_rules("b", &["key-write default/c/a*", "key-write default/c/a/k"]),
+        set_key_rules("w", &["key-write */c/a/*", "key-write def*/c*", "key-write */c"]),
         quota(Some(100)),
+        set_key_rules("w", &["key-write d*/c/b/k", "key-write other*/c/a/*"]),
         set_key_rules("a", &["key-write default/c/b/*", "key-write default/c/"]),
         set_key_rules("a", &["key-write default/c/*"]),
         quota(None),
@@ -346,5 +348,67 @@ fn flood_below_a_shared_top_level_prefix_forgets_only_the_deletions_of_its_team(
     assert_eq!(store.text_at("config/a/0-7/k", first), "gone");
     assert_eq!(store.run(rollback("config/b/", first)).changed, 0);
     assert_eq!(store.run(rollback("config/b/", good)).changed, 1_000);
+    store.verify();
+}
+
+#[test]
+fn flood_across_namespaces_evicts_only_the_history_of_its_team() {
+    let mut store = Store::at_level(FeatureLevel::UNDO);
+    let long = Value::new(vec![b'x'; VALUE_LEN_MAX]).unwrap();
+    let replace = |store: &mut Store, namespace: &str, key: &str| {
+        let empty = Transaction::new(namespace.parse().unwrap());
+        store.run(empty.clone().put(name(key), long.clone()));
+        store.run(empty.delete(name(key)));
+    };
+    for number in 0..20 {
+        replace(&mut store, "default", &format!("config/b/{number}"));
+    }
+    replace(&mut store, "default", "config/a/k");
+    for number in 0..105 {
+        replace(&mut store, &format!("ci-{number}"), "config/a/k");
+    }
+    for patterns in [
+        ["*/config/a/*", "*/config/b/*", "*/*"],
+        ["*/config/a/*", "default/config/b/*", "*/config/*"],
+        ["ci-*/config/*", "d*/config/*", "*/*"],
+        ["ci-*/*", "default/*", "*/config/*"],
+    ] {
+        let mut store = store.clone();
+        for (role, pattern) in ["a", "b", "operator"].into_iter().zip(patterns) {
+            store.apply(&set_key_rules(role, &[&format!("key-write {pattern}")]));
+        }
+        for number in 105..109 {
+            replace(&mut store, &format!("ci-{number}"), "config/a/k");
+        }
+        assert!(store.state.keys().counts().history_bytes <= HISTORY_LEN_MAX);
+        assert_eq!(store.versions("config/b/0").len(), 2, "{patterns:?}");
+    }
+}
+
+#[test]
+#[ignore = "long: routes"]
+fn flood_with_a_wildcard_namespace_forgets_only_the_deletions_of_its_team() {
+    let mut store = Store::at_level(FeatureLevel::UNDO);
+    let good = churn(&mut store, "config/b/", 1_000, 0);
+    store.apply(&set_key_rules("a", &["key-write */config/a/*"]));
+    store.apply(&set_key_rules("b", &["key-write */config/b/*"]));
+    let first = churn(&mut store, "config/a/", DELETIONS_MAX + 6_000, 0);
+    assert_eq!(store.reject(rollback("config/", first)), gone("config/"));
+    assert_eq!(store.run(rollback("config/b/", good)).changed, 1_000);
+    store.verify();
+}
+
+#[test]
+fn gap_outlasts_the_wildcard_rule_of_its_key() {
+    let mut store = Store::at_level(FeatureLevel::UNDO);
+    store.apply(&set_key_rules("a", &["key-write */vault/a/*"]));
+    let before = store.put("vault/a/k", "secret");
+    let deleted = store.run(transaction().delete(name("vault/a/k"))).revision;
+    store.apply(&set_key_rules("a", &["key-read */vault/a/*"]));
+    assert_eq!(store.text_at("vault/a/k", before), "gone");
+    for text in ["", "vault/", "vault/a/", "vault/a/k"] {
+        assert_eq!(index(&store, text), deleted, "{text}");
+        assert_eq!(store.run(rollback(text, before)).skipped, 1, "{text}");
+    }
     store.verify();
 }
