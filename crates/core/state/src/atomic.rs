@@ -92,7 +92,7 @@ impl AtomicBatch {
         })
     }
 
-    /// The existing leases that the batch uses by their ids. Any caller may renew a lease, and so revive it.
+    /// The existing leases that the batch uses by their ids. Any caller may revive a lease that is not denied.
     pub fn leases(&self) -> impl Iterator<Item = LeaseId> {
         let used = self.operations.iter().filter_map(|operation| match operation {
             Operation::Mutate(mutation) => mutation.lease().filter(|lease| *lease != Self::GRANTED),

@@ -111,7 +111,8 @@ fn execute(
                 granted = Some(lease.id);
             }
             Operation::Revive(id) => {
-                if state.lease(*id).is_some_and(|record| record.lapsed().is_some()) {
+                let is_allowed = may_use(state, *id, roles) || state.denied_leases([*id].into_iter()).is_empty();
+                if is_allowed && state.leases().is_lapsed(*id) {
                     events.extend(state.set_lapsed(*id, None));
                 }
             }
