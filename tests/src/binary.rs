@@ -53,6 +53,8 @@ pub(crate) fn quorate_in(wrapper: &[String], binary: Option<&Path>) -> Command {
     }
     // Not the contexts of the user.
     command.env("XDG_CONFIG_HOME", "/dev/null");
+    // Agents must not write into the home directory.
+    command.env("STATE_DIRECTORY", "/dev/null");
     if let Some(engine) = env::var_os(STORAGE_ENGINE) {
         command.env("QUORATE_STORAGE_ENGINE", engine);
     }

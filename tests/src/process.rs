@@ -70,6 +70,7 @@ impl Process {
         let log = directory.join(format!("{name}.log"));
         let child = binary::quorate_in(&environment.wrapper, environment.binary.as_deref())
             .args(arguments)
+            .env("STATE_DIRECTORY", directory.join("agent-state"))
             .envs(environment.variables.iter().map(|(name, value)| (name, value)))
             .stdout(append(&output))
             .stderr(append(&log))

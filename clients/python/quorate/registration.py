@@ -15,7 +15,7 @@ from typing import Any, final
 
 from . import cancellation
 from .cluster import Cluster
-from .errors import NotPropagatedError, QuorateError, UnavailableError, invalid
+from .errors import AccessDeniedError, NotPropagatedError, QuorateError, UnavailableError, invalid
 from .workers import DRAINED, GENERATION, INCARNATION, LEASE, Group
 
 logger = logging.getLogger("quorate")
@@ -25,6 +25,8 @@ _CLOSED, _KEEPER, _REGISTERED, _DRAINED = range(4)
 
 # The longest pause between attempts to register in the background, so that a long TTL does not delay the start.
 _RETRY_MAX = 2.5
+# The longest pause while the token is refused. A guard keeps a lapsed instance until the next report.
+_DENIED_RETRY_MAX = 5.0
 # The longest propagation barrier that members accept, in seconds.
 _WAIT_MAX = 300
 # The earlier writes whose outcomes the cluster retains. Enough for concurrent threads and workers, and little memory.
@@ -72,7 +74,7 @@ class Registration:
         self._shared[_KEEPER] = self._creator = os.getpid()
         self._parent = multiprocessing.parent_process()
         endpoints = [(endpoint["address"], str(endpoint["port"])) for endpoint in content["endpoints"]]
-        self._group = Group(repr((sorted(cluster.given), path, content["owner"], endpoints)))
+        self._group = Group(repr((sorted(cluster.given), path, content["owner"], endpoints)), content["owner"])
         self._state = self._group.state
         # A random number that identifies this group of workers if another process registers the same id later.
         self._incarnation = self._content["incarnation"] = self._state[INCARNATION]
@@ -282,6 +284,9 @@ class Registration:
                 # Also a refusal can end, for example with a new token or when the lease of another owner lapses.
                 self._error = error if isinstance(error, QuorateError) else None
                 logger.warning("cannot %s %s: %s", "renew" if self._shared[_REGISTERED] else "register", self, error)
+                if isinstance(error, AccessDeniedError) or isinstance(error.__cause__, AccessDeniedError):
+                    self._report_denial()
+                    wait = min(wait, _DENIED_RETRY_MAX)
         if self.closed:
             self._group.release()
         _open.discard(self)
@@ -304,6 +309,16 @@ class Registration:
             return
         logger.info("the lease of %s has expired: registering it again", self)
         self._register()
+
+    def _report_denial(self) -> None:
+        """Makes the reported checks critical if the lease has lapsed, so that no guard keeps their outdated results."""
+        if lease := self._state[LEASE]:
+            body = {"owner": self._content["owner"], "secret": self._group.secret, "leaseId": lease}
+            try:
+                self._cluster.request("POST", "/v1/leases/denial", body=body, timeout=self._ttl / 6, repeatable=True)
+            except Exception as error:  # noqa: BLE001, the thread has to survive every failure
+                # Members before 0.4.0 lack this method. The next refusal repeats the report.
+                logger.debug("cannot report the denial of %s: %s", self, error)
 
     def _is_replaced(self) -> bool:
         try:

@@ -41,11 +41,15 @@ class Group:
     Without file locks or a writable temporary directory, each registration is a group of its own.
     """
 
-    def __init__(self, key: str) -> None:
+    def __init__(self, key: str, owner: str) -> None:
         self.key = key
         self.state = memoryview(mmap.mmap(-1, _STATE_BYTES)).cast("Q")
         """Memory that all processes of the group share."""
-        self.state[INCARNATION] = secrets.randbelow(2**53 - 1) + 1
+        self.secret = secrets.token_hex(16)
+        """Identifies the group to the cluster while its token is refused."""
+        # The cluster rejects an invalid owner.
+        digest = hashlib.sha256(f"{self.secret}{owner}".encode(errors="replace")).digest()
+        self.state[INCARNATION] = int.from_bytes(digest[:8], "big") >> 11 or 1
         self._path: Path | None = None
         self._file: BinaryIO | None = None
         if sys.platform == "win32":
@@ -102,6 +106,7 @@ class Group:
             with contextlib.suppress(OSError), _exclusive(directory.parent):
                 if not _has_members(directory):
                     (directory / "state").unlink(missing_ok=True)
+                    (directory / "secret").unlink(missing_ok=True)
                     directory.rmdir()
 
     def touch(self) -> None:
@@ -110,11 +115,13 @@ class Group:
             with contextlib.suppress(OSError):
                 os.utime(self._path)
                 os.utime(self._path.with_name("state"))
+                os.utime(self._path.with_name("secret"))
 
     def _join(self, directory: Path) -> None:
         with _exclusive(directory.parent):
             directory.mkdir(exist_ok=True)
-            state = directory / "state"
+            # The secret has its own file, because workers of version 0.3.0 require the length of the state.
+            state, secret = directory / "state", directory / "secret"
             previous = state.read_bytes() if state.exists() else b""
             is_complete = len(previous) == _STATE_BYTES
             if not (_has_members(directory) and is_complete):
@@ -123,12 +130,15 @@ class Group:
                 # The last process of the previous group may still use the old file.
                 state.unlink(missing_ok=True)
                 state.write_bytes(self.state)
+                secret.touch(0o600)
+                secret.write_text(self.secret)
+            shared_secret = secret.read_text() if secret.exists() else self.secret
             with state.open("r+b") as file:
                 shared = memoryview(mmap.mmap(file.fileno(), _STATE_BYTES)).cast("Q")
             path = directory / f"member-{secrets.token_hex(8)}"
             self._file = path.open("xb")
             _try_lock(self._file.fileno())
-            self.state, self._path = shared, path
+            self.state, self.secret, self._path = shared, shared_secret, path
 
     def _close_file(self) -> None:
         if self._file:

@@ -50,8 +50,12 @@ impl Guarded {
     }
 
     fn agent(&self, name: &str) -> Process {
+        self.agent_with_ttl(name, "3s")
+    }
+
+    fn agent_with_ttl(&self, name: &str, ttl: &str) -> Process {
         let files = self.cluster.files();
-        let flags = format!("--allow-scripts --ttl=3s --token-file={}/token", files.display());
+        let flags = format!("--allow-scripts --ttl={ttl} --token-file={}/token", files.display());
         agent(&self.cluster, name, &files.join("services"), &flags)
     }
 
@@ -273,4 +277,65 @@ async fn upgraded_agent_adopts_the_leases_without_a_secret_and_leaves_them() {
     })
     .await;
     wait_for_states(&cluster, &["web passing disabled"]).await;
+}
+
+#[tokio::test]
+#[ignore = "long: agent"]
+async fn denied_agent_reports_the_lease_of_a_predecessor_with_another_ttl() {
+    let guarded = Guarded::start().await;
+    let token = guarded.issue("wide", 0).await;
+    let mut running = guarded.agent("first");
+    guarded.wait_for_returned(&[Liveness::Live]).await;
+    running.signal(Signal::KILL);
+    running.wait_for_exit(SETTLED_WITHIN).await;
+    revoke(&guarded.admin, &token).await;
+    guarded.wait_for_returned(&[Liveness::Suspect]).await;
+    let _restarted = guarded.agent_with_ttl("second", "1h");
+    guarded.wait_for_denial().await;
+    guarded.issue("wide", 0).await;
+    guarded.wait_for_returned(&[Liveness::Live]).await;
+}
+
+#[tokio::test]
+#[ignore = "long: agent"]
+async fn agent_with_another_ttl_or_without_its_secret_replaces_the_lease_and_keeps_the_disable() {
+    let cluster = Cluster::start(1).await;
+    let (directory, stored) = (new_directory(&cluster, "services"), cluster.files().join("agent-state"));
+    for name in ["web", "x-lost", "x-ttl", "x-unwritable"] {
+        write_service(&directory, name, 0, "true", ("1s", "30s"));
+    }
+    let mut running = agent(&cluster, "first", &directory, "--allow-scripts --ttl=1h");
+    let mut expected = vec![
+        "web passing enabled",
+        "x-lost passing enabled",
+        "x-ttl passing enabled",
+        "x-unwritable passing enabled",
+    ];
+    wait_for_states(&cluster, &expected).await;
+    let instance = format!("--id={}", instances(&cluster).await.unwrap()[0].key().id);
+    cluster.run_ok(&["disable", "web", &instance]).await;
+    expected[0] = "web passing disabled";
+    for (case, ttl) in [("lost", "1h"), ("ttl", "30m"), ("unwritable", "30m")] {
+        let before = instances(&cluster).await.unwrap()[0].lease().unwrap();
+        stop(running).await;
+        if case != "ttl" {
+            fs::remove_dir_all(&stored).unwrap();
+        }
+        if case == "unwritable" {
+            fs::write(&stored, "").unwrap();
+        }
+        fs::remove_file(directory.join(format!("x-{case}.toml"))).unwrap();
+        expected.remove(1);
+        running = agent(&cluster, case, &directory, &format!("--allow-scripts --ttl={ttl}"));
+        eventually(SETTLED_WITHIN, "the earlier lease is revoked", async || {
+            let error = cluster.client().get_lease(before).await.err();
+            ensure(
+                error.is_some_and(|it| it.reason() == Some(Reason::LeaseNotFound)),
+                running.log(),
+            )
+        })
+        .await;
+        wait_for_states(&cluster, &expected).await;
+    }
+    wait_for_log(&running, "set STATE_DIRECTORY").await;
 }

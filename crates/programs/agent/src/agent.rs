@@ -1,6 +1,6 @@
 //! Keeps the services of a directory registered.
 
-use std::{fs, io, os::unix::ffi::OsStrExt as _, path, sync::Arc, time::Duration};
+use std::{io, os::unix::ffi::OsStrExt as _, path, sync::Arc, time::Duration};
 
 use quorate_client::{Error, LeaseOptions};
 use quorate_model::{Address, Consistency, LeaseTtl, Propagate, RemoveAfter};
@@ -13,8 +13,9 @@ use tokio::{
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::{
-    Directory, Host, exclusion,
+    Directory, Host, Log, exclusion,
     registrar::{Registrar, Role},
+    secret,
     service::{Catalog, file_of, misses_check, to_name},
     wrapper::STOP_WRITE_TIMEOUT,
 };
@@ -89,7 +90,7 @@ impl Agent {
             let (sender, catalogs) = watch::channel(read_catalog(&mut directory, &host));
             let register = async {
                 let (mut address, mut lost) = (host.find_address().await, Vec::new());
-                let lease = lease_options(&identity, &address, ttl);
+                let lease = lease_options(&identity, &address, ttl, host.log);
                 let prober = host.prober(Trust::from_der(rustls_native_certs::load_native_certs().certs));
                 let registrar = registrar.insert(Registrar::new(&host, Role::Agent, address.clone(), lease, prober));
                 loop {
@@ -98,7 +99,7 @@ impl Agent {
                         next = host.next_address(&address, &mut lost) => next,
                     };
                     registrar.move_to(address.clone());
-                    registrar.replace_leases(lease_options(&identity, &address, ttl));
+                    registrar.replace_leases(lease_options(&identity, &address, ttl, host.log));
                 }
             };
             tokio::select! {
@@ -199,8 +200,9 @@ async fn follow(mut directory: Directory, catalogs: &watch::Sender<Arc<Catalog>>
 }
 
 /// The next process for the same directory gets the same leases. Other agents on this host, and hosts with the same
-/// name, get other leases, and are other owners.
-fn lease_options(directory: &path::Path, address: &Address, ttl: LeaseTtl) -> (LeaseOptions, String) {
+/// name, get other leases, and are other owners. The state machine recognizes the form of the owner
+/// for retained drains.
+fn lease_options(directory: &path::Path, address: &Address, ttl: LeaseTtl, log: Log) -> (LeaseOptions, String) {
     let place = xxh3_64(&[directory.as_os_str().as_bytes(), b" ", address.to_string().as_bytes()].concat());
     let owner = format!("agent:{}:{place:016x}", to_name(&Host::name(), OWNER_NAME_LEN_MAX));
     let options = LeaseOptions {
@@ -208,7 +210,6 @@ fn lease_options(directory: &path::Path, address: &Address, ttl: LeaseTtl) -> (L
         ttl,
         remove_after: RemoveAfter::try_from(REMOVE_AFTER.max(Duration::from(ttl) * 2)).ok(),
     };
-    // Other clients do not know the id of the machine, so they cannot take the incarnation before the first start.
-    let machine = fs::read_to_string("/etc/machine-id").unwrap_or_default();
-    (options, format!("{owner} {ttl} {machine}"))
+    let seed = secret::of_host(address, log);
+    (options, format!("{owner} {seed}"))
 }

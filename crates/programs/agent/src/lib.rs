@@ -12,6 +12,7 @@ mod listeners;
 mod monitor;
 mod registrar;
 mod script;
+mod secret;
 mod service;
 mod trust;
 mod wrapper;

@@ -5,6 +5,7 @@
 
 mod adoption;
 mod denial;
+mod inheritance;
 mod leases;
 mod outdated;
 mod unread;
@@ -29,7 +30,7 @@ use tokio::{
     time::{Instant, sleep},
 };
 
-use self::{leases::Leases, unread::Unread};
+use self::{inheritance::Candidates, leases::Leases, unread::Unread};
 use crate::{
     Host, Log,
     monitor::Monitors,
@@ -67,6 +68,8 @@ pub(crate) struct Registrar {
     next_leases: Option<(LeaseOptions, String)>,
     /// The owner of the replaced leases.
     former_owner: Option<Owner>,
+    /// The leases that may be those of a predecessor.
+    candidates: Candidates,
     monitors: Monitors,
     changed: Arc<Notify>,
     /// The services of the valid definitions.
@@ -101,6 +104,8 @@ pub(crate) struct Registrar {
 #[derive(Debug)]
 struct Record {
     lease: LeaseId,
+    /// The lease of a predecessor, until a registration has moved the instance.
+    inherited: Option<LeaseId>,
     origin: Origin,
     /// The last acknowledged registration of this process.
     registered: Option<(Arc<Service>, Generation)>,
@@ -169,6 +174,7 @@ impl Registrar {
             renewals,
             next_leases: None,
             former_owner: None,
+            candidates: Candidates::default(),
             monitors: Monitors::new(prober, Arc::clone(&changed)),
             changed,
             defined: Arc::default(),
@@ -276,6 +282,7 @@ impl Registrar {
         if self.leases.is_lost() {
             self.adopt().await?;
         }
+        Box::pin(self.inherit()).await?;
         self.close().await?;
         for key in self.catalog.services.keys() {
             if !self.records.get(key).is_some_and(Record::is_held)
@@ -314,6 +321,7 @@ impl Registrar {
         if self.leases.is_lost() {
             self.adopt().await?;
         }
+        Box::pin(self.inherit()).await?;
         self.inspect().await?;
         // A registration that is refused in each attempt must not delay the results without end.
         let delayed: BTreeSet<_> = self
@@ -326,9 +334,7 @@ impl Registrar {
         let withdrawn = Box::pin(self.withdraw_outdated(&delayed)).await;
         self.report(&delayed).await.and(registered).and(withdrawn)?;
         self.enable().await?;
-        self.deregister().await?;
-        self.leave_legacy_leases();
-        Ok(())
+        self.deregister().await
     }
 
     /// Registers new and changed services, each as soon as all its checks have a result.
@@ -397,6 +403,10 @@ impl Registrar {
         record.registered = Some((Arc::clone(service), generation));
         record.origin = Origin::Sent;
         record.reported.clear();
+        if self.sends_initial_results && record.inherited.take().is_some() {
+            // The verification revokes empty inherited leases.
+            self.verify_at = Instant::now();
+        }
         self.refusals.remove(key);
         if written.changed {
             let mut endpoint = service.parts.endpoints.as_slice()[0].clone();
@@ -423,7 +433,12 @@ impl Registrar {
     /// The lease of an instance. Creates its record, because a registration without a response may take effect.
     async fn lease_for(&mut self, key: &InstanceKey) -> Result<LeaseId, Error> {
         if let Some(record) = self.records.get(key) {
-            return Ok(record.lease);
+            match record.inherited {
+                // A move would lose the results.
+                Some(id) if !self.sends_initial_results => return Ok(id),
+                Some(id) if id == record.lease => {}
+                Some(_) | None => return Ok(record.lease),
+            }
         }
         let ids = self.leases.by_number().clone();
         let count = |id: LeaseId| self.records.values().filter(|record| record.lease == id).count();
@@ -437,12 +452,14 @@ impl Registrar {
             let next = ids.last_key_value().map_or(0, |(number, _)| number + 1);
             let (number, id) = Box::pin(self.leases.grant_from(next)).await?;
             self.leases.by_number().insert(number, id);
+            self.leases.inherited().remove(&id);
             // It may hold instances of an earlier process.
             self.verify_at = Instant::now();
             (number, id)
         };
         self.homes.insert(key.clone(), number);
-        self.records.insert(key.clone(), Record::on(lease));
+        let record = self.records.entry(key.clone()).or_insert_with(|| Record::on(lease));
+        record.lease = lease;
         Ok(lease)
     }
 
@@ -625,6 +642,7 @@ impl Record {
     fn on(lease: LeaseId) -> Self {
         Self {
             lease,
+            inherited: None,
             origin: Origin::Sent,
             registered: None,
             reported: BTreeMap::new(),
@@ -636,8 +654,9 @@ impl Record {
         self.registered.is_some() || self.origin != Origin::Sent
     }
 
-    fn adopted(lease: LeaseId) -> Self {
+    fn adopted(lease: LeaseId, is_inherited: bool) -> Self {
         Self {
+            inherited: is_inherited.then_some(lease),
             origin: Origin::Adopted,
             ..Self::on(lease)
         }

@@ -1,6 +1,6 @@
 //! The registration of the command of `quorate run`.
 
-use std::{process, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use quorate_client::{Error, Laggard, LeaseOptions, Propagation, Reason};
 use quorate_model::{
@@ -17,6 +17,7 @@ use crate::{
     Host,
     listeners::EarlierListeners,
     registrar::{Registrar, Role},
+    secret,
     service::{Catalog, CheckKind, HostCheck, Service},
 };
 
@@ -187,10 +188,7 @@ impl Wrapper {
             ttl: self.options.ttl,
             remove_after: None,
         };
-        (
-            options,
-            format!("{} {} {}", self.options.key, process::id(), self.host.clock.wall_ms()),
-        )
+        (options, secret::random())
     }
 
     async fn wait_until_ready(&self, prober: &ProbeClient, target: &Endpoint) {

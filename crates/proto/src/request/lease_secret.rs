@@ -76,7 +76,7 @@ impl From<LeaseSecret> for pb::ReportDenialRequest {
         Self {
             owner: secret.owner().map(Owner::to_string).unwrap_or_default(),
             secret: secret.text,
-            stops: false,
+            ..Self::default()
         }
     }
 }

@@ -268,6 +268,7 @@ impl CallerRegistry {
         &self,
         owner: Option<&Owner>,
         proven: Incarnation,
+        named: Option<LeaseId>,
         stops: bool,
         time_left: Duration,
     ) -> Result<WithHeader<bool>, Error> {
@@ -278,10 +279,10 @@ impl CallerRegistry {
         let state = self.shared.consensus.view();
         let (required, level) = (FeatureLevel::TOKEN_SHARES, state.feature_level());
         let lapses: Vec<_> = if stops {
-            let ids = state.leases_to_abandon(owner, proven);
+            let ids = state.leases_to_abandon(owner, proven, named);
             ids.into_iter().map(|id| (id, None)).collect()
         } else {
-            let lapses = state.lapses_to_deny(owner, proven);
+            let lapses = state.lapses_to_deny(owner, proven, named);
             lapses.into_iter().map(|(id, lapse)| (id, Some(lapse))).collect()
         };
         drop(state);

@@ -43,10 +43,31 @@ fn changed_checks(
 // === impl State ===
 
 impl State {
+    /// The leases of a holder. The index lacks those that a registration has created, so these have to be `named`.
+    fn reported_leases(
+        &self,
+        owner: Option<&Owner>,
+        incarnation: Incarnation,
+        named: Option<LeaseId>,
+    ) -> Vec<&LeaseRecord> {
+        let Some(id) = named else {
+            return self.leases.of_holder(owner, incarnation).collect();
+        };
+        let found = self.leases.of_client(id).into_iter();
+        found
+            .filter(|it| it.lease().owner.as_ref() == owner && it.lease().incarnation == incarnation)
+            .collect()
+    }
+
     /// The lapsed leases of a holder that its denial would change, each with the revision of its lapse.
-    pub fn lapses_to_deny(&self, owner: Option<&Owner>, incarnation: Incarnation) -> Vec<(LeaseId, Revision)> {
-        self.leases
-            .of_holder(owner, incarnation)
+    pub fn lapses_to_deny(
+        &self,
+        owner: Option<&Owner>,
+        incarnation: Incarnation,
+        named: Option<LeaseId>,
+    ) -> Vec<(LeaseId, Revision)> {
+        self.reported_leases(owner, incarnation, named)
+            .into_iter()
             .filter_map(|record| Some((record.lease().id, record.lapsed()?.lapse.revision)))
             .filter(|(id, _)| {
                 self.instances_of(*id)
@@ -57,9 +78,14 @@ impl State {
     }
 
     /// The leases of a denied holder that the report of its stop would change.
-    pub fn leases_to_abandon(&self, owner: Option<&Owner>, incarnation: Incarnation) -> Vec<LeaseId> {
-        self.leases
-            .of_holder(owner, incarnation)
+    pub fn leases_to_abandon(
+        &self,
+        owner: Option<&Owner>,
+        incarnation: Incarnation,
+        named: Option<LeaseId>,
+    ) -> Vec<LeaseId> {
+        self.reported_leases(owner, incarnation, named)
+            .into_iter()
             .filter(|record| record.can_be_abandoned())
             .map(|record| record.lease().id)
             .collect()

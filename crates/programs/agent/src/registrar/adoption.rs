@@ -13,9 +13,6 @@ use crate::service::Service;
 impl Registrar {
     /// Gets the leases, and replaces all records, so that each service is registered again.
     pub(super) async fn adopt(&mut self) -> Result<(), Error> {
-        if self.role == Role::Agent && self.former_owner.is_none() && self.leases.ids().is_empty() {
-            Box::pin(self.leases.detect_legacy()).await?;
-        }
         let (mut ids, mut records) = (BTreeMap::<usize, LeaseId>::new(), BTreeMap::new());
         let highest = self.homes.values().copied().max().unwrap_or_default();
         loop {
@@ -32,24 +29,18 @@ impl Registrar {
             self.client.renew(vec![id]).await?;
             ids.insert(number, id);
             (self.homes).extend(state.instances.iter().map(|key| (key.clone(), number)));
-            records.extend(state.instances.into_iter().map(|key| (key, Record::adopted(id))));
+            records.extend(state.instances.into_iter().map(|key| (key, Record::adopted(id, false))));
             if self.role == Role::Wrapper {
                 break;
             }
         }
         *self.leases.by_number() = ids;
+        self.leases.inherited().clear();
+        self.candidates.test_again();
         self.leases.set_lost(false);
         self.records = records;
         self.refusals.clear();
         Ok(())
-    }
-
-    /// Lets the next pass move the instances to leases with a secret, once all can be registered with their results.
-    pub(super) fn leave_legacy_leases(&self) {
-        let is_movable = |record: &Record| record.registered.is_some() || !record.is_held();
-        if self.leases.is_legacy() && self.sends_initial_results && self.records.values().all(is_movable) {
-            self.leases.leave_legacy();
-        }
     }
 
     /// Compares the records with the leases: an operator may have deregistered an instance, and a lease that was
@@ -58,6 +49,11 @@ impl Registrar {
         let (ids, mut held) = (self.leases.ids(), BTreeMap::new());
         for id in ids {
             match self.lease_state(id).await {
+                Ok(state) if state.instances.is_empty() && self.leases.is_inherited(id) => {
+                    self.leases.inherited().remove(&id);
+                    // After a failure, it expires.
+                    _ = self.client.revoke_lease(id).await;
+                }
                 Ok(state) => held.extend(state.instances.into_iter().map(|key| (key, id))),
                 // The lease has ended, or is hidden because the token has lost the rule for one of its instances.
                 Err(error)
@@ -71,7 +67,8 @@ impl Registrar {
         }
         self.records.retain(|key, _| held.contains_key(key));
         for (key, id) in held {
-            self.records.entry(key).or_insert_with(|| Record::adopted(id));
+            let record = Record::adopted(id, self.leases.is_inherited(id));
+            self.records.entry(key).or_insert(record);
         }
         Ok(())
     }
@@ -88,7 +85,8 @@ impl Registrar {
             return Ok(None);
         }
         let instance = self.instance(key).await?;
-        Ok(instance.filter(|it| it.liveness() == Liveness::Live && !self.is_own(it)))
+        let is_moving = self.sends_initial_results && self.records.get(key).is_some_and(|it| it.inherited.is_some());
+        Ok(instance.filter(|it| it.liveness() == Liveness::Live && (is_moving || !self.is_own(it))))
     }
 
     /// If the last lease of an instance is out of use, registers the instance with that incarnation and a TTL of its own.
@@ -148,13 +146,13 @@ impl Registrar {
         }
     }
 
-    async fn lease_state(&self, id: LeaseId) -> Result<LeaseState, Error> {
+    pub(super) async fn lease_state(&self, id: LeaseId) -> Result<LeaseState, Error> {
         Ok(self.client.get_lease(id).await?.value)
     }
 
     /// A renewal returns the instances of a lapsed lease with their last results. After a reboot these are wrong, so
     /// they are replaced first.
-    async fn replace_outdated_results(&self, keys: &[InstanceKey]) -> Result<(), Error> {
+    pub(super) async fn replace_outdated_results(&self, keys: &[InstanceKey]) -> Result<(), Error> {
         let mut writes = Vec::new();
         for key in keys {
             let (name, id) = (&key.service, &key.id);

@@ -1,8 +1,7 @@
 //! The leases of a registrar, and their renewal.
 
 use std::{
-    collections::BTreeMap,
-    fs,
+    collections::{BTreeMap, BTreeSet},
     sync::{
         Arc, Mutex, MutexGuard, PoisonError,
         atomic::{AtomicBool, Ordering},
@@ -10,13 +9,12 @@ use std::{
     time::Duration,
 };
 
-use quorate_client::{Client, Error, LeaseOptions, LeaseSecret, Reason};
+use quorate_client::{Client, Error, LeaseGranted, LeaseOptions, LeaseSecret, Reason};
 use quorate_model::{ClusterId, Epoch, Incarnation, LeaseId, LeaseTtl, Owner, Renewal};
 use tokio::{
     sync::Notify,
-    time::{Instant, sleep_until, timeout},
+    time::{Instant, timeout, timeout_at},
 };
-use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 /// The interval between attempts after a failed renewal.
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
@@ -30,20 +28,14 @@ pub(super) struct Leases {
     client: Client,
     options: LeaseOptions,
     seed: String,
-    host_secret: String,
-    /// Whether these are the leases of an agent of version 0.3.0, whose incarnations have no secret.
-    is_legacy: AtomicBool,
+    /// The leases of a predecessor that still hold instances.
+    inherited: Mutex<BTreeMap<LeaseId, (Incarnation, LeaseTtl)>>,
+    /// Ends the pause between renewals: an inherited lease may have a shorter TTL.
+    renew_now: Notify,
     ids: Mutex<BTreeMap<usize, LeaseId>>,
     /// Set when a lease has ended or is denied, the host has moved, or the cluster was restored from a snapshot.
     is_lost: AtomicBool,
     changed: Arc<Notify>,
-}
-
-/// A text that outlasts the process, and that other hosts do not know. Most containers have no machine id.
-fn host_secret() -> String {
-    let read = |path: &str| fs::read_to_string(path).ok().filter(|id| id.len() >= 32);
-    let id = read("/etc/machine-id").or_else(|| read("/proc/sys/kernel/random/boot_id"));
-    id.unwrap_or_default()
 }
 
 // === impl Leases ===
@@ -55,8 +47,8 @@ impl Leases {
             client,
             options,
             seed,
-            host_secret: host_secret(),
-            is_legacy: AtomicBool::new(false),
+            inherited: Mutex::default(),
+            renew_now: Notify::new(),
             ids: Mutex::default(),
             is_lost: AtomicBool::new(true),
             changed,
@@ -68,7 +60,9 @@ impl Leases {
     }
 
     pub(super) fn ids(&self) -> Vec<LeaseId> {
-        self.by_number().values().copied().collect()
+        let mut ids: BTreeSet<LeaseId> = self.by_number().values().copied().collect();
+        ids.extend(self.inherited().keys().copied());
+        ids.into_iter().collect()
     }
 
     pub(super) fn by_number(&self) -> MutexGuard<'_, BTreeMap<usize, LeaseId>> {
@@ -83,68 +77,42 @@ impl Leases {
         self.is_lost.store(is_lost, Ordering::Relaxed);
     }
 
-    pub(super) fn is_legacy(&self) -> bool {
-        self.is_legacy.load(Ordering::Relaxed)
+    pub(super) fn inherited(&self) -> MutexGuard<'_, BTreeMap<LeaseId, (Incarnation, LeaseTtl)>> {
+        self.inherited.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Selects the leases of version 0.3.0 if the first one has instances.
-    pub(super) async fn detect_legacy(&self) -> Result<(), Error> {
-        let granting = self
-            .client
-            .grant_lease_as(self.options.clone(), self.legacy_incarnation(0));
-        let id = match granting.await {
-            Ok(granted) => granted.value.lease,
-            Err(error) if super::is_refusal(&error) => return Ok(()),
-            Err(error) => return Err(error),
-        };
-        let is_legacy = match self.client.get_lease(id).await {
-            Ok(state) => !state.value.instances.is_empty(),
-            // The lease is hidden from this token.
-            Err(error) if error.reason() == Some(Reason::LeaseNotFound) => return Ok(()),
-            Err(error) => return Err(error),
-        };
-        self.is_legacy.store(is_legacy, Ordering::Relaxed);
-        if !is_legacy {
-            self.client.revoke_lease(id).await?;
-        }
-        Ok(())
+    pub(super) fn is_inherited(&self, id: LeaseId) -> bool {
+        self.inherited().contains_key(&id)
     }
 
-    pub(super) fn leave_legacy(&self) {
-        self.is_legacy.store(false, Ordering::Relaxed);
-        self.set_lost(true);
-        self.changed.notify_one();
+    pub(super) fn inherit(&self, id: LeaseId, incarnation: Incarnation, ttl: LeaseTtl) {
+        self.inherited().insert(id, (incarnation, ttl));
+        self.renew_now.notify_one();
     }
 
+    /// Independent of the TTL, so that a denied process can report the leases of a predecessor with another one.
     pub(super) fn secret(&self, number: usize) -> LeaseSecret {
-        let seed = format!("{number} {} {}", self.seed, self.host_secret);
-        LeaseSecret::new(self.owner().cloned(), seed.as_bytes())
+        LeaseSecret::new(self.owner().cloned(), format!("{number} {}", self.seed).as_bytes())
     }
 
     pub(super) fn incarnation(&self, number: usize) -> Incarnation {
-        if self.is_legacy() {
-            self.legacy_incarnation(number)
-        } else {
-            self.secret(number).incarnation()
-        }
+        self.secret(number).incarnation()
     }
 
-    fn legacy_incarnation(&self, number: usize) -> Incarnation {
-        let hash = xxh3_64_with_seed(self.seed.as_bytes(), number as u64);
-        Incarnation::try_from(hash.max(1)).expect("it is not zero")
+    fn renewal_interval(&self) -> Duration {
+        let inherited = self.inherited();
+        let ttls = inherited.values().map(|(_, ttl)| Duration::from(*ttl));
+        ttls.fold(Duration::from(self.ttl()), Duration::min) / 3
     }
 
     pub(super) fn ttl(&self) -> LeaseTtl {
         self.options.ttl
     }
 
-    /// Returns the lease with this number, and creates it if necessary. It is renewed once it is among the `ids`.
-    async fn grant(&self, number: usize) -> Result<LeaseId, Error> {
-        let granted = self
-            .client
-            .grant_lease_as(self.options.clone(), self.incarnation(number))
-            .await?;
-        Ok(granted.value.lease)
+    /// Returns the lease with this incarnation, and creates it if necessary. It is renewed once it is among the `ids`.
+    pub(super) async fn grant(&self, incarnation: Incarnation) -> Result<LeaseGranted, Error> {
+        let granted = self.client.grant_lease_as(self.options.clone(), incarnation).await?;
+        Ok(granted.value)
     }
 
     /// Returns the first lease from this number on that the token may use. The others hold an instance whose results
@@ -152,11 +120,13 @@ impl Leases {
     pub(super) async fn grant_from(&self, first: usize) -> Result<(usize, LeaseId), Error> {
         let mut number = first;
         loop {
-            match self.grant(number).await {
+            match self.grant(self.incarnation(number)).await {
+                // The lease of a predecessor keeps its TTL.
+                Ok(granted) if granted.ttl != self.ttl() => {}
                 Err(error)
                     if matches!(error.reason(), Some(Reason::PermissionDenied | Reason::InvalidArgument))
                         && number < first + SKIPPED_MAX => {}
-                granted => return granted.map(|id| (number, id)),
+                granted => return granted.map(|it| (number, it.lease)),
             }
             if number == first {
                 // Fails if the token may not have any lease.
@@ -170,11 +140,17 @@ impl Leases {
     /// Sets the leases lost if the token may not use one of them any more. Renewals succeed even then.
     /// Returns whether it may use all.
     pub(super) async fn confirm(&self) -> Result<bool, Error> {
-        let ids = self.by_number().clone();
+        let numbered = self.by_number().clone().into_iter();
+        let mut leases: Vec<_> = numbered.map(|(number, id)| (id, self.incarnation(number))).collect();
+        leases.extend(
+            self.inherited()
+                .iter()
+                .map(|(id, (incarnation, _))| (*id, *incarnation)),
+        );
         let mut are_usable = true;
-        for (number, id) in ids {
-            match self.grant(number).await {
-                Ok(granted) if granted == id => {}
+        for (id, incarnation) in leases {
+            match self.grant(incarnation).await {
+                Ok(granted) if granted.lease == id => {}
                 Ok(_) | Err(Error::AccessDenied { .. }) => {
                     self.set_lost(true);
                     are_usable = false;
@@ -187,10 +163,9 @@ impl Leases {
 
     /// Renews the leases after each third of their TTL, independently of writes that may be slow.
     pub(super) async fn renew_without_end(self: Arc<Self>) {
-        let interval = Duration::from(self.options.ttl) / 3;
         let mut history: Option<(ClusterId, Epoch)> = None;
         loop {
-            let (started, ids) = (Instant::now(), self.ids());
+            let (started, ids, interval) = (Instant::now(), self.ids(), self.renewal_interval());
             let mut pause = RETRY_INTERVAL;
             // Lost leases get no results, so their instances must lapse unless they are adopted again.
             if !ids.is_empty()
@@ -205,7 +180,7 @@ impl Leases {
                 }
                 pause = interval;
             }
-            sleep_until(started + pause).await;
+            _ = timeout_at(started + pause, self.renew_now.notified()).await;
         }
     }
 }

@@ -126,8 +126,9 @@ impl leases_server::Leases for LeasesService {
     ) -> Result<Response<pb::ReportDenialResponse>, Status> {
         let (registry, message, time_left) = accept(request);
         let stops = message.stops;
+        let named = (message.lease_id != 0).then_some(LeaseId::new(message.lease_id));
         let secret = LeaseSecret::try_from(message)?;
-        let call = registry.report_denial(secret.owner(), secret.incarnation(), stops, time_left);
+        let call = registry.report_denial(secret.owner(), secret.incarnation(), named, stops, time_left);
         let result = call.await.map_err(status)?;
         Ok(Response::new(pb::ReportDenialResponse {
             header: Some(response::header(result.header)),

@@ -233,6 +233,7 @@ pub(super) fn lease_rows(objects: &Objects) -> Vec<Row> {
                 owner: "owner-of-payments".to_owned(),
                 secret: "0".repeat(32),
                 stops: false,
+                lease_id: 0,
             },
         ),
         row(

@@ -1,9 +1,9 @@
 //! The checks of a holder that is denied.
 
 use quorate_model::{
-    Check, CheckOutput, Checks, FeatureLevel, Health, LeaseId, Lifetime, Probe, Revision, SpecParts, Verdict,
+    Check, CheckOutput, Checks, FeatureLevel, Health, LeaseId, LeaseTtl, Lifetime, Probe, Revision, SpecParts, Verdict,
 };
-use quorate_state::{Command, Mutation, Takeover};
+use quorate_state::{AtomicBatch, Command, Mutation, Operation, Takeover};
 
 use crate::samples::{
     Node, bearer, create_token, grant, key, lapse, parts, raise_guard, revive, revoke_token, set_enforcement, set_role,
@@ -70,7 +70,8 @@ fn guarded(node: &Node) -> (Health, usize) {
 }
 
 fn to_deny(node: &Node, incarnation: u64) -> Vec<(LeaseId, Revision)> {
-    node.state.lapses_to_deny(None, incarnation.try_into().expect("valid"))
+    node.state
+        .lapses_to_deny(None, incarnation.try_into().expect("valid"), None)
 }
 
 #[test]
@@ -130,9 +131,12 @@ fn abandoned_lease_keeps_its_results_until_a_lapse_that_no_guard_covers() {
         });
         node.apply(&raise_guard(web_scope(), 60_000));
         let incarnation = 1_u64.try_into().expect("valid");
-        assert_eq!(node.state.leases_to_abandon(None, incarnation), [LeaseId::new(lease)]);
+        assert_eq!(
+            node.state.leases_to_abandon(None, incarnation, None),
+            [LeaseId::new(lease)]
+        );
         assert_eq!(node.apply(&abandon(lease)).1, []);
-        assert_eq!(node.state.leases_to_abandon(None, incarnation), []);
+        assert_eq!(node.state.leases_to_abandon(None, incarnation, None), []);
         assert_eq!(guarded(&node), (Health::Warning, 0));
         assert!(!is_denied(&node, lease));
         let (_, revival) = let_lapse(&mut node, lease);
@@ -156,4 +160,52 @@ fn repeated_grant_restores_the_guard_until_the_next_stop() {
     assert_eq!(guarded(&node), (Health::Warning, 1));
     node.apply(&abandon(lease));
     assert_eq!(guarded(&node), (Health::Critical, 0));
+}
+
+#[test]
+fn lease_of_a_registration_is_found_by_its_id_and_holder() {
+    let (mut node, _) = warning(FeatureLevel::TOKEN_SHARES);
+    let registered = node.state.instance(&key("a")).expect("registered").spec().clone();
+    node.apply(&Command::Mutate(Mutation::Register {
+        key: key("a"),
+        spec: registered,
+        takeover: Takeover::Forbidden,
+        lifetime: Lifetime::Ttl(LeaseTtl::from_ms(3_000).expect("valid")),
+        registered_at_ms: 0,
+    }));
+    let id = LeaseId::new(node.state.revision().get());
+    let_lapse(&mut node, id.get());
+    let find = |incarnation: u64| {
+        node.state
+            .lapses_to_deny(None, incarnation.try_into().expect("valid"), Some(id))
+    };
+    assert_eq!(find(1), [(id, node.state.revision())]);
+    assert_eq!(find(2), []);
+}
+
+#[test]
+fn batch_revives_a_denied_lease_only_if_its_token_may_use_it() {
+    let (mut node, lease) = warning(FeatureLevel::TOKEN_SHARES);
+    node.apply(&set_role("other", &["register default/other"]));
+    node.apply(&create_token(2, &["other"], 0));
+    let (denial, _) = let_lapse(&mut node, lease);
+    node.apply(&denial);
+    let mut other = key("b");
+    other.service = "other".parse().expect("valid");
+    let write = Operation::Mutate(Mutation::Register {
+        key: other.clone(),
+        spec: spec(parts(81)),
+        takeover: Takeover::Forbidden,
+        lifetime: Lifetime::Persistent,
+        registered_at_ms: 0,
+    });
+    let batch = Command::Atomic(Box::new(AtomicBatch {
+        operations: vec![write, Operation::Revive(LeaseId::new(lease))],
+        ..AtomicBatch::default()
+    }));
+    node.apply_from(bearer(2), &batch);
+    assert!(node.state.instance(&other).is_some());
+    assert_eq!(health(&node), Health::Critical);
+    node.apply_from(bearer(1), &batch);
+    assert_eq!(health(&node), Health::Warning);
 }

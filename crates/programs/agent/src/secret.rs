@@ -1,0 +1,138 @@
+//! The seed of the secrets of an agent's leases, in a file that only its user can read.
+
+use std::{
+    env,
+    fs::{DirBuilder, File},
+    hash::{BuildHasher as _, RandomState},
+    io::{self, Read as _, Write as _},
+    os::unix::fs::{DirBuilderExt as _, MetadataExt as _},
+    path::{Path, PathBuf},
+};
+
+use quorate_model::Address;
+use rustix::{
+    fs::{Mode, OFlags},
+    process::geteuid,
+};
+use tempfile::NamedTempFile;
+use xxhash_rust::xxh3::xxh3_64;
+
+use crate::{Host, Log};
+
+/// The hexadecimal digits of a seed.
+const LEN: u64 = 32;
+
+/// A new seed. The key of the hasher has 128 bits from the operating system, which needs no `/dev`.
+pub(crate) fn random() -> String {
+    let key = RandomState::new();
+    format!("{:016x}{:016x}", key.hash_one(0_u8), key.hash_one(1_u8))
+}
+
+/// The stored seed, or else one for this process alone.
+pub(crate) fn of_host(address: &Address, log: Log) -> String {
+    // A clone must not use the file that its image contains.
+    let host = xxh3_64(format!("{} {address}", Host::name()).as_bytes());
+    let problem = match state_directory() {
+        None => "this user has no home directory".to_owned(),
+        Some(directory) => match read_or_create(&directory, &format!("agent-{host:016x}.secret")) {
+            Ok(seed) => return seed,
+            Err(error) => format!("{}: {error}", directory.display()),
+        },
+    };
+    log(&format!(
+        "the secret of the leases is not stored, so a restart replaces them: {problem}; \
+         set STATE_DIRECTORY to a writable directory"
+    ));
+    random()
+}
+
+fn state_directory() -> Option<PathBuf> {
+    // systemd joins several directories with colons.
+    let variable = |name: &str| {
+        let value = env::var_os(name)?;
+        env::split_paths(&value).find(|it| it.is_absolute())
+    };
+    variable("STATE_DIRECTORY").or_else(|| {
+        let home = env::home_dir().filter(|it| it.is_absolute() && it.is_dir());
+        let base = variable("XDG_STATE_HOME").or(home.map(|it| it.join(".local/state")))?;
+        Some(base.join("quorate"))
+    })
+}
+
+/// Replaces a file that is damaged, or that another user may know.
+fn read_or_create(directory: &Path, name: &str) -> io::Result<String> {
+    let path = directory.join(name);
+    let is_missing = match read(&path) {
+        Ok(seed) => return Ok(seed),
+        Err(error) => error.kind() == io::ErrorKind::NotFound,
+    };
+    // `sudo` may keep the home directory of its caller.
+    let nearest = directory.ancestors().find_map(|it| it.metadata().ok());
+    if nearest.is_some_and(|it| it.uid() != 0 && it.uid() != geteuid().as_raw()) {
+        return Err(io::Error::other("it belongs to another user"));
+    }
+    DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
+    let mut file = NamedTempFile::new_in(directory)?;
+    file.write_all(random().as_bytes())?;
+    file.as_file().sync_all()?;
+    // Agents of other directories may create the file at the same time.
+    let stored = if is_missing {
+        file.persist_noclobber(&path)
+    } else {
+        file.persist(&path)
+    };
+    match stored {
+        Err(failure) if failure.error.kind() != io::ErrorKind::AlreadyExists => Err(failure.error),
+        Ok(_) | Err(_) => read(&path),
+    }
+}
+
+fn read(path: &Path) -> io::Result<String> {
+    let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
+    let file = File::from(rustix::fs::open(path, flags, Mode::empty())?);
+    let found = file.metadata()?;
+    if !found.is_file() || found.uid() != geteuid().as_raw() || found.mode() & 0o077 != 0 {
+        return Err(io::Error::other("other users can access the file"));
+    }
+    let seed = io::read_to_string(file.take(LEN))?;
+    if found.len() != LEN || !seed.bytes().all(|it| it.is_ascii_hexdigit()) {
+        return Err(io::Error::other("the file is damaged"));
+    }
+    Ok(seed)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{
+        fs,
+        os::unix::fs::{PermissionsExt as _, symlink},
+    };
+
+    use super::*;
+
+    #[test]
+    fn seed_is_random_and_stored_in_a_private_file() {
+        let root = tempfile::tempdir().unwrap();
+        let directory = root.path().join("new/state");
+        let seed = read_or_create(&directory, "a").unwrap();
+        assert_eq!(read_or_create(&directory, "a").unwrap(), seed);
+        assert_ne!(read_or_create(&directory, "b").unwrap(), seed);
+        assert_eq!(directory.join("a").metadata().unwrap().mode() & 0o777, 0o600);
+    }
+
+    #[test]
+    fn linked_readable_or_damaged_file_is_replaced() {
+        let root = tempfile::tempdir().unwrap();
+        let (directory, path) = (root.path(), root.path().join("a"));
+        let seed = read_or_create(directory, "a").unwrap();
+        symlink(&path, directory.join("link")).unwrap();
+        assert_ne!(read_or_create(directory, "link").unwrap(), seed);
+        assert_eq!(read(&path).unwrap(), seed);
+        fs::set_permissions(&path, fs::Permissions::from_mode(0o640)).unwrap();
+        assert_ne!(read_or_create(directory, "a").unwrap(), seed);
+        for damaged in [String::new(), "\0".repeat(32)] {
+            fs::write(&path, &damaged).unwrap();
+            assert_ne!(read_or_create(directory, "a").unwrap(), damaged);
+        }
+    }
+}
