@@ -2,6 +2,7 @@
 
 mod backlog;
 mod entry;
+mod holds;
 mod job;
 mod plan;
 mod ports;
@@ -24,6 +25,7 @@ use tokio::time::Instant;
 pub(crate) use self::presence::withdraw;
 use self::{
     backlog::Backlog,
+    holds::Holds,
     job::{Effect, Job},
     plan::{Context, ObjectChange},
 };
@@ -55,6 +57,7 @@ pub(crate) struct Export<'a> {
     /// The available instances of the services that match, without those that this cluster has imported.
     feed: Feed,
     backlog: Backlog<Checkpoint>,
+    holds: Holds,
     /// Whether both sides have been current.
     has_started: bool,
     /// The exports of the previous process that are not settled. The feed omits a service that has become empty.
@@ -111,6 +114,7 @@ impl<'a> Export<'a> {
             ),
             client,
             backlog: Backlog::new(),
+            holds: Holds::new(args.export.len()),
             has_started: false,
             inherited: BTreeSet::new(),
             creating: BTreeSet::new(),
@@ -148,6 +152,7 @@ impl Direction for Export<'_> {
             }
             changes = self.objects.next() => changes.iter().flat_map(Change::services).collect(),
             changes = self.slices.next() => changes.iter().flat_map(Change::services).collect(),
+            () = self.holds.run() => Vec::new(),
         };
         if !self.has_started {
             self.inherited.extend(services.iter().cloned());
@@ -232,17 +237,31 @@ impl Direction for Export<'_> {
     fn settle(&mut self, service: &ServiceName) {
         self.backlog.settle(service);
         self.inherited.remove(service);
+        self.holds.remove(service);
     }
 
-    /// Lets `drain --wait` wait for the export, unless only an operator can repair the export.
+    fn give_up(&mut self, service: &ServiceName) {
+        let object = self.objects.get(service.as_str());
+        let is_exported = object.is_some_and(|it| it.is_export_of(self.args.cluster_name.as_str()))
+            || !self.slices.of_service(service).is_empty();
+        if !is_exported || self.args.is_single_pass() {
+            return self.settle(service);
+        }
+        self.backlog.settle(service);
+        self.inherited.remove(service);
+        self.holds.add(service, self.client.watch(service, Filter::default()));
+    }
+
+    /// Lets `drain --wait` wait for the export.
     fn acknowledge(&mut self) {
-        let mut problems = self.objects.problem().into_iter().chain(self.slices.problem());
-        let needs_operator = problems.any(|problem| problem.reason != Reason::Unavailable);
+        // Without the CRD of Istio, no export exists.
+        let lacks_kind = self.args.export_as == ExportKind::ServiceEntry
+            && self.objects.problem().is_some_and(|it| it.reason == Reason::Refused);
         let is_starting = !self.has_started || !self.inherited.is_empty();
-        if is_starting && !needs_operator {
+        if (is_starting || !self.holds.are_effective()) && !lacks_kind {
             return;
         }
-        if self.backlog.is_empty() || needs_operator {
+        if self.backlog.is_empty() || lacks_kind {
             self.backlog = Backlog::new();
             self.feed.acknowledge(None);
         } else if let Some(checkpoint) = self.backlog.take_checkpoint() {

@@ -49,8 +49,13 @@ pub(crate) trait Direction {
     /// Stores the effect of a job, and returns when the service has to be planned again.
     fn record(&mut self, service: &ServiceName, effect: Self::Effect) -> Option<Instant>;
 
-    /// Called when the last plan of a service is complete, or has failed in a way that waiting does not repair.
+    /// Called when the last plan of a service is complete.
     fn settle(&mut self, _service: &ServiceName) {}
+
+    /// Called instead if the other side stays outdated for a reason that waiting does not repair.
+    fn give_up(&mut self, service: &ServiceName) {
+        self.settle(service);
+    }
 
     /// Called after each step of the loop.
     fn acknowledge(&mut self);
@@ -169,7 +174,7 @@ impl<D: Direction> Worker<'_, D> {
             problem.reason != Reason::Unavailable && (is_repeated || !may_pass)
         };
         if problems.iter().all(is_lasting) {
-            self.direction.settle(&service);
+            self.direction.give_up(&service);
         }
         problems.retain(|problem| problem.reason != Reason::Conflict || count >= ATTEMPTS_MAX);
         let is_reported = !problems.is_empty();
@@ -185,8 +190,12 @@ impl<D: Direction> Worker<'_, D> {
 
     fn succeed(&mut self, service: ServiceName, skipped: Vec<Problem>, again: Option<Instant>) {
         self.failures.remove(&service);
+        if skipped.iter().any(|problem| problem.reason == Reason::ClusterChanged) {
+            self.direction.give_up(&service);
+        } else {
+            self.direction.settle(&service);
+        }
         self.scope.set_problems(Some(&service), skipped);
-        self.direction.settle(&service);
         self.queue
             .finish(service, again.filter(|_| !self.args.is_single_pass()));
     }

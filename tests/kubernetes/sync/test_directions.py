@@ -226,6 +226,23 @@ class WithoutMembers(SyncTest):
         sync.purge()
         sync.shell(f"{drain} db --wait-timeout=1m")
 
+    def test_outdated_export_fails_only_its_own_wait_until_it_is_written(self) -> None:
+        sync, workloads, catalog = self.sync, self.workloads, self.catalog
+        for service in ("db", "db-other"):
+            catalog.register(service, "first", "192.0.2.1")
+        sync.install()
+        self.wait_for(lambda: workloads.addresses("db") + workloads.addresses("db-other"), ["192.0.2.1"] * 2)
+        annotations = workloads.get("services", "db")["metadata"]["annotations"]
+        workloads.patch("services", "db", {"metadata": {"annotations": {"quorate.io/cluster-id": "earlier"}}})
+        eventually("the problem", lambda: "--accept-cluster" in sync.pod.log.read_text())
+        drain = f"quorate drain --id first --namespace={self.shop} --wait"
+        sync.shell(f"{drain} db --wait-timeout=5s; test $? = 4")
+        self.assertEqual(workloads.addresses("db"), ["192.0.2.1"])
+        sync.shell(f"{drain} db-other --wait-timeout=1m")
+        workloads.patch("services", "db", {"metadata": {"annotations": annotations}})
+        sync.shell(f"{drain} db --wait-timeout=1m")
+        self.assertEqual(workloads.addresses("db"), [])
+
     def test_service_moves_into_kubernetes_over_its_export(self):
         sync, workloads, catalog = self.sync, self.workloads, self.catalog
         catalog.register("db", "outside", "192.0.2.1")
