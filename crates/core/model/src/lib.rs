@@ -37,6 +37,7 @@ mod pick;
 mod precondition;
 mod propagate;
 mod query;
+mod recorded_mirror;
 mod requirement;
 mod resolved_instance;
 mod search;
@@ -109,6 +110,7 @@ pub use query::{
     AvailabilitySet, Cause, Consistency, ExplainedInstance, Filter, HealthSet, Include, MaxStaleness, Mismatch,
     ResolveRule,
 };
+pub use recorded_mirror::RecordedMirror;
 pub use requirement::VersionRequirement;
 pub use resolved_instance::ResolvedInstance;
 pub use search::InstanceSearch;

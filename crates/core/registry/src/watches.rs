@@ -19,8 +19,8 @@ use std::{
 
 use quorate_consensus::Consensus;
 use quorate_model::{
-    Clock, ClusterAction, Epoch, Permission, ResetReason, ResumePoint, Revision, ServicePattern, SessionId,
-    SubscriptionId, VisibleTarget, WatchScope, WatchTarget,
+    Clock, Epoch, ResetReason, ResumePoint, Revision, ServicePattern, SessionId, SubscriptionId, VisibleTarget,
+    WatchScope, WatchTarget,
 };
 use quorate_watch::{
     AckBeyondSent, Batch, Delivery, Hub, Mirror, MirrorSubscription, SessionUpdate, SnapshotRequest, StateSnapshot,
@@ -206,9 +206,8 @@ impl WatchStream {
         else {
             return Ok(None);
         };
-        // A record outlasts its client and fails the waits of other callers, so reading the services is not enough.
-        let grants = self.access.caller().grants(&self.consensus.view());
-        if !watched.readable.reaches(namespace) || !grants.allows(&Permission::Cluster(ClusterAction::Read).into()) {
+        // The record fails only the waits for readable services, as a missing xDS client with the same token would.
+        if !watched.readable.reaches(namespace) {
             return Ok(None);
         }
         let mirror = Mirror {

@@ -54,9 +54,6 @@ const CLOCK_REVISIONS: Range<u64> = 1 << 50..1 << 52;
 /// entries since the snapshot.
 const RESTORE_GAP: u64 = 1 << 32;
 
-/// The id and the namespace of a mirror that copies from this cluster.
-type MirrorKey = (quorate_model::SessionId, quorate_model::NamespaceName);
-
 /// A command with its author, or the reason why it is not applied.
 type Decoded = Result<(Command, Author), Rejection>;
 
@@ -115,7 +112,7 @@ pub struct State {
     probed_count: usize,
     feature_level: FeatureLevel,
     uses_xds: bool,
-    mirrors: OrdSet<MirrorKey>,
+    mirrors: OrdSet<quorate_model::RecordedMirror>,
     access: Access,
     keys: KeyStore,
     queries: Queries,

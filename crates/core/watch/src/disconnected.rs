@@ -52,6 +52,8 @@ pub struct LaggingSession {
     pub former_member: Option<MemberId>,
     /// Whether this is the record of a [mirror](crate::Mirror), whose id is the session.
     pub is_mirror: bool,
+    /// The token of that mirror.
+    pub mirror_token: Option<quorate_model::TokenId>,
     /// Whether this member has missed the xDS client or mirror for over a minute.
     pub is_long_missing: bool,
 }
@@ -329,6 +331,7 @@ impl LaggingSession {
             rejection: None,
             former_member: None,
             is_mirror: false,
+            mirror_token: None,
             is_long_missing: false,
         }
     }

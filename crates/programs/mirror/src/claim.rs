@@ -16,12 +16,15 @@ use quorate_model::{
     claim::{ClaimAction, ClaimRequest, ClaimRole, ClaimStatus, SourceId},
 };
 use serde::Deserialize;
-use tokio::time::{Instant, sleep};
+use tokio::{
+    sync::Mutex,
+    time::{Instant, sleep},
+};
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::{
     Error, Options, Registry, Side,
-    consul::{Api, Failure},
+    consul::{Api, Failure, KnownReaders},
 };
 
 /// How long a holder writes after its last renewal began. Consul cannot reject the writes of a replaced holder, so the
@@ -50,6 +53,10 @@ pub(crate) struct Claim {
     admission: Cell<Admission>,
     /// Whether this process has seen another source serve the origin.
     has_seen_rival: Cell<bool>,
+    /// When it first found live copies without a claim that its source does not have.
+    doubted_at: Cell<Option<Instant>>,
+    /// The readers of the origin in Consul. They outlast a tenure, which a restore can end.
+    pub(crate) readers: Mutex<KnownReaders>,
 }
 
 /// Whether the source of this process is that of the origin.
@@ -140,6 +147,8 @@ impl Claim {
             is_denied: Cell::default(),
             session_index: Cell::default(),
             has_seen_rival: Cell::default(),
+            doubted_at: Cell::default(),
+            readers: Mutex::default(),
             admission: Cell::new(if options.allows_removal {
                 Admission::Admitted
             } else {

@@ -10,6 +10,6 @@ pub(crate) use self::{
     api::{Api, Failure, Head, REQUESTS_MAX, health_path},
     entities::{Check, Entry, Node, Service, fingerprint, or_default, service_name, skipped},
     nodes::NodeMeta,
-    readers::{ReaderNode, Readers},
+    readers::{KnownReaders, ReaderNode, Readers},
     target::ConsulTarget,
 };

@@ -65,7 +65,7 @@ impl Source {
     ) -> Result<(Self, Option<ClusterId>), Error> {
         match &side.registry {
             Registry::Quorate(client) => {
-                let mut source = QuorateSource::new(client, side, namespace, format, workers);
+                let source = QuorateSource::new(client, side, namespace, format, workers);
                 let id = source.check().await?;
                 Ok((Self::Quorate(Box::new(source)), Some(id)))
             }

@@ -52,8 +52,6 @@ const EARLIER_IDS_MAX: usize = 16;
 const REFUSED: &str = "error: refused, because a mirror from another source wrote the copies with this name; give \
                        this mirror another name, or correct its source. To replace the other one, stop it, and run this \
                        one with --allow-removal";
-const UNRECORDED: &str = "warning: --wait at the source does not wait for this mirror while it is stopped or \
-                          disconnected; give its token there the rule `cluster-read`";
 const SPARE: &str = "another process writes the copies; waiting as a spare";
 
 pub(crate) struct Supervisor<'a> {
@@ -197,9 +195,6 @@ impl<'a> Context<'a> {
         let format = Format::new(options.origin.clone(), to);
         let (source, source_id) = Source::open(from, namespace, format, options.namespaces.len()).await?;
         self.check_distinct(source_id, self.claim.send(ClaimAction::Observe).await?)?;
-        if self.is_new && matches!(&source, Source::Quorate(it) if it.is_unrecorded) {
-            (options.log)(&format!("mirror {} in {namespace}: {UNRECORDED}", options.origin.name));
-        }
         *starting = Some(source);
         self.acquire(starting).await?;
         let work = async {

@@ -182,7 +182,7 @@ async fn drain_waits_for_a_mirror_that_includes_the_origin_until_its_copies_are_
     let (source, target) = (consul::start(1, "").await, consul::start(1, "").await);
     let host = Loopback::claim();
     let remote = host.port(8_500);
-    let _consul = consul::comparison::start_consul(&binary, remote.ip(), source.files()).await;
+    let (_consul, api) = consul::comparison::start_consul(&binary, remote.ip(), source.files()).await;
     super::register(&source.client(), "web/1", 80).await;
     super::register(&source.client(), "web/2", 81).await;
     let line = format!(
@@ -190,6 +190,7 @@ async fn drain_waits_for_a_mirror_that_includes_the_origin_until_its_copies_are_
         address(&source)
     );
     let writer = start(&source, "writer", &line, 2).await;
+    let without_reader = api.get("/v1/snapshot").await.body;
     let from = format!("--from=consul://{remote}");
     let include = "--include-origin=east";
     let line = format!("mirror run east {from} {include} --endpoints={}", address(&target));
@@ -200,6 +201,7 @@ async fn drain_waits_for_a_mirror_that_includes_the_origin_until_its_copies_are_
     assert!(copies.contains(":81") && !copies.contains(":80"), "{copies}");
 
     stop(reader).await;
+    assert_eq!(api.send("PUT", "/v1/snapshot", without_reader).await.status, 200);
     let output = source.run(&drain("--id=2", "5s")).await.exited_with(4).stdout;
     assert!(output.contains("mirror east"), "{output}");
     eventually(SETTLED_WITHIN, "the log names the reader", async || {

@@ -9,7 +9,7 @@ use crate::deployment::backup::restore;
 
 #[tokio::test]
 #[ignore = "long: mirrors"]
-async fn stopped_mirror_fails_a_wait_only_if_its_token_may_read_the_cluster() {
+async fn stopped_mirror_of_a_reader_fails_the_waits_of_its_services_until_its_token_is_dismissed() {
     let (source, target) = secured_pair().await;
     register(&source.admin, "web/1", 80).await;
     register(&source.admin, "web/2", 80).await;
@@ -19,19 +19,17 @@ async fn stopped_mirror_fails_a_wait_only_if_its_token_may_read_the_cluster() {
         source.remote("reader"),
         target.local("writer")
     );
-    for (name, rule, timeout, code) in [("first", "read default/web", 25, 0), ("second", "cluster-read", 1, 4)] {
-        source
-            .administer(&["role", "set", "reader", "read default/*", rule])
-            .await;
-        let mirror = start(&target.cluster, name, &line, 1).await;
-        assert_eq!(mirror.log().contains("`cluster-read`"), code == 0, "{}", mirror.log());
-        stop(mirror).await;
-        let drain = format!(
-            "drain web --id=1 --wait --wait-timeout={timeout}s {}",
-            source.local("admin")
-        );
-        run(words(&drain)).await.exited_with(code);
-    }
+    register(&source.admin, "db/1", 80).await;
+    source.administer(&["role", "set", "reader", "read default/web"]).await;
+    stop(start(&target.cluster, "mirror", &line, 1).await).await;
+    let drain = |service| ["drain", service, "--id=1", "--wait", "--wait-timeout=25s"];
+    source.administer(&drain("db")).await;
+    let failing = format!("drain web --id=1 --wait --wait-timeout=1s {}", source.local("admin"));
+    let output = run(words(&failing)).await.exited_with(4).stdout;
+    let label = output.split_whitespace().find(|word| word.starts_with("token-"));
+    let label = label.unwrap_or_else(|| panic!("no token in {output}"));
+    source.administer(&["xds", "dismiss", "--address", label]).await;
+    source.administer(&drain("web")).await;
 }
 
 #[tokio::test]

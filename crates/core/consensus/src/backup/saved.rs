@@ -111,8 +111,8 @@ impl SavedState {
         self.state.feature_level()
     }
 
-    /// The ids and namespaces of the mirrors that copy from the cluster.
-    pub fn recorded_mirrors(&self) -> Vec<(quorate_model::SessionId, quorate_model::NamespaceName)> {
+    /// The mirrors and exports that copy from the cluster.
+    pub fn recorded_mirrors(&self) -> Vec<quorate_model::RecordedMirror> {
         self.state.recorded_mirrors()
     }
 

@@ -241,6 +241,7 @@ fn waiting_to_wire(waiting: LaggingSession) -> pb::await_response::Waiting {
         rejection: waiting.rejection,
         former_member_id: waiting.former_member.map_or(0, MemberId::get),
         mirror: waiting.is_mirror,
+        mirror_token_id: waiting.mirror_token.map(quorate_model::TokenId::get),
         long_missing: waiting.is_long_missing,
     }
 }
@@ -259,6 +260,7 @@ fn waiting_from_wire(message: pb::await_response::Waiting) -> Result<LaggingSess
         rejection: message.rejection,
         former_member: message.former_member_id.try_into().ok(),
         is_mirror: message.mirror,
+        mirror_token: message.mirror_token_id.and_then(|id| id.try_into().ok()),
         is_long_missing: message.long_missing,
     })
 }
@@ -289,6 +291,7 @@ mod tests {
             LaggingSession {
                 former_member: (acknowledged % 3).try_into().ok(),
                 is_mirror: !connected,
+                mirror_token: (!connected).then_some(quorate_model::TokenId::from_random(7)),
                 is_long_missing: !connected,
                 client: client.map(|client| client.parse().unwrap()),
                 session,
@@ -363,6 +366,7 @@ mod tests {
             rejection: None,
             former_member: u64::MAX.try_into().ok(),
             is_mirror: true,
+            mirror_token: Some(quorate_model::TokenId::from_random(u64::MAX)),
             is_long_missing: true,
         };
         let status = PropagationStatus {

@@ -187,11 +187,14 @@ impl PropagationProgress {
                 session.address
             )
         } else if let Some(id) = session.session.filter(|_| session.is_mirror) {
+            let label = session.mirror_token.map(Mirror::token_label);
+            let of_token = label.map(|label| format!("; the address {label} selects all those of its token"));
             format!(
                 "the mirror or export is stopped or disconnected, and its copies may still get traffic: start it, or \
                  remove its copies and run `quorate xds dismiss --address {}`; if it is current or its copies are \
-                 gone, only dismiss it",
-                Mirror::label(id)
+                 gone, only dismiss it{}",
+                Mirror::label(id),
+                of_token.unwrap_or_default()
             )
         } else if session.former_member.is_some() {
             "the xDS client has fallen silent or lost its member, and may still call its last endpoints: restart the \

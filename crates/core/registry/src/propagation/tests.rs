@@ -83,6 +83,7 @@ impl FakeSessions {
             rejection: None,
             former_member: None,
             is_mirror: false,
+            mirror_token: None,
             is_long_missing: false,
         };
         self.change(|all| all.push((scope(), waiting)));

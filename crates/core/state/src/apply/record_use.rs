@@ -1,6 +1,6 @@
 //! `RecordUse`: records the clients that a restored cluster has to wait for, and late commits.
 
-use quorate_model::{NamespaceName, SessionId};
+use quorate_model::RecordedMirror;
 
 use crate::{Event, Outcome, State};
 
@@ -10,7 +10,7 @@ pub enum RecordedUse {
     /// The cluster has had an xDS client.
     Xds,
     /// Whether any roster has a record of this mirror. The limits of the rosters bound the number of mirrors.
-    Mirror((SessionId, NamespaceName), bool),
+    Mirror(RecordedMirror, bool),
     /// Entries since this wall-clock time were committed late. It changes no state, and becomes an event.
     LateCommit(u64),
 }

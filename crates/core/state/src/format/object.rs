@@ -205,7 +205,7 @@ pub(crate) enum Object {
     Minimum(ServiceKey, MinAvailable),
     RetainedDrain(RetainedDrain),
     XdsUse,
-    MirrorUse((quorate_model::SessionId, quorate_model::NamespaceName)),
+    MirrorUse(quorate_model::RecordedMirror),
     Quota(KeyPattern, QuotaLimits),
     Query(quorate_model::prepared_query::StoredQuery),
 }

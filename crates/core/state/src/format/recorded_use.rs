@@ -1,6 +1,6 @@
 //! The stored forms of [`RecordedUse`].
 
-use quorate_model::{InvalidValue, NamespaceName, SessionId};
+use quorate_model::{InvalidValue, RecordedMirror, ServicePattern, TokenId};
 use serde::{Deserialize, Serialize};
 
 use super::{command::CommandV1, value::Text};
@@ -10,11 +10,21 @@ use crate::{Command, RecordedUse};
 pub(crate) struct MirrorUseV1 {
     id: u64,
     namespace: Text,
+    services: Vec<Text>,
+    is_export: bool,
+    token: Option<u64>,
 }
 
 impl MirrorUseV1 {
-    pub(super) fn parse(self) -> Result<(SessionId, NamespaceName), InvalidValue> {
-        Ok((self.id.try_into()?, self.namespace.try_into()?))
+    pub(super) fn parse(self) -> Result<RecordedMirror, InvalidValue> {
+        let services = self.services.iter().map(|text| text.parse::<ServicePattern>());
+        Ok(RecordedMirror {
+            id: self.id.try_into()?,
+            namespace: self.namespace.try_into()?,
+            services: services.collect::<Result<_, InvalidValue>>()?,
+            is_export: self.is_export,
+            token: self.token.map(TokenId::try_from).transpose()?,
+        })
     }
 
     pub(super) fn into_command(self, exists: bool) -> Result<Command, InvalidValue> {
@@ -22,11 +32,14 @@ impl MirrorUseV1 {
     }
 }
 
-impl From<&(SessionId, NamespaceName)> for MirrorUseV1 {
-    fn from((id, namespace): &(SessionId, NamespaceName)) -> Self {
+impl From<&RecordedMirror> for MirrorUseV1 {
+    fn from(mirror: &RecordedMirror) -> Self {
         Self {
-            id: id.get(),
-            namespace: namespace.as_str().into(),
+            id: mirror.id.get(),
+            namespace: mirror.namespace.as_str().into(),
+            services: mirror.services.iter().map(|it| Text::from(it.to_string())).collect(),
+            is_export: mirror.is_export,
+            token: mirror.token.map(TokenId::get),
         }
     }
 }

@@ -96,7 +96,7 @@ impl State {
     }
 
     /// Returns whether the state has changed.
-    pub(crate) fn record_mirror(&mut self, mirror: &super::MirrorKey, exists: bool) -> bool {
+    pub(crate) fn record_mirror(&mut self, mirror: &quorate_model::RecordedMirror, exists: bool) -> bool {
         if self.mirrors.contains(mirror) == exists {
             return false;
         }

@@ -55,8 +55,8 @@ impl State {
             .fold(StateHash::default(), |sum, object| sum.plus(object_hash(&object)))
     }
 
-    /// The ids and namespaces of the recorded mirrors that copy from this cluster, in order.
-    pub fn recorded_mirrors(&self) -> Vec<super::MirrorKey> {
+    /// The mirrors and exports that copy from this cluster, in order.
+    pub fn recorded_mirrors(&self) -> Vec<quorate_model::RecordedMirror> {
         self.mirrors.iter().cloned().collect()
     }
 

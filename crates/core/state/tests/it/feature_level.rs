@@ -240,7 +240,13 @@ fn mirror_is_recorded_and_removed_from_level_4_on() {
     for level in [3, 4] {
         let mut node = Node::at_level(FeatureLevel::new(level));
         for exists in [true, true, false, false] {
-            let mirror = (7_u64.try_into().unwrap(), quorate_model::NamespaceName::default());
+            let mirror = quorate_model::RecordedMirror {
+                id: 7_u64.try_into().unwrap(),
+                namespace: quorate_model::NamespaceName::default(),
+                services: vec!["default/w*".parse::<quorate_model::ServicePattern>().unwrap()].into(),
+                is_export: true,
+                token: Some(quorate_model::TokenId::from_random(1)),
+            };
             let expected: Vec<_> = (exists && level == 4).then(|| mirror.clone()).into_iter().collect();
             let command = Command::RecordUse(quorate_state::RecordedUse::Mirror(mirror, exists));
             node.apply(&Command::decode(&command.encode().unwrap()).unwrap());

@@ -6,7 +6,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_model::{MemberId, NamespaceName, ReadableServices, ServicePattern, SessionId, TokenId, WatchScope};
+use quorate_model::{
+    MemberId, NamespaceName, ReadableServices, RecordedMirror, ServicePattern, SessionId, TokenId, WatchScope,
+};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::{
@@ -23,7 +25,10 @@ const SHARED_MAX: usize = 4_096;
 /// One mirror with the most namespaces, during a change of its rules.
 const RESERVED_PER_TOKEN: usize = 128;
 
-/// The address in a record from a snapshot, which has only the id and the namespace of a mirror.
+/// The patterns of one [`RecordedMirror`], which has to fit in a log entry.
+const RECORDED_PATTERNS_MAX: usize = 64;
+
+/// The address in a record from a snapshot, which has no addresses.
 const RESTORED_ADDRESS: &str = "restored";
 
 /// A mirror of one namespace, or its export to Kubernetes.
@@ -69,6 +74,26 @@ impl Mirror {
         format!("mirror-{:06x}", id.get() >> 40)
     }
 
+    /// Selects all mirrors of a token in a dismissal.
+    pub fn token_label(token: TokenId) -> String {
+        format!("token-{token}")
+    }
+
+    /// Its records in the replicated state.
+    pub(super) fn to_recorded(&self) -> Vec<RecordedMirror> {
+        let record = |services: &[ServicePattern]| RecordedMirror {
+            id: self.id,
+            namespace: self.namespace.clone(),
+            services: services.into(),
+            is_export: self.is_export,
+            token: self.token,
+        };
+        match &self.readable {
+            ReadableServices::All => vec![record(&[ServicePattern::all()])],
+            ReadableServices::Matching(patterns) => patterns.chunks(RECORDED_PATTERNS_MAX).map(record).collect(),
+        }
+    }
+
     /// The readable services as texts.
     pub fn patterns(&self) -> Vec<String> {
         match &self.readable {
@@ -112,6 +137,8 @@ impl MirrorSubscription {
         if let Some((member, id)) = record {
             if !copies.missing.clients.contains_key(&(member, id)) {
                 let own = copies.missing.clients.iter().filter(|(key, _)| key.0 == member);
+                // A mirror needs its new record before it can replace the restored one.
+                let own = own.filter(|(_, it)| it.watcher.address != RESTORED_ADDRESS);
                 check_limit(own.filter_map(|(_, it)| Some(it.mirror.as_ref()?.token)), mirror.token)?;
             }
             let mut client = RosterClient::unknown(&session.watcher().address);
@@ -149,14 +176,14 @@ impl Drop for MirrorSubscription {
     }
 }
 
-/// Covers the whole namespace until the mirror subscribes. Its session is even, unlike those of other records.
-pub(super) fn restored_record(member: MemberId, id: SessionId, namespace: &NamespaceName) -> RosterClient {
+/// Its session is even, unlike those of other records, so that the returning mirror replaces it.
+pub(super) fn restored_record(member: MemberId, recorded: &RecordedMirror) -> RosterClient {
     let mirror = Mirror {
-        id,
-        namespace: namespace.clone(),
-        readable: ReadableServices::All,
-        is_export: false,
-        token: None,
+        id: recorded.id,
+        namespace: recorded.namespace.clone(),
+        readable: ReadableServices::matching(recorded.services.iter().cloned()),
+        is_export: recorded.is_export,
+        token: recorded.token,
     };
     let mut client = RosterClient::unknown(RESTORED_ADDRESS);
     client.watcher.session = mirror.record_id().and_then(|it| (it.get() << 1).try_into().ok());
@@ -210,6 +237,7 @@ impl Proxies {
                 status.lagging.push(LaggingSession {
                     session: Some(mirror.id),
                     is_mirror: true,
+                    mirror_token: mirror.token,
                     ..client.lagging(is_long_missing)
                 });
             }
@@ -235,11 +263,7 @@ impl RosterCopies {
         for own in self.subscribed.values() {
             let ids = own.former.into_iter().chain([own.mirror.id]);
             for &(watcher, mirror) in ids.filter_map(|id| records.get(&(id, &own.mirror.namespace))).flatten() {
-                let is_replaced = if watcher.address == RESTORED_ADDRESS {
-                    own.has_acknowledged || own.record.is_some()
-                } else {
-                    own.has_acknowledged && own.mirror.may_replace(mirror)
-                };
+                let is_replaced = own.has_acknowledged && own.mirror.may_replace(mirror);
                 if is_replaced && own.record.is_none_or(|key| key.1 != watcher.session) {
                     replaced.extend(watcher.session);
                 }

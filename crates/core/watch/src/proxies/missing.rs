@@ -68,7 +68,10 @@ impl Dismissal {
     fn selects(&self, client: &RosterClient) -> bool {
         let has_address = self.has_address(&client.watcher.address);
         client.mirror.as_ref().map_or(has_address, |mirror| {
-            (has_address || self.has_address(&Mirror::label(mirror.id)))
+            let has_token = mirror
+                .token
+                .is_some_and(|id| self.has_address(&Mirror::token_label(id)));
+            (has_address || has_token || self.has_address(&Mirror::label(mirror.id)))
                 && (self.service.clone()).is_none_or(|key| mirror.copies(&WatchScope::Service(key)))
         })
     }

@@ -8,7 +8,7 @@ use std::{
     time::Duration,
 };
 
-use quorate_model::{MemberId, NamespaceName, Revision, RunId, ServiceKey, SessionId, WatchScope};
+use quorate_model::{MemberId, NamespaceName, RecordedMirror, Revision, RunId, ServiceKey, SessionId, WatchScope};
 use tokio::sync::{mpsc, oneshot};
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -209,11 +209,15 @@ impl Rosters {
     }
 
     /// The mirrors in all rosters, and whether each of these members has sent its roster.
-    pub fn mirrors(&self, members: &[MemberId]) -> (BTreeSet<(SessionId, NamespaceName)>, bool) {
+    pub fn mirrors(&self, members: &[MemberId]) -> (BTreeSet<RecordedMirror>, bool) {
         let copies = self.0.proxies().copies();
-        let mirrors = copies.all_clients().filter_map(|client| client.mirror.as_deref());
-        let mirrors = mirrors.map(|it| (it.id, it.namespace.clone())).collect();
-        (mirrors, members.iter().all(|member| copies.responds(*member)))
+        let mirrors: BTreeMap<_, Mirror> = copies
+            .all_clients()
+            .filter_map(|it| Some((it.watcher.session, it.mirror.as_deref()?.clone())))
+            .collect();
+        let is_complete = members.iter().all(|member| copies.responds(*member));
+        drop(copies);
+        (mirrors.values().flat_map(Mirror::to_recorded).collect(), is_complete)
     }
 
     /// Sets the current members.

@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use quorate_model::{MemberId, NamespaceName, RunId, SessionId};
+use quorate_model::{MemberId, RecordedMirror, RunId, SessionId};
 
 use super::{
     Dismissal, RosterClient, RosterPage, RosterPosition,
@@ -224,11 +224,7 @@ impl RosterCopies {
 impl StoredRosters {
     /// The content for a restored cluster, which waits for the mirrors of its snapshot. If it `uses_xds`, it also waits
     /// for the unknown clients of the former members with these addresses.
-    pub fn after_restore(
-        members: &[(MemberId, String)],
-        uses_xds: bool,
-        mirrors: &[(SessionId, NamespaceName)],
-    ) -> Self {
+    pub fn after_restore(members: &[(MemberId, String)], uses_xds: bool, mirrors: &[RecordedMirror]) -> Self {
         let unknown = members
             .iter()
             .filter(|_| uses_xds)
@@ -237,9 +233,7 @@ impl StoredRosters {
                 ..RosterClient::unknown(address)
             });
         let first = members.first().map_or(MemberId::FIRST, |(member, _)| *member);
-        let records = mirrors
-            .iter()
-            .map(|(id, namespace)| restored_record(first, *id, namespace));
+        let records = mirrors.iter().map(|mirror| restored_record(first, mirror));
         Self {
             copies: Vec::new(),
             missing: unknown.chain(records).collect(),

@@ -18,7 +18,10 @@ use serde::{
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
-use super::nodes::{PLAIN, Placements};
+use super::{
+    nodes::{PLAIN, Placements},
+    readers::counter_node,
+};
 use crate::{
     ConsulOptions, Error, Side,
     claim::Claim,
@@ -174,7 +177,11 @@ impl ConsulTarget {
     }
 
     pub(crate) async fn readers(&self) -> Result<Readers, Error> {
-        Box::pin(Readers::read(&self.api, &self.origin)).await
+        let Some(claim) = &self.claim else {
+            return Ok(Readers::default());
+        };
+        let mut known = claim.readers.lock().await;
+        Box::pin(Readers::read(&self.api, &self.origin, &mut known)).await
     }
 
     async fn read_nodes(&self) -> Result<Vec<Node>, Error> {
@@ -203,6 +210,11 @@ impl ConsulTarget {
     /// A missing node has no copies. The next put creates it again.
     pub(crate) async fn list(&self) -> Result<Listing, Error> {
         self.has_written.set(false);
+        if let Some(claim) = &self.claim {
+            // Finds a new reader even without a write. The next acknowledgement of a write reports a failure.
+            let mut known = claim.readers.lock().await;
+            let _failure = Box::pin(known.refresh(&self.api, &self.origin)).await;
+        }
         let (index, nodes) = (self.probed.get(), self.nodes().await?);
         let mut listing = Listing::default();
         let ids = nodes
@@ -400,6 +412,10 @@ impl ConsulTarget {
         for id in self.nodes().await?.into_iter().filter(|id| *id != PLAIN) {
             self.deregister_node(id).await?;
         }
+        // A policy that denies this has also denied the creation of the node.
+        let _failure = self
+            .put(DEREGISTER_PATH, &json!({ "Node": counter_node(&self.origin) }))
+            .await;
         self.deregister_node(PLAIN).await
     }
 

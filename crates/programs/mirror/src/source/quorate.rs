@@ -12,8 +12,8 @@ use quorate_consul_mapping::{
     copies::ORIGIN_KEY,
 };
 use quorate_model::{
-    ClusterAction, ClusterId, Consistency, Filter, Include, Liveness, NamespaceName, OriginFilter, ResolvedInstance,
-    Rule, ServiceName, TokenId,
+    ClusterId, Consistency, Filter, Include, Liveness, NamespaceName, OriginFilter, ResolvedInstance, Rule,
+    ServiceName, TokenId,
 };
 use tokio::time::{Instant, sleep};
 use tokio_stream::StreamMap;
@@ -40,9 +40,6 @@ const RULES_INTERVAL: Duration = Duration::from_secs(5);
 const HOLDS_MAX: usize = 256;
 const ALL_HOLDS_MAX: usize = 768;
 
-/// The source keeps a record of a mirror only with this rule.
-const RECORD_RULE: Rule = Rule::Cluster(ClusterAction::Read);
-
 pub(crate) struct QuorateSource {
     cluster: Cluster,
     format: Format,
@@ -63,8 +60,6 @@ pub(crate) struct QuorateSource {
     holds_max: usize,
     /// The token of the stream of the watch.
     token: Option<TokenId>,
-    /// Whether [`check`](Self::check) has found that the token lacks [`RECORD_RULE`].
-    pub(crate) is_unrecorded: bool,
 }
 
 #[derive(Clone)]
@@ -140,9 +135,7 @@ impl Cluster {
             Ok(_) | Err(_) => return Ok(Access::Open),
         };
         let (namespace, mut rules) = (&self.namespace, status.rules);
-        rules.retain(|rule| {
-            *rule == RECORD_RULE || reaches(rule, namespace) || (self.copies_nodes && reaches(rule, &attributes::NODES))
-        });
+        rules.retain(|rule| reaches(rule, namespace) || (self.copies_nodes && reaches(rule, &attributes::NODES)));
         if rules.iter().any(|rule| reaches(rule, namespace)) {
             return Ok(Access::Rules(rules, status.token));
         }
@@ -237,21 +230,17 @@ impl QuorateSource {
             holds: StreamMap::new(),
             holds_max: HOLDS_MAX.min(ALL_HOLDS_MAX / workers),
             token: None,
-            is_unrecorded: false,
         }
     }
 
     /// Checks the address and the token. A missing quorum is no error.
-    pub(super) async fn check(&mut self) -> Result<ClusterId, Error> {
+    pub(super) async fn check(&self) -> Result<ClusterId, Error> {
         let client = self.cluster.client.with_consistency(Consistency::Stale);
         let listed = client.list_services().await;
         let header = listed.map_err(|error| self.cluster.side.error(&error))?.header;
         match self.cluster.access().await {
             Err(error) if error.kind != ErrorKind::Unavailable => Err(error),
-            access => {
-                self.is_unrecorded = matches!(access, Ok(Access::Rules(rules, _)) if !rules.contains(&RECORD_RULE));
-                Ok(header.cluster_id)
-            }
+            Ok(_) | Err(_) => Ok(header.cluster_id),
         }
     }
 

@@ -93,6 +93,7 @@ mod tests {
             rejection: None,
             former_member: None,
             is_mirror: false,
+            mirror_token: None,
             is_long_missing: false,
         };
         let laggard = |session: Option<LaggingSession>| Laggard {

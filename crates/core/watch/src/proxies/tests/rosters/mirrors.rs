@@ -91,16 +91,42 @@ async fn token_at_its_limit_of_mirrors_keeps_its_own_and_leaves_room_for_others(
 }
 
 #[tokio::test]
-async fn restored_cluster_names_a_mirror_for_its_namespace_until_it_subscribes() {
-    let hub = TestHub::serving(1);
-    let mirrors = [(SessionId::try_from(7_u64).unwrap(), service("web").namespace)];
-    let stored = StoredRosters::after_restore(&[(id(2), "a:1".to_owned())], false, &mirrors);
+async fn restored_cluster_names_an_export_for_exactly_its_services_and_their_copies() {
+    let (former, hub) = (TestHub::serving(1), TestHub::serving(2));
+    let export = Mirror {
+        id: 7_u64.try_into().unwrap(),
+        namespace: "shop".parse().unwrap(),
+        readable: ReadableServices::matching((10..99).map(|number| format!("shop/w{number}").parse().unwrap())),
+        is_export: true,
+        token: Some(TokenId::from_random(1)),
+    };
+    drop(MirrorSubscription::open(&former.hub, &former.hub.open_internal_session(), export, None).unwrap());
+    let (recorded, _) = former.rosters().mirrors(&[]);
+    let records: Vec<_> = recorded.iter().cloned().collect();
+    assert_eq!(records.len(), 2);
+    let stored = StoredRosters::after_restore(&[(id(2), "a:1".to_owned())], false, &records);
     hub.rosters().restore(stored, id(2), false);
-    assert_eq!([hub.awaits("web"), hub.awaits("db")], [true, true]);
-    assert_eq!(hub.rosters().mirrors(&[id(1)]), (BTreeSet::from(mirrors), false));
-    let _returned = hub.mirror((7, 0), 1, "shop/web").unwrap();
-    hub.copy(1, &hub).await;
-    assert_eq!([hub.awaits("web"), hub.awaits("db")], [true, false]);
+    assert_eq!(["w10", "w98", "db"].map(|name| hub.awaits(name)), [true, true, false]);
+    let copies = WrittenScope::Copies(service("w10"));
+    assert_eq!(hub.hub.ack_status(&copies, Revision::new(1), &[]).lagging.len(), 1);
+    assert_eq!(hub.rosters().mirrors(&[id(1)]), (recorded, false));
+    for (token, stays) in [(2, true), (1, false)] {
+        let narrower = hub.mirror((7, 0), token, "shop/db").unwrap();
+        narrower.acknowledge();
+        hub.copy(1, &hub).await;
+        assert_eq!([hub.awaits("w10"), hub.awaits("w98")], [stays; 2], "token {token}");
+    }
+}
+
+#[tokio::test]
+async fn dismissal_of_a_token_ends_only_its_records() {
+    let hub = TestHub::serving(1);
+    for (mirror, token) in [(7, 1), (8, 2), (9, 2)] {
+        drop(hub.mirror((mirror, 0), token, "shop/*").unwrap());
+    }
+    let label = Mirror::token_label(TokenId::from_random(2));
+    assert_eq!(hub.dismiss(None, Some(label.as_str())), 2);
+    assert!(hub.awaits("web"));
 }
 
 #[tokio::test]
