@@ -112,8 +112,23 @@ impl KeyStore {
         rest.map(|(id, _)| id).take_while(|(key, _)| scope.contains(key))
     }
 
+    /// The size of the history beyond which the next transaction keeps no versions: it can replace far more bytes than it
+    /// may drop afterwards.
+    ///
+    /// The excess of another team must leave it half of the limit, its share beside that team. These additions end after
+    /// about 20 transactions, because each drops [`CHANGES_MAX`] more versions than it adds.
+    pub(crate) fn history_ceiling(&self) -> u64 {
+        let usual = 2 * HISTORY_LEN_MAX;
+        if self.isolates_prefixes {
+            return usual.max(self.history_len + HISTORY_LEN_MAX / 2);
+        }
+        usual
+    }
+
     /// Writes or deletes a key, at most once for each revision. Returns the change for watchers.
-    pub(crate) fn write(&mut self, key: &Key, entry: Option<Arc<KeyEntry>>, stamp: &Stamp) -> KeyVersion {
+    ///
+    /// `ceiling` is the [`KeyStore::history_ceiling`] from before the transaction.
+    pub(crate) fn write(&mut self, key: &Key, entry: Option<Arc<KeyEntry>>, stamp: &Stamp, ceiling: u64) -> KeyVersion {
         let now = stamp.revision;
         let replaced = self.remove_entry(key);
         if entry.is_none() && replaced.as_ref().is_some_and(|old| old.version.is_ephemeral()) {
@@ -142,7 +157,7 @@ impl KeyStore {
             } else {
                 first
             };
-            self.add_to_history(key, version, now);
+            self.add_to_history(key, version, now, ceiling);
             if is_lasting {
                 since = first;
             } else if self.isolates_prefixes && self.depth_of(key) == HistoryDepth::NONE {
@@ -206,10 +221,8 @@ impl KeyStore {
         }
     }
 
-    fn add_to_history(&mut self, key: &Key, version: KeyVersion, now: Revision) {
-        // One entry can replace far more bytes than it may drop afterwards.
-        let is_overfull = self.history_len > 2 * HISTORY_LEN_MAX;
-        let depth = if is_overfull {
+    fn add_to_history(&mut self, key: &Key, version: KeyVersion, now: Revision, ceiling: u64) {
+        let depth = if self.history_len > ceiling {
             HistoryDepth::NONE
         } else {
             self.depth_of(key)

@@ -74,7 +74,7 @@ impl State {
     }
 
     /// Writes or deletes a key, and records which lease holds it.
-    pub(crate) fn write_key(&mut self, key: &Key, entry: Option<Arc<KeyEntry>>, stamp: &Stamp) -> Event {
+    pub(crate) fn write_key(&mut self, key: &Key, entry: Option<Arc<KeyEntry>>, stamp: &Stamp, ceiling: u64) -> Event {
         self.observe_key(key, entry.as_deref(), stamp);
         self.quotas
             .count_key(self.keys.get(key).map(Arc::as_ref), entry.as_deref());
@@ -86,7 +86,7 @@ impl State {
         if let Some(id) = new.filter(|_| old != new) {
             self.leases.set_held(id, key, true);
         }
-        Event::Key(self.keys.write(key, entry, stamp))
+        Event::Key(self.keys.write(key, entry, stamp, ceiling))
     }
 
     /// Marks a strict lease as ended, or removes a session.

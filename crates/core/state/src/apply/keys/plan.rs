@@ -142,8 +142,9 @@ impl Plan {
             changed += usize::from(state.keys().depth_rule(&scope) != depth);
             state.keys_mut().set_depth(&scope, depth);
         }
+        let ceiling = state.keys().history_ceiling();
         for (key, entry) in self.writes {
-            events.push(state.write_key(&key, entry, &self.stamp));
+            events.push(state.write_key(&key, entry, &self.stamp, ceiling));
         }
         for id in self.held.into_keys() {
             if let Some(delay_ms) = state.lease(id).map(LeaseRecord::break_delay_ms) {

@@ -412,3 +412,31 @@ fn gap_outlasts_the_wildcard_rule_of_its_key() {
     }
     store.verify();
 }
+
+#[test]
+#[ignore = "long: routes"]
+fn overfull_history_keeps_the_versions_of_another_team_from_level_4_on() {
+    let long = Value::new(vec![b'x'; VALUE_LEN_MAX]).unwrap();
+    for (level, expected) in [(FeatureLevel::KEYS, Err(gone("b/9"))), (FeatureLevel::UNDO, Ok(1))] {
+        let mut store = Store::at_level(level);
+        // These versions are dropped first, and use up the work of two entries.
+        store.fill("a/small/", 10_000);
+        let filled = store.state.revision();
+        for _ in 0..2 {
+            store.run(transaction().delete(prefix("a/small/")));
+            store.run(rollback("a/small/", filled));
+        }
+        for (start, count) in [("a/large/", 300), ("b/", 40)] {
+            for number in 0..count {
+                store.run(transaction().put(name(&format!("{start}{number}")), long.clone()));
+            }
+        }
+        let good = store.state.revision();
+        store.run(transaction().delete(prefix("a/large/")));
+        store.run(transaction().delete(prefix("b/")));
+        store.run(transaction());
+        assert!(store.state.keys().counts().history_bytes <= HISTORY_LEN_MAX);
+        // The last key of the deletion.
+        assert_eq!(store.try_run(rollback("b/9", good)).map(|it| it.changed), expected);
+    }
+}
