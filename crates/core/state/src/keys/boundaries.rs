@@ -41,6 +41,12 @@ pub(super) fn tag_of(path: &[u8]) -> Option<&[u8]> {
     path.strip_prefix(&[TAG_START])?.split(|byte| *byte == END).next()
 }
 
+/// The part of a path after its tag; empty if it ends within that tag.
+pub(super) fn untagged(path: &[u8]) -> &[u8] {
+    let start = tag_of(path).map_or(0, |name| name.len() + 2);
+    path.get(start..).unwrap_or_default()
+}
+
 /// The common beginning of the groups of a pattern; none if it matches all keys.
 pub(super) fn beginning(pattern: &KeyPattern) -> Option<Bytes> {
     let [(namespace, spans_namespaces), (name, is_prefix)] = pattern.parts();

@@ -2,7 +2,7 @@
 //!
 //! Names alone do not tell one team with many prefixes from many teams. Roles and quotas do, also across rotations of tokens.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{collections::BTreeMap, ops::Bound, sync::Arc};
 
 use bytes::Bytes;
 use quorate_model::{
@@ -15,7 +15,7 @@ use quorate_model::{
 
 use super::{
     EvictionQueue, KeyStore,
-    boundaries::{PathSet, beginning, tag_of, tagged},
+    boundaries::{PathSet, beginning, tag_of, tagged, untagged},
     weights::Weights,
 };
 use crate::State;
@@ -79,10 +79,10 @@ impl KeyStore {
 // === impl State ===
 
 impl State {
-    /// Drops versions and remembered deletions beyond their limits.
+    /// Drops versions and remembered deletions beyond their limits, and merges gaps.
     pub(crate) fn enforce_history_limits(&mut self) {
         let store = self.keys();
-        if store.deletions.len() <= DELETIONS_MAX && store.history_len <= HISTORY_LEN_MAX {
+        if store.deletions.len() <= DELETIONS_MAX && store.history_len <= HISTORY_LEN_MAX && !store.has_many_gaps() {
             return;
         }
         let teams = if store.isolates_prefixes {
@@ -91,6 +91,7 @@ impl State {
             Arc::default()
         };
         self.keys_mut().evict(&teams);
+        self.keys_mut().limit_gaps(&teams);
     }
 
     fn key_teams(&mut self) -> Arc<KeyTeams> {
@@ -125,6 +126,18 @@ impl Eq for CachedTeams {}
 // === impl KeyTeams ===
 
 impl KeyTeams {
+    pub(super) fn pattern_count(&self) -> usize {
+        self.0.len()
+    }
+
+    /// Whether a pattern has only a part of the paths with this beginning.
+    pub(super) fn divides(&self, start: &[u8]) -> bool {
+        [start, untagged(start)].into_iter().any(|start| {
+            let mut later = self.0.range::<[u8], _>((Bound::Excluded(start), Bound::Unbounded));
+            later.next().is_some_and(|(path, _)| path.starts_with(start))
+        })
+    }
+
     /// The groups of the heaviest beginning of the heaviest team.
     fn heaviest_part(&self, all: Weights) -> Weights {
         let part = self.heaviest_below(Vec::new(), all);

@@ -18,12 +18,16 @@ use quorate_model::{
 use super::{
     KeyObject, KeyStore,
     boundaries::{PathSet, tag_of, tagged},
+    eviction::KeyTeams,
     group::{key_path, prefix_path},
     weights::Weights,
 };
 
-/// The gaps of each kind. A rollback of a prefix may examine all of them.
+/// The gaps of each kind, besides one for each pattern of a team. A rollback of a prefix may examine all of them.
 const GAPS_MAX: usize = 5_000;
+
+/// The search for gaps to merge may examine all of them. So it makes room for this many.
+const MARGIN: usize = 64;
 
 /// The effect of a gap on the rollback of a prefix.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -135,11 +139,34 @@ impl KeyStore {
     pub(super) fn record_gap(&mut self, kind: GapKind, key: &Key, gap: Gap) {
         let (path, _) = self.boundaries.locate(key);
         self.merge_gaps(kind, path, gap);
-        let gaps = self.gaps_mut(kind);
-        if gaps.by_path.len() > GAPS_MAX {
-            let (fork, end) = gaps.weights.heaviest();
-            if let Some(gap) = gaps.by_path.get(end).copied() {
-                let fork = fork.clone();
+    }
+
+    /// Whether [`KeyStore::limit_gaps`] may have work.
+    pub(super) fn has_many_gaps(&self) -> bool {
+        self.lost.by_path.len().max(self.skipped.by_path.len()) > GAPS_MAX
+    }
+
+    /// Merges the gaps beyond their limit.
+    pub(super) fn limit_gaps(&mut self, teams: &KeyTeams) {
+        let limit = GAPS_MAX + teams.pattern_count();
+        for kind in [GapKind::Lost, GapKind::Skipped] {
+            if self.gaps_mut(kind).by_path.len() > limit {
+                self.reduce_gaps(kind, limit - MARGIN, teams);
+                // An excess remains only with thousands of gaps between the patterns, which a wider rule has left.
+                self.reduce_gaps(kind, limit - MARGIN, &KeyTeams::default());
+            }
+        }
+    }
+
+    /// Merges the busiest gaps until `target` remain, but not across the pattern of a team.
+    fn reduce_gaps(&mut self, kind: GapKind, target: usize, teams: &KeyTeams) {
+        let mut candidates = self.gaps_mut(kind).weights.clone();
+        while candidates.total() > 1 && self.gaps_mut(kind).by_path.len() > target {
+            let (fork, end) = candidates.heaviest();
+            let (fork, gap) = (fork.clone(), self.gaps_mut(kind).by_path.get(end).copied());
+            candidates.split_off(&fork);
+            if let Some(gap) = gap.filter(|_| !teams.divides(&fork)) {
+                candidates.add(&fork, 1);
                 self.merge_gaps(kind, fork, gap);
             }
         }
@@ -200,6 +227,7 @@ mod tests {
         for number in 0..=GAPS_MAX {
             store.record_gap(GapKind::Lost, &key(number, "config/a/k"), Gap { since, until });
         }
+        store.limit_gaps(&KeyTeams::default());
         assert!(store.lost.by_path.len() <= GAPS_MAX);
         for number in 0..=GAPS_MAX {
             let covered = ["config/a/k", "config/b/k"].map(|name| store.lost.covers(&key(number, name), since));

@@ -440,3 +440,33 @@ fn overfull_history_keeps_the_versions_of_another_team_from_level_4_on() {
         assert_eq!(store.try_run(rollback("b/9", good)).map(|it| it.changed), expected);
     }
 }
+
+#[test]
+fn merged_gaps_of_many_small_teams_cover_no_neighbour() {
+    let mut store = Store::at_level(FeatureLevel::UNDO);
+    // Each team has one gap, and together they are the heaviest branch at each fork.
+    let mut keys = Vec::new();
+    for team in 'a'..='i' {
+        let rule = format!("key-write default/vault/zz/{team}/*");
+        store.apply(&set_key_rules(&format!("team-{team}"), &[rule.as_str()]));
+        keys.extend((team != 'e').then(|| format!("vault/zz/{team}/k")));
+    }
+    for first in ('a'..='z').rev() {
+        for second in 'a'..='y' {
+            keys.extend((0..8).map(|number| format!("vault/{first}{second}/{number}")));
+        }
+    }
+    let mut written = Vec::new();
+    for keys in keys.chunks(1_000) {
+        let puts = keys
+            .iter()
+            .fold(transaction(), |all, key| all.put(name(key), value("")));
+        written.push(store.run(puts).revision);
+        store.run(transaction().delete(prefix("vault/")));
+    }
+    let last_change = store.state.keys().last_change(&scope("vault/"), 5_009);
+    assert_eq!(last_change, Some(store.state.revision()), "the gaps are limited");
+    let skipped = ["vault/zz/d/", "vault/zz/e/"].map(|text| store.run(rollback(text, written[0])).skipped);
+    assert_eq!(skipped, [1, 0]);
+    store.verify();
+}
