@@ -22,7 +22,7 @@ use quorate_model::{
 };
 
 use crate::token_shares::TokenShares;
-use boundaries::Boundaries;
+use boundaries::{Boundaries, PathSet};
 use gaps::Gaps;
 pub(crate) use gaps::{Gap, GapKind};
 pub(crate) use group::Group;
@@ -63,6 +63,8 @@ pub struct KeyStore {
     delays_by_end: OrdSet<(LogTime, Key)>,
     delay_shares: TokenShares,
     depths: OrdMap<KeyScope, HistoryDepth>,
+    /// The paths of their prefixes.
+    depth_paths: PathSet,
     settings: Settings,
     len: u64,
     history_len: u64,

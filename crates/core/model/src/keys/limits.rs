@@ -37,7 +37,7 @@ pub const HISTORY_DEPTH_DEFAULT: u8 = 10;
 /// Maximum number of earlier versions of a key. Each write of the key counts them.
 pub const HISTORY_DEPTH_MAX: u8 = 100;
 
-/// Maximum number of prefixes with a depth of their own. Each write compares them.
+/// Maximum number of prefixes with a depth of their own that one token can reach. One response lists them.
 pub const DEPTH_RULES_MAX: usize = 100;
 
 /// The same below one top-level prefix, so that its writers leave some to others.

@@ -150,7 +150,7 @@ impl PathSet {
     }
 
     /// Each step shortens the path to a fork of the set.
-    fn longest_prefix(&self, mut path: Bytes) -> Option<&Bytes> {
+    pub(super) fn longest_prefix(&self, mut path: Bytes) -> Option<&Bytes> {
         loop {
             let (previous, _) = self.0.get_prev(&path)?;
             let common = previous.iter().zip(&path[..]).take_while(|(a, b)| a == b).count();

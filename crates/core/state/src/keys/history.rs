@@ -13,6 +13,7 @@ use quorate_model::{
 use super::{
     Gap, GapKind, KeyStore, Settings,
     eviction::{Eviction, KeyTeams},
+    group::key_path,
     rollback::has_lock_flags,
     within,
 };
@@ -268,10 +269,19 @@ impl KeyStore {
     pub(crate) fn depth_of(&self, key: &Key) -> HistoryDepth {
         let is_secret = key.name.as_str().starts_with(WITHOUT_HISTORY);
         let built_in = is_secret.then_some((WITHOUT_HISTORY.len(), HistoryDepth::NONE));
-        let rules = self.depths().filter(|(scope, _)| scope.contains(key));
-        let rules = rules.map(|(scope, depth)| (scope.range.as_str().len(), depth));
+        let rule = self.longest_depth_rule(key);
         // Of equal lengths, the last one wins.
-        let longest = built_in.into_iter().chain(rules).max_by_key(|(len, _)| *len);
+        let longest = built_in.into_iter().chain(rule).max_by_key(|(len, _)| *len);
         longest.map(|(_, depth)| depth).unwrap_or_default()
+    }
+
+    /// The length and the depth of the longest prefix of a key with a setting.
+    fn longest_depth_rule(&self, key: &Key) -> Option<(usize, HistoryDepth)> {
+        if self.depths.is_empty() {
+            return None;
+        }
+        let len = self.depth_paths.longest_prefix(key_path(key))?.len() - key.namespace.as_str().len() - 1;
+        let prefix = KeyPrefix::try_from(key.name.as_str().get(..len)?).ok()?;
+        Some((len, self.depth_rule(&KeyScope::new(key.namespace.clone(), prefix))?))
     }
 }

@@ -10,6 +10,7 @@ use quorate_model::{
 
 use super::{
     Boundaries, Delay, EvictionQueue, Gap, GapKind, KeyStore, Latest, Settings, Usage, boundaries::matching_keys,
+    group::prefix_path,
 };
 use crate::format::{ObjectV1, key_objects, object_hash};
 
@@ -262,11 +263,14 @@ impl KeyStore {
     }
 
     pub(crate) fn set_depth(&mut self, scope: &KeyScope, depth: Option<HistoryDepth>) {
+        let path = prefix_path(&scope.namespace, scope.range.as_str());
         if let Some(previous) = self.depths.remove(scope) {
+            self.depth_paths.remove(&path);
             self.subtract(KeyObject::Depth(scope.clone(), previous));
         }
         if let Some(depth) = depth {
             self.depths.insert(scope.clone(), depth);
+            self.depth_paths.add(&path);
             self.add(KeyObject::Depth(scope.clone(), depth));
         }
     }

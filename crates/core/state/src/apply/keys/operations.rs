@@ -9,6 +9,7 @@ use quorate_model::{
         TransactionParts, Value,
         limits::{CHANGES_MAX, DEPTH_RULES_MAX, DEPTH_RULES_PER_GROUP_MAX},
     },
+    limits::ROLES_MAX,
 };
 
 use super::{locks::held, plan::Plan};
@@ -26,6 +27,12 @@ pub(super) const EXAMINED_AT_ONCE_MAX: usize = 2 * CHANGES_MAX;
 
 /// Comparing so many bytes takes about as long as looking up a version.
 const COMPARED_LEN_PER_KEY: usize = 8 << 10;
+
+/// The depth rules that a token can have even if others have used up the reserve.
+const DEPTH_RULES_FLOOR: usize = 2;
+
+/// The reserve, and a floor for each role. One response lists them all.
+const ALL_DEPTH_RULES_MAX: usize = 2 * DEPTH_RULES_MAX + ROLES_MAX * DEPTH_RULES_FLOOR;
 
 /// A transaction that is being planned.
 struct Planner<'a> {
@@ -297,6 +304,9 @@ impl Planner<'_> {
             .chain(new.iter().cloned())
             .collect();
         let foreign: Vec<Group> = self.foreign_depth_rules().into_iter().map(group).collect();
+        if all.len() - foreign.len() <= DEPTH_RULES_FLOOR && all.len() <= ALL_DEPTH_RULES_MAX {
+            return Ok(());
+        }
         let count = |groups: &[Group], own: &Group| groups.iter().filter(|other| *other == own).count();
         let is_full = |own: &Group| count(&all, own) > DEPTH_RULES_PER_GROUP_MAX + count(&foreign, own) / 2;
         let limit = if all.len() > DEPTH_RULES_MAX + foreign.len() / 2 {

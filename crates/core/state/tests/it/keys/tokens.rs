@@ -261,3 +261,21 @@ fn depth_rules_of_one_team_leave_a_reserve() {
         assert_eq!(snapshot_round_trip(&node.state), node.state);
     }
 }
+
+#[test]
+fn depth_rules_of_many_teams_leave_a_floor() {
+    for (top, limit) in [("", Limit::HistoryDepths), ("config/", Limit::HistoryDepthsPerGroup)] {
+        let mut node = teams();
+        let mut refusal = None;
+        for team in 'a'..='l' {
+            node.apply(&set_key_rules("a", &[&format!("key-write default/{top}{team}*")]));
+            refusal = (0..300).find_map(|number| {
+                let own = prefix(&format!("{top}{team}{number}/"));
+                let rule = write(transaction().set_history_depth(own, Some(super::depth(1))));
+                Some((number, transacted(node.apply_from(bearer(A), &rule)).err()?))
+            });
+        }
+        assert_eq!(refusal, Some((2, Rejection::LimitExceeded { limit })), "below {top:?}");
+        assert_eq!(snapshot_round_trip(&node.state), node.state);
+    }
+}
