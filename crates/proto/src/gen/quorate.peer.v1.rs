@@ -1130,6 +1130,9 @@ pub mod await_response {
         /// Whether the member has missed this xDS client or mirror for over a minute.
         #[prost(bool, tag = "9")]
         pub long_missing: bool,
+        /// The token of the mirror.
+        #[prost(uint64, optional, tag = "10")]
+        pub mirror_token_id: ::core::option::Option<u64>,
     }
 }
 /// See `Propagation.ReadRoster`.

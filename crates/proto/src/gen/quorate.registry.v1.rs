@@ -3255,6 +3255,9 @@ pub struct ReportDenialRequest {
     /// keeps the instances, even those without checks. A repeated `GrantLease` or a revival withdraws it.
     #[prost(bool, tag = "3")]
     pub stops: bool,
+    /// Only this lease; 0 for all that `GrantLease` has created. Required for the lease of a registration with `ttl_ms`.
+    #[prost(uint64, tag = "4")]
+    pub lease_id: u64,
 }
 /// See `Leases.ReportDenial`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -4216,8 +4219,7 @@ pub mod watch_request {
         #[prost(bool, tag = "8")]
         pub loads: bool,
         /// Set by a mirror, with the scope `all`: identifies its copies. At feature level 4, writes to the services that it
-        /// may read then wait for a subscription with this id, even while none exists. 0 for other watchers. Both ids
-        /// are ignored without the rule `cluster-read`.
+        /// may read then wait for a subscription with this id, even while none exists. 0 for other watchers.
         #[prost(uint64, tag = "9")]
         pub mirror_id: u64,
         /// A `mirror_id` whose copies no longer exist. Members forget it while this subscription is open and has
