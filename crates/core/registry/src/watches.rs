@@ -19,16 +19,17 @@ use std::{
 
 use quorate_consensus::Consensus;
 use quorate_model::{
-    Clock, Epoch, ResetReason, ResumePoint, Revision, ServicePattern, SessionId, SubscriptionId, VisibleTarget,
+    Clock, ClusterAction, Epoch, Permission, ResetReason, ResumePoint, Revision, ServicePattern, SessionId, SubscriptionId, VisibleTarget,
     WatchScope, WatchTarget,
 };
 use quorate_watch::{
     AckBeyondSent, Batch, Delivery, Hub, Mirror, MirrorSubscription, SessionUpdate, SnapshotRequest, StateSnapshot,
     SubscribeError, WatchSession,
 };
+use ring::digest::{SHA256, digest};
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at};
 
-use crate::{CallerKey, CallerRegistry, Error, Share, Watching, catalog::selection::watched_instances, read::Reader};
+use crate::{CallerKey, CallerRegistry, Error, Share, Watching, access::Grants, catalog::selection::watched_instances, read::Reader};
 use access::WatchAccess;
 use catch_up::{CatchUp, FreshnessMark};
 use loads::LoadSubscriptions;
@@ -210,8 +211,10 @@ impl WatchStream {
         if !watched.readable.reaches(namespace) {
             return Ok(None);
         }
+        let grants = self.access.caller().grants(&self.consensus.view());
+        let former = former.map(|former| bound_mirror_id(former, &grants));
         let mirror = Mirror {
-            id,
+            id: bound_mirror_id(id, &grants),
             namespace: namespace.clone(),
             readable: if is_export {
                 watched.readable.among(&exports)
@@ -463,4 +466,17 @@ fn subscribe_error(error: SubscribeError, id: SubscriptionId) -> Error {
         },
         SubscribeError::Ahead => Error::stopping(),
     }
+}
+
+/// Any reader can compute the id of a mirror, and could acknowledge or withdraw with it. So callers without `cluster-read`
+/// share ids only with the tokens of the same roles.
+fn bound_mirror_id(id: SessionId, grants: &Grants) -> SessionId {
+    let Grants::Roles(roles) = grants else { return id };
+    if grants.allows(&Permission::Cluster(ClusterAction::Read).into()) {
+        return id;
+    }
+    let names: Vec<&str> = roles.iter().map(|role| role.name().as_str()).collect();
+    let hash = digest(&SHA256, format!("{} {}", id.get(), names.join(" ")).as_bytes());
+    let start = hash.as_ref().first_chunk::<8>().expect("SHA-256 has 32 bytes");
+    SessionId::try_from(u64::from_le_bytes(*start) | 1).expect("it is not 0")
 }

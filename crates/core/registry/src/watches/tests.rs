@@ -261,3 +261,16 @@ async fn confirmed(pending: &mut PendingOperations<ScriptedConsensus>) -> Vec<Op
         other => panic!("{other:?}"),
     }
 }
+
+#[test]
+fn readers_share_a_mirror_id_only_within_their_roles() {
+    let id = quorate_model::SessionId::try_from(7_u64).unwrap();
+    let bound = |name: &str, rule: &str| {
+        let role = quorate_model::Role::new(name.parse().unwrap(), vec![rule.parse().unwrap()]).unwrap();
+        super::bound_mirror_id(id, &crate::access::Grants::Roles(vec![role]))
+    };
+    let own = bound("mirror", "read shop/*");
+    assert_eq!(bound("mirror", "read shop/web"), own);
+    assert!(![id, own].contains(&bound("app", "read shop/*")));
+    assert_eq!(bound("monitor", "cluster-read"), id);
+}

@@ -179,10 +179,10 @@ fn full_record(revision: u64) -> Record {
     record
 }
 
-fn frame_of(record: Record) -> Vec<u8> {
+fn frame_of(record: &Record) -> Vec<u8> {
     let mut builder = Builder::new(0);
     builder.cover(&(Position::MIN..Position::MAX));
-    codec::Encoder::default().encode(&record, &mut builder);
+    codec::Encoder::default().encode(record, &mut builder);
     builder.finish()[0].unwritten().unwrap().to_vec()
 }
 
@@ -217,7 +217,7 @@ async fn three_frames(files: &MemoryFiles, retention: Retention) -> Member {
 
 #[test]
 fn all_fields_survive_encoding() {
-    assert_eq!(decode(&frame_of(full_record(5))), Some(full_record(5)));
+    assert_eq!(decode(&frame_of(&full_record(5))), Some(full_record(5)));
 }
 
 #[test]
@@ -230,7 +230,7 @@ fn event_of_a_later_release_is_readable() {
 
 #[test]
 fn decoders_survive_damage_behind_a_correct_checksum() {
-    let bodies = (0..1000_u64).prop_map(|at| Input(&frame_of(full_record(at))).unseal().unwrap().0.to_vec());
+    let bodies = (0..1000_u64).prop_map(|at| Input(&frame_of(&full_record(at))).unseal().unwrap().0.to_vec());
     Fuzz::new("timeline frame", bodies).decodes(|body| {
         Marks::decode(&mut Input(body));
         decode(&seal(body)).is_some()
@@ -487,7 +487,7 @@ fn frames_and_marks_have_their_golden_bytes() {
         \x01\x00\x0b\x77\x65\x62\x2e\x65\x78\x61\x6d\x70\x6c\x65\x01\x51\x05\x67\x75\x61\x72\x64\x0a\x72\
         \x65\x67\x69\x73\x74\x65\x72\x65\x64\x00\x01\x01\x04\x0a\x00\x00\x01\x90\x3f\x01\x04\x68\x74\x74\
         \x70\x01\x05\x31\x2e\x30\x2e\x30\x01\x01\x61\xac\x02";
-    assert_eq!(frame_of(full_record(5)), frame);
+    assert_eq!(frame_of(&full_record(5)), frame);
     assert_eq!(decode(frame), Some(full_record(5)));
 
     let golden: &[u8] = b"\

@@ -25,6 +25,9 @@ const SHARED_MAX: usize = 4_096;
 /// One mirror with the most namespaces, during a change of its rules.
 const RESERVED_PER_TOKEN: usize = 128;
 
+/// The patterns of an export that count as one record. Its client chooses them, and a large file of rosters is saved late.
+const PATTERNS_PER_RECORD: usize = 4;
+
 /// The patterns of one [`RecordedMirror`], which has to fit in a log entry.
 const RECORDED_PATTERNS_MAX: usize = 64;
 
@@ -113,13 +116,22 @@ impl Mirror {
         (xxh3_64(text.as_bytes()) | 1).try_into().ok()
     }
 
+    /// Its token, and the number of records that it counts as.
+    fn usage(&self) -> (Option<TokenId>, usize) {
+        let patterns = match &self.readable {
+            ReadableServices::Matching(patterns) if self.is_export => patterns.len(),
+            ReadableServices::Matching(_) | ReadableServices::All => 0,
+        };
+        (self.token, patterns.div_ceil(PATTERNS_PER_RECORD).max(1))
+    }
+
     fn may_replace(&self, other: &Self) -> bool {
         self.token == other.token
             || match (&self.readable, &other.readable) {
                 (ReadableServices::All, _) => true,
                 (ReadableServices::Matching(_), ReadableServices::All) => false,
-                (ReadableServices::Matching(_), ReadableServices::Matching(others)) => {
-                    others.iter().all(|pattern| self.readable.includes(pattern))
+                (ReadableServices::Matching(own), ReadableServices::Matching(others)) => {
+                    others.iter().all(|it| own.binary_search(it).is_ok() || self.readable.includes(it))
                 }
             }
     }
@@ -133,13 +145,13 @@ impl MirrorSubscription {
         let mut copies = hub.proxies().copies();
         let member = hub.proxies().table().member.filter(|_| former != Some(mirror.id));
         let record = member.map(|member| (member, mirror.record_id()));
-        check_limit(copies.subscribed.values().map(|it| it.mirror.token), mirror.token)?;
+        check_limit(copies.subscribed.values().map(|it| (it.mirror.token, 1)), mirror.token)?;
         if let Some((member, id)) = record {
             if !copies.missing.clients.contains_key(&(member, id)) {
                 let own = copies.missing.clients.iter().filter(|(key, _)| key.0 == member);
                 // A mirror needs its new record before it can replace the restored one.
                 let own = own.filter(|(_, it)| it.watcher.address != RESTORED_ADDRESS);
-                check_limit(own.filter_map(|(_, it)| Some(it.mirror.as_ref()?.token)), mirror.token)?;
+                check_limit(own.filter_map(|(_, it)| Some(it.mirror.as_ref()?.usage())), mirror.token)?;
             }
             let mut client = RosterClient::unknown(&session.watcher().address);
             client.watcher.client.clone_from(&session.watcher().client);
@@ -191,8 +203,8 @@ pub(super) fn restored_record(member: MemberId, recorded: &RecordedMirror) -> Ro
     client
 }
 
-fn check_limit(tokens: impl Iterator<Item = Option<TokenId>>, token: Option<TokenId>) -> Result<(), usize> {
-    let (all, own) = tokens.fold((0, 0), |(all, own), it| (all + 1, own + usize::from(it == token)));
+fn check_limit(usage: impl Iterator<Item = (Option<TokenId>, usize)>, token: Option<TokenId>) -> Result<(), usize> {
+    let (all, own) = usage.fold((0, 0), |(all, own), (it, count)| (all + count, own + count * usize::from(it == token)));
     let limit = if all < SHARED_MAX {
         PER_TOKEN_MAX
     } else {
@@ -260,11 +272,11 @@ impl RosterCopies {
                     .push((&client.watcher, mirror));
             }
         }
-        for own in self.subscribed.values() {
+        // Only the latest subscription examines the records of an id: comparing all pairs could block writes for minutes.
+        for own in self.subscribed.values().rev().filter(|it| it.has_acknowledged) {
             let ids = own.former.into_iter().chain([own.mirror.id]);
-            for &(watcher, mirror) in ids.filter_map(|id| records.get(&(id, &own.mirror.namespace))).flatten() {
-                let is_replaced = own.has_acknowledged && own.mirror.may_replace(mirror);
-                if is_replaced && own.record.is_none_or(|key| key.1 != watcher.session) {
+            for (watcher, mirror) in ids.filter_map(|id| records.remove(&(id, &own.mirror.namespace))).flatten() {
+                if own.record.is_none_or(|key| key.1 != watcher.session) && own.mirror.may_replace(mirror) {
                     replaced.extend(watcher.session);
                 }
             }

@@ -169,3 +169,33 @@ async fn export_is_named_for_its_readable_services_and_their_copies_until_it_is_
     hub.copy(1, &hub).await;
     assert!(!hub.awaits("web"));
 }
+
+#[tokio::test]
+async fn only_the_latest_acknowledged_subscription_of_an_id_replaces_records() {
+    let hub = TestHub::serving(1);
+    let all = ["shop/a", "shop/b", "shop/c"].map(|readable| hub.mirror((7, 0), 1, readable).unwrap());
+    for subscription in &all {
+        subscription.acknowledge();
+        assert_eq!(hub.rosters().page(None).await.unwrap().arrived.len(), 2);
+    }
+    let [first, second, _latest] = all;
+    drop((first, second));
+    hub.copy(1, &hub).await;
+    assert_eq!(["a", "b", "c"].map(|name| hub.awaits(name)), [false, false, true]);
+}
+
+#[tokio::test]
+async fn patterns_of_exports_count_towards_the_limit_of_their_token() {
+    let hub = TestHub::serving(1);
+    let refused = (1..100_u64).find(|number| {
+        let export = Mirror {
+            id: (*number).try_into().unwrap(),
+            namespace: "shop".parse().unwrap(),
+            readable: ReadableServices::matching((0..64).map(|it| format!("shop/w{it}").parse().unwrap())),
+            is_export: true,
+            token: Some(TokenId::from_random(1)),
+        };
+        MirrorSubscription::open(&hub.hub, &hub.hub.open_internal_session(), export, None).is_err()
+    });
+    assert_eq!(refused, Some(65));
+}
