@@ -26,6 +26,8 @@ COPY --from=build /image/ /
 COPY --from=build --chown=7300:7300 /data /var/lib/quorate
 USER 7300:7300
 ENV PATH=/usr/bin QUORATE_DATA_DIR=/var/lib/quorate QUORATE_LISTEN_CLIENT=0.0.0.0:7300 QUORATE_LISTEN_PEER=0.0.0.0:7400
+# For the secret of `quorate agent`: the user has no home directory.
+ENV STATE_DIRECTORY=/var/lib/quorate
 VOLUME /var/lib/quorate
 EXPOSE 7300 7400
 STOPSIGNAL SIGTERM

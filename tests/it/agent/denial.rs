@@ -2,7 +2,7 @@
 
 use std::{fs, net::TcpListener};
 
-use quorate_client::{Client, Reason, SessionOptions};
+use quorate_client::{Client, LeaseSecret, Reason, SessionOptions};
 use quorate_model::{
     Check, CheckOutput, Checks, Consistency, Filter, LeaseId, LeaseTtl, Liveness, Probe, SpecParts, Verdict,
 };
@@ -247,7 +247,7 @@ async fn check_of_a_session_is_critical_after_its_token_is_revoked() {
 
 #[tokio::test]
 #[ignore = "long: upgrades"]
-async fn upgraded_agent_adopts_the_leases_without_a_secret_and_leaves_them() {
+async fn upgraded_agent_keeps_its_lease() {
     let Some(release) = Release::two() else { return };
     let cluster = Cluster::start(1).await;
     let directory = new_directory(&cluster, "services");
@@ -271,11 +271,7 @@ async fn upgraded_agent_adopts_the_leases_without_a_secret_and_leaves_them() {
     fs::remove_file(directory.join("deleted.toml")).unwrap();
     let new = Process::start(cluster.files(), "new", arguments);
     wait_for_log(&new, "deregistered default/deleted/").await;
-    eventually(SETTLED_WITHIN, "the instance is on another lease", async || {
-        let found = instances(&cluster).await?;
-        ensure(found[0].lease() != before.lease(), new.log())
-    })
-    .await;
+    assert_eq!(instances(&cluster).await.unwrap()[0].lease(), before.lease());
     wait_for_states(&cluster, &["web passing disabled"]).await;
 }
 
@@ -298,44 +294,89 @@ async fn denied_agent_reports_the_lease_of_a_predecessor_with_another_ttl() {
 
 #[tokio::test]
 #[ignore = "long: agent"]
-async fn agent_with_another_ttl_or_without_its_secret_replaces_the_lease_and_keeps_the_disable() {
+async fn agent_without_its_secret_keeps_the_lease_and_removes_a_deleted_service() {
     let cluster = Cluster::start(1).await;
     let (directory, stored) = (new_directory(&cluster, "services"), cluster.files().join("agent-state"));
-    for name in ["web", "x-lost", "x-ttl", "x-unwritable"] {
+    for name in ["web", "x-lost", "x-unwritable"] {
         write_service(&directory, name, 0, "true", ("1s", "30s"));
     }
     let mut running = agent(&cluster, "first", &directory, "--allow-scripts --ttl=1h");
     let mut expected = vec![
         "web passing enabled",
         "x-lost passing enabled",
-        "x-ttl passing enabled",
         "x-unwritable passing enabled",
     ];
     wait_for_states(&cluster, &expected).await;
     let instance = format!("--id={}", instances(&cluster).await.unwrap()[0].key().id);
     cluster.run_ok(&["disable", "web", &instance]).await;
     expected[0] = "web passing disabled";
-    for (case, ttl) in [("lost", "1h"), ("ttl", "30m"), ("unwritable", "30m")] {
-        let before = instances(&cluster).await.unwrap()[0].lease().unwrap();
+    let before = instances(&cluster).await.unwrap().remove(0);
+    for case in ["lost", "unwritable"] {
         stop(running).await;
-        if case != "ttl" {
-            fs::remove_dir_all(&stored).unwrap();
-        }
+        fs::remove_dir_all(&stored).unwrap();
         if case == "unwritable" {
             fs::write(&stored, "").unwrap();
         }
         fs::remove_file(directory.join(format!("x-{case}.toml"))).unwrap();
         expected.remove(1);
-        running = agent(&cluster, case, &directory, &format!("--allow-scripts --ttl={ttl}"));
-        eventually(SETTLED_WITHIN, "the earlier lease is revoked", async || {
-            let error = cluster.client().get_lease(before).await.err();
-            ensure(
-                error.is_some_and(|it| it.reason() == Some(Reason::LeaseNotFound)),
-                running.log(),
-            )
-        })
-        .await;
+        running = agent(&cluster, case, &directory, "--allow-scripts --ttl=1h");
         wait_for_states(&cluster, &expected).await;
+        let after = instances(&cluster).await.unwrap().remove(0);
+        assert_eq!(
+            (after.lease(), after.generation()),
+            (before.lease(), before.generation())
+        );
     }
     wait_for_log(&running, "set STATE_DIRECTORY").await;
+}
+
+#[tokio::test]
+#[ignore = "long: agent"]
+async fn lapsed_instance_with_an_invalid_file_stays_disabled() {
+    let cluster = Cluster::start(1).await;
+    let directory = new_directory(&cluster, "services");
+    write(
+        &directory,
+        "web.toml",
+        "[service]\nname = 'web'\naddress = '192.0.2.1'\nport = 80",
+    );
+    let first = agent(&cluster, "first", &directory, "--ttl=2s");
+    wait_for_log(&first, "registered default/web/").await;
+    cluster.run_ok(&["disable", "web", "--address=192.0.2.1"]).await;
+    stop(first).await;
+    eventually(SETTLED_WITHIN, "the lease lapses", async || {
+        ensure(instances(&cluster).await?[0].liveness() != Liveness::Live, "it is live")
+    })
+    .await;
+    write(&directory, "web.toml", "[service");
+    let _second = agent(&cluster, "second", &directory, "--ttl=2s");
+    wait_for_states(&cluster, &["web critical disabled"]).await;
+}
+
+#[tokio::test]
+#[ignore = "long: agent"]
+async fn only_the_stored_secret_proves_a_denial_and_not_the_machine_id_or_incarnation() {
+    let guarded = Guarded::start().await;
+    guarded.issue("wide", 0).await;
+    let running = guarded.agent("agent");
+    let held = guarded.wait_for_lease().await;
+    stop(running).await;
+    guarded.wait_for_returned(&[Liveness::Suspect]).await;
+    let client = guarded.client(&guarded.reader);
+    let lease = client.get_lease(held).await.unwrap().value.lease;
+    let owner = lease.owner.as_ref().unwrap();
+    let secret = |seed: &str| LeaseSecret::new(Some(owner.clone()), format!("0 {owner} {seed}").as_bytes());
+    let machine = fs::read_to_string("/etc/machine-id").unwrap_or_default();
+    for known in [
+        format!("{} {machine} {machine}", lease.ttl),
+        machine,
+        lease.incarnation.get().to_string(),
+    ] {
+        client.abandon_leases(secret(&known)).await.unwrap();
+    }
+    guarded.wait_for_returned(&[Liveness::Suspect]).await;
+    let mut files = fs::read_dir(guarded.cluster.files().join("agent-state")).unwrap();
+    let stored = fs::read_to_string(files.next().unwrap().unwrap().path()).unwrap();
+    client.abandon_leases(secret(&stored)).await.unwrap();
+    guarded.wait_for_denial().await;
 }

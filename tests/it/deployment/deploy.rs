@@ -213,3 +213,10 @@ fn is_commented_key(line: &str) -> bool {
     let key = line.strip_prefix("# ").and_then(|rest| rest.split_once(" = "));
     key.is_some_and(|(key, _)| key.bytes().all(|byte| byte.is_ascii_lowercase() || byte == b'_'))
 }
+
+#[test]
+fn image_stores_the_secret_of_an_agent_in_its_volume() {
+    let dockerfile = tree::file("deploy/Dockerfile").text;
+    let volume = dockerfile.lines().find_map(|it| it.strip_prefix("VOLUME ")).unwrap();
+    assert!(dockerfile.contains(&format!("ENV STATE_DIRECTORY={volume}\n")));
+}

@@ -9,7 +9,7 @@ use tokio::time::Instant;
 
 use super::Client;
 use crate::{
-    ClusterResponse, Error, LeaseGranted, LeaseReport, LeaseRevoked, LeaseState, Renewed,
+    ClusterResponse, Error, LeaseGranted, LeaseReport, LeaseRevoked, LeaseSecret, LeaseState, Renewed,
     rpc::{RequestKind, leases_client},
 };
 
@@ -60,6 +60,20 @@ impl Client {
         incarnation: Incarnation,
     ) -> Result<ClusterResponse<LeaseGranted>, Error> {
         self.grant(options, incarnation).await
+    }
+
+    /// For the agent. Like [`grant_lease_as`](Self::grant_lease_as), and stores the hash of a secret with the lease.
+    #[doc(hidden)]
+    pub async fn grant_lease_with_secret(
+        &self,
+        options: LeaseOptions,
+        incarnation: Incarnation,
+        secret: Option<&LeaseSecret>,
+    ) -> Result<ClusterResponse<LeaseGranted>, Error> {
+        let mut request = options.into_request(incarnation);
+        request.secret_hash = secret.map_or(0, |it| it.incarnation().get());
+        let send = |channel, request| async move { leases_client(channel).grant_lease(request).await };
+        self.rpc.call(RequestKind::IdempotentWrite, request, send).await
     }
 
     /// Grants a lease whose instances guards neither count nor keep. This is for a program that registers on behalf of

@@ -91,6 +91,7 @@ pub(crate) fn dispatch(
             grant_lease::apply_guarded(state, holder, times, *granted_at_ms, sender)
         }
         Command::GrantUnguardedLease(grant) => grant_lease::apply(state, grant, Guarding::Unguarded, sender),
+        Command::GrantWithSecret(grant, hash) => grant_lease::apply_with_secret(state, grant, *hash, sender),
         Command::EndLeases(request) => Ok(end_leases::apply(state, request)),
         Command::RevokeLease { id } => revoke_lease::apply(state, *id),
         Command::SetOverride {

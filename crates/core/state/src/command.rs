@@ -213,6 +213,9 @@ pub enum Command {
     Consul(Box<ConsulCommand>),
     /// Grants a lease whose instances guards neither count nor keep.
     GrantUnguardedLease(LeaseGrant),
+    /// Grants an ordinary lease, and stores the hash of a secret that can report the denial of its holder. The hash has
+    /// the form of an incarnation, which is the proof of other holders.
+    GrantWithSecret(LeaseGrant, Incarnation),
     /// Makes the reported checks of a lease critical, because its holder is denied. Has no effect unless the lease is
     /// lapsed since this revision. Without one, the holder stops and abandons the lease: the checks are critical from
     /// its lapse on, which no guard covers.

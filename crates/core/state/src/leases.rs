@@ -41,6 +41,10 @@ pub(crate) use team::{Team, TeamToken};
 /// The leases of a token that one write examines for an eviction. Only leases at the highest sequence are skipped.
 const EVICTION_CANDIDATES_MAX: usize = 64;
 
+/// The leases that one secret covers: eight times those of the largest agent. Limits the cost of a request without a
+/// token.
+const LEASES_PER_SECRET_MAX: usize = 128;
+
 /// Key of a retained outcome.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct OutcomeKey {
@@ -63,6 +67,8 @@ pub(crate) struct Leases {
     records: OrdMap<LeaseId, Arc<LeaseRecord>>,
     /// Granted leases by the hash of their holder, see [`holder_index_key`].
     by_holder: OrdSet<(u64, LeaseId)>,
+    /// Leases by the hash of their secret. Other callers cannot read it, so they cannot add leases to its range.
+    by_secret: OrdSet<(u64, LeaseId)>,
     outcomes: OrdMap<OutcomeKey, RetainedOutcome>,
     /// The leases with retained outcomes by token, the least recently used first.
     by_use: OrdSet<(Option<TokenId>, Revision, LeaseId)>,
@@ -242,6 +248,7 @@ impl Leases {
             self.lapsed.insert(id);
             self.set_expiry(record.token(), (lapsed.expires_at, id), true);
         }
+        self.by_secret.extend(record.secret_hash().map(|hash| (hash.get(), id)));
         self.strict.extend(record.strict().map(|_| id));
         self.sessions.insert(&record);
         self.shares.add(record.token(), 1);
@@ -257,6 +264,9 @@ impl Leases {
         let record = self.records.remove(&id)?;
         if let Some(key) = holder_index_key(record.lease()) {
             self.by_holder.remove(&key);
+        }
+        if let Some(hash) = record.secret_hash() {
+            self.by_secret.remove(&(hash.get(), id));
         }
         self.strict.remove(&id);
         self.sessions.remove(&record);
@@ -281,6 +291,23 @@ impl Leases {
             self.lapsed.insert(id);
             self.set_expiry(token, (lapsed.expires_at, id), true);
         }
+    }
+
+    /// The newest leases with this hash of a secret.
+    pub(crate) fn of_secret(&self, hash: Incarnation) -> impl Iterator<Item = &LeaseRecord> {
+        let (first, last) = ((hash.get(), LeaseId::new(0)), (hash.get(), LeaseId::new(u64::MAX)));
+        let newest = self.by_secret.range(first..=last).rev().take(LEASES_PER_SECRET_MAX);
+        newest.filter_map(|(_, id)| self.get(*id))
+    }
+
+    pub(crate) fn set_secret_hash(&mut self, id: LeaseId, hash: Incarnation) {
+        let Some(record) = self.get_mut(id) else {
+            return;
+        };
+        if let Some(before) = record.replace_secret_hash(hash) {
+            self.by_secret.remove(&(before.get(), id));
+        }
+        self.by_secret.insert((hash.get(), id));
     }
 
     pub(crate) fn set_abandoned(&mut self, id: LeaseId, is_abandoned: bool) {

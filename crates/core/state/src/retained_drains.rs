@@ -42,20 +42,6 @@ pub(crate) struct RetainedDrains {
     shares: RankedShares,
 }
 
-impl RetainedDrain {
-    /// An agent registers other processes, so its new incarnation does not mean that these have restarted.
-    pub(crate) fn applies_to(&self, holder: &Holder) -> bool {
-        let is_agent = holder.owner.as_ref().is_some_and(|owner| is_agent(owner.as_str()));
-        self.holder.owner == holder.owner && (is_agent || self.holder.incarnation == holder.incarnation)
-    }
-}
-
-/// Whether an owner has the form `agent:HOST:HASH`.
-fn is_agent(owner: &str) -> bool {
-    let parts = owner.strip_prefix("agent:").and_then(|rest| rest.rsplit_once(':'));
-    parts.is_some_and(|(_, hash)| hash.len() == 16 && hash.bytes().all(|it| it.is_ascii_hexdigit()))
-}
-
 impl RetainedDrains {
     pub(crate) fn len(&self) -> usize {
         self.by_key.len()
@@ -124,23 +110,6 @@ mod tests {
             drains_until: None,
             removed_at: Revision::new(revision),
             token: token.map(TokenId::from_random),
-        }
-    }
-
-    #[test]
-    fn drain_applies_to_another_incarnation_only_of_the_same_agent() {
-        let holder = |owner: &str, incarnation: u64| Holder {
-            owner: owner.parse().ok(),
-            incarnation: incarnation.try_into().ok(),
-        };
-        for (before, after, expected) in [
-            ("agent:a:0123456789abcdef", "agent:a:0123456789abcdef", true),
-            ("agent:a:0123456789abcdef", "agent:b:0123456789abcdef", false),
-            ("agent:a:1", "agent:a:1", false),
-        ] {
-            let mut retained = drain(1, None, "web");
-            retained.holder = holder(before, 1);
-            assert_eq!(retained.applies_to(&holder(after, 2)), expected, "{after}");
         }
     }
 

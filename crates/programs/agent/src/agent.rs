@@ -1,6 +1,6 @@
 //! Keeps the services of a directory registered.
 
-use std::{io, os::unix::ffi::OsStrExt as _, path, sync::Arc, time::Duration};
+use std::{fs, io, os::unix::ffi::OsStrExt as _, path, sync::Arc, time::Duration};
 
 use quorate_client::{Error, LeaseOptions};
 use quorate_model::{Address, Consistency, LeaseTtl, Propagate, RemoveAfter};
@@ -14,7 +14,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use crate::{
     Directory, Host, Log, exclusion,
-    registrar::{Registrar, Role},
+    registrar::{Registrar, Role, Seeds},
     secret,
     service::{Catalog, file_of, misses_check, to_name},
     wrapper::STOP_WRITE_TIMEOUT,
@@ -200,9 +200,8 @@ async fn follow(mut directory: Directory, catalogs: &watch::Sender<Arc<Catalog>>
 }
 
 /// The next process for the same directory gets the same leases. Other agents on this host, and hosts with the same
-/// name, get other leases, and are other owners. The state machine recognizes the form of the owner
-/// for retained drains.
-fn lease_options(directory: &path::Path, address: &Address, ttl: LeaseTtl, log: Log) -> (LeaseOptions, String) {
+/// name, get other leases, and are other owners.
+fn lease_options(directory: &path::Path, address: &Address, ttl: LeaseTtl, log: Log) -> (LeaseOptions, Seeds) {
     let place = xxh3_64(&[directory.as_os_str().as_bytes(), b" ", address.to_string().as_bytes()].concat());
     let owner = format!("agent:{}:{place:016x}", to_name(&Host::name(), OWNER_NAME_LEN_MAX));
     let options = LeaseOptions {
@@ -210,6 +209,11 @@ fn lease_options(directory: &path::Path, address: &Address, ttl: LeaseTtl, log: 
         ttl,
         remove_after: RemoveAfter::try_from(REMOVE_AFTER.max(Duration::from(ttl) * 2)).ok(),
     };
-    let seed = secret::of_host(address, log);
-    (options, format!("{owner} {seed}"))
+    // Other clients do not know the id of the machine, so they cannot take the incarnation before the first start.
+    let machine = fs::read_to_string("/etc/machine-id").unwrap_or_default();
+    let seeds = Seeds {
+        identity: Some(format!("{owner} {ttl} {machine}")),
+        secret: secret::of_host(address, log),
+    };
+    (options, seeds)
 }

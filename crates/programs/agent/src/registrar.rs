@@ -5,7 +5,6 @@
 
 mod adoption;
 mod denial;
-mod inheritance;
 mod leases;
 mod outdated;
 mod unread;
@@ -30,7 +29,8 @@ use tokio::{
     time::{Instant, sleep},
 };
 
-use self::{inheritance::Candidates, leases::Leases, unread::Unread};
+pub(crate) use self::leases::Seeds;
+use self::{leases::Leases, unread::Unread};
 use crate::{
     Host, Log,
     monitor::Monitors,
@@ -64,12 +64,10 @@ pub(crate) struct Registrar {
     address: Address,
     leases: Arc<Leases>,
     renewals: JoinSet<()>,
-    /// The options and the seed of the leases that replace these after the next complete pass.
-    next_leases: Option<(LeaseOptions, String)>,
+    /// The options and the seeds of the leases that replace these after the next complete pass.
+    next_leases: Option<(LeaseOptions, Seeds)>,
     /// The owner of the replaced leases.
     former_owner: Option<Owner>,
-    /// The leases that may be those of a predecessor.
-    candidates: Candidates,
     monitors: Monitors,
     changed: Arc<Notify>,
     /// The services of the valid definitions.
@@ -85,8 +83,8 @@ pub(crate) struct Registrar {
     must_confirm: bool,
     /// The time from the next report of a denial to the last one.
     denial_reports: Range<Instant>,
-    /// The position of the next report among the lease numbers that only a predecessor may have used.
-    denial_cursor: usize,
+    /// When an agent next repeats its grants.
+    confirm_at: Instant,
     records: BTreeMap<InstanceKey, Record>,
     refusals: BTreeMap<InstanceKey, Refusal>,
     /// The interval between comparisons of the records with the cluster.
@@ -104,8 +102,6 @@ pub(crate) struct Registrar {
 #[derive(Debug)]
 struct Record {
     lease: LeaseId,
-    /// The lease of a predecessor, until a registration has moved the instance.
-    inherited: Option<LeaseId>,
     origin: Origin,
     /// The last acknowledged registration of this process.
     registered: Option<(Arc<Service>, Generation)>,
@@ -141,6 +137,11 @@ fn is_refusal(error: &Error) -> bool {
     is_permanent && !matches!(error.reason(), Some(Reason::LeaseNotFound | Reason::LeaseLapsed))
 }
 
+/// The interval between repeated grants. Each is a log entry at a member of 0.3.0, so they are rarer than renewals.
+fn confirm_interval(ttl: Duration) -> Duration {
+    ttl * 4
+}
+
 /// The last result of a check of an instance.
 fn last_verdict(instance: &ResolvedInstance, name: &CheckName) -> Option<Verdict> {
     let (_, state) = instance.instance.checks().find(|(check, _)| check.name == *name)?;
@@ -151,18 +152,18 @@ fn last_verdict(instance: &ResolvedInstance, name: &CheckName) -> Option<Verdict
 // === impl Registrar ===
 
 impl Registrar {
-    /// Registrars with the same lease options and `seed` continue the leases of each other.
+    /// Registrars with the same lease options and identity continue the leases of each other.
     pub(crate) fn new(
         host: &Host,
         role: Role,
         address: Address,
-        (options, seed): (LeaseOptions, String),
+        (options, seeds): (LeaseOptions, Seeds),
         prober: ProbeClient,
     ) -> Self {
         let client = host.client.with_consistency(Consistency::Linearizable);
         let changed = Arc::new(Notify::new());
         let verify_interval = Duration::from(options.ttl);
-        let leases = Arc::new(Leases::new(client.clone(), options, seed, Arc::clone(&changed)));
+        let leases = Arc::new(Leases::new(client.clone(), options, seeds, Arc::clone(&changed)));
         let mut renewals = JoinSet::new();
         renewals.spawn(Arc::clone(&leases).renew_without_end());
         Self {
@@ -174,7 +175,6 @@ impl Registrar {
             renewals,
             next_leases: None,
             former_owner: None,
-            candidates: Candidates::default(),
             monitors: Monitors::new(prober, Arc::clone(&changed)),
             changed,
             defined: Arc::default(),
@@ -184,7 +184,7 @@ impl Registrar {
             homes: BTreeMap::new(),
             must_confirm: false,
             denial_reports: Instant::now()..Instant::now(),
-            denial_cursor: 0,
+            confirm_at: Instant::now() + confirm_interval(verify_interval),
             records: BTreeMap::new(),
             refusals: BTreeMap::new(),
             verify_interval,
@@ -225,12 +225,12 @@ impl Registrar {
                     continue;
                 }
             }
-            if let Some((options, seed)) = self.next_leases.take() {
+            if let Some((options, seeds)) = self.next_leases.take() {
                 self.former_owner = self.leases.owner().cloned();
                 self.leases = Arc::new(Leases::new(
                     self.client.clone(),
                     options,
-                    seed,
+                    seeds,
                     Arc::clone(&self.changed),
                 ));
                 self.renewals = JoinSet::new();
@@ -254,7 +254,7 @@ impl Registrar {
 
     /// Moves the instances to other leases. They are first registered on the current ones, which restores the drains
     /// of expired instances.
-    pub(crate) fn replace_leases(&mut self, next: (LeaseOptions, String)) {
+    pub(crate) fn replace_leases(&mut self, next: (LeaseOptions, Seeds)) {
         self.next_leases = Some(next);
     }
 
@@ -282,7 +282,6 @@ impl Registrar {
         if self.leases.is_lost() {
             self.adopt().await?;
         }
-        Box::pin(self.inherit()).await?;
         self.close().await?;
         for key in self.catalog.services.keys() {
             if !self.records.get(key).is_some_and(Record::is_held)
@@ -311,17 +310,21 @@ impl Registrar {
 
     async fn pass(&mut self) -> Result<(), Error> {
         if self.must_confirm {
-            self.leases.confirm().await?;
+            self.leases.confirm(self.leases.shared_secret()).await?;
             self.must_confirm = false;
         }
         if !self.leases.is_lost() && Instant::now() >= self.verify_at {
             self.verify().await?;
             self.verify_at = Instant::now() + self.verify_interval;
         }
+        if self.role == Role::Agent && !self.leases.is_lost() && Instant::now() >= self.confirm_at {
+            self.confirm_at = Instant::now() + confirm_interval(self.verify_interval);
+            // Stores the hash after the feature level was raised. A failure must not hold back results.
+            _ = Box::pin(self.leases.confirm(self.leases.shared_secret())).await;
+        }
         if self.leases.is_lost() {
             self.adopt().await?;
         }
-        Box::pin(self.inherit()).await?;
         self.inspect().await?;
         // A registration that is refused in each attempt must not delay the results without end.
         let delayed: BTreeSet<_> = self
@@ -403,10 +406,6 @@ impl Registrar {
         record.registered = Some((Arc::clone(service), generation));
         record.origin = Origin::Sent;
         record.reported.clear();
-        if self.sends_initial_results && record.inherited.take().is_some() {
-            // The verification revokes empty inherited leases.
-            self.verify_at = Instant::now();
-        }
         self.refusals.remove(key);
         if written.changed {
             let mut endpoint = service.parts.endpoints.as_slice()[0].clone();
@@ -433,12 +432,7 @@ impl Registrar {
     /// The lease of an instance. Creates its record, because a registration without a response may take effect.
     async fn lease_for(&mut self, key: &InstanceKey) -> Result<LeaseId, Error> {
         if let Some(record) = self.records.get(key) {
-            match record.inherited {
-                // A move would lose the results.
-                Some(id) if !self.sends_initial_results => return Ok(id),
-                Some(id) if id == record.lease => {}
-                Some(_) | None => return Ok(record.lease),
-            }
+            return Ok(record.lease);
         }
         let ids = self.leases.by_number().clone();
         let count = |id: LeaseId| self.records.values().filter(|record| record.lease == id).count();
@@ -452,14 +446,12 @@ impl Registrar {
             let next = ids.last_key_value().map_or(0, |(number, _)| number + 1);
             let (number, id) = Box::pin(self.leases.grant_from(next)).await?;
             self.leases.by_number().insert(number, id);
-            self.leases.inherited().remove(&id);
             // It may hold instances of an earlier process.
             self.verify_at = Instant::now();
             (number, id)
         };
         self.homes.insert(key.clone(), number);
-        let record = self.records.entry(key.clone()).or_insert_with(|| Record::on(lease));
-        record.lease = lease;
+        self.records.insert(key.clone(), Record::on(lease));
         Ok(lease)
     }
 
@@ -642,7 +634,6 @@ impl Record {
     fn on(lease: LeaseId) -> Self {
         Self {
             lease,
-            inherited: None,
             origin: Origin::Sent,
             registered: None,
             reported: BTreeMap::new(),
@@ -654,9 +645,8 @@ impl Record {
         self.registered.is_some() || self.origin != Origin::Sent
     }
 
-    fn adopted(lease: LeaseId, is_inherited: bool) -> Self {
+    fn adopted(lease: LeaseId) -> Self {
         Self {
-            inherited: is_inherited.then_some(lease),
             origin: Origin::Adopted,
             ..Self::on(lease)
         }

@@ -1,4 +1,4 @@
-//! The seed of the secrets of an agent's leases, in a file that only its user can read.
+//! The seed of the secret of an agent's leases, in a file that only its user can read.
 
 use std::{
     env,
@@ -40,7 +40,7 @@ pub(crate) fn of_host(address: &Address, log: Log) -> String {
         },
     };
     log(&format!(
-        "the secret of the leases is not stored, so a restart replaces them: {problem}; \
+        "the secret of the leases is not stored, so a restart with a refused token cannot report it: {problem}; \
          set STATE_DIRECTORY to a writable directory"
     ));
     random()

@@ -16,7 +16,7 @@ use tokio::{
 use crate::{
     Host,
     listeners::EarlierListeners,
-    registrar::{Registrar, Role},
+    registrar::{Registrar, Role, Seeds},
     secret,
     service::{Catalog, CheckKind, HostCheck, Service},
 };
@@ -180,7 +180,7 @@ impl Wrapper {
     }
 
     /// The owner is the endpoint, so that a successor takes the id over at once, and a wrapper on another host does not.
-    fn lease_options(&self, endpoint: &Endpoint) -> (LeaseOptions, String) {
+    fn lease_options(&self, endpoint: &Endpoint) -> (LeaseOptions, Seeds) {
         let mut owner = format!("run:{}:{}", endpoint.port, endpoint.address);
         owner.truncate(limits::OWNER_LEN_MAX);
         let options = LeaseOptions {
@@ -188,7 +188,8 @@ impl Wrapper {
             ttl: self.options.ttl,
             remove_after: None,
         };
-        (options, secret::random())
+        let secret = secret::random();
+        (options, Seeds { identity: None, secret })
     }
 
     async fn wait_until_ready(&self, prober: &ProbeClient, target: &Endpoint) {

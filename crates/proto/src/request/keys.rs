@@ -401,6 +401,7 @@ impl TryFrom<pb::GrantStrictLeaseRequest> for GrantStrictLease {
             incarnation: message.incarnation,
             ttl_ms: message.ttl_ms,
             remove_after_ms: 0,
+            secret_hash: 0,
         })?;
         Ok(Self {
             holder: (grant.owner, grant.incarnation),

@@ -110,6 +110,7 @@ impl From<GrantLease> for pb::GrantLeaseRequest {
             incarnation: request.incarnation.get(),
             ttl_ms: request.ttl.as_ms(),
             remove_after_ms: request.remove_after.as_ms(),
+            secret_hash: 0,
         }
     }
 }

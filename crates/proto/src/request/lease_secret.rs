@@ -13,7 +13,7 @@ use crate::{
     registry as pb,
 };
 
-/// An owner, and the secret whose hash is its incarnation. See `Leases.ReportDenial`.
+/// An owner, and the secret whose hash is the incarnation of a lease, or is stored with it. See `Leases.ReportDenial`.
 #[derive(Clone, PartialEq, Eq)]
 pub struct LeaseSecret {
     owner: Option<Owner>,
@@ -40,7 +40,7 @@ impl LeaseSecret {
         self.owner.as_ref()
     }
 
-    /// The incarnation of the lease: 53 bits, which all JSON parsers read exactly.
+    /// The hash: 53 bits, which all JSON parsers read exactly.
     pub fn incarnation(&self) -> Incarnation {
         let owner = self.owner().map_or("", Owner::as_str);
         let bits = u64::from_be_bytes(hash(&[self.text.as_bytes(), owner.as_bytes()].concat()));

@@ -51,6 +51,7 @@ fn grant_request() -> reg::GrantLeaseRequest {
         incarnation: 1,
         ttl_ms: 86_400_000,
         remove_after_ms: 0,
+        secret_hash: 0,
     }
 }
 

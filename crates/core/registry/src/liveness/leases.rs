@@ -68,15 +68,8 @@ impl CallerRegistry {
         let existing = view
             .state
             .lease_for_grant(owner.as_ref(), incarnation, self.caller.token_id());
-        if let Some(lease) = existing.filter(|record| record.is_unguarded()).map(LeaseRecord::lease) {
-            let value = Granted {
-                id: lease.id,
-                ttl: lease.ttl,
-                remove_after: lease.remove_after,
-                renew_after: self.renew_after(lease.ttl),
-                effect: Effect::Unchanged,
-            };
-            let header = self.header(&view);
+        if let Some(record) = existing.filter(|record| record.is_unguarded()) {
+            let (header, value) = (self.header(&view), self.granted_again(record));
             return Ok(WithHeader { header, value });
         }
         drop(view);
@@ -88,6 +81,55 @@ impl CallerRegistry {
             granted_at_ms: self.shared.clock.wall_ms(),
         });
         self.grant(&command, deadline.left()?).await
+    }
+
+    /// Grants a lease, and stores the hash of a secret with it if the feature level allows that. Holders repeat the
+    /// request, so it needs no log entry unless it changes the lease.
+    pub async fn grant_lease_with_secret(
+        &self,
+        (owner, incarnation): (Option<Owner>, Incarnation),
+        (ttl, remove_after): (LeaseTtl, RemoveAfter),
+        hash: Incarnation,
+        time_left: Duration,
+    ) -> Result<WithHeader<Granted>, Error> {
+        let deadline = self.shared.deadline(time_left);
+        self.check_owner(owner.as_ref(), time_left).await?;
+        let needs = Needs::of_grant(owner.as_ref(), incarnation);
+        let (view, _) = self.authorize_read(needs, Consistency::Linearizable, &deadline).await?;
+        let is_supported = view.state.feature_level() >= FeatureLevel::TOKEN_SHARES;
+        let existing = view
+            .state
+            .lease_for_grant(owner.as_ref(), incarnation, self.caller.token_id());
+        if let Some(record) = existing.filter(|record| record.is_granted_with(is_supported.then_some(hash))) {
+            let (header, value) = (self.header(&view), self.granted_again(record));
+            return Ok(WithHeader { header, value });
+        }
+        drop(view);
+        let time_left = deadline.left()?;
+        if !is_supported {
+            return self
+                .grant_own_lease(owner, incarnation, ttl, remove_after, time_left)
+                .await;
+        }
+        let grant = LeaseGrant {
+            owner,
+            incarnation,
+            ttl,
+            remove_after,
+            granted_at_ms: self.shared.clock.wall_ms(),
+        };
+        self.grant(&Command::GrantWithSecret(grant, hash), time_left).await
+    }
+
+    fn granted_again(&self, record: &LeaseRecord) -> Granted {
+        let lease = record.lease();
+        Granted {
+            id: lease.id,
+            ttl: lease.ttl,
+            remove_after: lease.remove_after,
+            renew_after: self.renew_after(lease.ttl),
+            effect: Effect::Unchanged,
+        }
     }
 
     /// Refuses [`CHECK_TIMER_OWNER`] while access is enforced.

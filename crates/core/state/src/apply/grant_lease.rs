@@ -1,4 +1,4 @@
-//! `GrantLease` and `GrantUnguardedLease`: create a lease for a client process.
+//! `GrantLease`, `GrantWithSecret` and `GrantUnguardedLease`: create a lease for a client process.
 
 use quorate_model::{Incarnation, Lease, LeaseKind, LeaseTtl, Owner, RemoveAfter, Sequence};
 
@@ -38,6 +38,24 @@ pub(super) fn apply(state: &mut State, requested: &LeaseGrant, guarding: Guardin
         effect,
     };
     Ok((outcome, Vec::new()))
+}
+
+pub(super) fn apply_with_secret(
+    state: &mut State,
+    requested: &LeaseGrant,
+    hash: Incarnation,
+    sender: Option<Sender>,
+) -> Applied {
+    let (outcome, events) = apply(state, requested, Guarding::Guarded, sender)?;
+    // Any registrant gets a lease again whose grantor is not recorded, even if it may not use it.
+    let judged = sender.filter(|_| state.access().is_enforced());
+    let may_use = |record: &LeaseRecord| judged.is_none_or(|it| record.may_be_used_by(&state.access().roles_of(it)));
+    if let Outcome::LeaseGranted { id, .. } = &outcome
+        && state.lease(*id).is_some_and(may_use)
+    {
+        state.set_secret_hash(*id, hash);
+    }
+    Ok((outcome, events))
 }
 
 /// Idempotent: the same incarnation of the same owner gets its existing lease, which is then no longer abandoned.

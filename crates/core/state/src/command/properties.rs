@@ -5,7 +5,9 @@ use quorate_model::{
     ServiceAction,
 };
 
-use crate::{AtomicBatch, Command, ConsulCommand, CopyWrite, KeyWrite, Mutation, Verbs, consul::SESSION_OWNER};
+use crate::{
+    AtomicBatch, Command, ConsulCommand, CopyWrite, KeyWrite, LeaseGrant, Mutation, Verbs, consul::SESSION_OWNER,
+};
 
 /// The properties of a command, which members need before they apply it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -75,11 +77,8 @@ impl Command {
             Self::GrantLease { owner, incarnation, .. } => {
                 CommandProperties::new(Requirement::Grant(owner.as_ref(), *incarnation)).growing()
             }
-            Self::GrantUnguardedLease(grant) => {
-                let requirement = Requirement::Grant(grant.owner.as_ref(), grant.incarnation);
-                let properties = CommandProperties::new(requirement).growing();
-                properties.at(FeatureLevel::UNGUARDED_LEASES)
-            }
+            Self::GrantUnguardedLease(grant) => CommandProperties::of_grant(grant).at(FeatureLevel::UNGUARDED_LEASES),
+            Self::GrantWithSecret(grant, _) => CommandProperties::of_grant(grant).at(FeatureLevel::TOKEN_SHARES),
             Self::RevokeLease { id } => CommandProperties::new(Requirement::Lease(*id)),
             Self::SetOverride { spec, force, .. } => {
                 CommandProperties::of_override(spec.target(), force.then_some(FeatureLevel::GOVERNANCE)).growing()
@@ -143,6 +142,10 @@ impl<'a> CommandProperties<'a> {
             level: FeatureLevel::ZERO,
             affects_other_instances: false,
         }
+    }
+
+    fn of_grant(grant: &'a LeaseGrant) -> Self {
+        Self::new(Requirement::Grant(grant.owner.as_ref(), grant.incarnation)).growing()
     }
 
     fn of_consul(command: &'a ConsulCommand) -> Self {

@@ -135,6 +135,8 @@ pub(crate) enum CommandV1 {
     /// With whether the mirror exists.
     RecordMirrorUse(super::recorded_use::MirrorUseV1, bool),
     RecordLateCommit(u64),
+    /// With the milliseconds from the lapse to the removal, and the hash.
+    GrantWithSecret(GrantV1, u64, u64),
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -230,6 +232,7 @@ impl From<&Command> for CommandV1 {
             Command::WriteKeys(write) => Self::WriteKeys(write.as_ref().into()),
             Command::GrantStrictLease(grant, lock_delay) => Self::GrantStrictLease(grant.into(), lock_delay.as_ms()),
             Command::GrantUnguardedLease(grant) => Self::GrantUnguardedLease(grant.into(), grant.remove_after.as_ms()),
+            Command::GrantWithSecret(it, hash) => Self::GrantWithSecret(it.into(), it.remove_after.as_ms(), hash.get()),
             Command::SetQuota(pattern, limits) => Self::SetQuota(QuotaV1::new(pattern, *limits)),
             Command::SetStoreSize(size) => Self::SetStoreSize(size.get()),
             Command::Consul(command) => Self::Consul(command.as_ref().into()),
@@ -303,6 +306,7 @@ impl TryFrom<CommandV1> for Command {
             CommandV1::WriteKeys(write) => Self::WriteKeys(Box::new(write.try_into()?)),
             CommandV1::GrantStrictLease(grant, lock_delay_ms) => grant.parse_strict(lock_delay_ms)?,
             CommandV1::GrantUnguardedLease(grant, ms) => Self::GrantUnguardedLease(grant.parse_terms(Some(ms))?),
+            CommandV1::GrantWithSecret(grant, ms, hash) => grant.parse_with_secret(ms, hash)?,
             CommandV1::Consul(command) => Self::Consul(Box::new(command.try_into()?)),
             CommandV1::Governance(command) => command.try_into()?,
             CommandV1::WriteCopies(write) => Self::WriteCopies(Box::new(write.try_into()?)),
@@ -452,6 +456,11 @@ impl GrantV1 {
     fn parse_strict(self, lock_delay_ms: u64) -> Result<Command, InvalidValue> {
         let grant = self.parse_terms(None)?;
         Ok(Command::GrantStrictLease(grant, LockDelay::from_ms(lock_delay_ms)?))
+    }
+
+    fn parse_with_secret(self, remove_after_ms: u64, hash: u64) -> Result<Command, InvalidValue> {
+        let grant = self.parse_terms(Some(remove_after_ms))?;
+        Ok(Command::GrantWithSecret(grant, hash.try_into()?))
     }
 
     fn into_command(self, ttl: LeaseTtl, remove_after: RemoveAfter) -> CommandV1 {

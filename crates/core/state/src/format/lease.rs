@@ -46,6 +46,8 @@ pub(crate) enum GuardingV1 {
     Faults(GuardScopeV1, Vec<FaultV1>),
     /// With the patterns of its grantor, its token, and the roles of that token.
     AbandonedLease(Box<ExtendedLeaseV1>, Vec<Text>, Option<u64>, Vec<Text>),
+    /// The same, with the hash of its secret, and whether it is abandoned.
+    LeaseWithSecret(Box<ExtendedLeaseV1>, Vec<Text>, Option<u64>, Vec<Text>, u64, bool),
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -106,6 +108,7 @@ impl From<&LeaseRecord> for ObjectV1 {
             && record.token().is_none()
             && !record.is_unguarded()
             && !record.is_abandoned()
+            && record.secret_hash().is_none()
             && changed == v1.id
             && record.lapsed().is_none()
             && record.grantor().is_none()
@@ -123,6 +126,11 @@ impl From<&LeaseRecord> for ObjectV1 {
         let patterns = record.grantor().map(Grantor::patterns).unwrap_or_default();
         let patterns: Vec<Text> = patterns.iter().map(|pattern| pattern.to_string().into()).collect();
         let roles = record.team().map(role_names).unwrap_or_default();
+        if let Some(hash) = record.secret_hash() {
+            let (boxed, token) = (Box::new(extended), record.token().map(TokenId::get));
+            let object = GuardingV1::LeaseWithSecret(boxed, patterns, token, roles, hash.get(), record.is_abandoned());
+            return Self::Guarding(object);
+        }
         if record.is_abandoned() {
             let token = record.token().map(TokenId::get);
             return Self::Guarding(GuardingV1::AbandonedLease(Box::new(extended), patterns, token, roles));
@@ -203,14 +211,14 @@ impl GuardingV1 {
                 let faults: Result<Vec<Fault>, InvalidValue> = faults.into_iter().map(parse_fault).collect();
                 Object::GuardFaults(scope.try_into()?, faults?)
             }
-            Self::AbandonedLease(lease, patterns, token, roles) => Object::Lease(
-                lease
-                    .parse_unguarded(&patterns)?
-                    .with_unguarded(false)
-                    .with_team(parse_team(&roles)?.filter(|_| token.is_some()))
-                    .with_token(token.map(TokenId::try_from).transpose()?)
-                    .with_abandoned(true),
-            ),
+            Self::AbandonedLease(lease, patterns, token, roles) => {
+                Object::Lease(lease.parse_guarded(&patterns, token, &roles)?.with_abandoned(true))
+            }
+            Self::LeaseWithSecret(lease, patterns, token, roles, hash, is_abandoned) => {
+                let mut record = lease.parse_guarded(&patterns, token, &roles)?;
+                record.replace_secret_hash(hash.try_into()?);
+                Object::Lease(record.with_abandoned(is_abandoned))
+            }
         })
     }
 }
@@ -241,6 +249,12 @@ impl ExtendedLeaseV1 {
 
     pub(super) fn parse_with_grantor(self, patterns: &[Text]) -> Result<LeaseRecord, InvalidValue> {
         Ok(self.parse()?.with_grantor(Some(parse_grantor(patterns)?)))
+    }
+
+    fn parse_guarded(self, patterns: &[Text], token: Option<u64>, roles: &[Text]) -> Result<LeaseRecord, InvalidValue> {
+        let record = self.parse_unguarded(patterns)?.with_unguarded(false);
+        let record = record.with_team(parse_team(roles)?.filter(|_| token.is_some()));
+        Ok(record.with_token(token.map(TokenId::try_from).transpose()?))
     }
 
     /// The patterns are empty if the grantor is not recorded.

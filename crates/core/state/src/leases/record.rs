@@ -3,7 +3,7 @@
 use std::{num::NonZeroU32, sync::Arc};
 
 use quorate_model::{
-    Lapse, Lease, LeaseKind, LogTime, Revision, Sequence, TokenId,
+    Incarnation, Lapse, Lease, LeaseKind, LogTime, Revision, Sequence, TokenId,
     keys::{ConsulSessionId, limits::LOCK_TTL_MS_MAX},
 };
 
@@ -17,8 +17,8 @@ pub struct LeaseRecord {
     changed: Revision,
     /// Boxed: there may be a million leases, and few of them have lapsed.
     lapsed: Option<Box<LapseState>>,
-    /// Boxed as well. Absent until an outcome is retained or the window moves.
-    window: Option<Box<OutcomeWindow>>,
+    /// Boxed as well. Absent until an outcome is retained, the window moves, or a hash is stored.
+    extras: Option<Box<Extras>>,
     grantor: Option<Grantor>,
     token: Option<TokenId>,
     team: Option<Team>,
@@ -26,6 +26,13 @@ pub struct LeaseRecord {
     pub(super) is_abandoned: bool,
     pub(super) strict: Option<Arc<StrictLease>>,
     pub(super) instances: AttachedInstances,
+}
+
+/// The parts of a lease that most leases do not need.
+#[derive(Debug, Clone, PartialEq, Eq)]
+struct Extras {
+    window: OutcomeWindow,
+    secret_hash: Option<Incarnation>,
 }
 
 /// The sequences for which writes are accepted and outcomes are retained.
@@ -63,7 +70,7 @@ impl LeaseRecord {
             changed: granted,
             lease,
             lapsed: None,
-            window: (window != OutcomeWindow::unused(granted)).then(|| Box::new(window)),
+            extras: (window != OutcomeWindow::unused(granted)).then(|| Box::new(Extras::new(window))),
             grantor: None,
             token: None,
             team: None,
@@ -128,13 +135,32 @@ impl LeaseRecord {
 
     fn window(&self) -> OutcomeWindow {
         let unused = || OutcomeWindow::unused(lease_revision(self.lease.id));
-        self.window.as_deref().copied().unwrap_or_else(unused)
+        self.extras.as_ref().map_or_else(unused, |extras| extras.window)
     }
 
     /// Allocates the window if it is not stored yet.
     pub(super) fn window_mut(&mut self) -> &mut OutcomeWindow {
+        &mut self.extras_mut().window
+    }
+
+    fn extras_mut(&mut self) -> &mut Extras {
         let window = self.window();
-        self.window.get_or_insert_with(|| Box::new(window))
+        self.extras.get_or_insert_with(|| Box::new(Extras::new(window)))
+    }
+
+    /// The hash of a secret that can report the denial of the holder. No response may contain it.
+    pub(crate) fn secret_hash(&self) -> Option<Incarnation> {
+        self.extras.as_ref()?.secret_hash
+    }
+
+    /// Returns the previous hash.
+    pub(crate) fn replace_secret_hash(&mut self, hash: Incarnation) -> Option<Incarnation> {
+        self.extras_mut().secret_hash.replace(hash)
+    }
+
+    /// Whether the repeated grant of an ordinary lease with this hash would succeed without a change.
+    pub fn is_granted_with(&self, secret_hash: Option<Incarnation>) -> bool {
+        !self.is_abandoned && !self.is_unguarded && self.strict.is_none() && self.secret_hash() == secret_hash
     }
 
     /// The revision at which it was last granted, lapsed or revived.
@@ -246,6 +272,17 @@ impl LeaseRecord {
     /// Number of retained outcomes.
     pub fn retained_outcome_count(&self) -> usize {
         self.window().outcome_count
+    }
+}
+
+// === impl Extras ===
+
+impl Extras {
+    fn new(window: OutcomeWindow) -> Self {
+        Self {
+            window,
+            secret_hash: None,
+        }
     }
 }
 

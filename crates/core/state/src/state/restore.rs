@@ -268,7 +268,7 @@ impl State {
             self.feature_level >= FeatureLevel::UNGUARDED_LEASES && lapse.is_none_or(is_never_recent);
         let is_supported = is_supported && (!record.is_unguarded() || may_be_unguarded);
         let is_valid = in_order && is_supported && lapse.is_none_or(|lapse| lapse.revision == record.changed_at());
-        let needs_shares = record.token().is_some() || record.is_abandoned();
+        let needs_shares = record.token().is_some() || record.is_abandoned() || record.secret_hash().is_some();
         let has_level = !needs_shares || self.feature_level >= FeatureLevel::TOKEN_SHARES;
         let inserted = is_valid && has_level && self.put_lease(record).is_ok();
         if let Some(lapse) = lapse.filter(|_| inserted) {

@@ -43,30 +43,28 @@ fn changed_checks(
 // === impl State ===
 
 impl State {
-    /// The leases of a holder. The index lacks those that a registration has created, so these have to be `named`.
-    fn reported_leases(
-        &self,
-        owner: Option<&Owner>,
-        incarnation: Incarnation,
-        named: Option<LeaseId>,
-    ) -> Vec<&LeaseRecord> {
-        let Some(id) = named else {
-            return self.leases.of_holder(owner, incarnation).collect();
+    /// The leases of an owner whose incarnation or stored hash is `proven`. The indexes lack those that a registration
+    /// has created, so these have to be `named`.
+    fn reported_leases(&self, owner: Option<&Owner>, proven: Incarnation, named: Option<LeaseId>) -> Vec<&LeaseRecord> {
+        let is_proven = |it: &&LeaseRecord| {
+            it.lease().owner.as_ref() == owner && (it.lease().incarnation == proven || it.secret_hash() == Some(proven))
         };
-        let found = self.leases.of_client(id).into_iter();
-        found
-            .filter(|it| it.lease().owner.as_ref() == owner && it.lease().incarnation == incarnation)
-            .collect()
+        if let Some(id) = named {
+            return self.leases.of_client(id).into_iter().filter(is_proven).collect();
+        }
+        let stored = self.leases.of_secret(proven).filter(is_proven);
+        let further = stored.filter(|it| it.lease().incarnation != proven);
+        self.leases.of_holder(owner, proven).chain(further).collect()
     }
 
     /// The lapsed leases of a holder that its denial would change, each with the revision of its lapse.
     pub fn lapses_to_deny(
         &self,
         owner: Option<&Owner>,
-        incarnation: Incarnation,
+        proven: Incarnation,
         named: Option<LeaseId>,
     ) -> Vec<(LeaseId, Revision)> {
-        self.reported_leases(owner, incarnation, named)
+        self.reported_leases(owner, proven, named)
             .into_iter()
             .filter_map(|record| Some((record.lease().id, record.lapsed()?.lapse.revision)))
             .filter(|(id, _)| {
@@ -81,10 +79,10 @@ impl State {
     pub fn leases_to_abandon(
         &self,
         owner: Option<&Owner>,
-        incarnation: Incarnation,
+        proven: Incarnation,
         named: Option<LeaseId>,
     ) -> Vec<LeaseId> {
-        self.reported_leases(owner, incarnation, named)
+        self.reported_leases(owner, proven, named)
             .into_iter()
             .filter(|record| record.can_be_abandoned())
             .map(|record| record.lease().id)
@@ -99,6 +97,10 @@ impl State {
                 || (self.instances_of(*id).iter()).any(|it| self.checks_after_revival(it).is_some())
         });
         lapsed
+    }
+
+    pub(crate) fn set_secret_hash(&mut self, id: LeaseId, hash: Incarnation) {
+        self.change_lease(id, |leases| leases.set_secret_hash(id, hash));
     }
 
     pub(crate) fn set_abandoned(&mut self, id: LeaseId, is_abandoned: bool) {

@@ -274,7 +274,9 @@ impl State {
     /// Whether `command` is a retry of an applied one. It would return the retained outcome, and would not make the
     /// state grow.
     pub fn is_retry(&self, command: &Command) -> bool {
-        if let Command::GrantLease { owner, incarnation, .. } = command {
+        if let Command::GrantLease { owner, incarnation, .. }
+        | Command::GrantWithSecret(crate::LeaseGrant { owner, incarnation, .. }, _) = command
+        {
             return self.leases.find_by_holder(owner.as_ref(), *incarnation).is_some();
         }
         if let Command::WriteKeys(write) = command {

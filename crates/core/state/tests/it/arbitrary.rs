@@ -80,6 +80,7 @@ impl Step {
             | Command::EndLeases(_)
             | Command::RecordUse(_)
             | Command::FailDeniedChecks(..)
+            | Command::GrantWithSecret(..)
             | Command::SetProbers { .. }
             | Command::RaiseFeatureLevel { .. }
             | Command::SetEnforcement { .. }

@@ -182,6 +182,7 @@ impl Naive {
             | Command::WriteCopies(_)
             | Command::EndLeases(_)
             | Command::FailDeniedChecks(..)
+            | Command::GrantWithSecret(..)
             | Command::SetRoleIf(..)
             | Command::RecordUse(_)
             | Command::SetQuota(..)
@@ -328,6 +329,7 @@ fn required_level(command: &Command) -> u8 {
         | Command::DropGuard { .. }
         | Command::EndLeases(_)
         | Command::FailDeniedChecks(..)
+        | Command::GrantWithSecret(..)
         | Command::RecordUse(_)
         | Command::SetRoleIf(..)
         | Command::SetProbers { .. }

@@ -3,7 +3,9 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use quorate_client::{Error, LeaseState, Lifetime, Reason, RegisterOptions, Write};
-use quorate_model::{CheckOutput, InstanceKey, InstanceSpec, LeaseId, Liveness, ResolvedInstance, Takeover, Verdict};
+use quorate_model::{
+    Availability, CheckOutput, InstanceKey, InstanceSpec, LeaseId, Liveness, ResolvedInstance, Takeover, Verdict,
+};
 
 use super::{Record, Registrar, Role};
 use crate::service::Service;
@@ -29,14 +31,12 @@ impl Registrar {
             self.client.renew(vec![id]).await?;
             ids.insert(number, id);
             (self.homes).extend(state.instances.iter().map(|key| (key.clone(), number)));
-            records.extend(state.instances.into_iter().map(|key| (key, Record::adopted(id, false))));
+            records.extend(state.instances.into_iter().map(|key| (key, Record::adopted(id))));
             if self.role == Role::Wrapper {
                 break;
             }
         }
         *self.leases.by_number() = ids;
-        self.leases.inherited().clear();
-        self.candidates.test_again();
         self.leases.set_lost(false);
         self.records = records;
         self.refusals.clear();
@@ -49,11 +49,6 @@ impl Registrar {
         let (ids, mut held) = (self.leases.ids(), BTreeMap::new());
         for id in ids {
             match self.lease_state(id).await {
-                Ok(state) if state.instances.is_empty() && self.leases.is_inherited(id) => {
-                    self.leases.inherited().remove(&id);
-                    // After a failure, it expires.
-                    _ = self.client.revoke_lease(id).await;
-                }
                 Ok(state) => held.extend(state.instances.into_iter().map(|key| (key, id))),
                 // The lease has ended, or is hidden because the token has lost the rule for one of its instances.
                 Err(error)
@@ -67,8 +62,7 @@ impl Registrar {
         }
         self.records.retain(|key, _| held.contains_key(key));
         for (key, id) in held {
-            let record = Record::adopted(id, self.leases.is_inherited(id));
-            self.records.entry(key).or_insert(record);
+            self.records.entry(key).or_insert_with(|| Record::adopted(id));
         }
         Ok(())
     }
@@ -85,8 +79,7 @@ impl Registrar {
             return Ok(None);
         }
         let instance = self.instance(key).await?;
-        let is_moving = self.sends_initial_results && self.records.get(key).is_some_and(|it| it.inherited.is_some());
-        Ok(instance.filter(|it| it.liveness() == Liveness::Live && (is_moving || !self.is_own(it))))
+        Ok(instance.filter(|it| it.liveness() == Liveness::Live && !self.is_own(it)))
     }
 
     /// If the last lease of an instance is out of use, registers the instance with that incarnation and a TTL of its own.
@@ -146,18 +139,23 @@ impl Registrar {
         }
     }
 
-    pub(super) async fn lease_state(&self, id: LeaseId) -> Result<LeaseState, Error> {
+    async fn lease_state(&self, id: LeaseId) -> Result<LeaseState, Error> {
         Ok(self.client.get_lease(id).await?.value)
     }
 
     /// A renewal returns the instances of a lapsed lease with their last results. After a reboot these are wrong, so
     /// they are replaced first.
-    pub(super) async fn replace_outdated_results(&self, keys: &[InstanceKey]) -> Result<(), Error> {
+    async fn replace_outdated_results(&self, keys: &[InstanceKey]) -> Result<(), Error> {
         let mut writes = Vec::new();
         for key in keys {
             let (name, id) = (&key.service, &key.id);
             let Some(service) = self.catalog.services.get(key) else {
-                writes.push((key.clone(), Write::deregister(name.clone(), id.clone(), None)));
+                // Its file may be invalid, and a deregistration would end its drain.
+                let keeps_drain = !self.defined.unread_files.is_empty()
+                    && (self.instance(key).await?).is_some_and(|it| it.availability() != Availability::Enabled);
+                if !keeps_drain {
+                    writes.push((key.clone(), Write::deregister(name.clone(), id.clone(), None)));
+                }
                 continue;
             };
             for check in service.active_checks() {

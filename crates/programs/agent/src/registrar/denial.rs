@@ -4,17 +4,13 @@
 use std::time::Duration;
 
 use quorate_client::Error;
-use quorate_model::limits;
 use tokio::time::{Instant, timeout};
 
-use super::{PASS_INTERVAL, Refusal, Registrar, Role, leases::SKIPPED_MAX};
+use super::{PASS_INTERVAL, Refusal, Registrar, Role};
 use crate::wrapper::STOP_WRITE_TIMEOUT;
 
 /// Reports continue for this many TTLs after a denial: a definition may be deleted before its lease lapses.
 const REPORTED_TTLS: u32 = 3;
-
-/// The unknown lease numbers in the reports of one pass. Few, because a whole fleet may share the refused token.
-const UNKNOWN_PER_PASS: usize = 4;
 
 /// The longest delay of a stop by the test of the token. A restart has to end before the leases lapse.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(1);
@@ -38,21 +34,17 @@ impl Registrar {
                 return;
             }
         }
-        let (known, unknown) = self.lease_counts();
-        let further = (known + self.denial_cursor..known + unknown).take(UNKNOWN_PER_PASS);
-        for number in (0..known).chain(further) {
+        for number in 0..self.secret_count() {
             if self.client.report_denial(self.leases.secret(number)).await.is_err() {
                 return;
             }
         }
-        self.denial_cursor = (self.denial_cursor + UNKNOWN_PER_PASS) % SKIPPED_MAX;
     }
 
     /// Reports the stop of this process, so that no guard keeps the instances that it could not deregister.
     pub(crate) async fn abandon(&self) {
-        let (known, unknown) = self.lease_counts();
         let reports = async {
-            for number in 0..known + unknown {
+            for number in 0..self.secret_count() {
                 if self.client.abandon_leases(self.leases.secret(number)).await.is_err() {
                     return;
                 }
@@ -63,7 +55,8 @@ impl Registrar {
 
     /// The same for only the leases that the token may not use. It may have been refused since the last pass.
     pub(crate) async fn abandon_denied(&self) {
-        let confirm = |limit: Duration| timeout(limit, Box::pin(self.leases.confirm()));
+        // Without the secret: a successor may have stored its own.
+        let confirm = |limit: Duration| timeout(limit, Box::pin(self.leases.confirm(None)));
         let is_denied = self.has_recent_denial() || matches!(confirm(CONFIRM_TIMEOUT).await, Ok(Ok(false)));
         if is_denied {
             self.abandon().await;
@@ -76,12 +69,12 @@ impl Registrar {
         Instant::now() < self.denial_reports.end || self.refusals.values().any(Refusal::is_denial)
     }
 
-    /// How many lease numbers this process may have used, and how many further ones a denial may hide from it.
-    fn lease_counts(&self) -> (usize, usize) {
-        let needed = self.catalog.services.len() / limits::INSTANCES_PER_LEASE_MAX + 1;
+    /// An agent has one secret, and a wrapper one for each lease number that it may have used.
+    fn secret_count(&self) -> usize {
+        if self.role == Role::Agent {
+            return 1;
+        }
         let last = self.leases.by_number().keys().next_back().copied();
-        let highest = self.homes.values().copied().chain(last).fold(needed, usize::max);
-        let has_unknown = self.role == Role::Agent && self.has_recent_denial();
-        (highest + 1, if has_unknown { SKIPPED_MAX } else { 0 })
+        self.homes.values().copied().chain(last).fold(1, usize::max) + 1
     }
 }

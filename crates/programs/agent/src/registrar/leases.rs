@@ -1,7 +1,8 @@
 //! The leases of a registrar, and their renewal.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeMap,
+    fmt,
     sync::{
         Arc, Mutex, MutexGuard, PoisonError,
         atomic::{AtomicBool, Ordering},
@@ -9,29 +10,40 @@ use std::{
     time::Duration,
 };
 
-use quorate_client::{Client, Error, LeaseGranted, LeaseOptions, LeaseSecret, Reason};
+use quorate_client::{Client, Error, LeaseOptions, LeaseSecret, Reason};
 use quorate_model::{ClusterId, Epoch, Incarnation, LeaseId, LeaseTtl, Owner, Renewal};
 use tokio::{
     sync::Notify,
-    time::{Instant, timeout, timeout_at},
+    time::{Instant, sleep_until, timeout},
 };
+use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 /// The interval between attempts after a failed renewal.
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The most consecutive leases that are skipped: four times those of the largest agent.
-pub(super) const SKIPPED_MAX: usize = 64;
+const SKIPPED_MAX: usize = 64;
 
-/// Numbered leases. The same options and seed lead to the same leases, also in another process.
+/// The sources of the incarnations of leases, and of the proof for a denial.
+pub(crate) struct Seeds {
+    /// Outlasts the process. Without it, each incarnation is the hash of a secret.
+    pub(crate) identity: Option<String>,
+    pub(crate) secret: String,
+}
+
+/// Hides the secret.
+impl fmt::Debug for Seeds {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Seeds").finish_non_exhaustive()
+    }
+}
+
+/// Numbered leases. The same options and identity lead to the same leases, also in another process.
 #[derive(Debug)]
 pub(super) struct Leases {
     client: Client,
     options: LeaseOptions,
-    seed: String,
-    /// The leases of a predecessor that still hold instances.
-    inherited: Mutex<BTreeMap<LeaseId, (Incarnation, LeaseTtl)>>,
-    /// Ends the pause between renewals: an inherited lease may have a shorter TTL.
-    renew_now: Notify,
+    seeds: Seeds,
     ids: Mutex<BTreeMap<usize, LeaseId>>,
     /// Set when a lease has ended or is denied, the host has moved, or the cluster was restored from a snapshot.
     is_lost: AtomicBool,
@@ -42,13 +54,11 @@ pub(super) struct Leases {
 
 impl Leases {
     /// Notifies `changed` when the leases are lost.
-    pub(super) fn new(client: Client, options: LeaseOptions, seed: String, changed: Arc<Notify>) -> Self {
+    pub(super) fn new(client: Client, options: LeaseOptions, seeds: Seeds, changed: Arc<Notify>) -> Self {
         Self {
             client,
             options,
-            seed,
-            inherited: Mutex::default(),
-            renew_now: Notify::new(),
+            seeds,
             ids: Mutex::default(),
             is_lost: AtomicBool::new(true),
             changed,
@@ -60,9 +70,7 @@ impl Leases {
     }
 
     pub(super) fn ids(&self) -> Vec<LeaseId> {
-        let mut ids: BTreeSet<LeaseId> = self.by_number().values().copied().collect();
-        ids.extend(self.inherited().keys().copied());
-        ids.into_iter().collect()
+        self.by_number().values().copied().collect()
     }
 
     pub(super) fn by_number(&self) -> MutexGuard<'_, BTreeMap<usize, LeaseId>> {
@@ -77,42 +85,38 @@ impl Leases {
         self.is_lost.store(is_lost, Ordering::Relaxed);
     }
 
-    pub(super) fn inherited(&self) -> MutexGuard<'_, BTreeMap<LeaseId, (Incarnation, LeaseTtl)>> {
-        self.inherited.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    pub(super) fn is_inherited(&self, id: LeaseId) -> bool {
-        self.inherited().contains_key(&id)
-    }
-
-    pub(super) fn inherit(&self, id: LeaseId, incarnation: Incarnation, ttl: LeaseTtl) {
-        self.inherited().insert(id, (incarnation, ttl));
-        self.renew_now.notify_one();
-    }
-
-    /// Independent of the TTL, so that a denied process can report the leases of a predecessor with another one.
+    /// The secret with this number. All leases with an identity have the first one.
     pub(super) fn secret(&self, number: usize) -> LeaseSecret {
-        LeaseSecret::new(self.owner().cloned(), format!("{number} {}", self.seed).as_bytes())
+        let owner = self.owner().map_or("", Owner::as_str);
+        let seed = format!("{number} {owner} {}", self.seeds.secret);
+        LeaseSecret::new(self.owner().cloned(), seed.as_bytes())
     }
 
+    /// The secret whose hash the cluster stores with each lease.
+    pub(super) fn shared_secret(&self) -> Option<LeaseSecret> {
+        self.seeds.identity.is_some().then(|| self.secret(0))
+    }
+
+    /// Must stay the same in all versions for an identity, so that an upgraded agent gets its leases.
     pub(super) fn incarnation(&self, number: usize) -> Incarnation {
-        self.secret(number).incarnation()
-    }
-
-    fn renewal_interval(&self) -> Duration {
-        let inherited = self.inherited();
-        let ttls = inherited.values().map(|(_, ttl)| Duration::from(*ttl));
-        ttls.fold(Duration::from(self.ttl()), Duration::min) / 3
+        let Some(identity) = &self.seeds.identity else {
+            return self.secret(number).incarnation();
+        };
+        let hash = xxh3_64_with_seed(identity.as_bytes(), number as u64);
+        Incarnation::try_from(hash.max(1)).expect("it is not zero")
     }
 
     pub(super) fn ttl(&self) -> LeaseTtl {
         self.options.ttl
     }
 
-    /// Returns the lease with this incarnation, and creates it if necessary. It is renewed once it is among the `ids`.
-    pub(super) async fn grant(&self, incarnation: Incarnation) -> Result<LeaseGranted, Error> {
-        let granted = self.client.grant_lease_as(self.options.clone(), incarnation).await?;
-        Ok(granted.value)
+    /// Returns the lease with this number, and creates it if necessary. It is renewed once it is among the `ids`.
+    async fn grant(&self, number: usize, secret: Option<&LeaseSecret>) -> Result<LeaseId, Error> {
+        let granted = self
+            .client
+            .grant_lease_with_secret(self.options.clone(), self.incarnation(number), secret)
+            .await?;
+        Ok(granted.value.lease)
     }
 
     /// Returns the first lease from this number on that the token may use. The others hold an instance whose results
@@ -120,13 +124,11 @@ impl Leases {
     pub(super) async fn grant_from(&self, first: usize) -> Result<(usize, LeaseId), Error> {
         let mut number = first;
         loop {
-            match self.grant(self.incarnation(number)).await {
-                // The lease of a predecessor keeps its TTL.
-                Ok(granted) if granted.ttl != self.ttl() => {}
+            match self.grant(number, self.shared_secret().as_ref()).await {
                 Err(error)
                     if matches!(error.reason(), Some(Reason::PermissionDenied | Reason::InvalidArgument))
                         && number < first + SKIPPED_MAX => {}
-                granted => return granted.map(|it| (number, it.lease)),
+                granted => return granted.map(|id| (number, id)),
             }
             if number == first {
                 // Fails if the token may not have any lease.
@@ -138,19 +140,13 @@ impl Leases {
     }
 
     /// Sets the leases lost if the token may not use one of them any more. Renewals succeed even then.
-    /// Returns whether it may use all.
-    pub(super) async fn confirm(&self) -> Result<bool, Error> {
-        let numbered = self.by_number().clone().into_iter();
-        let mut leases: Vec<_> = numbered.map(|(number, id)| (id, self.incarnation(number))).collect();
-        leases.extend(
-            self.inherited()
-                .iter()
-                .map(|(id, (incarnation, _))| (*id, *incarnation)),
-        );
+    /// Returns whether it may use all. The hash of `secret` replaces the stored one.
+    pub(super) async fn confirm(&self, secret: Option<LeaseSecret>) -> Result<bool, Error> {
+        let ids = self.by_number().clone();
         let mut are_usable = true;
-        for (id, incarnation) in leases {
-            match self.grant(incarnation).await {
-                Ok(granted) if granted.lease == id => {}
+        for (number, id) in ids {
+            match self.grant(number, secret.as_ref()).await {
+                Ok(granted) if granted == id => {}
                 Ok(_) | Err(Error::AccessDenied { .. }) => {
                     self.set_lost(true);
                     are_usable = false;
@@ -163,9 +159,10 @@ impl Leases {
 
     /// Renews the leases after each third of their TTL, independently of writes that may be slow.
     pub(super) async fn renew_without_end(self: Arc<Self>) {
+        let interval = Duration::from(self.options.ttl) / 3;
         let mut history: Option<(ClusterId, Epoch)> = None;
         loop {
-            let (started, ids, interval) = (Instant::now(), self.ids(), self.renewal_interval());
+            let (started, ids) = (Instant::now(), self.ids());
             let mut pause = RETRY_INTERVAL;
             // Lost leases get no results, so their instances must lapse unless they are adopted again.
             if !ids.is_empty()
@@ -180,7 +177,7 @@ impl Leases {
                 }
                 pause = interval;
             }
-            _ = timeout_at(started + pause, self.renew_now.notified()).await;
+            sleep_until(started + pause).await;
         }
     }
 }

@@ -105,6 +105,7 @@ fn grant_needs_an_incarnation_and_valid_times() {
         incarnation,
         ttl_ms,
         remove_after_ms,
+        secret_hash: 0,
     };
     let defaults = GrantLease::try_from(message(1, 0, 0)).unwrap();
     assert_eq!(defaults.ttl, LeaseTtl::default());

@@ -5,7 +5,7 @@ mod keep_alive;
 use std::sync::Arc;
 
 use quorate_gateway::ClientConnection;
-use quorate_model::{InstanceKey, Lease, LeaseId, LeaseKind, LeaseTtl, Owner, Renewal};
+use quorate_model::{Incarnation, InstanceKey, Lease, LeaseId, LeaseKind, LeaseTtl, Owner, Renewal};
 use quorate_proto::{
     registry::{self as pb, leases_server},
     request::{GetLease, GrantLease, LeaseSecret, ListLeases, Renew, RevokeLease},
@@ -41,12 +41,17 @@ impl leases_server::Leases for LeasesService {
         request: Request<pb::GrantLeaseRequest>,
     ) -> Result<Response<pb::GrantLeaseResponse>, Status> {
         let (registry, message, time_left) = accept(request);
+        let secret_hash = Incarnation::try_from(message.secret_hash).ok();
         let GrantLease {
             owner,
             incarnation,
             ttl,
             remove_after,
         } = message.try_into()?;
+        if let Some(hash) = secret_hash {
+            let call = registry.grant_lease_with_secret((owner, incarnation), (ttl, remove_after), hash, time_left);
+            return Ok(granted(Box::pin(call).await.map_err(status)?));
+        }
         let call = registry.grant_lease(owner, incarnation, ttl, remove_after, time_left);
         Ok(granted(call.await.map_err(status)?))
     }

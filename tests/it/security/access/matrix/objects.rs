@@ -26,6 +26,7 @@ pub(super) async fn prepare(api: &Api) -> Objects {
             incarnation: 1,
             ttl_ms: 86_400_000,
             remove_after_ms: 0,
+            secret_hash: 0,
         };
         let granted: reg::GrantLeaseResponse = api.ask("registry.v1.Leases/GrantLease", &request).await.unwrap();
         granted.lease_id

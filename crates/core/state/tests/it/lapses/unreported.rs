@@ -1,9 +1,10 @@
 //! The checks of a holder that is denied.
 
 use quorate_model::{
-    Check, CheckOutput, Checks, FeatureLevel, Health, LeaseId, LeaseTtl, Lifetime, Probe, Revision, SpecParts, Verdict,
+    Check, CheckOutput, Checks, FeatureLevel, Health, LeaseId, LeaseTtl, Lifetime, Probe, RemoveAfter, Revision,
+    SpecParts, Verdict,
 };
-use quorate_state::{AtomicBatch, Command, Mutation, Operation, Takeover};
+use quorate_state::{AtomicBatch, Command, LeaseGrant, Mutation, Operation, Takeover};
 
 use crate::samples::{
     Node, bearer, create_token, grant, key, lapse, parts, raise_guard, revive, revoke_token, set_enforcement, set_role,
@@ -208,4 +209,59 @@ fn batch_revives_a_denied_lease_only_if_its_token_may_use_it() {
     assert_eq!(health(&node), Health::Critical);
     node.apply_from(bearer(1), &batch);
     assert_eq!(health(&node), Health::Warning);
+}
+
+fn grant_with_secret(incarnation: u64, hash: u64) -> Command {
+    let terms = LeaseGrant {
+        owner: None,
+        incarnation: incarnation.try_into().expect("valid"),
+        ttl: LeaseTtl::default(),
+        remove_after: RemoveAfter::default_for(LeaseTtl::default()),
+        granted_at_ms: 0,
+    };
+    let command = Command::GrantWithSecret(terms, hash.try_into().expect("valid"));
+    Command::decode(&command.encode().expect("valid")).expect("valid")
+}
+
+#[test]
+fn stored_hash_is_replaced_only_by_a_token_that_may_use_the_lease() {
+    let (mut node, lease) = warning(FeatureLevel::TOKEN_SHARES);
+    node.apply(&set_role("other", &["register default/other"]));
+    node.apply(&create_token(2, &["other"], 0));
+    let_lapse(&mut node, lease);
+    for (token, hash, expected) in [(1, 7, [1, 0]), (2, 8, [1, 0]), (1, 8, [0, 1])] {
+        node.apply_from(bearer(token), &grant_with_secret(1, hash));
+        assert_eq!([7, 8].map(|it| to_deny(&node, it).len()), expected);
+        assert_eq!(snapshot_round_trip(&node.state), node.state);
+    }
+    node.apply_from(bearer(1), &grant("", 1));
+    assert_eq!(to_deny(&node, 8).len(), 1);
+    for command in [
+        abandon(lease),
+        Command::RevokeLease {
+            id: LeaseId::new(lease),
+        },
+    ] {
+        node.apply(&command);
+        assert_eq!(snapshot_round_trip(&node.state), node.state);
+    }
+}
+
+#[test]
+fn only_leases_with_the_same_hash_count_towards_the_limit_of_a_secret() {
+    let (mut node, lease) = warning(FeatureLevel::TOKEN_SHARES);
+    node.apply_from(bearer(1), &grant_with_secret(1, 7));
+    let_lapse(&mut node, lease);
+    for (hash, expected) in [(8, 1), (7, 0)] {
+        for number in 0..128 {
+            node.apply_from(bearer(1), &grant_with_secret(100 + number, hash));
+        }
+        assert_eq!(to_deny(&node, 7).len(), expected);
+    }
+}
+
+#[test]
+fn stored_hash_needs_level_4() {
+    let (mut node, _) = warning(FeatureLevel::SENDERS);
+    node.apply_unchanged(&grant_with_secret(1, 7));
 }
