@@ -19,8 +19,8 @@ use std::{
 
 use quorate_consensus::Consensus;
 use quorate_model::{
-    Clock, ClusterAction, Epoch, Permission, ResetReason, ResumePoint, Revision, ServicePattern, SessionId, SubscriptionId, VisibleTarget,
-    WatchScope, WatchTarget,
+    Clock, ClusterAction, Epoch, Permission, ResetReason, ResumePoint, Revision, ServicePattern, SessionId,
+    SubscriptionId, VisibleTarget, WatchScope, WatchTarget,
 };
 use quorate_watch::{
     AckBeyondSent, Batch, Delivery, Hub, Mirror, MirrorSubscription, SessionUpdate, SnapshotRequest, StateSnapshot,
@@ -29,7 +29,10 @@ use quorate_watch::{
 use ring::digest::{SHA256, digest};
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at};
 
-use crate::{CallerKey, CallerRegistry, Error, Share, Watching, access::Grants, catalog::selection::watched_instances, read::Reader};
+use crate::{
+    CallerKey, CallerRegistry, Error, Share, Watching, access::Grants, catalog::selection::watched_instances,
+    read::Reader,
+};
 use access::WatchAccess;
 use catch_up::{CatchUp, FreshnessMark};
 use loads::LoadSubscriptions;

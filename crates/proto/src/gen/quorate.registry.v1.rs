@@ -2998,6 +2998,10 @@ pub struct GrantLeaseRequest {
     /// Milliseconds from the lapse of the lease to its removal: 1,000 to 172,800,000; 0 means twice the TTL.
     #[prost(uint64, tag = "4")]
     pub remove_after_ms: u64,
+    /// The hash of a secret for `ReportDenial`, for a holder whose incarnation is not that hash. It replaces the stored one,
+    /// and is never returned; 0 changes nothing. Ignored below feature level 4, and for unguarded leases.
+    #[prost(uint64, tag = "5")]
+    pub secret_hash: u64,
 }
 /// See `Leases.GrantLease`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3247,8 +3251,9 @@ pub struct ReportDenialRequest {
     /// The owner of the lease.
     #[prost(string, tag = "1")]
     pub owner: ::prost::alloc::string::String,
-    /// An unpredictable text of 32 bytes. The incarnation of the lease must be the first 53 bits of the SHA-256 hash of this
-    /// text followed by the owner, or 1 if they are all zero.
+    /// An unpredictable text of 32 bytes. The `incarnation` or the `secret_hash` of the lease must be the first 53 bits of
+    /// the SHA-256 hash of this text followed by the owner, or 1 if they are all zero. A report covers the newest 128 leases
+    /// with one `secret_hash`.
     #[prost(string, tag = "2")]
     pub secret: ::prost::alloc::string::String,
     /// The holder stops, and cannot repeat the report. It then also applies to a live lease, from its lapse on, and no guard

@@ -130,9 +130,9 @@ impl Mirror {
             || match (&self.readable, &other.readable) {
                 (ReadableServices::All, _) => true,
                 (ReadableServices::Matching(_), ReadableServices::All) => false,
-                (ReadableServices::Matching(own), ReadableServices::Matching(others)) => {
-                    others.iter().all(|it| own.binary_search(it).is_ok() || self.readable.includes(it))
-                }
+                (ReadableServices::Matching(own), ReadableServices::Matching(others)) => others
+                    .iter()
+                    .all(|it| own.binary_search(it).is_ok() || self.readable.includes(it)),
             }
     }
 }
@@ -151,7 +151,10 @@ impl MirrorSubscription {
                 let own = copies.missing.clients.iter().filter(|(key, _)| key.0 == member);
                 // A mirror needs its new record before it can replace the restored one.
                 let own = own.filter(|(_, it)| it.watcher.address != RESTORED_ADDRESS);
-                check_limit(own.filter_map(|(_, it)| Some(it.mirror.as_ref()?.usage())), mirror.token)?;
+                check_limit(
+                    own.filter_map(|(_, it)| Some(it.mirror.as_ref()?.usage())),
+                    mirror.token,
+                )?;
             }
             let mut client = RosterClient::unknown(&session.watcher().address);
             client.watcher.client.clone_from(&session.watcher().client);
@@ -204,7 +207,9 @@ pub(super) fn restored_record(member: MemberId, recorded: &RecordedMirror) -> Ro
 }
 
 fn check_limit(usage: impl Iterator<Item = (Option<TokenId>, usize)>, token: Option<TokenId>) -> Result<(), usize> {
-    let (all, own) = usage.fold((0, 0), |(all, own), (it, count)| (all + count, own + count * usize::from(it == token)));
+    let (all, own) = usage.fold((0, 0), |(all, own), (it, count)| {
+        (all + count, own + count * usize::from(it == token))
+    });
     let limit = if all < SHARED_MAX {
         PER_TOKEN_MAX
     } else {
@@ -275,7 +280,10 @@ impl RosterCopies {
         // Only the latest subscription examines the records of an id: comparing all pairs could block writes for minutes.
         for own in self.subscribed.values().rev().filter(|it| it.has_acknowledged) {
             let ids = own.former.into_iter().chain([own.mirror.id]);
-            for (watcher, mirror) in ids.filter_map(|id| records.remove(&(id, &own.mirror.namespace))).flatten() {
+            for (watcher, mirror) in ids
+                .filter_map(|id| records.remove(&(id, &own.mirror.namespace)))
+                .flatten()
+            {
                 if own.record.is_none_or(|key| key.1 != watcher.session) && own.mirror.may_replace(mirror) {
                     replaced.extend(watcher.session);
                 }
