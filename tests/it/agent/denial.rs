@@ -380,3 +380,17 @@ async fn only_the_stored_secret_proves_a_denial_and_not_the_machine_id_or_incarn
     client.abandon_leases(secret(&stored)).await.unwrap();
     guarded.wait_for_denial().await;
 }
+
+#[tokio::test]
+#[ignore = "long: agent"]
+async fn guard_keeps_no_service_that_was_deleted_during_a_restart_with_another_ttl() {
+    let guarded = Guarded::start().await;
+    guarded.issue("wide", 0).await;
+    let running = guarded.agent("first");
+    guarded.wait_for_returned(&[Liveness::Live]).await;
+    stop(running).await;
+    guarded.wait_for_returned(&[Liveness::Suspect]).await;
+    fs::remove_file(guarded.cluster.files().join("services/web.toml")).unwrap();
+    let _restarted = guarded.agent_with_ttl("second", "1h");
+    guarded.wait_for_returned(&[]).await;
+}

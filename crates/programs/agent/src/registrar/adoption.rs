@@ -36,6 +36,12 @@ impl Registrar {
                 break;
             }
         }
+        if self.role == Role::Agent && records.is_empty() && self.leases.ids().is_empty() {
+            // A predecessor with another TTL has other leases, on which a guard would keep its deleted services.
+            self.abandon().await;
+            // The grant withdraws the report for the new lease.
+            Box::pin(self.leases.grant_from(0)).await?;
+        }
         *self.leases.by_number() = ids;
         self.leases.set_lost(false);
         self.records = records;
