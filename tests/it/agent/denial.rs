@@ -345,7 +345,10 @@ async fn lapsed_instance_with_an_invalid_file_stays_disabled() {
     cluster.run_ok(&["disable", "web", "--address=192.0.2.1"]).await;
     stop(first).await;
     eventually(SETTLED_WITHIN, "the lease lapses", async || {
-        ensure(instances(&cluster).await?[0].liveness() != Liveness::Live, "it is live")
+        ensure(
+            instances(&cluster).await?[0].liveness() != Liveness::Live,
+            "it is live".to_owned(),
+        )
     })
     .await;
     write(&directory, "web.toml", "[service");
