@@ -243,7 +243,9 @@ class Chart(release.Namespace):
         jobs = self.render("quorate deploy/helm -f all.json", "Job")
         steps = [step for job in jobs for step in job["spec"]["template"]["spec"].get("initContainers", [])]
         rules = {step["name"]: step["args"][3:-2] for step in steps}
-        self.assertEqual(rules["mirror-1-role"], ["read default/*", "--no-key-rules", "--no-mirror-rules"])
+        self.assertEqual(
+            rules["mirror-1-role"], ["read default/*", "cluster-read", "--no-key-rules", "--no-mirror-rules"]
+        )
         name = "x" * 28 + "-tls"
         expected = [f"mirror {name} default/*", f"mirror {name} shop/*", "--no-key-rules"]
         self.assertEqual(rules[f"mirror-{name}-role"], expected)

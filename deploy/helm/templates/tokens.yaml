@@ -39,6 +39,7 @@ template:
 {{- $needed := list (print "key-write default/quorate-kubernetes/" .clusterName) }}
 {{- range .import }}{{ $needed = append $needed (printf "register %s/*" .) }}{{ end }}
 {{- range .export }}{{ $needed = append $needed (print "read " .) }}{{ end }}
+{{- if .export }}{{ $needed = append $needed "cluster-read" }}{{ end }}
 {{- $_ := set $rules "sync" (uniq $needed) }}
 {{- if not .only }}{{ $_ := set $options "sync" . }}{{ end }}
 {{- end }}
@@ -47,6 +48,7 @@ template:
 {{- $right := ternary (print "mirror " $name) "read" (hasKey $mirror "from") }}
 {{- $needed := list }}
 {{- range $mirror.namespaces | default (list "default") }}{{ $needed = append $needed (printf "%s %s/*" $right .) }}{{ end }}
+{{- if eq $right "read" }}{{ $needed = append $needed "cluster-read" }}{{ end }}
 {{- $_ := set $rules $user $needed }}
 {{- $_ := set $options $user (dict "enabled" true "tokenSecret" $mirror.tokenSecret) }}
 {{- end }}

@@ -218,7 +218,7 @@ class WithoutMembers(SyncTest):
         drain = f"quorate drain --id first --namespace={self.shop} --wait"
         sync.shell("kubectl scale deployment/quorate-sync --replicas=0")
         process.wait(timeout=60)
-        self.assertIn("export is stopped", sync.shell(f"{drain} db --wait-timeout=5s; test $? = 4"))
+        self.assertIn("export is stopped", sync.shell(f"{drain} db --wait-timeout=5s && exit 1; test $? = 4"))
         sync.shell(f"{drain} cache --wait-timeout=1m")
         sync.shell("kubectl scale deployment/quorate-sync --replicas=1")
         sync.shell(f"{drain} db --wait-timeout=1m")
@@ -236,7 +236,7 @@ class WithoutMembers(SyncTest):
         workloads.patch("services", "db", {"metadata": {"annotations": {"quorate.io/cluster-id": "earlier"}}})
         eventually("the problem", lambda: "--accept-cluster" in sync.pod.log.read_text())
         drain = f"quorate drain --id first --namespace={self.shop} --wait"
-        sync.shell(f"{drain} db --wait-timeout=5s; test $? = 4")
+        sync.shell(f"{drain} db --wait-timeout=5s && exit 1; test $? = 4")
         self.assertEqual(workloads.addresses("db"), ["192.0.2.1"])
         sync.shell(f"{drain} db-other --wait-timeout=1m")
         workloads.patch("services", "db", {"metadata": {"annotations": annotations}})
