@@ -72,6 +72,17 @@ async fn operations_send_no_more_bytes_than_recorded() {
     assert!(offences.is_empty(), "{}", offences.join("\n"));
 }
 
+/// The mean growth of each counter, without the largest quarter of the steps. Those include the long tests of links,
+/// which are too rare to fall into both periods alike.
+fn mean_step(counters: &[Bytes]) -> Bytes {
+    array::from_fn(|wire| {
+        let mut steps: Vec<u64> = counters.windows(2).map(|it| it[1][wire] - it[0][wire]).collect();
+        steps.sort_unstable();
+        steps.truncate(steps.len() * 3 / 4);
+        steps.iter().sum::<u64>() / steps.len() as u64
+    })
+}
+
 /// Allows a quarter more, for numbers that grow by a digit, and at least a few bytes.
 fn with_tolerance(counted: u64) -> u64 {
     counted + counted / 4 + 10
@@ -112,16 +123,20 @@ impl Wires {
         let mut runner = OperationRunner::prepare(client).await.map_err(failed)?;
         runner.repeat(operation, WARM_UP_REPETITIONS).await.map_err(failed)?;
 
-        let (began, before) = (Instant::now(), self.forwarded(leader, follower));
-        runner.repeat(operation, REPETITIONS).await.map_err(failed)?;
-        let (took, then) = (began.elapsed(), self.forwarded(leader, follower));
-        sleep(took).await;
-        let after = self.forwarded(leader, follower);
+        let (began, mut busy) = (Instant::now(), vec![self.forwarded(leader, follower)]);
+        for _ in 0..REPETITIONS {
+            runner.repeat(operation, 1).await.map_err(failed)?;
+            busy.push(self.forwarded(leader, follower));
+        }
+        let (took, mut idle) = (began.elapsed(), vec![self.forwarded(leader, follower)]);
+        for _ in 0..REPETITIONS {
+            sleep(took / REPETITIONS).await;
+            idle.push(self.forwarded(leader, follower));
+        }
 
         let now = self.cluster.leader().await.number();
         ensure(now == leader.number(), format!("member {now} leads now"))?;
-        let each = |from: Bytes, to: Bytes| array::from_fn(|wire| (to[wire] - from[wire]) / u64::from(REPETITIONS));
-        let (busy, background): (Bytes, Bytes) = (each(before, then), each(then, after));
+        let (busy, background) = (mean_step(&busy), mean_step(&idle));
         Ok((
             array::from_fn(|wire| busy[wire].saturating_sub(background[wire])),
             background,
