@@ -316,3 +316,19 @@ async fn only_the_first_client_of_a_cluster_needs_a_quorum() {
     }
     assert_eq!(connect().await.unwrap(), ports);
 }
+
+#[tokio::test]
+async fn service_is_recorded_before_a_client_gets_its_endpoints() {
+    let cluster = Cluster::start(1).await;
+    let (member, services) = (cluster.member(1), ["web", "db", "cache"]);
+    for service in services {
+        register(&HttpApi::of(member), service, 80, json!({})).await;
+    }
+    for service in services {
+        let mut ads = open(member, false, node(service, &[])).await;
+        ads.subscribe(ENDPOINTS, &[service]);
+        ads.accept().await;
+        let text = std::fs::read_to_string(member.data().join("snapshots/xds-clients")).unwrap_or_default();
+        assert!(text.contains(&format!("default/{service}")), "no {service} in {text:?}");
+    }
+}

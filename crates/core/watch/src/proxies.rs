@@ -23,7 +23,7 @@ use std::{
 };
 
 use quorate_model::{MemberId, ReadableServices, Resync, Revision, ServiceKey, SessionId, WatchScope};
-use tokio::sync::{Notify, mpsc};
+use tokio::sync::{Notify, mpsc, watch};
 
 use self::{missing::MissingKey, roster::PageRequest, roster_copies::RosterCopies};
 use crate::{AckStatus, LaggingSession, Limits, Watcher, disconnected::DisconnectedSessions, ring::EntryChanges};
@@ -59,6 +59,8 @@ pub(crate) struct Proxies {
     table: Mutex<Table>,
     /// Notified when a stream may have got a readable service.
     subscribed: Notify,
+    /// See [`ProxyPresence::set_stored`].
+    stored: watch::Sender<UsedServices>,
     /// Never locked across an await, or after the table.
     copies: Mutex<RosterCopies>,
     page_requests: OnceLock<mpsc::Sender<PageRequest>>,
@@ -164,6 +166,7 @@ impl Proxies {
                 awaited: UsedServices::NONE,
             }),
             subscribed: Notify::new(),
+            stored: watch::Sender::new(UsedServices::Unknown),
             copies: Mutex::default(),
             page_requests: OnceLock::new(),
             last_streams: OnceLock::new(),

@@ -61,6 +61,7 @@ pub(super) fn start(disk: &DiskHandle, hub: &Hub, registry: &Registry, clock: &A
     let path = directory.path().join(FILE);
     let (presence, mut ready, clock) = (ProxyPresence::of(hub), registry.readiness(), Arc::clone(clock));
     let earlier = read(&path);
+    presence.set_stored(UsedServices::NONE);
     if let Some(earlier) = &earlier {
         presence.set_awaited(earlier.services.clone());
     }
@@ -139,7 +140,12 @@ async fn record_presence(path: &Path, presence: &ProxyPresence, kept: &UsedServi
             );
         }
         (has_failed, stored) = (result.is_err(), result.ok());
-        sleep(RECORD_PAUSE).await;
+        if has_changed || has_failed {
+            presence.set_stored(stored.clone().unwrap_or(UsedServices::Unknown));
+        }
+        if !is_idle {
+            sleep(RECORD_PAUSE).await;
+        }
         tokio::select! {
             () = presence.wait_for_subscription() => {}
             () = sleep(RECORD_INTERVAL.saturating_sub(RECORD_PAUSE)), if !is_idle => {}

@@ -60,6 +60,11 @@ impl ProxyPresence {
         self.0.proxies().subscribed.notified().await;
     }
 
+    /// Sets the services that a restart would know. Streams wait for this before they send the endpoints of a service.
+    pub fn set_stored(&self, services: UsedServices) {
+        self.0.proxies().stored.send_replace(services);
+    }
+
     /// Sets the services whose clients may be waiting to reconnect. Meanwhile, their barriers do not complete.
     pub fn set_awaited(&self, services: UsedServices) {
         self.0.proxies().table().awaited = services;
@@ -87,6 +92,13 @@ impl UsedServices {
         match (self, other) {
             (Self::Listed(own), Self::Listed(others)) => Self::of(own.union(others)),
             (Self::Unknown, _) | (_, Self::Unknown) => Self::Unknown,
+        }
+    }
+
+    pub(super) fn contains(&self, key: &ServiceKey) -> bool {
+        match self {
+            Self::Unknown => true,
+            Self::Listed(keys) => keys.contains(key),
         }
     }
 

@@ -139,6 +139,21 @@ impl ProxySession {
         }
     }
 
+    /// Whether a restart would wait for the clients of a service.
+    pub fn is_stored(&self, key: &ServiceKey) -> bool {
+        self.hub.proxies().stored.borrow().contains(key)
+    }
+
+    /// Waits until [`ProxySession::is_stored`] holds for these served services.
+    pub async fn wait_until_stored(&self, keys: &[ServiceKey]) {
+        let mut stored = self.hub.proxies().stored.subscribe();
+        drop(
+            stored
+                .wait_for(|stored| keys.iter().all(|key| stored.contains(key)))
+                .await,
+        );
+    }
+
     /// Removes a service.
     pub fn unwatch(&self, key: &ServiceKey) {
         self.with(|proxy| (proxy.services.remove(key), proxy.due.remove(key)));

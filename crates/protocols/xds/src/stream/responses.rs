@@ -5,7 +5,7 @@ use std::{mem, sync::Arc, time::Duration};
 use bytes::Bytes;
 use quorate_gateway::Error;
 use quorate_registry::ReadableCatalog;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 use super::Stream;
 use crate::{
@@ -17,6 +17,9 @@ use crate::{
     response::{Response, Version},
     wildcard::LISTED_MAX,
 };
+
+/// How long endpoints wait until a restart would know their service. A hanging disk must not withhold them.
+const STORE_TIME: Duration = Duration::from_secs(1);
 
 /// The processor time for a resource, for an instance or a service that is examined, and for a byte of a response.
 const TIME_PER_RESOURCE: Duration = Duration::from_micros(3);
@@ -117,7 +120,7 @@ impl Stream {
     }
 
     async fn add_endpoints(&mut self, catalog: &ReadableCatalog, response: &mut Response) {
-        let mut unchanged = Vec::new();
+        let (mut unchanged, mut unstored) = (Vec::new(), Vec::new());
         while !response.is_full()
             && let Some(name) = self.subscriptions(Kind::Endpoints).next_due()
         {
@@ -128,6 +131,9 @@ impl Stream {
             let list = self.without_needless_spares(&name, list);
             if let Some(service) = name.service.as_ref().filter(|_| list.has_instances) {
                 self.session.record_served(service);
+                if !self.session.is_stored(service) {
+                    unstored.push(service.clone());
+                }
             }
             if let Some(lifetime) = list.lifetime {
                 self.subscriptions(Kind::Endpoints).recheck_within(&name, lifetime);
@@ -145,6 +151,9 @@ impl Stream {
                 self.spend(count, TIME_PER_INSTANCE).await;
             }
             self.spend(1, TIME_PER_RESOURCE).await;
+        }
+        if !unstored.is_empty() {
+            let _has_timed_out = Box::pin(timeout(STORE_TIME, self.session.wait_until_stored(&unstored))).await;
         }
         response.version_suffix = self.slots.version_suffix();
         self.confirm(unchanged.iter().map(AsRef::as_ref), false);
