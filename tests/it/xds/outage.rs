@@ -332,3 +332,23 @@ async fn service_is_recorded_before_a_client_gets_its_endpoints() {
         assert!(text.contains(&format!("default/{service}")), "no {service} in {text:?}");
     }
 }
+
+#[tokio::test]
+#[ignore = "long: xds"]
+async fn member_that_cannot_record_a_service_sends_its_client_to_another_member() {
+    let cluster = Cluster::start(1).await;
+    let member = cluster.member(1);
+    register(&HttpApi::of(member), "web", 80, json!({})).await;
+    let connect = async || {
+        let mut ads = open(member, false, node("edge", &[])).await;
+        ads.subscribe(ENDPOINTS, &["web"]);
+        ads.try_next().await.map(|update| update.ports())
+    };
+    let record = member.data().join("snapshots/xds-clients");
+    std::fs::create_dir(&record).unwrap();
+    let refusal = connect().await.unwrap_err();
+    assert_eq!(refusal.code(), Code::Unavailable);
+    assert!(refusal.message().contains("cannot write to its data directory"), "{refusal}");
+    std::fs::remove_dir(&record).unwrap();
+    connect().await.unwrap();
+}

@@ -199,9 +199,7 @@ impl Stream {
             let recheck = OptionFuture::from(recheck_at.map(|at| Box::pin(sleep_until(at))));
             tokio::select! {
                 biased;
-                () = self.stopping.cancelled() => {
-                    return Err(Error::new(Reason::Stopping, "this member is shutting down: use another member"));
-                }
+                () = self.stopping.cancelled() => return Err(shutting_down()),
                 // Boxed, so that idle streams do not have the memory of this future.
                 _ = self.checks.tick() => Box::pin(self.check()).await?,
                 () = self.session.wait_for_changes() => {}
@@ -291,4 +289,8 @@ impl Stream {
     fn subscriptions(&mut self, kind: Kind) -> &mut Subscriptions {
         &mut self.types[kind as usize].subscriptions
     }
+}
+
+fn shutting_down() -> Error {
+    Error::new(Reason::Stopping, "this member is shutting down: use another member")
 }

@@ -117,31 +117,36 @@ async fn record_presence(path: &Path, presence: &ProxyPresence, kept: &UsedServi
             (previous, current, began) = (current, kept.clone(), Instant::now());
         }
         current = current.union(&presence.services());
-        let (file, services, seen_at_ms) = (
-            path.to_owned(),
-            presence.with_empty_services(current.union(&previous)),
-            now_ms(),
-        );
-        let (is_idle, has_changed) = (services == UsedServices::NONE, stored.as_ref() != Some(&services));
+        let mut services = presence.with_empty_services(current.union(&previous));
+        let has_changed = stored.as_ref() != Some(&services);
+        if has_changed {
+            presence.retain_stored(&services);
+            current = current.union(&presence.services());
+            services = services.union(&current);
+        }
+        let (file, seen_at_ms, is_idle) = (path.to_owned(), now_ms(), services == UsedServices::NONE);
         let result = spawn_blocking(move || {
             let result = if is_idle {
                 remove(&file)
             } else {
                 write(&file, seen_at_ms, has_changed.then_some(&services))
             };
-            result.map(|()| services)
+            match result {
+                Ok(()) => Ok(services),
+                Err(_) => write_empty(&file).map(|()| UsedServices::Unknown),
+            }
         });
         let result = result.await.unwrap_or_else(|error| Err(error.into()));
         if let Some(error) = result.as_ref().err().filter(|_| !has_failed) {
             tracing::warn!(
                 %error,
                 path = %path.display(),
-                "cannot record whether this member has xDS clients: after a restart, --wait may not wait for them"
+                "cannot record the services of xDS clients: clients of further services need another member"
             );
         }
         (has_failed, stored) = (result.is_err(), result.ok());
-        if has_changed || has_failed {
-            presence.set_stored(stored.clone().unwrap_or(UsedServices::Unknown));
+        if let Some(stored) = stored.as_ref().filter(|_| has_changed) {
+            presence.set_stored(stored.clone());
         }
         if !is_idle {
             sleep(RECORD_PAUSE).await;
@@ -188,10 +193,17 @@ fn write(path: &Path, now_ms: u64, services: Option<&UsedServices>) -> io::Resul
         }
         file.sync_data()?;
     }
-    match path.parent() {
-        Some(directory) if is_new => File::open(directory)?.sync_all(),
-        Some(_) | None => Ok(()),
-    }
+    if is_new { sync_directory(path) } else { Ok(()) }
+}
+
+/// An empty file counts for all services, and needs no space on a full disk.
+fn write_empty(path: &Path) -> io::Result<()> {
+    File::create(path)?.sync_all()?;
+    sync_directory(path)
+}
+
+fn sync_directory(file: &Path) -> io::Result<()> {
+    file.parent().map_or(Ok(()), |directory| File::open(directory)?.sync_all())
 }
 
 fn remove(path: &Path) -> io::Result<()> {
@@ -218,7 +230,7 @@ mod tests {
     fn damaged_file_counts_as_the_longest_outage_and_a_missing_one_as_none() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("file");
-        fs::write(&path, "").unwrap();
+        write_empty(&path).unwrap();
         let record = |seen_at_ms, services| Some(Record { seen_at_ms, services });
         assert_eq!(read(&path), record(0, UsedServices::Unknown));
         let key = |name: &str| ServiceKey {

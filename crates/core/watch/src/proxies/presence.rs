@@ -65,6 +65,15 @@ impl ProxyPresence {
         self.0.proxies().stored.send_replace(services);
     }
 
+    /// Call it before the stored services are replaced by these. A stream may rely on any other service until now, so
+    /// [`Self::services`] has to be read again afterwards.
+    pub fn retain_stored(&self, services: &UsedServices) {
+        self.0.proxies().stored.send_modify(|stored| match stored {
+            UsedServices::Listed(keys) => keys.retain(|key| services.contains(key)),
+            UsedServices::Unknown => stored.clone_from(services),
+        });
+    }
+
     /// Sets the services whose clients may be waiting to reconnect. Meanwhile, their barriers do not complete.
     pub fn set_awaited(&self, services: UsedServices) {
         self.0.proxies().table().awaited = services;

@@ -140,3 +140,15 @@ fn barrier_after_a_restart_waits_only_for_the_services_that_clients_could_read()
     session.set_readable(&ReadableServices::All, Revision::ZERO);
     assert!(is_awaited());
 }
+
+#[test]
+fn service_that_is_leaving_the_file_no_longer_counts_as_stored() {
+    let hub = TestHub::new();
+    let (session, presence) = (hub.open("*/*"), ProxyPresence::of(&hub.hub));
+    let mut stored = Vec::new();
+    for next in [["web", "db"], ["db", "cache"]] {
+        presence.retain_stored(&UsedServices::Listed(next.map(service).into()));
+        stored.push(["web", "db", "cache"].map(|name| session.is_stored(&service(name))));
+    }
+    assert_eq!(stored, [[true, true, false], [false, true, false]]);
+}

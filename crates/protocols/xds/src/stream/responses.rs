@@ -4,10 +4,11 @@ use std::{mem, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use quorate_gateway::Error;
+use quorate_model::ServiceKey;
 use quorate_registry::ReadableCatalog;
 use tokio::time::{Instant, timeout};
 
-use super::Stream;
+use super::{Reason, Stream, shutting_down};
 use crate::{
     endpoints::EndpointList,
     localities::{Localities, Program},
@@ -18,8 +19,8 @@ use crate::{
     wildcard::LISTED_MAX,
 };
 
-/// How long endpoints wait until a restart would know their service. A hanging disk must not withhold them.
-const STORE_TIME: Duration = Duration::from_secs(1);
+/// How long endpoints wait until a restart would know their service. Clients give up on a resource after 15 s.
+const STORE_TIME: Duration = Duration::from_secs(10);
 
 /// The processor time for a resource, for an instance or a service that is examined, and for a byte of a response.
 const TIME_PER_RESOURCE: Duration = Duration::from_micros(3);
@@ -84,7 +85,7 @@ impl Stream {
                 self.add_constant(kind, &catalog, resources::cluster, &mut response)
                     .await;
             }
-            Kind::Endpoints => self.add_endpoints(&catalog, &mut response).await,
+            Kind::Endpoints => self.add_endpoints(&catalog, &mut response).await?,
             Kind::Listeners => {
                 self.add_constant(kind, &catalog, resources::listener, &mut response)
                     .await;
@@ -119,7 +120,7 @@ impl Stream {
         Ok(())
     }
 
-    async fn add_endpoints(&mut self, catalog: &ReadableCatalog, response: &mut Response) {
+    async fn add_endpoints(&mut self, catalog: &ReadableCatalog, response: &mut Response) -> Result<(), Error> {
         let (mut unchanged, mut unstored) = (Vec::new(), Vec::new());
         while !response.is_full()
             && let Some(name) = self.subscriptions(Kind::Endpoints).next_due()
@@ -153,10 +154,19 @@ impl Stream {
             self.spend(1, TIME_PER_RESOURCE).await;
         }
         if !unstored.is_empty() {
-            let _has_timed_out = Box::pin(timeout(STORE_TIME, self.session.wait_until_stored(&unstored))).await;
+            Box::pin(self.wait_until_stored(&unstored)).await?;
         }
         response.version_suffix = self.slots.version_suffix();
         self.confirm(unchanged.iter().map(AsRef::as_ref), false);
+        Ok(())
+    }
+
+    /// Ends the stream if the disk fails or hangs: after a restart, barriers would not wait for the client.
+    async fn wait_until_stored(&mut self, services: &[ServiceKey]) -> Result<(), Error> {
+        let stored = timeout(STORE_TIME, self.session.wait_until_stored(services));
+        let stored = self.stopping.run_until_cancelled(stored).await.ok_or_else(shutting_down)?;
+        let message = "this member cannot write to its data directory: keep the endpoints, and try another member";
+        stored.map_err(|_| Error::new(Reason::NotReady, message))
     }
 
     /// A client that has never had endpoints of a name needs no spare localities, which would obscure its error.
