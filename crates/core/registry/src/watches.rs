@@ -97,6 +97,8 @@ pub struct WatchStream {
     /// Each with whether it began with the whole state. A mirror that resumes has not compared its copies with the
     /// services that it may read now.
     mirrors: BTreeMap<SubscriptionId, (MirrorSubscription, bool)>,
+    /// Whether the record of one of the mirrors may not be durable yet. Meanwhile, the stream has no updates.
+    has_new_mirror: bool,
     /// Subscriptions that have ended because the watcher lost permissions.
     narrowed: VecDeque<(SubscriptionId, Error)>,
     /// Whether the client sends no more requests, but still receives updates.
@@ -143,6 +145,7 @@ impl WatchStream {
             access: WatchAccess::new(caller),
             watching: BTreeMap::new(),
             mirrors: BTreeMap::new(),
+            has_new_mirror: false,
             narrowed: VecDeque::new(),
             is_one_way: false,
             _share: share,
@@ -188,6 +191,7 @@ impl WatchStream {
         })?;
         let mirror = self.open_mirror(&watched, mirror)?;
         self.start_subscription(id, watched, from)?;
+        self.has_new_mirror |= mirror.is_some();
         self.mirrors.extend(mirror.map(|mirror| (id, (mirror, from.is_none()))));
         let client = self.session.watcher().client.as_ref();
         let watching = self.access.caller().count_watch(scope, version.as_ref(), client);
@@ -295,6 +299,12 @@ impl WatchStream {
 
     /// Waits for the next update. Cancel-safe.
     pub async fn next(&mut self) -> WatchUpdate {
+        if self.has_new_mirror {
+            for (mirror, _) in self.mirrors.values() {
+                Box::pin(mirror.wait_until_recorded()).await;
+            }
+            self.has_new_mirror = false;
+        }
         loop {
             // Checked before each update, so that none follows a revocation that this member has applied.
             if self.access.may_have_narrowed()

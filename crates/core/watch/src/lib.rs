@@ -44,7 +44,7 @@ pub use hub::{Hub, SubscribeError};
 pub use keys::{Awaited, KeyPart, KeySession, KeyTarget, KeyUpdate, Waiter};
 pub use limits::Limits;
 pub use proxies::{
-    Dismissal, LastStreams, Mirror, MirrorSubscription, ProxyAccess, ProxyClient, ProxyCounts, ProxyPresence,
+    Dismissal, LastStreams, Mirror, MirrorSubscription, NewMirrors, ProxyAccess, ProxyClient, ProxyCounts, ProxyPresence,
     ProxySession, ProxyStatus, RosterClient, RosterPage, RosterPosition, Rosters, StoredRosters, UsedServices,
     lower_case,
 };

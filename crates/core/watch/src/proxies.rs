@@ -8,6 +8,7 @@
 
 mod mirrors;
 mod missing;
+mod new_mirrors;
 mod presence;
 mod roster;
 mod roster_copies;
@@ -25,11 +26,12 @@ use std::{
 use quorate_model::{MemberId, ReadableServices, Resync, Revision, ServiceKey, SessionId, WatchScope};
 use tokio::sync::{Notify, mpsc, watch};
 
-use self::{missing::MissingKey, roster::PageRequest, roster_copies::RosterCopies};
+use self::{missing::MissingKey, new_mirrors::NewRecords, roster::PageRequest, roster_copies::RosterCopies};
 use crate::{AckStatus, LaggingSession, Limits, Watcher, disconnected::DisconnectedSessions, ring::EntryChanges};
 
 pub use mirrors::{Mirror, MirrorSubscription};
 pub use missing::Dismissal;
+pub use new_mirrors::NewMirrors;
 pub use presence::{ProxyPresence, UsedServices};
 pub use roster::{LastStreams, RosterClient, RosterPage, RosterPosition, Rosters};
 pub use roster_copies::StoredRosters;
@@ -63,6 +65,8 @@ pub(crate) struct Proxies {
     stored: watch::Sender<UsedServices>,
     /// Never locked across an await, or after the table.
     copies: Mutex<RosterCopies>,
+    /// No other lock is taken while it is borrowed.
+    new_mirrors: watch::Sender<NewRecords>,
     page_requests: OnceLock<mpsc::Sender<PageRequest>>,
     last_streams: OnceLock<LastStreams>,
 }
@@ -73,6 +77,8 @@ struct Table {
     open: BTreeMap<u64, Proxy>,
     last_number: u64,
     last_sequence: u64,
+    /// The furthest position up to which another member has copied the roster.
+    peer_sequence: u64,
     /// The missing clients, with their positions in the roster. New members learn of them this way.
     adopted: BTreeMap<MissingKey, (u64, RosterClient)>,
     /// This member, once it serves its roster.
@@ -155,7 +161,7 @@ impl Proxies {
             table: Mutex::new(Table {
                 open: BTreeMap::new(),
                 last_number: 0,
-                last_sequence: 0,
+                last_sequence: 0, peer_sequence: 0,
                 adopted: BTreeMap::new(),
                 member: None,
                 by_session: BTreeSet::new(),
@@ -168,6 +174,7 @@ impl Proxies {
             subscribed: Notify::new(),
             stored: watch::Sender::new(UsedServices::Unknown),
             copies: Mutex::default(),
+            new_mirrors: watch::Sender::default(),
             page_requests: OnceLock::new(),
             last_streams: OnceLock::new(),
         }

@@ -2,7 +2,7 @@
 
 use std::{
     collections::BTreeSet,
-    fs, io,
+    fs, io, mem,
     path::{Path, PathBuf},
     sync::{Arc, Mutex, PoisonError},
     time::Duration,
@@ -10,7 +10,7 @@ use std::{
 
 use futures::{StreamExt as _, future::join_all, stream::FuturesUnordered};
 use quorate_consensus::{Consensus, Member, MemberRole, RosterResponse, SavedState, decode_rosters, encode_rosters};
-use quorate_model::{MemberId, RunId};
+use quorate_model::{FeatureLevel, MemberId, RunId};
 use quorate_registry::{TaskPolicy, Tasks};
 use quorate_storage::replace_file;
 use quorate_watch::{Rosters, StoredRosters};
@@ -32,6 +32,9 @@ const READ_INTERVAL: Duration = Duration::from_secs(1);
 /// Leaves the hub to the streams between two pages.
 const PAGE_PAUSE: Duration = Duration::from_millis(50);
 
+/// The shortest time between two syncs for new mirrors.
+const ADMISSION_PAUSE: Duration = Duration::from_millis(200);
+
 /// A member without a roster has unknown clients if its port is not closed within this time.
 const UNOBSERVED_MAX: Duration = Duration::from_secs(3);
 
@@ -40,6 +43,9 @@ const REMOVAL_NOTICED_WITHIN: Duration = Duration::from_secs(15);
 
 /// The bytes per second that the file may take from the disk of the log.
 const WRITE_RATE: usize = 256 << 10;
+
+/// The same while new mirrors wait for their records.
+const URGENT_WRITE_RATE: usize = 4 << 20;
 
 /// How long a stopping member responds to the other members, and waits for its clients to confirm the end.
 const STOP_TIME: Duration = Duration::from_millis(2_500);
@@ -79,18 +85,20 @@ impl RosterKeeper {
         if let Err(error) = keeper.load(consensus) {
             warn(&keeper.path, &error);
         }
+        keeper.rosters.hold_new_mirrors();
         let (this, consensus) = (keeper.clone(), consensus.clone());
         tasks.spawn("xds-rosters", TaskPolicy::Expendable, async move {
             let store = async {
                 loop {
-                    let len = this.store().await;
-                    sleep(READ_INTERVAL + Duration::from_secs((len / WRITE_RATE) as u64)).await;
+                    let (len, _) = this.store().await;
+                    sleep(READ_INTERVAL + write_time(len, WRITE_RATE)).await;
                 }
             };
             tokio::join!(
                 this.rosters.serve(run, &this.address),
                 follow_all(&consensus, &this.rosters),
                 record_use(&consensus, &this.rosters),
+                this.record_new_mirrors(&consensus),
                 store
             );
         });
@@ -125,8 +133,22 @@ impl RosterKeeper {
         Ok(())
     }
 
-    /// Writes the file if it is outdated, and returns the number of bytes.
-    async fn store(&self) -> usize {
+    /// Never returns. Admits each new mirror once its record is in the file, and at another member.
+    async fn record_new_mirrors(&self, consensus: &Consensus) {
+        loop {
+            let mirrors = self.rosters.wait_for_new_mirrors().await;
+            let (len, is_current) = self.store().await;
+            if is_current {
+                self.rosters.admit_mirrors(&mirrors, voters_copy_roster(consensus));
+                sleep(ADMISSION_PAUSE + write_time(len, URGENT_WRITE_RATE)).await;
+            } else {
+                sleep(READ_INTERVAL + write_time(len, WRITE_RATE)).await;
+            }
+        }
+    }
+
+    /// Writes the file if it is outdated. Returns the number of bytes, and whether the file is current.
+    async fn store(&self) -> (usize, bool) {
         let this = self.clone();
         let writing = spawn_blocking(move || {
             let mut unsaved = this.unsaved.lock().unwrap_or_else(PoisonError::into_inner);
@@ -139,10 +161,20 @@ impl RosterKeeper {
                     warn(&this.path, &error);
                 }
             }
-            Some(bytes.len())
+            Some((bytes.len(), unsaved.is_none()))
         });
-        writing.await.ok().flatten().unwrap_or(0)
+        writing.await.map_or((0, false), |written| written.unwrap_or((0, true)))
     }
+}
+
+fn write_time(len: usize, rate: usize) -> Duration {
+    Duration::from_millis((len / (rate / 1_000)) as u64)
+}
+
+/// Whether a quorum has another member that copies rosters, which released versions do not.
+fn voters_copy_roster(consensus: &Consensus) -> bool {
+    let is_other_voter = |it: &Member| it.id != consensus.identity().member_id && it.role == MemberRole::Voter;
+    consensus.view().feature_level() >= FeatureLevel::TRAFFIC && consensus.status().members.iter().any(is_other_voter)
 }
 
 fn has_peers(consensus: &Consensus) -> bool {
@@ -240,7 +272,7 @@ pub(crate) fn await_former_clients(directory: &Path, saved: &SavedState) -> io::
 
 /// Returns whether the member is stopping, if it has responded. The own roster is copied too, for the file.
 async fn read(consensus: &Consensus, rosters: &Rosters, target: &Member) -> Option<bool> {
-    let member = target.id;
+    let (member, mut may_confirm) = (target.id, true);
     loop {
         let after = rosters.position(member);
         let response = if member == consensus.identity().member_id {
@@ -260,8 +292,10 @@ async fn read(consensus: &Consensus, rosters: &Rosters, target: &Member) -> Opti
         // A copy that has lost clients in the meantime needs the whole roster.
         let page = page.filter(|_| rosters.position(member) == after);
         let has_more = page.as_ref().is_some_and(|page| page.has_more);
+        let has_mirror = page.iter().flat_map(|page| &page.changed).any(|it| it.mirror.is_some());
         rosters.record(member, page);
-        if !has_more {
+        // A new mirror waits until a further request confirms the copy of its record.
+        if !(has_more || (has_mirror && mem::take(&mut may_confirm))) {
             return is_stopping;
         }
         sleep(PAGE_PAUSE).await;
@@ -284,6 +318,7 @@ fn warn(path: &Path, error: &io::Error) {
     tracing::warn!(
         %error,
         path = %path.display(),
-        "cannot keep the list of xDS clients across a restart: --wait may not name missing clients"
+        "cannot keep the list of xDS clients across a restart: --wait may not name missing clients, and new mirrors \
+         need another member"
     );
 }

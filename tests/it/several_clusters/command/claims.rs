@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorate_model::{CopyChange, InstanceSpec, Origin, Weight};
+use quorate_model::{CopyChange, Filter, InstanceSpec, Origin, Weight};
 use quorate_tests::{Cluster, Loopback, Process, SETTLED_WITHIN, ensure, eventually, id, parts, service};
 use rustix::process::Signal;
 use tokio::time::sleep;
@@ -190,4 +190,29 @@ async fn upgraded_mirror_whose_instances_were_replaced_takes_over_when_the_copie
     write_unclaimed_copy(&target).await;
     let _mirror = Process::start(target.files(), "upgraded", words(&pull(&source, &target)));
     wait_for_instances(&target.client(), "web/east.2:81").await;
+}
+
+#[tokio::test]
+#[ignore = "long: mirrors"]
+async fn drain_names_a_mirror_whose_member_crashed_right_after_its_first_instances() {
+    for count in [1, 3] {
+        let source = Cluster::start(count).await;
+        register(&source.client(), "web/1", 80).await;
+        source.converge(SETTLED_WITHIN).await;
+        let member = source.member(count);
+        let watch = member.client().watch_namespace(Filter::default());
+        let mut watcher = watch.for_mirror(7_u64.try_into().ok(), None).open();
+        watcher.next().await.unwrap();
+        member.kill();
+        drop(watcher);
+        if count == 1 {
+            member.start();
+            member.wait_ready().await;
+        } else {
+            source.run_ok(&["member", "remove", &member.id().to_string()]).await;
+        }
+        let drain = ["drain", "web", "--id=1", "--wait", "--wait-timeout=5s"];
+        let output = source.run(&drain).await.exited_with(4).stdout;
+        assert!(output.contains("mirror-000000"), "{count} members: {output}");
+    }
 }

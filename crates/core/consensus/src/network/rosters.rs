@@ -91,7 +91,7 @@ pub(super) async fn respond(
     rosters: &Rosters,
     request: pb::ReadRosterRequest,
 ) -> Result<pb::ReadRosterResponse, Status> {
-    let page = rosters.page(position(request.run_id, request.sequence)).await;
+    let page = rosters.page_for_peer(position(request.run_id, request.sequence)).await;
     // A page from after the beginning of the stop lacks the clients whose streams the member has ended.
     match (rosters.last_streams(), page) {
         (Some(last), _) => Ok(pb::ReadRosterResponse {

@@ -54,6 +54,7 @@ pub struct Mirror {
 pub struct MirrorSubscription {
     hub: Hub,
     number: u64,
+    record: Option<MissingKey>,
 }
 
 /// The state of a [`MirrorSubscription`].
@@ -156,6 +157,9 @@ impl MirrorSubscription {
                     mirror.token,
                 )?;
             }
+            if copies.holds_new_mirrors && !copies.has_whole_record((member, id)) {
+                (hub.proxies().new_mirrors).send_modify(|new| _ = new.insert((member, id), session.number()));
+            }
             let mut client = RosterClient::unknown(&session.watcher().address);
             client.watcher.client.clone_from(&session.watcher().client);
             (client.watcher.session, client.mirror) = (id, Some(Box::new(mirror.clone())));
@@ -174,7 +178,14 @@ impl MirrorSubscription {
         Ok(Self {
             hub: hub.clone(),
             number,
+            record,
         })
+    }
+
+    /// Waits until the record would outlast a crash or the loss of this member. Cancel-safe.
+    pub async fn wait_until_recorded(&self) {
+        let mut changes = self.hub.proxies().new_mirrors.subscribe();
+        drop(changes.wait_for(|new| self.record.is_none_or(|key| !new.contains_key(&key))).await);
     }
 
     /// Records an acknowledgement. From then on, the subscription replaces the earlier records of the mirror.
@@ -266,6 +277,13 @@ impl Proxies {
 // === impl RosterCopies ===
 
 impl RosterCopies {
+    /// Whether this member or another member has this record, without dismissed services.
+    fn has_whole_record(&self, (member, id): MissingKey) -> bool {
+        let of_others = (self.all_clients()).filter(|it| it.watcher.session == id && it.former_member != Some(member));
+        let mut records = self.missing.clients.get(&(member, id)).into_iter().chain(of_others);
+        records.any(|it| it.mirror.is_some() && it.services.is_empty())
+    }
+
     /// The records, of any member, that the subscriptions at this member replace.
     pub(super) fn replaced_mirrors(&self) -> BTreeSet<SessionId> {
         let (mut records, mut replaced) = (BTreeMap::<_, Vec<_>>::new(), BTreeSet::new());

@@ -30,11 +30,16 @@ const SUBSCRIBED_WITHIN: Duration = Duration::from_millis(500);
 /// The bits of a hash that identify the service. The higher bits identify the namespace.
 const SERVICE_BITS: u64 = (1 << 40) - 1;
 
-pub(super) type PageRequest = (Option<RosterPosition>, oneshot::Sender<RosterPage>);
+#[derive(Debug)]
+pub(super) struct PageRequest {
+    after: Option<RosterPosition>,
+    is_of_peer: bool,
+    response: oneshot::Sender<RosterPage>,
+}
 
 /// The own roster of a hub, and its copies of other rosters. Cheap to clone.
 #[derive(Debug, Clone)]
-pub struct Rosters(Hub);
+pub struct Rosters(pub(super) Hub);
 
 /// A position among the changes of a roster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -107,8 +112,12 @@ impl Rosters {
     pub async fn serve(&self, run: RunId, address: &str) {
         let (sender, mut requests) = mpsc::channel(1);
         drop(self.0.proxies().page_requests.set(sender));
-        while let Some((after, response)) = requests.recv().await {
+        while let Some(PageRequest { after, is_of_peer, response }) = requests.recv().await {
             let sequence = after.filter(|after| after.run == run).map_or(0, |after| after.sequence);
+            if is_of_peer {
+                let mut table = self.0.proxies().table();
+                table.peer_sequence = table.peer_sequence.max(sequence);
+            }
             let after = RosterPosition { run, sequence };
             let mut page = self.0.proxies().table().page(after, address, self.0.now());
             page.arrived.extend(self.0.proxies().copies().replaced_mirrors());
@@ -169,9 +178,19 @@ impl Rosters {
 
     /// A page of the own roster, or `None` if the member is starting or stopping. The caller's thread takes no lock.
     pub async fn page(&self, after: Option<RosterPosition>) -> Option<RosterPage> {
-        let (sender, response) = oneshot::channel();
-        self.0.proxies().page_requests.get()?.send((after, sender)).await.ok()?;
-        response.await.ok()
+        self.request_page(after, false).await
+    }
+
+    /// The same for another member, whose position confirms the earlier pages.
+    pub async fn page_for_peer(&self, after: Option<RosterPosition>) -> Option<RosterPage> {
+        self.request_page(after, true).await
+    }
+
+    async fn request_page(&self, after: Option<RosterPosition>, is_of_peer: bool) -> Option<RosterPage> {
+        let (response, page) = oneshot::channel();
+        let request = PageRequest { after, is_of_peer, response };
+        self.0.proxies().page_requests.get()?.send(request).await.ok()?;
+        page.await.ok()
     }
 
     /// The position of the copy of a member's roster.
@@ -227,6 +246,7 @@ impl Rosters {
         copies.set_members(members, now);
         let subscribed = copies.subscribed_mirrors();
         copies.missing.pass_time(now, &subscribed);
+        (self.0.proxies().new_mirrors).send_modify(|new| new.retain(|key, _| copies.missing.clients.contains_key(key)));
         self.0.proxies().table().adopt(&copies.missing.clients);
     }
 
@@ -394,7 +414,7 @@ impl Table {
         self.open.keys().copied().chain(adopted).collect()
     }
 
-    fn adopt(&mut self, missing: &BTreeMap<MissingKey, RosterClient>) {
+    pub(super) fn adopt(&mut self, missing: &BTreeMap<MissingKey, RosterClient>) {
         let is_same = |one: &RosterClient, other: &RosterClient| Arc::ptr_eq(&one.services, &other.services);
         (self.adopted).retain(|key, (_, adopted)| missing.get(key).is_some_and(|client| is_same(client, adopted)));
         for (key, client) in missing {

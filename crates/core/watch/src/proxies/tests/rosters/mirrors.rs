@@ -199,3 +199,23 @@ async fn patterns_of_exports_count_towards_the_limit_of_their_token() {
     });
     assert_eq!(refused, Some(65));
 }
+
+#[tokio::test]
+async fn only_a_new_or_dismissed_record_waits_for_the_disk_and_for_a_peer() {
+    let hub = TestHub::serving(1);
+    let rosters = hub.rosters();
+    let is_admitted = || hub.mirror((7, 0), 1, "shop/*").unwrap().wait_until_recorded().now_or_never().is_some();
+    rosters.hold_new_mirrors();
+    for dismissed in [Some("web"), None, None] {
+        assert!(!is_admitted());
+        let new = rosters.wait_for_new_mirrors().await;
+        let position = rosters.page_for_peer(None).await.map(|page| page.position);
+        rosters.page(position).await.unwrap();
+        rosters.admit_mirrors(&new, true);
+        assert!(!is_admitted());
+        rosters.page_for_peer(position).await.unwrap();
+        rosters.admit_mirrors(&new, true);
+        assert!(is_admitted());
+        assert_eq!(hub.dismiss(dismissed, None), 1);
+    }
+}
