@@ -4,9 +4,9 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use quorate_model::{
     Address, AddressKind, Availability, Checks, Endpoint, Endpoints, Holder, Incarnation, InstanceKey, InstanceSpec,
-    InvalidValue, Locality, Metadata, Port, ServiceKey, SpecParts, Tags, Weight,
+    InvalidValue, Locality, Metadata, Owner, Port, ServiceKey, SpecParts, Tag, Tags, Version, Weight,
 };
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, Serializer};
 
 /// Encoded like a `String`. Shares the memory of the name that it was converted from.
 pub(super) type Text = ecow::EcoString;
@@ -24,8 +24,20 @@ pub(crate) struct ServiceKeyV1 {
     service: Text,
 }
 
+/// Both variants are encoded as [`SpecFieldsV1`].
+#[derive(Debug, Deserialize)]
+#[serde(from = "SpecFieldsV1")]
+pub(crate) enum SpecV1 {
+    /// Avoids copies of the lists: each member encodes each written instance for the state hash.
+    Shared(InstanceSpec),
+    Decoded(SpecFieldsV1),
+}
+
+/// Encoded like a `Vec` of the items of the iterator.
+struct List<I>(I);
+
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct SpecV1 {
+pub(crate) struct SpecFieldsV1 {
     endpoints: Vec<EndpointV1>,
     version: Option<Text>,
     weight: u16,
@@ -135,22 +147,52 @@ impl TryFrom<ServiceKeyV1> for ServiceKey {
 
 impl From<&InstanceSpec> for SpecV1 {
     fn from(spec: &InstanceSpec) -> Self {
-        Self {
-            endpoints: endpoints_v1(spec.endpoints()),
-            version: optional_text(spec.version()),
-            weight: spec.weight().get(),
-            locality: spec.locality().into(),
-            metadata: metadata_v1(spec.metadata()),
-            tags: tags_v1(spec.tags()),
-            owner: optional_text(spec.holder().owner.as_ref()),
-            incarnation: spec.holder().incarnation.map(Incarnation::get),
-        }
+        Self::Shared(spec.clone())
+    }
+}
+
+impl From<SpecFieldsV1> for SpecV1 {
+    fn from(fields: SpecFieldsV1) -> Self {
+        Self::Decoded(fields)
+    }
+}
+
+impl Serialize for SpecV1 {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let spec = match self {
+            Self::Shared(spec) => spec,
+            Self::Decoded(fields) => return fields.serialize(serializer),
+        };
+        let metadata = spec.metadata().iter();
+        let fields = (
+            List(spec.endpoints().iter().map(EndpointV1::from)),
+            spec.version().map(Version::as_str),
+            spec.weight().get(),
+            LocalityV1::from(spec.locality()),
+            List(metadata.map(|(key, value)| (key.as_str(), value.as_str()))),
+            List(spec.tags().iter().map(Tag::as_str)),
+            spec.holder().owner.as_ref().map(Owner::as_str),
+            spec.holder().incarnation.map(Incarnation::get),
+        );
+        fields.serialize(serializer)
     }
 }
 
 impl SpecV1 {
     /// Converts the spec. Its checks are stored separately.
     pub(super) fn parse(self, checks: Checks) -> Result<InstanceSpec, InvalidValue> {
+        match self {
+            Self::Shared(spec) => InstanceSpec::new(SpecParts {
+                checks,
+                ..spec.into_parts()
+            }),
+            Self::Decoded(fields) => fields.parse(checks),
+        }
+    }
+}
+
+impl SpecFieldsV1 {
+    fn parse(self, checks: Checks) -> Result<InstanceSpec, InvalidValue> {
         InstanceSpec::new(SpecParts {
             endpoints: parse_endpoints(self.endpoints)?,
             version: parse_optional(self.version)?,
@@ -173,6 +215,18 @@ pub(super) fn metadata_v1(metadata: &Metadata) -> Vec<(Text, Text)> {
 
 pub(super) fn tags_v1(tags: &Tags) -> Vec<Text> {
     tags.iter().map(text).collect()
+}
+
+// === impl List ===
+
+impl<I> Serialize for List<I>
+where
+    I: ExactSizeIterator + Clone,
+    I::Item: Serialize,
+{
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_seq(self.0.clone())
+    }
 }
 
 // === impl EndpointV1 ===
