@@ -236,8 +236,14 @@ pub(super) fn endpoints_v1(endpoints: &Endpoints) -> Vec<EndpointV1> {
 }
 
 pub(super) fn parse_endpoints(endpoints: Vec<EndpointV1>) -> Result<Endpoints, InvalidValue> {
-    let endpoints: Result<Vec<Endpoint>, InvalidValue> = endpoints.into_iter().map(Endpoint::try_from).collect();
-    endpoints?.try_into()
+    match <[EndpointV1; 1]>::try_from(endpoints) {
+        Ok([only]) => Endpoint::try_from(only).map(Endpoints::from),
+        Err(endpoints) => {
+            let endpoints: Result<Vec<Endpoint>, InvalidValue> =
+                endpoints.into_iter().map(Endpoint::try_from).collect();
+            endpoints?.try_into()
+        }
+    }
 }
 
 impl From<&Endpoint> for EndpointV1 {
