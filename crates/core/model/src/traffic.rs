@@ -6,8 +6,8 @@
 use std::{fmt, num::NonZeroU8, str::FromStr};
 
 use crate::{
-    Availability, CheckState, EffectiveState, Endpoint, Filter, Health, Instance, InvalidValue, Liveness, OverrideKind,
-    ResolvedInstance, Revision, Version, Weight, worst_of,
+    Availability, CheckState, EffectiveState, Endpoint, Health, Include, Instance, InvalidValue, Liveness,
+    OverrideKind, ResolvedInstance, Revision, Version, Weight, worst_of,
 };
 
 /// The protocol of endpoints that only serve health checks.
@@ -363,9 +363,10 @@ impl EffectiveState {
         }
     }
 
-    /// Whether a query without a filter returns `instance` in this state. [`Filter::mismatch`] has the reason if not.
+    /// Whether a query without a filter returns `instance` in this state.
+    /// [`Filter::mismatch`](crate::Filter::mismatch) has the reason if not.
     pub fn is_available(&self, instance: &Instance) -> bool {
-        Filter::default().matches(instance, self)
+        Include::Available.accepts(instance, *self)
     }
 
     /// Whether `instance` is available in this state, and has a weight.

@@ -61,6 +61,38 @@ pub enum Mismatch {
     Availability,
 }
 
+// === impl Include ===
+
+impl Include {
+    /// Whether a filter without other conditions matches `instance` with this effective state.
+    pub(crate) fn accepts(self, instance: &Instance, state: EffectiveState) -> bool {
+        self.accepts_health(instance.health())
+            && self.accepts_liveness(state.liveness)
+            && self.accepts_availability(state.availability)
+    }
+
+    fn accepts_health(self, found: Health) -> bool {
+        match (self, found) {
+            (Self::All, _) | (Self::Available, Health::Passing | Health::Warning) => true,
+            (Self::Available, Health::Critical | Health::Unknown) => false,
+        }
+    }
+
+    fn accepts_liveness(self, found: Liveness) -> bool {
+        match (self, found) {
+            (Self::All, _) | (Self::Available, Liveness::Persistent | Liveness::Live | Liveness::Suspect) => true,
+            (Self::Available, Liveness::Lapsed) => false,
+        }
+    }
+
+    fn accepts_availability(self, found: Availability) -> bool {
+        match (self, found) {
+            (Self::All, _) | (Self::Available, Availability::Enabled) => true,
+            (Self::Available, Availability::Draining | Availability::Disabled) => false,
+        }
+    }
+}
+
 // === impl Filter ===
 
 impl Filter {
@@ -109,7 +141,7 @@ impl Filter {
         if !self.matches_health(instance.health()) {
             return Some(Mismatch::Health);
         }
-        if !self.matches_liveness(state.liveness) {
+        if !self.include.accepts_liveness(state.liveness) {
             return Some(Mismatch::Liveness);
         }
         // A query for one origin gets its standby copies whether the service needs them or not.
@@ -121,10 +153,7 @@ impl Filter {
         if !self.health.is_empty() {
             return self.health.contains(found);
         }
-        match (self.include, found) {
-            (Include::All, _) | (Include::Available, Health::Passing | Health::Warning) => true,
-            (Include::Available, Health::Critical | Health::Unknown) => false,
-        }
+        self.include.accepts_health(found)
     }
 
     /// Whether the filter accepts this availability.
@@ -132,17 +161,7 @@ impl Filter {
         if !self.availability.is_empty() {
             return self.availability.contains(found);
         }
-        match (self.include, found) {
-            (Include::All, _) | (Include::Available, Availability::Enabled) => true,
-            (Include::Available, Availability::Draining | Availability::Disabled) => false,
-        }
-    }
-
-    fn matches_liveness(&self, found: Liveness) -> bool {
-        match (self.include, found) {
-            (Include::All, _) | (Include::Available, Liveness::Persistent | Liveness::Live | Liveness::Suspect) => true,
-            (Include::Available, Liveness::Lapsed) => false,
-        }
+        self.include.accepts_availability(found)
     }
 
     fn matches_version(&self, instance: &Instance) -> bool {
