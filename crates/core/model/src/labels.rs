@@ -4,6 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::{InvalidValue, MetadataKey, MetadataValue, Tag, error::check_count, limits, names::share};
 
+/// Up to this number of keys, a scan is faster than a binary search: it skips keys of another length unread.
+const SCANNED_KEYS_MAX: usize = 8;
+
 /// Keys and values: at most [`limits::LARGE_METADATA_KEYS_MAX`] keys and [`limits::LARGE_METADATA_LEN_MAX`] bytes.
 ///
 /// Stored as a sorted slice. Most instances have few keys, for which a map needs several times the memory.
@@ -68,6 +71,9 @@ impl Metadata {
     }
 
     fn find(&self, key: &MetadataKey) -> Option<&Entry> {
+        if self.len() <= SCANNED_KEYS_MAX {
+            return self.0.iter().find(|(other, _)| other == key);
+        }
         let index = self.0.binary_search_by(|(other, _)| other.cmp(key)).ok()?;
         self.0.get(index)
     }
