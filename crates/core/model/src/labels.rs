@@ -39,7 +39,12 @@ impl Metadata {
     {
         let pairs = pairs.into_iter();
         let entries = pairs.map(|(key, value)| Ok((key.try_into()?, value.try_into()?)));
-        let mut entries = entries.collect::<Result<Vec<Entry>, InvalidValue>>()?;
+        Self::from_entries(entries.collect::<Result<Vec<Entry>, InvalidValue>>()?)
+    }
+
+    /// Accepts entries in any order. Rejects duplicate keys.
+    #[doc(hidden)]
+    pub fn from_entries(mut entries: Vec<(MetadataKey, MetadataValue)>) -> Result<Self, InvalidValue> {
         // Stored metadata is already sorted, which makes this stable sort cheap.
         entries.sort_by(|(one, _), (other, _)| one.cmp(other));
         if let Some(twice) = entries.windows(2).find(|pair| pair[0].0 == pair[1].0) {
@@ -129,10 +134,13 @@ impl Tags {
     where
         T: TryInto<Tag, Error = InvalidValue>,
     {
-        let mut tags = tags
-            .into_iter()
-            .map(TryInto::try_into)
-            .collect::<Result<Vec<Tag>, InvalidValue>>()?;
+        let tags = tags.into_iter().map(TryInto::try_into);
+        Self::from_list(tags.collect::<Result<Vec<Tag>, InvalidValue>>()?)
+    }
+
+    /// Accepts tags in any order. Removes duplicates.
+    #[doc(hidden)]
+    pub fn from_list(mut tags: Vec<Tag>) -> Result<Self, InvalidValue> {
         tags.sort();
         tags.dedup();
         Self::from_sorted(tags)

@@ -1,6 +1,6 @@
 //! Helpers for parsing fields. Errors contain the path of the field.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::HashMap;
 
 use quorate_model::{
     Address, Endpoint, Endpoints, InvalidValue, Locality, Metadata, MetadataKey, MetadataValue, NamespaceName, Tag,
@@ -99,14 +99,14 @@ pub(crate) fn endpoints_to_wire(endpoints: &Endpoints) -> Vec<pb::Endpoint> {
 }
 
 pub(crate) fn metadata(entries: HashMap<String, String>) -> Result<Metadata, InvalidField> {
-    let mut parsed = BTreeMap::new();
+    let mut parsed = Vec::with_capacity(entries.len());
     for (key, value) in entries {
         let key = MetadataKey::try_from(key).field("metadata")?;
         let value =
             MetadataValue::try_from(value).map_err(|problem| InvalidField::new(format!("metadata[{key}]"), problem))?;
-        parsed.insert(key, value);
+        parsed.push((key, value));
     }
-    Metadata::try_from(parsed).field("metadata")
+    Metadata::from_entries(parsed).field("metadata")
 }
 
 pub(crate) fn metadata_to_wire(metadata: &Metadata) -> HashMap<String, String> {
@@ -117,11 +117,11 @@ pub(crate) fn metadata_to_wire(metadata: &Metadata) -> HashMap<String, String> {
 }
 
 pub(crate) fn tags(texts: Vec<String>) -> Result<Tags, InvalidField> {
-    let mut parsed = BTreeSet::new();
+    let mut parsed = Vec::with_capacity(texts.len());
     for (index, text) in texts.into_iter().enumerate() {
-        parsed.insert(Tag::try_from(text).map_err(|problem| InvalidField::new(format!("tags[{index}]"), problem))?);
+        parsed.push(Tag::try_from(text).map_err(|problem| InvalidField::new(format!("tags[{index}]"), problem))?);
     }
-    Tags::try_from(parsed).field("tags")
+    Tags::from_list(parsed).field("tags")
 }
 
 pub(crate) fn tags_to_wire(tags: &Tags) -> Vec<String> {
