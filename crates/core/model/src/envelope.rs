@@ -136,7 +136,8 @@ pub fn seal<T: Serialize>(kind: Kind, schema: u8, value: &T) -> Result<Vec<u8>, 
     bytes.extend_from_slice(&[MAGIC, kind as u8, schema, 0]);
     bytes.extend_from_slice(&len.to_le_bytes());
     bytes.extend_from_slice(&[0; 4]);
-    options(PAYLOAD_LEN_MAX)
+    // With a limit, bincode would compute the length again.
+    bincode::DefaultOptions::new()
         .serialize_into(&mut bytes, value)
         .map_err(|error| encode_error(error.to_string()))?;
     let crc = checksum(&bytes[..8], &bytes[HEADER_LEN..]);
