@@ -268,16 +268,16 @@ impl CallerRegistry {
     /// Judges the caller by one view. While access is not enforced, only records refusals.
     fn judge(&self, needs: &[Needs], state: &State) -> Judgement {
         let mut judge = Judge::new(&self.caller, state, self.shared.clock.wall_ms());
-        let refusals = needs.iter().map(|needs| judge.check(needs).err());
         if state.access().is_enforced() {
             return Judgement {
-                refusals: refusals.collect(),
+                refusals: needs.iter().map(|needs| judge.check(needs).err()).collect(),
                 grants: judge.into_grants(),
             };
         }
-        for (needs, refusal) in needs.iter().zip(refusals) {
-            if let Some(refusal) = refusal {
-                self.note_refusal(needs, &refusal);
+        // Consecutive items of a batch often have the same needs.
+        for equal in needs.chunk_by(|one, next| one == next) {
+            if let Err(refusal) = judge.check(&equal[0]) {
+                self.note_refusals(&equal[0], &refusal, equal.len() as u64);
             }
         }
         Judgement {
@@ -313,8 +313,14 @@ impl CallerRegistry {
     }
 
     pub(crate) fn note_refusal(&self, needs: &Needs, refusal: &Refusal) {
+        self.note_refusals(needs, refusal, 1);
+    }
+
+    fn note_refusals(&self, needs: &Needs, refusal: &Refusal, count: u64) {
         let now = self.shared.clock.now();
-        self.shared.refused_callers.note(&self.caller, needs, refusal, now);
+        self.shared
+            .refused_callers
+            .note(&self.caller, needs, refusal, count, now);
     }
 
     /// Waits until this member has caught up with the cluster once since its start, if it may have missed that a caller

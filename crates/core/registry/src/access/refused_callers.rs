@@ -71,15 +71,15 @@ pub struct RefusedCallerList {
 // === impl RefusedCallers ===
 
 impl RefusedCallers {
-    /// Records a refusal at `now`, on the clock of the node.
-    pub(crate) fn note(&self, caller: &Caller, needs: &Needs, refusal: &Refusal, now: Duration) {
+    /// Records `count` equal refusals at `now`, on the clock of the node.
+    pub(crate) fn note(&self, caller: &Caller, needs: &Needs, refusal: &Refusal, count: u64, now: Duration) {
         let address = caller.source().address.map(|address| address.ip().to_canonical());
         // Without a valid token, a caller lacks all permissions that it needs.
         let needed = matches!(refusal, Refusal::Token(_)).then(|| needs.permissions.first());
         let hash = self.hasher.hash_one((address, caller.credential(), refusal, needed));
         let mut records = self.records();
         if let Some(record) = records.by_hash.get_mut(&hash) {
-            record.shown.requests += 1;
+            record.shown.requests += count;
             record.last = now;
             return;
         }
@@ -97,7 +97,7 @@ impl RefusedCallers {
             token: caller.token_id(),
             token_problem,
             permission: refusal.describe(needs),
-            requests: 1,
+            requests: count,
             last: Duration::ZERO,
         };
         let record = Record {
@@ -155,7 +155,13 @@ mod tests {
             };
             let caller = Caller::new(Credential::None, source);
             for lease in (1..5_000).map(LeaseId::new) {
-                refused.note(&caller, &Needs::of_lease(lease), &Refusal::Lease(lease), Duration::ZERO);
+                refused.note(
+                    &caller,
+                    &Needs::of_lease(lease),
+                    &Refusal::Lease(lease),
+                    1,
+                    Duration::ZERO,
+                );
             }
             assert_eq!(refused.records().by_hash.len(), total);
         }
