@@ -32,7 +32,6 @@ pub(crate) struct PackedBatch {
 #[derive(Default)]
 struct Wave {
     entries: Vec<Entry>,
-    instances: HashSet<InstanceKey>,
     /// Bytes of the last entry.
     len: usize,
 }
@@ -60,13 +59,16 @@ impl Packer {
     pub(crate) fn pack(self, items: impl IntoIterator<Item = (u32, Mutation)>) -> PackedBatch {
         let mut packed = PackedBatch::default();
         let mut wave = Wave::default();
+        let items = items.into_iter();
+        let mut in_wave = HashSet::<InstanceKey>::with_capacity(items.size_hint().0);
         for (position, mutation) in items {
             let len = mutation.encoded_len();
             if len > self.items_len_max {
                 packed.too_large.push((position, len));
                 continue;
             }
-            if wave.instances.contains(mutation.key()) {
+            if let Some(repeated) = in_wave.replace(mutation.key().clone()) {
+                in_wave = HashSet::from([repeated]);
                 packed.waves.push(std::mem::take(&mut wave).entries);
             }
             wave.push(self, position, mutation, len);
@@ -91,7 +93,6 @@ impl PackedBatch {
 
 impl Wave {
     fn push(&mut self, packer: Packer, position: u32, mutation: Mutation, len: usize) {
-        self.instances.insert(mutation.key().clone());
         match self.entries.last_mut() {
             Some(entry) if self.len + len <= packer.items_len_max && entry.len() < packer.items_max => {
                 self.len += len;
