@@ -164,8 +164,9 @@ impl AuthorizeItems for BatchAuthorizer<'_> {
         let needs: Vec<Needs> = items.iter().map(|(_, mutation)| Needs::of_mutation(mutation)).collect();
         let (verdicts, access) = registry.authorize_each(&needs, deadline).await?;
         let mut authorized = AuthorizedItems {
+            accepted: Entry::with_capacity(items.len()),
+            refused: BatchOutcomes::new(),
             access,
-            ..AuthorizedItems::default()
         };
         for ((position, mutation), verdict) in items.into_iter().zip(verdicts) {
             match verdict {

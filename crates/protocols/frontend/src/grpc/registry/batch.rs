@@ -112,13 +112,13 @@ fn without_own_lease(item: request::Write) -> Result<request::Write, Status> {
 
 /// The outcomes of all items, by position.
 pub(super) fn outcomes(refused: BTreeMap<u32, ItemOutcome>, outcomes: BatchOutcomes) -> Vec<ItemOutcome> {
-    let mut all = refused;
     let executed = outcomes.into_iter().map(|(position, outcome)| match outcome {
         Ok(done) => (position, succeeded(done_to_wire(done))),
         Err(error) => (position, failed(&status(error))),
     });
-    all.extend(executed);
-    all.into_values().collect()
+    let mut all: Vec<(u32, ItemOutcome)> = executed.chain(refused).collect();
+    all.sort_by_key(|(position, _)| *position);
+    all.into_iter().map(|(_, outcome)| outcome).collect()
 }
 
 pub(super) fn done_to_wire(done: registry::Done) -> Done {
