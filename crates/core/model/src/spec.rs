@@ -152,8 +152,11 @@ impl InstanceSpec {
             return Err(InvalidValue::new("instance", problem));
         }
         // Clients before 0.4.0 receive these fields whole.
-        let len = spec.len_without_labels();
         let max = limits::INSTANCE_LEN_MAX - MARKERS_LEN.saturating_sub(margin);
+        if len <= max {
+            return Ok(spec);
+        }
+        let len = spec.len_without_labels();
         if len > max && spec.is_large() {
             let problem = format!("{len} bytes besides metadata and tags are over the limit of {max}; shorten checks");
             return Err(InvalidValue::new("checks", problem));

@@ -87,8 +87,7 @@ impl State {
         };
         let token = entry.as_ref().and_then(|_| author.token(self));
         // While this clone exists, every change copies the nodes that it modifies. Most commands do not need the clone.
-        let needs_clone =
-            self.raised_guard_count() > 0 || self.has_fallbacks() || command.properties().affects_other_instances;
+        let needs_clone = self.raised_guard_count() > 0 || self.has_fallbacks() || command.affects_other_instances();
         let before = needs_clone.then(|| self.clone());
         let scales = self.scales().clone();
         let (outcome, mut events) = self.apply_from(at, &command, author.sender);

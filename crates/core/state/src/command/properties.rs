@@ -59,6 +59,11 @@ pub enum Requirement<'a> {
 // === impl Command ===
 
 impl Command {
+    /// See [`CommandProperties`]. Does not visit the items of a batch, because no mutation has this property.
+    pub(crate) fn affects_other_instances(&self) -> bool {
+        !matches!(self, Self::Batch { .. }) && self.properties().affects_other_instances
+    }
+
     /// The properties of the command. Each command has one row here.
     pub fn properties(&self) -> CommandProperties<'_> {
         let member = || CommandProperties::new(Requirement::Member);
