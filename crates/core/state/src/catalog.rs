@@ -300,7 +300,11 @@ impl Catalog {
 
     /// Rejects a new instance at `key` if a limit is reached.
     pub(crate) fn check_capacity(&self, key: &InstanceKey) -> Result<(), Rejection> {
-        let service_len = self.service(&key.service_key()).map_or(0, |service| service.len());
+        self.check_capacity_of(self.service(&key.service_key()).map_or(0, |service| service.len()))
+    }
+
+    /// The same for a service that has `service_len` instances.
+    pub(crate) fn check_capacity_of(&self, service_len: usize) -> Result<(), Rejection> {
         let limit = if service_len >= self.limits.per_service {
             Limit::InstancesPerService
         } else if self.instance_count >= self.limits.per_cluster {

@@ -38,17 +38,19 @@ enum Claim {
 
 /// Registers `key`. Creates the instance if the id is free, else updates or replaces it, as [`claim`] decides.
 pub(super) fn apply(state: &mut State, key: &InstanceKey, request: &RegisterRequest<'_>) -> MutationApplied {
-    let current = state.instance(key);
+    let service = state.catalog().service(&key.service_key());
+    let current = service.and_then(|service| service.get(&key.id)).cloned();
     let spec = request.spec_with_lease_holder(state)?;
     check_rules::check_capacity(state, spec.checks(), current.as_deref())?;
-    match current {
-        None => create(state, key, request, spec),
-        Some(current) => replace(state, &current, request, spec),
+    if let Some(current) = current {
+        return replace(state, &current, request, spec);
     }
+    let service_len = service.map_or(0, |service| service.len());
+    state.catalog().check_capacity_of(service_len)?;
+    create(state, key, request, spec)
 }
 
 fn create(state: &mut State, key: &InstanceKey, request: &RegisterRequest<'_>, spec: InstanceSpec) -> MutationApplied {
-    state.catalog().check_capacity(key)?;
     let source = request.lease_source(state, None)?;
     let lease = resolve_lease(state, &source, request)?;
     let now = state.revision();
