@@ -303,6 +303,23 @@ impl Command {
 
     /// Decodes the bytes of a log entry, with the authorization of its command.
     pub fn decode_authorized(bytes: &[u8]) -> Result<(Self, Authorization), CommandError> {
+        let (command, authorization) = Self::decode_stored(bytes)?;
+        Ok((Self::try_from(command)?.ensure_supported()?, authorization))
+    }
+
+    /// Whether [`Command::decode`] returns anything but [`CommandError::Unreadable`].
+    pub fn is_readable(bytes: &[u8]) -> bool {
+        let checked = Self::decode_stored(bytes).and_then(|(command, _)| {
+            // The values of items can only be invalid, which is an outcome.
+            if matches!(command, CommandV1::Batch { .. }) {
+                return Ok(());
+            }
+            Self::try_from(command)?.ensure_supported().map(drop)
+        });
+        !matches!(checked, Err(CommandError::Unreadable(_)))
+    }
+
+    fn decode_stored(bytes: &[u8]) -> Result<(CommandV1, Authorization), CommandError> {
         let envelope = envelope::open(Kind::Command, bytes)?;
         let (rules, sender, address, command) = match envelope.schema() {
             SCHEMA => (None, None, None, envelope.decode::<CommandV1>()?),
@@ -322,10 +339,7 @@ impl Command {
             _ => return Err(envelope.unknown_schema().into()),
         };
         let rules = rules.map(Revision::new);
-        Ok((
-            Self::try_from(command)?.ensure_supported()?,
-            Authorization { rules, sender, address },
-        ))
+        Ok((command, Authorization { rules, sender, address }))
     }
 
     /// Rejects a command that sets a feature level which this version does not support. Applying it would make this

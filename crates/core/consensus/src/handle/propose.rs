@@ -163,6 +163,12 @@ impl Consensus {
     /// able to decode each command, from any sender. Commands that make the state grow are rejected while a voter is
     /// short of disk.
     async fn check(&self, command: &Bytes, deadline: Instant) -> Result<(), ProposeError> {
+        if command.len() <= LOG_ENTRY_LEN_MAX
+            && self.leader_read_only_reason().is_none()
+            && Command::is_readable(command)
+        {
+            return Ok(());
+        }
         let decoded = Command::decode_authorized(command);
         let address_len = decoded.as_ref().map_or(0, |(_, access)| access.address_len());
         let (len, decoded) = (command.len() - address_len, decoded.map(|(command, _)| command));
