@@ -335,3 +335,36 @@ impl From<AvailabilityV1> for Availability {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn shared_spec_is_encoded_like_its_fields() {
+        let endpoint = |address| EndpointV1 {
+            address,
+            port: 80,
+            protocol: Some("grpc".into()),
+        };
+        let fields = SpecFieldsV1 {
+            endpoints: vec![
+                endpoint(AddressV1::V4([10, 0, 0, 1])),
+                endpoint(AddressV1::Host("web".into())),
+            ],
+            version: Some("1.2".into()),
+            weight: 300,
+            locality: LocalityV1 {
+                region: Some("eu".into()),
+                zone: Some("a".into()),
+            },
+            metadata: vec![("team".into(), "shop".into())],
+            tags: vec!["blue".into(), "canary".into()],
+            owner: Some("pod".into()),
+            incarnation: Some(7),
+        };
+        let bytes = bincode::serialize(&fields).unwrap();
+        let spec = fields.parse(Checks::default()).unwrap();
+        assert_eq!(bincode::serialize(&SpecV1::from(&spec)).unwrap(), bytes);
+    }
+}

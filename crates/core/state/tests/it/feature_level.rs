@@ -206,8 +206,24 @@ fn command_with_an_unsupported_level_is_an_error() {
     let bytes = raise(LEADERSHIP, newer.get()).encode().unwrap();
     let expected = DecodeError::FeatureLevel(newer);
     assert_eq!(Command::decode(&bytes), Err(CommandError::Unreadable(expected.clone())));
+    assert!(!Command::is_readable(&bytes));
     let mut state = Node::bootstrapped().state;
     assert_eq!(state.apply_encoded(position(2), &bytes), Err(expected));
+}
+
+#[test]
+fn batch_with_trailing_bytes_is_not_readable() {
+    use quorate_model::envelope::{HEADER_LEN, Kind, seal};
+
+    let batch = Command::Batch {
+        key: None,
+        items: Vec::new(),
+    };
+    let payload: [u8; 3] = batch.encode().unwrap()[HEADER_LEN..].try_into().unwrap();
+    assert!(Command::is_readable(&seal(Kind::Command, 1, &payload).unwrap()));
+    assert!(!Command::is_readable(
+        &seal(Kind::Command, 1, &(payload, 0_u8)).unwrap()
+    ));
 }
 
 #[test]
