@@ -34,6 +34,7 @@ const RULES: [ResolveRule; 7] = [
 #[derive(Default)]
 pub(super) struct Encoder {
     head: Vec<u8>,
+    common: Vec<u8>,
     event: Vec<u8>,
 }
 
@@ -42,28 +43,39 @@ impl Encoder {
     pub(super) fn encode(&mut self, record: &Record, builder: &mut Builder) -> u64 {
         self.head.clear();
         put_head(&mut self.head, record);
-        let (revision, team, mut cost) = (record.revision, short_hash(&record.team, 0), 0);
-        for (event, index) in record.events.iter().zip(0..) {
-            self.event.clear();
-            put_event(&mut self.event, event);
-            let (class, namespace, name) = parts(&event.subject);
-            let row = Row {
-                position: Position { revision, index },
-                at_ms: record.at_ms,
-                team,
-                tag: if event.category == Category::Clock {
-                    clock_tag()
-                } else {
-                    tag(class, namespace, name)
-                },
-                head: &self.head,
-                event: &self.event,
-            };
-            builder.push(&row);
-            cost += row.cost();
+        let (mut position, team, mut cost) = (Position::first_of(record.revision), short_hash(&record.team, 0), 0);
+        for run in record.events.chunk_by(have_same_common) {
+            self.common.clear();
+            put_common(&mut self.common, &run[0]);
+            let tag = event_tag(&run[0]);
+            for (index, event) in run.iter().enumerate() {
+                self.event.clear();
+                put_event(&mut self.event, event);
+                let row = Row {
+                    position,
+                    at_ms: record.at_ms,
+                    team,
+                    tag,
+                    head: &self.head,
+                    common: &self.common,
+                    event: &self.event,
+                    ends_run: index + 1 == run.len(),
+                };
+                builder.push(&row);
+                cost += row.cost();
+                position = position.next();
+            }
         }
         cost
     }
+}
+
+fn event_tag(event: &Event) -> Tag {
+    if event.category == Category::Clock {
+        return clock_tag();
+    }
+    let (class, namespace, name) = parts(&event.subject);
+    tag(class, namespace, name)
 }
 
 pub(super) fn clock_tag() -> Tag {
@@ -124,9 +136,9 @@ pub(super) fn decode_head(row: &Row<'_>) -> Option<Record> {
     })
 }
 
-pub(super) fn decode_event(bytes: &[u8]) -> Option<Event> {
-    let input = &mut Input(bytes);
-    let subject = subject(input)?;
+pub(super) fn decode_event(common: &[u8], event: &[u8]) -> Option<Event> {
+    let (common, input) = (&mut Input(common), &mut Input(event));
+    let subject = subject(common)?;
     // The category determines the readers of the cluster's events, so an unknown one becomes the most restricted.
     let unknown = if subject == Subject::Cluster {
         Category::Access
@@ -135,14 +147,14 @@ pub(super) fn decode_event(bytes: &[u8]) -> Option<Event> {
     };
     Some(Event {
         subject,
-        category: Category::parse(text(input)?).unwrap_or(unknown),
-        kind: Kind::parse(text(input)?).unwrap_or(Kind::Changed),
+        category: Category::parse(text(common)?).unwrap_or(unknown),
+        kind: Kind::parse(text(common)?).unwrap_or(Kind::Changed),
         id: optional(input, name).ok()?,
         addresses: (0..input.number()?)
             .map(|_| event_address(input))
             .collect::<Option<_>>()?,
-        rule: text(input).map(|word| RULES.into_iter().find(|rule| rule.as_str() == word))?,
-        explanation: text(input)?.to_owned().into(),
+        rule: text(common).map(|word| RULES.into_iter().find(|rule| rule.as_str() == word))?,
+        explanation: text(common)?.to_owned().into(),
         before: optional(input, target).ok()?,
         after: optional(input, target).ok()?,
     })
@@ -179,20 +191,30 @@ fn put_head(output: &mut Vec<u8>, record: &Record) {
     });
 }
 
-fn put_event(output: &mut Vec<u8>, event: &Event) {
+/// Compares the fields that [`put_common`] encodes.
+fn have_same_common(one: &Event, other: &Event) -> bool {
+    (one.category, one.kind, one.rule) == (other.category, other.kind, other.rule)
+        && one.subject == other.subject
+        && one.explanation == other.explanation
+}
+
+fn put_common(output: &mut Vec<u8>, event: &Event) {
     let (class, namespace, name) = parts(&event.subject);
     output.put_number(class);
     for word in [namespace, name, event.category.as_str(), event.kind.as_str()] {
         put_text(output, word);
     }
+    put_text(output, event.rule.map_or("", ResolveRule::as_str));
+    output.put_bytes(event.explanation.as_bytes());
+}
+
+fn put_event(output: &mut Vec<u8>, event: &Event) {
     put_optional(output, event.id.as_ref(), put_text);
     output.put_number(event.addresses.len() as u64);
     for EventAddress { address, port } in &event.addresses {
         put_address(output, address);
         put_optional(output, port.map(|port| u64::from(port.get())), Output::put_number);
     }
-    put_text(output, event.rule.map_or("", ResolveRule::as_str));
-    output.put_bytes(event.explanation.as_bytes());
     put_optional(output, event.before.as_ref(), put_target);
     put_optional(output, event.after.as_ref(), put_target);
 }

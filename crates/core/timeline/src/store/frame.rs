@@ -2,12 +2,14 @@
 //!
 //! ```text
 //! frame = magic, version, CRC-32 of the body, length, body
-//! body  = start, end, mark, row*
-//! row   = position, time, team, scope, subject, length, head, length, event
+//! body  = start, end, mark, run*
+//! run   = length, common, position, time, team, scope, subject, length, head, length, event, (0, length, event)*
 //! ```
 //!
-//! Hashes and checksums are little-endian, other numbers LEB128. Only `codec` interprets head and event, so rows of
-//! later releases are copied intact. An empty head repeats that of the previous row.
+//! A run has the rows at consecutive positions that differ only in `event`, such as a batch for one service.
+//!
+//! Hashes and checksums are little-endian, other numbers LEB128. Only `codec` interprets common, head and event, so
+//! rows of later releases are copied intact. An empty head repeats that of the previous run.
 
 use std::{iter, mem, ops::Range, sync::Arc};
 
@@ -15,7 +17,7 @@ use quorate_model::Revision;
 
 use super::{Position, marks::Mark};
 
-pub(super) const VERSION: u8 = 1;
+pub(super) const VERSION: u8 = 2;
 
 /// Invalid in UTF-8, so that the search for the next frame cannot stop inside a user's text.
 const MAGIC: [u8; 4] = [0xff, b'Q', b'T', VERSION];
@@ -23,8 +25,11 @@ const MAGIC: [u8; 4] = [0xff, b'Q', b'T', VERSION];
 /// The unit of reading. The index has about 400 bytes for each block.
 const BLOCK_BYTES: usize = 32 << 10;
 
-/// The usual size of a row without head and event.
-const ROW_OVERHEAD: usize = 28;
+/// The usual size of a run without common, head and rows.
+const RUN_OVERHEAD: usize = 27;
+
+/// The usual size of a row without its event.
+const ROW_OVERHEAD: usize = 2;
 
 /// The hashes by which rows are selected and evicted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -43,7 +48,11 @@ pub(super) struct Row<'a> {
     pub(super) tag: Tag,
     /// The fields that all events of the revision share. Never empty.
     pub(super) head: &'a [u8],
+    /// The fields that all events of the run share. Never empty.
+    pub(super) common: &'a [u8],
     pub(super) event: &'a [u8],
+    /// If false, the row at the next position belongs to the same run.
+    pub(super) ends_run: bool,
 }
 
 /// A frame with a correct checksum.
@@ -88,6 +97,8 @@ pub(super) struct Builder {
     summary: Summary,
     rows: Vec<u8>,
     revision: Option<Revision>,
+    /// The position of the row that would continue the current run.
+    next_in_run: Option<Position>,
 }
 
 /// The undecoded rest of some bytes.
@@ -113,10 +124,15 @@ pub(super) trait Output {
 // === impl Row ===
 
 impl Row<'_> {
-    /// The approximate size in a file.
+    /// The approximate size in a file. The last row of a run counts the shared bytes, because it is evicted last.
     pub(super) fn cost(&self) -> u64 {
         let head = if self.position.index == 0 { self.head.len() } else { 0 };
-        (ROW_OVERHEAD + head + self.event.len()) as u64
+        let shared = if self.ends_run {
+            RUN_OVERHEAD + self.common.len()
+        } else {
+            0
+        };
+        (ROW_OVERHEAD + head + shared + self.event.len()) as u64
     }
 }
 
@@ -149,17 +165,35 @@ impl<'a> Frame<'a> {
 
     pub(super) fn rows(&self) -> impl Iterator<Item = Row<'a>> + use<'a> {
         let (mut input, mut range) = (Input(self.rows), self.range.clone());
-        let mut head: &'a [u8] = &[];
+        let mut previous: Option<Row<'a>> = None;
         iter::from_fn(move || {
-            let row = Row {
-                position: input.position().filter(|position| range.contains(position))?,
-                at_ms: input.number()?,
-                team: u32::from_le_bytes(input.array()?),
-                tag: input.tag()?,
-                head: input.bytes().map(|own| if own.is_empty() { head } else { own })?,
-                event: input.bytes()?,
+            let common = input.bytes()?;
+            let row = if common.is_empty() {
+                Row {
+                    position: range.start,
+                    event: input.bytes()?,
+                    ends_run: input.is_at_end_of_run(),
+                    ..previous?
+                }
+            } else {
+                Row {
+                    common,
+                    position: input.position()?,
+                    at_ms: input.number()?,
+                    team: u32::from_le_bytes(input.array()?),
+                    tag: input.tag()?,
+                    head: match input.bytes()? {
+                        [] => previous?.head,
+                        own => own,
+                    },
+                    event: input.bytes()?,
+                    ends_run: input.is_at_end_of_run(),
+                }
             };
-            head = row.head;
+            if !range.contains(&row.position) {
+                return None;
+            }
+            previous = Some(row);
             range.start = row.position.next();
             Some(row)
         })
@@ -299,14 +333,24 @@ impl Builder {
         if self.rows.len() >= BLOCK_BYTES || self.summary.times_ms.is_some_and(is_late) {
             self.cut(row.position);
         }
+        if self.next_in_run == Some(row.position) {
+            self.rows.push(0);
+        } else {
+            self.begin_run(row);
+        }
+        self.rows.put_bytes(row.event);
+        self.next_in_run = (!row.ends_run).then_some(row.position.next());
+    }
+
+    fn begin_run(&mut self, row: &Row<'_>) {
         let is_repeated = self.revision.replace(row.position.revision) == Some(row.position.revision);
         self.summary.add(row);
+        self.rows.put_bytes(row.common);
         self.rows.put_position(row.position);
         self.rows.put_number(row.at_ms);
         self.rows.extend_from_slice(&row.team.to_le_bytes());
         self.rows.put_tag(row.tag);
         self.rows.put_bytes(if is_repeated { &[] } else { row.head });
-        self.rows.put_bytes(row.event);
     }
 
     pub(super) fn finish(mut self) -> Vec<Block> {
@@ -329,7 +373,7 @@ impl Builder {
         body.put_mark(summary.evicted);
         let bytes = seal_parts(&body, &self.rows);
         self.rows.clear();
-        self.revision = None;
+        (self.revision, self.next_in_run) = (None, None);
         self.blocks.push(Block {
             range,
             summary,
@@ -386,6 +430,10 @@ impl<'a> Input<'a> {
             first: Revision::new(self.number()?),
             since_ms: self.number()?,
         })
+    }
+
+    fn is_at_end_of_run(&self) -> bool {
+        self.0.first() != Some(&0)
     }
 
     /// Reads the result of [`seal`], and returns its body.

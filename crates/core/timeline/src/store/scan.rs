@@ -397,7 +397,7 @@ impl Cursor {
             for row in entry {
                 let range = row.position..row.position.next();
                 self.pass(&range);
-                match (&record, codec::decode_event(row.event)) {
+                match (&record, codec::decode_event(row.common, row.event)) {
                     (Some(record), Some(event)) => {
                         if codec::is_selected(&scan.selection, &event.subject) {
                             visit(row.position, record, event)?;

@@ -21,7 +21,7 @@ use tokio::{
 
 use super::{
     PAUSE, codec,
-    frame::{Builder, Frame, Input, Output, seal},
+    frame::{Builder, Frame, Input, Output, Row, seal},
     marks::{Mark, Marks},
     shares::ACCOUNTS_MAX,
 };
@@ -179,6 +179,17 @@ fn full_record(revision: u64) -> Record {
     record
 }
 
+/// A record whose events differ only in their ids.
+fn run_record(revision: u64, len: usize) -> Record {
+    let mut record = full_record(revision);
+    let event = |number: usize| Event {
+        id: Some(format!("web-{number}").parse().unwrap()),
+        ..record.events[0].clone()
+    };
+    record.events = (1..=len).map(event).collect();
+    record
+}
+
 fn frame_of(record: &Record) -> Vec<u8> {
     let mut builder = Builder::new(0);
     builder.cover(&(Position::MIN..Position::MAX));
@@ -187,11 +198,11 @@ fn frame_of(record: &Record) -> Vec<u8> {
 }
 
 fn decode(frame: &[u8]) -> Option<Record> {
-    let row = Frame::parse(frame)?.rows().next()?;
-    let events = vec![codec::decode_event(row.event)?];
+    let frame = Frame::parse(frame)?;
+    let events = frame.rows().map(|row| codec::decode_event(row.common, row.event));
     Some(Record {
-        events,
-        ..codec::decode_head(&row)?
+        events: events.collect::<Option<_>>()?,
+        ..codec::decode_head(&frame.rows().next()?)?
     })
 }
 
@@ -221,16 +232,65 @@ fn all_fields_survive_encoding() {
 }
 
 #[test]
+fn each_common_field_ends_a_run() {
+    let changes: [fn(&mut Event); 5] = [
+        |event| event.subject = service("db"),
+        |event| event.category = Category::Guard,
+        |event| event.kind = Kind::Left,
+        |event| event.rule = None,
+        |event| event.explanation = "other".into(),
+    ];
+    for change in changes {
+        let mut record = run_record(5, 5);
+        change(&mut record.events[2]);
+        let bytes = frame_of(&record);
+        let ends: Vec<_> = Frame::parse(&bytes).unwrap().rows().map(|row| row.ends_run).collect();
+        assert_eq!(ends, [false, true, true, false, true]);
+        assert_eq!(decode(&bytes), Some(record));
+    }
+}
+
+#[test]
+fn run_without_one_row_keeps_the_other_events_and_their_positions() {
+    for evicted in 0..4 {
+        let mut record = run_record(5, 4);
+        let (bytes, mut builder) = (frame_of(&record), Builder::new(0));
+        let mut rows: Vec<_> = Frame::parse(&bytes).unwrap().rows().collect();
+        rows.remove(evicted);
+        record.events.remove(evicted);
+        builder.cover(&(Position::MIN..Position::MAX));
+        for row in &rows {
+            builder.push(row);
+        }
+        let copy = builder.finish()[0].unwritten().unwrap();
+        assert_eq!(decode(&copy), Some(record));
+        let copied: Vec<_> = Frame::parse(&copy).unwrap().rows().collect();
+        assert!(
+            copied
+                .iter()
+                .map(|row| row.position)
+                .eq(rows.iter().map(|row| row.position))
+        );
+        assert!(
+            evicted > 0 || copied.iter().map(Row::cost).eq(rows.iter().map(Row::cost)),
+            "evicting the oldest row must not enlarge the others"
+        );
+    }
+}
+
+#[test]
 fn event_of_a_later_release_is_readable() {
-    let mut bytes = b"\x00\x00\x00\x05novel\x05newer\x00\x00\x04rule\x03why\x00\x00".to_vec();
-    bytes.put_bytes(b"a new field");
+    let mut common = b"\x00\x00\x00\x05novel\x05newer\x04rule\x03why".to_vec();
+    let mut event = vec![0_u8; 4];
+    common.put_bytes(b"a new field");
+    event.put_bytes(b"another field");
     let expected = Event::new(Subject::Cluster, Category::Access, Kind::Changed, "why");
-    assert_eq!(codec::decode_event(&bytes), Some(expected));
+    assert_eq!(codec::decode_event(&common, &event), Some(expected));
 }
 
 #[test]
 fn decoders_survive_damage_behind_a_correct_checksum() {
-    let bodies = (0..1000_u64).prop_map(|at| Input(&frame_of(&full_record(at))).unseal().unwrap().0.to_vec());
+    let bodies = (0..1000_u64).prop_map(|at| Input(&frame_of(&run_record(at, 2))).unseal().unwrap().0.to_vec());
     Fuzz::new("timeline frame", bodies).decodes(|body| {
         Marks::decode(&mut Input(body));
         decode(&seal(body)).is_some()
@@ -314,7 +374,7 @@ async fn other_epochs_and_versions_are_ignored_and_give_way_first() {
         .store
         .export(Position::MIN, Revision::new(9))
         .await;
-    files.replace("v2-later.timeline", b"unknown").unwrap();
+    files.replace("v3-later.timeline", b"unknown").unwrap();
     let member = Member::stopped(files.clone(), SMALL, 2).start().await;
     let foreign_bytes = member.store.stats().bytes;
     assert!(member.write(30..=39).await);
@@ -420,7 +480,7 @@ async fn flood_of_new_names_leaves_other_timelines_complete() {
 async fn entry_with_100_000_events_is_copied_in_pages() {
     let peer = Member::open(&MemoryFiles::default(), Retention::default()).await;
     let member = Member::open(&MemoryFiles::default(), Retention::default()).await;
-    let mut large = record(1, "", Subject::Cluster);
+    let mut large = full_record(1);
     let revision = large.revision;
     large.events = vec![large.events[0].clone(); 100_000];
     peer.store.append(Revision::ZERO, revision, &[large]);
@@ -479,16 +539,18 @@ async fn ordinary_and_large_entries_keep_their_order_and_their_gaps() {
 #[test]
 fn frames_and_marks_have_their_golden_bytes() {
     let frame: &[u8] = b"\
-        \xff\x51\x54\x01\xb8\xcd\x84\x5d\xab\x01\x00\x00\xff\xff\xff\xff\xff\xff\xff\xff\xff\x01\x00\x00\
-        \x00\x05\x00\xed\x07\x38\xbc\xfb\xf3\x37\x9b\x12\x0e\x50\xbc\xa3\xcc\xf5\xa3\x31\xf6\x24\x01\x04\
+        \xff\x51\x54\x02\x39\xbb\x04\xb7\xe1\x01\x00\x00\xff\xff\xff\xff\xff\xff\xff\xff\xff\x01\x00\x00\
+        \x00\x2f\x02\x07\x64\x65\x66\x61\x75\x6c\x74\x03\x77\x65\x62\x08\x69\x6e\x73\x74\x61\x6e\x63\x65\
+        \x07\x65\x6e\x74\x65\x72\x65\x64\x05\x67\x75\x61\x72\x64\x0a\x72\x65\x67\x69\x73\x74\x65\x72\x65\
+        \x64\x05\x00\xed\x07\x38\xbc\xfb\xf3\x37\x9b\x12\x0e\x50\xbc\xa3\xcc\xf5\xa3\x31\xf6\x24\x01\x04\
         \x73\x68\x6f\x70\x01\x01\x07\x08\x64\x65\x70\x6c\x6f\x79\x65\x72\x01\x06\x00\x00\x00\x00\x00\x00\
-        \x00\x00\x00\x00\x00\x00\x00\x00\x00\x01\x62\x02\x07\x64\x65\x66\x61\x75\x6c\x74\x03\x77\x65\x62\
-        \x08\x69\x6e\x73\x74\x61\x6e\x63\x65\x07\x65\x6e\x74\x65\x72\x65\x64\x01\x05\x77\x65\x62\x2d\x31\
-        \x01\x00\x0b\x77\x65\x62\x2e\x65\x78\x61\x6d\x70\x6c\x65\x01\x51\x05\x67\x75\x61\x72\x64\x0a\x72\
-        \x65\x67\x69\x73\x74\x65\x72\x65\x64\x00\x01\x01\x04\x0a\x00\x00\x01\x90\x3f\x01\x04\x68\x74\x74\
-        \x70\x01\x05\x31\x2e\x30\x2e\x30\x01\x01\x61\xac\x02";
-    assert_eq!(frame_of(&full_record(5)), frame);
-    assert_eq!(decode(frame), Some(full_record(5)));
+        \x00\x00\x00\x00\x00\x00\x00\x00\x00\x01\x33\x01\x05\x77\x65\x62\x2d\x31\x01\x00\x0b\x77\x65\x62\
+        \x2e\x65\x78\x61\x6d\x70\x6c\x65\x01\x51\x00\x01\x01\x04\x0a\x00\x00\x01\x90\x3f\x01\x04\x68\x74\
+        \x74\x70\x01\x05\x31\x2e\x30\x2e\x30\x01\x01\x61\xac\x02\x00\x33\x01\x05\x77\x65\x62\x2d\x32\x01\
+        \x00\x0b\x77\x65\x62\x2e\x65\x78\x61\x6d\x70\x6c\x65\x01\x51\x00\x01\x01\x04\x0a\x00\x00\x01\x90\
+        \x3f\x01\x04\x68\x74\x74\x70\x01\x05\x31\x2e\x30\x2e\x30\x01\x01\x61\xac\x02";
+    assert_eq!(frame_of(&run_record(5, 2)), frame);
+    assert_eq!(decode(frame), Some(run_record(5, 2)));
 
     let golden: &[u8] = b"\
         \x00\x00\x00\x00\x01\x37\x9b\x12\x0e\x06\xee\x07\x01\x37\x9b\x12\x0e\x50\xbc\xa3\xcc\xf5\xa3\x31\
