@@ -250,12 +250,17 @@ impl Subject {
 impl Target {
     /// The target of an instance, if a default resolve returns it.
     pub fn of(resolved: &ResolvedInstance) -> Option<Self> {
-        resolved.is_available().then(|| Self {
+        resolved.is_available().then(|| Self::of_available(resolved))
+    }
+
+    #[inline]
+    pub(crate) fn of_available(resolved: &ResolvedInstance) -> Self {
+        Self {
             endpoint: resolved.main_endpoint().cloned(),
             version: resolved.instance.version().cloned(),
             zone: resolved.instance.spec().locality().zone.clone(),
             weight: resolved.weight(),
-        })
+        }
     }
 }
 

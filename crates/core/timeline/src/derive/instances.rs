@@ -38,6 +38,8 @@ enum Status {
 #[derive(Debug)]
 struct Context<'a> {
     command: Option<&'a Command>,
+    /// The filter of default responses, which is too large to build for each instance.
+    filter: Filter,
     /// The instances for which it overrules the minimum.
     forced: BTreeSet<&'a InstanceKey>,
     /// The instances whose availability it sets for another API. Others may have the reason of an earlier maintenance.
@@ -198,6 +200,7 @@ impl<'a> Context<'a> {
         }
         Self {
             command,
+            filter: Filter::default(),
             forced,
             maintained,
         }
@@ -228,15 +231,17 @@ impl<'a> Context<'a> {
     /// `disabling` is the override that disables the instance after the change, `of_node` the cause on its node.
     fn event(&self, change: &InstanceChange, disabling: Option<&Override>, of_node: Option<&str>) -> Option<Event> {
         let (old, new) = (change.before.as_ref(), change.after.as_ref());
-        let (before, after) = (old.map(Status::of), new.map(Status::of));
-        let needs_weight = before == after && after.is_some_and(Status::is_returned);
+        let before = old.map(|it| Status::of(it, &self.filter));
+        let after = new.map(|it| Status::of(it, &self.filter));
+        let [was_returned, is_returned] = [before, after].map(|status| status.is_some_and(Status::is_returned));
+        let needs_weight = before == after && is_returned;
         let differences = old
             .zip(new)
             .map_or_else(Vec::new, |(old, new)| differences(old, new, needs_weight));
         if before == after && differences.is_empty() {
             return None;
         }
-        let kind = match [before, after].map(|status| status.is_some_and(Status::is_returned)) {
+        let kind = match [was_returned, is_returned] {
             [false, true] => Kind::Entered,
             [true, false] => Kind::Left,
             [true, true] if before != after && after == Some(Status::Suspect) => Kind::Kept,
@@ -266,8 +271,8 @@ impl<'a> Context<'a> {
         let mut event = Event {
             id: Some(key.id.clone()),
             rule,
-            before: old.and_then(Target::of),
-            after: new.and_then(Target::of),
+            before: old.filter(|_| was_returned).map(Target::of_available),
+            after: new.filter(|_| is_returned).map(Target::of_available),
             ..Event::new(
                 Subject::Service(key.service_key()),
                 Category::Instance,
@@ -309,7 +314,7 @@ impl<'a> Context<'a> {
         instance: &Instance,
         disabling: Option<&Override>,
     ) -> (ResolveRule, Cow<'static, str>) {
-        let explain = |mismatch| excluded(mismatch, &Filter::default(), instance).explanation;
+        let explain = |mismatch| excluded(mismatch, &self.filter, instance).explanation;
         match after {
             Status::Idle if instance.traffic().is_demoted => {
                 let text = "the copy has stayed suspect, and other instances serve the service";
@@ -361,9 +366,9 @@ impl<'a> Context<'a> {
 // === impl Status ===
 
 impl Status {
-    fn of(instance: &ResolvedInstance) -> Self {
+    fn of(instance: &ResolvedInstance, filter: &Filter) -> Self {
         let own = instance.instance.availability();
-        match Filter::default().mismatch(&instance.instance, &instance.standing) {
+        match filter.mismatch(&instance.instance, &instance.standing) {
             Some(Mismatch::Health) => Self::Unhealthy(instance.health()),
             Some(Mismatch::Liveness) => Self::Lapsed,
             Some(_) if instance.is_idle() => Self::Idle,
