@@ -61,7 +61,7 @@ pub(super) fn add_events(entry: &AppliedEntry, events: &mut Vec<Event>) {
     for change in &entry.changes.instances {
         let disabling = overrides.next_if(|(key, _)| key == change.key());
         let of_node = entry.node_causes.get(change.key()).map(String::as_str);
-        events.extend(context.event(change, disabling.map(|(_, it)| &**it), of_node));
+        context.add_event(change, disabling.map(|(_, it)| &**it), of_node, events);
     }
     events.extend(entry.services.iter().map(services::of_change));
 }
@@ -146,6 +146,25 @@ fn addresses(instance: &Instance) -> impl Iterator<Item = (&Endpoint, EventAddre
         })
 }
 
+/// Adds the addresses that the targets of an event lack.
+fn add_addresses(event: &mut Event, change: &InstanceChange) {
+    let has_endpoint = |target: &Target| target.endpoint.is_some();
+    let sides = [
+        (&change.after, event.after.as_ref().is_some_and(has_endpoint)),
+        (&change.before, event.before.as_ref().is_some_and(has_endpoint)),
+    ];
+    for (side, has_main) in sides {
+        // Most instances have only their main endpoint.
+        if let Some(resolved) = side
+            && resolved.instance.spec().endpoints().as_slice().len() > usize::from(has_main)
+        {
+            for (_, address) in addresses(&resolved.instance) {
+                event.add_address(address);
+            }
+        }
+    }
+}
+
 fn endpoints_text(instance: &Instance) -> String {
     list(addresses(instance).map(|(endpoint, address)| match &endpoint.protocol {
         Some(protocol) => format!("{address} ({protocol})"),
@@ -223,13 +242,19 @@ impl<'a> Context<'a> {
                 .as_ref()
                 .and_then(|it| new_states.disabling_override(&it.instance));
             let of_node = change.after.as_ref().and_then(|it| after.node_cause(&it.instance));
-            events.extend(self.event(change, disabling, of_node.as_deref()));
+            self.add_event(change, disabling, of_node.as_deref(), events);
         }
         events.extend(ServiceChange::find(after, &changes).iter().map(services::of_change));
     }
 
     /// `disabling` is the override that disables the instance after the change, `of_node` the cause on its node.
-    fn event(&self, change: &InstanceChange, disabling: Option<&Override>, of_node: Option<&str>) -> Option<Event> {
+    fn add_event(
+        &self,
+        change: &InstanceChange,
+        disabling: Option<&Override>,
+        of_node: Option<&str>,
+        events: &mut Vec<Event>,
+    ) {
         let (old, new) = (change.before.as_ref(), change.after.as_ref());
         let before = old.map(|it| Status::of(it, &self.filter));
         let after = new.map(|it| Status::of(it, &self.filter));
@@ -239,7 +264,7 @@ impl<'a> Context<'a> {
             .zip(new)
             .map_or_else(Vec::new, |(old, new)| differences(old, new, needs_weight));
         if before == after && differences.is_empty() {
-            return None;
+            return;
         }
         let kind = match [was_returned, is_returned] {
             [false, true] => Kind::Entered,
@@ -249,7 +274,7 @@ impl<'a> Context<'a> {
             [true, true] | [false, false] => Kind::Changed,
         };
         let (rule, mut explanation): Description = match new.zip(after) {
-            None => (None, self.removal(&old?.instance).into()),
+            None => (None, old.map_or("", |it| self.removal(&it.instance)).into()),
             Some(_) if before == after => (None, "".into()),
             Some((new, Status::Available(weight))) => became_available(new.instance.is_standby(), before, weight),
             Some((new, status)) => {
@@ -268,22 +293,20 @@ impl<'a> Context<'a> {
             explanation = format!("{}{separator}{explanation}", differences.join("; ")).into();
         }
         let key = change.key();
-        let mut event = Event {
+        events.push(Event {
+            subject: Subject::Service(key.service_key()),
+            category: Category::Instance,
+            kind,
             id: Some(key.id.clone()),
+            addresses: Vec::new(),
             rule,
+            explanation,
             before: old.filter(|_| was_returned).map(Target::of_available),
             after: new.filter(|_| is_returned).map(Target::of_available),
-            ..Event::new(
-                Subject::Service(key.service_key()),
-                Category::Instance,
-                kind,
-                explanation,
-            )
-        };
-        for (_, address) in new.into_iter().chain(old).flat_map(|it| addresses(&it.instance)) {
-            event.add_address(address);
+        });
+        if let Some(event) = events.last_mut() {
+            add_addresses(event, change);
         }
-        Some(event)
     }
 
     fn removal(&self, instance: &Instance) -> &'static str {
