@@ -5,13 +5,14 @@
 
 use std::{
     mem,
+    net::IpAddr,
     panic::{AssertUnwindSafe, catch_unwind},
     pin::Pin,
     sync::{Arc, Mutex},
     time::Duration,
 };
 
-use quorate_model::{Resync, Revision, WatchScope, limits};
+use quorate_model::{Endpoint, Resync, Revision, WatchScope, limits};
 use quorate_state::{
     Command, State,
     applied_entry::{AppliedEntry, EntryObserver},
@@ -38,7 +39,7 @@ const CHEAP_BYTES_MAX: usize = 64 << 10;
 /// A queue of this size wakes the recorder.
 const WAKEUP_BYTES: usize = 1 << 20;
 
-/// The estimated memory of a changed instance or key.
+/// The estimated memory of a changed instance or key, without endpoints.
 const CHANGE_BYTES: usize = 512;
 
 /// The cost up to which the applying thread encodes an entry: a full batch of usual instances.
@@ -215,9 +216,27 @@ fn omit_instances(entry: &mut AppliedEntry) {
 }
 
 /// Limited, so that the entries after a huge one still fit.
-fn cost(entry: &AppliedEntry) -> usize {
+pub(crate) fn cost(entry: &AppliedEntry) -> usize {
+    // An event lists all addresses of its instance, also if the command has none.
+    let mut endpoints = 0;
+    for change in &entry.changes.instances {
+        for side in change.before.iter().chain(&change.after) {
+            endpoints += side
+                .instance
+                .spec()
+                .endpoints()
+                .iter()
+                .map(endpoint_bytes)
+                .sum::<usize>();
+        }
+    }
     let changes = (entry.changes.instances.len() + entry.keys.len()) * CHANGE_BYTES;
     let states = if entry.states.is_some() { WAKEUP_BYTES } else { 0 };
     let scopes = size_of_val(entry.changes.anew.as_slice());
-    (size_of::<AppliedEntry>() + entry.command_len + scopes + changes + states).min(QUEUE_BYTES_MAX / 8)
+    (size_of::<AppliedEntry>() + entry.command_len + scopes + changes + endpoints + states).min(QUEUE_BYTES_MAX / 8)
+}
+
+fn endpoint_bytes(endpoint: &Endpoint) -> usize {
+    let protocol = endpoint.protocol.as_ref().map_or(0, |it| it.as_str().len());
+    endpoint.address.host().map_or(size_of::<IpAddr>(), str::len) + protocol
 }

@@ -6,8 +6,8 @@ mod samples;
 mod undo;
 
 use quorate_model::{
-    Availability, Check, CheckOptions, Checks, CopyChange, FeatureLevel, InstanceSpec, LeaseId, LogTime, MemberId,
-    Metadata, Origin, Probe, RemoveAfter, Tags, Verdict, Weight,
+    Availability, Check, CheckOptions, Checks, CopyChange, Endpoint, FeatureLevel, InstanceSpec, LeaseId, LogTime,
+    MemberId, Metadata, Origin, Probe, RemoveAfter, Tags, Verdict, Weight,
     keys::{KeyName, LockDelay, Transaction},
 };
 use quorate_state::{
@@ -17,7 +17,10 @@ use quorate_state::{
 
 use self::samples::{Node, deregister, key, lapse, parts, register, set_override, spec, web, zone_out_target};
 use super::derive;
-use crate::record::{Event, Subject};
+use crate::{
+    record::{Event, Subject},
+    recorder::cost,
+};
 
 fn new_state() -> State {
     Node::at_level(FeatureLevel::NEWEST).state
@@ -419,4 +422,21 @@ fn late_commit_has_an_event_with_its_start() {
                 and may have taken effect only now";
     let events = expect(&mut new_state(), &command, &[text]);
     assert_eq!(events[0].id.as_ref().unwrap().as_str(), "2000");
+}
+
+#[test]
+fn cost_of_a_removal_includes_the_addresses_of_its_event() {
+    let cost_with = |host: &str| {
+        let endpoint = |port: u16| Endpoint {
+            address: host.parse().unwrap(),
+            port: port.try_into().unwrap(),
+            protocol: None,
+        };
+        let (mut state, mut parts) = (new_state(), parts(80));
+        parts.endpoints = (1..=16).map(endpoint).collect::<Vec<_>>().try_into().unwrap();
+        apply_at(&mut state, 0, &register("a", spec(parts)), None);
+        cost(&apply_at(&mut state, 0, &deregister("a", None), None))
+    };
+    let long = format!("{}.example", "h".repeat(51));
+    assert_eq!(cost_with(&long) - cost_with("h.example"), 16 * 50);
 }
