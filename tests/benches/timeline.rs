@@ -3,9 +3,13 @@
 use std::{fs, time::Duration};
 
 use bytes::Bytes;
+use futures::future::join_all;
 use quorate_tests::{Cluster, Member, ProcessEnvironment, Release, peak_resident, report_figure, resident};
 use serde_json::{Value, json};
-use tokio::time::{Instant, sleep};
+use tokio::{
+    sync::Mutex,
+    time::{Instant, sleep},
+};
 
 use crate::{LONG, http_client::HttpApi, number};
 
@@ -18,10 +22,27 @@ const INSTANCES: usize = 10;
 /// The time in which the allocator returns the buffers of a burst of writes.
 const REST: Duration = Duration::from_secs(20);
 
+/// The rounds of a comparison even if its time is over.
+const ROUNDS_MIN: usize = 4;
+
+const CPU_UNIT: &str = "µs of the servers' CPU per instance";
+
 /// A configuration and a binary. The first setup has the timeline, and the others are compared with it.
 type Setup = (&'static str, &'static str, ProcessEnvironment);
 
+/// A load of `quorate bench load`, and the instances in each of its calls.
+type Workload = (&'static str, u32);
+
+/// The result of one load.
+#[derive(Clone, Copy, Default)]
+struct Sample {
+    instances_per_second: f64,
+    /// The processor time of all members for each instance.
+    cpu_us: f64,
+}
+
 pub(crate) async fn costs() {
+    let end = Instant::now() + Duration::from_secs(number("TOTAL_SECONDS", 450) as u64);
     let mut setups: Vec<Setup> = vec![
         ("timeline on", "", ProcessEnvironment::default()),
         (
@@ -31,23 +52,36 @@ pub(crate) async fn costs() {
         ),
     ];
     setups.extend(Release::two().map(|release| (release.version, "", release.environment())));
-    let batches = (number("EVENTS", 1_000_000) / SERVICES).max(INSTANCES);
-    for (index, setup) in setups.iter().enumerate() {
-        let cluster = start(setup, 1).await;
-        let revision = fill(cluster.member(1), batches).await;
-        sleep(REST).await;
-        report_memory(&format!("{}, after {} events", setup.0, batches * SERVICES), &cluster);
-        if index == 0 {
-            queries(&cluster, batches, revision).await;
-        }
-    }
+    memory_and_queries(&setups).await;
     let mut clusters = Vec::new();
     for setup in &setups {
         clusters.push((setup.0, start(setup, 3).await));
     }
-    let rounds = number("ROUNDS", 39);
-    rates(&clusters, "register", 1, rounds).await;
-    rates(&clusters, "register-batch", 1, rounds.div_ceil(3)).await;
+    let (single, batched) = (("register", 1), ("register-batch", 100));
+    // Each comparison gets a part of the remaining time.
+    let part = |divisor: u32| Instant::now() + end.saturating_duration_since(Instant::now()) / divisor;
+    compare_in_turn(&clusters, single, part(3)).await;
+    compare_at_once(&clusters, single, part(10)).await;
+    compare_at_once(&clusters, batched, part(6)).await;
+    compare_in_turn(&clusters, batched, end).await;
+}
+
+/// One member is filled at a time, while the previous ones rest.
+async fn memory_and_queries(setups: &[Setup]) {
+    let batches = (number("EVENTS", 1_000_000) / SERVICES).max(INSTANCES);
+    let filling = &Mutex::new(());
+    let filled = join_all(setups.iter().map(|setup| async move {
+        let turn = filling.lock().await;
+        let cluster = start(setup, 1).await;
+        let revision = fill(cluster.member(1), batches).await;
+        drop(turn);
+        sleep(REST).await;
+        report_memory(&format!("{}, after {} events", setup.0, batches * SERVICES), &cluster);
+        (cluster, revision)
+    }))
+    .await;
+    let (cluster, revision) = &filled[0];
+    queries(cluster, batches, *revision).await;
 }
 
 async fn start((_, configuration, environment): &Setup, members: u64) -> Cluster {
@@ -169,34 +203,69 @@ fn report_memory(when: &str, cluster: &Cluster) {
     report_figure(format_args!("{when}: {now} MiB resident, at most {peak} MiB before"));
 }
 
-/// Loads the clusters in turn. Each round begins with another one.
-async fn rates(clusters: &[(&str, Cluster)], workload: &str, seconds: u32, rounds: usize) {
-    let mut results = vec![Vec::<Value>::new(); clusters.len()];
-    for round in 0..rounds {
-        for index in (0..clusters.len()).map(|turn| (round + turn) % clusters.len()) {
-            results[index].push(load(&clusters[index].1, workload, seconds).await);
-        }
-    }
-    for (field, unit) in [
-        ("callsPerSecond", "per second"),
-        ("serverCpuSecondsPer1000", "ms of the servers' CPU each"),
-    ] {
-        let values =
-            |index: usize| -> Vec<f64> { results[index].iter().map(|it| it[field].as_f64().unwrap()).collect() };
-        for (index, (name, _)) in clusters.iter().enumerate() {
-            report_figure(format_args!("{workload}, {name}: {} {unit}", summary(values(index))));
-            if index > 0 {
-                let ratios = values(0).into_iter().zip(values(index)).map(|(on, other)| on / other);
-                report_figure(format_args!(
-                    "{workload}, {unit}, timeline on / {name}: {}",
-                    summary(ratios.collect())
-                ));
+/// Loads one cluster at a time. Each second round reverses the previous order, which cancels a drift of the machine.
+async fn compare_in_turn(clusters: &[(&str, Cluster)], workload: Workload, end: Instant) {
+    let (mut rounds, mut order) = (Vec::new(), (0..clusters.len()).collect::<Vec<_>>());
+    let mut last_pair = Duration::ZERO;
+    while rounds.len() < ROUNDS_MIN || Instant::now() + last_pair / 2 < end {
+        let started = Instant::now();
+        for _ in 0..2 {
+            let mut round = vec![Sample::default(); clusters.len()];
+            for &index in &order {
+                round[index] = load(&clusters[index].1, workload, 1).await;
             }
+            rounds.push(round);
+            order.reverse();
+        }
+        order.rotate_left(1);
+        last_pair = started.elapsed();
+    }
+    let title = format!("{}, {} rounds in turn", workload.0, rounds.len());
+    report(&format!("{title}, instances per second"), clusters, &rounds, |it| {
+        it.instances_per_second
+    });
+    report(&format!("{title}, {CPU_UNIT}"), clusters, &rounds, |it| it.cpu_us);
+}
+
+/// Loads all clusters together, so that the varying speed of the machine affects them alike. The scheduler determines
+/// their rates, so only the processor time is comparable.
+async fn compare_at_once(clusters: &[(&str, Cluster)], workload: Workload, end: Instant) {
+    let mut rounds = Vec::new();
+    while rounds.len() < ROUNDS_MIN || Instant::now() < end {
+        rounds.push(join_all(clusters.iter().map(|(_, cluster)| load(cluster, workload, 3))).await);
+    }
+    let title = format!("{}, {} rounds at once, {CPU_UNIT}", workload.0, rounds.len());
+    report(&title, clusters, &rounds, |it| it.cpu_us);
+}
+
+fn report(title: &str, clusters: &[(&str, Cluster)], rounds: &[Vec<Sample>], value: fn(Sample) -> f64) {
+    for (index, (name, _)) in clusters.iter().enumerate() {
+        let values = rounds.iter().map(|round| value(round[index]));
+        report_figure(format_args!("{title}, {name}: {}", summary(values.collect())));
+        if index > 0 {
+            let ratios: Vec<f64> = rounds
+                .iter()
+                .map(|round| value(round[0]) / value(round[index]))
+                .collect();
+            let (mean, error) = geometric_mean(&ratios);
+            report_figure(format_args!(
+                "{title}, timeline on / {name}: mean {mean:.3}, standard error {error:.3}, median {}",
+                summary(ratios)
+            ));
         }
     }
 }
 
-async fn load(cluster: &Cluster, workload: &str, seconds: u32) -> Value {
+/// Also returns the standard error. Unlike the median, the mean includes rare costs such as snapshots and evictions.
+fn geometric_mean(ratios: &[f64]) -> (f64, f64) {
+    let count = f64::from(u32::try_from(ratios.len()).unwrap());
+    let logarithms = ratios.iter().copied().map(f64::ln);
+    let mean = logarithms.clone().sum::<f64>() / count;
+    let variance = logarithms.map(|it| (it - mean).powi(2)).sum::<f64>() / (count - 1.0);
+    (mean.exp(), mean.exp() * (variance / count).sqrt())
+}
+
+async fn load(cluster: &Cluster, (workload, instances): Workload, seconds: u32) -> Sample {
     let pids: Vec<String> = cluster
         .present()
         .map(|it| format!("--pid={}", it.process_id()))
@@ -206,13 +275,18 @@ async fn load(cluster: &Cluster, workload: &str, seconds: u32) -> Value {
     let result: Value = serde_json::from_str(&output).unwrap();
     assert_eq!(result["failed"], 0, "{result}");
     cluster.converge(LONG).await;
-    result
+    Sample {
+        instances_per_second: result["callsPerSecond"].as_f64().unwrap() * f64::from(instances),
+        cpu_us: result["serverCpuSecondsPer1000"].as_f64().unwrap() * 1_000.0 / f64::from(instances),
+    }
 }
 
 /// The median and the range.
 fn summary(mut values: Vec<f64>) -> String {
     values.sort_by(f64::total_cmp);
-    let (median, min, max) = (values[values.len() / 2], values[0], values[values.len() - 1]);
-    let digits = if median < 10.0 { 3 } else { 0 };
+    let last = values.len() - 1;
+    let median = f64::midpoint(values[last / 2], values[values.len() / 2]);
+    let (min, max) = (values[0], values[last]);
+    let digits = if median < 10.0 { 3 } else { 1 };
     format!("{median:.digits$} ({min:.digits$} to {max:.digits$})")
 }
