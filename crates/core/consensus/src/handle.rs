@@ -461,6 +461,12 @@ impl Consensus {
         &self.leader_contact
     }
 
+    /// Whether raft is waiting for the sync of a new vote.
+    pub(crate) fn is_syncing_vote(&self) -> bool {
+        let synced = self.raft.server_metrics().borrow_watched().vote;
+        self.log.progress().busy && self.newest_vote().is_some_and(|vote| vote != synced)
+    }
+
     /// Whether the leader that was presumed dead has been heard from again.
     pub(crate) fn leader_has_returned(&self) -> bool {
         self.leader_contact.has_returned(self.timing.election_max)
