@@ -6,9 +6,10 @@ use quorate_client::{Client, LeaseSecret, Reason, SessionOptions};
 use quorate_model::{
     Check, CheckOutput, Checks, Consistency, Filter, LeaseId, LeaseTtl, Liveness, Probe, SpecParts, Verdict,
 };
-use quorate_proto::cluster::CreateTokenResponse;
+use quorate_proto::{cluster::CreateTokenResponse, registry as pb};
 use quorate_tests::{
-    Cluster, Loopback, Process, Release, SETTLED_WITHIN, ensure, eventually, id, parts, registration, service,
+    Cluster, Loopback, Process, ProcessEnvironment, Release, SETTLED_WITHIN, ensure, eventually, id, parts,
+    registration, service,
 };
 use rustix::process::Signal;
 
@@ -396,4 +397,70 @@ async fn guard_keeps_no_service_that_was_deleted_during_a_restart_with_another_t
     fs::remove_file(guarded.cluster.files().join("services/web.toml")).unwrap();
     let _restarted = guarded.agent_with_ttl("second", "1h");
     guarded.wait_for_returned(&[]).await;
+}
+
+#[tokio::test]
+#[ignore = "long: agent"]
+async fn guard_keeps_no_service_that_was_deleted_during_a_return_to_an_earlier_lease() {
+    let guarded = Guarded::start().await;
+    let directory = guarded.cluster.files().join("services");
+    write_service(&directory, "old", 0, "true", ("1s", "30s"));
+    guarded.issue("wide", 0).await;
+    let first = guarded.agent_with_ttl("first", "1h");
+    wait_for_log(&first, "registered default/old/").await;
+    stop(first).await;
+    fs::remove_file(directory.join("old.toml")).unwrap();
+    let second = guarded.agent("second");
+    wait_for_log(&second, "registered default/web/").await;
+    stop(second).await;
+    guarded.wait_for_returned(&[Liveness::Suspect]).await;
+    fs::remove_file(directory.join("web.toml")).unwrap();
+    let _third = guarded.agent_with_ttl("third", "1h");
+    guarded.wait_for_returned(&[]).await;
+}
+
+#[tokio::test]
+#[ignore = "long: agent"]
+async fn permitted_service_stays_if_a_lease_from_before_the_enforcement_becomes_hidden() {
+    let Some(release) = Release::two() else { return };
+    for environment in [release.environment(), ProcessEnvironment::default()] {
+        let mut cluster = Cluster::empty();
+        let addresses = cluster.addresses(1);
+        cluster
+            .add_with(environment, addresses, &["--bootstrap".to_owned()])
+            .wait_ready()
+            .await;
+        let directory = new_directory(&cluster, "services");
+        for name in ["web", "db"] {
+            write_service(&directory, name, 0, "true", ("1s", "30s"));
+        }
+        let first = agent(&cluster, "first", &directory, "--allow-scripts --ttl=3s");
+        for name in ["web", "db"] {
+            wait_for_log(&first, &format!("registered default/{name}/")).await;
+        }
+        stop(first).await;
+        let admin = enforce(&cluster).await;
+        set_role(&admin, "web", &["register default/web"]).await;
+        let reader = create_token(&admin, &["admin"], 0).await.secret;
+        let guarded = Guarded { cluster, admin, reader };
+        guarded.wait_for_returned(&[]).await;
+        guarded.issue("web", 0).await;
+        let _second = guarded.agent("second");
+        guarded.wait_for_returned(&[Liveness::Live]).await;
+    }
+}
+
+#[tokio::test]
+async fn hash_that_no_secret_can_have_is_refused() {
+    let cluster = Cluster::start(1).await;
+    let request = pb::GrantLeaseRequest {
+        incarnation: 1,
+        secret_hash: 1 << 53,
+        ..Default::default()
+    };
+    let api = Api::of(cluster.member(1)).await;
+    let granted = api
+        .ask::<pb::GrantLeaseResponse>("registry.v1.Leases/GrantLease", &request)
+        .await;
+    assert!(granted.unwrap_err().message().contains("more than 53 bits"));
 }

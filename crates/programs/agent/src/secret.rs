@@ -91,7 +91,12 @@ fn read(path: &Path) -> io::Result<String> {
     let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
     let file = File::from(rustix::fs::open(path, flags, Mode::empty())?);
     let found = file.metadata()?;
-    if !found.is_file() || found.uid() != geteuid().as_raw() || found.mode() & 0o077 != 0 {
+    // With `fsGroup`, Kubernetes gives the group of a pod access to all files of a volume, and sets the setgid bit.
+    let directory = path.parent().and_then(|it| it.metadata().ok());
+    let is_in_volume = directory.is_some_and(|it| it.mode() & 0o2000 != 0 && it.gid() == found.gid());
+    let shared = found.mode() & 0o077;
+    let is_private = shared == 0 || (shared == 0o060 && is_in_volume);
+    if !found.is_file() || found.uid() != geteuid().as_raw() || !is_private {
         return Err(io::Error::other("other users can access the file"));
     }
     let seed = io::read_to_string(file.take(LEN))?;
@@ -118,6 +123,19 @@ mod tests {
         assert_eq!(read_or_create(&directory, "a").unwrap(), seed);
         assert_ne!(read_or_create(&directory, "b").unwrap(), seed);
         assert_eq!(directory.join("a").metadata().unwrap().mode() & 0o777, 0o600);
+    }
+
+    #[test]
+    fn group_may_access_the_file_only_in_a_volume_of_that_group() {
+        let root = tempfile::tempdir().unwrap();
+        let directory = root.path();
+        for (outer, inner, is_kept) in [(0o2770, 0o660, true), (0o2770, 0o664, false), (0o770, 0o660, false)] {
+            let seed = read_or_create(directory, "a").unwrap();
+            fs::set_permissions(directory, fs::Permissions::from_mode(outer)).unwrap();
+            fs::set_permissions(directory.join("a"), fs::Permissions::from_mode(inner)).unwrap();
+            let next = read_or_create(directory, "a").unwrap();
+            assert_eq!(next == seed, is_kept, "{outer:o} {inner:o}");
+        }
     }
 
     #[test]

@@ -7,7 +7,7 @@ use quorate_model::{
     RemoveAfter, Renewal, TokenId,
 };
 use quorate_state::{Command, Effect, LeaseGrant, LeaseRecord, Outcome, Rejection, State, is_timer};
-use tokio::sync::watch;
+use tokio::{sync::watch, task::yield_now};
 
 use crate::{
     CallerRegistry, Error, Granted, LeasePage, LeaseView, Renewed, Share, WithHeader,
@@ -62,17 +62,11 @@ impl CallerRegistry {
         time_left: Duration,
     ) -> Result<WithHeader<Granted>, Error> {
         let deadline = self.shared.deadline(time_left);
-        self.check_owner(owner.as_ref(), time_left).await?;
-        let needs = Needs::of_grant(owner.as_ref(), incarnation);
-        let (view, _) = self.authorize_read(needs, Consistency::Linearizable, &deadline).await?;
-        let existing = view
-            .state
-            .lease_for_grant(owner.as_ref(), incarnation, self.caller.token_id());
-        if let Some(record) = existing.filter(|record| record.is_unguarded()) {
-            let (header, value) = (self.header(&view), self.granted_again(record));
-            return Ok(WithHeader { header, value });
+        let is_unchanged = |record: &LeaseRecord, _: FeatureLevel| record.is_unguarded();
+        let repeated = self.repeat_grant(owner.as_ref(), incarnation, is_unchanged, &deadline);
+        if let Some(granted) = repeated.await? {
+            return Ok(granted);
         }
-        drop(view);
         let command = Command::GrantUnguardedLease(LeaseGrant {
             owner,
             incarnation,
@@ -93,20 +87,16 @@ impl CallerRegistry {
         time_left: Duration,
     ) -> Result<WithHeader<Granted>, Error> {
         let deadline = self.shared.deadline(time_left);
-        self.check_owner(owner.as_ref(), time_left).await?;
-        let needs = Needs::of_grant(owner.as_ref(), incarnation);
-        let (view, _) = self.authorize_read(needs, Consistency::Linearizable, &deadline).await?;
-        let is_supported = view.state.feature_level() >= FeatureLevel::TOKEN_SHARES;
-        let existing = view
-            .state
-            .lease_for_grant(owner.as_ref(), incarnation, self.caller.token_id());
-        if let Some(record) = existing.filter(|record| record.is_granted_with(is_supported.then_some(hash))) {
-            let (header, value) = (self.header(&view), self.granted_again(record));
-            return Ok(WithHeader { header, value });
+        let is_unchanged = move |record: &LeaseRecord, level: FeatureLevel| {
+            record.is_granted_with((level >= FeatureLevel::TOKEN_SHARES).then_some(hash))
+        };
+        let repeated = self.repeat_grant(owner.as_ref(), incarnation, is_unchanged, &deadline);
+        if let Some(granted) = repeated.await? {
+            return Ok(granted);
         }
-        drop(view);
         let time_left = deadline.left()?;
-        if !is_supported {
+        let level = self.shared.consensus.view().feature_level();
+        if level < FeatureLevel::TOKEN_SHARES {
             return self
                 .grant_own_lease(owner, incarnation, ttl, remove_after, time_left)
                 .await;
@@ -121,15 +111,30 @@ impl CallerRegistry {
         self.grant(&Command::GrantWithSecret(grant, hash), time_left).await
     }
 
-    fn granted_again(&self, record: &LeaseRecord) -> Granted {
-        let lease = record.lease();
-        Granted {
+    /// Authorizes a grant, and returns the existing lease if the grant would not change it.
+    async fn repeat_grant(
+        &self,
+        owner: Option<&Owner>,
+        incarnation: Incarnation,
+        is_unchanged: impl Fn(&LeaseRecord, FeatureLevel) -> bool,
+        deadline: &Deadline,
+    ) -> Result<Option<WithHeader<Granted>>, Error> {
+        self.check_owner(owner, deadline.left()?).await?;
+        let needs = Needs::of_grant(owner, incarnation);
+        let (view, _) = self.authorize_read(needs, Consistency::Linearizable, deadline).await?;
+        let existing = view.state.lease_for_grant(owner, incarnation, self.caller.token_id());
+        let Some(record) = existing.filter(|record| is_unchanged(record, view.state.feature_level())) else {
+            return Ok(None);
+        };
+        let (header, lease) = (self.header(&view), record.lease());
+        let value = Granted {
             id: lease.id,
             ttl: lease.ttl,
             remove_after: lease.remove_after,
             renew_after: self.renew_after(lease.ttl),
             effect: Effect::Unchanged,
-        }
+        };
+        Ok(Some(WithHeader { header, value }))
     }
 
     /// Refuses [`CHECK_TIMER_OWNER`] while access is enforced.
@@ -318,22 +323,27 @@ impl CallerRegistry {
         if stops {
             self.shared.reader.barrier(&deadline).await?;
         }
-        let state = self.shared.consensus.view();
-        let (required, level) = (FeatureLevel::TOKEN_SHARES, state.feature_level());
-        let lapses: Vec<_> = if stops {
-            let ids = state.leases_to_abandon(owner, proven, named);
-            ids.into_iter().map(|id| (id, None)).collect()
-        } else {
-            let lapses = state.lapses_to_deny(owner, proven, named);
-            lapses.into_iter().map(|(id, lapse)| (id, Some(lapse))).collect()
-        };
-        drop(state);
-        for (id, lapse) in &lapses {
+        let ids = self.shared.consensus.view().leases_of_report(owner, proven, named);
+        let mut value = false;
+        for id in ids {
+            // One secret can cover 32,768 instances, so other callers get their turn between its leases.
+            yield_now().await;
+            let state = self.shared.consensus.view();
+            let (required, level) = (FeatureLevel::TOKEN_SHARES, state.feature_level());
+            let change = if stops {
+                let found = state.leases_to_abandon(owner, proven, Some(id)).pop();
+                found.map(|it| Command::FailDeniedChecks(it, None))
+            } else {
+                let found = state.lapses_to_deny(owner, proven, Some(id)).pop();
+                found.map(|(it, lapse)| Command::FailDeniedChecks(it, Some(lapse)))
+            };
+            drop(state);
+            let Some(command) = change else { continue };
             if level < required {
                 return Err(Error::UpgradePending { required, level });
             }
-            let command = Command::FailDeniedChecks(*id, *lapse).encode();
-            let command = command.map_err(|it| Error::Internal {
+            value = true;
+            let command = command.encode().map_err(|it| Error::Internal {
                 problem: it.to_string(),
             })?;
             let _permit = self.shared.gate.enter(self.caller_key(), 1, &deadline).await?;
@@ -342,7 +352,7 @@ impl CallerRegistry {
                 return Err(rejection.into());
             }
         }
-        let (header, value) = (self.header(&self.shared.reader.current_view()), !lapses.is_empty());
+        let header = self.header(&self.shared.reader.current_view());
         Ok(WithHeader { header, value })
     }
 

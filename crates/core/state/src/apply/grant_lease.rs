@@ -47,12 +47,7 @@ pub(super) fn apply_with_secret(
     sender: Option<Sender>,
 ) -> Applied {
     let (outcome, events) = apply(state, requested, Guarding::Guarded, sender)?;
-    // Any registrant gets a lease again whose grantor is not recorded, even if it may not use it.
-    let judged = sender.filter(|_| state.access().is_enforced());
-    let may_use = |record: &LeaseRecord| judged.is_none_or(|it| record.may_be_used_by(&state.access().roles_of(it)));
-    if let Outcome::LeaseGranted { id, .. } = &outcome
-        && state.lease(*id).is_some_and(may_use)
-    {
+    if let Outcome::LeaseGranted { id, .. } = &outcome {
         state.set_secret_hash(*id, hash);
     }
     Ok((outcome, events))

@@ -46,7 +46,7 @@ impl State {
                 return Some(oldest);
             };
             let roles = self.access().roles_of(Sender::Token(token));
-            candidates().find(|record| !is_protected(record) || record.may_be_used_by(&roles))
+            candidates().find(|record| !self.is_protected(record) || record.may_be_used_by(&roles))
         })
     }
 
@@ -58,11 +58,13 @@ impl State {
         token: Option<TokenId>,
     ) -> Option<LeaseId> {
         let record = self.lease_for_grant(owner, incarnation, token)?;
-        is_protected(record).then(|| record.lease().id)
+        self.is_protected(record).then(|| record.lease().id)
     }
-}
 
-/// Any caller that may register gets a lease again whose grantor is not recorded.
-fn is_protected(record: &LeaseRecord) -> bool {
-    record.grantor().is_some() || record.strict().is_some()
+    /// Any caller that may register gets a lease again whose grantor is not recorded: from level 4 on, only an empty one.
+    fn is_protected(&self, record: &LeaseRecord) -> bool {
+        record.grantor().is_some()
+            || record.strict().is_some()
+            || (record.instance_count() > 0 && self.feature_level() >= FeatureLevel::TOKEN_SHARES)
+    }
 }

@@ -57,6 +57,12 @@ impl State {
         self.leases.of_holder(owner, proven).chain(further).collect()
     }
 
+    /// The ids of the leases that a report covers. This examines no instance.
+    pub fn leases_of_report(&self, owner: Option<&Owner>, proven: Incarnation, named: Option<LeaseId>) -> Vec<LeaseId> {
+        let records = self.reported_leases(owner, proven, named);
+        records.into_iter().map(|record| record.lease().id).collect()
+    }
+
     /// The lapsed leases of a holder that its denial would change, each with the revision of its lapse.
     pub fn lapses_to_deny(
         &self,

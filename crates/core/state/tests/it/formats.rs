@@ -498,6 +498,22 @@ fn bootstrap_with_enforced_access_has_golden_bytes() {
 }
 
 #[test]
+fn grant_with_a_secret_has_golden_bytes() {
+    let terms = quorate_state::LeaseGrant {
+        owner: Some("pod".parse().unwrap()),
+        incarnation: 1_u64.try_into().unwrap(),
+        ttl: ttl(10_000),
+        remove_after: RemoveAfter::from_ms(30_000).unwrap(),
+        granted_at_ms: 1_000,
+    };
+    let command = Command::GrantWithSecret(terms, (u64::MAX >> 11).try_into().unwrap());
+    let bytes = command.encode().unwrap();
+    let golden = "5e01010019000000763ea402350103706f6401fb1027fbe803fb3075fdffffffffffff1f00";
+    assert_eq!(hex(&bytes), golden);
+    assert_eq!(Command::decode(&bytes), Ok(command));
+}
+
+#[test]
 fn authorized_commands_match_the_golden_file() {
     let commands = [deregister("a", None), set_enforcement(false)];
     let encoded = commands.each_ref().map(|command| {

@@ -146,3 +146,22 @@ fn foreign_instance_does_not_lock_out_the_grantor_from_level_4_on() {
         assert_eq!(accepted(&node, ADS, lease), [false; 5]);
     }
 }
+
+#[test]
+fn instances_protect_a_lease_without_a_grantor_from_foreign_grants_from_level_4_on() {
+    for level in [3, 4] {
+        let mut node = open(FeatureLevel::new(level));
+        node.apply(&grant("pod", 1));
+        let lease = LeaseId::new(node.state.revision().get());
+        node.apply(&register_with_lease("a", lease.get()));
+        node.apply(&set_enforcement(true));
+        for (token, is_same) in [(ADS, level == 3), (WEB, true)] {
+            let outcome = node.apply_from(bearer(token), &grant("pod", 1));
+            assert!(
+                matches!(outcome, Outcome::LeaseGranted { id, .. } if (id == lease) == is_same),
+                "level {level}, token {token}: {outcome:?}"
+            );
+        }
+        assert_eq!(snapshot_round_trip(&node.state), node.state);
+    }
+}

@@ -7,7 +7,7 @@ use quorate_model::{
     Availability, CheckOutput, InstanceKey, InstanceSpec, LeaseId, Liveness, ResolvedInstance, Takeover, Verdict,
 };
 
-use super::{Record, Registrar, Role};
+use super::{Record, Registrar, Role, leases::SKIPPED_MAX};
 use crate::service::Service;
 
 // === impl Registrar ===
@@ -19,8 +19,8 @@ impl Registrar {
         let highest = self.homes.values().copied().max().unwrap_or_default();
         loop {
             let next = ids.last_key_value().map_or(0, |(number, _)| number + 1);
-            let (number, id) = Box::pin(self.leases.grant_from(next)).await?;
-            let state = self.lease_state(id).await?;
+            let (number, state) = Box::pin(self.visible_lease_from(next)).await?;
+            let id = state.lease.id;
             if state.instances.is_empty() && !ids.is_empty() && number > highest {
                 self.client.revoke_lease(id).await?;
                 break;
@@ -36,16 +36,43 @@ impl Registrar {
                 break;
             }
         }
-        if self.role == Role::Agent && records.is_empty() && self.leases.ids().is_empty() {
-            // A predecessor with another TTL has other leases, on which a guard would keep its deleted services.
-            self.abandon().await;
-            // The grant withdraws the report for the new lease.
-            Box::pin(self.leases.grant_from(0)).await?;
+        if self.role == Role::Agent && self.leases.ids().is_empty() {
+            Box::pin(self.abandon_all_but(&ids)).await?;
         }
         *self.leases.by_number() = ids;
         self.leases.set_lost(false);
         self.records = records;
         self.refusals.clear();
+        Ok(())
+    }
+
+    /// Below feature level 4, a lease from before the enforcement of access is granted even to a token that may not use it.
+    async fn visible_lease_from(&self, first: usize) -> Result<(usize, LeaseState), Error> {
+        let mut next = first;
+        loop {
+            let (number, id) = self.leases.grant_from(next).await?;
+            let error = match self.lease_state(id).await {
+                Err(error) if is_ended_or_hidden(&error) && number < first + SKIPPED_MAX => error,
+                state => return state.map(|state| (number, state)),
+            };
+            if self.leases.grant(number, None).await? != id {
+                return Err(error);
+            }
+            next = number + 1;
+        }
+    }
+
+    /// A predecessor with another TTL or token has other leases, on which a guard would keep its deleted services.
+    async fn abandon_all_but(&self, ids: &BTreeMap<usize, LeaseId>) -> Result<(), Error> {
+        // These leases have another secret during the report, so that an interruption leaves them guarded.
+        let (usual, temporary) = (self.leases.secret(0), self.leases.secret(1));
+        for number in ids.keys() {
+            self.leases.grant(*number, Some(&temporary)).await?;
+        }
+        self.abandon().await;
+        for number in ids.keys() {
+            self.leases.grant(*number, Some(&usual)).await?;
+        }
         Ok(())
     }
 
@@ -56,10 +83,7 @@ impl Registrar {
         for id in ids {
             match self.lease_state(id).await {
                 Ok(state) => held.extend(state.instances.into_iter().map(|key| (key, id))),
-                // The lease has ended, or is hidden because the token has lost the rule for one of its instances.
-                Err(error)
-                    if matches!(error, Error::AccessDenied { .. }) || error.reason() == Some(Reason::LeaseNotFound) =>
-                {
+                Err(error) if is_ended_or_hidden(&error) => {
                     self.leases.set_lost(true);
                     return Ok(());
                 }
@@ -181,4 +205,9 @@ impl Registrar {
         let errors = self.write(writes).await.into_iter().filter_map(|(_, it)| it.err());
         errors.into_iter().find(|it| !super::is_refusal(it)).map_or(Ok(()), Err)
     }
+}
+
+/// A lease is hidden from a token that has lost the rule for one of its instances.
+fn is_ended_or_hidden(error: &Error) -> bool {
+    matches!(error, Error::AccessDenied { .. }) || error.reason() == Some(Reason::LeaseNotFound)
 }

@@ -22,7 +22,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The most consecutive leases that are skipped: four times those of the largest agent.
-const SKIPPED_MAX: usize = 64;
+pub(super) const SKIPPED_MAX: usize = 64;
 
 /// The sources of the incarnations of leases, and of the proof for a denial.
 pub(crate) struct Seeds {
@@ -111,7 +111,7 @@ impl Leases {
     }
 
     /// Returns the lease with this number, and creates it if necessary. It is renewed once it is among the `ids`.
-    async fn grant(&self, number: usize, secret: Option<&LeaseSecret>) -> Result<LeaseId, Error> {
+    pub(super) async fn grant(&self, number: usize, secret: Option<&LeaseSecret>) -> Result<LeaseId, Error> {
         let granted = self
             .client
             .grant_lease_with_secret(self.options.clone(), self.incarnation(number), secret)

@@ -9,6 +9,7 @@ use quorate_model::{Incarnation, InstanceKey, Lease, LeaseId, LeaseKind, LeaseTt
 use quorate_proto::{
     registry::{self as pb, leases_server},
     request::{GetLease, GrantLease, LeaseSecret, ListLeases, Renew, RevokeLease},
+    status::Reason,
 };
 use quorate_registry::{Granted, LeaseView, Registry, Renewed, WithHeader};
 use tokio_util::sync::CancellationToken;
@@ -41,6 +42,10 @@ impl leases_server::Leases for LeasesService {
         request: Request<pb::GrantLeaseRequest>,
     ) -> Result<Response<pb::GrantLeaseResponse>, Status> {
         let (registry, message, time_left) = accept(request);
+        if message.secret_hash >= 1 << 53 {
+            let problem = "secret_hash has more than 53 bits: send only the first 53 bits of the SHA-256 hash";
+            return Err(Reason::InvalidArgument.status(problem));
+        }
         let secret_hash = Incarnation::try_from(message.secret_hash).ok();
         let GrantLease {
             owner,

@@ -265,3 +265,38 @@ fn stored_hash_needs_level_4() {
     let (mut node, _) = warning(FeatureLevel::SENDERS);
     node.apply_unchanged(&grant_with_secret(1, 7));
 }
+
+#[test]
+fn leases_of_a_stored_hash_are_examined_one_by_one() {
+    let (mut node, lease) = warning(FeatureLevel::TOKEN_SHARES);
+    for incarnation in [1, 2] {
+        node.apply_from(bearer(1), &grant_with_secret(incarnation, 7));
+    }
+    let ids = [node.state.revision().get(), lease].map(LeaseId::new);
+    let_lapse(&mut node, lease);
+    let (state, hash) = (&node.state, 7_u64.try_into().expect("valid"));
+    assert_eq!(state.leases_of_report(None, hash, None), ids);
+    assert_eq!(ids.map(|id| state.lapses_to_deny(None, hash, Some(id)).len()), [0, 1]);
+}
+
+#[test]
+fn earlier_lease_gets_the_hash_after_the_level_is_raised() {
+    let (mut node, lease) = warning(FeatureLevel::SENDERS);
+    let_lapse(&mut node, lease);
+    let expected = (LeaseId::new(lease), node.state.revision());
+    node.apply(&Command::RaiseFeatureLevel {
+        by: crate::samples::LEADERSHIP,
+        level: FeatureLevel::TOKEN_SHARES,
+    });
+    assert_eq!(to_deny(&node, 7), []);
+    // A member proposes a repeated grant only while this is false.
+    let is_stored = |it: &Node| {
+        let record = it.state.lease(LeaseId::new(lease)).expect("granted");
+        record.is_granted_with(7_u64.try_into().ok())
+    };
+    assert!(!is_stored(&node));
+    node.apply_from(bearer(1), &grant_with_secret(1, 7));
+    assert!(is_stored(&node));
+    assert_eq!(to_deny(&node, 7), [expected]);
+    assert_eq!(snapshot_round_trip(&node.state), node.state);
+}

@@ -26,7 +26,7 @@ fn attaches(mutation: &Mutation, id: LeaseId) -> bool {
 fn uses(naive: &Naive, command: &Command, record: &NaiveLease) -> bool {
     let lease = &record.lease;
     let is_granted_again = lease.kind == LeaseKind::Granted
-        && !record.patterns.is_empty()
+        && (naive.level >= 4 || !record.patterns.is_empty())
         && matches!(command, Command::GrantLease { owner, incarnation, .. }
             | Command::GrantUnguardedLease(LeaseGrant { owner, incarnation, .. })
             if naive.lease_for_grant(owner.as_ref(), *incarnation).is_some_and(|it| it.lease.id == lease.id));
@@ -71,9 +71,7 @@ impl Naive {
             (it.lease.kind, it.lease.owner.as_ref(), it.lease.incarnation) == (LeaseKind::Granted, owner, incarnation)
         });
         let own = same.clone().find(|it| it.token == self.sender_token);
-        own.or_else(|| {
-            same.find(|it| it.patterns.is_empty() || patterns.as_ref().is_none_or(|all| self.may_use(all, it)))
-        })
+        own.or_else(|| same.find(|it| patterns.as_ref().is_none_or(|all| self.may_use(all, it))))
     }
 
     pub(super) fn sender_roles(&self) -> Vec<String> {
