@@ -348,7 +348,10 @@ async fn member_that_cannot_record_a_service_sends_its_client_to_another_member(
     std::fs::create_dir(&record).unwrap();
     let refusal = connect().await.unwrap_err();
     assert_eq!(refusal.code(), Code::Unavailable);
-    assert!(refusal.message().contains("cannot write to its data directory"), "{refusal}");
+    assert!(
+        refusal.message().contains("cannot write to its data directory"),
+        "{refusal}"
+    );
     std::fs::remove_dir(&record).unwrap();
     connect().await.unwrap();
 }

@@ -161,7 +161,8 @@ impl Proxies {
             table: Mutex::new(Table {
                 open: BTreeMap::new(),
                 last_number: 0,
-                last_sequence: 0, peer_sequence: 0,
+                last_sequence: 0,
+                peer_sequence: 0,
                 adopted: BTreeMap::new(),
                 member: None,
                 by_session: BTreeSet::new(),

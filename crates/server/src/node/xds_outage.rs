@@ -203,7 +203,8 @@ fn write_empty(path: &Path) -> io::Result<()> {
 }
 
 fn sync_directory(file: &Path) -> io::Result<()> {
-    file.parent().map_or(Ok(()), |directory| File::open(directory)?.sync_all())
+    file.parent()
+        .map_or(Ok(()), |directory| File::open(directory)?.sync_all())
 }
 
 fn remove(path: &Path) -> io::Result<()> {

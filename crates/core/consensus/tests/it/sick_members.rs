@@ -155,7 +155,9 @@ async fn first_winner_stays_if_disks_become_slow_as_the_leader_dies() {
         let leads = || {
             let statuses = (2..=5).map(|id| cluster.node(id).status());
             winners.extend(statuses.filter(|it| it.role == Role::Leader).map(|it| it.term));
-            (2..=5).any(|id| cluster.node(id).own_leadership().is_some()).then_some(())
+            (2..=5)
+                .any(|id| cluster.node(id).own_leadership().is_some())
+                .then_some(())
         };
         eventually("successor", leads).await;
         assert_eq!(winners.len(), 1, "step {step}: {winners:?}");

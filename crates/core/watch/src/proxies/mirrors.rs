@@ -185,7 +185,11 @@ impl MirrorSubscription {
     /// Waits until the record would outlast a crash or the loss of this member. Cancel-safe.
     pub async fn wait_until_recorded(&self) {
         let mut changes = self.hub.proxies().new_mirrors.subscribe();
-        drop(changes.wait_for(|new| self.record.is_none_or(|key| !new.contains_key(&key))).await);
+        drop(
+            changes
+                .wait_for(|new| self.record.is_none_or(|key| !new.contains_key(&key)))
+                .await,
+        );
     }
 
     /// Records an acknowledgement. From then on, the subscription replaces the earlier records of the mirror.

@@ -112,7 +112,12 @@ impl Rosters {
     pub async fn serve(&self, run: RunId, address: &str) {
         let (sender, mut requests) = mpsc::channel(1);
         drop(self.0.proxies().page_requests.set(sender));
-        while let Some(PageRequest { after, is_of_peer, response }) = requests.recv().await {
+        while let Some(PageRequest {
+            after,
+            is_of_peer,
+            response,
+        }) = requests.recv().await
+        {
             let sequence = after.filter(|after| after.run == run).map_or(0, |after| after.sequence);
             if is_of_peer {
                 let mut table = self.0.proxies().table();
@@ -188,7 +193,11 @@ impl Rosters {
 
     async fn request_page(&self, after: Option<RosterPosition>, is_of_peer: bool) -> Option<RosterPage> {
         let (response, page) = oneshot::channel();
-        let request = PageRequest { after, is_of_peer, response };
+        let request = PageRequest {
+            after,
+            is_of_peer,
+            response,
+        };
         self.0.proxies().page_requests.get()?.send(request).await.ok()?;
         page.await.ok()
     }

@@ -164,7 +164,11 @@ impl Stream {
     /// Ends the stream if the disk fails or hangs: after a restart, barriers would not wait for the client.
     async fn wait_until_stored(&mut self, services: &[ServiceKey]) -> Result<(), Error> {
         let stored = timeout(STORE_TIME, self.session.wait_until_stored(services));
-        let stored = self.stopping.run_until_cancelled(stored).await.ok_or_else(shutting_down)?;
+        let stored = self
+            .stopping
+            .run_until_cancelled(stored)
+            .await
+            .ok_or_else(shutting_down)?;
         let message = "this member cannot write to its data directory: keep the endpoints, and try another member";
         stored.map_err(|_| Error::new(Reason::NotReady, message))
     }

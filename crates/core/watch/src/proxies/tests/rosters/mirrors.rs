@@ -204,7 +204,13 @@ async fn patterns_of_exports_count_towards_the_limit_of_their_token() {
 async fn only_a_new_or_dismissed_record_waits_for_the_disk_and_for_a_peer() {
     let hub = TestHub::serving(1);
     let rosters = hub.rosters();
-    let is_admitted = || hub.mirror((7, 0), 1, "shop/*").unwrap().wait_until_recorded().now_or_never().is_some();
+    let is_admitted = || {
+        hub.mirror((7, 0), 1, "shop/*")
+            .unwrap()
+            .wait_until_recorded()
+            .now_or_never()
+            .is_some()
+    };
     rosters.hold_new_mirrors();
     for dismissed in [Some("web"), None, None] {
         assert!(!is_admitted());
