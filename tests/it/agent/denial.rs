@@ -464,3 +464,29 @@ async fn hash_that_no_secret_can_have_is_refused() {
         .await;
     assert!(granted.unwrap_err().message().contains("more than 53 bits"));
 }
+
+#[tokio::test]
+#[ignore = "long: agent"]
+async fn agent_that_restarts_in_a_read_only_cluster_reports_a_failed_check() {
+    let cluster = Cluster::start(1).await;
+    let directory = new_directory(&cluster, "services");
+    write_service(&directory, "web", 0, "true", ("1s", "30s"));
+    let first = agent(&cluster, "first", &directory, "--allow-scripts --ttl=1h");
+    wait_for_states(&cluster, &["web passing enabled"]).await;
+    stop(first).await;
+    let member = cluster.member(1);
+    let mut full = member.environment();
+    full.variables
+        .push(("QUORATE_MIN_FREE_DISK_BYTES".to_owned(), "1000000GB".into()));
+    member.set_environment(full);
+    member.restart();
+    member.wait_ready().await;
+    eventually(SETTLED_WITHIN, "the cluster is read-only", async || {
+        ensure(member.log().contains("low disk space"), member.log())
+    })
+    .await;
+    write_service(&directory, "web", 0, "exit 2", ("1s", "30s"));
+    let second = agent(&cluster, "second", &directory, "--allow-scripts --ttl=1h");
+    wait_for_log(&second, "is critical").await;
+    wait_for_states(&cluster, &["web critical enabled"]).await;
+}

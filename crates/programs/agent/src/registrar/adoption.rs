@@ -19,7 +19,11 @@ impl Registrar {
         let highest = self.homes.values().copied().max().unwrap_or_default();
         loop {
             let next = ids.last_key_value().map_or(0, |(number, _)| number + 1);
-            let (number, state) = Box::pin(self.visible_lease_from(next)).await?;
+            let (number, state) = match Box::pin(self.visible_lease_from(next)).await {
+                // A read-only cluster grants only the existing leases, whose instances still need results.
+                Err(error) if error.reason() == Some(Reason::ReadOnly) && !ids.is_empty() => break,
+                found => found?,
+            };
             let id = state.lease.id;
             if state.instances.is_empty() && !ids.is_empty() && number > highest {
                 self.client.revoke_lease(id).await?;
