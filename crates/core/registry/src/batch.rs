@@ -133,6 +133,7 @@ fn concerns_request(error: &Error) -> bool {
         | Error::Unauthenticated { .. }
         | Error::AccessChangeRefused { .. }
         | Error::AuditUnavailable
+        | Error::MirrorNotRecorded
         | Error::MemberNotFound { .. }
         | Error::SubscriptionInUse { .. }
         | Error::TooManySubscriptions { .. }

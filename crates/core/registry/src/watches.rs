@@ -27,7 +27,7 @@ use quorate_watch::{
     SubscribeError, WatchSession,
 };
 use ring::digest::{SHA256, digest};
-use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at};
+use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at, timeout_at};
 
 use crate::{
     CallerKey, CallerRegistry, Error, Share, Watching, access::Grants, catalog::selection::watched_instances,
@@ -49,6 +49,9 @@ const STATE_RETRY_AFTER: Duration = Duration::from_secs(1);
 
 /// The retry delay when there are too many topics: clients connect and disconnect slowly.
 const TOPIC_RETRY_AFTER: Duration = Duration::from_secs(10);
+
+/// How long a new mirror waits for its record: several readings of the roster by the other members.
+const RECORD_TIME: Duration = Duration::from_secs(5);
 
 /// An update for a client.
 #[derive(Debug)]
@@ -97,8 +100,8 @@ pub struct WatchStream {
     /// Each with whether it began with the whole state. A mirror that resumes has not compared its copies with the
     /// services that it may read now.
     mirrors: BTreeMap<SubscriptionId, (MirrorSubscription, bool)>,
-    /// Whether the record of one of the mirrors may not be durable yet. Meanwhile, the stream has no updates.
-    has_new_mirror: bool,
+    /// Until when the stream waits for the records of its mirrors. Meanwhile, it has no updates.
+    record_deadline: Option<Instant>,
     /// Subscriptions that have ended because the watcher lost permissions.
     narrowed: VecDeque<(SubscriptionId, Error)>,
     /// Whether the client sends no more requests, but still receives updates.
@@ -145,7 +148,7 @@ impl WatchStream {
             access: WatchAccess::new(caller),
             watching: BTreeMap::new(),
             mirrors: BTreeMap::new(),
-            has_new_mirror: false,
+            record_deadline: None,
             narrowed: VecDeque::new(),
             is_one_way: false,
             _share: share,
@@ -191,7 +194,9 @@ impl WatchStream {
         })?;
         let mirror = self.open_mirror(&watched, mirror)?;
         self.start_subscription(id, watched, from)?;
-        self.has_new_mirror |= mirror.is_some();
+        if mirror.is_some() {
+            self.record_deadline = Some(Instant::now() + RECORD_TIME);
+        }
         self.mirrors.extend(mirror.map(|mirror| (id, (mirror, from.is_none()))));
         let client = self.session.watcher().client.as_ref();
         let watching = self.access.caller().count_watch(scope, version.as_ref(), client);
@@ -299,11 +304,16 @@ impl WatchStream {
 
     /// Waits for the next update. Cancel-safe.
     pub async fn next(&mut self) -> WatchUpdate {
-        if self.has_new_mirror {
-            for (mirror, _) in self.mirrors.values() {
-                Box::pin(mirror.wait_until_recorded()).await;
+        if let Some(deadline) = self.record_deadline {
+            for (&id, (mirror, _)) in &self.mirrors {
+                if Box::pin(timeout_at(deadline, mirror.wait_until_recorded()))
+                    .await
+                    .is_err()
+                {
+                    return self.refuse(id, Error::MirrorNotRecorded);
+                }
             }
-            self.has_new_mirror = false;
+            self.record_deadline = None;
         }
         loop {
             // Checked before each update, so that none follows a revocation that this member has applied.

@@ -132,19 +132,19 @@ async fn record_presence(path: &Path, presence: &ProxyPresence, kept: &UsedServi
                 write(&file, seen_at_ms, has_changed.then_some(&services))
             };
             match result {
-                Ok(()) => Ok(services),
-                Err(_) => write_empty(&file).map(|()| UsedServices::Unknown),
+                Ok(()) => (Some(services), None),
+                Err(error) => (write_empty(&file).ok().map(|()| UsedServices::Unknown), Some(error)),
             }
         });
-        let result = result.await.unwrap_or_else(|error| Err(error.into()));
-        if let Some(error) = result.as_ref().err().filter(|_| !has_failed) {
+        let (written, error) = result.await.unwrap_or_else(|error| (None, Some(error.into())));
+        if let Some(error) = error.as_ref().filter(|_| !has_failed) {
             tracing::warn!(
                 %error,
                 path = %path.display(),
-                "cannot record the services of xDS clients: clients of further services need another member"
+                "cannot record the services of xDS clients: check the disk, or new clients may need another member"
             );
         }
-        (has_failed, stored) = (result.is_err(), result.ok());
+        (has_failed, stored) = (error.is_some(), written);
         if let Some(stored) = stored.as_ref().filter(|_| has_changed) {
             presence.set_stored(stored.clone());
         }

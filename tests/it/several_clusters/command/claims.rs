@@ -3,11 +3,16 @@
 use std::time::Duration;
 
 use quorate_model::{CopyChange, Filter, InstanceSpec, Origin, Weight};
+use quorate_proto::registry::{
+    WatchRequest,
+    watch_request::{self, subscribe},
+};
 use quorate_tests::{Cluster, Loopback, Process, SETTLED_WITHIN, ensure, eventually, id, parts, service};
 use rustix::process::Signal;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use super::{instances, metric, origin, pull, register, start, stop, wait_for_instances, wait_for_metric, words};
+use crate::grpc_api::wire::Api;
 
 #[tokio::test]
 async fn second_source_under_one_name_is_refused() {
@@ -215,4 +220,24 @@ async fn drain_names_a_mirror_whose_member_crashed_right_after_its_first_instanc
         let output = source.run(&drain).await.exited_with(4).stdout;
         assert!(output.contains("mirror-000000"), "{count} members: {output}");
     }
+}
+
+#[tokio::test]
+#[ignore = "long: mirrors"]
+async fn member_that_cannot_record_a_new_mirror_refuses_it_with_the_cause() {
+    let source = Cluster::start(1).await;
+    std::fs::create_dir(source.member(1).data().join("snapshots/xds-rosters")).unwrap();
+    let request = Some(watch_request::Request::Subscribe(watch_request::Subscribe {
+        subscription_id: 1,
+        scope: Some(subscribe::Scope::All(subscribe::All {})),
+        mirror_id: 7,
+        ..Default::default()
+    }));
+    let api = Api::of(source.member(1)).await;
+    let mut updates = api.watch(futures::stream::iter([WatchRequest { request }])).await;
+    let first = format!("{:?}", timeout(SETTLED_WITHIN, updates.message()).await);
+    assert!(
+        first.contains("NOT_READY") && first.contains("cannot record the mirror"),
+        "{first}"
+    );
 }
