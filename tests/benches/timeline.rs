@@ -60,7 +60,7 @@ pub(crate) async fn costs() {
     let (single, batched) = (("register", 1), ("register-batch", 100));
     // Each comparison gets a part of the remaining time.
     let part = |divisor: u32| Instant::now() + end.saturating_duration_since(Instant::now()) / divisor;
-    compare_in_turn(&clusters, single, part(3)).await;
+    compare_in_turn(&clusters, single, part(2)).await;
     compare_at_once(&clusters, single, part(10)).await;
     compare_at_once(&clusters, batched, part(6)).await;
     compare_in_turn(&clusters, batched, end).await;

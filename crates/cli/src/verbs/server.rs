@@ -1,10 +1,13 @@
 //! Runs a node in this process.
 
-use std::{io, process::ExitCode};
+use std::{hint, io, process::ExitCode, thread, time::Duration};
 
 use quorate_server::Config;
 
 use crate::{args::ServerArgs, failure::Failure, output};
+
+/// How often free memory is returned. Using it again costs page faults, so a busy member should keep it for a while.
+const RELEASE_INTERVAL: Duration = Duration::from_secs(10);
 
 pub(super) fn run(args: &ServerArgs) -> Result<ExitCode, Failure> {
     if let Some(parent) = args.die_with_parent {
@@ -22,7 +25,21 @@ pub(super) fn run(args: &ServerArgs) -> Result<ExitCode, Failure> {
         output::write(&mut io::stdout(), verdict.as_bytes())?;
         return Ok(ExitCode::SUCCESS);
     }
+    let releasing = thread::Builder::new().name("memory-release".to_owned());
+    releasing
+        .spawn(release_free_memory)
+        .map_err(|error| Failure::Failed(format!("cannot start a thread: {error}")))?;
     Ok(quorate_server::run(&config))
+}
+
+/// mimalloc returns free memory to the system only during later work, so a member would keep the peak of each burst.
+fn release_free_memory() {
+    // It ignores a thread that has never allocated.
+    drop(hint::black_box(Box::new(0_u8)));
+    loop {
+        thread::sleep(RELEASE_INTERVAL);
+        mimalloc::collect(true);
+    }
 }
 
 /// Has the kernel kill this process when its parent exits, for any reason.
