@@ -79,6 +79,8 @@ struct Table {
     last_sequence: u64,
     /// The furthest position up to which another member has copied the roster.
     peer_sequence: u64,
+    /// See [`Rosters::hold_new_mirrors`].
+    holds_new_mirrors: bool,
     /// The missing clients, with their positions in the roster. New members learn of them this way.
     adopted: BTreeMap<MissingKey, (u64, RosterClient)>,
     /// This member, once it serves its roster.
@@ -163,6 +165,7 @@ impl Proxies {
                 last_number: 0,
                 last_sequence: 0,
                 peer_sequence: 0,
+                holds_new_mirrors: false,
                 adopted: BTreeMap::new(),
                 member: None,
                 by_session: BTreeSet::new(),

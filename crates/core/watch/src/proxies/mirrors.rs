@@ -157,7 +157,7 @@ impl MirrorSubscription {
                     mirror.token,
                 )?;
             }
-            if copies.holds_new_mirrors && !copies.has_whole_record((member, id)) {
+            if hub.proxies().table().holds_new_mirrors && !copies.has_whole_record((member, id)) {
                 (hub.proxies().new_mirrors).send_modify(|new| _ = new.insert((member, id), session.number()));
             }
             let mut client = RosterClient::unknown(&session.watcher().address);

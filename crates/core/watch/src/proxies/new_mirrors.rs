@@ -14,7 +14,7 @@ pub struct NewMirrors(NewRecords);
 impl Rosters {
     /// From now on, a mirror with a new record waits for [`Self::admit_mirrors`].
     pub fn hold_new_mirrors(&self) {
-        self.0.proxies().copies().holds_new_mirrors = true;
+        self.0.proxies().table().holds_new_mirrors = true;
     }
 
     /// Waits for new records, and adds them to the own roster.

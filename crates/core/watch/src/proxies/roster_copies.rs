@@ -26,8 +26,6 @@ pub(super) struct RosterCopies {
     pub(super) uses_xds: bool,
     /// Whether it has ever had a mirror.
     pub(super) has_mirrors: bool,
-    /// See [`super::Rosters::hold_new_mirrors`].
-    pub(super) holds_new_mirrors: bool,
     /// The subscriptions of mirrors at this member.
     pub(super) subscribed: BTreeMap<u64, Subscribed>,
     pub(super) has_changed: bool,
