@@ -217,8 +217,12 @@ async fn drain_names_a_mirror_whose_member_crashed_right_after_its_first_instanc
             source.run_ok(&["member", "remove", &member.id().to_string()]).await;
         }
         let drain = ["drain", "web", "--id=1", "--wait", "--wait-timeout=5s"];
-        let output = source.run(&drain).await.exited_with(4).stdout;
-        assert!(output.contains("mirror-000000"), "{count} members: {output}");
+        // Right after a removal, a barrier may name only the removed member.
+        eventually(SETTLED_WITHIN, "the drain names the mirror", async || {
+            let output = source.run(&drain).await.exited_with(4).stdout;
+            ensure(output.contains("mirror-000000"), format!("{count} members: {output}"))
+        })
+        .await;
     }
 }
 
@@ -235,6 +239,7 @@ async fn member_that_cannot_record_a_new_mirror_refuses_it_with_the_cause() {
     }));
     let api = Api::of(source.member(1)).await;
     let mut updates = api.watch(futures::stream::iter([WatchRequest { request }])).await;
+    let _opened = updates.message().await.unwrap();
     let first = format!("{:?}", timeout(SETTLED_WITHIN, updates.message()).await);
     assert!(
         first.contains("NOT_READY") && first.contains("cannot record the mirror"),
