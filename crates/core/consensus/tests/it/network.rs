@@ -161,9 +161,40 @@ async fn follower_whose_later_vote_is_being_synced_confirms_no_read() {
     let mut cluster = Cluster::of(3, Retention::default()).await;
     cluster.nodes[&2].disk.set_sync_time(5 * SECOND);
     cluster.kill(3).await;
+    let request = vote_request(9);
+    let mut voter = pb::raft_client::RaftClient::new(cluster.channel(2));
+    assert!(
+        timeout(SECOND / 10, voter.vote(request)).await.is_err(),
+        "a vote before its sync"
+    );
+    let read = cluster.node(1).read_index(1.try_into().unwrap(), SECOND).await;
+    assert!(read.is_err(), "{read:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn pre_vote_is_refused_only_during_the_sync_of_a_vote() {
+    let mut cluster = Cluster::of(3, Retention::default()).await;
+    cluster.kill(1).await;
+    cluster.kill(3).await;
+    cluster.nodes[&2].disk.set_sync_time(SECOND);
+    let mut voter = pb::raft_client::RaftClient::new(cluster.channel(2));
+    let mut rival = voter.clone();
+    let (vote, early) = tokio::join!(voter.vote(vote_request(9)), async {
+        tokio::time::sleep(SECOND / 2).await;
+        rival.pre_vote(vote_request(10)).await
+    });
+    let late = rival.pre_vote(vote_request(10)).await;
+    assert_eq!(
+        [vote, early, late].map(|it| it.unwrap().into_inner().granted),
+        [true, false, true]
+    );
+}
+
+/// A request of member 3, with a longer log than that of any member.
+fn vote_request(term: u64) -> tonic::Request<pb::VoteRequest> {
     let mut request = tonic::Request::new(pb::VoteRequest {
         vote: Some(pb::Vote {
-            term: 9,
+            term,
             member_id: 3,
             committed: false,
         }),
@@ -177,11 +208,5 @@ async fn follower_whose_later_vote_is_being_synced_confirms_no_read() {
     for (key, value) in identity_metadata(3, 2) {
         request.metadata_mut().insert(key, value.parse().unwrap());
     }
-    let mut voter = pb::raft_client::RaftClient::new(cluster.channel(2));
-    assert!(
-        timeout(SECOND / 10, voter.vote(request)).await.is_err(),
-        "a vote before its sync"
-    );
-    let read = cluster.node(1).read_index(1.try_into().unwrap(), SECOND).await;
-    assert!(read.is_err(), "{read:?}");
+    request
 }

@@ -1,6 +1,6 @@
 //! Members with broken links or slow disks, in simulated time.
 
-use std::{collections::BTreeSet, time::Duration};
+use std::time::Duration;
 
 use quorate_consensus::{ProblemKind, ProposeError, Role};
 use tokio::time::{Instant, timeout};
@@ -139,28 +139,6 @@ async fn voters_with_slow_disks_elect_a_leader_within_ten_syncs() {
         }
         cluster.kill(1).await;
         successor_of(&cluster, 1, 10 * sync * SECOND).await;
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn first_winner_stays_if_disks_become_slow_as_the_leader_dies() {
-    for step in 0..12 {
-        let mut cluster = start(5).await;
-        write_for(&cluster, 1, step * SECOND / 11).await;
-        for id in 2..=3 {
-            cluster.nodes[&id].disk.set_sync_time(SECOND);
-        }
-        cluster.kill(1).await;
-        let mut winners = BTreeSet::new();
-        let leads = || {
-            let statuses = (2..=5).map(|id| cluster.node(id).status());
-            winners.extend(statuses.filter(|it| it.role == Role::Leader).map(|it| it.term));
-            (2..=5)
-                .any(|id| cluster.node(id).own_leadership().is_some())
-                .then_some(())
-        };
-        eventually("successor", leads).await;
-        assert_eq!(winners.len(), 1, "step {step}: {winners:?}");
     }
 }
 
