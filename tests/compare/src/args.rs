@@ -64,7 +64,7 @@ pub(crate) struct RunArgs {
     #[arg(long, value_name = "STAGE,…", value_delimiter = ',', value_parser = stage, default_values = default_stage_names(), hide_default_value = true)]
     stages: Vec<Stage>,
     /// The duration of each measurement in seconds.
-    #[arg(long, value_name = "S", default_value = "4", value_parser = seconds)]
+    #[arg(long, value_name = "S", default_value = "10", value_parser = seconds)]
     seconds: Duration,
     /// The number of repetitions. Results are medians.
     #[arg(long, value_name = "N", default_value_t = 3, value_parser = value_parser!(u32).range(1..=100))]

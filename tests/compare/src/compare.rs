@@ -29,6 +29,7 @@ mod run;
 mod stage;
 
 pub(crate) use comparison::{Comparison, Row};
+pub(crate) use journal::Window;
 pub(crate) use network::enter_own_namespace;
 pub(crate) use plot::plot;
 pub(crate) use run::run;

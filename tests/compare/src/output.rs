@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use comfy_table::{Table, presets};
 use serde::Serialize;
 
-use crate::compare::{Comparison, Row, Unit};
+use crate::compare::{Comparison, Row, Unit, Window};
 
 /// The output of `run`.
 #[derive(Debug, Serialize)]
@@ -25,19 +25,22 @@ struct RowView {
     unit: &'static str,
     /// The result of Quorate divided by this one.
     ratio: Option<f64>,
+    ratio_range: Option<[f64; 2]>,
     p50_ms: Option<f64>,
     p99_ms: Option<f64>,
     server_cpu_seconds_per_1000: Option<f64>,
     details: BTreeMap<String, f64>,
+    windows: Vec<Window>,
 }
 
-const COLUMNS: [&str; 9] = [
+const COLUMNS: [&str; 10] = [
     "STAGE",
     "SYSTEM",
     "RUNS",
     "MEDIAN",
     "UNIT",
     "QUORATE / THIS",
+    "RANGE",
     "P50 MS",
     "P99 MS",
     "CPU S/1000",
@@ -59,6 +62,8 @@ impl ComparisonView {
                 row.value.to_string(),
                 row.unit.to_owned(),
                 or_dash(row.ratio),
+                row.ratio_range
+                    .map_or_else(|| "-".to_owned(), |[low, high]| format!("{low} to {high}")),
                 or_dash(row.p50_ms),
                 or_dash(row.p99_ms),
                 or_dash(row.server_cpu_seconds_per_1000),
@@ -89,6 +94,7 @@ impl From<&Row> for RowView {
                 Unit::Mib => "MiB",
             },
             ratio: row.ratio.map(rounded),
+            ratio_range: row.ratio_range.map(|range| range.map(rounded)),
             p50_ms: row.p50_ms.map(rounded),
             p99_ms: row.p99_ms.map(rounded),
             server_cpu_seconds_per_1000: row.cpu_seconds_per_1000.map(rounded),
@@ -97,6 +103,7 @@ impl From<&Row> for RowView {
                 .iter()
                 .map(|(name, value)| (name.clone(), rounded(*value)))
                 .collect(),
+            windows: row.windows.clone(),
         }
     }
 }
@@ -130,19 +137,21 @@ mod tests {
             runs: 3,
             value,
             ratio,
+            ratio_range: ratio.and(Some([1.2, 1.5])),
             p50_ms: Some(1.5),
             p99_ms: Some(4.0),
             cpu_seconds_per_1000: (peer == Peer::Quorate).then_some(0.25),
             details: BTreeMap::new(),
+            windows: Vec::new(),
         };
         let comparison = Comparison {
             rows: vec![row(Peer::Quorate, 500.0, None), row(Peer::Etcd, 400.0, Some(1.25))],
             commands: BTreeMap::from([("etcd".to_owned(), "etcd --name=member-1".to_owned())]),
         };
         let expected = "\
-STAGE       SYSTEM         RUNS  MEDIAN  UNIT  QUORATE / THIS  P50 MS  P99 MS  CPU S/1000
-register-1  quorate 1.0.0  3     500     /s    -               1.5     4       0.25
-register-1  etcd 1.0.0     3     400     /s    1.25            1.5     4       -
+STAGE       SYSTEM         RUNS  MEDIAN  UNIT  QUORATE / THIS  RANGE       P50 MS  P99 MS  CPU S/1000
+register-1  quorate 1.0.0  3     500     /s    -               -           1.5     4       0.25
+register-1  etcd 1.0.0     3     400     /s    1.25            1.2 to 1.5  1.5     4       -
 
 etcd: etcd --name=member-1";
         assert_eq!(ComparisonView::from(&comparison).text(), expected);

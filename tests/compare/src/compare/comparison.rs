@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{Stage, Unit};
+use super::{Stage, Unit, Window};
 use crate::Peer;
 
 /// Results of a comparison.
@@ -29,6 +29,8 @@ pub(crate) struct Row {
     pub(crate) value: f64,
     /// Result of Quorate in the same stage, divided by this one.
     pub(crate) ratio: Option<f64>,
+    /// The lowest and the highest ratio of two windows of the same round.
+    pub(crate) ratio_range: Option<[f64; 2]>,
     /// Median latency of the calls, in milliseconds.
     pub(crate) p50_ms: Option<f64>,
     /// 99th percentile of the latency.
@@ -37,6 +39,8 @@ pub(crate) struct Row {
     pub(crate) cpu_seconds_per_1000: Option<f64>,
     /// Further figures of the stage, by name.
     pub(crate) details: BTreeMap<String, f64>,
+    /// The windows, in the order of their rounds.
+    pub(crate) windows: Vec<Window>,
 }
 
 // === impl Row ===

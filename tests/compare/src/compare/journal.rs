@@ -28,7 +28,7 @@ pub(crate) struct Window {
     /// Command that started the first server.
     pub(super) command: String,
     /// Number of the window within its stage and product, from 0.
-    run: u32,
+    pub(super) run: u32,
     /// Servers in the cluster.
     #[serde(default = "three")]
     pub(super) members: u16,

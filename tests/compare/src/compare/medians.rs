@@ -22,7 +22,8 @@ impl Comparison {
 impl Row {
     fn of(stage: Stage, peer: Peer, windows: &[Window]) -> Option<Self> {
         let matches = |window: &&Window| window.stage == stage.name() && window.peer == peer.name();
-        let matching: Vec<&Window> = windows.iter().filter(matches).collect();
+        let mut matching: Vec<&Window> = windows.iter().filter(matches).collect();
+        matching.sort_by_key(|window| window.run);
         let over = |get: fn(&Window) -> Option<f64>| median(matching.iter().filter_map(|window| get(window)).collect());
         let detail = |name: &String| {
             let values = matching.iter().filter_map(|window| window.details.get(name).copied());
@@ -35,10 +36,12 @@ impl Row {
             runs: matching.len(),
             value: over(|window| Some(window.value))?,
             ratio: None,
+            ratio_range: None,
             p50_ms: over(|window| window.p50_ms),
             p99_ms: over(|window| window.p99_ms),
             cpu_seconds_per_1000: over(|window| window.cpu_seconds_per_1000),
             details: matching.last()?.details.keys().filter_map(detail).collect(),
+            windows: matching.iter().copied().cloned().collect(),
         })
     }
 }
@@ -46,9 +49,14 @@ impl Row {
 fn rows(stage: Stage, windows: &[Window]) -> Vec<Row> {
     let rows = Peer::ALL.iter().filter_map(|peer| Row::of(stage, *peer, windows));
     let mut rows: Vec<Row> = rows.collect();
-    let quorate = rows.iter().find(|row| row.peer == Peer::Quorate).map(|row| row.value);
+    let Some(quorate) = rows.iter().find(|row| row.peer == Peer::Quorate).cloned() else {
+        return rows;
+    };
     for row in rows.iter_mut().filter(|row| row.peer != Peer::Quorate) {
-        row.ratio = quorate.map(|quorate| quorate / row.value);
+        row.ratio = Some(quorate.value / row.value);
+        let rounds = quorate.windows.iter().zip(&row.windows);
+        let ratios = rounds.map(|(own, other)| [own.value / other.value; 2]);
+        row.ratio_range = ratios.reduce(|[low, high], [ratio, _]| [low.min(ratio), high.max(ratio)]);
     }
     rows
 }

@@ -1,6 +1,6 @@
 //! Runs a comparison.
 
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
 use futures::{TryStreamExt as _, stream::FuturesUnordered};
 use quorate_bench::{Error, LoadFigures, LoadPlan, WatchFigures, WatchPlan, Workload};
@@ -22,9 +22,12 @@ use crate::{
     targets::{watch, watch_key},
 };
 
-/// Duration of a first window of ZooKeeper that is discarded, in which the JVM compiles its hot paths. All products
-/// warm up for a moment before each window.
-const WARM_UP: Duration = Duration::from_secs(2);
+/// Longest duration of the first window of each product in a stage, which is discarded: heaps and files grow in it, and
+/// the JVM compiles its hot paths. Calls also warm up for a moment before each window.
+const WARM_UP: Duration = Duration::from_secs(5);
+
+/// Shorter windows are trials, which need no discarded window.
+const WARM_UP_FROM: Duration = Duration::from_secs(2);
 
 /// Interval between the changes that watchers receive.
 const CHANGE_INTERVAL: Duration = Duration::from_millis(100);
@@ -65,7 +68,7 @@ async fn run_shared(
     mut record: impl FnMut(Window) -> Result<(), Error>,
     progress: &impl Fn(String),
 ) -> Result<(), Error> {
-    let mut is_jvm_warm = false;
+    let mut warm = BTreeSet::new();
     for (run, peer) in windows {
         let position = clusters.iter().position(|cluster| cluster.peer() == peer);
         let position = position.unwrap_or(clusters.len());
@@ -73,9 +76,9 @@ async fn run_shared(
             clusters.push(start(plan, stage, peer, progress).await?);
         }
         let cluster = &mut clusters[position];
-        if peer == Peer::ZooKeeper && !is_jvm_warm {
-            measure(plan, stage, cluster, WARM_UP, &mut None).await?;
-            is_jvm_warm = true;
+        if plan.window >= WARM_UP_FROM && warm.insert(peer) {
+            measure(plan, stage, cluster, WARM_UP.min(plan.window), &mut None).await?;
+            cluster.wait_until_idle().await?;
         }
         let measured = measure(plan, stage, cluster, plan.window, &mut None).await?;
         record(Window::new(stage, cluster, run, measured))?;
@@ -232,9 +235,12 @@ async fn measure_watchers(
         let (name, notes) = (cluster.peer().name(), figures.notes.join("; "));
         return Err(Error::Target(format!("watchers of {name} have failed: {notes}")));
     }
+    #[expect(clippy::cast_precision_loss, reason = "a rounded result")]
+    let thousands = figures.deliveries as f64 / 1_000.0;
     Ok(WindowResult {
         p50_ms: Some(figures.call_p50_ms),
         p99_ms: Some(figures.call_p99_ms),
+        cpu_seconds_per_1000: figures.server_cpu_seconds.map(|seconds| seconds / thousands),
         ..WindowResult::only(figures.call_p99_ms)
     })
 }

@@ -74,6 +74,10 @@ fn is_installed(program: &str) -> bool {
     command.status().is_ok()
 }
 
+fn figure(value: &Value) -> f64 {
+    value.as_f64().expect("the figure is a number")
+}
+
 fn rows(finished: &Finished) -> Vec<Value> {
     assert_eq!(finished.code(), Some(0), "{finished:#?}");
     let compared: Value = serde_json::from_str(&finished.stdout).expect("the output is JSON");
@@ -109,6 +113,14 @@ async fn continued_run_keeps_its_results_and_measures_the_rest() {
     let two = Value::from(2);
     let (resolve, failover) = (Value::from("resolve-10"), Value::from("failover"));
     assert_eq!(runs, [(&resolve, &two), (&resolve, &two), (&failover, &two)]);
+    let of_round = |round| figure(&more[0]["windows"][round]["value"]) / figure(&more[1]["windows"][round]["value"]);
+    let [a, b] = [0, 1].map(of_round);
+    for (end, expected) in [a.min(b), a.max(b)].into_iter().enumerate() {
+        assert!(
+            (figure(&more[1]["ratioRange"][end]) - expected).abs() < 0.01,
+            "{more:?}"
+        );
+    }
 
     for other in ["--loaded=100", "--members=5"] {
         let other = compare(&directory, &["--stages=resolve-10", other]).await;
